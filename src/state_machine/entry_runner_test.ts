@@ -409,6 +409,8 @@ Deno.test("VACUUM runs alone in its entry, and nowhere else (A2)", () => {
     ],
     ...[
       "VACUUM INTO '/tmp/dust-must-not-exist'",
+      "VACUUM INTO''||(SELECT 'x')",
+      `VACUUM"main"INTO"x"`,
       "VACUUM/**/main -- all\n INTO ''",
       "vacuum [main]into(WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n) SELECT max(x) FROM n)",
     ].map((sql) => [sql, '[{"error":"cannot VACUUM INTO a file"}]'] as const),

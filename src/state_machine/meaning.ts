@@ -19,7 +19,7 @@ import {
 const DIGEST_LENGTH = 12;
 
 /** Raised when an entry comes to something else than before, and nothing else that the digest covers shows it. */
-const REVISION = 3;
+const REVISION = 4;
 
 /** All that the digest covers, by name. */
 export const MEANING: Readonly<Record<string, unknown>> = {

@@ -17,7 +17,7 @@ const WORD = /[A-Za-z]{1,16}/y;
 const WORD_LENGTH_MAX = 16;
 
 /** INTO, or the name of a database, in any quotes. */
-const VACUUM_WORD = /["'`[]?\w+["'`\]]?/y;
+const VACUUM_WORD = /\w+|["'`[]\w+["'`\]]/y;
 
 /** In upper case; empty when the text begins with something else. */
 export function firstKeyword(sql: string): string {
