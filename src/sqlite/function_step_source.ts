@@ -525,6 +525,15 @@ static int patternCompare(
 `,
   },
   {
+    // Each letter that is no digit is looked for among all that may be left out.
+    name: "unhex-steps",
+    before: `        if( !strContainsChar(zPass, nPass, ch) ) goto unhex_null;
+`,
+    after: `        if( nPass>=32 && dustIsEnded(nPass>>3) ) goto unhex_null;
+        if( !strContainsChar(zPass, nPass, ch) ) goto unhex_null;
+`,
+  },
+  {
     // Each key of the patch is looked for among all of the target's, and what is behind it moves.
     name: "json-patch-steps-count",
     before: `    while( iTCursor<iTEnd ){

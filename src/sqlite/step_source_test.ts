@@ -100,6 +100,7 @@ const LONG_CALLS: readonly (readonly [string, string, string])[] = [
   ["? LIKE ?", LONG_TEXT, `%${"a".repeat(40_000)}b`],
   ["json_patch(?, ?)", keys("a"), keys("b")],
   ["replace(?, ?, '')", LONG_TEXT, `${"a".repeat(100_000)}b`],
+  ["unhex(?, ?)", "z".repeat(32_000), `${"y".repeat(32_000)}z`],
 ];
 
 function keys(letter: string): string {
