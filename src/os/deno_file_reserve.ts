@@ -40,9 +40,14 @@ export class FileReserve implements Disposable {
       this.#borrowers -= 1;
       this.#fill();
     };
-    const started = start();
-    untilOf(started).then(giveBack, giveBack);
-    return started;
+    try {
+      const started = start();
+      untilOf(started).then(giveBack, giveBack);
+      return started;
+    } catch (error) {
+      giveBack();
+      throw error;
+    }
   }
 
   [Symbol.dispose](): void {

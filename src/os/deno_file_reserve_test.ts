@@ -1,4 +1,4 @@
-import { strictEqual } from "node:assert/strict";
+import { strictEqual, throws } from "node:assert/strict";
 import { FakeClock } from "./fake_clock.ts";
 import { FileReserve } from "./deno_file_reserve.ts";
 
@@ -38,4 +38,14 @@ Deno.test("FileReserve takes later what it cannot have now", async () => {
   clock.advance(2_000);
   strictEqual(reserve.size, 48);
   await Deno.remove(path);
+});
+
+Deno.test("FileReserve takes its files back from a borrower that throws", () => {
+  using reserve = new FileReserve(new FakeClock());
+  const { size } = reserve;
+  const fail = (): never => {
+    throw new Error("Cannot open");
+  };
+  throws(() => reserve.lend(fail, () => Promise.resolve()), /Cannot open/);
+  strictEqual(reserve.size, size);
 });
