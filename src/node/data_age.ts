@@ -27,7 +27,8 @@ export class DataAge {
   ): void {
     // A leader of an older build tells only what the receiver holds.
     this.#newest = { commit: leaderCommit ?? commit, toldMs: now.ms };
-    this.#awaited ??= this.#newest;
+    // A new leader names the end of its log, which its successor's may never reach.
+    if (this.#newest.commit < (this.#awaited?.commit ?? Infinity)) this.#awaited = this.#newest;
     this.onApplied(now.appliedIndex);
   }
 
