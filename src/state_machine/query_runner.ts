@@ -15,7 +15,7 @@ import {
   WRITE_REFUSED,
 } from "../command/request.ts";
 import { ResultCode, SqliteError } from "../sqlite/errors.ts";
-import { fenceMemory } from "../sqlite/memory_fence.ts";
+import { fenceMemory, hasMetFence } from "../sqlite/memory_fence.ts";
 import { setSwitches } from "../sqlite/settings.ts";
 import { SqlText } from "../sqlite/sql_text.ts";
 import type { Statement } from "../sqlite/statement.ts";
@@ -212,7 +212,10 @@ export class QueryRunner {
       stackBytes: ENTRY_STACK_BYTES * ENTRY_STACK_FACTOR,
     });
     try {
-      return work();
+      const result = work();
+      // Not all of SQLite says NOMEM: the check of a full-text index calls that one malformed.
+      if (hasMetFence(library)) this.#host.onMemoryRefused?.();
+      return result;
     } finally {
       fenceMemory(library, Infinity);
     }
@@ -376,7 +379,6 @@ export class QueryRunner {
       default:
         // A query may ask for more memory than there is; that is no fault of the file.
         if (error.extendedCode !== ResultCode.NOMEM) throw sqliteFailed("read", error);
-        this.#host.onMemoryRefused?.();
         return error.message;
     }
   }

@@ -12,7 +12,11 @@ import type { QueryOutcome } from "../node/ports.ts";
 import { FileReserve } from "../os/deno_file_reserve.ts";
 import { FakeClock } from "../os/fake_clock.ts";
 import { TemporaryFolder, testLibrary, testLibraryLocation } from "../sqlite/testing.ts";
-import { LONG_READS_KNOWN_MS, SHORT_READ_CHARACTERS_MAX } from "./limits.ts";
+import {
+  LONG_READS_KNOWN_MS,
+  SHORT_READ_CHARACTERS_MAX,
+  SHORT_READ_MEMORY_BYTES,
+} from "./limits.ts";
 import type { LiveState } from "./live_state.ts";
 import { ReadGate } from "./read_gate.ts";
 import { ShortReads, type ShortReadsOptions } from "./short_reads.ts";
@@ -177,6 +181,23 @@ Deno.test("ShortReads.query() answers nothing that SQLite has made of a time tha
   bench.writer.run(["DROP VIEW v"]);
   bench.clock.advance(LONG_READS_KNOWN_MS);
   strictEqual((await bench.query("PRAGMA table_list")).kind, "answer");
+});
+
+Deno.test("ShortReads.query() answers nothing that SQLite has made of a lack of memory", async () => {
+  using bench = new Bench();
+  bench.clock.lookMs = 0;
+  bench.writer.run([
+    "CREATE VIRTUAL TABLE f USING fts4(a)",
+    "WITH c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 3000) INSERT INTO f SELECT 'aa bb cc aa w'||i FROM c",
+  ]);
+  const seen = new Set<unknown>();
+  for (let leftBytes = 0; leftBytes < 200_000; leftBytes += 1_000) {
+    const ballast = `length(randomblob(${SHORT_READ_MEMORY_BYTES - leftBytes}))`;
+    const outcome = await bench.query(`SELECT ${ballast}, (SELECT * FROM pragma_quick_check('f'))`);
+    ok(outcome.kind === "answer" && typeof outcome.results === "string");
+    seen.add(outcome === ELSEWHERE ? "elsewhere" : JSON.parse(outcome.results)[0].values[0][1]);
+  }
+  deepStrictEqual(seen, new Set(["elsewhere", "ok"]));
 });
 
 Deno.test("ShortReads.query() comes back where the time is over when a statement of ours is compiled", async () => {
