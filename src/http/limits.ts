@@ -29,8 +29,8 @@ export const HEAD_BYTES_MAX = 64 * 1024;
 export const ANSWER_STALL_MS_MAX = 30_000;
 
 /**
- * The same for a backup, which is a file by then and holds up nobody. nginx takes the first GB at once, and no more until its
- * own client has all of that.
+ * The same for a backup, which is a file by then and gives way to others (backup_downloads.ts). nginx takes the first GB at
+ * once, and no more until its own client has all of that.
  */
 export const BACKUP_STALL_MS_MAX = 15 * 60_000;
 

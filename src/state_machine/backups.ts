@@ -6,10 +6,12 @@
  */
 import { OperatingError } from "../base/errors.ts";
 import type { Backup, BackupRequest, LoadSource } from "../command/request.ts";
+import type { Clock } from "../os/clock.ts";
 import { fileBytes } from "../os/deno_disk_room.ts";
 import type { FileReserve } from "../os/deno_file_reserve.ts";
 import { joinPath } from "../os/file_system.ts";
 import { askThread, type FailedReply } from "./ask_thread.ts";
+import { BackupDownloads } from "./backup_downloads.ts";
 import { assertBackupRoom } from "./backup_room.ts";
 import type { BackupJob, BackupReply } from "./backup_worker.ts";
 import type { CopiedState } from "./copy_thread.ts";
@@ -28,21 +30,25 @@ const FILE_NAME = "db.sqlite";
 export class Backups {
   readonly #files: FileReserve;
   readonly #copy: (path: string) => Promise<CopiedState>;
+  readonly #downloads: BackupDownloads;
   #lastNumber = 0;
   /** Each kind has places of its own: who loads what takes long keeps nobody from a backup. */
   readonly #inFlight = { "back up": 0, load: 0 };
 
   constructor(options: {
+    readonly clock: Clock;
     readonly files: FileReserve;
     /** Copies the live file as it is by then to a file that is not there yet. */
     readonly copy: (path: string) => Promise<CopiedState>;
   }) {
     this.#files = options.files;
     this.#copy = options.copy;
+    this.#downloads = new BackupDownloads(options.clock);
   }
 
   /** @throws {OperatingError} `overloaded`, `disk_full`, `bad_request`; nothing is left behind then. */
   async make(live: LiveState, request: BackupRequest): Promise<Backup> {
+    if (this.#inFlight["back up"] >= BACKUPS_AT_ONCE_MAX) await this.#downloads.endStalled();
     const { folder, end } = this.#begin("back up", live);
     try {
       const copyBytes = fileBytes(live.path) + fileBytes(`${live.path}-wal`);
@@ -55,7 +61,7 @@ export class Backups {
       const made = await this.#onThread<BackupReply>(worker, job);
       const sizeBytes = fileBytes(made.path);
       const open = (): ReadableStream<Uint8Array> => fileStream(made.path, end);
-      const content = this.#files.lend(open, () => Promise.resolve());
+      const content = this.#downloads.watch(this.#files.lend(open, () => Promise.resolve()));
       return { content, sizeBytes, stateIndex: index };
     } catch (error) {
       await end();

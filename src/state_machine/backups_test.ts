@@ -4,9 +4,10 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { existsSync, readdirSync } from "node:fs";
 import type { BackupRequest } from "../command/request.ts";
+import { DenoClock } from "../os/deno_clock.ts";
 import { Connection } from "../sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../sqlite/testing.ts";
-import { BACKUPS_AT_ONCE_MAX } from "./limits.ts";
+import { BACKUP_GIVES_WAY_MS, BACKUPS_AT_ONCE_MAX } from "./limits.ts";
 import type { StateMachine } from "./state_machine.ts";
 import { generationPath } from "./state_folders.ts";
 import { entry, openNode } from "./testing.ts";
@@ -136,6 +137,26 @@ Deno.test("Backups that nobody reads any more leave nothing behind, and too many
   deepStrictEqual(leftOvers(folder), []);
   await write(machine, "CREATE VIRTUAL TABLE bare USING fts5(a, content='')");
   await rejects(machine.backup({ ...PLAIN, format: "sql" }), { code: "bad_request" });
+  deepStrictEqual(leftOvers(folder), []);
+  await machine.close();
+});
+
+Deno.test("The backup that has stalled longest gives way to one more, and does not look complete", async () => {
+  using folder = new TemporaryFolder();
+  const clock = new DenoClock();
+  const machine = await openNode(folder.file("a"), "ram", 1, clock);
+  await write(machine, "CREATE TABLE t(a)");
+  const readers: ReadableStreamDefaultReader<Uint8Array>[] = [];
+  while (readers.length < BACKUPS_AT_ONCE_MAX) {
+    readers.push((await machine.backup(PLAIN)).content.getReader());
+  }
+  const [reading, stalled, ...others] = readers;
+  ok(reading !== undefined && stalled !== undefined);
+  clock.monotonicMs = () => performance.now() + BACKUP_GIVES_WAY_MS;
+  await reading.read();
+  deepStrictEqual(lookInto(folder, await bytesOf(machine, {})), []);
+  await rejects(stalled.read(), { code: "overloaded" });
+  for (const reader of [reading, ...others]) while (!(await reader.read()).done);
   deepStrictEqual(leftOvers(folder), []);
   await machine.close();
 });

@@ -222,6 +222,9 @@ export const SCAN_ATTEMPTS_MAX = 4;
 /** Backups that are made, or sent to their clients, at once, and as many loads; one more is refused. */
 export const BACKUPS_AT_ONCE_MAX = 4;
 
+/** A backup whose client has taken nothing for so long leaves its place to one that would be refused. */
+export const BACKUP_GIVES_WAY_MS = 30_000;
+
 /** What a backup leaves free on its disk, where log and database have to go on; on a small disk this share of it. */
 export const BACKUP_LEAVES_BYTES = 256 * 1024 * 1024;
 export const BACKUP_LEAVES_SHARE = 1 / 8;

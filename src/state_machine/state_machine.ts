@@ -109,7 +109,7 @@ export class StateMachine implements StateMachinePort {
     this.#files = options.files;
     const copy = (path: string): Promise<CopiedState> =>
       this.#copy({ to: "file", path, isDurable: false });
-    this.#backups = new Backups({ files: options.files, copy });
+    this.#backups = new Backups({ clock: options.clock, files: options.files, copy });
     this.#live = options.live;
     this.#threads = threads;
     if (hasRowDigest(options.live.library)) {

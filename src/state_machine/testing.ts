@@ -283,6 +283,7 @@ export async function openNode(
   folder: string,
   mode: "ram" | "disk",
   generation = 1,
+  clock = new DenoClock(),
 ): Promise<StateMachine> {
   const dataDirectory = join(folder, "data");
   const ramDirectory = join(folder, "ram");
@@ -298,7 +299,7 @@ export async function openNode(
     readers: 1,
     foreignKeys: false,
     sqliteLibrary: undefined,
-    clock: new DenoClock(),
+    clock,
     logger: new Logger({
       level: "ERROR",
       format: "text",
