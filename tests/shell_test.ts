@@ -231,6 +231,14 @@ Deno.test("dust shell ends at a line that is not UTF-8: it would store another t
   deepStrictEqual(server.requests, ["GET /status", "POST /db/request"]);
 });
 
+Deno.test("dust shell runs no DELETE without the WHERE that follows an empty line or a comment", async () => {
+  const sent: string[] = [];
+  await using server = startListener(sent);
+  const statements = ["DELETE FROM t\n\nWHERE a;", "DELETE FROM t\n-- WHERE a;\nWHERE b;"];
+  await runShell(["-p", server.port], statements);
+  deepStrictEqual(sent, statements.map((sql) => JSON.stringify([sql])));
+});
+
 Deno.test("dust shell stops at .exit, and prints no prompt into a pipe", async () => {
   await using server = startServer(() => new Response(TABLE));
   const { code, stdout } = await runShell(["-p", server.port], [".exit", "SELECT 1"]);

@@ -10,7 +10,13 @@ import { checkRestorable, restoreParts } from "../state_machine/restore_parts.ts
 import { formatExactJson, isJsonObject, type Json, memberOf, plainText } from "./exact_json.ts";
 import { RESULT_MODES } from "./result_text.ts";
 import { saveFile } from "./saved_file.ts";
-import { decodeSql, SHELL_LEVELS, ShellError, type ShellSession } from "./shell_session.ts";
+import {
+  decodeSql,
+  SHELL_LEVELS,
+  ShellError,
+  ShellPermissionError,
+  type ShellSession,
+} from "./shell_session.ts";
 import { formatTree } from "./tree_text.ts";
 
 /** A command's arguments as they were typed, without the blanks around them; "" for none. */
@@ -263,10 +269,17 @@ async function dump(session: ShellSession, argument: string): Promise<void> {
 
 /** A node leaves out what it does not know: the rest of a file's name that has a blank in it gave an empty dump. */
 async function requireTables(session: ShellSession, names: readonly string[]): Promise<void> {
-  const { rows } = await session.query("SELECT name FROM sqlite_master WHERE type='table'");
-  const known = new Set(rows.map(([name]) => plainText(name)));
-  const missing = names.map((name) => name.trim()).find((name) => name !== "" && !known.has(name));
-  if (missing !== undefined) throw new ShellError(`no such table: ${missing}`);
+  try {
+    const { rows } = await session.query("SELECT name FROM sqlite_master WHERE type='table'");
+    const known = new Set(rows.map(([name]) => plainText(name)));
+    const missing = names.map((name) => name.trim()).find((name) =>
+      name !== "" && !known.has(name)
+    );
+    if (missing !== undefined) throw new ShellError(`no such table: ${missing}`);
+  } catch (error) {
+    // A user for backups need not be one who may query.
+    if (!(error instanceof ShellPermissionError)) throw error;
+  }
 }
 
 /** The file is there once it is whole. */

@@ -214,8 +214,8 @@ function shellHelp(): string {
   return `Usage: dust shell [options]
 
 An SQL shell on a running node. DUST_HOST (or RQLITE_HOST), such as //db1:4001, names the node when
-no option does. A line that is a whole statement runs without a semicolon too; others go on in the
-next line.
+no option does. A line that is a whole statement runs without a semicolon too, unless a line comes
+with it that begins no other; the rest go on in the next line.
 
 ${formatFlags(SHELL_FLAGS)}  --help                                Print this text
 `;

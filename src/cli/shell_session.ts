@@ -40,6 +40,9 @@ export class ShellError extends Error {
   override readonly name = "ShellError";
 }
 
+/** The node does not let this user do it. */
+export class ShellPermissionError extends ShellError {}
+
 /**
  * SQL as it was written: a decoder puts U+FFFD in the place of other bytes, and that would be stored.
  * @throws {ShellError} when it is not UTF-8.
@@ -59,8 +62,8 @@ export type DotCommandRunner = (session: ShellSession, line: string) => Promise<
 /** What SQLite says of a statement that lacks its end; nothing of it has happened then. */
 const INCOMPLETE = "incomplete input";
 
-/** Alone they do nothing: each request is a transaction of its own. */
-const TRANSACTION_CONTROL = /^(begin|commit|end|rollback|savepoint|release)\b[^;]*;?$/i;
+/** How much of a line or an answer a message quotes. */
+const QUOTED_CHARACTERS_MAX = 200;
 
 /** State and printing of one shell. */
 export class ShellSession {
@@ -123,7 +126,7 @@ export class ShellSession {
     if (!statement.isDone(following)) return;
     this.#unfinished = undefined;
     if (statement.isEmpty) return;
-    const control = TRANSACTION_CONTROL.exec(statement.text)?.[1];
+    const control = statement.transactionControl;
     if (control !== undefined) return this.#printNoTransaction(control);
     const result = await this.#execute(statement.text);
     const isIncomplete = memberOf(result, "error") === INCOMPLETE && !statement.hasEnds;
@@ -133,7 +136,10 @@ export class ShellSession {
 
   /** No line comes any more: a statement without its end is not run, as it may mean another one. */
   endStatement(): void {
-    if (this.#unfinished?.isEmpty === false) this.print(`Error: ${INCOMPLETE}\n`);
+    if (this.#unfinished?.isEmpty === false) {
+      const [line] = this.#unfinished.text.slice(0, QUOTED_CHARACTERS_MAX).split("\n");
+      this.print(`Error: ${INCOMPLETE}; nothing was run from this line on: ${line}\n`);
+    }
     this.dropStatement();
   }
 
@@ -161,7 +167,8 @@ export class ShellSession {
     const answer = await this.client.send(request);
     if (answer.status >= 200 && answer.status < 300) return answer;
     const text = answer.text.trim();
-    throw new ShellError(`status ${answer.status}${text === "" ? "" : `: ${text}`}`);
+    const message = `status ${answer.status}${text === "" ? "" : `: ${text}`}`;
+    throw answer.status === 401 ? new ShellPermissionError(message) : new ShellError(message);
   }
 
   /** As `fetch`, the body parsed. @throws {ShellError} when it is not JSON. */
@@ -245,7 +252,9 @@ function parseAnswer(text: string): Json {
     return parseExactJson(text);
   } catch (error) {
     if (error instanceof SyntaxError) {
-      throw new ShellError(`answer is not JSON: ${text.slice(0, 200)}`, { cause: error });
+      throw new ShellError(`answer is not JSON: ${text.slice(0, QUOTED_CHARACTERS_MAX)}`, {
+        cause: error,
+      });
     }
     throw error;
   }

@@ -121,13 +121,16 @@ Deno.test("runLine() keeps lines until the node takes them for a whole statement
   ]);
   printed();
   session.endStatement();
-  strictEqual(printed(), "Error: incomplete input\n");
+  strictEqual(printed(), "Error: incomplete input; nothing was run from this line on: SELECT\n");
   ok(!session.isInStatement);
 });
 
 Deno.test("runLine() says that a line alone begins, ends or takes back no transaction", async () => {
   const { session, sent, printed } = script('{"results":[{}]}');
-  for (const line of ["BEGIN", "begin immediate;", "ROLLBACK;", "END", "SAVEPOINT a;"]) {
+  const commented = ["BEGIN; -- all; or nothing", "/* undo */ ROLLBACK;;"];
+  for (
+    const line of ["BEGIN", "begin immediate;", "ROLLBACK;", "END", "SAVEPOINT a;", ...commented]
+  ) {
     await session.runLine(line);
     match(printed(), /^Error: [A-Z]+ does nothing alone/, line);
   }
@@ -319,5 +322,17 @@ Deno.test(".backup, .dump, .restore, .boot, .read and .output use files", async 
     strictEqual(sent.at(-1), 'POST db/request?level=weak ["SELECT 2"]');
   } finally {
     await Deno.remove(folder, { recursive: true });
+  }
+});
+
+Deno.test(".dump of some tables needs no permission to query", async () => {
+  const file = await Deno.makeTempFile();
+  try {
+    const { session, printed } = script([401, ""], "CREATE TABLE t(a);");
+    await session.runLine(`.dump ${file} t`);
+    strictEqual(printed(), "SQL text file written successfully\n");
+    strictEqual(await Deno.readTextFile(file), "CREATE TABLE t(a);");
+  } finally {
+    await Deno.remove(file);
   }
 });

@@ -13,14 +13,17 @@ const CLOSING: ReadonlyMap<string, string> = new Map([
   ["[", "]"],
   ["/*", "*/"],
 ]);
-const TOKEN = /--.*|\/\*|['"`[;]|[\w$\u0080-\uffff]+|[^\s\w]/g;
+/** Before a word, a byte order mark is a blank, as it is to SQLite. */
+const TOKEN = /--.*|\/\*|['"`[;]|(?!\ufeff)[\w$\u0080-\uffff]+|[^\s\w]/g;
 const TRIGGER = /^(explain (query plan )?)?create (temp |temporary )?trigger /;
+const TRANSACTION_CONTROL = /^(begin|commit|end|rollback|savepoint|release)$/;
 /** Words at the beginning that tell a trigger from other statements. */
 const FIRST_WORDS_MAX = 6;
 
 /** Lines that do not go on with a statement: they begin one, or are for the shell. */
 const BEGINS_ANEW =
   /^\s*(?:\.[a-z]|(?:alter|analyze|attach|begin|commit|create|delete|detach|drop|end|exit|explain|insert|pragma|quit|reindex|release|replace|rollback|savepoint|select|update|vacuum|with)\b)/i;
+const LEADING_COMMENTS = /\s*\/\*.*?\*\//gy;
 
 /** Takes lines until `isDone`. */
 export class ShellStatement {
@@ -33,6 +36,8 @@ export class ShellStatement {
   /** The last two tokens: a trigger ends with `; END`. */
   #last: readonly [string, string] = ["", ""];
   #endCount = 0;
+  /** The first word of each statement in it, in lower case. */
+  readonly #keywords: string[] = [];
 
   /** With its lines as they came. */
   get text(): string {
@@ -47,6 +52,12 @@ export class ShellStatement {
   /** Whether a semicolon has ended a part of it, which must not run twice. */
   get hasEnds(): boolean {
     return this.#endCount > 0;
+  }
+
+  /** Its first word, if it is nothing but one BEGIN, COMMIT or the like. */
+  get transactionControl(): string | undefined {
+    const [keyword = ""] = this.#keywords;
+    return this.#keywords.length === 1 && TRANSACTION_CONTROL.test(keyword) ? keyword : undefined;
   }
 
   add(line: string): void {
@@ -73,7 +84,7 @@ export class ShellStatement {
     const [before, last] = this.#last;
     if (this.isEmpty || (last === ";" && this.#firstWords === "")) return true;
     if (this.#isTrigger() && !(before === ";" && last === "end")) return false;
-    return following === undefined || BEGINS_ANEW.test(following);
+    return following === undefined || BEGINS_ANEW.test(following.replace(LEADING_COMMENTS, ""));
   }
 
   #take(token: string): void {
@@ -89,6 +100,7 @@ export class ShellStatement {
       this.#firstWords = "";
       this.#firstWordCount = 0;
     } else if (this.#firstWordCount < FIRST_WORDS_MAX) {
+      if (this.#firstWordCount === 0) this.#keywords.push(word);
       this.#firstWords += `${word} `;
       this.#firstWordCount += 1;
     }

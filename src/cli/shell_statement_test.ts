@@ -27,6 +27,9 @@ Deno.test("isDone() takes lines without a semicolon for statements, unless the n
     ]);
   }
   deepStrictEqual(split("SELECT 1\n.mode csv"), ["SELECT 1", ".mode csv"]);
+  deepStrictEqual(split("SELECT 1\n/* a */ /**/SELECT 2"), ["SELECT 1", "/* a */ /**/SELECT 2"]);
+  const one = "DELETE FROM t\n/* a */ WHERE a IN (/* b */ SELECT 1)";
+  deepStrictEqual(split(one), [one]);
 });
 
 Deno.test("isDone() looks into no text, name or comment", () => {
@@ -53,6 +56,7 @@ Deno.test("isDone() runs no statement out of a trigger", () => {
     const trigger = `${begin} x AFTER INSERT ON t\nBEGIN\n  ${body}\nEND`;
     deepStrictEqual(split(`${trigger};\nSELECT 1;`), [`${trigger};`, "SELECT 1;"]);
     deepStrictEqual(split(`${trigger}\nSELECT 1;`), [trigger, "SELECT 1;"]);
+    deepStrictEqual(split(`\ufeff${trigger}`), [trigger]);
   }
   const oneLine = "CREATE TRIGGER x AFTER INSERT ON t BEGIN DELETE FROM u; END";
   deepStrictEqual(split(`${oneLine}\n${oneLine};`), [oneLine, `${oneLine};`]);
