@@ -144,19 +144,43 @@ Deno.test("dust shell sends a write once, though its connection ends before the 
   await accepting;
 });
 
-Deno.test("dust shell reads a statement to its end, and answers a line alone", async () => {
+Deno.test("dust shell waits for the WHERE of a slow pipe, and answers at a semicolon", async () => {
   const bodies: string[] = [];
   await using server = startListener(bodies);
   const child = spawnShell(["-p", server.port]);
   const [writer, reader] = [child.stdin.getWriter(), child.stdout.getReader()];
-  await writer.write(new TextEncoder().encode("DELETE FROM t\nWHERE a = 1\n"));
+  await writer.write(new TextEncoder().encode("SELECT 1;\nDELETE FROM t\n"));
   // The pipe stays open: a program may want this before it writes on.
   ok((await reader.read()).value);
-  await writer.write(new TextEncoder().encode("SELECT 1"));
+  await new Promise((resolve) => setTimeout(resolve, 500));
+  await writer.write(new TextEncoder().encode("WHERE a = 1\nSELECT 2"));
   await writer.close();
   reader.releaseLock();
   strictEqual((await child.output()).code, 0);
-  deepStrictEqual(bodies, ['["DELETE FROM t\\nWHERE a = 1"]', '["SELECT 1"]']);
+  deepStrictEqual(bodies, ['["SELECT 1;"]', '["DELETE FROM t\\nWHERE a = 1"]', '["SELECT 2"]']);
+});
+
+Deno.test("dust shell --bail runs nothing behind a line that fails, and exits with 1", async () => {
+  using folder = new TemporaryFolder();
+  const file = folder.file("script.sql");
+  Deno.writeTextFileSync(file, "SELECT wrong;\nSELECT 2;\n");
+  const cases = [
+    { lines: ["SELECT 1;", "SELECT 2;"], code: 0, sentCount: 2 },
+    { lines: ["SELECT wrong;", "SELECT 2;"], code: 1, sentCount: 1 },
+    { lines: [`.read ${file}`, "SELECT 3;"], code: 1, sentCount: 1 },
+    { lines: [".nonsense", "SELECT 2;"], code: 1, sentCount: 0 },
+    { lines: ["BEGIN;", "SELECT 2;"], code: 1, sentCount: 0 },
+    { lines: ["SELECT 'no end"], code: 1, sentCount: 0 },
+  ];
+  for (const { lines, ...expected } of cases) {
+    await using server = startServer(async (request) => {
+      const isWrong = (await request.text()).includes("wrong");
+      return new Response(isWrong ? '{"results":[{"error":"no such column"}]}' : TABLE);
+    });
+    const { code } = await runShell(["-p", server.port, "--bail"], lines);
+    const sentCount = server.requests.filter((each) => each.startsWith("POST")).length;
+    deepStrictEqual({ code, sentCount }, expected, lines[0]);
+  }
 });
 
 /** Runs the shell at a narrow terminal of its own, and types one of `inputs` whenever it offers to. */

@@ -1,7 +1,7 @@
 /**
  * `dust shell`: composition of the shell, and its loop. With a terminal it shows who it talks to, a
  * prompt, and how long a statement has been running; without one it runs the lines of standard input
- * in order and prints results only, exit status 0.
+ * in order and prints results only. As with rqlite's, lines that fail leave the exit status 0, unless `--bail` is given.
  */
 import { print } from "./print.ts";
 import { processVersion } from "./version.ts";
@@ -54,6 +54,7 @@ async function runShell(
   const session = new ShellSession({
     client,
     runDotCommand,
+    bails: options.bails,
     output: {
       print: (text) => {
         progress?.stop();
@@ -66,7 +67,7 @@ async function runShell(
   if (!isTerminal) {
     try {
       await readLines({ session, lines: new PipeLines(Deno.stdin.readable), progress });
-      return 0;
+      return session.hasBailed ? 1 : 0;
     } catch (error) {
       if (!(error instanceof ShellError)) throw error;
       return print(Deno.stderr, `ERR! ${error.message}\n`, 1);
@@ -82,7 +83,7 @@ async function runShell(
   });
   const typed = await readLines({ session, lines, progress });
   writeHistory(path, { lines: [...history, ...typed], linesMax: options.historyLinesMax });
-  return print(Deno.stdout, "bye~\n");
+  return print(Deno.stdout, "bye~\n", session.hasBailed ? 1 : 0);
 }
 
 /** @returns the lines that were run. */

@@ -395,7 +395,10 @@ async function readFile(session: ShellSession, file: string): Promise<void> {
   const text = decodeSql(withFile(file, () => Deno.readFileSync(file)), file);
   const lines = text.split(/\r?\n/);
   try {
-    for (const [at, line] of lines.entries()) await session.runSqlLine(line, lines[at + 1]);
+    for (const [at, line] of lines.entries()) {
+      await session.runSqlLine(line, lines[at + 1]);
+      if (session.hasBailed) return;
+    }
     session.endStatement();
   } finally {
     session.dropStatement();

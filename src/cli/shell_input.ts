@@ -7,14 +7,14 @@ import process from "node:process";
 import { createInterface, type Interface } from "node:readline";
 import { decodeSql } from "./shell_session.ts";
 
-/** How long the line after one may take that comes with it, as when they were pasted. */
+/** At a terminal: how long the line after one may take that was pasted with it. */
 const FOLLOWING_MS = 50;
 
 /** Gives lines; used by one reader. */
 export interface LineSource {
   /** The next line without its end, or undefined when there is none; null when Ctrl-C came instead. */
   next(prompt: string): Promise<string | undefined | null>;
-  /** The beginning of what `next` will give, where it is there already. */
+  /** The beginning of what `next` will give, if anything belongs behind the last line. */
   following(): Promise<string | undefined>;
   close(): void;
 }
@@ -25,7 +25,6 @@ export class PipeLines implements LineSource {
   /** A character for each byte: only whole lines are decoded. */
   #rest = "";
   #ended = false;
-  #reading: Promise<void> | undefined;
 
   constructor(input: ReadableStream<Uint8Array<ArrayBuffer>>) {
     this.#reader = input.getReader();
@@ -49,31 +48,20 @@ export class PipeLines implements LineSource {
     }
   }
 
-  /** Does not wait for long: whoever writes may want an answer before the next line. */
+  /** Waits for it: what a script does must not depend on how fast it comes. */
   async following(): Promise<string | undefined> {
-    const isThere = (): boolean => this.#ended || this.#rest.includes("\n");
-    let timer: ReturnType<typeof setTimeout> | undefined;
-    const late = new Promise<"late">((resolve) => {
-      timer = setTimeout(() => resolve("late"), FOLLOWING_MS);
-    });
-    while (!isThere() && await Promise.race([this.#read(), late]) !== "late");
-    clearTimeout(timer);
-    return isThere() && this.#rest !== "" ? this.#rest.split("\n", 1)[0] : undefined;
+    while (!this.#ended && !this.#rest.includes("\n")) await this.#read();
+    return this.#rest === "" ? undefined : this.#rest.split("\n", 1)[0];
   }
 
   close(): void {
     this.#reader.releaseLock();
   }
 
-  /** One read at a time: the one that `following` did not wait for is that of `next`. */
-  #read(): Promise<void> {
-    this.#reading ??= (async () => {
-      const { done, value } = await this.#reader.read();
-      this.#reading = undefined;
-      if (done) this.#ended = true;
-      else this.#rest += Buffer.from(value).toString("latin1");
-    })();
-    return this.#reading;
+  async #read(): Promise<void> {
+    const { done, value } = await this.#reader.read();
+    if (done) this.#ended = true;
+    else this.#rest += Buffer.from(value).toString("latin1");
   }
 }
 

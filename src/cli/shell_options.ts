@@ -82,6 +82,10 @@ const SHELL_FLAGS = {
     meaning: "No certificate verification (not available yet)",
     aliases: ["i"],
   }),
+  "bail": switchFlag({
+    group: OTHER,
+    meaning: "Stop at the first line that fails, with exit status 1",
+  }),
   "version": switchFlag({ group: OTHER, meaning: "Print the version and exit", aliases: ["v"] }),
 } as const;
 
@@ -99,6 +103,8 @@ export interface ShellOptions {
   readonly caFile: string | undefined;
   readonly certificateFile: string | undefined;
   readonly keyFile: string | undefined;
+  /** Whether the first failure ends the shell. */
+  readonly bails: boolean;
   /** Lines of history to keep. */
   readonly historyLinesMax: number;
 }
@@ -204,6 +210,7 @@ function buildOptions(input: {
     caFile: values["ca-cert"] || undefined,
     certificateFile: values["client-cert"] || undefined,
     keyFile: values["client-key"] || undefined,
+    bails: values.bail,
     historyLinesMax: /^\d+$/.test(history)
       ? Math.min(Number(history), HISTORY_LINES_MAX)
       : HISTORY_LINES_DEFAULT,
@@ -214,8 +221,8 @@ function shellHelp(): string {
   return `Usage: dust shell [options]
 
 An SQL shell on a running node. DUST_HOST (or RQLITE_HOST), such as //db1:4001, names the node when
-no option does. A line that is a whole statement runs without a semicolon too, unless a line comes
-with it that begins no other; the rest go on in the next line.
+no option does. A line that is a whole statement runs without a semicolon too, unless the next line
+goes on with it. In a pipe that line is waited for: end a statement with ; to be answered at once.
 
 ${formatFlags(SHELL_FLAGS)}  --help                                Print this text
 `;

@@ -21,6 +21,7 @@ Deno.test("parseShellOptions() has rqlite's defaults", () => {
     caFile: undefined,
     certificateFile: undefined,
     keyFile: undefined,
+    bails: false,
     historyLinesMax: 100,
   });
 });

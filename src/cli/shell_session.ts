@@ -1,7 +1,7 @@
 /**
  * One session of the shell: its settings, and what a line means. A line is a dot command
  * (shell_commands.ts), `quit` or `exit`, or SQL for POST /db/request: a statement, or a part of one.
- * What a line leads to is printed; a failure is printed too and ends only that line.
+ * What a line leads to is printed; a failure is printed too and ends only that line, unless the session bails.
  */
 import { elementsOf, type Json, memberOf, parseExactJson, plainText } from "./exact_json.ts";
 import { formatTable, type ResultMode, type ResultTable, tableOf } from "./result_text.ts";
@@ -81,12 +81,17 @@ export class ShellSession {
   readonly #runDotCommand: DotCommandRunner;
   /** Lines that wait for the end of their statement; undefined between statements. */
   #unfinished: ShellStatement | undefined;
+  readonly #bails: boolean;
+  #hasFailed = false;
 
   constructor(options: {
     readonly client: ShellConnection;
     readonly output: ShellOutput;
     readonly runDotCommand: DotCommandRunner;
+    /** Whether nothing is run behind a line that has failed. */
+    readonly bails: boolean;
   }) {
+    this.#bails = options.bails;
     this.client = options.client;
     this.#output = options.output;
     this.#runDotCommand = options.runDotCommand;
@@ -95,6 +100,11 @@ export class ShellSession {
   /** Whether the next line goes on with a statement. */
   get isInStatement(): boolean {
     return this.#unfinished !== undefined;
+  }
+
+  /** Whether a failure has ended the session. */
+  get hasBailed(): boolean {
+    return this.#bails && this.#hasFailed;
   }
 
   /**
@@ -108,14 +118,14 @@ export class ShellSession {
       if (!this.isInStatement) {
         if (line === "") return true;
         if (/^(quit|exit)$/i.test(line)) return false;
-        if (line.startsWith(".")) return await this.#runDotCommand(this, line);
+        if (line.startsWith(".")) return await this.#runDotCommand(this, line) && !this.hasBailed;
       }
       await this.runSqlLine(input, following);
     } catch (error) {
       if (!(error instanceof ShellRequestError || error instanceof ShellError)) throw error;
-      this.print(`ERR! ${error.message}\n`);
+      this.#printFailure(`ERR! ${error.message}\n`);
     }
-    return true;
+    return !this.hasBailed;
   }
 
   /** As `runLine`, for SQL alone. */
@@ -138,7 +148,7 @@ export class ShellSession {
   endStatement(): void {
     if (this.#unfinished?.isEmpty === false) {
       const [line] = this.#unfinished.text.slice(0, QUOTED_CHARACTERS_MAX).split("\n");
-      this.print(`Error: ${INCOMPLETE}; nothing was run from this line on: ${line}\n`);
+      this.#printFailure(`Error: ${INCOMPLETE}; nothing was run from this line on: ${line}\n`);
     }
     this.dropStatement();
   }
@@ -193,9 +203,14 @@ export class ShellSession {
     this.printResult(formatTable(table, this.settings.mode));
   }
 
+  #printFailure(text: string): void {
+    this.#hasFailed = true;
+    this.print(text);
+  }
+
   /** What comes before or after it has happened, or will: the node would answer as if it had done it. */
   #printNoTransaction(control: string): void {
-    this.print(
+    this.#printFailure(
       `Error: ${control.toUpperCase()} does nothing alone, as each line is a transaction; ` +
         "for one of several statements write BEGIN; ...; COMMIT; in one line\n",
     );
@@ -212,10 +227,7 @@ export class ShellSession {
 
   #printResult(result: Json): void {
     const error = memberOf(result, "error");
-    if (error !== undefined) {
-      this.print(`Error: ${plainText(error)}\n`);
-      return;
-    }
+    if (error !== undefined) return this.#printFailure(`Error: ${plainText(error)}\n`);
     const seconds = this.settings.timer
       ? Number(plainText(memberOf(result, "time"))) || 0
       : undefined;

@@ -34,6 +34,7 @@ function script(...answers: (string | readonly [number, string] | Error)[]): Scr
   const session = new ShellSession({
     client: { address: "node:4001", send },
     runDotCommand,
+    bails: false,
     output: {
       print: (text) => void (output += text),
       appendFile: (path, text) => void files.set(path, (files.get(path) ?? "") + text),
