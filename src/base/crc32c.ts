@@ -4,37 +4,24 @@
  * Chained: `crc32c(b, crc32c(a))` equals `crc32c` of a followed by b.
  */
 
-const TABLES = makeTables();
+const LITTLE_ENDIAN = true;
+const SLICES = 8;
 
-function makeTables(): readonly Uint32Array[] {
-  const tables = Array.from({ length: 8 }, () => new Uint32Array(256));
-  const first = tables[0] as Uint32Array;
-  for (let byte = 0; byte < 256; byte++) {
-    let value = byte;
+/** From here on bytes are read by words: a view of them costs as much as it saves on so many. */
+const WORDWISE_BYTES_MIN = 128;
+
+/** 256 numbers for each slice: what a byte adds that has so many others behind it. */
+const TABLE = makeTable();
+
+function makeTable(): Int32Array {
+  const table = new Int32Array(SLICES * 256);
+  for (let at = 0; at < table.length; at++) {
+    let value = at < 256 ? at : table[at - 256] as number;
     for (let bit = 0; bit < 8; bit++) value = (value >>> 1) ^ ((value & 1) === 1 ? 0x82f63b78 : 0);
-    first[byte] = value;
+    table[at] = value;
   }
-  for (let slice = 1; slice < 8; slice++) {
-    const previous = tables[slice - 1] as Uint32Array;
-    const table = tables[slice] as Uint32Array;
-    for (let byte = 0; byte < 256; byte++) {
-      const value = previous[byte] as number;
-      table[byte] = (value >>> 8) ^ (first[value & 0xff] as number);
-    }
-  }
-  return tables;
+  return table;
 }
-
-const [T0, T1, T2, T3, T4, T5, T6, T7] = TABLES as [
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-];
 
 /**
  * Checksum of `bytes[from, to)`, continued from `seed` (0, or an earlier result).
@@ -43,15 +30,25 @@ const [T0, T1, T2, T3, T4, T5, T6, T7] = TABLES as [
 export function crc32c(bytes: Uint8Array, seed = 0, from = 0, to = bytes.length): number {
   let crc = ~seed;
   let at = from;
-  for (; at + 8 <= to; at += 8) {
-    const low = crc ^
-      ((bytes[at] as number) | (bytes[at + 1] as number) << 8 |
-        (bytes[at + 2] as number) << 16 | (bytes[at + 3] as number) << 24);
-    crc = (T7[low & 0xff] as number) ^ (T6[(low >>> 8) & 0xff] as number) ^
-      (T5[(low >>> 16) & 0xff] as number) ^ (T4[low >>> 24] as number) ^
-      (T3[bytes[at + 4] as number] as number) ^ (T2[bytes[at + 5] as number] as number) ^
-      (T1[bytes[at + 6] as number] as number) ^ (T0[bytes[at + 7] as number] as number);
+  if (to - from >= WORDWISE_BYTES_MIN) {
+    at = to - (to - from) % SLICES;
+    crc = addWords(crc, new DataView(bytes.buffer, bytes.byteOffset + from, at - from));
   }
-  for (; at < to; at++) crc = (crc >>> 8) ^ (T0[(crc ^ (bytes[at] as number)) & 0xff] as number);
+  for (; at < to; at++) crc = (crc >>> 8) ^ (TABLE[(crc ^ (bytes[at] as number)) & 0xff] as number);
   return ~crc >>> 0;
+}
+
+/** A function of its own: V8 optimizes a long loop while it runs, and began anew each time at the code behind it. */
+function addWords(before: number, words: DataView): number {
+  const { byteLength } = words;
+  let crc = before;
+  for (let at = 0; at < byteLength; at += SLICES) {
+    const low = crc ^ words.getInt32(at, LITTLE_ENDIAN);
+    const high = words.getInt32(at + 4, LITTLE_ENDIAN);
+    crc = (TABLE[0x700 | low & 0xff] as number) ^ (TABLE[0x600 | low >>> 8 & 0xff] as number) ^
+      (TABLE[0x500 | low >>> 16 & 0xff] as number) ^ (TABLE[0x400 | low >>> 24] as number) ^
+      (TABLE[0x300 | high & 0xff] as number) ^ (TABLE[0x200 | high >>> 8 & 0xff] as number) ^
+      (TABLE[0x100 | high >>> 16 & 0xff] as number) ^ (TABLE[high >>> 24] as number);
+  }
+  return crc;
 }

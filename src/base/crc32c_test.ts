@@ -1,4 +1,4 @@
-import { deepStrictEqual, strictEqual } from "node:assert/strict";
+import { strictEqual } from "node:assert/strict";
 import { crc32c } from "./crc32c.ts";
 
 Deno.test("crc32c() gives the check values of RFC 3720 B.4", () => {
@@ -9,10 +9,10 @@ Deno.test("crc32c() gives the check values of RFC 3720 B.4", () => {
 });
 
 Deno.test("crc32c() of two parts in a row is that of the whole, at every cut and offset", () => {
-  const bytes = Uint8Array.from({ length: 41 }, (_, i) => (i * 73 + 11) & 0xff);
-  const whole = crc32c(bytes);
-  const chained = bytes.map((_, cut) => cut).values().map((cut) =>
-    crc32c(bytes, crc32c(bytes, 0, 0, cut), cut)
-  ).toArray();
-  deepStrictEqual(chained, bytes.values().map(() => whole).toArray());
+  const bytes = Uint8Array.from({ length: 404 }, (_, i) => (i * 73 + 11) & 0xff).subarray(3);
+  // Byte by byte, as for the check values above.
+  const whole = bytes.reduce((crc, _, at) => crc32c(bytes, crc, at, at + 1), 0);
+  for (let cut = 0; cut <= bytes.length; cut++) {
+    strictEqual(crc32c(bytes, crc32c(bytes, 0, 0, cut), cut), whole, `cut at ${cut}`);
+  }
 });
