@@ -23,11 +23,12 @@ Deno.test("prepareNext() walks a string of statements by byte offsets", () => {
   deepStrictEqual(tails, [12, 32, text.sizeBytes]);
 });
 
-Deno.test("prepareNext() of a text without NUL at its end stops at the end", () => {
-  using db = openMemory();
-  const bytes = new TextEncoder().encode("SELECT 12345");
-  using statement = db.prepareNext(new SqlText(bytes.subarray(0, 9)), 0).statement;
-  deepStrictEqual(statement?.all(), [[12]]);
+Deno.test("SqlText is UTF-8 and one NUL, also of half a surrogate pair", () => {
+  for (const sql of ["", "SELECT 1", "ü€😀", "\ud83d", "a\ude00\ud83db"]) {
+    const { bytes, sizeBytes } = new SqlText(sql);
+    deepStrictEqual(bytes, new TextEncoder().encode(`${sql}\0`));
+    strictEqual(sizeBytes, bytes.length - 1);
+  }
 });
 
 Deno.test("prepareNext() reports the offset of the fault from the start of the text", () => {

@@ -3,6 +3,8 @@
  * So a string of many statements is encoded once, not copied again for each of them.
  * Invariant: holds no NUL itself, and is never modified.
  */
+import { Buffer } from "node:buffer";
+import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
 import { allocate } from "./library.ts";
 
@@ -17,19 +19,17 @@ export class SqlText {
   /** Where `bytes` begin. */
   readonly address: bigint;
 
-  /**
-   * @param sql A string, or UTF-8, which is copied.
-   * @throws {OperatingError} `bad_request` for a NUL, behind which SQLite would ignore all (fault S11).
-   */
-  constructor(sql: string | Uint8Array) {
-    const source = typeof sql === "string" ? encoder.encode(sql) : sql;
-    const nul = source.indexOf(0);
+  /** @throws {OperatingError} `bad_request` for a NUL, behind which SQLite would ignore all (fault S11). */
+  constructor(sql: string) {
+    const nul = sql.indexOf("\0");
     if (nul >= 0) {
-      throw new OperatingError("bad_request", `Cannot prepare SQL: it holds NUL at byte ${nul}`);
+      const at = Buffer.byteLength(sql.slice(0, nul));
+      throw new OperatingError("bad_request", `Cannot prepare SQL: it holds NUL at byte ${at}`);
     }
-    this.sizeBytes = source.length;
-    this.bytes = allocate(source.length + 1);
-    this.bytes.set(source);
+    this.sizeBytes = Buffer.byteLength(sql);
+    this.bytes = allocate(this.sizeBytes + 1);
+    const { written } = encoder.encodeInto(sql, this.bytes);
+    assert(written === this.sizeBytes, "SqlText: another size than was reckoned");
     this.address = Deno.UnsafePointer.value(Deno.UnsafePointer.of(this.bytes));
   }
 }

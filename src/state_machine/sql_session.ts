@@ -6,6 +6,7 @@
  * have made the table that this one needs.
  * Not here: what happens around a statement (entry_runner.ts in writes, query_runner.ts in reads).
  */
+import { Buffer } from "node:buffer";
 import { assert } from "../base/assert.ts";
 import { isCode } from "../base/errors.ts";
 import type { Connection } from "../sqlite/connection.ts";
@@ -254,6 +255,5 @@ export class SqlSession {
 
 function isRestEmpty(sql: string, tail: number): boolean {
   // The tail counts bytes.
-  const rest = new TextEncoder().encode(sql).subarray(tail);
-  return rest.length === 0 || isBlank(new TextDecoder().decode(rest));
+  return tail === Buffer.byteLength(sql) || isBlank(Buffer.from(sql).toString("utf8", tail));
 }
