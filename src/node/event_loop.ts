@@ -398,7 +398,7 @@ export class EventLoop {
     const isSmall = this.proposals.queuedBytes < BATCH_BYTES_MIN && !this.proposals.hasUrgent;
     if (isTick || !isSmall) return false;
     if (this.isAlone) return this.applyQueue.isBusy;
-    return this.#gathering.isBetterLater(this.proposals.queuedCount);
+    return this.#gathering.isBetterLater(this.proposals);
   }
 
   /** Whether nobody but one write needs this thread: no peer, no read, no other write. */

@@ -1,7 +1,7 @@
 /**
  * Writes on their way to the leader, many in one call: a call costs both nodes a millisecond of work, a write
- * in it next to nothing. At most FORWARD_CALLS_MAX calls are under way to a leader; what comes meanwhile goes into the
- * next. Answers come back together, one for each write, as JSON text:
+ * in it next to nothing. At most FORWARD_CALLS_MAX calls are under way to a leader, and none follows on a larger one
+ * before that is answered; what comes meanwhile goes into the next. Answers come back together, one for each write, as JSON text:
  *
  *   [{"results": "[...]", "index": 7}, {"code": "not_leader", "error": "..."}, ...]
  *
@@ -70,6 +70,7 @@ interface Lane {
   /** Those that are under way, by call. */
   readonly sent: Set<readonly Waiting[]>;
   readonly endWatch: () => void;
+  isPumpPlanned: boolean;
 }
 
 /** See the file's header. One per node. */
@@ -108,7 +109,13 @@ export class ForwardedWrites {
     if (lane.waiting.length >= FORWARDED_WRITES_MAX) refuseLate(lane, nowMs);
     lane.waiting.push({ ...write, deadlineMs: nowMs + write.timeoutMs, resolve, reject });
     // What else this turn brings goes along.
-    if (lane.waiting.length === 1) queueMicrotask(() => this.#pump(leader, lane));
+    if (isDue(lane) && !lane.isPumpPlanned) {
+      lane.isPumpPlanned = true;
+      queueMicrotask(() => {
+        lane.isPumpPlanned = false;
+        this.#pump(leader, lane);
+      });
+    }
     return promise;
   }
 
@@ -117,7 +124,7 @@ export class ForwardedWrites {
       onOther: () => this.#forget(leader, lane),
       onLook: (nowMs) => endLate(lane, nowMs),
     });
-    const lane: Lane = { waiting: [], sent: new Set(), endWatch };
+    const lane: Lane = { waiting: [], sent: new Set(), endWatch, isPumpPlanned: false };
     this.#lanes.set(leader, lane);
     return lane;
   }
@@ -138,7 +145,7 @@ export class ForwardedWrites {
 
   #pump(leader: NodeId, lane: Lane): void {
     refuseLate(lane, this.#clock.monotonicMs());
-    while (lane.sent.size < FORWARD_CALLS_MAX && lane.waiting.length > 0) {
+    while (isDue(lane)) {
       const batch = take(lane.waiting);
       lane.sent.add(batch);
       const call = this.#call(leader, batch).finally(() => {
@@ -177,6 +184,13 @@ export class ForwardedWrites {
       else resolve({ results: answer.results, raftIndex: answer.index });
     });
   }
+}
+
+/** Whether those that wait go now. */
+function isDue({ waiting, sent }: Lane): boolean {
+  if (waiting.length === 0 || sent.size >= FORWARD_CALLS_MAX) return false;
+  for (const call of sent) if (call.length > waiting.length) return false;
+  return true;
 }
 
 /** Refuses what has waited for its turn for too long. */

@@ -100,6 +100,27 @@ Deno.test("ForwardedWrites keeps few calls under way, and gathers meanwhile", as
   ]);
 });
 
+Deno.test("ForwardedWrites lets no call follow on a larger one before that is answered", async () => {
+  const { writes, calls } = setUp();
+  const sent = [send(writes, 1), send(writes, 2)];
+  const sizes = (): number[] => calls.map((call) => call.writes.length);
+  await turn();
+  sent.push(send(writes, 3));
+  await turn();
+  deepStrictEqual(sizes(), [2]);
+  sent.push(send(writes, 4));
+  await turn();
+  deepStrictEqual(sizes(), [2, 2]);
+  await answer(calls[0]);
+  sent.push(send(writes, 5));
+  await turn();
+  deepStrictEqual(sizes(), [2, 2]);
+  await answer(calls[1]);
+  deepStrictEqual(sizes(), [2, 2, 1]);
+  await answer(calls[2]);
+  await Promise.all(sent);
+});
+
 Deno.test("ForwardedWrites does not send what nobody waits for any more", async () => {
   const { writes, calls, clock } = setUp();
   const sent = [send(writes, 1)];

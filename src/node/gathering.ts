@@ -1,13 +1,28 @@
 /**
  * How long the leader of others lets writes gather before it proposes them. A batch costs each member a message, an fsync
- * and switches of threads, whatever its size. Clients that were answered together write again together, but the first of
- * them comes alone: it waits until there are as many as last time, or for GATHER_MS. Who writes one thing after another
- * waits for nobody.
+ * and switches of threads, whatever its size: as much as some twenty writes do.
+ *
+ * Clients that were answered together write again together, but the first of them comes alone: it waits until there are as
+ * many as last time, for GATHER_MS at most. And a batch does not follow at once on larger ones that are under way, which
+ * would split many clients into ever more groups: they end up in two, of which one is at the members while the other
+ * gathers. Who writes one thing after another waits for nobody.
  */
 import type { Clock, Timer } from "../os/clock.ts";
 
-/** The longest that a write waits for others. */
+/** How long writes wait for others at a time. */
 export const GATHER_MS = 2;
+
+/** Behind so many that are under way they may wait GATHER_MS once more, up to GATHER_MS_MAX: the members may be far away. */
+export const GATHER_WRITES_PER_WAIT = 4;
+export const GATHER_MS_MAX = 10;
+
+/** The writes that a leader has. */
+export interface WriteCounts {
+  /** Not proposed yet; at least 1. */
+  readonly queuedCount: number;
+  /** Proposed, and not answered yet. */
+  readonly placedCount: number;
+}
 
 /** See the file's header. One per node. */
 export class Gathering {
@@ -15,21 +30,21 @@ export class Gathering {
   readonly #onDue: () => void;
   #lastCount = 0;
   #timer: Timer | undefined;
-  /** They have waited as long as they may, and are not proposed yet. */
-  #isOver = false;
+  /** How long those that are queued have waited, in whole GATHER_MS. */
+  #waitedMs = 0;
 
-  /** `onDue` is called when writes that were to wait have waited long enough. */
+  /** `onDue` is called when writes that were to wait may have waited long enough. */
   constructor(clock: Clock, onDue: () => void) {
     this.#clock = clock;
     this.#onDue = onDue;
   }
 
-  /** Whether `count` writes, all that there are, should wait for more. */
-  isBetterLater(count: number): boolean {
-    if (this.#isOver || count >= this.#lastCount) return false;
+  /** Whether the queued writes should wait for more. To be asked again when some are added, or answered. */
+  isBetterLater(counts: WriteCounts): boolean {
+    if (this.#waitedMs >= this.#waitMsMax(counts)) return false;
     this.#timer ??= this.#clock.startTimer(GATHER_MS, () => {
       this.#timer = undefined;
-      this.#isOver = true;
+      this.#waitedMs += GATHER_MS;
       this.#onDue();
     });
     return true;
@@ -39,12 +54,17 @@ export class Gathering {
   onProposed(count: number): void {
     this.stop();
     this.#lastCount = count;
-    this.#isOver = false;
+    this.#waitedMs = 0;
   }
 
   /** No timer runs on. */
   stop(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
+  }
+
+  #waitMsMax({ queuedCount, placedCount }: WriteCounts): number {
+    if (queuedCount >= placedCount) return queuedCount >= this.#lastCount ? 0 : GATHER_MS;
+    return Math.min(Math.ceil(placedCount / GATHER_WRITES_PER_WAIT) * GATHER_MS, GATHER_MS_MAX);
   }
 }

@@ -60,7 +60,12 @@ export class Proposals {
     return this.#queue.length;
   }
 
-  /** Whether there are any. */
+  /** Writes that are in the log, and wait for their result. */
+  get placedCount(): number {
+    return this.#waiting.size;
+  }
+
+  /** Whether any wait for their turn. */
   get hasQueued(): boolean {
     return this.#queue.length > 0;
   }
