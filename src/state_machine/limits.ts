@@ -125,10 +125,14 @@ export const BUSY_TIMEOUT_MS = 5_000;
 export const BUSY_PAUSE_MS = 5;
 
 /**
- * How long the main thread may be on one short read, and begin more of them in a turn; characters of a request's body that
- * may be one, and what SQLite may take for it.
+ * For how long the main thread begins short reads in a turn: about what it has taken to receive each, within a bound. Point
+ * reads never take that long, however many clients send them; to pass some on would cost more than to run them.
  */
-export const SHORT_READS_MS_MAX = 1;
+export const SHORT_READS_MS_EACH = 0.05;
+export const SHORT_READS_MS_MAX = 10;
+
+/** How long it may be on one of them; characters of a request's body that may be one, and what SQLite may take for it. */
+export const SHORT_READ_MS_MAX = 1;
 export const SHORT_READ_CHARACTERS_MAX = 4096;
 export const SHORT_READ_MEMORY_BYTES = 1024 * 1024;
 

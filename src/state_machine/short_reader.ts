@@ -19,8 +19,10 @@ import {
   LONG_READS_KNOWN_MS,
   SHORT_READ_LOOKS,
   SHORT_READ_MEMORY_BYTES,
+  SHORT_READ_MS_MAX,
   SHORT_READ_SCHEMA_LOOKS,
   SHORT_READ_SCHEMA_MS_MAX,
+  SHORT_READS_MS_EACH,
   SHORT_READS_MS_MAX,
 } from "./limits.ts";
 import type { LiveState } from "./live_state.ts";
@@ -89,7 +91,7 @@ export class ShortReader {
     try {
       const { runner } = this.#opened ??= this.#open();
       return runner.shareSnapshot(() => {
-        const endMs = this.#clock.monotonicMs() + SHORT_READS_MS_MAX;
+        const endMs = this.#clock.monotonicMs() + turnMsOf(reads.length);
         const outcomes = reads.map((read) => this.#tryToRun(runner, read, endMs));
         this.#untilMs = Infinity;
         return outcomes;
@@ -159,7 +161,7 @@ export class ShortReader {
     const { body, transaction, format, timeoutMs } = request;
     const statements = parseStatements(body);
     if (this.#isLong(statements, nowMs)) return undefined;
-    this.#untilMs = nowMs + SHORT_READS_MS_MAX;
+    this.#untilMs = nowMs + SHORT_READ_MS_MAX;
     this.#freeLooks = SHORT_READ_LOOKS;
     this.#isEnded = false;
     let isWrite = false;
@@ -197,6 +199,11 @@ export class ShortReader {
       this.#opened?.session.cache.forget(sql);
     }
   }
+}
+
+/** For how long reads are begun in a turn that has so many. */
+function turnMsOf(count: number): number {
+  return Math.min(Math.max(SHORT_READ_MS_MAX, count * SHORT_READS_MS_EACH), SHORT_READS_MS_MAX);
 }
 
 /** The next start has to know that the file is no good. @throws {FatalError} if that is what the error says. */

@@ -148,6 +148,18 @@ Deno.test("ShortReads.query() leaves to others what takes long, and for a while 
   ok(await looksOf(ENDLESS) > 50);
 });
 
+Deno.test("ShortReads.query() has time for each of many quick reads in a turn, but not for any number", async () => {
+  using bench = new Bench();
+  const leftOf = async (count: number): Promise<number> => {
+    await Promise.all(Array.from({ length: count }, () => bench.query("SELECT a FROM t")));
+    return bench.left.splice(0).length;
+  };
+  strictEqual(await leftOf(200), 0);
+  ok(await leftOf(2000) >= 1000);
+  bench.clock.lookMs = 0.2;
+  ok(await leftOf(200) >= 150);
+});
+
 Deno.test("ShortReads.query() leaves to others what answers much, takes much memory, or is long itself", async () => {
   using bench = new Bench();
   const texts = [
