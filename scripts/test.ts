@@ -1,6 +1,6 @@
 /**
  * `deno task test`: everything that a commit must pass, in the order in which a failure is cheapest:
- * the pinned SQLite, format, lint, types, then all tests (unit tests beside the code, the tidy test,
+ * format, lint and types while the pinned SQLite is built, then all tests (unit tests beside the code, the tidy test,
  * the system tests in tests/). Ends with one line, `N passed, M failed`, and the matching exit status.
  * Arguments after `--` go to `deno test`, for example a folder.
  */
@@ -20,13 +20,11 @@ const COMPUTING_TESTS = [
   "tests/raft_data_test.ts",
   "tests/sim",
   "tests/sim_test.ts",
-  "tests/tidy_rules_test.ts",
-  "tests/tidy_test.ts",
 ];
 /** Those that wait for disks and for a tracer of system calls. */
 const DISK_TESTS = ["tests/crash", "tests/disk_full_test.ts"];
-/** Those that wait for a node to do what it does now and then. */
-const WAITING_TESTS = ["tests/scrubbing_test.ts"];
+/** Those that wait for a node to do what it does now and then, and the house rules: this group is the first to end. */
+const WAITING_TESTS = ["tests/scrubbing_test.ts", "tests/tidy_rules_test.ts", "tests/tidy_test.ts"];
 
 /** Run beside each other. Those of the first, most of which wait for nodes, go two files at a time. */
 const GROUPS: readonly (readonly string[])[] = [
@@ -40,17 +38,25 @@ const GROUPS: readonly (readonly string[])[] = [
   ["src", "scripts", ...COMPUTING_TESTS],
 ];
 
-const STEPS: readonly Step[] = [
-  { name: "pinned SQLite", args: ["run", "-A", "--no-prompt", "scripts/sqlite.ts"] },
+const BUILD: Step = {
+  name: "pinned SQLite",
+  args: ["run", "-A", "--no-prompt", "scripts/sqlite.ts"],
+};
+
+const CHECKS: readonly Step[] = [
   { name: "format", args: ["fmt", "--check", ...SOURCES] },
   { name: "lint", args: ["lint", ...SOURCES] },
   { name: "types", args: ["check", ...SOURCES] },
 ];
 
-/** Runs this Deno with `args`, output passed through. Returns the exit status. */
-async function runDeno(args: readonly string[]): Promise<number> {
-  const child = new Deno.Command(Deno.execPath(), { args: [...args], stdin: "null" }).spawn();
-  return (await child.status).code;
+/** Runs steps in their order, output passed through, up to one that fails. @returns what to say of that one. */
+async function runSteps(steps: readonly Step[]): Promise<string | undefined> {
+  for (const { name, args } of steps) {
+    const child = new Deno.Command(Deno.execPath(), { args: [...args], stdin: "null" }).spawn();
+    const { code } = await child.status;
+    if (code !== 0) return `${name}: failed with status ${code}`;
+  }
+  return undefined;
 }
 
 /** How one `deno test` ended. */
@@ -70,7 +76,7 @@ async function runTests(
     stdin: "null",
     stdout: "piped",
     stderr: "piped",
-    env: { NO_COLOR: "1", DENO_JOBS: "2" },
+    env: { NO_COLOR: "1", DENO_JOBS: "2", DENO_NO_UPDATE_CHECK: "1" },
   }).spawn();
   let tail = "";
   const read = async (stream: ReadableStream<Uint8Array>): Promise<void> => {
@@ -108,12 +114,11 @@ function write(bytes: Uint8Array): void {
 }
 
 async function main(args: readonly string[]): Promise<number> {
-  for (const step of STEPS) {
-    const code = await runDeno(step.args);
-    if (code !== 0) {
-      print(`\n${step.name}: failed with status ${code}\n0 passed, 1 failed\n`);
-      return 1;
-    }
+  const [unbuilt, unchecked] = await Promise.all([runSteps([BUILD]), runSteps(CHECKS)]);
+  const failure = unbuilt ?? unchecked;
+  if (failure !== undefined) {
+    print(`\n${failure}\n0 passed, 1 failed\n`);
+    return 1;
   }
   const targets = args.filter((argument) => argument !== "--");
   const outcomes = targets.length === 0 ? await runAllTests() : [await runTests(targets, write)];

@@ -75,7 +75,7 @@ export async function startNode(options: StartOptions = {}): Promise<TestNode> {
       ...(options.flags ?? []),
       dataDirectory,
     ],
-    env: { ...options.environment },
+    env: { DENO_NO_UPDATE_CHECK: "1", ...options.environment },
     stdin: "null",
     stdout: "null",
     stderr: "piped",
