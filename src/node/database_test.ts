@@ -223,6 +223,7 @@ Deno.test("Database.execute() sends what is promised again, by its name, however
         return present;
       },
       untilKnown,
+      untilOther: (_: number, timeoutMs: number) => clock.sleep(timeoutMs),
     },
   } as unknown as Node;
   const forwarding = new Forwarding({

@@ -17,7 +17,7 @@ import { ForwardingSession } from "./forwarding_session.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
 import type { Node } from "./node.ts";
 
-/** Pause before a request goes to the next leader. */
+/** Pause before a request goes to the same leader again; it ends when another one is known. */
 export const FORWARD_RETRY_MS = 20;
 
 /** But for `not_leader`, which the next leader may be asked about. */
@@ -238,7 +238,7 @@ export class Forwarding {
         else if (!isCode(error, "not_leader")) throw error;
         else if (attempt.local === undefined && this.#node.isLeader) throw error;
       }
-      await this.#clock.sleep(FORWARD_RETRY_MS);
+      await this.#node.leaderWaits.untilOther(leader, FORWARD_RETRY_MS);
     }
   }
 

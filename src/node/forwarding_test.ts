@@ -23,6 +23,7 @@ function follower(clock: Clock): Node {
     appliedIndex: 3,
     leaderWaits: {
       present: LEADER,
+      untilOther: (_: number, timeoutMs: number) => clock.sleep(timeoutMs),
       whileLeading: (_: number, watch: { readonly onLook: (nowMs: number) => void }) => {
         const look = (): Timer =>
           clock.startTimer(TICK_MS, () => {

@@ -32,16 +32,15 @@ export class LeaderWaits {
   async untilKnown(timeoutMs: number): Promise<NodeId> {
     const { present } = this;
     if (present !== undefined) return present;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const timer = this.#clock.startTimer(timeoutMs, resolve);
-    const endWait = this.#add(({ isKnown, isStopping }) => {
-      if (isKnown || isStopping) resolve();
-    });
-    await promise;
-    timer.cancel();
-    endWait();
+    await this.#until(({ isKnown, isStopping }) => isKnown || isStopping, timeoutMs);
     const { isKnown, leaderId } = this.#leadership();
     return isKnown ? leaderId : NOBODY;
+  }
+
+  /** Resolves once somebody other than `leader` can be asked, at the latest after `timeoutMs`. */
+  async untilOther(leader: NodeId, timeoutMs: number): Promise<void> {
+    const isOther = ({ isKnown, leaderId }: Leadership): boolean => isKnown && leaderId !== leader;
+    if (!isOther(this.#leadership())) await this.#until(isOther, timeoutMs);
   }
 
   /** Who can be asked now, or nobody does any more as the node stops; undefined while there is something to wait for. */
@@ -69,6 +68,17 @@ export class LeaderWaits {
     if (this.#waits.size === 0) return;
     const leadership = this.#leadership();
     for (const wait of this.#waits.items()) wait(leadership);
+  }
+
+  async #until(isOver: (leadership: Leadership) => boolean, timeoutMs: number): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = this.#clock.startTimer(timeoutMs, resolve);
+    const endWait = this.#add((leadership) => {
+      if (isOver(leadership)) resolve();
+    });
+    await promise;
+    timer.cancel();
+    endWait();
   }
 
   /** @returns what ends the wait. */

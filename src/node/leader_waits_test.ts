@@ -3,6 +3,7 @@ import { nodeId } from "../base/ids.ts";
 import { FakeClock } from "../os/fake_clock.ts";
 import { NOBODY } from "../raft/types.ts";
 import { type Leadership, LeaderWaits } from "./leader_waits.ts";
+import { settle } from "./testing.ts";
 
 const FOLLOWING = { leaderId: nodeId(2), isKnown: true, isStopping: false };
 const ALONE = { leaderId: NOBODY, isKnown: false, isStopping: false };
@@ -47,4 +48,26 @@ Deno.test("LeaderWaits.untilKnown() ends with a leader that can be asked, with i
   waits.look();
   strictEqual(await last, NOBODY);
   strictEqual(clock.timerCount, 0);
+});
+
+Deno.test("LeaderWaits.untilOther() ends when another one can be asked, or with its time", async () => {
+  const clock = new FakeClock();
+  let leadership: Leadership = FOLLOWING;
+  const waits = new LeaderWaits(clock, () => leadership);
+  let endedCount = 0;
+  const wait = async (timeoutMs: number): Promise<void> => {
+    await waits.untilOther(nodeId(2), timeoutMs);
+    endedCount += 1;
+  };
+  const [short, long] = [wait(10), wait(20)];
+  for (leadership of [FOLLOWING, ALONE]) waits.look();
+  await settle();
+  strictEqual(endedCount, 0);
+  clock.advance(10);
+  await short;
+  strictEqual(endedCount, 1);
+  leadership = { ...FOLLOWING, leaderId: nodeId(3) };
+  waits.look();
+  await Promise.all([long, wait(20)]);
+  strictEqual(endedCount, 3);
 });

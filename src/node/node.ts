@@ -238,7 +238,7 @@ export class Node {
   }
 
   /** Who waits for a leader. One that is this node counts only when it is ready, and not while it hands over (rule E5). */
-  get leaderWaits(): Pick<LeaderWaits, "present" | "untilKnown" | "whileLeading"> {
+  get leaderWaits(): Pick<LeaderWaits, "present" | "untilKnown" | "untilOther" | "whileLeading"> {
     return this.#leaderWaits;
   }
 
