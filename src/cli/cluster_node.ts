@@ -15,6 +15,7 @@ import type { Database } from "../node/database.ts";
 import { TICK_MS } from "../node/event_loop.ts";
 import { FullDisk } from "../node/full_disk.ts";
 import { type ForwardedWork, Forwarding, type LeaderCalls } from "../node/forwarding.ts";
+import { LeaderChanges } from "../node/leader_changes.ts";
 import { LeaderlessAlarm } from "../node/leaderless_alarm.ts";
 import { MemberAlarm, type SeenMember } from "../node/member_alarm.ts";
 import { LeaderWatch } from "../node/leader_watch.ts";
@@ -206,6 +207,15 @@ function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObser
     }),
     new TimeAlarm({ node, warn: options.onTimeAhead }),
     new FullDisk({ node, tell: (change) => tellRoom(change, options) }),
+    new LeaderChanges({
+      node,
+      clock: options.clock,
+      tell: ({ leaderId, leaderlessMs }) => {
+        // Who has just joined does not know the members yet.
+        const leader = node.loop.members.members.find((row) => row.nodeId === leaderId)?.name;
+        logger.info("Has a leader", { leader, term: node.loop.raft.term, leaderlessMs });
+      },
+    }),
     new LeaderlessAlarm({
       node,
       isRemoved,

@@ -20,6 +20,8 @@ interface Round {
   readonly gapMs: number;
   /** Between two acknowledgements, the longest time. */
   readonly silenceMs: number;
+  /** The longest that one of the other nodes knew of no leader. */
+  readonly leaderlessMs: number;
   /** Terms that began, the first election's among them. */
   readonly elections: number;
   readonly failedAtVictim: readonly string[];
@@ -46,6 +48,7 @@ export async function rounds(
     gaps: done.map(({ gapMs, elections }) => elections > 1 ? `${gapMs} (${elections})` : gapMs),
     gap: spread(done.map(({ gapMs }) => gapMs)),
     silence: spread(done.map(({ silenceMs }) => silenceMs)),
+    leaderless: spread(done.map(({ leaderlessMs }) => leaderlessMs)),
     acknowledged: writers.acknowledged,
     failedAtVictim: counted(done.flatMap(({ failedAtVictim }) => failedAtVictim)),
     failedElsewhere: counted(done.flatMap(({ failedElsewhere }) => failedElsewhere)),
@@ -61,6 +64,7 @@ async function strike(
   const victim = blow === "kill-follower" ? follower : leader;
   const [witness = victim] = cluster.others(victim);
   const termBefore = await raftFigure(witness, "term");
+  const logs = cluster.others(victim).map(({ node }) => ({ node, from: node.log().length }));
   writers.watch();
   const struckMs = performance.now();
   const ended = hit(victim, blow);
@@ -69,10 +73,15 @@ async function strike(
   await ended;
   const outcomes = writers.unwatch();
   const elections = (await raftFigure(witness, "term") ?? 0) - (termBefore ?? 0);
+  const told = logs.map(({ node, from }) => node.log().slice(from)).join("");
+  const leaderlessMs = Math.max(
+    0,
+    ...told.matchAll(/leaderlessMs=(\d+)/g).map(([, ms]) => Number(ms)),
+  );
   if (blow === "pause-leader") Deno.kill(victim.node.pid, "SIGCONT");
   else await cluster.restart(victim);
   await untilCaughtUp(victim, witness);
-  return { ...judge(outcomes, { victim, struckMs, first }), elections };
+  return { ...judge(outcomes, { victim, struckMs, first }), elections, leaderlessMs };
 }
 
 async function hit(victim: Member, blow: Blow): Promise<void> {
@@ -87,7 +96,7 @@ function judge(
     readonly struckMs: number;
     readonly first: number;
   },
-): Omit<Round, "elections"> {
+): Omit<Round, "elections" | "leaderlessMs"> {
   const failed = outcomes.filter(({ failure }) => failure !== undefined);
   const isAtVictim = ({ url }: Outcome): boolean => url === victim.node.url;
   const acknowledged = outcomes.filter(({ failure }) => failure === undefined);

@@ -6,7 +6,7 @@ import { execute, TestCluster } from "../cluster.ts";
 import { catchUp } from "./catch_up.ts";
 import { comparison } from "./comparison.ts";
 import { divergence } from "./divergence.ts";
-import { rounds } from "./failover.ts";
+import { type Blow, rounds } from "./failover.ts";
 import { large } from "./large.ts";
 import { purge } from "./purge.ts";
 
@@ -34,14 +34,14 @@ type Scenario = (cluster: TestCluster, words: readonly string[]) => Promise<obje
 const SCENARIOS: Readonly<
   Record<string, {
     readonly run: Scenario;
-    readonly flags?: string[];
+    readonly flags?: readonly string[];
     readonly flagsOf?: (number: number) => readonly string[];
   }>
 > = {
-  "kill-leader": { run: (cluster, words) => rounds(cluster, { blow: "kill-leader", words }) },
-  "pause-leader": { run: (cluster, words) => rounds(cluster, { blow: "pause-leader", words }) },
-  "stop-leader": { run: (cluster, words) => rounds(cluster, { blow: "stop-leader", words }) },
-  "kill-follower": { run: (cluster, words) => rounds(cluster, { blow: "kill-follower", words }) },
+  "kill-leader": failover("kill-leader"),
+  "pause-leader": failover("pause-leader"),
+  "stop-leader": failover("stop-leader"),
+  "kill-follower": failover("kill-follower"),
   "catch-up": { run: catchUp },
   divergence: { run: divergence, flagsOf: everyOtherOnDisk },
   "divergence-5": { run: divergence, flagsOf: everyOtherOnDisk },
@@ -49,6 +49,14 @@ const SCENARIOS: Readonly<
   large: { run: large, flags: ["--on-disk"] },
   purge: { run: purge },
 };
+
+/** Nodes tell of their leaders at level INFO. */
+function failover(blow: Blow): { readonly run: Scenario; readonly flags: readonly string[] } {
+  return {
+    run: (cluster, words) => rounds(cluster, { blow, words }),
+    flags: ["--raft-log-level", "INFO"],
+  };
+}
 
 async function main([name = "", ...words]: readonly string[]): Promise<number> {
   const scenario = SCENARIOS[name];
