@@ -179,7 +179,7 @@ Deno.test("dust shell --bail runs nothing behind a line that fails, and exits wi
     });
     const { code } = await runShell(["-p", server.port, "--bail"], lines);
     const sentCount = server.requests.filter((each) => each.startsWith("POST")).length;
-    deepStrictEqual({ code, sentCount }, expected, lines[0]);
+    deepStrictEqual({ code, sentCount }, expected, lines.join());
   }
 });
 
