@@ -391,13 +391,15 @@ export class EventLoop {
    * Whether to let more proposals gather. Each batch costs two thread switches and an fsync, whatever
    * its size, so on a node that is its own quorum a small one waits for those whose answers are on their
    * way, for a tick at most; a large one is synced meanwhile. What is waited for ends in a turn.
-   * With others a small one waits as `Gathering` says.
+   * Besides, and with others, a small one waits as `Gathering` says.
    */
   #isBetterLater({ isTick }: { readonly isTick: boolean }): boolean {
     if (this.appendQueue.isBusy) return true;
     const isSmall = this.proposals.queuedBytes < BATCH_BYTES_MIN && !this.proposals.hasUrgent;
     if (isTick || !isSmall) return false;
-    if (this.isAlone) return this.applyQueue.isBusy;
+    if (this.isAlone) {
+      return this.applyQueue.isBusy || this.#gathering.isTurnAwaited(this.proposals);
+    }
     return this.#gathering.isBetterLater(this.proposals);
   }
 

@@ -1,11 +1,13 @@
 /**
- * How long the leader of others lets writes gather before it proposes them. A batch costs each member a message, an fsync
+ * How long a leader lets writes gather before it proposes them. A batch costs each member a message, an fsync
  * and switches of threads, whatever its size: as much as some twenty writes do.
  *
  * Clients that were answered together write again together, but the first of them comes alone: it waits until there are as
  * many as last time, for GATHER_MS at most. And a batch does not follow at once on larger ones that are under way, which
  * would split many clients into ever more groups: they end up in two, of which one is at the members while the other
  * gathers. Who writes one thing after another waits for nobody.
+ *
+ * A node by itself answers in less than GATHER_MS, so there the first waits only for those that have come already.
  */
 import type { Clock, Timer } from "../os/clock.ts";
 
@@ -30,8 +32,8 @@ export class Gathering {
   readonly #onDue: () => void;
   #lastCount = 0;
   #timer: Timer | undefined;
-  /** How long those that are queued have waited, in whole GATHER_MS. */
-  #waitedMs = 0;
+  /** How often those that are queued have waited. */
+  #waitCount = 0;
 
   /** `onDue` is called when writes that were to wait may have waited long enough. */
   constructor(clock: Clock, onDue: () => void) {
@@ -41,12 +43,15 @@ export class Gathering {
 
   /** Whether the queued writes should wait for more. To be asked again when some are added, or answered. */
   isBetterLater(counts: WriteCounts): boolean {
-    if (this.#waitedMs >= this.#waitMsMax(counts)) return false;
-    this.#timer ??= this.#clock.startTimer(GATHER_MS, () => {
-      this.#timer = undefined;
-      this.#waitedMs += GATHER_MS;
-      this.#onDue();
-    });
+    if (this.#waitCount * GATHER_MS >= this.#waitMsMax(counts)) return false;
+    this.#timer ??= this.#clock.startTimer(GATHER_MS, this.#onWaited);
+    return true;
+  }
+
+  /** The same for a node by itself: whether they should wait until this thread has handled all that has come. */
+  isTurnAwaited({ queuedCount }: WriteCounts): boolean {
+    if (this.#waitCount > 0 || queuedCount >= this.#lastCount) return false;
+    this.#timer ??= this.#clock.atEndOfTurn(this.#onWaited);
     return true;
   }
 
@@ -54,7 +59,7 @@ export class Gathering {
   onProposed(count: number): void {
     this.stop();
     this.#lastCount = count;
-    this.#waitedMs = 0;
+    this.#waitCount = 0;
   }
 
   /** No timer runs on. */
@@ -62,6 +67,12 @@ export class Gathering {
     this.#timer?.cancel();
     this.#timer = undefined;
   }
+
+  readonly #onWaited = (): void => {
+    this.#timer = undefined;
+    this.#waitCount += 1;
+    this.#onDue();
+  };
 
   #waitMsMax({ queuedCount, placedCount }: WriteCounts): number {
     if (queuedCount >= placedCount) return queuedCount >= this.#lastCount ? 0 : GATHER_MS;

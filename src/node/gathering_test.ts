@@ -66,3 +66,17 @@ Deno.test("Gathering: where members are far away writes wait little behind few, 
   strictEqual(waitedMs(GATHER_WRITES_PER_WAIT + 1), 2 * GATHER_MS);
   strictEqual(waitedMs(10_000), GATHER_MS_MAX);
 });
+
+Deno.test("Gathering: on a node by itself the first of many waits for the end of the turn, and no time", async () => {
+  let due = 0;
+  const gathering = new Gathering(new FakeClock(), () => due++);
+  gathering.onProposed(3);
+  ok(gathering.isTurnAwaited(queued(1)));
+  ok(gathering.isTurnAwaited(queued(2)));
+  ok(!gathering.isTurnAwaited(queued(3)));
+  await Promise.resolve();
+  strictEqual(due, 1);
+  ok(!gathering.isTurnAwaited(queued(1)));
+  gathering.onProposed(1);
+  ok(!gathering.isTurnAwaited(queued(1)), "the others are gone");
+});

@@ -18,6 +18,8 @@ export interface Clock {
   wallMs(): number;
   /** Calls back once, not before `delayMs` (at least 0) have passed, never within this call. */
   startTimer(delayMs: number, callback: () => void): Timer;
+  /** Calls back once everything that has come to this thread is handled, and before anything new is looked for. */
+  atEndOfTurn(callback: () => void): Timer;
   /** Resolves after `delayMs`. @throws the signal's reason when it aborts first. */
   sleep(delayMs: number, signal?: AbortSignal): Promise<void>;
 }

@@ -2,6 +2,7 @@
  * The clock of the machine. Timers keep the process alive until they ran or were cancelled.
  * Delays past what setTimeout can hold (2^31 ms) are a bug, not cut silently.
  */
+import { clearImmediate, setImmediate } from "node:timers";
 import { assert } from "../base/assert.ts";
 import type { Clock, Timer } from "./clock.ts";
 
@@ -21,6 +22,11 @@ export class DenoClock implements Clock {
     assert(delayMs >= 0 && delayMs <= DELAY_MS_MAX, "DenoClock.startTimer: delay out of range");
     const id = setTimeout(callback, Math.ceil(delayMs));
     return { cancel: () => clearTimeout(id) };
+  }
+
+  atEndOfTurn(callback: () => void): Timer {
+    const id = setImmediate(callback);
+    return { cancel: () => clearImmediate(id) };
   }
 
   sleep(delayMs: number, signal?: AbortSignal): Promise<void> {

@@ -40,3 +40,13 @@ Deno.test("DenoClock.sleep() ends with its signal, before and during", async () 
   controller.abort(reason);
   await rejects(sleeping, reason);
 });
+
+Deno.test("DenoClock.atEndOfTurn() calls back behind what is due now, unless it is cancelled", async () => {
+  const clock = new DenoClock();
+  let order = "";
+  clock.atEndOfTurn(() => order += "cancelled ").cancel();
+  const ended = new Promise((resolve) => clock.atEndOfTurn(() => resolve(order += "end")));
+  await Promise.resolve();
+  order += "now ";
+  strictEqual(await ended, "now end");
+});

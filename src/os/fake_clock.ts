@@ -36,6 +36,19 @@ export class FakeClock implements Clock {
     };
   }
 
+  /** A turn is what the test does before it awaits anything. */
+  atEndOfTurn(callback: () => void): Timer {
+    let isCanceled = false;
+    queueMicrotask(() => {
+      if (!isCanceled) callback();
+    });
+    return {
+      cancel: () => {
+        isCanceled = true;
+      },
+    };
+  }
+
   sleep(delayMs: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.startTimer(delayMs, resolve);

@@ -13,7 +13,6 @@ import type { QueryRequest } from "../command/request.ts";
 import type { QueryOutcome } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
 import type { FileReserve } from "../os/deno_file_reserve.ts";
-import { atEndOfTurn } from "../os/deno_turn.ts";
 import { SHORT_READ_CHARACTERS_MAX } from "./limits.ts";
 import type { LiveState } from "./live_state.ts";
 import type { ReadGate } from "./read_gate.ts";
@@ -92,7 +91,10 @@ export class ShortReads {
   }
 
   #begin(): void {
-    if (this.#reader !== undefined) return atEndOfTurn(() => this.#runAll());
+    if (this.#reader !== undefined) {
+      this.#options.clock.atEndOfTurn(() => this.#runAll());
+      return;
+    }
     // Loaded with the first read: it takes some MB, and more time than a turn.
     const loading = import("./short_reader.ts").then(({ ShortReader }) => {
       if (!this.#isClosed) this.#reader ??= new ShortReader(this.#options);

@@ -55,6 +55,10 @@ export class SimClock implements Clock {
     };
   }
 
+  atEndOfTurn(callback: () => void): Timer {
+    return this.startTimer(0, callback);
+  }
+
   sleep(delayMs: number): Promise<void> {
     return new Promise((resolve) => {
       this.startTimer(delayMs, resolve);
