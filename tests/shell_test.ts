@@ -160,6 +160,25 @@ Deno.test("dust shell waits for the WHERE of a slow pipe, and answers at a semic
   deepStrictEqual(bodies, ['["SELECT 1;"]', '["DELETE FROM t\\nWHERE a = 1"]', '["SELECT 2"]']);
 });
 
+Deno.test("dust shell waits for no line behind a semicolon and its comment, nor behind quit", async () => {
+  const bodies: string[] = [];
+  await using server = startListener(bodies);
+  const child = spawnShell(["-p", server.port]);
+  const [writer, reader] = [child.stdin.getWriter(), child.stdout.getReader()];
+  const limit = setTimeout(() => child.kill("SIGKILL"), TERMINAL_MS_MAX);
+  const lines = ["SELECT 1; -- one", "SELECT 2; /* two */", "SELECT 'a--b';"];
+  for (const line of lines) {
+    await writer.write(new TextEncoder().encode(`${line}\n`));
+    ok((await reader.read()).value, line);
+  }
+  await writer.write(new TextEncoder().encode("quit\n"));
+  reader.releaseLock();
+  strictEqual((await child.output()).code, 0);
+  clearTimeout(limit);
+  await writer.close();
+  deepStrictEqual(bodies, lines.map((line) => JSON.stringify([line])));
+});
+
 Deno.test("dust shell --bail runs nothing behind a line that fails, and exits with 1", async () => {
   using folder = new TemporaryFolder();
   const file = folder.file("script.sql");

@@ -16,8 +16,6 @@ import { ShellError, ShellSession } from "./shell_session.ts";
 const PROGRESS_DELAY_MS = 1_000;
 const PROGRESS_PERIOD_MS = 100;
 const CLEAR_LINE = "\r\u001b[K";
-/** Between statements these are no SQL: nothing, or a dot command. */
-const NO_SQL = /^\s*(?:\.[a-z].*)?$/i;
 
 /** Runs the shell until its input ends or it is told to exit. @returns the exit status. */
 export async function shell(
@@ -103,21 +101,14 @@ async function readLines(options: {
       continue;
     }
     if (line.trim() !== "") typed.push(line);
-    const following = endsByItself(line, session) ? undefined : await lines.following();
     progress?.start();
-    const goesOn = await session.runLine(line, following);
+    const goesOn = await session.runLine(line, () => lines.following());
     progress?.stop();
     if (!goesOn) break;
   }
   session.endStatement();
   lines.close();
   return typed;
-}
-
-/** Whether the next line says nothing of this one, and need not be waited for. A semicolon in a comment ends nothing. */
-function endsByItself(line: string, { isInStatement }: ShellSession): boolean {
-  if (!isInStatement && NO_SQL.test(line)) return true;
-  return line.trimEnd().endsWith(";") && !line.includes("--");
 }
 
 /** Asks the node who it is. A node that does not answer ends the shell before it began. */

@@ -396,7 +396,7 @@ async function readFile(session: ShellSession, file: string): Promise<void> {
   const lines = text.split(/\r?\n/);
   try {
     for (const [at, line] of lines.entries()) {
-      await session.runSqlLine(line, lines[at + 1]);
+      await session.runSqlLine(line, () => lines[at + 1]);
       if (session.hasBailed) return;
     }
     session.endStatement();

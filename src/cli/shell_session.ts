@@ -56,6 +56,9 @@ export function decodeSql(bytes: Uint8Array, source: string): string {
   }
 }
 
+/** Gives the beginning of the next line; undefined where none belongs behind this one. */
+export type Following = () => Promise<string | undefined> | string | undefined;
+
 /** Runs a dot command; @returns false when the shell shall end. */
 export type DotCommandRunner = (session: ShellSession, line: string) => Promise<boolean>;
 
@@ -109,10 +112,10 @@ export class ShellSession {
 
   /**
    * Runs one line of input, or keeps it until its statement is whole.
-   * @param following the line after it, where that is known already.
+   * @param following is asked only where the line leaves open whether its statement is whole.
    * @returns false when it ends the shell.
    */
-  async runLine(input: string, following?: string): Promise<boolean> {
+  async runLine(input: string, following: Following = () => undefined): Promise<boolean> {
     const line = input.trim();
     try {
       if (!this.isInStatement) {
@@ -129,11 +132,11 @@ export class ShellSession {
   }
 
   /** As `runLine`, for SQL alone. */
-  async runSqlLine(line: string, following: string | undefined): Promise<void> {
+  async runSqlLine(line: string, following: Following): Promise<void> {
     const statement = this.#unfinished ?? new ShellStatement();
     statement.add(line);
     this.#unfinished = statement;
-    if (!statement.isDone(following)) return;
+    if (!statement.isDone(statement.mayGoOn ? await following() : undefined)) return;
     this.#unfinished = undefined;
     if (statement.isEmpty) return;
     const control = statement.transactionControl;

@@ -49,6 +49,11 @@ export class ShellStatement {
     return this.#closing === "" && this.#last[1] === "";
   }
 
+  /** Whether something stands behind its last semicolon, so that the next line may belong to it. */
+  get mayGoOn(): boolean {
+    return this.#firstWords !== "";
+  }
+
   /** Whether a semicolon has ended a part of it, which must not run twice. */
   get hasEnds(): boolean {
     return this.#endCount > 0;
@@ -81,8 +86,8 @@ export class ShellStatement {
   /** @param following the next line, where it is known already. */
   isDone(following: string | undefined): boolean {
     if (this.#closing !== "") return false;
+    if (!this.mayGoOn) return true;
     const [before, last] = this.#last;
-    if (this.isEmpty || (last === ";" && this.#firstWords === "")) return true;
     if (this.#isTrigger() && !(before === ";" && last === "end")) return false;
     return following === undefined || BEGINS_ANEW.test(following.replace(LEADING_COMMENTS, ""));
   }
