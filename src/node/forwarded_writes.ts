@@ -1,7 +1,7 @@
 /**
  * Writes on their way to the leader, many in one call: a call costs both nodes a millisecond of work, a write
- * in it next to nothing. At most FORWARD_CALLS_MAX calls are under way to a leader, and none follows on a larger one
- * before that is answered; what comes meanwhile goes into the next. Answers come back together, one for each write, as JSON text:
+ * in it next to nothing. At most FORWARD_CALLS_MAX calls are under way to a leader, and none follows at once on a larger
+ * one; what comes meanwhile goes into the next. Answers come back together, one for each write, as JSON text:
  *
  *   [{"results": "[...]", "index": 7}, {"code": "not_leader", "error": "..."}, ...]
  *
@@ -21,6 +21,9 @@ import { FORWARDED_WRITES_MAX } from "./limits.ts";
 
 /** Calls with writes that are under way to a leader at once. */
 export const FORWARD_CALLS_MAX = 2;
+
+/** How long writes wait behind a larger call, which may be held up by what is in it. Looked at with each tick. */
+export const FORWARD_GATHER_MS = 50;
 
 /** Writes in one call, and their bytes; a larger one goes alone. */
 const FORWARD_WRITES_AT_ONCE_MAX = 1024;
@@ -59,6 +62,7 @@ interface Waiting {
   readonly format: ResultFormat;
   readonly credentials?: string | undefined;
   readonly timeoutMs: number;
+  readonly cameMs: number;
   readonly deadlineMs: number;
   readonly resolve: (answer: Answer) => void;
   readonly reject: (error: unknown) => void;
@@ -107,9 +111,15 @@ export class ForwardedWrites {
     const { promise, resolve, reject } = Promise.withResolvers<Answer>();
     const nowMs = this.#clock.monotonicMs();
     if (lane.waiting.length >= FORWARDED_WRITES_MAX) refuseLate(lane, nowMs);
-    lane.waiting.push({ ...write, deadlineMs: nowMs + write.timeoutMs, resolve, reject });
+    lane.waiting.push({
+      ...write,
+      cameMs: nowMs,
+      deadlineMs: nowMs + write.timeoutMs,
+      resolve,
+      reject,
+    });
     // What else this turn brings goes along.
-    if (isDue(lane) && !lane.isPumpPlanned) {
+    if (isDue(lane, nowMs) && !lane.isPumpPlanned) {
       lane.isPumpPlanned = true;
       queueMicrotask(() => {
         lane.isPumpPlanned = false;
@@ -122,7 +132,10 @@ export class ForwardedWrites {
   #open(leader: NodeId): Lane {
     const endWatch = this.#whileLeading(leader, {
       onOther: () => this.#forget(leader, lane),
-      onLook: (nowMs) => endLate(lane, nowMs),
+      onLook: (nowMs) => {
+        endLate(lane, nowMs);
+        if (isDue(lane, nowMs)) this.#pump(leader, lane);
+      },
     });
     const lane: Lane = { waiting: [], sent: new Set(), endWatch, isPumpPlanned: false };
     this.#lanes.set(leader, lane);
@@ -144,8 +157,9 @@ export class ForwardedWrites {
   }
 
   #pump(leader: NodeId, lane: Lane): void {
-    refuseLate(lane, this.#clock.monotonicMs());
-    while (isDue(lane)) {
+    const nowMs = this.#clock.monotonicMs();
+    refuseLate(lane, nowMs);
+    while (isDue(lane, nowMs)) {
       const batch = take(lane.waiting);
       lane.sent.add(batch);
       const call = this.#call(leader, batch).finally(() => {
@@ -187,8 +201,10 @@ export class ForwardedWrites {
 }
 
 /** Whether those that wait go now. */
-function isDue({ waiting, sent }: Lane): boolean {
-  if (waiting.length === 0 || sent.size >= FORWARD_CALLS_MAX) return false;
+function isDue({ waiting, sent }: Lane, nowMs: number): boolean {
+  const [first] = waiting;
+  if (first === undefined || sent.size >= FORWARD_CALLS_MAX) return false;
+  if (nowMs - first.cameMs >= FORWARD_GATHER_MS) return true;
   for (const call of sent) if (call.length > waiting.length) return false;
   return true;
 }

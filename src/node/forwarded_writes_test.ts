@@ -7,6 +7,7 @@ import { FakeClock } from "../os/fake_clock.ts";
 import {
   answerWrites,
   FORWARD_CALLS_MAX,
+  FORWARD_GATHER_MS,
   ForwardedWrites,
   type LeaderWatch,
   type WriteInCall,
@@ -118,6 +119,20 @@ Deno.test("ForwardedWrites lets no call follow on a larger one before that is an
   await answer(calls[1]);
   deepStrictEqual(sizes(), [2, 2, 1]);
   await answer(calls[2]);
+  await Promise.all(sent);
+});
+
+Deno.test("ForwardedWrites keeps no write for long behind a larger call that is held up", async () => {
+  const { writes, calls, clock, watches } = setUp();
+  const sent = [send(writes, 1), send(writes, 2)];
+  await turn();
+  sent.push(send(writes, 3));
+  for (const [passedMs, callCount] of [[FORWARD_GATHER_MS - 1, 1], [1, 2]] as const) {
+    clock.advance(passedMs);
+    for (const { onLook } of watches) onLook(clock.monotonicMs());
+    strictEqual(calls.length, callCount);
+  }
+  for (const call of calls) await answer(call);
   await Promise.all(sent);
 });
 

@@ -8,6 +8,7 @@ import type { Clock, Timer } from "../os/clock.ts";
 import { FakeClock } from "../os/fake_clock.ts";
 import { NOBODY } from "../raft/types.ts";
 import { FORWARD_RETRY_MS, Forwarding } from "./forwarding.ts";
+import { LeaderWaits } from "./leader_waits.ts";
 import type { Node } from "./node.ts";
 import { settle, writePayload } from "./testing.ts";
 
@@ -73,6 +74,45 @@ Deno.test("Forwarding.write() does not call refused what an earlier attempt may 
     deepStrictEqual(await passOn(["outcome_unknown", code]), 2, code);
     deepStrictEqual(await passOn(["not_leader", code]), 2, code);
   }
+});
+
+Deno.test("Forwarding.write() goes to the next leader as soon as that is known, without a pause (E5)", async () => {
+  const clock = new FakeClock();
+  let leaderId = LEADER;
+  const leaderWaits = new LeaderWaits(
+    clock,
+    () => ({ leaderId, isKnown: true, isStopping: false }),
+  );
+  const asked: NodeId[] = [];
+  const forwarding = new Forwarding({
+    node: { ...follower(clock), leaderWaits } as unknown as Node,
+    clock,
+    calls: {
+      forward: (leader) => {
+        asked.push(leader);
+        return leader === LEADER
+          ? Promise.reject(new OperatingError("not_leader", "It hands over"))
+          : Promise.resolve({ results: '[{"results":"[]","index":10}]', raftIndex: 0 });
+      },
+    },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
+    },
+  });
+  const answer = forwarding.write({
+    payload: writePayload(),
+    format: 0,
+    isNamed: true,
+    timeoutMs: 1_000,
+  });
+  await settle();
+  deepStrictEqual(asked, [LEADER]);
+  leaderId = nodeId(3);
+  leaderWaits.look();
+  await settle();
+  deepStrictEqual(asked, [LEADER, leaderId]);
+  strictEqual((await answer).raftIndex, 10);
 });
 
 Deno.test("Forwarding.write() asks a leader that has joined behind what is applied here", async () => {

@@ -5,7 +5,7 @@
  * Clients that were answered together write again together, but the first of them comes alone: it waits until there are as
  * many as last time, for GATHER_MS at most. And a batch does not follow at once on larger ones that are under way, which
  * would split many clients into ever more groups: they end up in two, of which one is at the members while the other
- * gathers. Who writes one thing after another waits for nobody.
+ * gathers. A sole client waits for nobody.
  *
  * A node by itself answers in less than GATHER_MS, so there the first waits only for those that have come already.
  */
