@@ -20,14 +20,13 @@ Deno.test("a copied directory is fenced off, and an alarm is raised (M5)", async
   const copy = `${original.dataDirectory}-copy`;
   await copyFolder(original.dataDirectory, copy);
   const { name: nodeId, flags } = original;
-  const ended = startNode({ nodeId, dataDirectory: copy, flags, readyMsMax: 6_000 })
-    .then((node) => node.stop("SIGKILL"), () => undefined);
+  await using twin = await startNode({ nodeId, dataDirectory: copy, flags, isNotAwaited: true });
   await eventually(async () => {
     const logs = cluster.members.map(({ node }) => node.log()).join("");
     await execute(leader, ["INSERT INTO t VALUES(1)"]);
     return /Two processes have one identity|Another process with this identity/.test(logs);
   }, "the alarm");
-  await ended;
+  await twin.stop("SIGKILL");
   match(await execute(original, ["INSERT INTO t VALUES(2)"]), /"rows_affected":1/);
   strictEqual(await values(original, "SELECT count(*) FROM t WHERE a = 2"), "[[1]]");
 });
