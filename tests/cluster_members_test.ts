@@ -13,7 +13,7 @@ import {
   values,
 } from "./cluster.ts";
 import { appliedIndex } from "./figures/failover.ts";
-import { freePort, startNode, type TestNode } from "./process.ts";
+import { freePort, startNode, type TestNode, waitUntilReady } from "./process.ts";
 
 const JSON_TYPE = { "content-type": "application/json" };
 
@@ -264,10 +264,16 @@ Deno.test("a node of another cluster is refused by the cluster's id (M3)", async
   // It takes the address of the second one, whose cluster is up, while its own is not.
   const { dataDirectory, flags } = stranger;
   const at = second.node;
-  await rejects(
-    startNode({ nodeId: "n2", dataDirectory, flags, at, readyMsMax: 10_000 }),
-    /not ready in time[^]*belongs to cluster/,
-  );
+  await using lost = await startNode({
+    nodeId: "n2",
+    dataDirectory,
+    flags,
+    at,
+    isNotAwaited: true,
+  });
+  await eventually(() => Promise.resolve(lost.log().includes("belongs to cluster")), "a refusal");
+  await rejects(waitUntilReady(lost, 5_000), /not ready in time/);
+  await lost.stop("SIGKILL");
   await cluster.restart(second);
   match(await execute(second, ["INSERT INTO t VALUES(1)"]), /"rows_affected":1/);
 });
