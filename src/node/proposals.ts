@@ -44,6 +44,8 @@ export class Proposals {
   #sizeBytes = 0;
   /** Of those in the log. */
   #placedBytes = 0;
+  /** No deadline of those in the log is before it. */
+  #dueMs = Infinity;
 
   /** Writes accepted and not answered. */
   get count(): number {
@@ -111,6 +113,7 @@ export class Proposals {
     assert(!this.#waiting.has(index), "Proposals.place: index is taken");
     this.#waiting.set(index, proposal);
     this.#placedBytes += proposal.payload.length;
+    this.#dueMs = Math.min(this.#dueMs, proposal.deadlineMs);
   }
 
   /** Who waits for the entry at `index`, if anyone here does. */
@@ -170,17 +173,20 @@ export class Proposals {
     }
   }
 
-  /** Ends waits whose deadline has passed. In order of acceptance, so it stops at the first that has not. */
+  /** Ends waits whose deadline has passed. Those for a turn in the log are in order of acceptance; those for a result are not. */
   expire(nowMs: number): void {
     const due = this.#queue.findIndex((proposal) => proposal.queueDeadlineMs > nowMs);
     const late = this.#queue.splice(0, due < 0 ? this.#queue.length : due);
     if (late.length > 0) {
       this.refuse(late, new OperatingError("timeout", "timed out enqueuing operation"));
     }
-    for (;;) {
-      const { oldest } = this.#waiting;
-      if (oldest === undefined || oldest.item.deadlineMs > nowMs) return;
-      this.#lose(oldest.number, "timed out waiting for the write, which may still happen");
+    if (nowMs < this.#dueMs) return;
+    this.#dueMs = Infinity;
+    const last = this.#waiting.newest?.number ?? 0;
+    for (let index = this.#waiting.oldest?.number ?? 1; index <= last; index++) {
+      const deadlineMs = this.#waiting.get(index)?.deadlineMs ?? Infinity;
+      if (deadlineMs > nowMs) this.#dueMs = Math.min(this.#dueMs, deadlineMs);
+      else this.#lose(index, "timed out waiting for the write, which may still happen");
     }
   }
 

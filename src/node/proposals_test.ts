@@ -79,6 +79,18 @@ Deno.test("Proposals.expire() says refused before the log and unknown behind it"
   strictEqual(proposals.count, 1);
 });
 
+Deno.test("Proposals.expire() ends a short wait behind a long one, as of a strong read behind a write", () => {
+  const fates: string[] = [];
+  const proposals = new Proposals();
+  for (const deadlineMs of [60, 30, 40]) proposals.add(proposal(fates, { deadlineMs }));
+  proposals.takeQueued(100).forEach((each, at) => proposals.place(logIndex(3 + 2 * at), each));
+  for (const [nowMs, count] of [[29, 3], [30, 2], [39, 2], [40, 1], [59, 1], [60, 0]] as const) {
+    proposals.expire(nowMs);
+    strictEqual(proposals.count, count, `at ${nowMs}`);
+  }
+  deepStrictEqual(fates, Array(3).fill("outcome_unknown"));
+});
+
 Deno.test("Proposals.add() refuses at the limits of count and bytes, and takes again when room returns", () => {
   const many = new Proposals();
   for (let count = 0; count < PROPOSALS_IN_FLIGHT_MAX; count++) many.add(proposal([], { size: 0 }));
