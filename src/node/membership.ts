@@ -161,13 +161,12 @@ export class Membership implements NodeObserver {
   ): Promise<NodeId> {
     await this.#untilPredecessorIsGone(wish);
     return await this.#inTurn(async () => {
-      const known = this.#find((row) => isSameIdentity(row.incarnation, wish.incarnation));
+      // Among the changes before may be this very one, which an earlier leader has proposed.
+      if (assertFit !== undefined && this.#rowOf(wish) === undefined) await this.#untilSettled();
+      const known = this.#rowOf(wish);
       if (known !== undefined) return await this.#update(known, wish);
       this.#assertLevel(featureLevel);
-      if (assertFit !== undefined) {
-        await this.#untilSettled();
-        assertFit();
-      }
+      assertFit?.();
       return await this.#admit(wish);
     });
   }
@@ -390,8 +389,7 @@ export class Membership implements NodeObserver {
   /** Who comes back without its directory right after a power cut finds that its old process still counts as alive. */
   async #untilPredecessorIsGone(wish: JoinWish): Promise<void> {
     const { node, clock } = this.#options;
-    const isKnown = (): boolean =>
-      this.#find((row) => isSameIdentity(row.incarnation, wish.incarnation)) !== undefined;
+    const isKnown = (): boolean => this.#rowOf(wish) !== undefined;
     const isThere = (): boolean =>
       this.#inTheWayOf(wish).some(({ nodeId: id }) => id !== node.id && this.#isThere(nodeId(id)));
     const untilMs = clock.monotonicMs() + PREDECESSOR_WAIT_MS;
@@ -404,6 +402,10 @@ export class Membership implements NodeObserver {
   #isThere(id: NodeId): boolean {
     const { clock, isAlive } = this.#options;
     return isAlive(id) || clock.monotonicMs() - (this.#cameMs.get(id) ?? -Infinity) < NEWCOMER_MS;
+  }
+
+  #rowOf({ incarnation }: JoinWish): MemberRow | undefined {
+    return this.#find((row) => isSameIdentity(row.incarnation, incarnation));
   }
 
   #inTheWayOf(wish: JoinWish): readonly MemberRow[] {

@@ -35,6 +35,7 @@ class Leader {
   extensions: string | undefined;
   extensionsAsked = 0;
   isSettled = true;
+  onSettling = (): void => undefined;
   readonly clock = new FakeClock();
   readonly alive = new Set([2, 3]);
   readonly membership: Membership;
@@ -60,8 +61,12 @@ class Leader {
         this.isSettled = false;
         return Promise.reject(new OperatingError("outcome_unknown", "timed out"));
       },
-      confirmRead: () =>
-        this.isSettled ? Promise.resolve() : Promise.reject(new OperatingError("timeout", "")),
+      confirmRead: () => {
+        this.onSettling();
+        return this.isSettled
+          ? Promise.resolve()
+          : Promise.reject(new OperatingError("timeout", ""));
+      },
       changeMembers: (change: ConfChange) => this.#propose(change),
       loop: {
         get members(): MemberTable {
@@ -198,6 +203,18 @@ Deno.test("Membership looks whether a newcomer fits once the changes before it h
   await leader.pass();
   await Promise.all([first, refused]);
   deepStrictEqual(leader.names, ["1 n1", "2 n2", "3 n3", "4 n8"]);
+});
+
+Deno.test("Membership.join() knows a newcomer whose first try is applied only during the second: it stood in its own way", async () => {
+  const leader = new Leader();
+  const newcomer = row(4, "n9");
+  // An earlier leader has proposed it, and this one applies that while it waits for all before.
+  leader.onSettling = () => {
+    leader.table = { nextNodeId: 5, members: [...leader.table.members, newcomer] };
+    leader.alive.add(4);
+  };
+  strictEqual(await leader.membership.join(newcomer, FEATURE_LEVEL, () => undefined), 4);
+  deepStrictEqual(leader.names, ["1 n1", "2 n2", "3 n3", "4 n9"]);
 });
 
 Deno.test("Membership asks once for other extensions, and lets nobody in until that has ended, however long it takes", async () => {
