@@ -162,6 +162,20 @@ Deno.test("a node that runs out of files lets its connections go, and serves aga
   for (const client of clients) client.close();
 });
 
+/** Connects until the node can open `free` files more. One connection too many, and it would let them all go. */
+async function takeFilesBut(free: number, node: TestNode): Promise<RawClient[]> {
+  const clients: RawClient[] = [];
+  while (readFigures(node.pid).openFiles < FILES_MAX - free) {
+    ok(clients.length < FILES_MAX, "the node does not keep its connections");
+    const client = await RawClient.open(node.httpAddress);
+    clients.push(client);
+    // The system lets it in before the node does: only an answer shows that it has taken a file.
+    await client.send("GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n");
+    match(await client.read(1), /^HTTP\/1\.1 200 /);
+  }
+  return clients;
+}
+
 /** Gives `value`, and is too long for the main thread. */
 function slowCount(value: number): string {
   return `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT 300000) SELECT ${value} FROM c LIMIT 1 OFFSET 299999`;
@@ -170,12 +184,7 @@ function slowCount(value: number): string {
 Deno.test("threads start although connections have taken all files but a few (P11)", async () => {
   for (const free of [2, 6, 10]) {
     await using node = await startNode({ openFilesMax: FILES_MAX });
-    const clients: RawClient[] = [];
-    while (readFigures(node.pid).openFiles < FILES_MAX - free && clients.length < FILES_MAX) {
-      clients.push(await RawClient.open(node.httpAddress));
-      // Until it is accepted.
-      await new Promise((resolve) => setTimeout(resolve, 2));
-    }
+    const clients = await takeFilesBut(free, node);
     // The first that is not short starts a thread, and so does each that finds the others busy; where the
     // connection itself is one too many, it may be let go.
     await Promise.allSettled([1, 2, 3].map((value) => query(node.url, [slowCount(value)])));
@@ -204,11 +213,7 @@ Deno.test("the log begins its next files, old copies go and backups are sent, al
   await write("CREATE TABLE t(x)");
   // What is kept for threads is back behind the one that this took.
   await sleep(2_000);
-  const clients: RawClient[] = [];
-  while (readFigures(node.pid).openFiles < FILES_MAX - 1 && clients.length < FILES_MAX) {
-    clients.push(await RawClient.open(address));
-    await sleep(2);
-  }
+  const clients = await takeFilesBut(1, node);
   for (let count = 0; count < 5; count++) {
     await write(["INSERT INTO t VALUES(?)", "a".repeat(400_000)]);
     await sleep(300);
