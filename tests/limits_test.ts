@@ -196,8 +196,16 @@ Deno.test("threads start although connections have taken all files but a few (P1
   }
 });
 
-Deno.test("the log begins its next files, old copies go and backups are sent, although connections have taken all that there are (P11)", async () => {
-  const flags = ["--raft-snap=2", "--raft-snap-int=100ms"];
+// Without snapshots: while one is made, the log can have the files that were kept for its thread.
+Deno.test("the log begins its next files and backups are sent, although connections have taken all that there are (P11)", async () => {
+  await writeWithoutFiles([]);
+});
+
+Deno.test("snapshots are made and old copies go, although connections have taken all files (P11)", async () => {
+  await writeWithoutFiles(["--raft-snap=2", "--raft-snap-int=100ms"]);
+});
+
+async function writeWithoutFiles(flags: readonly string[]): Promise<void> {
   await using node = await startNode({ openFilesMax: FILES_MAX, flags });
   const address = node.httpAddress;
   const writer = await BenchConnection.open(address);
@@ -224,7 +232,7 @@ Deno.test("the log begins its next files, old copies go and backups are sent, al
   await write("DELETE FROM t");
   writer.close();
   for (const client of clients) client.close();
-});
+}
 
 Deno.test("others can join a node that ran out of files by connections to its peer port that say nothing", async () => {
   await using node = await startNode({ nodeId: "a", openFilesMax: FILES_MAX });
