@@ -19,6 +19,7 @@ import {
   type NodeMode,
   removeCrashSite,
 } from "./crash_node.ts";
+import { waitUntil } from "../limits/process_figures.ts";
 import { sleep } from "../process.ts";
 import { Ledger } from "./ledger.ts";
 import { compareTables, forgetRows, makeTables, runWriters, USUAL_MIX } from "./workload.ts";
@@ -27,8 +28,10 @@ const WRITERS = 16;
 /** A snapshot is due all the time. */
 const FLAGS = ["--raft-snap", "20", "--raft-snap-int", "20ms", "--raft-log-level", "ERROR"];
 const SNAPSHOT_PAUSE_MS = 60;
+/** How long it is written behind a round's first acknowledgement. */
 const WRITE_MS_MAX = 700;
-const START_MS_MAX = 600;
+/** A start is taken to last so long until one was measured. */
+const START_MS_GUESS = 600;
 /** Every so many rounds the rows are deleted. */
 const FORGET_ROUNDS = 8;
 const LEVELS = ["none", "weak", "linearizable", "strong"] as const;
@@ -81,6 +84,8 @@ class KillStorm {
   readonly #ledger = new Ledger(WRITERS);
   #node: CrashNode | undefined;
   #hasTables = false;
+  /** How long the last start took. */
+  #startMs = START_MS_GUESS;
   readonly counters: StormCounters = {
     rounds: 0,
     acknowledgedRows: 0,
@@ -124,6 +129,7 @@ class KillStorm {
     if (!this.#hasTables) this.#hasTables = await makeTables(address, this.#ledger);
     if (round % FORGET_ROUNDS === 0) await forgetRows(address, this.#ledger);
     let isStopped = false;
+    const rowsBefore = this.#ledger.acknowledgedRows;
     const writing = runWriters({
       address,
       ledger: this.#ledger,
@@ -134,7 +140,9 @@ class KillStorm {
     });
     const copying = this.#takeSnapshots(() => isStopped);
     const both = Promise.all([writing, copying]);
-    await Promise.race([both, sleep(20 + entropy.below(WRITE_MS_MAX))]);
+    const isUnderWay = (): boolean => this.#ledger.acknowledgedRows > rowsBefore || node.isEnded;
+    await Promise.race([both, waitUntil(isUnderWay, "a write is acknowledged")]);
+    await Promise.race([both, sleep(entropy.below(WRITE_MS_MAX))]);
     if (node.isEnded) throw new Error(`The node ended by itself\n${node.text}`);
     const { signal } = await node.kill();
     if (signal !== "SIGKILL") throw new Error(`The node ended by itself\n${node.text}`);
@@ -157,7 +165,8 @@ class KillStorm {
 
   async #killWhileStarting(): Promise<void> {
     const node = this.#node = CrashNode.start(this.#site);
-    await sleep(this.#entropy.below(START_MS_MAX));
+    // In the second half: during the first, modules are loaded and no file is touched.
+    await sleep(this.#startMs * (50 + this.#entropy.below(50)) / 100);
     const { signal } = await node.kill();
     if (signal !== "SIGKILL") throw new Error(`The node ended while it started\n${node.text}`);
     this.counters.killsWhileStarting += 1;
@@ -173,6 +182,7 @@ class KillStorm {
     const node = this.#node = CrashNode.start(this.#site);
     const readyMs = await node.untilReady();
     if (readyMs === undefined) throw new Error(`The node does not start\n${node.text}`);
+    this.#startMs = readyMs;
     this.counters.restarts += 1;
     this.counters.longestRestartMs = Math.max(this.counters.longestRestartMs, Math.round(readyMs));
     if (!this.#hasTables) return node;
