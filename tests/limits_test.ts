@@ -5,6 +5,7 @@
  */
 import { match, ok, strictEqual } from "node:assert/strict";
 import { BenchConnection, encodeRequest } from "../src/cli/bench_connection.ts";
+import { RESERVE_FILES } from "../src/os/deno_file_reserve.ts";
 import { bodyCases, ENDLESS_CASES, sendBody } from "./limits/bodies.ts";
 import { ENDLESS, execute, post, query } from "./limits/client.ts";
 import { connectionsProblem, holdConnections } from "./limits/idle_connections.ts";
@@ -176,6 +177,20 @@ async function takeFilesBut(free: number, node: TestNode): Promise<RawClient[]> 
   return clients;
 }
 
+/** Files that a node keeps open only to have them. */
+function countKeptFiles({ pid }: TestNode): number {
+  const folder = `/proc/${pid}/fd`;
+  return [...Deno.readDirSync(folder)].filter(({ name }) => {
+    try {
+      return Deno.readLinkSync(`${folder}/${name}`) === "/dev/null";
+    } catch (error) {
+      // Closed since it was listed.
+      if (error instanceof Deno.errors.NotFound) return false;
+      throw error;
+    }
+  }).length;
+}
+
 /** Gives `value`, and is too long for the main thread. */
 function slowCount(value: number): string {
   return `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT 300000) SELECT ${value} FROM c LIMIT 1 OFFSET 299999`;
@@ -219,8 +234,9 @@ async function writeWithoutFiles(flags: readonly string[]): Promise<void> {
     strictEqual(answer.status, 200);
   };
   await write("CREATE TABLE t(x)");
-  // What is kept for threads is back behind the one that this took.
+  // What is kept for threads is lent to those that this starts, and connections must not get it.
   await sleep(2_000);
+  await waitUntil(() => countKeptFiles(node) >= RESERVE_FILES, "the files for threads are back");
   const clients = await takeFilesBut(1, node);
   for (let count = 0; count < 5; count++) {
     await write(["INSERT INTO t VALUES(?)", "a".repeat(400_000)]);

@@ -8,7 +8,7 @@
 import type { Clock } from "./clock.ts";
 
 /** More than three threads open while they start. */
-const FILES = 48;
+export const RESERVE_FILES = 48;
 const RETRY_MS = 1_000;
 const PATH = "/dev/null";
 
@@ -63,7 +63,7 @@ export class FileReserve implements Disposable {
   #fill(): void {
     if (this.#isClosed || this.#borrowers > 0) return;
     try {
-      while (this.#files.length < FILES) this.#files.push(Deno.openSync(this.#path));
+      while (this.#files.length < RESERVE_FILES) this.#files.push(Deno.openSync(this.#path));
     } catch {
       // Whatever the reason: without a reserve the process works, too.
       this.#clock.startTimer(RETRY_MS, () => this.#fill());
