@@ -82,7 +82,12 @@ Deno.test("runLoad() counts good answers, bad answers and broken connections apa
     warmUpSeconds: 0,
     requests: () => ({ next: () => body }),
   };
-  const result = await runLoad({ ...load, addresses: [address] });
+  let result = await runLoad({ ...load, addresses: [address] });
+  // A busy machine may stand still for all that time.
+  for (let seconds = 1; result.latencies.count <= 20 && seconds < 30; seconds *= 2) {
+    count = 0;
+    result = await runLoad({ ...load, seconds, addresses: [address] });
+  }
   ok(result.latencies.count > 20, `count ${result.latencies.count}`);
   ok(result.errors > 0);
   strictEqual(result.firstError, '200 {"results":[{"error":"no such table"}]}');

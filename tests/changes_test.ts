@@ -111,7 +111,11 @@ Deno.test("nothing comes twice where the leader is stopped in good order", async
   await using cluster = await TestCluster.start(3, { flags: ["--cdc-config", settings] });
   const leader = await cluster.leader();
   await execute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
-  await eventually(() => Promise.resolve(receiver.entries.length > 0), "the first change");
+  // Until the leader has heard that it arrived: what is on its way at the stop may come twice.
+  await eventually(async () => {
+    const deliveredIndex = Number(await get(leader, "/status?key=cdc.delivered_index"));
+    return deliveredIndex >= (receiver.entries[0]?.index ?? Infinity);
+  }, "the first change");
   await leader.node.stop("SIGTERM");
   const [witness] = cluster.others(leader);
   ok(witness !== undefined);

@@ -4,8 +4,8 @@
  */
 import { READY_MS_MAX, sleep, startNode, type TestNode } from "./process.ts";
 
-/** How long to wait for what must come by itself. */
-const SETTLE_MS_MAX = 20_000;
+/** How long to wait for what must come by itself: that may take the start of a node, and its longest pause behind that. */
+const SETTLE_MS_MAX = READY_MS_MAX + 20_000;
 
 /** How long an answer may take that needs no other node. */
 const GET_MS_MAX = 60_000;
@@ -13,6 +13,9 @@ const GET_MS_MAX = 60_000;
 const LOOK_MS = 100;
 
 const JSON_TYPE = { "content-type": "application/json" };
+
+/** Flags for tests that count on who leads: a busy machine stands still for longer than an election waits by default. */
+export const STEADY_LEADER: readonly string[] = ["--raft-heartbeat-timeout=3s"];
 
 /** One member, whether it runs or not. */
 export interface Member {

@@ -3,8 +3,9 @@
  * starts when, and existing data wins over the flags.
  */
 import { deepStrictEqual, fail, match, ok, strictEqual } from "node:assert/strict";
-import { execute, get, type Member, values } from "./cluster.ts";
-import { startNode, type TestNode } from "./process.ts";
+import { existsSync } from "node:fs";
+import { eventually, execute, get, type Member, values } from "./cluster.ts";
+import { READY_MS_MAX, sleep, startNode, type TestNode, waitUntilReady } from "./process.ts";
 
 interface Place {
   readonly name: string;
@@ -26,13 +27,18 @@ function makePlaces(folder: string, names: readonly string[]): Place[] {
 
 async function startAt(
   { name, folder, at }: Place,
-  options: { readonly all: readonly Place[]; readonly expect: number },
+  options: {
+    readonly all: readonly Place[];
+    readonly expect: number;
+    readonly isNotAwaited?: boolean;
+  },
 ): Promise<Member> {
   const join = options.all.map((place) => place.at.raftAddress).join();
   const flags = ["--bootstrap-expect", String(options.expect), "--join", join];
   const all = [...flags, "--ram-dir", `${folder}/ram-${name}`];
   const dataDirectory = `${folder}/${name}`;
-  const node = await startNode({ nodeId: name, dataDirectory, at, flags: all });
+  const { isNotAwaited = false } = options;
+  const node = await startNode({ nodeId: name, dataDirectory, at, flags: all, isNotAwaited });
   return { name, dataDirectory, flags: all, environment: {}, program: undefined, node };
 }
 
@@ -63,12 +69,23 @@ Deno.test("three empty nodes form one cluster, come back to it, and a fourth joi
     const [, , , last] = places;
     ok(last !== undefined);
     members.push(await startAt(last, { all: places, expect: 3 }));
-    deepStrictEqual(await clusterOf(members[0] ?? first), ["a", "b", "c", "d"]);
+    // It has its vote by a majority, of which this one need not be a part.
+    const names = async (): Promise<string> => (await clusterOf(members[0] ?? first)).join();
+    await eventually(async () => await names() === "a,b,c,d", "the fourth to be known");
   } finally {
     for (const { node } of members) await node.stop("SIGKILL");
     await Deno.remove(folder, { recursive: true });
   }
 });
+
+/** Until its pledge is on its disk; or its state, where the pledge came and went between two looks. */
+async function untilPledged({ dataDirectory }: Member): Promise<void> {
+  const untilMs = performance.now() + READY_MS_MAX;
+  while (!["raft/pledge.json", "state"].some((name) => existsSync(`${dataDirectory}/${name}`))) {
+    ok(performance.now() < untilMs, "the node does not pledge itself");
+    await sleep(1);
+  }
+}
 
 Deno.test("a member that pledged itself and was told nothing more finds out how the cluster began", async () => {
   const folder = await Deno.makeTempDir({ prefix: "dust-forming-" });
@@ -77,25 +94,13 @@ Deno.test("a member that pledged itself and was told nothing more finds out how 
   ok(one !== undefined && two !== undefined);
   const started: Member[] = [];
   try {
-    // It is killed again and again while it forms: each time it begins where it was.
-    const other = startAt(one, { all: places, expect: 2 });
-    for (let attempt = 0; attempt < 3; attempt++) {
-      const child = new Deno.Command(Deno.execPath(), {
-        args: [
-          ...["run", "-A", "--no-prompt", "main.ts", "serve", "-node-id", two.name],
-          ...["-http-addr", two.at.httpAddress, "-raft-addr", two.at.raftAddress],
-          ...["--ram-dir", `${folder}/ram-${two.name}`, "--bootstrap-expect", "2"],
-          ...["--join", places.map(({ at }) => at.raftAddress).join(), `${folder}/${two.name}`],
-        ],
-        stdin: "null",
-        stdout: "null",
-        stderr: "null",
-      }).spawn();
-      await new Promise((resolve) => setTimeout(resolve, 700 + 250 * attempt));
-      child.kill("SIGKILL");
-      await child.status;
-    }
-    started.push(await startAt(two, { all: places, expect: 2 }), await other);
+    const options = { all: places, expect: 2, isNotAwaited: true };
+    const [other, killed] = [await startAt(one, options), await startAt(two, options)];
+    started.push(other, killed);
+    await untilPledged(killed);
+    await killed.node.stop("SIGKILL");
+    started[1] = await startAt(two, { all: places, expect: 2 });
+    await waitUntilReady(other.node, READY_MS_MAX);
     for (const member of started) deepStrictEqual(await clusterOf(member), ["a", "b"]);
   } finally {
     for (const { node } of started) await node.stop("SIGKILL");

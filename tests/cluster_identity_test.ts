@@ -58,18 +58,10 @@ Deno.test("a directory that was put back from an old copy does not go on as the 
 /** It ends by itself, as soon as the leader shows it what it has lost. */
 async function startOld(member: Member): Promise<void> {
   const { name: nodeId, dataDirectory, flags, node: at } = member;
-  let text = "";
-  try {
-    member.node = await startNode({ nodeId, dataDirectory, flags, at });
-    await eventually(async () => {
-      text = member.node.log();
-      const response = await fetch(`${member.node.url}/readyz`);
-      await response.body?.cancel();
-      return false;
-    }, "nothing");
-  } catch (error) {
-    ok(error instanceof Error);
-    text += error.message;
-  }
-  match(text, /lost|missing|amnesi|durable/i);
+  const node = await startNode({ nodeId, dataDirectory, flags, at, isNotAwaited: true });
+  member.node = node;
+  await eventually(() => Promise.resolve(node.ended() !== undefined), "the node to end");
+  // For the rest of what it has said.
+  await node.stop("SIGKILL");
+  match(node.log(), /lost|missing|amnesi|durable/i);
 }

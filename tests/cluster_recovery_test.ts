@@ -144,7 +144,8 @@ Deno.test("SIGTERM while a node waits for others to recover with ends it with st
   await list(cluster.members);
   const { name: nodeId, dataDirectory, node: at, flags } = first;
   first.node = await startNode({ nodeId, dataDirectory, at, flags, isNotAwaited: true });
-  await new Promise((resolve) => setTimeout(resolve, 3_000));
+  const isWaiting = (): boolean => first.node.log().includes("once all of raft/peers.json are up");
+  await eventually(() => Promise.resolve(isWaiting()), "the node to wait for the other");
   strictEqual((await first.node.stop("SIGTERM")).code, 0);
   ok(Deno.statSync(`${dataDirectory}/raft/peers.json`).isFile);
 });

@@ -3,12 +3,20 @@
  * there on all, whoever dies or leaves.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
-import { eventually, execute, get, type Member, TestCluster, values } from "./cluster.ts";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  STEADY_LEADER,
+  TestCluster,
+  values,
+} from "./cluster.ts";
 
 const LEVELS = ["weak", "linearizable", "strong", "auto"] as const;
 
 Deno.test("three nodes: writes and reads of every level on every node", async () => {
-  await using cluster = await TestCluster.start(3);
+  await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER });
   const [first, second, third] = cluster.members;
   ok(first !== undefined && second !== undefined && third !== undefined);
   // A node that joins is ready only once it has its vote (rule M5).

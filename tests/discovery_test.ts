@@ -81,8 +81,10 @@ Deno.test({
           "CREATE TABLE IF NOT EXISTS t(a)",
           `INSERT INTO t VALUES('${network}')`,
         ]);
-        const ids = Object.keys(JSON.parse(await get(first, "/nodes?nonvoters")));
-        deepStrictEqual(ids.sort(), [...VOTERS, "replica"]);
+        await eventually(async () => {
+          const ids = Object.keys(JSON.parse(await get(first, "/nodes?nonvoters")));
+          return ids.sort().join() === [...VOTERS, "replica"].join();
+        }, "all members to be known");
         const facts = JSON.parse(await get(last, "/status?key=disco"));
         deepStrictEqual(facts.last_addresses, voters.map((host) => `${host}:${raftPort}`));
         await eventually(

@@ -25,6 +25,7 @@ import {
   CrashNode,
   type CrashSite,
   makeCrashSite,
+  READY_MS_MAX,
   removeCrashSite,
 } from "./crash/crash_node.ts";
 import { sleep } from "./process.ts";
@@ -104,7 +105,7 @@ class Sent {
     const body = JSON.stringify([
       "SELECT id, length(value), substr(value, 1, 9) FROM t ORDER BY id",
     ]);
-    const deadlineMs = performance.now() + RESUME_MS_MAX;
+    const deadlineMs = performance.now() + READY_MS_MAX;
     let answer = await ask(this.address, { path: `/db/query?level=${level}`, body });
     while (level === "none" && !isRows(answer) && performance.now() < deadlineMs) {
       // A node that has just been started.

@@ -79,6 +79,8 @@ Deno.test("a leader with another row hands over and is renewed; no acknowledged 
   ok(heir !== undefined);
   // It leads again by the time that states are compared.
   await handOverTo(leader, heir);
+  // The heir compares at once, and is to find nothing yet.
+  await eventually(async () => (await replicaFacts(heir)).compared_members === 3, "a comparison");
   await findAndRenew(cluster, { victim: leader, heir: leader });
   ok((await cluster.leader(heir)).name !== leader.name);
 });

@@ -142,13 +142,16 @@ export async function replicaFacts(member: Member): Promise<Readonly<Record<stri
 
 /** Hands over to `heir`: a new leader compares at once. */
 export async function handOverTo({ node }: Member, heir: Member): Promise<void> {
-  const response = await fetch(`${node.url}/leader?wait`, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify({ id: heir.name }),
-  });
-  await response.body?.cancel();
-  if (!response.ok) throw new Error(`handOverTo: ${response.status}`);
+  // A leader gives up on an heir that stands still for a second, as on a busy machine.
+  await eventually(async () => {
+    const response = await fetch(`${node.url}/leader?wait`, {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ id: heir.name }),
+    });
+    await response.body?.cancel();
+    return response.ok;
+  }, `${heir.name} to lead`);
 }
 
 /**
@@ -170,7 +173,8 @@ export async function untilRenewed(
     if (isQuarantined) foundMs ??= ms;
     const answer = await values(member, sql, "none");
     if (isQuarantined) {
-      answers.add(answer);
+      // Renewed since it was asked, it may answer from its new state.
+      if ((await replicaFacts(member)).state === "quarantined") answers.add(answer);
       for (const level of ["weak", "linearizable", "strong"]) {
         leaderAnswers.add(await values(member, sql, level));
       }

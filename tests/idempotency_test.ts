@@ -4,12 +4,14 @@
  * And reads that wait for an index (`min_index`).
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { waitUntil } from "./limits/process_figures.ts";
 import { startNode, type TestNode } from "./process.ts";
 
 const MODES = ["ram", "disk"] as const;
 const KILLS = 4;
 const WRITERS = 6;
-const ROUND_MS = 700;
+/** So many are answered before each kill. */
+const ROUND_WRITES = 40;
 
 /** An answer with what a client could compare. */
 interface Answered {
@@ -110,10 +112,10 @@ for (const mode of MODES) {
         const pending = new Map<number, string>();
         for (let round = 0; round <= KILLS; round++) {
           const isLast = round === KILLS;
-          const endMs = performance.now() + ROUND_MS;
+          const answersMin = answers.size + ROUND_WRITES;
           const { url } = node;
           const writer = async (number: number): Promise<void> => {
-            for (let count = 0; pending.has(number) || (!isLast && performance.now() < endMs);) {
+            for (let count = 0; pending.has(number) || !isLast;) {
               const key = pending.get(number) ?? `${round}-${number}-${count++}`;
               if (pending.has(number)) retries++;
               pending.set(number, key);
@@ -127,7 +129,8 @@ for (const mode of MODES) {
           };
           const writers = Array.from({ length: WRITERS }, (_, number) => writer(number));
           if (!isLast) {
-            await new Promise((resolve) => setTimeout(resolve, ROUND_MS / 2));
+            const answered = waitUntil(() => answers.size >= answersMin, "writes are answered");
+            await Promise.race([answered, ...writers]);
             await node.stop("SIGKILL");
           }
           await Promise.all(writers);

@@ -211,12 +211,15 @@ Deno.test("transactions through all nodes of a cluster lose no update, also when
   await Promise.all(urls.map((url) => incrementAll(url, 5)));
   strictEqual(await count(third), done);
 
-  const stream = open(second);
+  const leader = await cluster.leader();
+  const [survivor, witness] = cluster.others(leader);
+  ok(survivor !== undefined && witness !== undefined);
+  const stream = open(survivor.node.url);
   await stream.run("BEGIN");
   await stream.run("UPDATE counter SET n=n+1 WHERE id=1");
-  await (await cluster.leader()).node.stop("SIGKILL");
+  await leader.node.stop("SIGKILL");
   strictEqual((await stream.queryValue("SELECT n FROM counter WHERE id=1")).value, done + 1);
   await stream.run("COMMIT");
   stream.close();
-  strictEqual(await count(third), done + 1);
+  strictEqual(await count(witness.node.url), done + 1);
 });

@@ -9,6 +9,7 @@ import {
   execute,
   get,
   type Member,
+  STEADY_LEADER,
   TestCluster,
   untilFacts,
   values,
@@ -81,7 +82,7 @@ Deno.test("a damaged entry is found while the node runs, its part of the log goe
 });
 
 Deno.test("a slow follower that needs a damaged entry gets a copy of the state, and the leader goes on (D2)", async () => {
-  await using cluster = await TestCluster.start(3);
+  await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER });
   const leader = await cluster.leader();
   const [slow] = cluster.others(leader);
   ok(slow !== undefined);

@@ -378,12 +378,13 @@ Deno.test("dust shell gives up at its time limit, and says what a write may have
     await never;
     return new Response(TABLE);
   });
-  const { code, stdout } = await runShell(["-p", server.port, "-t", "300ms"], ["INSERT", ".ready"]);
+  // The limit holds for the shell's greeting as well, which has to be answered.
+  const { code, stdout } = await runShell(["-p", server.port, "-t", "3s"], ["INSERT", ".ready"]);
   resolve();
   strictEqual(code, 0);
   strictEqual(
     stdout,
-    "ERR! No answer within 0.3 s; a write may still happen\nERR! No answer within 0.3 s\n",
+    "ERR! No answer within 3 s; a write may still happen\nERR! No answer within 3 s\n",
   );
 });
 

@@ -10,10 +10,6 @@ import { startNode, type TestNode } from "./process.ts";
 const ENDLESS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT COUNT(*) FROM c";
 
-/** Takes a good part of a second. */
-const LONG =
-  "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT 2000000) SELECT COUNT(*) FROM c";
-
 /** More than all buffers between SQLite and a client that does not read. */
 const HUGE =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT 3000000) SELECT x, hex(zeroblob(20)) FROM c";
@@ -96,7 +92,8 @@ Deno.test("SIGTERM answers what is in flight and refuses new connections, whoeve
     queryText(`INSERT INTO t ${ENDLESS}`).replace("/db/query", "/db/execute"),
   );
   using _idle = await holdOn(node, "GET /readyz HTTP/1.1\r\nHost: h\r\n\r\n");
-  const inFlight = post(`${node.url}/db/query`, [LONG]);
+  // It ends by its own limit, before the stop has waited for 5 s, however slow the machine is.
+  const inFlight = post(`${node.url}/db/query?db_timeout=3s`, [ENDLESS]);
   await until("all three queries have come", async () => {
     const metrics = await (await fetch(`${node.url}/metrics`)).text();
     return /^dust_http_queries_total 3$/m.test(metrics);
@@ -104,7 +101,7 @@ Deno.test("SIGTERM answers what is in flight and refuses new connections, whoeve
   const stopping = stop(node);
   await until("the stop begins", () => node.log().includes("Stopping"));
   await until("new connections are refused", () => isRefused(node));
-  deepStrictEqual((await inFlight).results[0]?.values, [[2_000_000]]);
+  deepStrictEqual((await inFlight).results, [{ error: "query timeout" }]);
   const status = await stopping;
   deepStrictEqual([status.code, status.signal], [0, null], node.log());
   ok(node.log().includes("Stopped"), node.log());
@@ -215,8 +212,10 @@ Deno.test("a request whose body is still on its way at SIGTERM is refused as one
   const body = JSON.stringify([`SELECT '${"x".repeat(500_000)}'`]);
   const head = `POST /db/query HTTP/1.1\r\nHost: h\r\nContent-Length: ${body.length}\r\n\r\n`;
   const connection = await holdOn(node, head + body.slice(0, 100_000));
-  // Once the node has begun to read it.
-  await new Promise((resolve) => setTimeout(resolve, 300));
+  await until("the node has begun to read it", async () => {
+    const metrics = await (await fetch(`${node.url}/metrics`)).text();
+    return /^dust_http_queries_total 1$/m.test(metrics);
+  });
   const ended = stop(node);
   const answer = new Uint8Array(15);
   await connection.read(answer);

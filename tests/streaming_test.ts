@@ -4,6 +4,7 @@
  * are `deno run -A tests/limits/main.ts`.
  */
 import { ok, strictEqual } from "node:assert/strict";
+import { SHORT_READ_CHARACTERS_MAX } from "../src/state_machine/limits.ts";
 import { LEFTOVER_BYTES_MAX, rowsSql, stopReading, streamRows } from "./limits/big_result.ts";
 import { execute, query } from "./limits/client.ts";
 import { isEstablished, MIB, waitUntil } from "./limits/process_figures.ts";
@@ -38,8 +39,8 @@ for (const flags of [[], ["--on-disk"]]) {
 
 Deno.test("a query that is cut by its time limit in mid-stream says so where its rows end", async () => {
   await using node = await startNode();
-  // A thread that has yet to start would use up the time before the first row.
-  await query(node.url, ["SELECT 1"]);
+  // A thread that has yet to start would use up the time before the first row. Short reads start none.
+  await query(node.url, ["SELECT 1".padEnd(SHORT_READ_CHARACTERS_MAX + 1)]);
   const sql = encodeURIComponent(rowsSql(1e12));
   const response = await fetch(`${node.url}/db/query?db_timeout=1s&q=${sql}`);
   const text = await response.text();

@@ -2,13 +2,20 @@
  * Periodic upkeep of whole nodes (`--auto-vacuum-int`, `--auto-optimize-int`): the cluster does it once in each period.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import { eventually, execute, get, type Member, TestCluster, values } from "./cluster.ts";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  STEADY_LEADER,
+  TestCluster,
+  values,
+} from "./cluster.ts";
+import { handOverTo } from "./diverging.ts";
 import { sleep } from "./process.ts";
 
 const PERIOD_MS = 2_000;
 const FLAGS = ["--auto-vacuum-int", "2s", "--auto-optimize-int", "2s"];
-/** How late a node finds out that a period is over, and a little more. */
-const LOOK_MS = 600;
 
 /** Leaves a large part of the file free. */
 const FREEING = ["INSERT INTO large VALUES(zeroblob(500000))", "DELETE FROM large"];
@@ -98,23 +105,27 @@ Deno.test("tables are analyzed again when they have changed much, of whatever ki
 });
 
 Deno.test("a cluster is kept up by its leader alone, once a period, whoever that is", async () => {
-  await using cluster = await TestCluster.start(3, { flags: FLAGS });
+  await using cluster = await TestCluster.start(3, { flags: [...FLAGS, ...STEADY_LEADER] });
   const first = await cluster.leader();
   const [second] = cluster.others(first);
   ok(second !== undefined);
+  const startedMs = performance.now();
   await execute(first, ["CREATE TABLE large(a)"]);
   const sum = async (members: readonly Member[]): Promise<number> =>
     (await Promise.all(members.map((member) => countOf(member, "vacuum"))))
       .reduce((one, other) => one + other);
-  const startedMs = performance.now();
-  await writeUntil(second, async () => await sum([first]) === 2);
+  await writeUntil(second, async () => await sum([first]) >= 2);
   strictEqual(await sum(cluster.others(first)), 0);
   // Who begins to lead before it has seen the new period looks for work itself.
-  await sleep(LOOK_MS);
-  await (await fetch(`${first.node.url}/leader`, { method: "POST" })).body?.cancel();
+  await eventually(async () => {
+    const path = "/status?key=store.auto_vacuum.next_vacuum_after";
+    const seen = await Promise.all(cluster.members.map((member) => get(member, path)));
+    return new Set(seen).size === 1;
+  }, "all to see the same period");
+  await handOverTo(first, second);
   const firstCount = await sum([first]);
-  await writeUntil(second, async () => await sum(cluster.others(first)) === 2);
+  await writeUntil(second, async () => await sum(cluster.others(first)) >= 2);
   strictEqual(await sum([first]), firstCount);
   const elapsedMs = performance.now() - startedMs;
-  ok(elapsedMs > (firstCount + 1) * PERIOD_MS - LOOK_MS, `${firstCount + 2} in ${elapsedMs} ms`);
+  ok(elapsedMs > (firstCount + 1) * PERIOD_MS, `${firstCount + 2} in ${elapsedMs} ms`);
 });

@@ -5,7 +5,7 @@
 import { match, ok, rejects, strictEqual } from "node:assert/strict";
 import { hashSync } from "bcryptjs";
 import { formatAuthorization } from "../src/auth/credentials.ts";
-import { eventually, type Member, TestCluster } from "./cluster.ts";
+import { eventually, type Member, STEADY_LEADER, TestCluster } from "./cluster.ts";
 import { dust, freePort, startNode } from "./process.ts";
 
 const ADMIN = { username: "admin", password: "secret-admin", perms: ["all"] };
@@ -129,7 +129,7 @@ Deno.test("a file of users that cannot be used ends the start in one sentence (X
 Deno.test("any node takes a user's requests, and the one that answers judges them by its own file (X2)", async () => {
   using file = new UserFile(ALL);
   using lax = new UserFile([...ALL.slice(0, -1), { username: "*", perms: ["all"] }]);
-  const flags = ["-join-as", "node", "-auth"];
+  const flags = [...STEADY_LEADER, "-join-as", "node", "-auth"];
   await using cluster = await TestCluster.start(2, {
     flagsOf: (number) => [...flags, number === 1 ? file.path : lax.path],
   });

@@ -35,10 +35,10 @@ function storageAt(
   return new S3Storage(settings, clock);
 }
 
-/** Its timers take no time, whatever they were told. */
+/** Its timers take a second, whatever they were told: time enough for an answer that does come. */
 class HastyClock extends DenoClock {
   override startTimer(_delayMs: number, callback: () => void): Timer {
-    return super.startTimer(100, callback);
+    return super.startTimer(1_000, callback);
   }
 }
 

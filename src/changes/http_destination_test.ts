@@ -7,7 +7,7 @@ import { HttpDestination } from "./http_destination.ts";
 const NEVER = new AbortController().signal;
 
 function open(endpoint: string, fetch = globalThis.fetch): HttpDestination {
-  return new HttpDestination(endpoint, { timeoutMs: 200, fetch });
+  return new HttpDestination(endpoint, { timeoutMs: 30_000, fetch });
 }
 
 Deno.test("HttpDestination.send() says why nobody takes it, and no secret", async () => {
@@ -41,6 +41,6 @@ Deno.test("HttpDestination.send() waits no longer than it may", async () => {
     new Promise((_, reject) =>
       signal?.addEventListener("abort", () => reject(signal.reason), { once: true })
     );
-  const sent = open("http://host", answer as typeof fetch).send("{}", NEVER);
-  await rejects(sent, /timeout/);
+  const options = { timeoutMs: 200, fetch: answer as typeof fetch };
+  await rejects(new HttpDestination("http://host", options).send("{}", NEVER), /timeout/);
 });

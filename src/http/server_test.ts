@@ -249,10 +249,15 @@ for (const kind of ["runtime", "node"] as const) {
     await using setup = await setUp(kind);
     const empty = { results: "[]", raftIndex: 0 };
     const answer = Promise.withResolvers<typeof empty>();
-    setup.database.answer = () => answer.promise;
+    const started = Promise.withResolvers<void>();
+    setup.database.answer = () => {
+      started.resolve();
+      return answer.promise;
+    };
     const one = head("POST /db/execute HTTP/1.1", "Content-Length: 5") + '["x"]';
     const last = head("POST /db/execute HTTP/1.1", "Content-Length: 5", "Connection: close");
     const text = exchange(setup, one + one + last + '["x"]');
+    await started.promise;
     await new Promise((resolve) => setTimeout(resolve, 100));
     strictEqual(setup.database.calls.length, 1);
     answer.resolve(empty);

@@ -10,7 +10,7 @@ import type { QueryRequest } from "../command/request.ts";
 import type { ApplyEntry, QueryOutcome } from "../node/ports.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { TemporaryFolder } from "../sqlite/testing.ts";
-import { READERS_EXTRA_MAX } from "./limits.ts";
+import { READERS_EXTRA_MAX, SHORT_READ_CHARACTERS_MAX } from "./limits.ts";
 import { StateMachine } from "./state_machine.ts";
 import {
   createTestState,
@@ -336,8 +336,8 @@ Deno.test("A query ends at its deadline with the wire's error, and the thread li
 Deno.test("A streamed answer that is cut off by its deadline is still JSON, and says so", async () => {
   await withMachine(async (test) => {
     const endless = "WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n) SELECT x FROM n";
-    // The reader's thread has begun by then, so the time is the answer's own.
-    match(await test.text("SELECT 1 AS a"), /\[\[1\]\]/);
+    // Too long for the main thread: a reader's has begun by then, so the time is the answer's own.
+    match(await test.text("SELECT 1 AS a".padEnd(SHORT_READ_CHARACTERS_MAX + 1)), /\[\[1\]\]/);
     const [result] = JSON.parse(await test.text(endless, { timeoutMs: 1_000 }));
     strictEqual(result.error, "query timeout");
     ok(result.values.length > 1000);

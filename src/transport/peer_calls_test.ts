@@ -9,6 +9,8 @@ import type { CallContext, PeerServices } from "./peer_services.ts";
 import { identityOf, idOf, TestNetworks, type TestNode, until } from "./testing.ts";
 
 const WAIT = { timeoutMs: 5000 };
+/** For calls that are to run out of time, but not before they have connected and arrived. */
+const SOON_OVER = { timeoutMs: 2000 };
 
 /** Services that answer every call by `respond`. */
 function answering(
@@ -228,7 +230,7 @@ Deno.test("PeerNetwork.call(): an answer that stops in the middle fails when its
     });
     return Promise.resolve({ kind: "forward", answer: { results, raftIndex: 0 } });
   });
-  const { answer } = await one.network.call(two.peer.address, READ, { timeoutMs: 300 });
+  const { answer } = await one.network.call(two.peer.address, READ, SOON_OVER);
   await rejects(new Response(answer.results).arrayBuffer(), hasCode("outcome_unknown"));
 });
 
@@ -258,7 +260,7 @@ Deno.test("PeerNetwork.call() to nobody, or never answered: the code tells wheth
   });
   await rejects(one.network.call("127.0.0.1:1", { kind: "identify" }, WAIT), hasCode("not_ready"));
   await rejects(
-    one.network.call(two.peer.address, forward(new Uint8Array(1)), { timeoutMs: 100 }),
+    one.network.call(two.peer.address, forward(new Uint8Array(1)), SOON_OVER),
     hasCode("outcome_unknown"),
   );
   await until(() => signals[0]?.aborted === true, "the other side to notice");
