@@ -5,7 +5,14 @@
 import { deepStrictEqual, fail, match, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { eventually, execute, get, type Member, values } from "./cluster.ts";
-import { READY_MS_MAX, sleep, startNode, type TestNode, waitUntilReady } from "./process.ts";
+import {
+  freePort,
+  READY_MS_MAX,
+  sleep,
+  startNode,
+  type TestNode,
+  waitUntilReady,
+} from "./process.ts";
 
 interface Place {
   readonly name: string;
@@ -14,8 +21,7 @@ interface Place {
 }
 
 function freeAddress(): string {
-  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  return `127.0.0.1:${listener.addr.port}`;
+  return `127.0.0.1:${freePort()}`;
 }
 
 function makePlaces(folder: string, names: readonly string[]): Place[] {

@@ -6,6 +6,7 @@
 import { match, ok, strictEqual } from "node:assert/strict";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { freePort } from "./process.ts";
 
 const PROJECT = fileURLToPath(new URL("..", import.meta.url));
 const TREE = ["src", "scripts", "main.ts", "deno.json", "deno.lock"];
@@ -114,11 +115,6 @@ class StartingNode implements AsyncDisposable {
       this.log += decoder.decode(piece, { stream: true });
     }
   }
-}
-
-function freePort(): number {
-  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  return listener.addr.port;
 }
 
 async function until(

@@ -3,6 +3,7 @@
  * ports of the loopback and in a folder of its own, ready when `startNode` returns. Whatever happens
  * in the test, disposing of the node ends the process and removes the folder.
  */
+/// <reference lib="deno.unstable" />
 import { fileURLToPath } from "node:url";
 import { runtimeOptions } from "../scripts/compile.ts";
 
@@ -210,21 +211,23 @@ function collect(stream: ReadableStream<Uint8Array>): {
 /** Below those that the system gives to outgoing connections, one of which could take a port meanwhile. */
 const PORTS = { min: 10_000, count: 22_000 } as const;
 const PORT_TRIES_MAX = 1000;
-const portsGiven = new Set<number>();
 
-/** A port of the loopback that nobody listens on now, and that this process has not been given before. */
+/**
+ * A port of the loopback that nobody listens on now, and that no test which runs now has been given, in whatever
+ * process: a node that is starting, or down for a while, does not hold its own.
+ */
 export function freePort(): number {
   for (let tries = 0; tries < PORT_TRIES_MAX; tries++) {
     const port = PORTS.min + Math.floor(Math.random() * PORTS.count);
-    if (portsGiven.has(port) || !isFree(port)) continue;
-    portsGiven.add(port);
-    return port;
+    if (claim(port)) return port;
   }
   throw new Error(`No free port in ${PORT_TRIES_MAX} tries`);
 }
 
-function isFree(port: number): boolean {
+/** The UDP port of the same number is the claim: it is in no node's way, and stays open as long as this program runs. */
+function claim(port: number): boolean {
   try {
+    Deno.listenDatagram({ hostname: "127.0.0.1", port, transport: "udp" });
     Deno.listen({ hostname: "127.0.0.1", port }).close();
     return true;
   } catch (error) {

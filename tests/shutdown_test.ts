@@ -4,7 +4,7 @@
  * SIGTERM ends it at once. What was acknowledged meanwhile is there after the next start.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { startNode, type TestNode } from "./process.ts";
+import { freePort, startNode, type TestNode } from "./process.ts";
 
 /** Runs until it is interrupted. */
 const ENDLESS =
@@ -180,11 +180,7 @@ Deno.test("SIGTERM while a node starts ends it with status 0, and the next start
 
 /** Stops a node in the moment in which its port opens. */
 async function startAndStop(args: readonly string[]): Promise<Deno.CommandStatus> {
-  const ports = [0, 0].map(() => {
-    using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-    return listener.addr.port;
-  });
-  const [http = 0, raft = 0] = ports;
+  const [http, raft] = [freePort(), freePort()];
   const process = new Deno.Command(Deno.execPath(), {
     args: [
       ...["run", "-A", "--no-prompt", "main.ts", "serve", "-http-addr", `127.0.0.1:${http}`],

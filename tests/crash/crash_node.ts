@@ -4,7 +4,7 @@
  * Who makes a `CrashSite` owns its folders; who starts a node waits for its end.
  */
 import { BenchConnection, encodeRequest } from "../../src/cli/bench_connection.ts";
-import { mainPath, sleep } from "../process.ts";
+import { freePort, mainPath, sleep } from "../process.ts";
 
 /** How the state is kept. */
 export type NodeMode = "ram" | "disk";
@@ -38,7 +38,7 @@ export async function makeCrashSite(options: {
 }): Promise<CrashSite> {
   const parent = await Deno.makeTempDir({ prefix: "dust-crash-" });
   const ramDirectory = await Deno.makeTempDir({ dir: MEMORY_FOLDER, prefix: "dust-crash-" });
-  const [address = "", raftAddress = ""] = freeAddresses();
+  const [address, raftAddress] = [`127.0.0.1:${freePort()}`, `127.0.0.1:${freePort()}`];
   return { ...options, dataDirectory: `${parent}/data`, ramDirectory, address, raftAddress };
 }
 
@@ -198,11 +198,4 @@ export function isBrokenConnection(error: unknown): boolean {
     error instanceof Deno.errors.ConnectionRefused ||
     error instanceof Deno.errors.BrokenPipe || error instanceof Deno.errors.NotConnected ||
     (error instanceof Error && error.message === "Connection closed by the server");
-}
-
-/** Two addresses that are free at the moment. */
-function freeAddresses(): readonly string[] {
-  using first = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  using second = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  return [first, second].map(({ addr }) => `127.0.0.1:${addr.port}`);
 }
