@@ -112,6 +112,7 @@ Deno.test("parseConfig() has Dust's own flags", () => {
   strictEqual(configOf("-raft-snap 0 d").raft.electionTimeoutMs, 800);
   const patient = "-raft-heartbeat-timeout 5s -raft-election-timeout 5s d";
   strictEqual(configOf(patient).raft.electionTimeoutMs, 5_000);
+  strictEqual(configOf("-raft-heartbeat-timeout 3s d").raft.electionTimeoutMs, 3_000);
 });
 
 Deno.test("parseConfig() cuts what timers cannot hold, and no other duration", () => {

@@ -168,10 +168,10 @@ function checkReaping({ values, given }: Checked): string | undefined {
   return zero === undefined ? undefined : `Flag -${zero} must be more than 0`;
 }
 
-/** The bounds of the Raft library that rqlited uses. */
-function checkTimeouts({ values }: Checked): string | undefined {
+/** The bounds of the Raft library that rqlited uses; but nobody has to give a flag that has no effect here. */
+function checkTimeouts({ values, given }: Checked): string | undefined {
   const heartbeat = values["raft-heartbeat-timeout"];
-  if (values["raft-election-timeout"] < heartbeat) {
+  if (given.has("raft-election-timeout") && values["raft-election-timeout"] < heartbeat) {
     return "Flag -raft-election-timeout must not be below -raft-heartbeat-timeout";
   }
   if (values["raft-leader-lease-timeout"] > heartbeat) {
