@@ -70,6 +70,10 @@ async function isRefused(node: TestNode): Promise<boolean> {
   }
 }
 
+async function hasMetric(node: TestNode, line: RegExp): Promise<boolean> {
+  return line.test(await (await fetch(`${node.url}/metrics`)).text());
+}
+
 async function until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
   const deadlineMs = performance.now() + 30_000;
   while (!await condition()) {
@@ -94,10 +98,7 @@ Deno.test("SIGTERM answers what is in flight and refuses new connections, whoeve
   using _idle = await holdOn(node, "GET /readyz HTTP/1.1\r\nHost: h\r\n\r\n");
   // It ends by its own limit, before the stop has waited for 5 s, however slow the machine is.
   const inFlight = post(`${node.url}/db/query?db_timeout=3s`, [ENDLESS]);
-  await until("all three queries have come", async () => {
-    const metrics = await (await fetch(`${node.url}/metrics`)).text();
-    return /^dust_http_queries_total 3$/m.test(metrics);
-  });
+  await until("all three queries have come", () => hasMetric(node, /^dust_http_queries_total 3$/m));
   const stopping = stop(node);
   await until("the stop begins", () => node.log().includes("Stopping"));
   await until("new connections are refused", () => isRefused(node));
@@ -115,10 +116,7 @@ Deno.test("SIGTERM ends an idle node at once, with a kept connection, and a seco
   }
   await using node = await startNode({ flags: ["-raft-log-level", "INFO"] });
   using _held = await holdOn(node, queryText(ENDLESS));
-  await until("the query runs", async () => {
-    const metrics = await (await fetch(`${node.url}/metrics`)).text();
-    return /^dust_queries_in_flight [1-9]/m.test(metrics);
-  });
+  await until("the query runs", () => hasMetric(node, /^dust_queries_in_flight [1-9]/m));
   Deno.kill(node.pid, "SIGTERM");
   await until("the stop begins", () => node.log().includes("Stopping"));
   strictEqual((await stopAtOnce(node)).code, 1, node.log());
@@ -208,10 +206,10 @@ Deno.test("a request whose body is still on its way at SIGTERM is refused as one
   const body = JSON.stringify([`SELECT '${"x".repeat(500_000)}'`]);
   const head = `POST /db/query HTTP/1.1\r\nHost: h\r\nContent-Length: ${body.length}\r\n\r\n`;
   const connection = await holdOn(node, head + body.slice(0, 100_000));
-  await until("the node has begun to read it", async () => {
-    const metrics = await (await fetch(`${node.url}/metrics`)).text();
-    return /^dust_http_queries_total 1$/m.test(metrics);
-  });
+  await until(
+    "the node has begun to read it",
+    () => hasMetric(node, /^dust_http_queries_total 1$/m),
+  );
   const ended = stop(node);
   const answer = new Uint8Array(15);
   await connection.read(answer);
