@@ -7,6 +7,7 @@
 import { fileURLToPath } from "node:url";
 import { formatAuthorization } from "../src/auth/credentials.ts";
 import { USER_VARIABLE } from "../src/cli/shell_options.ts";
+import { prepareLibrary } from "../src/sqlite/loader.ts";
 import { runtimeOptions } from "./compile.ts";
 
 const PROJECT = fileURLToPath(new URL("..", import.meta.url)).replace(/\/$/, "");
@@ -202,16 +203,19 @@ async function main(args: readonly string[]): Promise<number> {
     Deno.stderr.writeSync(new TextEncoder().encode(`${options}\n`));
     return 2;
   }
-  const taken = findTaken(options);
-  if (taken !== undefined) {
-    fatal(`${taken} is taken, maybe by another node: stop that one, or give another --port`);
-  }
-  const startedMs = performance.now();
   const stop = new AbortController();
   // The last one comes when the terminal is closed.
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     Deno.addSignalListener(signal, () => stop.abort());
   }
+  // Not left to the nodes: the first build of SQLite may take longer than they have to get ready.
+  const hasOwnLibrary = options.flags.some((flag) => /^--?sqlite-lib(=|$)/.test(flag));
+  if (!hasOwnLibrary && await prepareLibrary({ signal: stop.signal }) === undefined) return 0;
+  const taken = findTaken(options);
+  if (taken !== undefined) {
+    fatal(`${taken} is taken, maybe by another node: stop that one, or give another --port`);
+  }
+  const startedMs = performance.now();
   const directory = options.directory ?? await Deno.makeTempDir({ prefix: "dust-cluster-" });
   print(
     `Data in ${directory}${options.directory === undefined ? ", for as long as this runs" : ""}\n`,

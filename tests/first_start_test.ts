@@ -62,14 +62,15 @@ class StartingNode implements AsyncDisposable {
   readonly #reading: Promise<void>;
   log = "";
 
-  constructor(tree: FreshTree) {
-    const [http = 0, raft = 0] = [freePort(), freePort()];
-    this.port = http;
+  /** `programAt`: what is run, with its arguments, to serve at a port; `dust serve` otherwise. */
+  constructor(tree: FreshTree, programAt?: (port: number) => readonly string[]) {
+    this.port = freePort();
+    const program = programAt?.(this.port) ?? [
+      ...["main.ts", "-http-addr", `127.0.0.1:${this.port}`],
+      ...["-raft-addr", `127.0.0.1:${freePort()}`, "-on-disk", join(tree.folder, "data")],
+    ];
     this.process = new Deno.Command(Deno.execPath(), {
-      args: [
-        ...["run", "-A", "--no-prompt", "main.ts", "-http-addr", `127.0.0.1:${http}`],
-        ...["-raft-addr", `127.0.0.1:${raft}`, "-on-disk", join(tree.folder, "data")],
-      ],
+      args: ["run", "-A", "--no-prompt", ...program],
       cwd: join(tree.folder, "tree"),
       env: { CC: tree.compiler, DUST_SQLITE_LIB: "", NO_COLOR: "1" },
       stdin: "null",
@@ -158,4 +159,19 @@ Deno.test("SIGTERM during the first build ends the node and the compiler", async
   ok(exists(`/proc/${compiler}`));
   strictEqual((await node.stop()).code, 0, node.log);
   await until(node, () => !exists(`/proc/${compiler}`));
+});
+
+Deno.test("a first cluster starts its nodes behind the build, which takes longer than they may", async () => {
+  await using tree = new FreshTree();
+  const data = join(tree.folder, "data");
+  await using cluster = new StartingNode(tree, (port) => [
+    ...["scripts/cluster.ts", "--nodes", "1", "--port", `${port}`, data],
+    ...["--", "--on-disk", "--raft-addr", `localhost:${freePort()}`],
+  ]);
+  await until(cluster, () => exists(tree.compiling));
+  const nodes = await new Deno.Command("pgrep", { args: ["-f", `${data}/`] }).output();
+  Deno.writeTextFileSync(tree.proceed, "");
+  await until(cluster, async () => await cluster.readiness() === 200);
+  strictEqual((await cluster.stop()).code, 0, cluster.log);
+  strictEqual(nodes.stdout.length, 0, "a node ran during the build");
 });
