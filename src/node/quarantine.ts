@@ -120,13 +120,15 @@ export class Quarantine implements NodeObserver {
 
   /**
    * Whether this node may give up a state that is damaged and still serves: one node at a time, while another one is
-   * right. Of those that find theirs damaged at once the leader asks last.
+   * right. Of those that find theirs damaged at once the leader asks last. Never in quarantine: the leader's state
+   * is about to replace this one, and an exit would abort that transfer at every start.
    */
   async mayGiveUp(): Promise<boolean> {
-    const { node, clock } = this.#options;
+    const { node, health, clock } = this.#options;
+    if (health.isQuarantined) return false;
     if (node.isLeader) await clock.sleep(LEADER_GIVES_UP_MS);
     await this.#census.take();
-    return this.#census.isNobodyOut;
+    return this.#census.isNobodyOut && !health.isQuarantined;
   }
 
   /** This node's state is wrong. */

@@ -439,7 +439,15 @@ Deno.test("A node in quarantine says when nobody is left to renew it, until some
   await follower.pass(CENSUS_INTERVAL_MS);
   deepStrictEqual([follower.said.length, follower.node.isStranded], [1, false]);
   ok(await follower.quarantine.mayBegin());
-  ok(!await follower.quarantine.mayGiveUp(), "one at a time");
+});
+
+Deno.test("A node gives up a damaged state only while no node is in quarantine, itself included (V2)", async () => {
+  const healthy = new Follower();
+  ok(await healthy.quarantine.mayGiveUp());
+  healthy.out.add(nodeId(1));
+  ok(!await healthy.quarantine.mayGiveUp(), "one at a time");
+  const mark = { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } };
+  ok(!await new Follower({ mark }).quarantine.mayGiveUp(), "its state is being replaced");
 });
 
 Deno.test("A leader in quarantine does not hand over to one that is in it, too (V2)", async () => {
