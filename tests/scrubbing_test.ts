@@ -18,7 +18,8 @@ import { damageLog, type ScrubFacts, scrubFacts } from "./damaged_log.ts";
 import { everywhere } from "./diverging.ts";
 import { mainPath } from "./process.ts";
 
-/** The log is read again after 20 s, and after it was mended once more. */
+/** Damage is reported for one interval, until the next pass: the test must see it in that time. */
+const SCRUB_SOON = ["--scrub-int=5s"];
 const FOUND_MS_MAX = 40_000;
 const MENDED_MS_MAX = 50_000;
 
@@ -43,37 +44,41 @@ function untilScrub(
   return untilFacts(() => scrubFacts(member), isSo, waitMsMax);
 }
 
-/** What `dust shell` shows of it. */
-async function statusInShell({ node }: Member): Promise<string> {
+/** Starts `dust shell` in advance, because its start can take longer than a scrub interval. */
+function startShell({ node }: Member): Deno.ChildProcess {
   const [host = "", port = ""] = node.httpAddress.split(":");
-  const child = new Deno.Command(Deno.execPath(), {
+  return new Deno.Command(Deno.execPath(), {
     args: ["run", "-A", "--no-prompt", "--quiet", mainPath(), "shell", "-H", host, "-p", port],
     stdin: "piped",
     stdout: "piped",
     stderr: "null",
     env: { NO_COLOR: "1" },
   }).spawn();
-  const writer = child.stdin.getWriter();
+}
+
+async function statusIn(shell: Deno.ChildProcess): Promise<string> {
+  const writer = shell.stdin.getWriter();
   await writer.write(new TextEncoder().encode(".status store\n"));
   await writer.close();
-  return new TextDecoder().decode((await child.output()).stdout);
+  return new TextDecoder().decode((await shell.output()).stdout);
 }
 
 Deno.test("a damaged entry is found while the node runs, its part of the log goes, and the next start has all rows (D2)", async () => {
-  await using cluster = await TestCluster.start(1);
+  await using cluster = await TestCluster.start(1, { flags: SCRUB_SOON });
   const [node] = cluster.members;
   ok(node !== undefined);
+  await using shell = startShell(node);
   await execute(node, ["CREATE TABLE t(id INTEGER PRIMARY KEY, v)"]);
   await write(node, [1, 50]);
   const { file, isNewest } = await damageLog(node, "row 17 ");
   ok(isNewest);
-  const { damage } = await untilScrub(node, (facts) => facts.damage !== "", FOUND_MS_MAX);
+  const { damage, passes } = await untilScrub(node, (facts) => facts.damage !== "", FOUND_MS_MAX);
   ok(damage.startsWith(`Cannot use log file ${file} at offset `), damage);
   match(await get(node, "/metrics"), /^dust_log_damaged 1$/m);
-  ok((await statusInShell(node)).includes(`damage: ${damage}`));
+  ok((await statusIn(shell)).includes(`damage: ${damage}`));
   match(node.node.log(), /The log is damaged: what is applied of it goes/);
   await write(node, [51, 60]);
-  await untilScrub(node, (facts) => facts.damage === "" && facts.passes > 0, MENDED_MS_MAX);
+  await untilScrub(node, (facts) => facts.damage === "" && facts.passes > passes, MENDED_MS_MAX);
   match(await get(node, "/metrics"), /^dust_log_damaged 0$/m);
   await write(node, [61, 70]);
   await node.node.stop("SIGKILL");

@@ -18,9 +18,10 @@ import {
   values,
 } from "./cluster.ts";
 import { endOf, everywhere, liveFile, RENEWED, replicaFacts } from "./diverging.ts";
-import { dust } from "./process.ts";
+import { dust, startNode } from "./process.ts";
 
-/** A state's file is read 20 s after a start, and ten seconds after it was mended. */
+/** The state's file is scanned right after a start, then every three seconds. */
+const SCRUB_SOON = ["--scrub-int=100ms"];
 const SCANNED_MS_MAX = 60_000;
 
 const ROWS = 500;
@@ -86,14 +87,14 @@ async function untilRenewedByLeader(member: Member): Promise<void> {
 }
 
 Deno.test("a row that changes in the copy of a state in memory is found, and a new copy replaces it (D2)", async () => {
-  const { cluster, node } = await filled(1);
+  const { cluster, node } = await filled(1, SCRUB_SOON);
   await using _ = cluster;
   const copy = await copyOf(node);
   await changeBytes(copy, "row 250", "bad");
-  const { damage } = await untilScan(node, (facts) => facts.damage !== "");
+  const { damage, passes } = await untilScan(node, (facts) => facts.damage !== "");
   ok(damage.startsWith(`${copy}: its content has changed: crc32c `), damage);
   match(node.node.log(), /its content has changed/);
-  await untilScan(node, (facts) => facts.damage === "" && facts.passes > 0);
+  await untilScan(node, (facts) => facts.damage === "" && facts.passes > passes);
   match(await get(node, "/metrics"), /^dust_state_damaged 0$/m);
   await node.node.stop("SIGKILL");
   await losePower(node);
@@ -155,10 +156,16 @@ Deno.test("a damaged index of a live file on disk is found, and its node takes t
   await cluster.restart(victim);
   // Rows do not need it.
   await eventually(async () => (await values(victim, CONTENT, "none")) === RIGHT, "its rows");
+  await victim.node.stop("SIGKILL");
+  // The scan may stop this process before it is ready.
+  const { name: nodeId, dataDirectory, node: at } = victim;
+  const flags = [...victim.flags, ...SCRUB_SOON];
+  victim.node = await startNode({ nodeId, dataDirectory, at, flags, isNotAwaited: true });
   strictEqual((await endOf(victim)).code, 74);
   match(victim.node.log(), /The state on disk is damaged: .*by_text/);
-  await cluster.restart(victim);
+  await cluster.restart(victim, SCRUB_SOON);
   await untilRenewedByLeader(victim);
   deepStrictEqual(await everywhere(cluster, CONTENT), new Set([RIGHT]));
-  await untilScan(victim, ({ damage, passes }) => damage === "" && passes > 0);
+  const renewed = await untilScan(victim, ({ damage }) => damage === "");
+  await untilScan(victim, ({ damage, passes }) => damage === "" && passes > renewed.passes);
 });

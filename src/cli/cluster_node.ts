@@ -271,7 +271,7 @@ function makeNode(
 }
 
 function makeScrubber(
-  { data, clock, logger, onFatal }: ClusterNodeOptions,
+  { config, data, clock, logger, onFatal }: ClusterNodeOptions,
   node: Node,
 ): LogScrubber {
   return new LogScrubber({
@@ -279,6 +279,7 @@ function makeScrubber(
     appliedIndex: () => node.appliedIndex,
     heal: () => node.compaction.dropApplied(),
     clock,
+    intervalMs: config.storage.scrubIntervalMs,
     onFound: (damage) => logger.error("The log is damaged: what is applied of it goes", { damage }),
     onHealed: () => logger.warn("The damaged part of the log is gone"),
     onFatal,
@@ -286,7 +287,7 @@ function makeScrubber(
 }
 
 function makeStateScrubber(
-  { data, clock, logger, onFatal }: ClusterNodeOptions,
+  { config, data, clock, logger, onFatal }: ClusterNodeOptions,
   cluster: Pick<ClusterNode, "node" | "hasPeers" | "replicas">,
 ): StateScrubber {
   const { stateMachine } = data;
@@ -302,6 +303,7 @@ function makeStateScrubber(
     giveUpState: (damage) => stateMachine.giveUpState(damage),
     mayGiveUp: async () => cluster.hasPeers && await cluster.replicas.quarantine.mayGiveUp(),
     clock,
+    intervalMs: config.storage.scrubIntervalMs,
     onFound: (damage) => logger.error("The state's file is damaged", { damage }),
     onHealed: () => logger.warn("The state's file is sound again"),
     onFatal,

@@ -47,6 +47,8 @@ export interface Config {
     readonly sqliteLibrary: string | undefined;
     /** Files, folders and archives with extensions of SQLite. */
     readonly extensionPaths: readonly string[];
+    /** Pause between background checks of the log; the database checks are paced by it too. */
+    readonly scrubIntervalMs: number;
   };
   readonly raft: {
     readonly listen: Address;
@@ -281,6 +283,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       foreignKeys: values.fk,
       sqliteLibrary: values["sqlite-lib"] || undefined,
       extensionPaths: values["extensions-path"],
+      scrubIntervalMs: Math.min(values["scrub-int"], SCRUB_INTERVAL_MS_MAX),
     },
     raft: buildRaft({ values, given, addresses, dataDirectory }),
     cluster: buildCluster(values, addresses),
@@ -300,6 +303,9 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
 
 /** Timers hold no more than 2^31 ms, so whoever wants to wait for longer, as for "never", waits for 12 days. */
 const WAIT_MS_MAX = 2 ** 30;
+
+/** The state scrubber waits 30 intervals on one timer, which must stay below 2^31 ms. */
+const SCRUB_INTERVAL_MS_MAX = 12 * 60 * 60 * 1000;
 
 function waitOf(durationMs: number): number {
   return Math.min(durationMs, WAIT_MS_MAX);

@@ -42,6 +42,7 @@ Deno.test("parseConfig() has rqlited's defaults", () => {
     foreignKeys: false,
     sqliteLibrary: undefined,
     extensionPaths: [],
+    scrubIntervalMs: 20_000,
   });
   strictEqual(config.raft.snapshotEntries, 8192);
   ok(!config.raft.areSnapshotEntriesGiven);
@@ -272,6 +273,12 @@ Deno.test("parseConfig() says which flags and variables have no effect", () => {
   deepStrictEqual(noticesOf("data", { DUST_HTP_ADDR: "x", DUST_FK: "1", HOME: "/" }), [
     "Environment variable DUST_HTP_ADDR is unknown and has no effect",
   ]);
+});
+
+Deno.test("parseConfig() keeps -scrub-int between 100ms and 12h", () => {
+  strictEqual(configOf("-scrub-int 1m data").storage.scrubIntervalMs, 60_000);
+  strictEqual(configOf("-scrub-int 1000h data").storage.scrubIntervalMs, 43_200_000);
+  ok(refusalOf("-scrub-int 0s").includes("a duration of at least 100ms"));
 });
 
 Deno.test("parseConfig() has nobody to join for a node that expects itself alone", () => {

@@ -126,6 +126,13 @@ const STORAGE_FLAGS = {
     meaning: "Period in which it renews statistics for the query planner, as PRAGMA optimize " +
       "does; 0s for none",
   }),
+  "scrub-int": durationFlag({
+    group: STORAGE,
+    initial: "20s",
+    minMs: 100,
+    meaning: "Pause between background checks of the log for corruption, capped at 12h; " +
+      "30 times as long between checks of the database",
+  }),
 } as const;
 
 const RAFT_FLAGS = {

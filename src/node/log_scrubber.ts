@@ -18,9 +18,6 @@ const SCRUB_SLICE_BYTES = 512 * 1024;
 /** Pause in between: with it 5 MB a second are read. */
 export const SCRUB_SLICE_MS = 100;
 
-/** Pause between two passes over the whole log. */
-export const SCRUB_REST_MS = 20_000;
-
 /** What came of reading some entries again. */
 export interface LogCheck {
   /** Behind the last one that was read. */
@@ -48,6 +45,8 @@ export interface LogScrubberOptions {
   /** Makes the state durable and lets the log of it go. Again is allowed; may do nothing for now. */
   readonly heal: () => Promise<void>;
   readonly clock: Clock;
+  /** Pause before each pass over the whole log. */
+  readonly intervalMs: number;
   /** Once for each damage. */
   readonly onFound: (damage: string) => void;
   /** The whole log was read since, and is sound. */
@@ -97,7 +96,7 @@ export class LogScrubber implements NodeObserver {
 
   /** Begins after a rest. */
   start(): void {
-    this.#plan(SCRUB_REST_MS);
+    this.#plan(this.#options.intervalMs);
   }
 
   /**
@@ -154,7 +153,7 @@ export class LogScrubber implements NodeObserver {
       this.#damage = undefined;
       this.#options.onHealed();
     }
-    this.#plan(SCRUB_REST_MS);
+    this.#plan(this.#options.intervalMs);
   }
 
   async #onDamage(damage: string): Promise<void> {
@@ -164,6 +163,6 @@ export class LogScrubber implements NodeObserver {
     this.#options.log.cut();
     await this.#options.heal();
     this.#next = logIndex(0);
-    this.#plan(SCRUB_REST_MS);
+    this.#plan(this.#options.intervalMs);
   }
 }

@@ -1,8 +1,10 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { type LogIndex, logIndex } from "../base/ids.ts";
 import { FakeClock } from "../os/fake_clock.ts";
-import { type LogCheck, LogScrubber, SCRUB_REST_MS, SCRUB_SLICE_MS } from "./log_scrubber.ts";
+import { type LogCheck, LogScrubber, SCRUB_SLICE_MS } from "./log_scrubber.ts";
 import { settle } from "./testing.ts";
+
+const SCRUB_REST_MS = 7_000;
 
 /** Ten entries, three at a time; one may be damaged, and goes with all before it. */
 class Scrubbed {
@@ -29,6 +31,7 @@ class Scrubbed {
         return Promise.resolve();
       },
       clock: this.clock,
+      intervalMs: SCRUB_REST_MS,
       onFound: (damage) => this.events.push(damage),
       onHealed: () => this.events.push("healed"),
       onFatal: (error) => this.fatal.push(error),

@@ -13,9 +13,8 @@ import type { Clock, Timer } from "../os/clock.ts";
 import { scanMetricsText } from "./node_metrics.ts";
 import type { StateScan } from "./ports.ts";
 
-/** Time from the start until the file is first read, and the pause after each reading. */
-export const SCAN_FIRST_MS = 20_000;
-export const SCAN_REST_MS = 600_000;
+/** Pause after a scan, in scrub intervals: a scan costs far more than a pass over the log. */
+const SCAN_REST_INTERVALS = 30;
 
 /** Pause before a copy is read that has replaced a damaged one. */
 export const SCAN_AGAIN_MS = 5_000;
@@ -31,6 +30,8 @@ export interface StateScrubberOptions {
   /** Whether other nodes have the state, and can do without this one meanwhile (rule V2). */
   readonly mayGiveUp: () => Promise<boolean>;
   readonly clock: Clock;
+  /** Delay before the first scan. Later scans are SCAN_REST_INTERVALS times as far apart. */
+  readonly intervalMs: number;
   /** Once for each damage. */
   readonly onFound: (damage: string) => void;
   /** The whole file was read since, and is sound. */
@@ -41,6 +42,7 @@ export interface StateScrubberOptions {
 /** See the file's header. One per node. */
 export class StateScrubber {
   readonly #options: StateScrubberOptions;
+  readonly #restMs: number;
   #damage: string | undefined;
   #passCount = 0;
   #timer: Timer | undefined;
@@ -48,6 +50,7 @@ export class StateScrubber {
 
   constructor(options: StateScrubberOptions) {
     this.#options = options;
+    this.#restMs = SCAN_REST_INTERVALS * options.intervalMs;
   }
 
   /** For /status. */
@@ -62,7 +65,7 @@ export class StateScrubber {
 
   /** Begins after a rest. */
   start(): void {
-    this.#plan(SCAN_FIRST_MS);
+    this.#plan(this.#options.intervalMs);
   }
 
   /** Begins nothing more; the state machine ends what it is reading when it is closed. */
@@ -83,7 +86,7 @@ export class StateScrubber {
     if (this.#isStopped) return;
     if (scan?.damage !== undefined) return await this.#onDamage({ ...scan, damage: scan.damage });
     if (scan?.isComplete === true) this.#onSound();
-    this.#plan(SCAN_REST_MS);
+    this.#plan(this.#restMs);
   }
 
   #onSound(): void {
@@ -99,7 +102,7 @@ export class StateScrubber {
     if (this.#damage !== damage) onFound(damage);
     this.#damage = damage;
     if (!scan.isCopy) {
-      return await mayGiveUp() ? giveUpState(damage) : this.#plan(SCAN_REST_MS);
+      return await mayGiveUp() ? giveUpState(damage) : this.#plan(this.#restMs);
     }
     try {
       await renewCopy();

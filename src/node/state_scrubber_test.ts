@@ -2,8 +2,11 @@ import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../base/errors.ts";
 import { FakeClock } from "../os/fake_clock.ts";
 import type { StateScan } from "./ports.ts";
-import { SCAN_AGAIN_MS, SCAN_FIRST_MS, SCAN_REST_MS, StateScrubber } from "./state_scrubber.ts";
+import { SCAN_AGAIN_MS, StateScrubber } from "./state_scrubber.ts";
 import { settle } from "./testing.ts";
+
+const SCAN_FIRST_MS = 7_000;
+const SCAN_REST_MS = 210_000;
 
 const SOUND: StateScan = { path: "f", isCopy: false, damage: undefined, isComplete: true };
 const DAMAGED: StateScan = { ...SOUND, damage: "page 7", isComplete: false };
@@ -32,6 +35,7 @@ class Scrubbed {
       giveUpState: (damage) => this.events.push(`give up ${damage}`),
       mayGiveUp: () => Promise.resolve(this.mayGiveUp),
       clock: this.clock,
+      intervalMs: SCAN_FIRST_MS,
       onFound: (damage) => this.events.push(damage),
       onHealed: () => this.events.push("healed"),
       onFatal: (error) => {
@@ -53,7 +57,8 @@ Deno.test("StateScrubber reads soon after the start, rests, and counts what was 
   deepStrictEqual(await parts.after(SCAN_FIRST_MS - 1), []);
   deepStrictEqual(await parts.after(1), ["scan"]);
   parts.found = { ...SOUND, isComplete: false };
-  deepStrictEqual(await parts.after(SCAN_REST_MS), ["scan"]);
+  deepStrictEqual(await parts.after(SCAN_REST_MS - 1), []);
+  deepStrictEqual(await parts.after(1), ["scan"]);
   parts.found = undefined;
   deepStrictEqual(await parts.after(SCAN_REST_MS), ["scan"]);
   deepStrictEqual(parts.scrubber.facts(), { damage: "", passes: 1 });
