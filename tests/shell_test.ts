@@ -203,13 +203,26 @@ Deno.test("dust shell --bail runs nothing behind a line that fails, and exits wi
 });
 
 /** Runs the shell at a narrow terminal of its own, and types one of `inputs` whenever it offers to. */
-async function typeAt(port: string, ...inputs: string[]): Promise<string> {
-  const shell = `${Deno.execPath()} run -A --no-prompt --quiet main.ts shell -p ${port}`;
+function typeAt(port: string, ...inputs: string[]): Promise<string> {
+  return typeWith({ port, columns: 30 }, ...inputs);
+}
+
+/** As `typeAt`. A line that wraps redraws the prompt, so the next input is then typed ahead. */
+async function typeWith(
+  { port, columns, redirect = "" }: {
+    readonly port: string;
+    readonly columns: number;
+    readonly redirect?: string;
+  },
+  ...inputs: string[]
+): Promise<string> {
+  const shell =
+    `${Deno.execPath()} run -A --no-prompt --quiet main.ts shell -p ${port} ${redirect}`;
   const child = new Deno.Command("script", {
     // What Ctrl-Z stops goes on at once.
     args: [
       ...["--quiet", "--return", "--command"],
-      `bash --norc -ic "stty cols 30; ${shell}; while fg; do :; done"`,
+      `bash --norc -ic "stty cols ${columns}; ${shell}; while fg; do :; done"`,
       "/dev/null",
     ],
     stdin: "piped",
@@ -241,6 +254,55 @@ Deno.test("dust shell at a terminal runs every line that is pasted", async () =>
   await using server = startListener(bodies);
   await typeAt(server.port, "INSERT 1;\nINSERT 2;\nINSERT 3;\nexit\n");
   deepStrictEqual(bodies, ['["INSERT 1;"]', '["INSERT 2;"]', '["INSERT 3;"]']);
+});
+
+Deno.test("dust shell at a terminal runs a write only at its semicolon", async () => {
+  const bodies: string[] = [];
+  await using server = startListener(bodies);
+  const statements = [
+    "UPDATE t SET name='z'\nWHERE id=1;",
+    "DELETE FROM t\n\nWHERE a\nAND b\n;",
+    "WITH u AS (SELECT 1) DELETE FROM t\nWHERE a IN u;",
+    "INSERT INTO t SELECT * FROM u\nWHERE a;",
+    "SELECT 1; DELETE FROM t\nWHERE a;",
+    "SELECT 2",
+  ];
+  const lines = statements.flatMap((sql) => sql.split("\n")).map((line) => `${line}\r`);
+  await typeWith({ port: server.port, columns: 200 }, ...lines, "exit\r");
+  deepStrictEqual(bodies, statements.map((sql) => JSON.stringify([sql])));
+});
+
+Deno.test("dust shell at a terminal discards an unfinished write at Ctrl-C and Ctrl-D", async () => {
+  const bodies: string[] = [];
+  await using server = startListener(bodies);
+  const typed = ["DELETE FROM a\r", "\x03", ";\r"];
+  const pasted = ["DELETE FROM b\r\x03;\r", "DELETE FROM c\rSELECT 1\r\x03"];
+  const text = await typeAt(server.port, ...typed, ...pasted, "DELETE FROM d\r\x04");
+  deepStrictEqual(bodies.filter((body) => body.includes("DELETE")), []);
+  match(text, /nothing was run from this line on: DELETE FROM d[^]*bye~/);
+});
+
+Deno.test("dust shell discards an unfinished write at Ctrl-D when only its input is a terminal", async () => {
+  const bodies: string[] = [];
+  await using server = startListener(bodies);
+  // The echo is the prompt that typeWith() waits for: the shell prints none into a pipe.
+  const text = await typeWith(
+    { port: server.port, columns: 200, redirect: "| (echo 'ready> '; cat)" },
+    "DELETE FROM t\nWHERE a;\nDELETE FROM u\n\x04",
+  );
+  deepStrictEqual(bodies, ['["DELETE FROM t\\nWHERE a;"]']);
+  match(text, /nothing was run from this line on: DELETE FROM u/);
+});
+
+Deno.test("dust shell needs no semicolons in a pipe, nor in a file read at a terminal", async () => {
+  const bodies: string[] = [];
+  await using server = startListener(bodies);
+  const lines = ["CREATE TABLE t(a)", "UPDATE t SET a = 1", "DELETE FROM t"];
+  strictEqual((await runShell(["-p", server.port, "--bail"], lines)).code, 0);
+  using folder = new TemporaryFolder();
+  Deno.writeTextFileSync(folder.file("script.sql"), lines.join("\n"));
+  await typeAt(server.port, `.read ${folder.file("script.sql")}\rexit\r`);
+  deepStrictEqual(bodies, [...lines, ...lines].map((sql) => JSON.stringify([sql])));
 });
 
 Deno.test("dust shell goes on after Ctrl-Z", async () => {

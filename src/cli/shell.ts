@@ -53,6 +53,8 @@ async function runShell(
     client,
     runDotCommand,
     bails: options.bails,
+    // Also when the output is redirected, as in `dust shell | tee log`.
+    isInteractive: Deno.stdin.isTerminal(),
     output: {
       print: (text) => {
         progress?.stop();

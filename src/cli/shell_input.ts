@@ -7,15 +7,12 @@ import process from "node:process";
 import { createInterface, type Interface } from "node:readline";
 import { decodeSql } from "./shell_session.ts";
 
-/** At a terminal: how long the line after one may take that was pasted with it. */
-const FOLLOWING_MS = 50;
-
 /** Gives lines; used by one reader. */
 export interface LineSource {
   /** The next line without its end, or undefined when there is none; null when Ctrl-C came instead. */
   next(prompt: string): Promise<string | undefined | null>;
   /** The beginning of what `next` will give, if anything belongs behind the last line. */
-  following(): Promise<string | undefined>;
+  following(): Promise<string | undefined> | string | undefined;
   close(): void;
 }
 
@@ -81,8 +78,8 @@ export class TerminalLines implements LineSource {
   readonly #interface: Interface;
   #closed = false;
   #answer: ((line: string | undefined | null) => void) | undefined;
-  /** Came while a statement was running, as all but the first line of what is pasted. */
-  readonly #waiting: string[] = [];
+  /** Input that arrived while the shell was busy, such as the rest of a paste; null is Ctrl-C. */
+  readonly #waiting: (string | null)[] = [];
   /** Ctrl-C once Ctrl-D has ended the input, while the last statement runs: the terminal makes a signal of it again. */
   readonly #onSignal: () => void;
 
@@ -116,6 +113,7 @@ export class TerminalLines implements LineSource {
 
   async next(prompt: string): Promise<string | undefined | null> {
     const waiting = this.#waiting.shift();
+    if (waiting === null) return null;
     if (waiting !== undefined) {
       // Whose result comes next would not be seen otherwise.
       process.stdout.write(`${prompt}${waiting}\n`);
@@ -129,10 +127,8 @@ export class TerminalLines implements LineSource {
     return await promise;
   }
 
-  async following(): Promise<string | undefined> {
-    if (this.#waiting.length === 0 && !this.#closed) {
-      await new Promise((resolve) => setTimeout(resolve, FOLLOWING_MS));
-    }
+  /** Returns only what has already arrived, so it must not decide where a write ends. */
+  following(): string | undefined {
     // What is pasted often ends without a newline.
     return this.#waiting[0] ?? (this.#interface.line || undefined);
   }
@@ -146,7 +142,7 @@ export class TerminalLines implements LineSource {
     const answer = this.#answer;
     this.#answer = undefined;
     if (answer !== undefined) answer(line);
-    else if (typeof line === "string") this.#waiting.push(line);
+    else if (line !== undefined) this.#waiting.push(line);
   }
 
   /** Also drops what waits for its turn: it may need what was canceled. */

@@ -221,8 +221,9 @@ function shellHelp(): string {
   return `Usage: dust shell [options]
 
 An SQL shell on a running node. DUST_HOST (or RQLITE_HOST), such as //db1:4001, names the node when
-no option does. A line that is a whole statement runs without a semicolon too, unless the next line
-goes on with it. In a pipe that line is waited for: end a statement with ; to be answered at once.
+no option does. At a terminal, only SELECT, VALUES and EXPLAIN run without a semicolon; any other
+statement waits for it, and Ctrl-C discards it. In a pipe, a statement without a semicolon runs when
+the next line starts another statement or the input ends.
 
 ${formatFlags(SHELL_FLAGS)}  --help                                Print this text
 `;

@@ -85,6 +85,7 @@ export class ShellSession {
   /** Lines that wait for the end of their statement; undefined between statements. */
   #unfinished: ShellStatement | undefined;
   readonly #bails: boolean;
+  readonly #isInteractive: boolean;
   #hasFailed = false;
 
   constructor(options: {
@@ -93,7 +94,10 @@ export class ShellSession {
     readonly runDotCommand: DotCommandRunner;
     /** Whether nothing is run behind a line that has failed. */
     readonly bails: boolean;
+    /** Whether `runLine` gets its lines from a terminal, where a write runs only at its semicolon. */
+    readonly isInteractive: boolean;
   }) {
+    this.#isInteractive = options.isInteractive;
     this.#bails = options.bails;
     this.client = options.client;
     this.#output = options.output;
@@ -123,7 +127,7 @@ export class ShellSession {
         if (/^(quit|exit)$/i.test(line)) return false;
         if (line.startsWith(".")) return await this.#runDotCommand(this, line) && !this.hasBailed;
       }
-      await this.runSqlLine(input, following);
+      await this.runSqlLine(input, following, { isInteractive: this.#isInteractive });
     } catch (error) {
       if (!(error instanceof ShellRequestError || error instanceof ShellError)) throw error;
       this.#printFailure(`ERR! ${error.message}\n`);
@@ -131,11 +135,17 @@ export class ShellSession {
     return !this.hasBailed;
   }
 
-  /** As `runLine`, for SQL alone. */
-  async runSqlLine(line: string, following: Following): Promise<void> {
+  /** As `runLine`, for SQL alone. By default the line is part of a script, as with `.read`. */
+  async runSqlLine(
+    line: string,
+    following: Following,
+    { isInteractive }: { readonly isInteractive: boolean } = { isInteractive: false },
+  ): Promise<void> {
     const statement = this.#unfinished ?? new ShellStatement();
     statement.add(line);
     this.#unfinished = statement;
+    // The user may still be about to type a WHERE clause.
+    if (isInteractive && statement.mayGoOn && statement.mayWrite) return;
     if (!statement.isDone(statement.mayGoOn ? await following() : undefined)) return;
     this.#unfinished = undefined;
     if (statement.isEmpty) return;

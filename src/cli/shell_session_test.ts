@@ -35,6 +35,7 @@ function script(...answers: (string | readonly [number, string] | Error)[]): Scr
     client: { address: "node:4001", send },
     runDotCommand,
     bails: false,
+    isInteractive: false,
     output: {
       print: (text) => void (output += text),
       appendFile: (path, text) => void files.set(path, (files.get(path) ?? "") + text),

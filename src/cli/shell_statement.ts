@@ -20,6 +20,11 @@ const TRANSACTION_CONTROL = /^(begin|commit|end|rollback|savepoint|release)$/;
 /** Words at the beginning that tell a trigger from other statements. */
 const FIRST_WORDS_MAX = 6;
 
+/** The keywords that can follow the common table expressions of a WITH clause. */
+const VERB_AFTER_WITH = /^(select|values|insert|replace|update|delete)$/;
+const EXPLAIN_PREFIX = /^explain (query (plan )?)?$/;
+const READ_ONLY = /^(select|values|explain|;)$/;
+
 /** Lines that do not go on with a statement: they begin one, or are for the shell. */
 const BEGINS_ANEW =
   /^\s*(?:\.[a-z]|(?:alter|analyze|attach|begin|commit|create|delete|detach|drop|end|exit|explain|insert|pragma|quit|reindex|release|replace|rollback|savepoint|select|update|vacuum|with)\b)/i;
@@ -38,6 +43,9 @@ export class ShellStatement {
   #endCount = 0;
   /** The first word of each statement in it, in lower case. */
   readonly #keywords: string[] = [];
+  /** Set inside a WITH clause that precedes a statement's verb: the number of open parentheses. */
+  #withDepth: number | undefined;
+  #mayWrite = false;
 
   /** With its lines as they came. */
   get text(): string {
@@ -52,6 +60,11 @@ export class ShellStatement {
   /** Whether something stands behind its last semicolon, so that the next line may belong to it. */
   get mayGoOn(): boolean {
     return this.#firstWords !== "";
+  }
+
+  /** Whether it holds anything but SELECT, VALUES and EXPLAIN. Unknown statements count as writes. */
+  get mayWrite(): boolean {
+    return this.#mayWrite || this.#withDepth !== undefined;
   }
 
   /** Whether a semicolon has ended a part of it, which must not run twice. */
@@ -89,7 +102,12 @@ export class ShellStatement {
     if (!this.mayGoOn) return true;
     const [before, last] = this.#last;
     if (this.#isTrigger() && !(before === ";" && last === "end")) return false;
-    return following === undefined || BEGINS_ANEW.test(following.replace(LEADING_COMMENTS, ""));
+    if (following === undefined) return true;
+    // A DELETE on the next line would otherwise run without its EXPLAIN or WITH clause.
+    if (EXPLAIN_PREFIX.test(this.#firstWords) || (this.#withDepth === 0 && last === ")")) {
+      return false;
+    }
+    return BEGINS_ANEW.test(following.replace(LEADING_COMMENTS, ""));
   }
 
   #take(token: string): void {
@@ -100,7 +118,9 @@ export class ShellStatement {
     const isEnd = word === ";" &&
       (!this.#isTrigger() || (this.#last[0] === ";" && this.#last[1] === "end"));
     this.#last = [this.#last[1], word];
+    this.#classify(word);
     if (isEnd) {
+      this.#withDepth = undefined;
       this.#endCount += 1;
       this.#firstWords = "";
       this.#firstWordCount = 0;
@@ -108,6 +128,21 @@ export class ShellStatement {
       if (this.#firstWordCount === 0) this.#keywords.push(word);
       this.#firstWords += `${word} `;
       this.#firstWordCount += 1;
+    }
+  }
+
+  /** Finds the verb of the current statement. Called before `word` is added to `#firstWords`. */
+  #classify(word: string): void {
+    const isFirst = this.#firstWords === "";
+    if (word === "with" && (isFirst || EXPLAIN_PREFIX.test(this.#firstWords))) {
+      this.#withDepth = 0;
+    } else if (this.#withDepth === undefined) {
+      this.#mayWrite ||= isFirst && !READ_ONLY.test(word);
+    } else if (word === "(" || word === ")") {
+      this.#withDepth += word === "(" ? 1 : -1;
+    } else if (this.#withDepth === 0 && VERB_AFTER_WITH.test(word)) {
+      this.#withDepth = undefined;
+      this.#mayWrite ||= !READ_ONLY.test(word) && !this.#firstWords.startsWith("explain ");
     }
   }
 

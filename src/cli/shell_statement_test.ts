@@ -69,3 +69,51 @@ Deno.test("hasEnds says that a part would run twice", () => {
   statement.add("1); SELECT (");
   ok(statement.hasEnds);
 });
+
+Deno.test("isDone() keeps EXPLAIN and WITH together with the statement on the next line", () => {
+  for (
+    const prefix of [
+      "EXPLAIN",
+      "explain query plan",
+      "WITH u AS (SELECT 1)",
+      "EXPLAIN WITH u AS (SELECT 1)",
+    ]
+  ) {
+    const text = `SELECT 1; ${prefix}\nDELETE FROM t WHERE a IN u`;
+    deepStrictEqual(split(`${text}\nSELECT 2`), [text, "SELECT 2"]);
+  }
+  const read = "WITH u AS (SELECT 1) SELECT count(*)";
+  deepStrictEqual(split(`${read}\nDELETE FROM t`), [read, "DELETE FROM t"]);
+});
+
+Deno.test("mayWrite is false for queries only", () => {
+  const mayWrite = (text: string): boolean => {
+    const statement = new ShellStatement();
+    for (const line of text.split("\n")) statement.add(line);
+    return statement.mayWrite;
+  };
+  const reads = [
+    "select replace(a, 'delete', '') FROM t",
+    "/* DELETE */ VALUES (1)",
+    "SELECT 1;; SELECT 2",
+    "EXPLAIN QUERY PLAN DELETE FROM t",
+    "EXPLAIN WITH u AS (SELECT 1) DELETE FROM t",
+    "WITH RECURSIVE u(a) AS (SELECT replace(')', 1, 2)), v AS (VALUES (1))\nSELECT * FROM u",
+  ];
+  deepStrictEqual(reads.filter(mayWrite), []);
+  const writes = [
+    "UPDATE t SET a = (SELECT 1)",
+    "-- SELECT\nDELETE FROM t",
+    "INSERT INTO t SELECT * FROM u",
+    "REPLACE INTO t VALUES (1)",
+    "CREATE TABLE u AS SELECT * FROM t",
+    "PRAGMA user_version = 1",
+    "WITH u AS (SELECT 1)",
+    "WITH u AS (SELECT (1)) DELETE FROM t",
+    'WITH "select" AS (SELECT 1) INSERT INTO t SELECT 1',
+    "SELECT 1; DELETE FROM t",
+    "EXPLAIN SELECT 1; DELETE FROM t",
+    "BEGIN; DELETE FROM t; SELECT 1",
+  ];
+  deepStrictEqual(writes.filter((text) => !mayWrite(text)), []);
+});
