@@ -8,7 +8,7 @@ import { TemporaryFolder, testLibrary } from "../src/sqlite/testing.ts";
 import { eventually } from "./cluster.ts";
 import { LoopDisk, reasonAgainstLoopDisk } from "./crash/loop_disk.ts";
 import { FakeEtcd } from "./fake_etcd.ts";
-import { FakeS3 } from "./fake_s3.ts";
+import { FakeS3, refusal } from "./fake_s3.ts";
 import {
   freePort,
   startNode,
@@ -234,6 +234,45 @@ Deno.test("a cluster does not begin without its backup because the storage was b
     node.log(),
     /Cannot fetch the backup, and tries again place=\S+ reason="status 503: SlowDown: No\."/,
   );
+});
+
+Deno.test("continue_on_failure does not start empty after a RequestTimeout or a proxy's 404", async () => {
+  using folder = new TemporaryFolder();
+  await using storage = new FakeS3("backups");
+  storage.objects.set("db", databaseOf(folder, 1));
+  storage.readFaults = [refusal(400, "RequestTimeout"), new Response("not found", { status: 404 })];
+  const sub = { ...bucketAt(storage), path: "db", access_key_id: "KEY" };
+  const flags = await flagsFor(folder, { type: "s3", continue_on_failure: true, sub });
+  await using node = await startNode({ flags, isNotAwaited: true });
+  await waitUntilReady(node, READY_MS_MAX);
+  deepStrictEqual(await valuesOf(node), [1]);
+});
+
+Deno.test("a cluster that starts empty after a failed restore does not destroy the backup", async () => {
+  using folder = new TemporaryFolder();
+  await using storage = new FakeS3("backups");
+  const backup = databaseOf(folder, 1);
+  storage.objects.set("db", backup);
+  storage.readFaults = Array.from({ length: 3 }, () => refusal(403, "AccessDenied"));
+  const sub = { ...bucketAt(storage), path: "db", access_key_id: "KEY" };
+  const flags = await flagsFor(folder, { type: "s3", continue_on_failure: true, sub });
+  const settings = folder.file("backup.json");
+  await Deno.writeTextFile(
+    settings,
+    JSON.stringify({ version: 1, type: "s3", interval: "200ms", sub }),
+  );
+  await using node = await startNode({
+    flags: [...flags, "--auto-backup", settings],
+    isNotAwaited: true,
+  });
+  await waitUntilReady(node, READY_MS_MAX);
+  strictEqual(storage.readCount, 3);
+  storage.readFaults = [refusal(400, "RequestTimeout"), refusal(400, "RequestTimeout")];
+  match(await execute(node, "CREATE TABLE t(a)"), /\{\}/);
+  await eventually(() => Promise.resolve(storage.objects.get("db") !== backup), "a new backup");
+  const copies = [...storage.objects].filter(([name]) => /^\d{14}_db$/.test(name));
+  deepStrictEqual(copies.map(([, content]) => content), [backup]);
+  match(node.log(), /db is not overwritten: status 400: RequestTimeout/);
 });
 
 Deno.test({

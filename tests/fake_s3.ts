@@ -17,6 +17,12 @@ export class FakeS3 implements AsyncDisposable {
   isStuck = false;
   /** How many of the next questions for an object it is too busy for. */
   busyCount = 0;
+  /** Responses to the next GET requests, in order; undefined serves the request normally. */
+  readFaults: (Response | undefined)[] = [];
+  /** Without `s3:ListBucket`, S3 reports a missing key as 403 AccessDenied. */
+  mayList = true;
+  /** Some S3-compatible services ignore `If-None-Match`. */
+  enforcesConditions = true;
   /** How often an object was asked for. */
   readCount = 0;
   readonly #end = Promise.withResolvers<void>();
@@ -57,6 +63,8 @@ export class FakeS3 implements AsyncDisposable {
     }
     const id = searchParams.get("uploadId");
     if (searchParams.has("uploads")) return this.#begin();
+    const isConditional = this.enforcesConditions && request.headers.get("if-none-match") === "*";
+    if (isConditional && this.objects.has(name)) return refusal(412, "PreconditionFailed");
     if (id === null) {
       this.objects.set(name, body);
       return new Response(null, { headers: { etag: tagOf(body) } });
@@ -75,13 +83,17 @@ export class FakeS3 implements AsyncDisposable {
 
   #read(name: string): Response {
     this.readCount += 1;
+    const fault = this.readFaults.shift();
+    if (fault !== undefined) return fault;
     if (this.busyCount > 0) {
       this.busyCount -= 1;
       return refusal(503, "SlowDown");
     }
     const object = this.objects.get(name);
-    if (object === undefined) return refusal(404, "NoSuchKey");
-    if (!this.isStuck) return new Response(object.slice());
+    if (object === undefined) {
+      return this.mayList ? refusal(404, "NoSuchKey") : refusal(403, "AccessDenied");
+    }
+    if (!this.isStuck) return new Response(object.slice(), { headers: { etag: tagOf(object) } });
     const end = this.#end.promise;
     return new Response(ReadableStream.from((async function* (): AsyncGenerator<Uint8Array> {
       yield object.slice(0, 1);
@@ -137,6 +149,7 @@ function tagOf(part: Uint8Array): string {
   return `"${part.length}-${part[0]}"`;
 }
 
-function refusal(status: number, code: string): Response {
+/** An error response in S3's format. */
+export function refusal(status: number, code: string): Response {
   return new Response(`<Error><Code>${code}</Code><Message>No.</Message></Error>`, { status });
 }

@@ -8,7 +8,7 @@ import { isCode, notLeader } from "../base/errors.ts";
 import type { Backup, BackupRequest } from "../command/request.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import { keepFormerBackup } from "./former_backup.ts";
+import { type FormerBackup, keepFormerBackup, markOwner, type NewOwner } from "./former_backup.ts";
 import { backupName, type BackupSettings } from "./settings.ts";
 import type { BackupStorage } from "./storage.ts";
 
@@ -40,8 +40,8 @@ export class AutoBackup {
   readonly #logger: Logger;
   /** So the empty database of a cluster that had to begin anew does not replace the backup of the lost one. */
   #savedIndex = 0;
-  /** Whether nobody else's backup can be replaced any more. */
-  #isOwnPlace: boolean;
+  /** Whether the last attempt to write the owner mark failed. Credentials may be limited to the backup's name. */
+  #lacksMark = false;
   #savedCount = 0;
   #failedCount = 0;
   #lastBytes = 0;
@@ -56,8 +56,6 @@ export class AutoBackup {
     readonly logger: Logger;
   }) {
     this.#settings = options.settings;
-    // With a time in it each name is another one.
-    this.#isOwnPlace = options.settings.timestamp;
     this.#storage = options.storage;
     this.#clock = options.clock;
     this.#logger = options.logger.forComponent("backup");
@@ -127,20 +125,20 @@ export class AutoBackup {
       const checked = { tables: [], isChecked: true } as const;
       const request = { format: "binary", vacuum, compress, ...checked } as const;
       const { content, stateIndex } = await source.backup(request);
-      if (!this.#isOwnPlace) {
-        await this.#keepFormer(source.clusterId, { wallMs, signal }).catch(async (error) => {
-          await content.cancel();
-          throw error;
-        });
-      }
-      const whole = content.pipeThrough(
-        new TransformStream({ flush: () => assertLeading(source) }),
-      );
       const name = this.#settings.timestamp
         ? this.#nameAt(wallMs)
         : backupName(this.#settings.storage);
-      this.#lastBytes = await this.#storage.save(whole, { name, signal });
-      this.#isOwnPlace = true;
+      const owner = { name, clusterId: source.clusterId, signal };
+      const former = await this.#keepFormer(owner, wallMs).catch(async (error) => {
+        await content.cancel();
+        throw error;
+      });
+      const whole = content.pipeThrough(
+        new TransformStream({ flush: () => assertLeading(source) }),
+      );
+      const ifAbsent = former === "unknown";
+      this.#lastBytes = await this.#storage.save(whole, { name, signal, ifAbsent });
+      if (ifAbsent) await this.#mark(owner);
       this.#savedIndex = stateIndex;
       this.#savedCount += 1;
       this.#lastMs = wallMs;
@@ -157,21 +155,38 @@ export class AutoBackup {
     }
   }
 
-  /**
-   * Right before each backup is saved until one is there: a storage that refuses everything for now looks like an empty one,
-   * and may have a backup once it refuses no more.
-   */
-  async #keepFormer(
-    clusterId: string,
-    { wallMs, signal }: { readonly wallMs: number; readonly signal: AbortSignal },
-  ): Promise<void> {
-    const name = backupName(this.#settings.storage);
+  /** Runs before every backup, not only the first: a volume that is mounted late brings another backup with it. */
+  async #keepFormer(owner: NewOwner, wallMs: number): Promise<FormerBackup> {
+    // A timestamped name is new. Without a mark, this node would copy its own backup every time.
+    if (this.#settings.timestamp || (this.#lacksMark && this.#savedCount > 0)) return "own";
     const formerName = this.#nameAt(wallMs);
-    const owner = { name, clusterId, formerName, signal };
-    const wasThere = await keepFormerBackup(this.#storage, owner);
-    if (!wasThere) return;
-    const { place } = this.#storage;
-    this.#logger.warn("Keeps the backup that another cluster has left", { place, as: formerName });
+    const former = await keepFormerBackup(this.#storage, { ...owner, formerName });
+    if (former === "copied") {
+      const { place } = this.#storage;
+      this.#logger.warn("Keeps the backup that another cluster has left", {
+        place,
+        as: formerName,
+      });
+    }
+    if (former === "copied" || former === "absent") await this.#mark(owner);
+    return former;
+  }
+
+  /** A failure does not stop the backup: it only makes the next leader copy this cluster's backup once. */
+  async #mark(owner: NewOwner): Promise<void> {
+    try {
+      await markOwner(this.#storage, owner);
+      this.#lacksMark = false;
+    } catch (error) {
+      if (!(error instanceof Error) || error instanceof AssertionError) throw error;
+      owner.signal.throwIfAborted();
+      this.#lacksMark = true;
+      const fields = { place: this.#storage.place, reason: error.message };
+      this.#logger.warn(
+        "Cannot store the backup's owner mark; the next leader will copy the backup",
+        fields,
+      );
+    }
   }
 
   /** With a time in front, as rqlite writes it: 20261222171500_NAME. */

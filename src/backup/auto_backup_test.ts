@@ -18,15 +18,14 @@ const SETTINGS = {
 } as const;
 
 function open(
-  { clock, save, read = () => Promise.reject(new Error("none")), lines = [], ...more }: {
+  { clock, save, lines = [], ...more }: {
     readonly clock: Clock;
     readonly save: BackupStorage["save"];
-    readonly read?: BackupStorage["read"];
     readonly lines?: string[];
     readonly intervalMs?: number;
-    readonly timestamp?: boolean;
   },
 ): AutoBackup {
+  const read = (): Promise<never> => Promise.reject(new Error("timestamped backups read nothing"));
   return new AutoBackup({
     settings: { ...SETTINGS, ...more },
     storage: { place: "/backups/db", save, read },
@@ -190,48 +189,6 @@ Deno.test("AutoBackup.facts() has no error any more once another node makes the 
     index = undefined;
   }
   deepStrictEqual(errors, ["no room", ""]);
-  stop.abort();
-  clock.advance(SETTINGS.intervalMs);
-  await running;
-});
-
-Deno.test("AutoBackup.run() keeps another cluster's backup also where the storage has refused everything at first", async () => {
-  const clock = new FakeClock();
-  const texts = new Map([["db", "of a lost cluster"]]);
-  let isRefusing = true;
-  const autoBackup = open({
-    clock,
-    timestamp: false,
-    save: async (content, { name }) => {
-      const text = await new Response(content).text();
-      if (isRefusing) throw new Error("AccessDenied");
-      texts.set(name, text);
-      return text.length;
-    },
-    read: ({ name }) => {
-      const text = isRefusing ? undefined : texts.get(name);
-      if (text === undefined) return Promise.reject(new Error("AccessDenied"));
-      return Promise.resolve(new Blob([text]).stream());
-    },
-  });
-  const stop = new AbortController();
-  let count = 0;
-  const source = {
-    clusterId: "c1",
-    writtenIndex: () => Promise.resolve(1),
-    backup: () => {
-      // It may take long, and the key be allowed meanwhile.
-      isRefusing = count++ === 0;
-      return Promise.resolve({ content: new Blob(["x"]).stream(), sizeBytes: 1, stateIndex: 1 });
-    },
-  };
-  const running = autoBackup.run(source, stop.signal);
-  for (const expected of ["AccessDenied", ""]) {
-    clock.advance(SETTINGS.intervalMs);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-    strictEqual(autoBackup.facts().last_error, expected);
-  }
-  deepStrictEqual([...texts.values()].sort(), ["c1", "of a lost cluster", "x"]);
   stop.abort();
   clock.advance(SETTINGS.intervalMs);
   await running;

@@ -3,7 +3,12 @@
  */
 import { type FileSystem, joinPath } from "../os/file_system.ts";
 import type { FolderSettings } from "./settings.ts";
-import type { BackupStorage } from "./storage.ts";
+import {
+  AlreadyExistsError,
+  type BackupStorage,
+  NotFoundError,
+  type SaveOptions,
+} from "./storage.ts";
 
 /** Read at a time. */
 const PIECE_BYTES = 256 * 1024;
@@ -44,7 +49,7 @@ export class FolderStorage implements BackupStorage {
 
   async save(
     content: ReadableStream<Uint8Array>,
-    { name, signal }: { readonly name: string; readonly signal: AbortSignal },
+    { name, signal, ifAbsent = false }: SaveOptions,
   ): Promise<number> {
     const unfinished = this.#unfinished;
     const pieces = content.values();
@@ -52,7 +57,11 @@ export class FolderStorage implements BackupStorage {
       await this.#fileSystem.makeDirectory(this.#folder);
       await this.#removeIfThere(unfinished);
       const sizeBytes = await this.#write(unfinished, { pieces, signal });
-      await this.#fileSystem.rename(unfinished, joinPath(this.#folder, name));
+      const path = joinPath(this.#folder, name);
+      if (ifAbsent && await this.#fileSystem.exists(path)) {
+        throw new AlreadyExistsError(`${path} exists`);
+      }
+      await this.#fileSystem.rename(unfinished, path);
       await this.#fileSystem.syncDirectory(this.#folder);
       return sizeBytes;
     } catch (error) {
@@ -67,7 +76,7 @@ export class FolderStorage implements BackupStorage {
     { name, signal }: { readonly name: string; readonly signal: AbortSignal },
   ): Promise<ReadableStream<Uint8Array>> {
     const path = joinPath(this.#folder, name);
-    if (!(await this.#fileSystem.exists(path))) throw new Error("there is no such file");
+    if (!(await this.#fileSystem.exists(path))) throw new NotFoundError("there is no such file");
     return ReadableStream.from(this.#pieces(path, signal));
   }
 

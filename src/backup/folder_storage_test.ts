@@ -27,6 +27,7 @@ Deno.test("FolderStorage.save() makes the folder, and replaces a backup once the
       throw new Error("broke off");
     })());
     await rejects(storage.save(broken, options), /broke off/);
+    await rejects(storage.save(pieces("other"), { ...options, ifAbsent: true }), /db exists/);
     strictEqual(await Deno.readTextFile(`${folder}/db`), "first one");
     const assertRoom = (sizeBytes: number): void => {
       if (sizeBytes === 4) throw new Error("no room");

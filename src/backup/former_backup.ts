@@ -1,66 +1,124 @@
 /**
- * The backup that another cluster has left under the name of this one's. After the loss of all disks a new cluster begins
- * empty, applications make their tables anew, and the next automatic backup would replace all that is left of the data.
+ * Protects a backup that another cluster left under this cluster's backup name. After the loss of all disks a new cluster
+ * starts empty, applications recreate their tables, and the next automatic backup would overwrite the only copy of the data.
  *
- * Beside a backup lies NAME.cluster, with the id of the cluster that makes it.
+ * The owner mark, NAME.cluster, holds the id of the cluster that may overwrite NAME.
  */
 import { AssertionError } from "../base/assert.ts";
-import { type BackupStorage, UnansweredError } from "./storage.ts";
+import {
+  AccessDeniedError,
+  AlreadyExistsError,
+  type BackupStorage,
+  NotFoundError,
+} from "./storage.ts";
 
-/** Of a mark: 16 bytes as text. */
+/** A cluster id is 16 bytes in hexadecimal. */
 const MARK_LENGTH = 32;
 
-/** Whose backups go under a name from now on. */
+type Storage = Pick<BackupStorage, "save" | "read">;
+
+/** A cluster that is about to write its backup to `name`. */
 export interface NewOwner {
   readonly name: string;
   /** As hexadecimal digits. */
   readonly clusterId: string;
-  /** What a backup of somebody else is called from now on. */
-  readonly formerName: string;
   readonly signal: AbortSignal;
 }
 
 /**
- * Copies a backup that is not of this cluster, and marks the name as its own where it may. Repeating it after a crash may
- * copy twice.
- * @returns whether there was one. @throws {Error} when that cannot be told now, or it cannot be copied.
+ * What is stored under the backup name: this cluster's backup, nothing, or another one that now has a copy.
+ * With "unknown" the storage does not tell, and the caller must save with `ifAbsent`.
+ */
+export type FormerBackup = "own" | "absent" | "copied" | "unknown";
+
+/**
+ * Copies a backup that is not this cluster's to `formerName`. Repeating this after a crash may copy twice.
+ * @throws {Error} when writing to the name could destroy a backup.
  */
 export async function keepFormerBackup(
-  storage: Pick<BackupStorage, "save" | "read">,
-  { name, clusterId, formerName, signal }: NewOwner,
-): Promise<boolean> {
-  const mark = { name: `${name}.cluster`, signal };
-  const marked = await ifThere(storage.read(mark));
-  if (marked !== undefined && await beginningOf(marked) === clusterId) return false;
-  const former = await ifThere(storage.read({ name, signal }));
-  if (former !== undefined) {
-    await storage.save(former, { name: formerName, signal }).catch((error: Error) => {
-      if (error instanceof AssertionError) throw error;
-      const text = `cannot keep the backup that is there as ${formerName}: ${error.message}`;
-      throw new Error(text, { cause: error });
-    });
+  storage: Storage,
+  { formerName, ...owner }: NewOwner & { readonly formerName: string },
+): Promise<FormerBackup> {
+  const { name, clusterId, signal } = owner;
+  const checking = `cannot check for an existing backup, so ${name} is not overwritten`;
+  const mark = await explain(checking, tryRead(storage, markOf(owner)));
+  // A mark that may not be read counts as another cluster's: at worst that costs a copy.
+  if (typeof mark !== "string" && await explain(checking, textOf(mark)) === clusterId) return "own";
+  const former = await explain(checking, tryRead(storage, { name, signal }));
+  if (former === "absent") return "absent";
+  if (former === "denied") {
+    await explain(
+      `access to ${name} is denied, so it is not overwritten (allow s3:GetObject and s3:ListBucket, or set "timestamp")`,
+      requireConditionalWrites(storage, owner),
+    );
+    return "unknown";
   }
-  // A key may be allowed the backup's name alone. Without the mark no more happens than that the next leader copies, too.
-  await storage.save(new Blob([clusterId]).stream(), mark).catch((error: Error) => {
-    if (error instanceof AssertionError) throw error;
-  });
-  return former !== undefined;
+  await explain(
+    `cannot keep the backup that is there as ${formerName}`,
+    storage.save(former, { name: formerName, signal }),
+  );
+  return "copied";
 }
 
-/** Whoever may only write to a storage is told the same as where there is nothing. */
-async function ifThere(
-  reading: Promise<ReadableStream<Uint8Array>>,
-): Promise<ReadableStream<Uint8Array> | undefined> {
+/** Writes the owner mark. @throws {Error} when it cannot be written, or not read back. */
+export async function markOwner(storage: Storage, owner: NewOwner): Promise<void> {
+  await storage.save(new Blob([owner.clusterId]).stream(), markOf(owner));
+  await requireReadableMark(storage, owner);
+}
+
+/**
+ * Credentials without `s3:ListBucket` get AccessDenied for a missing key, so only a conditional write can store their first
+ * backup safely. Checks that the storage enforces the condition, by creating an empty mark until that is refused.
+ */
+async function requireConditionalWrites(storage: Storage, owner: NewOwner): Promise<void> {
+  for (let attempt = 1; attempt <= 2; attempt++) {
+    try {
+      await storage.save(new Blob([]).stream(), { ...markOf(owner), ifAbsent: true });
+    } catch (error) {
+      if (!(error instanceof AlreadyExistsError)) throw error;
+      // Write-only credentials fail here, not after each upload of a whole backup.
+      await requireReadableMark(storage, owner);
+      return;
+    }
+  }
+  throw new Error("the storage ignores If-None-Match");
+}
+
+async function requireReadableMark(storage: Storage, owner: NewOwner): Promise<void> {
+  const reader = (await storage.read(markOf(owner))).getReader();
+  await reader.read();
+  await reader.cancel();
+}
+
+function markOf({ name, signal }: NewOwner): Pick<NewOwner, "name" | "signal"> {
+  return { name: `${name}.cluster`, signal };
+}
+
+async function tryRead(
+  storage: Storage,
+  options: Pick<NewOwner, "name" | "signal">,
+): Promise<ReadableStream<Uint8Array> | "absent" | "denied"> {
   try {
-    return await reading;
+    return await storage.read(options);
   } catch (error) {
-    const isUnclear = error instanceof UnansweredError || error instanceof AssertionError;
-    if (isUnclear || !(error instanceof Error)) throw error;
-    return undefined;
+    if (error instanceof NotFoundError) return "absent";
+    if (error instanceof AccessDeniedError) return "denied";
+    throw error;
   }
 }
 
-async function beginningOf(content: ReadableStream<Uint8Array>): Promise<string> {
+/** Puts `context` in front of the message of a failure. */
+async function explain<Result>(context: string, work: Promise<Result>): Promise<Result> {
+  try {
+    return await work;
+  } catch (error) {
+    if (!(error instanceof Error) || error instanceof AssertionError) throw error;
+    throw new Error(`${context}: ${error.message}`, { cause: error });
+  }
+}
+
+/** Reads a mark; stops early if the content is too long to be one. */
+async function textOf(content: ReadableStream<Uint8Array>): Promise<string> {
   let text = "";
   for await (const piece of content) {
     text += new TextDecoder().decode(piece);

@@ -1,72 +1,205 @@
-import { deepStrictEqual, ok, rejects } from "node:assert/strict";
-import { keepFormerBackup } from "./former_backup.ts";
-import { type BackupStorage, UnansweredError } from "./storage.ts";
+/**
+ * Automatic backups never destroy another cluster's backup, whatever the storage responds.
+ */
+import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { FakeS3, refusal } from "../../tests/fake_s3.ts";
+import { DenoClock } from "../os/deno_clock.ts";
+import { DenoFileSystem } from "../os/deno_file_system.ts";
+import { Logger } from "../telemetry/logger.ts";
+import { AutoBackup } from "./auto_backup.ts";
+import { FolderStorage } from "./folder_storage.ts";
+import { S3Storage } from "./s3_storage.ts";
+import { AccessDeniedError, type BackupStorage } from "./storage.ts";
 
-/** A place for backups in memory. */
-class Shelf implements Pick<BackupStorage, "save" | "read"> {
-  readonly texts = new Map<string, string>();
-  failure: Error | undefined;
-  /** Names that the storage's key may not write to. */
-  readonly locked = new Set<string>();
+/** Does not sleep, and advances a second at each reading so that every copy gets its own name. */
+class SteppingClock extends DenoClock {
+  static #wallMs = 0;
 
-  async save(
-    content: ReadableStream<Uint8Array>,
-    { name }: { readonly name: string },
-  ): Promise<number> {
-    const text = await new Response(content).text();
-    if (this.locked.has(name)) throw new Error("AccessDenied");
-    this.texts.set(name, text);
-    return text.length;
+  override wallMs(): number {
+    return SteppingClock.#wallMs += 1_000;
   }
 
-  read({ name }: { readonly name: string }): Promise<ReadableStream<Uint8Array>> {
-    const text = this.texts.get(name);
-    if (this.failure !== undefined) return Promise.reject(this.failure);
-    if (text === undefined) return Promise.reject(new Error("no such file"));
-    return Promise.resolve(new Blob([text]).stream());
-  }
-
-  keepFor(clusterId: string, formerName: string): Promise<boolean> {
-    const signal = new AbortController().signal;
-    return keepFormerBackup(this, { name: "db", clusterId, formerName, signal });
+  override sleep(): Promise<void> {
+    return Promise.resolve();
   }
 }
 
-Deno.test("keepFormerBackup() copies a backup of anybody else, once", async () => {
-  const shelf = new Shelf();
-  const none = await shelf.keepFor("one", "1_db");
-  shelf.texts.set("db", "of one");
-  const own = await shelf.keepFor("one", "2_db");
-  const other = await shelf.keepFor("two", "3_db");
-  const again = await shelf.keepFor("two", "4_db");
-  deepStrictEqual([none, own, other, again], [false, false, true, false]);
-  const kept = [["db.cluster", "two"], ["db", "of one"], ["3_db", "of one"]];
-  deepStrictEqual([...shelf.texts], kept);
-  // As rqlite leaves one.
-  shelf.texts.delete("db.cluster");
-  ok(await shelf.keepFor("two", "5_db"));
+/** Starts a leader. Each call of the result attempts one backup named "db", and returns `last_error`. */
+function leaderOf(clusterId: string, storage: BackupStorage): (text: string) => Promise<string> {
+  const autoBackup = new AutoBackup({
+    settings: {
+      intervalMs: 1,
+      compress: false,
+      vacuum: false,
+      timestamp: false,
+      storage: { type: "file", folder: "/unused", name: "db" },
+    },
+    storage,
+    clock: new SteppingClock(),
+    logger: new Logger({
+      level: "ERROR",
+      format: "text",
+      component: "test",
+      sink: () => {},
+      wallClockMs: () => 0,
+    }),
+  });
+  let index = 0;
+  return async (text) => {
+    const stop = new AbortController();
+    const stateIndex = ++index;
+    let hasRun = false;
+    let lastError = "";
+    await autoBackup.run({
+      clusterId,
+      writtenIndex: () => Promise.resolve(stateIndex + 1_000),
+      backup: () => {
+        if (hasRun) {
+          lastError = String(autoBackup.facts().last_error);
+          stop.abort();
+          return Promise.reject(new Error("stopped"));
+        }
+        hasRun = true;
+        return Promise.resolve({
+          content: new Blob([text]).stream(),
+          sizeBytes: text.length,
+          stateIndex,
+        });
+      },
+    }, stop.signal);
+    return lastError;
+  };
+}
+
+function bucketOf({ endpoint }: FakeS3): S3Storage {
+  const credentials = { accessKeyId: "KEY", secretAccessKey: "SECRET", sessionToken: undefined };
+  const place = {
+    endpoint,
+    region: "eu-west-1",
+    bucket: "backups",
+    path: "db",
+    forcePathStyle: true,
+  };
+  return new S3Storage({ type: "s3", ...credentials, ...place }, new DenoClock());
+}
+
+/** The texts of the backups in the order of their names: the copies, oldest first, then "db". */
+function backupsIn({ objects }: FakeS3): string[] {
+  const names = [...objects.keys()].filter((name) => name.endsWith("db")).sort();
+  return names.map((name) => new TextDecoder().decode(objects.get(name)));
+}
+
+function truncated(status: number): Response {
+  const body = ReadableStream.from([new TextEncoder().encode("<Error>")]);
+  return new Response(body, { status, headers: { "content-length": "100" } });
+}
+
+const FAULTS: Readonly<Record<string, () => Response>> = {
+  RequestTimeout: () => refusal(400, "RequestTimeout"),
+  ExpiredToken: () => refusal(400, "ExpiredToken"),
+  AccessDenied: () => refusal(403, "AccessDenied"),
+  InvalidObjectState: () => refusal(403, "InvalidObjectState"),
+  NoSuchBucket: () => refusal(404, "NoSuchBucket"),
+  redirect: () => refusal(307, "TemporaryRedirect"),
+  "proxy's 404": () => new Response("page not found", { status: 404 }),
+  "proxy's 408": () => new Response(null, { status: 408 }),
+  "proxy's page": () => new Response("Log in", { headers: { "content-type": "text/html" } }),
+  "empty 200": () => new Response(""),
+  "partial content": () => new Response("o", { status: 206 }),
+  "truncated error": () => truncated(404),
+  "truncated object": () => truncated(200),
+};
+
+Deno.test("another cluster's backup is copied once, and a cluster's own never", async () => {
+  for (const mayList of [true, false]) {
+    await using server = new FakeS3("backups");
+    server.mayList = mayList;
+    const backUp = (clusterId: string, text: string): Promise<string> =>
+      leaderOf(clusterId, bucketOf(server))(text);
+    const errors = [
+      await backUp("a", "a1"),
+      await backUp("a", "a2"),
+      await backUp("b", "b1"),
+      await backUp("b", "b2"),
+    ];
+    // rqlite leaves no mark.
+    server.objects.delete("db.cluster");
+    errors.push(await backUp("c", "c1"));
+    deepStrictEqual([errors.join(""), backupsIn(server)], ["", ["a2", "b2", "c1"]]);
+  }
 });
 
-Deno.test("keepFormerBackup() lets nothing be replaced while the storage does not answer", async () => {
-  const shelf = new Shelf();
-  shelf.failure = new UnansweredError("busy");
-  await rejects(shelf.keepFor("one", "1_db"), /busy/);
-  // Who may only write cannot look.
-  shelf.failure = new Error("AccessDenied");
-  ok(!(await shelf.keepFor("one", "1_db")));
+Deno.test("no error of S3 is taken for a missing backup", async () => {
+  for (const [name, fault] of Object.entries(FAULTS)) {
+    for (const failsMark of [true, false]) {
+      for (const enforcesConditions of [true, false]) {
+        await using server = new FakeS3("backups");
+        server.enforcesConditions = enforcesConditions;
+        server.objects.set("db", new TextEncoder().encode("old"));
+        server.readFaults = [failsMark ? fault() : undefined, fault()];
+        const backUp = leaderOf("b", bucketOf(server));
+        ok(await backUp("new") !== "", name);
+        deepStrictEqual(backupsIn(server), ["old"], name);
+        server.readFaults = [];
+        deepStrictEqual([await backUp("new"), backupsIn(server)], ["", ["old", "new"]], name);
+      }
+    }
+  }
 });
 
-Deno.test("keepFormerBackup() needs no mark where a key may write to the backup alone", async () => {
-  const shelf = new Shelf();
-  shelf.locked.add("db.cluster");
-  ok(!(await shelf.keepFor("one", "1_db")));
-  shelf.texts.set("db", "of one");
-  ok(await shelf.keepFor("two", "2_db"));
-  deepStrictEqual([...shelf.texts.keys()], ["db", "2_db"]);
-  // What cannot be kept is not replaced, and the log has to say what is missing.
-  shelf.locked.add("3_db");
-  await rejects(
-    shelf.keepFor("three", "3_db"),
-    /^Error: cannot keep the .* as 3_db: AccessDenied$/,
+Deno.test("write-only credentials overwrite nothing, and the error names the remedy", async () => {
+  await using server = new FakeS3("backups");
+  server.objects.set("db", new TextEncoder().encode("old"));
+  server.readFaults = Array.from({ length: 3 }, () => refusal(403, "AccessDenied"));
+  match(
+    await leaderOf("b", bucketOf(server))("new"),
+    /allow s3:GetObject .* "timestamp"\): status 403/,
   );
+  deepStrictEqual(backupsIn(server), ["old"]);
+});
+
+Deno.test("credentials limited to the backup's name need no mark, but cannot replace a former backup", async () => {
+  await using server = new FakeS3("backups");
+  const bucket = bucketOf(server);
+  const limited: BackupStorage = {
+    place: bucket.place,
+    read: (options) => bucket.read(options),
+    save: async (content, options) => {
+      if (options.name === "db") return await bucket.save(content, options);
+      await content.cancel();
+      throw new AccessDeniedError("AccessDenied");
+    },
+  };
+  const backUp = leaderOf("a", limited);
+  deepStrictEqual([await backUp("a1"), await backUp("a2")], ["", ""]);
+  match(await leaderOf("b", limited)("b1"), /^cannot keep the .* as \d{14}_db: AccessDenied$/);
+  deepStrictEqual(backupsIn(server), ["a2"]);
+});
+
+Deno.test("a backup in a folder survives a failing stat and a late mount", async () => {
+  const folder = Deno.makeTempDirSync();
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => Deno.removeSync(folder, { recursive: true }));
+  let failureCount = 0;
+  class FailingFileSystem extends DenoFileSystem {
+    override exists(path: string): Promise<boolean> {
+      return failureCount-- > 0
+        ? Promise.reject(new Error("Stale file handle"))
+        : super.exists(path);
+    }
+  }
+  const tools = { nodeId: "n", fileSystem: new FailingFileSystem(), assertRoom: () => undefined };
+  const storage = new FolderStorage({ type: "file", folder, name: "db" }, tools);
+  const texts = (): string[] =>
+    [...Deno.readDirSync(folder)].map(({ name }) => name).sort()
+      .map((name) => Deno.readTextFileSync(`${folder}/${name}`));
+  const backUp = leaderOf("a", storage);
+  strictEqual(await backUp("a1"), "");
+  // A volume with an older backup is mounted over the folder.
+  Deno.removeSync(`${folder}/db.cluster`);
+  Deno.writeTextFileSync(`${folder}/db`, "old");
+  deepStrictEqual([await backUp("a2"), texts()], ["", ["old", "a2", "a"]]);
+  failureCount = 2;
+  match(await leaderOf("b", storage)("b1"), /db is not overwritten: Stale file handle$/);
+  deepStrictEqual(texts(), ["old", "a2", "a"]);
 });

@@ -6,7 +6,14 @@ import { createHash } from "node:crypto";
 import { AwsClient } from "aws4fetch";
 import type { Clock, Timer } from "../os/clock.ts";
 import type { S3Settings } from "./settings.ts";
-import { type BackupStorage, UnansweredError } from "./storage.ts";
+import {
+  AccessDeniedError,
+  AlreadyExistsError,
+  type BackupStorage,
+  NotFoundError,
+  type SaveOptions,
+  UnansweredError,
+} from "./storage.ts";
 
 /** S3 takes 5 MiB or more, and 10,000 parts: a backup may have 160 GB. */
 const PART_BYTES = 16 * 1024 * 1024;
@@ -24,6 +31,8 @@ interface Call {
   readonly body?: Uint8Array<ArrayBuffer> | string;
   /** By which the storage checks the body; without it none goes into a bucket that locks its objects. */
   readonly md5?: string;
+  /** Sends `If-None-Match: *`, which PutObject and CompleteMultipartUpload accept. */
+  readonly ifAbsent?: boolean;
   readonly signal?: AbortSignal;
 }
 
@@ -64,7 +73,7 @@ export class S3Storage implements BackupStorage {
 
   async save(
     content: ReadableStream<Uint8Array>,
-    { name, signal }: { readonly name: string; readonly signal: AbortSignal },
+    { name, signal, ifAbsent = false }: SaveOptions,
   ): Promise<number> {
     const url = this.#folder + encodeName(name);
     let upload: Upload | undefined;
@@ -73,13 +82,13 @@ export class S3Storage implements BackupStorage {
       for await (const { isLast, ...part } of partsOf(content)) {
         sizeBytes += part.body.length;
         if (upload === undefined && isLast) {
-          await this.#put(url, { ...part, signal });
+          await this.#put(url, { ...part, signal, ifAbsent });
           return sizeBytes;
         }
         upload ??= await this.#begin(url, signal);
         await this.#addPart(upload, { ...part, signal });
       }
-      if (upload !== undefined) await this.#complete(upload, signal);
+      if (upload !== undefined) await this.#complete(upload, { signal, ifAbsent });
       return sizeBytes;
     } catch (error) {
       if (upload !== undefined) await this.#abandon(upload);
@@ -96,6 +105,10 @@ export class S3Storage implements BackupStorage {
     patience.start();
     try {
       const response = await this.#fetch(url, { method: "GET", signal: either });
+      if (!isObject(response)) {
+        await response.body?.cancel();
+        throw new Error(`status ${response.status}: ${NO_ANSWER}`);
+      }
       return ReadableStream.from(bodyOf(response, patience));
     } finally {
       patience.stop();
@@ -125,7 +138,10 @@ export class S3Storage implements BackupStorage {
   }
 
   /** The answer begins before the work is done: it may be an error with status 200. */
-  async #complete({ url, id, tags }: Upload, signal: AbortSignal): Promise<void> {
+  async #complete(
+    { url, id, tags }: Upload,
+    options: Pick<Call, "signal" | "ifAbsent">,
+  ): Promise<void> {
     const parts = tags.map((tag, at) =>
       `<Part><PartNumber>${at + 1}</PartNumber><ETag>${tag}</ETag></Part>`
     );
@@ -133,7 +149,7 @@ export class S3Storage implements BackupStorage {
       method: "POST",
       query: `uploadId=${encodeURIComponent(id)}`,
       body: `<CompleteMultipartUpload>${parts.join("")}</CompleteMultipartUpload>`,
-      signal,
+      ...options,
     });
     if (!text.includes("<CompleteMultipartUploadResult")) throw new Error(reasonOf(text));
   }
@@ -160,18 +176,21 @@ export class S3Storage implements BackupStorage {
   /** @throws {Error} with what the storage says is wrong. */
   async #fetch(
     url: string,
-    { method, query, body, md5, signal }: Call & { readonly signal: AbortSignal },
+    { method, query, body, md5, ifAbsent, signal }: Call & { readonly signal: AbortSignal },
   ): Promise<Response> {
     const target = query === undefined ? url : `${url}?${query}`;
     // The signature is for this address alone, and what another one says is no answer to it.
     const headers: Record<string, string> = md5 === undefined ? {} : { "content-md5": md5 };
+    if (ifAbsent === true) headers["if-none-match"] = "*";
     const init = { method, headers, body: body ?? null, signal, redirect: "manual" } as const;
     const response = await this.#client.fetch(target, init).catch((error: Error) => {
       throw unreached(error);
     });
     if (response.ok) return response;
-    const reason = `status ${response.status}: ${reasonOf(await textOf(response))}`;
-    throw isPassing(response) ? new UnansweredError(reason) : new Error(reason);
+    const text = await textOf(response).catch((error: Error) => {
+      throw brokenOff(error);
+    });
+    throw errorOf(response.status, text);
   }
 }
 
@@ -270,16 +289,40 @@ async function* bodyOf({ body }: Response, patience: Patience): AsyncGenerator<U
       patience.start();
     }
   } catch (error) {
-    if (!(error instanceof TypeError)) throw error;
-    throw new UnansweredError(`the storage broke off: ${error.message}`, { cause: error });
+    throw brokenOff(error);
   } finally {
     patience.stop();
   }
 }
 
-/** Whether the storage has only now no answer: it has a fault, or too much to do. */
-function isPassing({ status }: Response): boolean {
-  return status >= 500 || status === 429;
+/** The runtime reports a connection that closes in the middle of a body as a TypeError. */
+function brokenOff(error: unknown): unknown {
+  if (!(error instanceof TypeError)) return error;
+  return new UnansweredError(`the storage broke off: ${error.message}`, { cause: error });
+}
+
+/** Whether a 2xx response to a GET is the whole object, and not a proxy's own page or empty response. */
+function isObject({ status, headers }: Response): boolean {
+  const isPage = headers.get("content-type")?.startsWith("text/html") === true;
+  const isEmpty = headers.get("content-length") === "0";
+  return status === 200 && (headers.has("etag") || !(isPage || isEmpty));
+}
+
+/** Classifies an error response. The status alone is not enough: a missing bucket and a proxy also give 404. */
+function errorOf(status: number, text: string): Error {
+  const code = elementOf(text, "Code");
+  const reason = `status ${status}: ${reasonOf(text)}`;
+  if (status === 404 && code === "NoSuchKey") return new NotFoundError(reason);
+  if (status === 403 && code === "AccessDenied") return new AccessDeniedError(reason);
+  if (status === 412) return new AlreadyExistsError(reason);
+  // S3 sends RequestTimeout with status 400.
+  const isTransient = status >= 500 || status === 429 || status === 408 ||
+    code === "RequestTimeout";
+  return isTransient ? new UnansweredError(reason) : new Error(reason);
+}
+
+function elementOf(xml: string, name: string): string | undefined {
+  return new RegExp(`<${name}>([^<]*)</${name}>`).exec(xml)?.[1];
 }
 
 /** Of a storage that cannot be reached the runtime says so, and in the cause, behind the URL, why. */
@@ -292,9 +335,7 @@ function unreached(error: Error): Error {
 
 /** What the storage says is wrong. Its answer has more, such as whose key was used. */
 function reasonOf(text: string): string {
-  const [code, message] = ["Code", "Message"].map((name) =>
-    new RegExp(`<${name}>([^<]*)</${name}>`).exec(text)?.[1]
-  );
+  const [code, message] = [elementOf(text, "Code"), elementOf(text, "Message")];
   return code === undefined
     ? NO_ANSWER
     : `${code}: ${message ?? ""}`.slice(0, REASON_CHARACTERS_MAX);

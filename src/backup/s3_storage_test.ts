@@ -8,7 +8,7 @@ import type { Clock, Timer } from "../os/clock.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { S3Storage } from "./s3_storage.ts";
 import type { S3Settings } from "./settings.ts";
-import { UnansweredError } from "./storage.ts";
+import { AlreadyExistsError, UnansweredError } from "./storage.ts";
 
 const SIGNAL = new AbortController().signal;
 const MIB = 1024 * 1024;
@@ -82,6 +82,20 @@ Deno.test("S3Storage.save() leaves the last backup where the next one breaks off
   const elsewhere = storageAt(server.endpoint, "none");
   const content = ReadableStream.from(pieces(1));
   await rejects(elsewhere.save(content, options), { message: "status 404: NoSuchBucket: No." });
+});
+
+Deno.test("S3Storage.save() with ifAbsent overwrites nothing, in one request or in parts", async () => {
+  await using server = new FakeS3("backups");
+  const storage = storageAt(server.endpoint, "backups");
+  const options = { name: "db.gz", signal: SIGNAL, ifAbsent: true };
+  await storage.save(ReadableStream.from(pieces(1)), options);
+  for (const sizeBytes of [2, 17 * MIB]) {
+    await rejects(
+      storage.save(ReadableStream.from(pieces(sizeBytes)), options),
+      AlreadyExistsError,
+    );
+  }
+  deepStrictEqual([server.objects.get("a folder/db.gz")?.length, server.uploads.size], [1, 0]);
 });
 
 Deno.test("S3Storage names its place without secrets", () => {

@@ -3,7 +3,7 @@
  * first state before the node is open: until then nobody reads or writes here, and after a crash it begins anew.
  */
 import { backupName, parseRestoreSettings, type RestoreSettings } from "../backup/settings.ts";
-import { type BackupStorage, UnansweredError } from "../backup/storage.ts";
+import { type BackupStorage, NotFoundError, UnansweredError } from "../backup/storage.ts";
 import { databaseIn } from "../backup/unpacking.ts";
 import { AssertionError } from "../base/assert.ts";
 import { formatDuration } from "../base/duration.ts";
@@ -21,6 +21,9 @@ const FETCHED_NAME = "backup.sqlite";
 
 /** Pause until a storage is asked again that did not answer. */
 const RETRY_MS = 5_000;
+
+/** Attempts before `continue_on_failure` accepts an error that is not known to be transient, such as 403 or a proxy's 404. */
+const ATTEMPTS_MAX = 3;
 
 /** What a restore needs. */
 export interface RestoreOptions extends Omit<FillOptions, "from"> {
@@ -78,6 +81,7 @@ async function fetchBackup({ settings, storage, here }: {
   readonly here: BackupStorage;
 }, { clock, logger }: Pick<RestoreOptions, "clock" | "logger">): Promise<number> {
   const signal = AbortSignal.timeout(settings.timeoutMs);
+  let attemptsLeft = settings.continuesOnFailure ? ATTEMPTS_MAX : 1;
   for (let reason = "";;) {
     try {
       if (reason !== "") await clock.sleep(RETRY_MS, signal);
@@ -85,7 +89,10 @@ async function fetchBackup({ settings, storage, here }: {
       return await here.save(databaseIn(content), { name: FETCHED_NAME, signal });
     } catch (error) {
       if (signal.aborted) throw lateError(settings, reason);
-      if (!(error instanceof UnansweredError)) throw error;
+      if (!(error instanceof Error) || error instanceof AssertionError) throw error;
+      if (error instanceof NotFoundError || isCode(error, "disk_full")) throw error;
+      if (!(error instanceof UnansweredError)) attemptsLeft -= 1;
+      if (attemptsLeft === 0) throw error;
       reason = error.message;
       logger.warn("Cannot fetch the backup, and tries again", { place: storage.place, reason });
     }
