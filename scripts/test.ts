@@ -1,135 +1,146 @@
 /**
- * `deno task test`: everything that a commit must pass, in the order in which a failure is cheapest:
- * format, lint and types while the pinned SQLite is built, then all tests (unit tests beside the code, the tidy test,
- * the system tests in tests/). Ends with one line, `N passed, M failed`, and the matching exit status.
- * Arguments after `--` go to `deno test`, for example a folder.
+ * The test runner: `test.ts quick` is `deno task test` (format, lint, types and the allow-list of
+ * test_lists.ts), `test.ts long` is `deno task test:long` (all other test files). Each file runs in
+ * its own process, several at a time. The last line is `N passed, M failed`, with the matching exit
+ * status. Further arguments replace the suite's files: they go to one `deno test`, for example a
+ * folder or `--filter`.
  */
+import { findTestFiles, splitTestFiles, type Suite } from "./test_files.ts";
+import { TEST_LISTS } from "./test_lists.ts";
 
-interface Step {
+/** One run of `deno`. */
+interface Job {
   readonly name: string;
   readonly args: readonly string[];
 }
 
+interface Outcome {
+  readonly name: string;
+  readonly passed: number;
+  /** At least 1 if the process failed. */
+  readonly failed: number;
+  readonly seconds: number;
+}
+
 const SOURCES = ["main.ts", "src", "tests", "scripts"];
+const DENO_TEST = ["test", "-A", "--no-prompt", "--no-check"];
 
-/** Those of tests/ that compute, and hardly ever wait. */
-const COMPUTING_TESTS = [
-  "tests/diverge_test.ts",
-  "tests/log",
-  "tests/raft_chaos_test.ts",
-  "tests/raft_data_test.ts",
-  "tests/sim",
-  "tests/sim_test.ts",
-];
-/** Those that wait for disks and for a tracer of system calls. */
-const DISK_TESTS = ["tests/crash", "tests/disk_full_test.ts"];
-/** Those that wait for a node to do what it does now and then, and the house rules: this group is the first to end. */
-const WAITING_TESTS = ["tests/scrubbing_test.ts", "tests/tidy_rules_test.ts", "tests/tidy_test.ts"];
-
-/** Run beside each other. Those of the first, most of which wait for nodes, go two files at a time. */
-const GROUPS: readonly (readonly string[])[] = [
-  [
-    "--parallel",
-    "tests",
-    `--ignore=${[...COMPUTING_TESTS, ...DISK_TESTS, ...WAITING_TESTS].join()}`,
-  ],
-  DISK_TESTS,
-  WAITING_TESTS,
-  ["src", "scripts", ...COMPUTING_TESTS],
-];
-
-const BUILD: Step = {
+const BUILD: Job = {
   name: "pinned SQLite",
   args: ["run", "-A", "--no-prompt", "scripts/sqlite.ts"],
 };
 
-const CHECKS: readonly Step[] = [
+const CHECKS: readonly Job[] = [
   { name: "format", args: ["fmt", "--check", ...SOURCES] },
   { name: "lint", args: ["lint", ...SOURCES] },
-  { name: "types", args: ["check", ...SOURCES] },
+  { name: "types", args: ["check", "--quiet", ...SOURCES] },
 ];
 
-/** Runs steps in their order, output passed through, up to one that fails. @returns what to say of that one. */
-async function runSteps(steps: readonly Step[]): Promise<string | undefined> {
-  for (const { name, args } of steps) {
-    const child = new Deno.Command(Deno.execPath(), { args: [...args], stdin: "null" }).spawn();
-    const { code } = await child.status;
-    if (code !== 0) return `${name}: failed with status ${code}`;
-  }
-  return undefined;
-}
+/** More than the cores, because many tests wait; few enough that clusters still elect in time. */
+const JOBS_MAX = Math.min(navigator.hardwareConcurrency + 2, 8);
 
-/** How one `deno test` ended. */
-interface Outcome {
-  readonly code: number;
-  readonly passed: number;
-  readonly failed: number;
-}
+const SLOWEST_SHOWN = 15;
+const PROGRESS_MS = 60_000;
 
-/** Runs `deno test` on `targets`, and reads the counts from its closing line. `onOutput` may keep the bytes. */
-async function runTests(
-  targets: readonly string[],
-  onOutput: (bytes: Uint8Array) => void,
-): Promise<Outcome> {
+/** Runs a job, passing its stdout and stderr to `onOutput`, and reads the counts of `deno test`. */
+async function run({ name, args }: Job, onOutput: (text: string) => void): Promise<Outcome> {
+  const startedMs = performance.now();
   const child = new Deno.Command(Deno.execPath(), {
-    args: ["test", "-A", "--no-prompt", "--no-check", ...targets],
+    args: [...args],
     stdin: "null",
     stdout: "piped",
     stderr: "piped",
-    env: { NO_COLOR: "1", DENO_JOBS: "2", DENO_NO_UPDATE_CHECK: "1" },
+    env: { NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1" },
   }).spawn();
   let tail = "";
-  const read = async (stream: ReadableStream<Uint8Array>): Promise<void> => {
-    const decoder = new TextDecoder();
-    for await (const chunk of stream) {
-      onOutput(chunk);
-      tail = (tail + decoder.decode(chunk, { stream: true })).slice(-65536);
+  const read = async (stream: ReadableStream<Uint8Array<ArrayBuffer>>): Promise<void> => {
+    for await (const text of stream.pipeThrough(new TextDecoderStream())) {
+      onOutput(text);
+      tail = (tail + text).slice(-65536);
     }
   };
   await Promise.all([read(child.stdout), read(child.stderr)]);
-  const { code } = await child.status;
-  const counts = [...tail.matchAll(/(\d+) passed[^|]*\| (\d+) failed/g)].at(-1);
-  return { code, passed: Number(counts?.[1] ?? 0), failed: Number(counts?.[2] ?? 0) };
+  const { success, code, signal } = await child.status;
+  if (!success) onOutput(`${name}: failed with ${signal ?? `status ${code}`}\n`);
+  const counts = [...tail.matchAll(/^(?:ok|FAILED) \| (\d+) passed[^|]*\| (\d+) failed/gm)].at(-1);
+  return {
+    name,
+    passed: Number(counts?.[1] ?? 0),
+    failed: Math.max(Number(counts?.[2] ?? 0), success ? 0 : 1),
+    seconds: (performance.now() - startedMs) / 1000,
+  };
 }
 
-/** The system tests mostly wait, so all others run beside them; what those print comes behind. */
-async function runAllTests(): Promise<readonly Outcome[]> {
-  const kept: Uint8Array[][] = GROUPS.map(() => []);
-  const outcomes = await Promise.all(GROUPS.map((targets, at) =>
-    runTests(targets, (bytes) => {
-      if (at === 0) write(bytes);
-      else kept[at]?.push(bytes);
-    })
-  ));
-  for (const bytes of kept.flat()) write(bytes);
+/**
+ * Starts jobs in their order, JOBS_MAX at a time. Prints a job's output in one piece when the job
+ * finishes, and the names of the running jobs every minute, so that a hung file can be identified.
+ */
+async function runAll(jobs: readonly Job[], built: Promise<Outcome>): Promise<Outcome[]> {
+  const queue = [...jobs];
+  const running = new Set<string>();
+  const outcomes: Outcome[] = [];
+  const work = async (): Promise<void> => {
+    for (let job = queue.shift(); job !== undefined; job = queue.shift()) {
+      // The checks need no SQLite, so they run during its build.
+      if (!CHECKS.includes(job) && (await built).failed > 0) return;
+      let output = "";
+      running.add(job.name);
+      outcomes.push(await run(job, (text) => output += text));
+      running.delete(job.name);
+      print(output);
+    }
+  };
+  const progress = setInterval(() => {
+    print(`[${outcomes.length} of ${jobs.length} done; running: ${[...running].join(", ")}]\n`);
+  }, PROGRESS_MS);
+  await Promise.all(Array.from({ length: JOBS_MAX }, work));
+  clearInterval(progress);
   return outcomes;
 }
 
-function print(text: string): void {
-  write(new TextEncoder().encode(text));
+function printSlowest(outcomes: readonly Outcome[]): void {
+  const slowest = outcomes.toSorted((left, right) => right.seconds - left.seconds);
+  print(`\nSlowest, of ${(performance.now() / 1000).toFixed(0)} s in all:\n`);
+  for (const { name, seconds } of slowest.slice(0, SLOWEST_SHOWN)) {
+    print(`${seconds.toFixed(1).padStart(7)} s  ${name}\n`);
+  }
 }
 
-function write(bytes: Uint8Array): void {
+function print(text: string): void {
+  const bytes = new TextEncoder().encode(text);
   for (let at = 0; at < bytes.length;) at += Deno.stdout.writeSync(bytes.subarray(at));
 }
 
-async function main(args: readonly string[]): Promise<number> {
-  const [unbuilt, unchecked] = await Promise.all([runSteps([BUILD]), runSteps(CHECKS)]);
-  const failure = unbuilt ?? unchecked;
-  if (failure !== undefined) {
-    print(`\n${failure}\n0 passed, 1 failed\n`);
-    return 1;
+async function runSuite(suite: Suite, targets: readonly string[]): Promise<Outcome[]> {
+  const files = targets.length > 0 ? [] : splitTestFiles(findTestFiles("."), TEST_LISTS)[suite];
+  const tests = files.map((name) => ({ name, args: [...DENO_TEST, name] }));
+  const built = run(BUILD, print);
+  const outcomes = await runAll([...(suite === "quick" ? CHECKS : []), ...tests], built);
+  outcomes.push(await built);
+  if (targets.length === 0) printSlowest(outcomes);
+  else if (outcomes.every(({ failed }) => failed === 0)) {
+    outcomes.push(await run({ name: targets.join(" "), args: [...DENO_TEST, ...targets] }, print));
   }
-  const targets = args.filter((argument) => argument !== "--");
-  const outcomes = targets.length === 0 ? await runAllTests() : [await runTests(targets, write)];
+  return outcomes;
+}
+
+async function main([suite, ...args]: readonly string[]): Promise<number> {
   let passed = 0;
   let failed = 0;
-  for (const outcome of outcomes) {
-    passed += outcome.passed;
-    failed += outcome.code !== 0 && outcome.failed === 0 ? 1 : outcome.failed;
+  try {
+    if (suite !== "quick" && suite !== "long") throw new Error("Usage: test.ts quick|long [ARGS]");
+    for (const outcome of await runSuite(suite, args.filter((argument) => argument !== "--"))) {
+      if (outcome.failed > 0) print(`FAILED ${outcome.name}\n`);
+      passed += outcome.passed;
+      failed += outcome.failed;
+    }
+    if (passed + failed === 0) throw new Error("No test ran");
+  } catch (error) {
+    print(`${error}\n`);
+    failed += 1;
   }
   print(`\n${passed} passed, ${failed} failed\n`);
-  return failed === 0 && outcomes.every((outcome) => outcome.passed > 0) ? 0 : 1;
+  return failed === 0 ? 0 : 1;
 }
 
 if (import.meta.main) Deno.exit(await main(Deno.args));

@@ -9,28 +9,21 @@ import { applyEdit } from "./sim/planted/planted_bug.ts";
 import { trial } from "./sim/planted/trial.ts";
 import { REGRESSION_SEEDS } from "./sim/regression_seeds.ts";
 import { runSeed } from "./sim/run.ts";
+import { assertSurvives, LAST_SEED } from "./sim/test_seeds.ts";
 import { withTraps } from "./sim/traps.ts";
 
-const SEEDS = 200;
-const DIVERGING_SEEDS = 40;
 const STATES = 30_000;
 const ROOT = new URL("../", import.meta.url);
 
-async function assertSurvives(seed: number, options: { readonly isShort: boolean }): Promise<void> {
-  const { violation } = await runSeed(seed, { hasText: false, ...options });
-  const flag = options.isShort ? " --short" : "";
-  strictEqual(violation, undefined, `deno task sim -- --seed ${seed}${flag}: ${violation}`);
-}
-
 Deno.test("Simulated clusters keep their promises, and work again when healed", async () => {
-  for (let seed = 1; seed <= SEEDS; seed++) await assertSurvives(seed, { isShort: true });
+  for (let seed = 1; seed <= LAST_SEED.quick.ordinary; seed++) {
+    await assertSurvives(seed, { isShort: true });
+  }
 });
 
 Deno.test("Simulated clusters find states that differ, contain and renew them (V1, V2)", async () => {
-  for (let seed = 1; seed <= DIVERGING_SEEDS; seed++) {
-    const { violation } = await runSeed(seed, { hasText: false, isShort: true, diverges: true });
-    const command = `deno task sim -- --seed ${seed} --diverge --short`;
-    strictEqual(violation, undefined, `${command}: ${violation}`);
+  for (let seed = 1; seed <= LAST_SEED.quick.diverging; seed++) {
+    await assertSurvives(seed, { isShort: true, diverges: true });
   }
 });
 

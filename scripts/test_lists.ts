@@ -1,0 +1,62 @@
+/**
+ * Which test files `deno task test` runs, and which files `deno task test:long` starts first.
+ * A file that is in neither list runs in `deno task test:long`.
+ */
+import type { TestLists } from "./test_files.ts";
+
+/** Keep slow files near the top of their list; each command prints its slowest files. */
+export const TEST_LISTS: TestLists = {
+  quick: [
+    "tests/cluster_test.ts",
+    "tests/golden_test.ts",
+    "tests/tidy_test.ts",
+    "tests/sim_test.ts",
+    "src/state_machine",
+    "tests/shell_test.ts",
+    "tests/idempotency_test.ts",
+    "tests/values_test.ts",
+    "src/sqlite",
+    "src/http",
+    "tests/auto_backup_test.ts",
+    "tests/shutdown_test.ts",
+    "tests/golden_status_test.ts",
+    "tests/libsql_test.ts",
+    "tests/readme_test.ts",
+    "tests/main_test.ts",
+    "tests/rqlite_js_test.ts",
+    "scripts",
+    "src",
+    "tests/log/log_model_test.ts",
+    "tests/log/log_recovery_table_test.ts",
+    "tests/raft_chaos_test.ts",
+    "tests/raft_data_test.ts",
+    "tests/tidy_rules_test.ts",
+    "tests/cluster_rules_test.ts",
+  ],
+  slow: [
+    "tests/cluster_members_test.ts",
+    "tests/diverge_processes_test.ts",
+    "tests/disk_full_test.ts",
+    "tests/sim_seeds_test.ts",
+    "tests/crash/kill_points_test.ts",
+    "tests/crash/kill_storm_test.ts",
+    "tests/divergence_test.ts",
+    "tests/extensions_test.ts",
+    "tests/auto_restore_test.ts",
+    "tests/cluster_trouble_test.ts",
+    "tests/cluster_snapshot_test.ts",
+    "tests/cluster_recovery_test.ts",
+    "tests/backup_test.ts",
+    "tests/diverge_test.ts",
+    "tests/state_scrubbing_test.ts",
+    "tests/limits_test.ts",
+    "tests/changes_test.ts",
+    "src/state_machine/backups_test.ts",
+    "src/command/statement_parser_test.ts",
+    "src/state_machine/batch_boundaries_test.ts",
+    "src/sqlite/step_source_test.ts",
+    "src/sqlite/pinned_build_test.ts",
+    "src/log/large_entry_test.ts",
+    "src/state_machine/fill_state_test.ts",
+  ],
+};

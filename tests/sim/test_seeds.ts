@@ -1,0 +1,22 @@
+/**
+ * The simulator's seeds in the test suites: sim_test.ts runs the first few, sim_seeds_test.ts the
+ * rest.
+ */
+import { strictEqual } from "node:assert/strict";
+import { runSeed } from "./run.ts";
+
+/** The last seed of each suite, for ordinary runs and for runs in which replicas diverge. */
+export const LAST_SEED = {
+  quick: { ordinary: 20, diverging: 5 },
+  long: { ordinary: 200, diverging: 40 },
+} as const;
+
+/** Simulates one seed. A violation fails with the command that repeats it. */
+export async function assertSurvives(
+  seed: number,
+  options: { readonly isShort: boolean; readonly diverges?: boolean },
+): Promise<void> {
+  const { violation } = await runSeed(seed, { hasText: false, ...options });
+  const flags = `${options.diverges ? " --diverge" : ""}${options.isShort ? " --short" : ""}`;
+  strictEqual(violation, undefined, `deno task sim -- --seed ${seed}${flags}: ${violation}`);
+}
