@@ -1,0 +1,106 @@
+/**
+ * Observes the command line of a build from outside: flags, environment variables, tasks and the
+ * shell's dot commands. `project` is the folder of the build's main.ts.
+ */
+import { ok, strictEqual } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
+import type { Outcome } from "../process.ts";
+
+const RUN_MS_MAX = 60_000;
+
+/** A flag line of --help: its spellings, then the placeholder of its value. */
+const FLAG_LINE = /^ {2}((?:-\w, )*--[\w-]+)(?: (\S+))?(?: {2,}|$| )/;
+
+/** Valid values by placeholder, for flags whose help shows no usable default. */
+const SAMPLES: Readonly<Record<string, string>> = {
+  "HOST:PORT": "localhost:4001",
+  "HOST:PORT,...": "localhost:4001",
+  "NAME:PASSWORD": "name:password",
+  "MODE": "dns",
+  "N": "1",
+  "URL": "stdout",
+};
+
+/**
+ * Runs a command without network access, unless `denoFlags` grant it: no command can start a server or
+ * connect to a default port.
+ */
+export async function run(project: string, args: readonly string[], options: {
+  readonly denoFlags?: readonly string[];
+  readonly input?: string;
+} = {}): Promise<Outcome> {
+  const cwd = await Deno.makeTempDir({ prefix: "dust-released-" });
+  try {
+    const child = new Deno.Command(Deno.execPath(), {
+      args: [
+        ...["run", "--no-prompt", "--quiet", "-R", "-W", "-E", "-S", "--allow-ffi"],
+        ...[...(options.denoFlags ?? []), `${project}/main.ts`, ...args],
+      ],
+      cwd,
+      stdin: "piped",
+      stdout: "piped",
+      stderr: "piped",
+      signal: AbortSignal.timeout(RUN_MS_MAX),
+    }).spawn();
+    await new Blob([options.input ?? ""]).stream().pipeTo(child.stdin);
+    const { code, stdout, stderr } = await child.output();
+    const decoder = new TextDecoder();
+    return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };
+  } finally {
+    await Deno.remove(cwd, { recursive: true });
+  }
+}
+
+/** The commands that `dust --help` lists. */
+export async function listCommands(project: string): Promise<string[]> {
+  const { stdout } = await run(project, ["--help"]);
+  return [...stdout.matchAll(/^ {2}dust \[?(\w+)/gm)].map(([, name = ""]) => name);
+}
+
+/** Every spelling of every flag in a command's help, as `--flag` or `--flag VALUE`; one for each choice. */
+export async function listFlags(project: string, command: string): Promise<string[]> {
+  const { stdout, stderr } = await run(project, [command, "--help"]);
+  const flags = (stdout + stderr).split(/\n(?= {2}-)/).slice(1).flatMap((text) => {
+    const [, spellings, placeholder] = FLAG_LINE.exec(text.split("\n")[0] ?? "") ?? [];
+    ok(spellings !== undefined, `Cannot parse the help of ${command}: ${text}`);
+    if (placeholder === undefined) return spellings.split(", ");
+    const shownDefault = /\(default\s+([^\s,)-]+)\)/.exec(text)?.[1];
+    const values = placeholder.includes("|")
+      ? placeholder.split("|")
+      : [shownDefault ?? SAMPLES[placeholder] ?? "sample"];
+    return spellings.split(", ").flatMap((name) => values.map((value) => `${name} ${value}`));
+  });
+  return flags.filter((flag) => flag !== "--help");
+}
+
+/** Has a command parse `flags` and then --help, which exits with 0 only if all before it are valid. */
+export function parseFlags(
+  project: string,
+  command: string,
+  flags: readonly string[],
+): Promise<Outcome> {
+  return run(project, [command, ...flags.flatMap((flag) => flag.split(" ")), "--help"]);
+}
+
+/** The variables that a command looks up when it is started without arguments. */
+export async function listVariables(project: string, command: string): Promise<string[]> {
+  const spy = fileURLToPath(new URL("environment_spy.ts", import.meta.url));
+  const { stdout } = await run(project, [command], { denoFlags: ["--preload", spy] });
+  const names = [...stdout.matchAll(/^variable read: (\w+)$/gm)].map(([, name = ""]) => name);
+  return [...new Set(names)].sort();
+}
+
+export function listTasks(project: string): string[] {
+  return Object.keys(JSON.parse(Deno.readTextFileSync(`${project}/deno.json`)).tasks);
+}
+
+/** The dot commands in the `.help` of a shell that is connected to the node at `address`. */
+export async function listDotCommands(project: string, address: string): Promise<string[]> {
+  const { hostname, port } = new URL(`http://${address}`);
+  const { code, stdout, stderr } = await run(project, ["shell", "-H", hostname, "-p", port], {
+    denoFlags: [`--allow-net=${address}`],
+    input: ".help\n",
+  });
+  strictEqual(code, 0, stderr);
+  return [...stdout.matchAll(/^\s*(\.[a-z]+)/gm)].map(([, name = ""]) => name);
+}

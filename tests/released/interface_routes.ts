@@ -1,0 +1,62 @@
+/**
+ * One request for each route and method of the HTTP API. Routes cannot be listed from outside, so a
+ * release is recorded with these requests and the statuses that it returned.
+ */
+import type { TestNode } from "../process.ts";
+
+export interface RouteProbe {
+  /** Method and target, such as `GET /status`. */
+  readonly request: string;
+  readonly body?: string;
+}
+
+const SELECT = '["SELECT 1"]';
+const PIPELINE = '{"requests":[{"type":"close"}]}';
+
+/** The requests to /boot, /remove and POST /leader are invalid on purpose: they must change nothing. */
+export const ROUTE_PROBES: readonly RouteProbe[] = [
+  { request: "POST /db/execute", body: '["CREATE TABLE probe(x)"]' },
+  { request: "GET /db/query?q=SELECT+1" },
+  { request: "POST /db/query", body: SELECT },
+  { request: "POST /db/request", body: SELECT },
+  { request: "GET /db/sql?q=SELECT+1" },
+  { request: "POST /db/sql", body: SELECT },
+  { request: "GET /db/backup" },
+  { request: "POST /db/load", body: "INSERT INTO probe VALUES(1);" },
+  { request: "OPTIONS /db/query" },
+  { request: "GET /v2" },
+  { request: "GET /v3" },
+  { request: "POST /v2/pipeline", body: PIPELINE },
+  { request: "POST /v3/pipeline", body: PIPELINE },
+  { request: "POST /v3/cursor", body: '{"batch":{"steps":[{"stmt":{"sql":"SELECT 1"}}]}}' },
+  { request: "GET /" },
+  { request: "GET /console" },
+  { request: "GET /console/" },
+  { request: "HEAD /console/" },
+  { request: "POST /boot", body: "not a database" },
+  { request: "POST /snapshot" },
+  { request: "POST /reap" },
+  { request: "GET /leader" },
+  { request: "POST /leader", body: "{" },
+  { request: "DELETE /remove", body: "{" },
+  { request: "POST /time" },
+  { request: "GET /licenses" },
+  { request: "GET /metrics" },
+  { request: "GET /status" },
+  { request: "GET /nodes" },
+  { request: "GET /readyz" },
+  { request: "GET /debug/vars" },
+  { request: "GET /debug/pprof" },
+];
+
+/** Returns the status of the response; redirects are not followed. */
+export async function probeRoute(node: TestNode, { request, body }: RouteProbe): Promise<number> {
+  const [method = "", target = ""] = request.split(" ");
+  const response = await fetch(node.url + target, {
+    method,
+    redirect: "manual",
+    ...(body === undefined ? {} : { body, headers: { "content-type": "application/json" } }),
+  });
+  await response.arrayBuffer();
+  return response.status;
+}

@@ -1,0 +1,212 @@
+/**
+ * Records a release for data_test.ts and interface_test.ts:
+ *
+ *   deno run -A tests/released/make_fixtures.ts CHECKOUT RELEASE
+ *
+ * runs the build in CHECKOUT (after `deno task sqlite` there) and writes tests/released/RELEASE/.
+ * Commit that folder and never regenerate it with a later build. Before recording a release, add its
+ * new kinds of log entries to workload.ts and its new routes to interface_routes.ts.
+ */
+import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { ChangeReceiver } from "../change_receiver.ts";
+import { eventually, STEADY_LEADER } from "../cluster.ts";
+import { freePort, startNode, type TestNode } from "../process.ts";
+import { nodePaths, pack } from "./archive.ts";
+import {
+  type Call,
+  checkFixture,
+  type Fixture,
+  type FixtureNode,
+  nodeFlags,
+  post,
+  readContents,
+  READY_MS_MAX,
+  temporaryRoot,
+} from "./fixture.ts";
+import { recordInterface } from "./interface.ts";
+import { releaseFolder } from "./releases.ts";
+import { Workload } from "./workload.ts";
+
+/** A loopback address that other servers do not use, so that a test can occupy the stored addresses. */
+const RAFT_HOST = "127.68.0.1";
+
+interface Scenario {
+  readonly name: string;
+  /** For each node, whether it runs with --on-disk. */
+  readonly onDisk: readonly boolean[];
+  readonly end: "SIGTERM" | "SIGKILL" | "power cut" | "crash loop";
+}
+
+const SCENARIOS: readonly Scenario[] = [
+  { name: "memory_crash_loop", onDisk: [false], end: "crash loop" },
+  { name: "disk_crash_loop", onDisk: [true], end: "crash loop" },
+  { name: "disk_power_cut", onDisk: [true], end: "power cut" },
+  { name: "memory_stopped", onDisk: [false], end: "SIGTERM" },
+  { name: "memory_killed", onDisk: [false], end: "SIGKILL" },
+  { name: "disk_stopped", onDisk: [true], end: "SIGTERM" },
+  { name: "disk_killed", onDisk: [true], end: "SIGKILL" },
+  { name: "cluster_killed", onDisk: [false, true, false], end: "SIGKILL" },
+];
+
+/** Aborted inside FTS5 while a WAL checkpoint is due: release 25382b2 exits, also at every restart. */
+const CRASHING_WRITE: Call = {
+  path: "/db/execute?db_timeout=100ms",
+  body: [
+    "INSERT INTO b VALUES(zeroblob(15000000))",
+    "INSERT INTO f VALUES(replace(hex(zeroblob(2000000)), '00', 'a '))",
+  ],
+};
+
+/** The files of a fixture. */
+type Files = Record<string, Uint8Array | string>;
+
+/** Running nodes that have taken a snapshot, and whose CDC endpoint has failed since. */
+interface Prepared {
+  readonly root: string;
+  readonly members: readonly FixtureNode[];
+  readonly nodes: readonly TestNode[];
+  /** The node that gets the writes. In a cluster it is a follower, so they are forwarded. */
+  readonly target: TestNode;
+  readonly workload: Workload;
+  readonly deliveredIndex: number;
+  /** Starts a member and waits until it is ready. */
+  readonly start: (member: FixtureNode) => Promise<TestNode>;
+}
+
+async function prepare(
+  stack: AsyncDisposableStack,
+  scenario: Scenario,
+  program: string,
+): Promise<Prepared> {
+  const root = temporaryRoot(stack);
+  const receiver = stack.use(new ChangeReceiver());
+  const members: FixtureNode[] = scenario.onDisk.map((onDisk, at) => (
+    { id: `n${at + 1}`, onDisk, raftAddress: `${RAFT_HOST}:${freePort()}` }
+  ));
+  const start = async (member: FixtureNode): Promise<TestNode> => {
+    const join = member === members[0] ? [] : ["--join", members[0]?.raftAddress ?? ""];
+    return stack.use(
+      await startNode({
+        nodeId: member.id,
+        dataDirectory: nodePaths(root, member.id).dataDirectory,
+        at: { httpAddress: `127.0.0.1:${freePort()}`, raftAddress: member.raftAddress },
+        flags: [...nodeFlags(root, member, receiver), ...STEADY_LEADER, ...join],
+        readyMsMax: READY_MS_MAX,
+        program,
+      }),
+    );
+  };
+  const nodes: TestNode[] = [];
+  for (const member of members) nodes.push(await start(member));
+  const target = nodes.at(-1);
+  ok(target !== undefined);
+  const workload = new Workload(target);
+  await workload.writeBeforeSnapshot();
+  const deliveredIndex = workload.lastIndex;
+  const isDelivered = (): boolean => receiver.entries.at(-1)?.index === deliveredIndex;
+  await eventually(() => Promise.resolve(isDelivered()), "CDC delivery");
+  receiver.status = 503;
+  for (const node of nodes) await takeSnapshot(node, deliveredIndex);
+  return { root, members, nodes, target, workload, deliveredIndex, start };
+}
+
+async function makeFixture(scenario: Scenario, program: string): Promise<Files> {
+  await using stack = new AsyncDisposableStack();
+  const prepared = await prepare(stack, scenario, program);
+  if (scenario.end === "crash loop") return await makeCrashLoop(scenario.name, prepared);
+  const { root, members, nodes, target, workload } = prepared;
+  const dropUnsynced = scenario.end === "power cut" ? markSyncedWal(target) : undefined;
+  // The second member misses the tail, and has to get it from a log that the release wrote.
+  await nodes[1]?.stop("SIGKILL");
+  await workload.writeTail();
+  const recorded = await record(prepared);
+  for (const node of nodes) {
+    const { success } = await node.stop(scenario.end === "SIGTERM" ? "SIGTERM" : "SIGKILL");
+    strictEqual(success, scenario.end === "SIGTERM", node.log());
+  }
+  dropUnsynced?.();
+  const archive = pack(root, members.map(({ id }) => id));
+  const pendingChanges = await checkFixture(archive, recorded, { ramLost: [], program });
+  strictEqual(pendingChanges.at(-1)?.index, workload.lastIndex);
+  return fixtureFiles(scenario.name, archive, { ...recorded, pendingChanges });
+}
+
+/** Returns no files for a release that survives `CRASHING_WRITE`. */
+async function makeCrashLoop(name: string, prepared: Prepared): Promise<Files> {
+  const { root, members: [member], target, workload, start } = prepared;
+  ok(member !== undefined);
+  await workload.accepted(["CREATE TABLE b(x)", "CREATE VIRTUAL TABLE f USING fts5(x)"]);
+  // The write is never acknowledged: it may be applied or not, but not in part.
+  const isAtomic = "SELECT (SELECT count(*) FROM b) = (SELECT count(*) FROM f) AS is_atomic";
+  const recorded = await record(prepared, [isAtomic]);
+  try {
+    if ((await post(target, CRASHING_WRITE)).status === 200) return {};
+  } catch (error) {
+    // The connection closes when the node exits.
+    if (!(error instanceof TypeError)) throw error;
+  }
+  await eventually(() => Promise.resolve(target.ended() !== undefined), "the node to exit");
+  strictEqual(target.ended()?.code, 74, target.log());
+  await rejects(start(member), /status 74/);
+  return fixtureFiles(name, pack(root, [member.id]), { ...recorded, pendingChanges: [] });
+}
+
+async function record(
+  { members, workload, deliveredIndex }: Prepared,
+  extraQueries: readonly string[] = [],
+): Promise<Omit<Fixture, "pendingChanges">> {
+  const { keyedWrites, lastIndex: acknowledgedIndex } = workload;
+  const contents = await workload.contents(extraQueries);
+  return { nodes: members, contents, keyedWrites, deliveredIndex, acknowledgedIndex };
+}
+
+/**
+ * Call after a snapshot of an --on-disk node, the last time that its WAL is synced. The returned
+ * function cuts the WAL back to that point, as a power cut can, so that the log has to be replayed.
+ */
+function markSyncedWal(node: TestNode): () => void {
+  const path = `${node.dataDirectory}/state/1/db.sqlite-wal`;
+  const synced = Deno.readFileSync(path);
+  return () => {
+    const wal = Deno.readFileSync(path);
+    ok(wal.length > synced.length, "The WAL has not grown since the snapshot");
+    deepStrictEqual(wal.subarray(0, synced.length), synced, "The WAL was restarted meanwhile");
+    Deno.truncateSync(path, synced.length);
+  };
+}
+
+async function takeSnapshot(node: TestNode, index: number): Promise<void> {
+  await readContents(node, ["SELECT 1"], index);
+  const reply = await post(node, { path: "/snapshot", body: undefined });
+  strictEqual(reply.status, 200, reply.body);
+}
+
+function fixtureFiles(name: string, archive: Uint8Array, fixture: Fixture): Files {
+  return { [`${name}.tar.gz`]: archive, [`${name}.json`]: JSON.stringify(fixture, null, 2) };
+}
+
+async function main([checkout, release, ...rest]: readonly string[]): Promise<void> {
+  if (checkout === undefined || release === undefined || rest.length > 0) {
+    throw new Error("Usage: make_fixtures.ts CHECKOUT RELEASE");
+  }
+  ok(/^\w[\w.-]*$/.test(release), `Release name ${release} is not usable as a folder name`);
+  const folder = releaseFolder(release);
+  ok(!existsSync(folder), `Release ${release} is already recorded in ${folder}`);
+  const project = Deno.realPathSync(checkout);
+  const files: Files = {
+    "interface.json": JSON.stringify(await recordInterface(project), null, 2),
+  };
+  for (const scenario of SCENARIOS) {
+    Object.assign(files, await makeFixture(scenario, `${project}/main.ts`));
+  }
+  Deno.mkdirSync(folder);
+  for (const [name, content] of Object.entries(files)) {
+    const bytes = typeof content === "string" ? new TextEncoder().encode(content) : content;
+    Deno.writeFileSync(`${folder}/${name}`, bytes);
+  }
+  const format = await new Deno.Command(Deno.execPath(), { args: ["fmt", folder] }).output();
+  ok(format.success, new TextDecoder().decode(format.stderr));
+}
+
+if (import.meta.main) await main(Deno.args);

@@ -1,0 +1,168 @@
+/**
+ * The writes that go into a fixture: a part before the snapshot, and a log tail with every kind of
+ * entry whose replay could differ in a later build. Each step checks that it had the intended outcome.
+ */
+import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import type { TestNode } from "../process.ts";
+import { type Call, type Fixture, post, readContents, type Reply } from "./fixture.ts";
+
+const SCHEMA = [
+  "CREATE TABLE item(id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE, value)",
+  "CREATE TABLE account(name TEXT PRIMARY KEY, balance INTEGER CHECK(balance >= 0)) WITHOUT ROWID",
+  "CREATE TABLE audit(name TEXT, at DEFAULT CURRENT_TIMESTAMP, token DEFAULT (random()))",
+  "CREATE TRIGGER audited AFTER UPDATE ON account BEGIN INSERT INTO audit(name) VALUES(new.name); END",
+  "CREATE INDEX item_lower ON item(lower(name))",
+  "CREATE VIEW total AS SELECT sum(balance) AS balance FROM account",
+  "CREATE VIRTUAL TABLE note USING fts5(text)",
+  "PRAGMA user_version=7",
+];
+
+const QUERIES = [
+  "SELECT type, name, sql FROM sqlite_master WHERE name NOT LIKE 'sqlite%' ORDER BY name",
+  "SELECT id, name, quote(value) FROM item ORDER BY id",
+  "SELECT * FROM account ORDER BY name",
+  "SELECT rowid, * FROM audit ORDER BY rowid",
+  "SELECT * FROM total",
+  "SELECT rowid, text FROM note WHERE note MATCH 'snapshot OR tail' ORDER BY rowid",
+  "SELECT * FROM sqlite_sequence",
+  "PRAGMA user_version",
+  "PRAGMA integrity_check",
+];
+
+const ENDLESS =
+  "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n";
+
+/** Needs 150 MB, more than a replica may use without the leader's decision, but little CPU time. */
+const LARGE = "SELECT length(hex(zeroblob(50000000)))";
+
+function insert(name: string, expression: string): string {
+  return `INSERT INTO item(name, value) VALUES('${name}', (${expression}))`;
+}
+
+/** Sends the workload to one node, and keeps what a fixture records of it. */
+export class Workload {
+  readonly keyedWrites: Fixture["keyedWrites"][number][] = [];
+  /** The log index of the last write. */
+  lastIndex = 0;
+  readonly #node: TestNode;
+
+  constructor(node: TestNode) {
+    this.#node = node;
+  }
+
+  async writeBeforeSnapshot(): Promise<void> {
+    await this.accepted(SCHEMA);
+    await this.accepted([
+      insert("largest integer", "9223372036854775807"),
+      insert("real", "0.1 + 0.2"),
+      insert("blob", "x'00ff10'"),
+      insert("null", "NULL"),
+      ["INSERT INTO item(name, value) VALUES(?, ?)", "text", "größer 💾"],
+      "INSERT INTO account VALUES('ann', 100), ('bob', 0)",
+      "UPDATE account SET balance = 5 WHERE name = 'bob'",
+      "INSERT INTO note VALUES('in the snapshot')",
+    ]);
+    await this.accepted([insert("key in snapshot", "random()") + " RETURNING *"], "snapshot-key");
+  }
+
+  async writeTail(): Promise<void> {
+    await this.accepted([
+      insert("random", "random()"),
+      insert("randomblob", "randomblob(16)"),
+      insert("now", "strftime('%Y-%m-%d %H:%M:%f', 'now')"),
+      insert("julianday", "julianday('now')"),
+      insert("real as text", "CAST(0.1 + 0.2 AS TEXT) || concat(' ', exp(1))"),
+      insert("last rowid", "last_insert_rowid()"),
+      ["INSERT INTO item(name, value) VALUES(:name, :value)", { name: "named", value: 1.5 }],
+      "INSERT INTO note VALUES('in the tail')",
+      "DELETE FROM item WHERE name = 'null'",
+      "ALTER TABLE audit ADD COLUMN reason TEXT DEFAULT 'none'",
+    ]);
+    await this.#writeRefused();
+    await this.#writeDecided();
+    await this.#writeHrana();
+    const keyed = "UPDATE account SET balance = balance + 1 RETURNING name, balance, random()";
+    await this.accepted([keyed], "tail-key");
+    const load = await fetch(`${this.#node.url}/db/load`, {
+      method: "POST",
+      body: `BEGIN; ${insert("loaded", "random()")}; COMMIT;`,
+    });
+    doesNotMatch(await load.text(), /error/);
+    strictEqual(load.status, 200);
+    await this.accepted([insert("last", "random()")]);
+  }
+
+  /** Returns the responses to `QUERIES` and `extraQueries`. */
+  async contents(extraQueries: readonly string[] = []): Promise<Record<string, string>> {
+    const contents = await readContents(this.#node, [...QUERIES, ...extraQueries], this.lastIndex);
+    for (const body of Object.values(contents)) match(body, /"values"/);
+    return contents;
+  }
+
+  /** Executes statements that must all succeed. */
+  async accepted(body: readonly unknown[], idempotencyKey?: string): Promise<void> {
+    const key = idempotencyKey === undefined ? {} : { idempotencyKey };
+    doesNotMatch((await this.#send({ path: "/db/execute", body, ...key })).body, /"error"/);
+  }
+
+  async #writeRefused(): Promise<void> {
+    const path = "/db/execute";
+    const calls: readonly Call[] = [
+      {
+        path,
+        body: [insert("before error", "1"), insert("blob", "2"), insert("after error", "3")],
+      },
+      { path, body: ["INSERT INTO missing VALUES(1)", "INSERT INTO item SYNTAX"] },
+      { path, body: ["CREATE TEMP TABLE scratch(x)", insert("too large", "zeroblob(200000000)")] },
+      { path, body: ["INSERT OR ROLLBACK INTO item(name) VALUES('or rollback'), ('blob')"] },
+      { path, body: [insert("blob", "4")], idempotencyKey: "refused-key" },
+      {
+        path: `${path}?transaction`,
+        body: [insert("rolled back", "5"), "UPDATE account SET balance = -1"],
+      },
+    ];
+    for (const call of calls) match((await this.#send(call)).body, /"error"/);
+  }
+
+  /** Writes past a soft limit: the log holds the leader's decision to abort one and to run the other. */
+  async #writeDecided(): Promise<void> {
+    const aborted = await this.#send({
+      path: "/db/execute?db_timeout=100ms",
+      body: [insert("before abort", "6"), insert("aborted", ENDLESS)],
+    });
+    match(aborted.body, /execute timeout/);
+    await this.accepted([insert("large", LARGE), insert("after large", "random()")]);
+  }
+
+  /** Two interactive transactions that read the same row: the first commits, the second conflicts. */
+  async #writeHrana(): Promise<void> {
+    const pipeline = async (baton: string | null, ...sqls: string[]): Promise<string> => {
+      const requests = sqls.map((sql) => ({ type: "execute", stmt: { sql } }));
+      return (await post(this.#node, { path: "/v3/pipeline", body: { baton, requests } })).body;
+    };
+    const begin = async (name: string): Promise<string> => {
+      const read = "SELECT balance FROM account WHERE name = 'ann'";
+      const opened = await pipeline(null, "BEGIN", read);
+      const written = await pipeline(
+        JSON.parse(opened).baton,
+        "UPDATE account SET balance = balance - 10 WHERE name = 'ann'",
+        insert(name, "random() || ' ' || datetime('now')") + " RETURNING value",
+      );
+      doesNotMatch(opened + written, /"error"/);
+      return JSON.parse(written).baton;
+    };
+    const [winner, loser] = [await begin("hrana committed"), await begin("hrana conflict")];
+    doesNotMatch(await pipeline(winner, "COMMIT"), /"error"/);
+    match(await pipeline(loser, "COMMIT"), /SQLITE_BUSY/);
+    doesNotMatch(await pipeline(null, insert("hrana autocommit", "random()")), /"error"/);
+  }
+
+  async #send(call: Call): Promise<Reply> {
+    const reply = await post(this.#node, call);
+    strictEqual(reply.status, 200, reply.body);
+    ok(reply.index > this.lastIndex, `Not a log entry: ${JSON.stringify(call.body)}`);
+    this.lastIndex = reply.index;
+    if (call.idempotencyKey !== undefined) this.keyedWrites.push({ call, reply });
+    return reply;
+  }
+}
