@@ -8,6 +8,7 @@ import type { TestLists } from "./test_files.ts";
 export const TEST_LISTS: TestLists = {
   quick: [
     "tests/cluster_test.ts",
+    "tests/released",
     "tests/golden_test.ts",
     "tests/tidy_test.ts",
     "tests/sim_test.ts",
