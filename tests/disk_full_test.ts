@@ -40,10 +40,6 @@ const VALUE_CHARACTERS = 20_000;
 const ANSWER_MS_MAX = 4_000;
 const RESUME_MS_MAX = 10_000;
 const WRITERS = 48;
-/** In which a node that is short of room has emptied its -wal, and how often that helps at most. */
-const EMPTYING_MS = 600;
-const EMPTYINGS_MAX = 10;
-const OUTGROWN_MS_MAX = 180_000;
 
 /** A test where disks can be made; says why not where they cannot. */
 function diskTest(name: string, body: () => Promise<void>): void {
@@ -369,52 +365,18 @@ diskTest(
 );
 
 diskTest(
-  "A full file system under the state of RAM mode refuses writes and loses nothing",
+  "A full file system under both the state of RAM mode and its data directory refuses writes and loses nothing",
   async () => {
     // Smaller, and the node would not choose it.
-    await using disk = await LoopDisk.make(64);
+    await using disk = await LoopDisk.make(128);
     const site = await makeCrashSite({ mode: "ram", flags: ["--raft-snap-int", "100ms"] });
     const ramDirectory = `${disk.path}/ram`;
     await Deno.mkdir(ramDirectory, { mode: 0o700 });
     try {
-      await checkFullDisk({ ...site, ramDirectory }, disk);
+      await checkFullDisk({ ...site, ramDirectory, dataDirectory: `${disk.path}/data` }, disk);
       ok([...Deno.readDirSync(ramDirectory)].length > 0, "the state was not there");
     } finally {
       await removeCrashSite(site);
-    }
-  },
-);
-
-diskTest(
-  "Writes that fill the memory of RAM mode are refused while there is room for those in the log (A3)",
-  async () => {
-    await using disk = await LoopDisk.make(64);
-    const made = await makeCrashSite({ mode: "ram", flags: [] });
-    const site = { ...made, ramDirectory: `${disk.path}/ram` };
-    await Deno.mkdir(site.ramDirectory, { mode: 0o700 });
-    const sent = new Sent(site.address);
-    let node = await startReady(site);
-    try {
-      const create = '["CREATE TABLE t(id INTEGER PRIMARY KEY, value TEXT)"]';
-      strictEqual((await ask(site.address, { path: "/db/execute", body: create }))?.status, 200);
-      await sent.writeUntilFull();
-      strictEqual(sent.unknown.size, 0, "a write found no room that was in the log already");
-      await node.kill();
-      // One that is in the log and finds no room would keep the node from ever being ready again.
-      node = await startReady(site);
-      await sent.compare("restarted");
-      // What the -wal took is room again, each time for less.
-      await sleep(EMPTYING_MS);
-      for (let times = 0; times < EMPTYINGS_MAX && await sent.write() === 200; times++) {
-        await sent.writeUntilFull();
-        await sleep(EMPTYING_MS);
-      }
-      strictEqual(await sent.write(), 507, "room came from nowhere");
-      strictEqual(sent.unknown.size, 0, "a write found no room that was in the log already");
-      await sent.compare("full again");
-    } finally {
-      await node.kill();
-      await removeCrashSite(made);
     }
   },
 );
@@ -442,29 +404,6 @@ diskTest("A log whose state does not fit into memory is applied on disk (A3)", a
   } finally {
     await node.kill();
     await removeCrashSite(site);
-  }
-});
-
-diskTest("A database that outgrows memory goes on in the data directory (A3)", async () => {
-  await using disk = await LoopDisk.make(64);
-  const made = await makeCrashSite({ mode: "ram", flags: [] });
-  const site = { ...made, ramDirectory: `${disk.path}/ram` };
-  await Deno.mkdir(site.ramDirectory, { mode: 0o700 });
-  const sent = new Sent(site.address);
-  const node = await startReady(site);
-  try {
-    const create = '["CREATE TABLE t(id INTEGER PRIMARY KEY, value TEXT)"]';
-    strictEqual((await ask(site.address, { path: "/db/execute", body: create }))?.status, 200);
-    const deadlineMs = performance.now() + OUTGROWN_MS_MAX;
-    while (!node.text.includes("kept in the data directory")) {
-      ok(performance.now() < deadlineMs, `refused ${sent.refusals} times\n${node.text}`);
-      if (await sent.write() === 507) await sleep(EMPTYING_MS);
-    }
-    await sent.writeUntilResumed();
-    await sent.compare("on disk");
-  } finally {
-    await node.kill();
-    await removeCrashSite(made);
   }
 });
 

@@ -370,13 +370,13 @@ async function applyAll({ log, stateMachine }: OpenedData): Promise<void> {
       // Members of the old cluster: nothing of them goes on.
       return { ...entry, format: undefined, configuration: undefined };
     });
-    const { parked, diskFull, appliedIndex } = await stateMachine.apply(batch);
+    const { parked, diskFull, mustDrain, appliedIndex } = await stateMachine.apply(batch);
     if (diskFull) throw new FatalError(74, "Cannot recover: the disk is full");
     if (parked !== undefined) {
       const { ended, reason } = await stateMachine.tryParked(parked.index);
       const verdict = ended ? "run" : "void";
       stateMachine.verdict({ index: parked.index, verdict, reason });
-    } else assert(appliedIndex >= from, "applyAll: nothing was applied");
+    } else assert(appliedIndex >= from || mustDrain === true, "applyAll: nothing was applied");
   }
 }
 

@@ -273,7 +273,7 @@ export class ApplyQueue {
       this.#finishItems();
     }
     if (outcome.parked !== undefined) this.#park(outcome.parked);
-    if (outcome.diskFull && !this.#stopped) this.#retryLater();
+    if ((outcome.diskFull || outcome.mustDrain) && !this.#stopped) this.#retryLater();
     this.#resendOnceBack();
     if (this.#inFlight === 0) { for (const resolve of this.#drained.splice(0)) resolve(); }
     this.#pump();

@@ -190,6 +190,11 @@ export interface ApplyOutcome {
   readonly parked: { readonly index: LogIndex; readonly timeoutMs: number } | undefined;
   /** True when the disk is full: the entry behind `appliedIndex` must be applied again later (rule A3). */
   readonly diskFull: boolean;
+  /**
+   * True when the live file is about to move, which requires that no batch is in flight. The caller lets those return and
+   * then continues behind `appliedIndex`, as after `diskFull`, but keeps accepting writes.
+   */
+  readonly mustDrain?: boolean;
 }
 
 /** The extensions of SQLite that statements find. */

@@ -198,7 +198,7 @@ export class BatchRunner {
         case "oversized":
           return "oversized";
         case "full":
-          return this.#context.budget.wasFarPast ? "full" : "ended";
+          return this.#context.budget.wasFarPast ? "full" : "full_early";
         case "rolled_back":
           this.#write.learn(batch.index(at), cause.failure);
           break;

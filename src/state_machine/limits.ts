@@ -182,11 +182,11 @@ export const RAM_STATE_SHARE_MIN = 1 / 4;
 /** A live file goes to memory only when there is room for this many times its copy. */
 export const RAM_GROWTH_FACTOR = 2;
 
-/** After so long without room in memory for what the log holds the live file goes to the data directory. Milliseconds. */
-export const MEMORY_FULL_MS_MAX = 5_000;
+/** Pause before a spill, or an index rebuild for other extensions, is retried after it ran out of disk space. */
+export const NO_SPACE_RETRY_MS = 5_000;
 
-/** And after so long in which new writes were refused. Milliseconds. */
-export const MEMORY_SHORT_MS_MAX = 30_000;
+/** Poll interval while a spill waits for the batches in flight. */
+export const SPILL_POLL_MS = 10;
 
 /** Folders in memory that a start looks at, whether they can be given back, and for how long. */
 export const SWEEP_FOLDERS_MAX = 1_024;

@@ -7,7 +7,7 @@
  */
 import { dirname } from "node:path";
 import { runInBackground } from "../base/background.ts";
-import { FatalError, isCode } from "../base/errors.ts";
+import { FatalError, isCode, OperatingError } from "../base/errors.ts";
 import { assertLevelIsKnown } from "../command/feature_level.ts";
 import type { AppliedState } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
@@ -35,6 +35,7 @@ import { findCopyDamage, removeCopyChecksum } from "./copy_checksum.ts";
 import { copyOnThread } from "./copy_thread.ts";
 import { readHeavyEntries } from "./heavy_entries.ts";
 import { ramStateBytesMax } from "./room_keeper.ts";
+import { canHold, liveFileBytes } from "./spill.ts";
 import { copyState } from "./state_file.ts";
 import {
   fallbackFolder,
@@ -187,7 +188,7 @@ type LivePlace = Pick<
 >;
 
 async function openRam(options: OpenOptions, parts: RamParts): Promise<LivePlace> {
-  const folder = await chooseFolder(options, parts);
+  const folder = await chooseFolder(options);
   try {
     return await leaveRoom(await openIn(folder, options, parts), options, parts);
   } catch (error) {
@@ -247,11 +248,11 @@ async function openIn(
   // Nothing else is left: its own words say why that is not to be used.
   if (durableIndex === 0) peek(parts.library, parts.copy);
   await lookAtCopy(options, parts);
-  await buildIn(
-    folder,
-    options,
-    (to) => copyState(parts.library, { from: parts.copy, to, isDurable: false }),
-  );
+  await buildIn(folder, options, (to) => {
+    // Replaying the log grows the snapshot to the size that the last process had reached.
+    requireMemory(folder, options, Math.max(parts.copyBytes, spilledBytes(dataDirectory)));
+    copyState(parts.library, { from: parts.copy, to, isDurable: false });
+  });
   logger.info("State built from its copy", { path, index: durableIndex });
   return place;
 }
@@ -270,9 +271,13 @@ function placeIn(
   const copyFrom = (from: string) => (to: string): Promise<unknown> =>
     copyOnThread({ library, from, to: "file", path: to, isDurable: false });
   const renew = async (generation: number): Promise<LivePlace> => {
-    const copy = copyFrom(generationPath({ dataDirectory: options.dataDirectory, generation }));
+    const from = generationPath({ dataDirectory: options.dataDirectory, generation });
+    const copy = copyFrom(from);
     try {
-      await buildIn(folder, options, copy);
+      await buildIn(folder, options, (to) => {
+        requireMemory(folder, options, requireFile(from));
+        return copy(to);
+      });
       return place;
     } catch (error) {
       if (hold === undefined || !isDiskFull(error)) throw error;
@@ -344,11 +349,11 @@ async function sweep(options: OpenOptions): Promise<void> {
   timer.cancel();
 }
 
-/** Memory if there is room and the folder is ours, otherwise the data directory. */
-async function chooseFolder(options: OpenOptions, parts: RamParts): Promise<LiveFolder> {
+/** Memory if the folder is ours, otherwise the data directory. */
+async function chooseFolder(options: OpenOptions): Promise<LiveFolder> {
   const { dataDirectory, clock, ramDirectory = RAM_DIRECTORY } = options;
   try {
-    const reason = reasonAgainst(ramDirectory, { dataDirectory, copyBytes: parts.copyBytes });
+    const reason = reasonAgainst({ ramDirectory, dataDirectory });
     if (reason !== undefined) return fallBack(options, reason);
     const path = ramFolder({ ramDirectory, dataDirectory });
     const hold = await holdRamFolder(path, clock);
@@ -369,19 +374,35 @@ function fallBack({ dataDirectory, logger }: OpenOptions, reason: string): LiveF
 }
 
 function reasonAgainst(
-  ramDirectory: string,
-  state: { readonly dataDirectory: string; readonly copyBytes: number },
+  place: { readonly ramDirectory: string; readonly dataDirectory: string },
 ): string | undefined {
-  const parent = inspectFolder(ramDirectory);
-  if (parent === "missing") return `${ramDirectory} does not exist`;
-  const folder = ramFolder({ ramDirectory, dataDirectory: state.dataDirectory });
-  const kind = inspectFolder(folder);
-  if (kind === "foreign") return `${folder} is not this user's alone`;
-  // What is there already counts as room: it is used, or replaced.
-  if (kind === "ours") return undefined;
-  const needed = RAM_GROWTH_FACTOR * state.copyBytes + FREE_BYTES_MIN + BALLAST_BYTES;
-  const free = Math.min(freeBytesOf(ramDirectory), ramStateBytesMax());
-  return free >= needed ? undefined : `${ramDirectory} has ${free} of ${needed} bytes free`;
+  const { ramDirectory } = place;
+  if (inspectFolder(ramDirectory) === "missing") return `${ramDirectory} does not exist`;
+  const folder = ramFolder(place);
+  return inspectFolder(folder) === "foreign" ? `${folder} is not this user's alone` : undefined;
+}
+
+/**
+ * Rejects an emptied folder in memory that a state of `sizeBytes` would soon outgrow, unless the data directory cannot
+ * hold the state either. @throws {OperatingError} `disk_full`
+ */
+function requireMemory(
+  folder: LiveFolder,
+  { dataDirectory }: OpenOptions,
+  sizeBytes: number,
+): void {
+  if (folder.hold === undefined) return;
+  const needed = RAM_GROWTH_FACTOR * sizeBytes + FREE_BYTES_MIN + BALLAST_BYTES;
+  const free = Math.min(freeBytesOf(folder.path), ramStateBytesMax());
+  if (free >= needed) return;
+  const growthBytes = sizeBytes - spilledBytes(dataDirectory);
+  if (!canHold(dataDirectory, { sizeBytes: growthBytes, keepsReserve: false })) return;
+  throw new OperatingError("disk_full", `${folder.path} has ${free} of ${needed} bytes free`);
+}
+
+/** Size of the live file that an earlier process left in the data directory; 0 if there is none. */
+function spilledBytes(dataDirectory: string): number {
+  return liveFileBytes(livePath(fallbackFolder(dataDirectory)));
 }
 
 /** What a state file says; its connection is closed again. */

@@ -27,6 +27,9 @@ export interface SpeculationRequest {
   readonly digest: string;
 }
 
+/** Why statements are refused that fill the live file's file system. */
+export const DISK_FULL_REASON = "the disk is full";
+
 /** All writes wait meanwhile, each time: in steps of SQLite, as a client's timeout counts. */
 const TIMEOUT_MS = 1_000;
 
@@ -87,5 +90,5 @@ const REASONS: {
   exhausted: "it takes too long for an interactive transaction: send it by itself",
   oversized: "it needs too much memory for an interactive transaction: send it by itself",
   outside: "cannot VACUUM from within a transaction",
-  full: "the disk is full",
+  full: DISK_FULL_REASON,
 };

@@ -5,7 +5,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
-import { FatalError, isCode, OperatingError } from "../base/errors.ts";
+import { FatalError, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex } from "../base/ids.ts";
 import type {
   Backup,
@@ -36,11 +36,12 @@ import { hasRowDigest } from "../sqlite/row_digest.ts";
 import { appliedState, movedOn } from "./applied_state.ts";
 import { isLarge, packBatch, packLargeEntry } from "./apply_batch.ts";
 import { Backups } from "./backups.ts";
+import { BlockedEntry } from "./blocked_entry.ts";
 import { isCompareEntry } from "./comparisons.ts";
 import { type CopiedState, copyOnThread } from "./copy_thread.ts";
 import type { CopyRequest, CopyTarget } from "./copy_worker.ts";
 import { isExtensionsEntry } from "./extensions.ts";
-import { MEMORY_FULL_MS_MAX, MEMORY_SHORT_MS_MAX, ROOM_LOOK_MS } from "./limits.ts";
+import { NO_SPACE_RETRY_MS, ROOM_LOOK_MS, SPILL_POLL_MS } from "./limits.ts";
 import { emptyRamFolder } from "./ram_folders.ts";
 import {
   adoptFile,
@@ -54,7 +55,8 @@ import {
 import { STUCK_REASON, voidReason } from "./void_reasons.ts";
 import { type AppliedReply, unpackAnswers, type WriterState } from "./writer_messages.ts";
 import type { LiveState } from "./live_state.ts";
-import type { SpeculationRequest } from "./speculator.ts";
+import { DISK_FULL_REASON, type SpeculationRequest } from "./speculator.ts";
+import { Spill } from "./spill.ts";
 import { startThreads, type Threads } from "./state_threads.ts";
 import { startWriterWorker } from "./writer_thread.ts";
 
@@ -91,15 +93,14 @@ export class StateMachine implements StateMachinePort {
   readonly #backups: Backups;
   /** The entry from which an earlier process did not come back, until it is voided; 0 for none (rule A4b). */
   #stuckIndex = 0;
-  #parkedTimeoutMs = 0;
-  #isParked = false;
+  readonly #blocked = new BlockedEntry();
+  readonly #spill: Spill;
+  #batchesInFlight = 0;
   /** The last of the batches that others wait behind, or that wait: until it has been sent. */
   #turn: Promise<void> | undefined;
   #hasRoom = true;
-  /** Since when there has been no room for what the log holds; undefined while there is. */
-  #fullSinceMs: number | undefined;
-  /** Since when new writes have been refused for lack of room; undefined while they are not. */
-  #shortSinceMs: number | undefined;
+  /** Since when a change of extensions has been waiting for disk space; undefined if none is. */
+  #stalledSinceMs: number | undefined;
   #roomTimer: Timer | undefined;
   #isClosed = false;
 
@@ -107,6 +108,7 @@ export class StateMachine implements StateMachinePort {
   constructor(options: StateMachineOptions & { readonly files: FileReserve }, threads: Threads) {
     this.#options = options;
     this.#files = options.files;
+    this.#spill = new Spill(options.clock);
     const copy = (path: string): Promise<CopiedState> =>
       this.#copy({ to: "file", path, isDurable: false });
     this.#backups = new Backups({ clock: options.clock, files: options.files, copy });
@@ -153,9 +155,9 @@ export class StateMachine implements StateMachinePort {
     return this.#threads.extensions;
   }
 
-  /** False while the live file has little room left to grow: new writes must be refused (rule A3). */
+  /** False while the live file has little room left to grow and cannot spill: new writes must be refused (rule A3). */
   get hasRoom(): boolean {
-    return this.#hasRoom;
+    return this.#hasRoom || this.#spill.isDue;
   }
 
   get isReading(): boolean {
@@ -164,7 +166,11 @@ export class StateMachine implements StateMachinePort {
   }
 
   async apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome> {
+    this.#maybeRestartWriter();
+    this.#batchesInFlight += 1;
     const outcome = await this.#applyAll(entries);
+    this.#batchesInFlight -= 1;
+    this.#blocked.onApplied(entries, outcome);
     const last = entries.at(-1);
     if (isExtensionsEntry(last) && outcome.appliedIndex === last?.index) {
       // The state may have begun to leave the memory meanwhile.
@@ -178,7 +184,6 @@ export class StateMachine implements StateMachinePort {
 
   async #applyAll(entries: readonly ApplyEntry[]): Promise<ApplyOutcome> {
     assert(entries.length > 0, "StateMachine.apply: no entries");
-    if (this.#isMemoryOutgrown()) this.#switching = this.#leaveMemory();
     if (this.#switching !== undefined) await this.#switching;
     if (this.#threads.extensions.isStalled) return this.#stall();
     const compareAt = this.comparison === undefined ? -1 : entries.findLastIndex(isCompareEntry);
@@ -241,26 +246,22 @@ export class StateMachine implements StateMachinePort {
 
   /** What follows a change of extensions waits until there is room for its indexes. Reads go on as before. */
   #stall(): ApplyOutcome {
-    this.#fullSinceMs ??= this.#options.clock.monotonicMs();
-    return { appliedIndex: this.#applied.index, results: [], parked: undefined, diskFull: true };
+    this.#stalledSinceMs ??= this.#options.clock.monotonicMs();
+    const stop = this.#spill.outcome(this.#live, { isDiskFull: true });
+    return { appliedIndex: this.#applied.index, results: [], parked: undefined, ...stop };
   }
 
   #outcomeOf(reply: AppliedReply): ApplyOutcome {
     this.#advance(reply.state);
-    this.#hasRoom = reply.hasRoom;
-    this.#watchRoom();
-    const { parked, isDiskFull } = reply;
-    this.#isParked = parked !== undefined;
-    const { clock } = this.#options;
-    this.#fullSinceMs = isDiskFull ? this.#fullSinceMs ?? clock.monotonicMs() : undefined;
-    if (parked !== undefined) this.#parkedTimeoutMs = parked.timeoutMs;
+    this.#onSpaceReport(reply);
+    const { parked } = reply;
     return {
       appliedIndex: this.#applied.index,
       results: unpackAnswers(reply.answers),
       parked: parked === undefined
         ? undefined
         : { index: logIndex(parked.index), timeoutMs: parked.timeoutMs },
-      diskFull: isDiskFull,
+      ...this.#spill.outcome(this.#live, reply),
     };
   }
 
@@ -269,11 +270,18 @@ export class StateMachine implements StateMachinePort {
     { othersMemoryBytes } = { othersMemoryBytes: Infinity },
   ): Promise<{ readonly ended: boolean; readonly reason: string }> {
     if (index === this.#stuckIndex) return { ended: false, reason: STUCK_REASON };
+    while (this.#switching !== undefined) await this.#switching;
+    // The log had a decision after all, and only the first one counts.
+    if (this.#blocked.index !== index) return { ended: true, reason: "" };
     const { outcome } = await this.#threads.writer.ask(
       "tried",
       (id) => ({ kind: "try", id, index, othersMemoryBytes }),
     );
-    return { ended: outcome === "ended", reason: voidReason(outcome, this.#parkedTimeoutMs) };
+    if ((outcome === "full" || outcome === "full_early") && await this.#maybeSpill()) {
+      return await this.tryParked(index, { othersMemoryBytes });
+    }
+    const ended = outcome === "ended" || outcome === "full_early";
+    return { ended, reason: voidReason(outcome, this.#blocked.timeoutMs) };
   }
 
   async speculate(request: SpeculationRequest): Promise<SpeculationOutcome> {
@@ -282,7 +290,8 @@ export class StateMachine implements StateMachinePort {
       "speculated",
       (id) => ({ kind: "speculate", id, request }),
     );
-    return outcome;
+    const isFull = outcome.kind === "refused" && outcome.reason === DISK_FULL_REASON;
+    return isFull && await this.#maybeSpill() ? await this.speculate(request) : outcome;
   }
 
   isStuckAt(index: LogIndex): boolean {
@@ -294,7 +303,8 @@ export class StateMachine implements StateMachinePort {
     readonly verdict: "run" | "void";
     readonly reason: string;
   }): void {
-    this.#threads.writer.tell({ kind: "verdict", verdict: options });
+    this.#blocked.onVerdict(options);
+    if (this.#switching === undefined) this.#blocked.tell(this.#threads.writer);
   }
 
   query(
@@ -381,6 +391,8 @@ export class StateMachine implements StateMachinePort {
   }
 
   async activateGeneration(generation: number): Promise<void> {
+    while (this.#switching !== undefined) await this.#switching;
+    this.#blocked.clear();
     const switching = this.#activate(generation);
     this.#switching = switching;
     await switching;
@@ -395,29 +407,44 @@ export class StateMachine implements StateMachinePort {
     this.#durableIndex = this.#applied.index;
   }
 
-  #isMemoryOutgrown(): boolean {
-    if (this.#fullSinceMs === undefined || this.#switching !== undefined) return false;
-    const isStalled = this.#threads.extensions.isStalled;
-    if (this.#live.leaveMemory === undefined && !isStalled) return false;
-    return this.#options.clock.monotonicMs() - this.#fullSinceMs >= MEMORY_FULL_MS_MAX;
+  /** Starts a spill that is due, or retries a stalled change of extensions, unless a batch is in flight. */
+  #maybeRestartWriter(): void {
+    if (this.#batchesInFlight > 0 || this.#switching !== undefined || this.#isClosed) return;
+    const stalledMs = this.#options.clock.monotonicMs() - (this.#stalledSinceMs ?? Infinity);
+    if (this.#spill.isDue || stalledMs >= NO_SPACE_RETRY_MS) {
+      this.#switching = this.#restartWriter();
+    }
   }
 
-  /** Others have more memory, or it was another's: what they have committed must be applied here, too. */
-  async #leaveMemory(): Promise<void> {
-    const { path, hold, leaveMemory } = this.#live;
-    this.#fullSinceMs = undefined;
-    this.#shortSinceMs = undefined;
-    // Its answer comes behind those to all batches that were sent before.
-    await this.#threads.writer.ask("stats", (id) => ({ kind: "stats", id }));
-    const place = await leaveMemory?.().catch((error: unknown) => {
-      // Writes go on being refused, and it is tried again after the same time.
-      if (!isCode(error, "disk_full")) throw error;
-    });
+  /** After a dry run has filled the live file's file system. @returns whether the file has left memory since. */
+  async #maybeSpill(): Promise<boolean> {
+    if (!this.#spill.request(this.#live, "full")) return false;
+    while (this.#spill.isDue && !this.#isClosed) {
+      // Sleeps first, so that the apply queue has seen the outcome of every batch that has returned.
+      await this.#options.clock.sleep(SPILL_POLL_MS);
+      this.#maybeRestartWriter();
+      await this.#switching;
+    }
+    return !this.#live.isRam && !this.#isClosed;
+  }
+
+  async #restartWriter(): Promise<void> {
+    const { path, hold } = this.#live;
+    this.#stalledSinceMs = undefined;
+    await this.#turn;
+    const place = this.#spill.isDue ? await this.#spill.copy(this.#live) : undefined;
+    if (place !== undefined || this.#threads.extensions.isStalled) {
+      await this.#threads.shortReads.finish();
+      await this.#threads.pool.finish();
+      await this.#goOnWith(() => place ?? {});
+    }
     if (place !== undefined) {
-      await this.#goOnWith(() => place);
+      this.#hasRoom = true;
       await emptyRamFolder(parentPath(path));
       hold?.release();
-    } else if (this.#threads.extensions.isStalled) await this.#goOnWith(() => ({}));
+    }
+    this.#blocked.tell(this.#threads.writer);
+    this.#spill.end();
     this.#switching = undefined;
   }
 
@@ -496,8 +523,7 @@ export class StateMachine implements StateMachinePort {
     await this.#switching;
     const live = this.#live;
     const { stats } = await this.#threads.writer.ask("stats", (id) => ({ kind: "stats", id }));
-    this.#hasRoom = stats.hasRoom;
-    this.#watchRoom();
+    if (live === this.#live) this.#onSpaceReport(stats);
     return {
       path: live.path,
       mode: live.mode,
@@ -531,27 +557,16 @@ export class StateMachine implements StateMachinePort {
     this.#live.hold?.release();
   }
 
-  /** While writes are refused for lack of room, no batch comes that would tell of more. */
-  #watchRoom(): void {
-    if (this.hasRoom || this.#isClosed || this.#roomTimer !== undefined) return;
+  /** Polls while space is low: if writes are refused, no batch would report that there is space again. */
+  #onSpaceReport({ hasRoom }: { readonly hasRoom: boolean }): void {
+    this.#hasRoom = hasRoom;
+    if (hasRoom || this.#isClosed) return;
+    this.#spill.request(this.#live, "low");
     const { clock, onFatal } = this.#options;
-    this.#roomTimer = clock.startTimer(ROOM_LOOK_MS, () => {
+    this.#roomTimer ??= clock.startTimer(ROOM_LOOK_MS, () => {
       this.#roomTimer = undefined;
-      runInBackground(this.#lookForRoom(), onFatal);
+      runInBackground(this.stats(), onFatal);
     });
-  }
-
-  /** A container often has 64 MB of memory for files, and a large disk: writes are not refused for ever there. */
-  async #lookForRoom(): Promise<void> {
-    await this.stats();
-    const nowMs = this.#options.clock.monotonicMs();
-    this.#shortSinceMs = this.#hasRoom ? undefined : this.#shortSinceMs ?? nowMs;
-    if (nowMs - (this.#shortSinceMs ?? nowMs) < MEMORY_SHORT_MS_MAX) return;
-    // Another writer would not know of the entry that this one has parked.
-    const isBusy = this.#isParked || this.#switching !== undefined || this.#turn !== undefined;
-    if (isBusy || this.#isClosed || this.#live.leaveMemory === undefined) return;
-    this.#switching = this.#leaveMemory();
-    await this.#switching;
   }
 
   #endWatch(): void {

@@ -10,8 +10,11 @@ import { SqliteError } from "../sqlite/errors.ts";
 import { VACUUM_BYTES, VACUUM_FACTOR } from "./replicated_limits.ts";
 import type { OwnStatement, SqlSession } from "./sql_session.ts";
 
-/** What came of trying an entry: it ends, or it uses up its time or steps, its memory, or the disk. */
-export type TrialOutcome = "ended" | "endless" | "oversized" | "full";
+/**
+ * What came of trying an entry: it ends, or it uses up its time or steps, its memory, or the disk. `full_early`: the disk
+ * filled so early that another replica may have applied the entry without a decision, so it must not be aborted.
+ */
+export type TrialOutcome = "ended" | "endless" | "oversized" | "full" | "full_early";
 
 /** How an entry is tried. */
 export interface TrialOptions {

@@ -7,6 +7,7 @@ import type { TrialOutcome } from "./vacuum.ts";
 const TIMEOUT_REASON = "execute timeout";
 const REASONS: { readonly [outcome in TrialOutcome]: string } = {
   ended: "",
+  full_early: "",
   endless: "statement was ended: it needs more steps than any write may take",
   oversized: "statement was ended: it needs more memory than the smallest node has for a write",
   full: "statement was ended: there is no room for it on the leader's disk",

@@ -43,6 +43,8 @@ export type WriterRequest =
     readonly othersMemoryBytes: number;
   }
   | { readonly kind: "speculate"; readonly id: number; readonly request: SpeculationRequest }
+  /** Hands a new writer the entry, a packed batch of one, that was blocked on a decision in its predecessor. */
+  | { readonly kind: "park"; readonly batch: ArrayBuffer; readonly parked: ParkedEntry }
   | { readonly kind: "verdict"; readonly verdict: Verdict }
   | { readonly kind: "sync"; readonly id: number }
   | { readonly kind: "stats"; readonly id: number }

@@ -98,6 +98,14 @@ function handle(request: WriterRequest): void {
       return handleTry(request);
     case "speculate":
       return handleSpeculation(request.id, request.request);
+    case "park":
+      stop = {
+        kind: "parked",
+        batch: new ApplyBatch(request.batch),
+        at: 0,
+        parked: request.parked,
+      };
+      return;
     case "verdict":
       stop = undefined;
       isHeavy = request.verdict.verdict === "run";

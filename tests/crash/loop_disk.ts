@@ -53,6 +53,20 @@ export class LoopDisk implements AsyncDisposable {
     }
   }
 
+  /** A tmpfs instead of ext4. @throws {Error} where mounting is not permitted. */
+  static async makeTmpfs(sizeMebibytes: number): Promise<LoopDisk> {
+    const parent = await Deno.makeTempDir({ prefix: "dust-tmpfs-" });
+    const disk = new LoopDisk(parent);
+    try {
+      await Deno.mkdir(disk.path);
+      await run("mount", ["-t", "tmpfs", "-o", `size=${sizeMebibytes}m`, "tmpfs", disk.path]);
+      return disk;
+    } catch (error) {
+      await Deno.remove(parent, { recursive: true });
+      throw error;
+    }
+  }
+
   /** Takes space with a file, all that is left when no size is given. */
   fill(sizeBytes = Infinity): void {
     using file = Deno.openSync(`${this.path}/${FILL_NAME}`, { create: true, append: true });
