@@ -39,7 +39,7 @@ export interface Fixture {
   readonly contents: Readonly<Record<string, string>>;
   /** Writes with an idempotency key, and their first responses. */
   readonly keyedWrites: readonly { readonly call: Call; readonly reply: Reply }[];
-  /** The last log entry whose CDC events the endpoint accepted. */
+  /** The last log entry whose CDC events the endpoint accepted; 0 if the nodes run without CDC. */
   readonly deliveredIndex: number;
   /** The last write that was acknowledged to a client. */
   readonly acknowledgedIndex: number;
@@ -82,12 +82,16 @@ export async function readContents(
 }
 
 /** The flags of a fixture's node. Periodic ANALYZE is off: it would add tables, depending on the date. */
-export function nodeFlags(root: string, node: FixtureNode, receiver: ChangeReceiver): string[] {
+export function nodeFlags(
+  root: string,
+  node: FixtureNode,
+  receiver: ChangeReceiver | undefined,
+): string[] {
   const { ramDirectory } = nodePaths(root, node.id);
   Deno.mkdirSync(ramDirectory, { recursive: true, mode: 0o700 });
   return [
     ...["--ram-dir", ramDirectory, "--auto-optimize-int=0s", `--on-disk=${node.onDisk}`],
-    ...["--cdc-config", `http://${receiver.address}/`],
+    ...(receiver === undefined ? [] : ["--cdc-config", `http://${receiver.address}/`]),
   ];
 }
 
@@ -110,7 +114,7 @@ export async function checkFixture(
   await using stack = new AsyncDisposableStack();
   const root = temporaryRoot(stack);
   unpack(archive, root, options.ramLost);
-  const receiver = stack.use(new ChangeReceiver());
+  const receiver = fixture.deliveredIndex > 0 ? stack.use(new ChangeReceiver()) : undefined;
   const nodes = await startNodes(stack, { root, members: fixture.nodes, receiver, ...options });
   const [first] = nodes;
   ok(first !== undefined);
@@ -129,6 +133,7 @@ export async function checkFixture(
   }
   await checkContents();
   const index = await checkNewWrite(first, nodes);
+  if (receiver === undefined) return [];
   const hasArrived = (): boolean => receiver.entries.some((entry) => entry.index === index);
   await eventually(() => Promise.resolve(hasArrived()), "the CDC event of the new write");
   return receiver.firstEntries.filter((entry) =>
@@ -155,7 +160,7 @@ async function startNodes(
   options: OpenOptions & {
     readonly root: string;
     readonly members: readonly FixtureNode[];
-    readonly receiver: ChangeReceiver;
+    readonly receiver: ChangeReceiver | undefined;
   },
 ): Promise<TestNode[]> {
   const { root, members, receiver, program } = options;

@@ -4,8 +4,8 @@
  *   deno run -A tests/released/make_fixtures.ts CHECKOUT RELEASE
  *
  * runs the build in CHECKOUT (after `deno task sqlite` there) and writes tests/released/RELEASE/.
- * Commit that folder and never regenerate it with a later build. Before recording a release, add its
- * new kinds of log entries to workload.ts and its new routes to interface_routes.ts.
+ * Files that exist are kept, so a new scenario can be added to an old release. Before recording a
+ * release, add its new kinds of log entries to workload.ts and its new routes to interface_routes.ts.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -61,7 +61,7 @@ const CRASHING_WRITE: Call = {
 /** The files of a fixture. */
 type Files = Record<string, Uint8Array | string>;
 
-/** Running nodes that have taken a snapshot, and whose CDC endpoint has failed since. */
+/** Running nodes that have taken a snapshot, and whose CDC endpoint, if any, has failed since. */
 interface Prepared {
   readonly root: string;
   readonly members: readonly FixtureNode[];
@@ -80,7 +80,8 @@ async function prepare(
   program: string,
 ): Promise<Prepared> {
   const root = temporaryRoot(stack);
-  const receiver = stack.use(new ChangeReceiver());
+  // With CDC on, `CRASHING_WRITE` does not crash the node.
+  const receiver = scenario.end === "crash loop" ? undefined : stack.use(new ChangeReceiver());
   const members: FixtureNode[] = scenario.onDisk.map((onDisk, at) => (
     { id: `n${at + 1}`, onDisk, raftAddress: `${RAFT_HOST}:${freePort()}` }
   ));
@@ -103,11 +104,13 @@ async function prepare(
   ok(target !== undefined);
   const workload = new Workload(target);
   await workload.writeBeforeSnapshot();
-  const deliveredIndex = workload.lastIndex;
-  const isDelivered = (): boolean => receiver.entries.at(-1)?.index === deliveredIndex;
-  await eventually(() => Promise.resolve(isDelivered()), "CDC delivery");
-  receiver.status = 503;
-  for (const node of nodes) await takeSnapshot(node, deliveredIndex);
+  const deliveredIndex = receiver === undefined ? 0 : workload.lastIndex;
+  if (receiver !== undefined) {
+    const isDelivered = (): boolean => receiver.entries.at(-1)?.index === deliveredIndex;
+    await eventually(() => Promise.resolve(isDelivered()), "CDC delivery");
+    receiver.status = 503;
+  }
+  for (const node of nodes) await takeSnapshot(node, workload.lastIndex);
   return { root, members, nodes, target, workload, deliveredIndex, start };
 }
 
@@ -141,7 +144,15 @@ async function makeCrashLoop(name: string, prepared: Prepared): Promise<Files> {
   const isAtomic = "SELECT (SELECT count(*) FROM b) = (SELECT count(*) FROM f) AS is_atomic";
   const recorded = await record(prepared, [isAtomic]);
   try {
-    if ((await post(target, CRASHING_WRITE)).status === 200) return {};
+    await post(target, CRASHING_WRITE);
+    if (
+      (await post(target, { path: "/db/query?level=strong", body: ["SELECT 1"] })).status === 200
+    ) {
+      await Deno.stderr.write(
+        new TextEncoder().encode(`Skipped ${name}: the node does not crash\n`),
+      );
+      return {};
+    }
   } catch (error) {
     // The connection closes when the node exits.
     if (!(error instanceof TypeError)) throw error;
@@ -192,15 +203,16 @@ async function main([checkout, release, ...rest]: readonly string[]): Promise<vo
   }
   ok(/^\w[\w.-]*$/.test(release), `Release name ${release} is not usable as a folder name`);
   const folder = releaseFolder(release);
-  ok(!existsSync(folder), `Release ${release} is already recorded in ${folder}`);
   const project = Deno.realPathSync(checkout);
-  const files: Files = {
-    "interface.json": JSON.stringify(await recordInterface(project), null, 2),
-  };
+  const files: Files = {};
+  if (!existsSync(`${folder}/interface.json`)) {
+    files["interface.json"] = JSON.stringify(await recordInterface(project), null, 2);
+  }
   for (const scenario of SCENARIOS) {
+    if (existsSync(`${folder}/${scenario.name}.json`)) continue;
     Object.assign(files, await makeFixture(scenario, `${project}/main.ts`));
   }
-  Deno.mkdirSync(folder);
+  Deno.mkdirSync(folder, { recursive: true });
   for (const [name, content] of Object.entries(files)) {
     const bytes = typeof content === "string" ? new TextEncoder().encode(content) : content;
     Deno.writeFileSync(`${folder}/${name}`, bytes);
