@@ -16,7 +16,6 @@ import {
 import { logIndex } from "../src/base/ids.ts";
 import { spaceOf } from "../src/os/deno_disk_room.ts";
 import { TemporaryFolder } from "../src/sqlite/testing.ts";
-import { HEAVY_TRIES_MAX } from "../src/state_machine/heavy_entries.ts";
 import type { StateMachine } from "../src/state_machine/state_machine.ts";
 import { entry, openNode } from "../src/state_machine/testing.ts";
 import { adoptFile, makeIncoming, outgoingPath } from "../src/state_machine/state_folders.ts";
@@ -266,10 +265,10 @@ diskTest(
   async () => {
     await using disk = await LoopDisk.make(64);
     await (await openNode(disk.path, "disk")).close();
-    await Deno.writeTextFile(`${disk.path}/data/state/heavy`, `5 ${HEAVY_TRIES_MAX}\n`);
+    await Deno.writeTextFile(`${disk.path}/data/state/heavy`, "5 2\n");
     disk.fill();
     const machine = await openNode(disk.path, "disk");
-    ok(machine.isStuckAt(logIndex(5)));
+    strictEqual(machine.crashes.poisonState(logIndex(5)), "uncertain");
     await machine.close();
   },
 );

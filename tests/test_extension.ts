@@ -3,6 +3,7 @@
  * the same, `crash()` that ends the process, `eval(sql)` that runs a statement, a collation `marked` that is descending where
  * the mark is `?`, and virtual tables `USING bag`, which keep what is inserted in a table of their own. With the mark `#`
  * the first two end the process as well; with `.` it asks to stay loaded.
+ * `die(way)` stops the process in one of several ways; `die('if fragile')` only where the variable FRAGILE is set.
  */
 import { createHash } from "node:crypto";
 import { fileURLToPath } from "node:url";
@@ -13,6 +14,7 @@ import { entry } from "../src/state_machine/testing.ts";
 
 const CODE = `
 #include <ctype.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include "sqlite3ext.h"
@@ -25,6 +27,16 @@ static void shout(sqlite3_context *context, int count, sqlite3_value **values) {
   sqlite3_result_text(context, loud, -1, sqlite3_free);
 }
 static void crash(sqlite3_context *context, int count, sqlite3_value **values) { abort(); }
+static void die(sqlite3_context *context, int count, sqlite3_value **values) {
+  const char *way = (const char *)sqlite3_value_text(values[0]);
+  if (!strcmp(way, "if fragile")) way = getenv("FRAGILE") ? "segfault" : "";
+  if (!strcmp(way, "segfault")) *(volatile int *)8 = 1;
+  if (!strcmp(way, "assertion")) abort();
+  if (!strcmp(way, "kill")) raise(SIGKILL);
+  if (!strcmp(way, "internal")) sqlite3_result_error_code(context, SQLITE_INTERNAL);
+  if (!strcmp(way, "corrupt")) sqlite3_result_error_code(context, SQLITE_CORRUPT);
+  if (!strcmp(way, "ioerr")) sqlite3_result_error_code(context, SQLITE_IOERR);
+}
 static void eval(sqlite3_context *context, int count, sqlite3_value **values) {
   const char *sql = (const char *)sqlite3_value_text(values[0]);
   char *error = 0;
@@ -111,6 +123,7 @@ int sqlite3_shout_init(sqlite3 *db, char **error, const sqlite3_api_routines *ap
   sqlite3_create_module(db, "bag", &bag, 0);
   sqlite3_create_collation(db, "marked", SQLITE_UTF8, 0, marked);
   sqlite3_create_function(db, "crash", 0, flags, 0, crash, 0, 0);
+  sqlite3_create_function(db, "die", 1, SQLITE_UTF8, 0, die, 0, 0);
   sqlite3_create_function(db, "eval", 1, SQLITE_UTF8, 0, eval, 0, 0);
   sqlite3_create_function(db, "lower", 1, flags, 0, shout, 0, 0);
   sqlite3_create_function(db, "shout", 1, flags, 0, shout, 0, 0);

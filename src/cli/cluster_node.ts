@@ -3,7 +3,7 @@
  * of requests. Composition only.
  */
 import { notLeader, OperatingError } from "../base/errors.ts";
-import { type NodeId, nodeId } from "../base/ids.ts";
+import { type LogIndex, type NodeId, nodeId } from "../base/ids.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
 import { decodeGenesis } from "../command/genesis.ts";
 import { isSameIdentity, type MemberRow } from "../command/member_table.ts";
@@ -24,6 +24,7 @@ import { Membership } from "../node/membership.ts";
 import { Node, type NodeObserver } from "../node/node.ts";
 import { PastExtensions } from "../node/past_extensions.ts";
 import { Peers } from "../node/peers.ts";
+import { PoisonCompaction } from "../node/poison_compaction.ts";
 import { StateScrubber } from "../node/state_scrubber.ts";
 import { TimeAlarm } from "../node/time_alarm.ts";
 import { ReplicaHealth } from "../node/replica_health.ts";
@@ -42,6 +43,9 @@ const IDENTIFY = { kind: "identify" } as const;
 
 /** How long a member's question to the leader about itself may take. */
 const ANNOUNCE_TIMEOUT_MS = 5_000;
+
+/** How long a member may take to say where it stands with an entry. */
+const STATUS_TIMEOUT_MS = 2_000;
 
 const NO_LEADER =
   "There is no leader, so nothing can be written: a majority of the voters has to be up and connected; where they are " +
@@ -149,8 +153,8 @@ export class ClusterNode {
     this.stateScrubber = makeStateScrubber(options, this);
     const { membership, leaderWatch, peers, scrubber } = this;
     const alarms = makeAlarms(options, this.node);
-    const past = makePastExtensions(options, this.node);
-    for (const observer of [membership, leaderWatch, peers, scrubber, past, ...alarms]) {
+    const compactions = makeEarlyCompactions(options, this.node);
+    for (const observer of [membership, leaderWatch, peers, scrubber, ...compactions, ...alarms]) {
       this.node.observe(observer);
     }
     if (options.config.changeEndpoint !== undefined) {
@@ -166,10 +170,11 @@ export class ClusterNode {
   }
 }
 
-function makePastExtensions(
+/** What drops the log before it is due, because no node is to replay it. */
+function makeEarlyCompactions(
   { config: { dataDirectory }, data, port, clock, onFatal }: ClusterNodeOptions,
   node: Node,
-): PastExtensions {
+): readonly NodeObserver[] {
   const dropLog = (): Promise<void> => {
     data.log.cut();
     return node.compaction.dropApplied();
@@ -178,7 +183,12 @@ function makePastExtensions(
     const lists = [node.extensions, port.identity.extensions].map((list) => list ?? NO_EXTENSIONS);
     removeOldExtensions(dataDirectory, { lists, nowMs: clock.wallMs() });
   };
-  return new PastExtensions({ node, dropLog, removeOld, onFatal });
+  const { log, stateMachine: { crashes } } = data;
+  const appliedIndex = (): LogIndex => node.appliedIndex;
+  return [
+    new PastExtensions({ node, dropLog, removeOld, onFatal }),
+    new PoisonCompaction({ crashes, log, appliedIndex, dropLog, onFatal }),
+  ];
 }
 
 /** All other members, and why those without a connection have none. */
@@ -266,6 +276,12 @@ function makeNode(
     applyTimeoutMs: config.raft.applyTimeoutMs,
     othersMemoryBytes: () =>
       Math.min(...port.peers().map(({ memoryBytes }) => memoryBytes ?? Infinity)),
+    askEntryStatus: async (member, index) => {
+      const address = port.addressOfLeader(member);
+      if (address === undefined) throw new OperatingError("not_ready", "no such member");
+      const request = { kind: "entry_status", index } as const;
+      return await port.call<"entry_status">(address, request, { timeoutMs: STATUS_TIMEOUT_MS });
+    },
     onFatal,
   });
 }

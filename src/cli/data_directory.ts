@@ -42,6 +42,8 @@ export interface OpenDataOptions {
   readonly ramDirectory: string | undefined;
   readonly readers: number;
   readonly foreignKeys: boolean;
+  /** The poison entry that the operator wants aborted; 0 for none. */
+  readonly abortIndex: number;
   readonly sqliteLibrary: string | undefined;
   readonly fileSystem: FileSystem;
   readonly clock: Clock;
@@ -375,6 +377,8 @@ async function openState(
     logger,
     identity: log.identity,
     generation,
+    lastIndex: log.lastIndex,
+    abortIndex: options.abortIndex,
     verifyHistory: (state, folder) => isOwnHistory(state, log, folder),
     onDamagedCopy: (copy) => onDamagedCopy(copy, { log, health, logger, mode: options.mode }),
     writer: options.writer,

@@ -22,6 +22,7 @@ import {
   listStates,
   type StateInspection,
 } from "../state_machine/state_inspection.ts";
+import { PROGRESS_FILE_NAME } from "../state_machine/progress_file.ts";
 import { adviceFor } from "./inspection_advice.ts";
 import {
   type NodeReport,
@@ -202,7 +203,7 @@ class Inspection {
     for (const note of found.notes) this.#add("note", "state", note);
     const leftovers = [
       ...generations.filter((each) => each !== generation),
-      ...others.filter((name) => !HEALTH_NAMES.includes(name)),
+      ...others.filter((name) => !HEALTH_NAMES.includes(name) && name !== PROGRESS_FILE_NAME),
     ];
     for (const name of leftovers) {
       this.#add(
@@ -326,8 +327,8 @@ class Inspection {
 }
 
 function leftoverText(path: string): string {
-  return path.endsWith("/stuck") || path.endsWith("/heavy")
-    ? `${path} names an entry that no writer came back from`
+  return /\/(poison|stuck|heavy)$/.test(path)
+    ? `${path} names entries that crashed or hung this node`
     : `${path} is unfinished or no longer used; the next start removes it`;
 }
 

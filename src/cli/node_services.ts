@@ -3,7 +3,7 @@
  * open only requests that need no state are answered.
  */
 import { notLeader, OperatingError } from "../base/errors.ts";
-import { type NodeId, nodeId } from "../base/ids.ts";
+import { logIndex, type NodeId, nodeId } from "../base/ids.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
 import { isSameIdentity } from "../command/member_table.ts";
 import { makeIncoming } from "../state_machine/state_folders.ts";
@@ -221,6 +221,8 @@ export class NodeServices implements PeerServices {
       case "send_state":
         await this.#require().replicas.sendState(caller.nodeId, request.indexMin);
         return { kind: "done" };
+      case "entry_status":
+        return { kind: request.kind, ...this.#require().node.entryStatus(logIndex(request.index)) };
       case "forward":
         return await this.#forward(request, context);
       case "pledge":

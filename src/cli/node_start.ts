@@ -158,6 +158,7 @@ export class NodeStart {
     const { config, discovery, clock, logger, sqliteLibrary } = this.#parts;
     return openDataDirectory({
       ...config.storage,
+      abortIndex: config.cluster.abortIndex,
       sqliteLibrary,
       path: config.dataDirectory,
       fileSystem: this.#fileSystem,

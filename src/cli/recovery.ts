@@ -14,6 +14,9 @@ import { logIndex, nodeId } from "../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../base/limits.ts";
 import { INCARNATION_BYTES } from "../command/member_table.ts";
 import { SegmentedLog } from "../log/segmented_log.ts";
+import type { VerdictCommand } from "../command/command.ts";
+import type { Parked } from "../node/apply_queue.ts";
+import { VerdictSearch } from "../node/verdict_search.ts";
 import type { ApplyEntry } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
@@ -364,20 +367,38 @@ async function applyAll({ log, stateMachine }: OpenedData): Promise<void> {
     if (from > log.lastIndex) return;
     const to = logIndex(log.lastIndex + 1);
     const entries = await log.read({ from, to, sizeBytesMax: APPLY_BATCH_BYTES_MAX });
-    // What follows a change of extensions is run by other threads.
-    const change = entries.findIndex(isExtensionsEntry);
-    const batch = entries.slice(0, change < 0 ? undefined : change + 1).map((entry): ApplyEntry => {
-      // Members of the old cluster: nothing of them goes on.
-      return { ...entry, format: undefined, configuration: undefined };
-    });
+    // What follows a change of extensions is run by other threads, and a suspect of a crash runs alone.
+    const cut = entries.findIndex((entry) =>
+      isExtensionsEntry(entry) || stateMachine.crashes.isSuspect(entry.index)
+    );
+    const batch = entries.slice(0, cut < 0 ? undefined : Math.max(cut, 1)).map(
+      (entry): ApplyEntry => {
+        // Members of the old cluster: nothing of them goes on.
+        return { ...entry, format: undefined, configuration: undefined };
+      },
+    );
     const { parked, diskFull, mustDrain, appliedIndex } = await stateMachine.apply(batch);
     if (diskFull) throw new FatalError(74, "Cannot recover: the disk is full");
-    if (parked !== undefined) {
-      const { ended, reason } = await stateMachine.tryParked(parked.index);
-      const verdict = ended ? "run" : "void";
-      stateMachine.verdict({ index: parked.index, verdict, reason });
-    } else assert(appliedIndex >= from || mustDrain === true, "applyAll: nothing was applied");
+    if (parked !== undefined) stateMachine.verdict(await decide(parked, { log, stateMachine }));
+    else assert(appliedIndex >= from || mustDrain === true, "applyAll: nothing was applied");
   }
+}
+
+/** The log's verdict holds, since clients may have been answered by it. Without one, this node decides alone. */
+async function decide(
+  parked: Parked,
+  { log, stateMachine }: Pick<OpenedData, "log" | "stateMachine">,
+): Promise<Parameters<OpenedData["stateMachine"]["verdict"]>[0]> {
+  const { index } = parked;
+  const logged = await new Promise<VerdictCommand | undefined>((onFound, onFatal) => {
+    const mayObey = ({ verdict }: VerdictCommand): boolean =>
+      verdict === "void" || !stateMachine.crashes.mayAbort(index);
+    const onMissing = (): void => onFound(undefined);
+    new VerdictSearch({ parked, log, mayObey, onFound, onMissing, onFatal }).advance(log.lastIndex);
+  });
+  if (logged !== undefined) return { ...logged, index };
+  const { ended, reason } = await stateMachine.tryParked(index);
+  return { index, verdict: ended ? "run" : "void", reason };
 }
 
 /** Removes a folder with all that is in it; one that is missing is fine. */

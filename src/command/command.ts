@@ -76,6 +76,9 @@ export interface VerdictCommand {
   readonly reason: string;
 }
 
+/** The reason of the crash-loop breaker (A4b). It is part of the format: only an abort with this text overrides an earlier `run`. */
+export const CRASH_REASON = "statement aborted: it hung or crashed a node";
+
 /**
  * Begins the forwarding session of a node's process (rule X1), in place of that of an earlier one.
  * `seenIndex` is an index that this node knew to be committed: an opening that was under way for long, and

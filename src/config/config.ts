@@ -90,6 +90,8 @@ export interface Config {
     readonly allowsUnpinnedSqlite: boolean;
     /** What a node does whose state differs from others when nobody knows which is right (rule V1). */
     readonly onDivergence: "serve" | "stop";
+    /** The poison entry that the operator wants aborted; 0 for none. */
+    readonly abortIndex: number;
   };
   readonly writeQueue: {
     readonly capacity: number;
@@ -367,6 +369,7 @@ function buildCluster(values: Values, { raftAdvertised }: Addresses): Config["cl
     allowsInsecurePeers: values["insecure-peers"],
     allowsUnpinnedSqlite: values["allow-unpinned-sqlite"],
     onDivergence: values["on-divergence"],
+    abortIndex: values["abort-entry"],
   };
 }
 

@@ -215,6 +215,11 @@ const CLUSTER_FLAGS = {
     initial: "serve",
     meaning: "What nodes do whose data differs when nobody knows which is right",
   }),
+  "abort-entry": countFlag({
+    group: CLUSTER,
+    initial: 0,
+    meaning: "Abort the write at this log index, which crashes nodes, even if it was acknowledged",
+  }),
   "join": listFlag({
     group: CLUSTER,
     placeholder: "HOST:PORT,...",

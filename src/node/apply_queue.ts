@@ -106,6 +106,11 @@ export class ApplyQueue {
     return this.#inFlight > 0;
   }
 
+  /** Whether the next entry waits for its verdict. */
+  get isBlocked(): boolean {
+    return this.#search !== undefined;
+  }
+
   /** The last index applied and committed. */
   get appliedIndex(): LogIndex {
     return logIndex(this.#applied);
@@ -253,9 +258,10 @@ export class ApplyQueue {
       const entry = this.#backlog[end];
       assert(entry !== undefined, "ApplyQueue: hole in the backlog");
       bytes += entry.size;
-      if (end > this.#sent && bytes > APPLY_BATCH_BYTES_MAX) break;
+      const isAlone = this.#stateMachine.crashes?.isSuspect(entry.index) === true;
+      if (end > this.#sent && (isAlone || bytes > APPLY_BATCH_BYTES_MAX)) break;
       end += 1;
-      if (endsBatch(entry)) break;
+      if (isAlone || endsBatch(entry)) break;
     }
     return this.#backlog.slice(this.#sent, end);
   }

@@ -19,7 +19,7 @@ import { EventLoop } from "./event_loop.ts";
 import { LeaderWaits } from "./leader_waits.ts";
 import { ELECTION_TIMEOUT_MS } from "./limits.ts";
 import { MissedEntries } from "./missed_entries.ts";
-import type { LogPort, PeersPort, StateMachinePort } from "./ports.ts";
+import type { AskEntryStatus, EntryStatus, LogPort, PeersPort, StateMachinePort } from "./ports.ts";
 import type { Proposal, WriteOutcome } from "./proposals.ts";
 import { ReadConfirmations } from "./read_confirmations.ts";
 import type { ReplicaListener } from "./replica_entries.ts";
@@ -59,6 +59,8 @@ export interface NodeOptions {
   readonly applyTimeoutMs: number;
   /** What the smallest of the other members can have, as far as is known; absent where there is none. */
   readonly othersMemoryBytes?: () => number;
+  /** Absent where there are no other members. */
+  readonly askEntryStatus?: AskEntryStatus;
   /** The node cannot go on: log, close what can be closed, exit. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -137,12 +139,10 @@ export class Node {
     });
     this.#missed = new MissedEntries({ node: this, onChanged: () => this.#checkReady(), onFatal });
     this.#verdicts = new Verdicts({
+      ...options,
       loop: this.#loop,
-      stateMachine,
-      clock,
       othersMemoryBytes: options.othersMemoryBytes ?? (() => Infinity),
       propose: (payload) => this.#propose({ payload, isUrgent: true }),
-      onFatal,
     });
     this.#barrier = new SharedBarrier({
       propose: (entry) => this.#propose(entry, BARRIER_WAIT_MS_MAX),
@@ -445,6 +445,11 @@ export class Node {
     if (ageMs > freshnessMs || isBehind) throw new OperatingError("stale_read", "stale read");
   }
 
+  /** Answers a member that is blocked on the entry at `index`. */
+  entryStatus(index: LogIndex): EntryStatus {
+    return this.#verdicts.onStatusAsked(index);
+  }
+
   /** Takes a snapshot now. @returns false when there was nothing new. */
   snapshot(trailingEntries: number | undefined): Promise<boolean> {
     return this.#compaction.snapshot({
@@ -536,6 +541,7 @@ export class Node {
       if (this.#ready) this.#loop.dataAge.onComplete(this.#ledUntilMs);
     }
     this.#wasLeader = this.isLeader;
+    if (this.isLeader) this.#options.stateMachine.crashes?.onLeading(this.#loop.raft.term);
     this.#missed.look(this.#options.clock.monotonicMs());
     this.#checkReady();
     this.#leaderWaits.look();

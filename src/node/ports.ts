@@ -207,6 +207,42 @@ export interface UsedExtensions {
   readonly replacedAt: number;
 }
 
+/**
+ * What a node knows of a poison entry, one that crashed or hung it. `unapplied`: the node has never applied it, and never will.
+ * `uncertain`: it may have applied the entry before, and has lost that state.
+ */
+export type PoisonState = "unapplied" | "uncertain";
+
+/** Where a member stands with one entry of the log. */
+export interface EntryStatus {
+  /** `running`: it applies the entry or earlier ones. `blocked`: it waits for a decision on it. `behind`: none of the others. */
+  readonly state: PoisonState | "applied" | "running" | "blocked" | "behind";
+  /** Recent terms in which the member was the leader. */
+  readonly ledTerms: readonly number[];
+}
+
+/** @throws {OperatingError} when the member does not answer. */
+export type AskEntryStatus = (member: NodeId, index: LogIndex) => Promise<EntryStatus>;
+
+/** This node's records for the crash-loop breaker (A4b). They outlive the process. */
+export interface CrashRecordsPort {
+  /** Apply stops before each of these until there is a decision on it. */
+  readonly poisonIndexes: readonly LogIndex[];
+  /** Recent terms in which this node was the leader; some may be missing. */
+  readonly ledTerms: readonly number[];
+  /** Whether the entry was running at the last crash. It must be applied in a batch of its own. */
+  isSuspect(index: LogIndex): boolean;
+  /** Undefined for an entry that is not poison. */
+  poisonState(index: LogIndex): PoisonState | undefined;
+  /** Whether the operator has ordered the abort of this poison entry. */
+  isAbortForced(index: LogIndex): boolean;
+  onLeading(term: Term): void;
+  /** Tells the operator why the entry is not aborted. */
+  onUndecided(index: LogIndex, reason: string): void;
+  /** Drops the record of a poison entry that is no longer in the log. */
+  forget(index: LogIndex): Promise<void>;
+}
+
 /** The replicated state: SQLite behind its writer and reader threads. */
 export interface StateMachinePort {
   readonly applied: AppliedState;
@@ -229,8 +265,8 @@ export interface StateMachinePort {
     index: LogIndex,
     options?: { readonly othersMemoryBytes: number },
   ): Promise<{ readonly ended: boolean; readonly reason: string }>;
-  /** Whether an earlier process did not come back from that entry, which waits for its verdict unrun (rule A4b). */
-  isStuckAt?(index: LogIndex): boolean;
+  /** Which entries have crashed this node; absent where that is not recorded. */
+  readonly crashes?: CrashRecordsPort;
   /** The log's verdict on the parked entry: the next `apply` starts with it again and obeys. */
   verdict(options: {
     readonly index: LogIndex;

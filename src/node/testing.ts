@@ -17,6 +17,7 @@ import type {
   AppliedState,
   ApplyEntry,
   ApplyOutcome,
+  CrashRecordsPort,
   HardState,
   LogEntry,
   LogMarker,
@@ -196,8 +197,7 @@ export class MemoryStateMachine {
   /** Entries that park until they have a verdict. */
   readonly parks = new Set<number>();
   readonly verdicts: string[] = [];
-  /** The entry from which an earlier process did not come back. */
-  stuckIndex = 0;
+  crashes: CrashRecordsPort | undefined;
   /** Whether queries run. */
   isReading = false;
   /** Whether it sees room for more. */
@@ -285,10 +285,6 @@ export class MemoryStateMachine {
     this.tryCount += 1;
     this.triedWithBytes = options?.othersMemoryBytes;
     return Promise.resolve({ ended: this.endsParked, reason: "too long" });
-  }
-
-  isStuckAt(index: LogIndex): boolean {
-    return index === this.stuckIndex;
   }
 
   verdict(options: { readonly index: LogIndex; readonly verdict: "run" | "void" }): void {

@@ -1,14 +1,17 @@
 /**
  * Looks through the committed log for the verdict on a parked entry (rule A4). The first verdict in
- * the log holds, at the first run as in a replay, whoever proposed it.
+ * the log holds, at the first run as in a replay, whoever proposed it. Two additions:
+ * - A membership change counts as `run`. It is proposed only when the leader has applied all entries before it (change_gate.ts),
+ *   and no replica could be elected to propose a decision while that change waits behind the entry.
+ * - A node that may not obey `run`, because the entry crashes it, searches on for the abort of the crash-loop breaker (A4b).
  */
 import { runInBackground } from "../base/background.ts";
 import { type LogIndex, logIndex } from "../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../base/limits.ts";
-import type { VerdictCommand } from "../command/command.ts";
+import { CRASH_REASON, type VerdictCommand } from "../command/command.ts";
 import { decodeCommand } from "../command/command_decoder.ts";
 import { KIND, kindByteOf } from "../command/command_format.ts";
-import type { LogPort } from "./ports.ts";
+import type { LogEntry, LogPort } from "./ports.ts";
 
 /** One search, for one parked entry. Ends with `onFound`; `onMissing` may come many times before. */
 export class VerdictSearch {
@@ -20,7 +23,8 @@ export class VerdictSearch {
     readonly onMissing: () => void;
     readonly onFatal: (error: unknown) => void;
   };
-  #verdict: VerdictCommand | undefined;
+  /** The first verdict, while it may not be obeyed. */
+  #first: VerdictCommand | undefined;
   /** Everything at or below this index was looked at. */
   #searched: number;
   #target: number;
@@ -47,7 +51,6 @@ export class VerdictSearch {
   advance(target: LogIndex): void {
     this.#target = Math.max(this.#target, target);
     if (this.#running || this.#hasEnded) return;
-    if (this.#verdict !== undefined) return this.#tell(this.#verdict);
     this.#running = true;
     runInBackground(this.#run(), this.#options.onFatal);
   }
@@ -57,13 +60,8 @@ export class VerdictSearch {
     this.#hasEnded = true;
   }
 
-  #tell(verdict: VerdictCommand): void {
-    this.#verdict = verdict;
-    this.#running = this.#options.mayObey(verdict);
-    if (this.#running) this.#options.onFound(verdict);
-  }
-
   async #run(): Promise<void> {
+    const { mayObey, onFound } = this.#options;
     while (this.#searched < this.#target) {
       const entries = await this.#options.log.read({
         from: logIndex(this.#searched + 1),
@@ -74,19 +72,25 @@ export class VerdictSearch {
       // The log begins anew behind a snapshot, which is about to take the parked entry's place.
       if (entries.length === 0) break;
       for (const entry of entries) {
-        const verdict = entry.kind === "normal" ? readVerdict(entry.payload) : undefined;
-        if (verdict?.index === this.#options.parked.index) return this.#tell(verdict);
         this.#searched = entry.index;
+        const verdict = verdictOn(this.#options.parked.index, entry);
+        if (verdict === undefined) continue;
+        if (this.#first !== undefined) {
+          if (verdict.reason === CRASH_REASON) return onFound(verdict);
+        } else if (mayObey(verdict)) return onFound(verdict);
+        else this.#first = verdict;
       }
     }
+    if (this.#first !== undefined && mayObey(this.#first)) return onFound(this.#first);
     this.#running = false;
     this.#options.onMissing();
   }
 }
 
-/** The verdict in an entry's payload, if it holds one. Cheap for all others. */
-function readVerdict(payload: Uint8Array): VerdictCommand | undefined {
+/** The verdict that `entry` gives on the entry at `index`, if any. Cheap for all other entries. */
+function verdictOn(index: LogIndex, { kind, payload }: LogEntry): VerdictCommand | undefined {
+  if (kind === "conf_change") return { kind: "verdict", index, verdict: "run", reason: "" };
   if (kindByteOf(payload) !== KIND.verdict) return undefined;
   const command = decodeCommand(payload);
-  return command.kind === "verdict" ? command : undefined;
+  return command.kind === "verdict" && command.index === index ? command : undefined;
 }

@@ -1,5 +1,7 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { logIndex } from "../base/ids.ts";
+import { CRASH_REASON } from "../command/command.ts";
+import { encodeCommand } from "../command/command_encoder.ts";
 import { memoryEntry, MemoryLog, settle, verdictPayload } from "./testing.ts";
 import { VerdictSearch } from "./verdict_search.ts";
 
@@ -39,20 +41,38 @@ Deno.test("VerdictSearch takes the first verdict in the log, whatever stands beh
   deepStrictEqual(said, ["void 2"]);
 });
 
-Deno.test("VerdictSearch asks again whether a verdict may be obeyed, and looks for no other (A4b)", async () => {
+Deno.test("VerdictSearch asks again whether a verdict may be obeyed, and takes no later one (A4b)", async () => {
   let isTime = false;
   const { search, said } = setUp(
     [verdictPayload(2, "run"), verdictPayload(2, "void")],
     () => isTime,
   );
-  for (const target of [3, 4, 4]) {
+  for (const target of [3, 4]) {
     search.advance(logIndex(target));
     await settle();
   }
-  deepStrictEqual(said, []);
+  deepStrictEqual(said, ["missing", "missing"]);
   isTime = true;
   search.advance(logIndex(4));
   search.advance(logIndex(4));
+  deepStrictEqual(said.slice(2), ["run 2"]);
+});
+
+Deno.test("VerdictSearch lets the breaker's abort override a run that this node may not obey (A4b)", async () => {
+  const abort = encodeCommand({ kind: "verdict", index: 2, verdict: "void", reason: CRASH_REASON });
+  const { search, said } = setUp([verdictPayload(2, "run"), abort], () => false);
+  search.advance(logIndex(4));
+  await settle();
+  deepStrictEqual(said, ["void 2"]);
+});
+
+Deno.test("VerdictSearch takes a membership change for a verdict to run (A4)", async () => {
+  const { log, search, said } = setUp([undefined, new Uint8Array(3)]);
+  log.entries = log.entries.map((entry) =>
+    entry.index === 4 ? { ...entry, kind: "conf_change" } : entry
+  );
+  search.advance(logIndex(4));
+  await settle();
   deepStrictEqual(said, ["run 2"]);
 });
 

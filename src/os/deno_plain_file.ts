@@ -1,5 +1,5 @@
 /**
- * Single files, read, written and removed at once. For threads that load as little as they can, as deno_disk_room.ts is.
+ * Single files, read and removed at once. For threads that load as little as they can, as deno_disk_room.ts is.
  */
 
 /** Empty when there is no such file, or none for this user. */
@@ -12,11 +12,6 @@ export function readText(path: string): string {
     }
     throw error;
   }
-}
-
-/** For this user alone. Not synced. @throws {Error} of the system; a part of the text may be there then. */
-export function writeText(path: string, text: string): void {
-  Deno.writeTextFileSync(path, text, { mode: 0o600 });
 }
 
 /** Removes a file; one that is gone is fine. */

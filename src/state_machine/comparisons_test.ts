@@ -17,7 +17,7 @@ import { WAL_GATE_BYTES } from "./limits.ts";
 import { ReadGate } from "./read_gate.ts";
 import { digestState } from "./state_digest.ts";
 import { StateMachine } from "./state_machine.ts";
-import { applyAll, createTestState, entry, openTestWriter, testLiveState } from "./testing.ts";
+import { applyAll, createTestState, entry, openTestWriter, testState } from "./testing.ts";
 
 const ignore = !hasRowDigest(testLibrary());
 /** Rows of the large table: some slices. */
@@ -60,7 +60,7 @@ async function startMachine(folder: TemporaryFolder, mode: "ram" | "disk"): Prom
   const path = folder.file("db.sqlite");
   createTestState(path);
   return await StateMachine.start({
-    live: testLiveState({ path, dataDirectory: folder.path, mode }),
+    ...await testState({ path, dataDirectory: folder.path, mode }),
     readers: 1,
     clock: new DenoClock(),
     onFatal: (error) => {

@@ -20,11 +20,8 @@ const SIZE_BYTES = 16;
 export class EntryWatch {
   readonly #beat: Int32Array<SharedArrayBuffer>;
   readonly #index: Float64Array<SharedArrayBuffer>;
-  readonly #onEntered: (index: number) => void;
 
-  /** `onEntered`: hears what `enter` is told. */
-  constructor(memory: SharedArrayBuffer, onEntered = (_index: number): void => undefined) {
-    this.#onEntered = onEntered;
+  constructor(memory: SharedArrayBuffer) {
     this.#beat = new Int32Array(memory, 0, 1);
     this.#index = new Float64Array(memory, INDEX_AT, 1);
   }
@@ -48,7 +45,6 @@ export class EntryWatch {
   enter(index: number): void {
     this.#index[0] = index;
     this.beat();
-    this.#onEntered(index);
   }
 
   /** The writer gets on. */

@@ -11,9 +11,10 @@
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { FatalError, OperatingError } from "../base/errors.ts";
+import { logIndex } from "../base/ids.ts";
 import { KIND, kindByteOf } from "../command/command_format.ts";
 import { type Extension, parseExtensions } from "../command/extension_list.ts";
-import type { LogEntry, UsedExtensions } from "../node/ports.ts";
+import type { CrashRecordsPort, LogEntry, UsedExtensions } from "../node/ports.ts";
 import { findFunction } from "../os/deno_shared_object.ts";
 import { joinPath } from "../os/file_system.ts";
 import { Connection } from "../sqlite/connection.ts";
@@ -22,12 +23,7 @@ import { setSwitches } from "../sqlite/settings.ts";
 import { askThread } from "./ask_thread.ts";
 import type { ExtensionJob, ExtensionReply } from "./extension_worker.ts";
 import { isDiskFull } from "./disk_full.ts";
-import {
-  forgetHeavyEntries,
-  HEAVY_TRIES_MAX,
-  noteHeavyEntry,
-  readHeavyEntries,
-} from "./heavy_entries.ts";
+import { NO_RUN, ProgressWriter } from "./progress_file.ts";
 import { readState, type StateRecord } from "./state_record.ts";
 
 /** What came of a change, if there was one. */
@@ -73,6 +69,7 @@ export async function loadExtensionsOf(
   state: Omit<ExtensionJob, "isGivenUp"> & {
     /** What its row says, where that is known: to look at it takes room on the disk. */
     readonly record?: StateRecord | undefined;
+    readonly crashes: CrashRecordsPort;
   },
 ): Promise<SettledExtensions> {
   const { path, dataDirectory } = state;
@@ -80,7 +77,8 @@ export async function loadExtensionsOf(
   let refusal: string | undefined;
   if (record.nextExtensions !== null) {
     loadListed(library, { dataDirectory, list: record.nextExtensions });
-    refusal = await change(state, record.appliedIndex);
+    const isGivenUp = state.crashes.poisonState(logIndex(record.appliedIndex)) !== undefined;
+    refusal = await change({ ...state, isGivenUp }, record.appliedIndex);
     record = readRecord(library, path);
   }
   const { extensions: list, extensionsReplacedAt: replacedAt } = record;
@@ -100,13 +98,12 @@ function readRecord(library: Library, path: string): StateRecord {
  * @returns why the state keeps those that it has, for ever or for now.
  */
 async function change(
-  { library, path, dataDirectory }: Omit<ExtensionJob, "isGivenUp">,
+  { library, path, dataDirectory, isGivenUp }: ExtensionJob,
   index: number,
 ): Promise<string | undefined> {
   const url = new URL("./extension_worker.ts", import.meta.url);
-  const tries = readHeavyEntries(dataDirectory).find((entry) => entry.index === index)?.tries ?? 0;
-  const isGivenUp = tries >= HEAVY_TRIES_MAX;
-  noteHeavyEntry(dataDirectory, index);
+  using progress = new ProgressWriter(dataDirectory);
+  progress.note(index, { first: index, last: index, isLarge: true });
   try {
     const job: ExtensionJob = { library, path, dataDirectory, isGivenUp };
     return (await askThread<ExtensionReply>(url, job)).refusal;
@@ -116,7 +113,7 @@ async function change(
     const text = `Cannot make the indexes anew for other SQLite extensions: ${error.message}`;
     throw new FatalError(74, text, { cause: error });
   } finally {
-    forgetHeavyEntries(dataDirectory, index);
+    progress.note(index, NO_RUN);
   }
 }
 

@@ -6,7 +6,7 @@ import { FatalError } from "../base/errors.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 
 /** An assertion or an unknown error: a bug of ours. */
-const BUG_EXIT_STATUS = 70;
+export const BUG_EXIT_STATUS = 70;
 
 /** The last that is heard of a thread. */
 export interface FatalReply {

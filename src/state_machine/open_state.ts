@@ -33,7 +33,7 @@ import {
 } from "./ram_folders.ts";
 import { findCopyDamage, removeCopyChecksum } from "./copy_checksum.ts";
 import { copyOnThread } from "./copy_thread.ts";
-import { readHeavyEntries } from "./heavy_entries.ts";
+import { CrashRecords } from "./crash_records.ts";
 import { ramStateBytesMax } from "./room_keeper.ts";
 import { canHold, liveFileBytes } from "./spill.ts";
 import { copyState } from "./state_file.ts";
@@ -58,10 +58,6 @@ import { appliedState, readState, type StateIdentity } from "./state_record.ts";
 /** tmpfs on every Linux. */
 const RAM_DIRECTORY = "/dev/shm";
 
-const ENDED_IN_HEAVY_WRITE =
-  "An earlier process has ended within a heavy write, maybe for want of memory: give this node as much as the others " +
-  "have; or a SQLite extension has ended it";
-
 /** How to open the state. */
 export interface OpenOptions {
   readonly dataDirectory: string;
@@ -80,6 +76,10 @@ export interface OpenOptions {
   readonly identity: { readonly clusterId: Uint8Array; readonly incarnation: Uint8Array };
   /** What the newest marker of the log names. */
   readonly generation: number;
+  /** The last index of the log. */
+  readonly lastIndex: number;
+  /** The poison entry that the operator wants aborted; 0 for none. */
+  readonly abortIndex: number;
   /**
    * Whether the log has the history of a state that was found in memory, in `folder`. @throws {FatalError} when the
    * node must not start.
@@ -112,12 +112,9 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
       path: library.path,
     });
   }
-  const heavy = readHeavyEntries(dataDirectory);
-  if (heavy.length > 0) {
-    options.logger.warn(ENDED_IN_HEAVY_WRITE, { entries: heavy.map(({ index }) => index).join() });
-  }
   const copy = generationPath({ dataDirectory, generation });
   const copyBytes = requireFile(copy);
+  const crashes = await CrashRecords.open(options);
   // On disk only once the copy there is known to be whole: until then memory may have the one state that is.
   if (options.mode === "ram") await sweep(options);
   if (options.mode === "disk") {
@@ -126,7 +123,7 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   }
   const found = options.mode === "disk"
     ? { path: copy, isRam: false, hold: undefined, durableIndex: 0 }
-    : await openRam(options, { library, location, copy, copyBytes });
+    : await openRam(options, { library, location, copy, copyBytes, crashes });
   await keepGeneration({ dataDirectory, generation });
   if (found.path !== livePath(fallbackFolder(dataDirectory))) removeFallback(dataDirectory);
   removeTransfers(dataDirectory);
@@ -156,6 +153,7 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   };
   return await StateMachine.start({
     live,
+    crashes,
     readers: Math.max(1, readers),
     clock,
     onFatal: (error) => {
@@ -174,6 +172,7 @@ interface RamParts {
   /** The generation's durable copy. */
   readonly copy: string;
   readonly copyBytes: number;
+  readonly crashes: CrashRecords;
 }
 
 /** Where a live file lies; in memory with a hold on it. */
@@ -190,7 +189,7 @@ type LivePlace = Pick<
 async function openRam(options: OpenOptions, parts: RamParts): Promise<LivePlace> {
   const folder = await chooseFolder(options);
   try {
-    return await leaveRoom(await openIn(folder, options, parts), options, parts);
+    return await leaveRoom(await openIn(folder, options, parts), parts);
   } catch (error) {
     if (folder.hold === undefined || !isDiskFull(error)) throw error;
     await emptyRamFolder(folder.path);
@@ -205,14 +204,12 @@ async function openRam(options: OpenOptions, parts: RamParts): Promise<LivePlace
  */
 async function leaveRoom(
   place: LivePlace,
-  { dataDirectory }: OpenOptions,
-  { library }: RamParts,
+  { library, crashes: { outOfMemoryIndex } }: RamParts,
 ): Promise<LivePlace> {
   const { leaveMemory, hold, path } = place;
-  const heavy = readHeavyEntries(dataDirectory).at(-1);
-  if (heavy === undefined || leaveMemory === undefined) return place;
-  // The process has ended behind it.
-  if (heavy.index <= (tryPeek(library, path)?.index ?? 0)) return place;
+  if (outOfMemoryIndex === 0 || leaveMemory === undefined) return place;
+  // The state is past that entry.
+  if (outOfMemoryIndex <= (tryPeek(library, path)?.index ?? 0)) return place;
   try {
     const other = await leaveMemory();
     await emptyRamFolder(dirname(path));

@@ -11,6 +11,7 @@ import { DenoClock } from "../os/deno_clock.ts";
 import { TemporaryFolder } from "../sqlite/testing.ts";
 import { Logger } from "../telemetry/logger.ts";
 import { holdRamFolder } from "./ram_folders.ts";
+import { NO_RUN, ProgressFile, ProgressWriter } from "./progress_file.ts";
 import { openStateMachine } from "./open_state.ts";
 import { refoundState } from "./refound_state.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "./replicated_limits.ts";
@@ -76,6 +77,8 @@ class Place implements Disposable {
         incarnation: options.incarnation ?? INCARNATION,
       },
       generation: options.generation ?? 1,
+      lastIndex: 1,
+      abortIndex: 0,
       verifyHistory: () => Promise.resolve(options.isOwnHistory ?? true),
       onDamagedCopy: ({ path, damage }) => {
         this.damages.push(`${path}: ${damage}`);
@@ -102,7 +105,8 @@ class Place implements Disposable {
   }
 
   get generations(): string[] {
-    return [...Deno.readDirSync(join(this.dataDirectory, "state"))].map(({ name }) => name).sort();
+    const names = [...Deno.readDirSync(join(this.dataDirectory, "state"))].map(({ name }) => name);
+    return names.filter((name) => name !== "progress").sort();
   }
 
   get liveFolders(): string[] {
@@ -255,27 +259,33 @@ Deno.test("RAM mode goes on in the data directory when the copy does not fit int
 Deno.test("RAM mode leaves memory to the heavy write that ended the last process: it ended each one (A4)", async () => {
   using place = new Place();
   await place.create();
-  const note = join(place.dataDirectory, "state", "heavy");
   let wasNoted = false;
   await place.use({}, async (machine) => {
+    using file = new ProgressFile(place.dataDirectory, { create: false });
     const heavy = entry(2, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(zeroblob(60000000))"]);
     strictEqual((await machine.apply([heavy])).parked?.index, 2);
     machine.verdict({ index: heavy.index, verdict: "run", reason: "" });
     const applied = machine.apply([heavy]);
-    const watch = setInterval(() => wasNoted ||= existsSync(note), 1);
+    const watch = setInterval(() => wasNoted ||= file.read()?.running.isLarge === true, 1);
     strictEqual((await applied).appliedIndex, 2);
     clearInterval(watch);
+    deepStrictEqual([wasNoted, file.read()?.appliedMax, file.read()?.running], [true, 2, NO_RUN]);
   });
-  deepStrictEqual([wasNoted, existsSync(note)], [true, false]);
   const [folder = ""] = place.liveFolders;
-  Deno.writeTextFileSync(note, "2 1\n");
+  const crashIn = (index: number, { isLarge }: { isLarge: boolean }): void => {
+    using progress = new ProgressWriter(place.dataDirectory);
+    progress.note(0, { first: index, last: index, isLarge });
+  };
+  crashIn(3, { isLarge: false });
   strictEqual(await place.use({}), 2);
-  deepStrictEqual([existsSync(note), existsSync(join(folder, "identity"))], [false, true]);
-  Deno.writeTextFileSync(note, "3 1\n");
+  ok(existsSync(join(folder, "identity")), "a small write");
+  crashIn(2, { isLarge: true });
+  strictEqual(await place.use({}), 2);
+  ok(existsSync(join(folder, "identity")), "the state is past it");
+  crashIn(3, { isLarge: true });
   strictEqual(await place.use({}, applySome(1)), 3);
-  ok(place.logged(/ended within a heavy write/));
+  ok(place.logged(/crashed or was killed while applying writes/));
   deepStrictEqual([...Deno.readDirSync(folder)].map(({ name }) => name), ["owner"]);
-  Deno.removeSync(note);
   strictEqual(await place.use({}, applySome(1)), 2, "in memory again, built from its copy");
   ok(existsSync(join(folder, "identity")));
 });

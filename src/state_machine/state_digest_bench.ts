@@ -11,7 +11,7 @@ import { Connection } from "../sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../sqlite/testing.ts";
 import { digestState } from "./state_digest.ts";
 import { StateMachine } from "./state_machine.ts";
-import { createTestState, entry, testLiveState } from "./testing.ts";
+import { createTestState, entry, testState } from "./testing.ts";
 
 const BATCH_COUNT = 64;
 const SLICE_BYTES = 4 * 1024 * 1024;
@@ -56,7 +56,7 @@ function digestAlone(path: string, label: string): void {
 
 async function startMachine(path: string, folder: string): Promise<StateMachine> {
   return await StateMachine.start({
-    live: testLiveState({ path, dataDirectory: folder }),
+    ...await testState({ path, dataDirectory: folder }),
     readers: 1,
     clock: new DenoClock(),
     onFatal: (error) => {

@@ -8,8 +8,8 @@
  *   DATA_DIR/state/GENERATION/ballast     disk mode: room for a checkpoint (room_keeper.ts)
  *   RAM_DIR/dust-HASH/db.sqlite           RAM mode: the live file (ram_folders.ts)
  *   RAM_DIR/dust-HASH/identity            whose it is (rule S4: never in the replicated tables)
- *   DATA_DIR/state/stuck                  the entry that no writer came back from (rule A4b)
- *   DATA_DIR/state/heavy                  entries that may take much memory, while they run (heavy_entries.ts)
+ *   DATA_DIR/state/progress               which entries the writer is running (progress_file.ts)
+ *   DATA_DIR/state/poison                 entries that crashed or hung this node (poison_file.ts)
  *   DATA_DIR/state/live/db.sqlite         RAM mode without tmpfs: rebuilt at each start
  *   DATA_DIR/state/outgoing/INDEX.sqlite  a copy on its way to another node
  *   DATA_DIR/state/outgoing/backup-N/     a backup on its way to a client
@@ -28,7 +28,6 @@ import {
   rmSync,
   statSync,
   writeFileSync,
-  writeSync,
 } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -39,7 +38,6 @@ import { isDiskFull } from "./disk_full.ts";
 
 const FILE_NAME = "db.sqlite";
 const LIVE_NAME = "live";
-const STUCK_NAME = "stuck";
 const OUTGOING_NAME = "outgoing";
 const INCOMING_NAME = "incoming";
 const PRIVATE_MODE = 0o700;
@@ -181,38 +179,6 @@ async function removeGenerations(
     if (!GENERATION_PATTERN.test(name) || !isToGo(Number(name))) continue;
     await rm(joinPath(folder, name), { recursive: true, force: true });
   }
-}
-
-/** The entry from which a process did not come back; 0 when none is on record. */
-export function readStuckIndex(dataDirectory: string): number {
-  const path = stuckPath(dataDirectory);
-  const index = existsSync(path) ? Number(readFileSync(path, "utf8")) : 0;
-  return Number.isSafeInteger(index) ? index : 0;
-}
-
-/** Records it durably. A full disk ends no node (rule A3): then there is no record. */
-export function writeStuckIndex(dataDirectory: string, index: number): void {
-  try {
-    const file = openSync(stuckPath(dataDirectory), "w", 0o600);
-    try {
-      writeSync(file, String(index));
-      fsyncSync(file);
-    } finally {
-      closeSync(file);
-    }
-    syncFolder(stateFolder(dataDirectory));
-  } catch (error) {
-    if (!isDiskFull(error)) throw error;
-  }
-}
-
-/** Forgets it. A record that comes back after a crash is of an entry that was applied, and means nothing. */
-export function removeStuckIndex(dataDirectory: string): void {
-  rmSync(stuckPath(dataDirectory), { force: true });
-}
-
-function stuckPath(dataDirectory: string): string {
-  return joinPath(stateFolder(dataDirectory), STUCK_NAME);
 }
 
 /** Size of a file in bytes. @throws {FatalError} when it is missing: the log names it. */

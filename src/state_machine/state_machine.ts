@@ -7,6 +7,7 @@ import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
 import { FatalError, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex } from "../base/ids.ts";
+import { CRASH_REASON } from "../command/command.ts";
 import type {
   Backup,
   BackupRequest,
@@ -40,6 +41,7 @@ import { BlockedEntry } from "./blocked_entry.ts";
 import { isCompareEntry } from "./comparisons.ts";
 import { type CopiedState, copyOnThread } from "./copy_thread.ts";
 import type { CopyRequest, CopyTarget } from "./copy_worker.ts";
+import type { CrashRecords } from "./crash_records.ts";
 import { isExtensionsEntry } from "./extensions.ts";
 import { NO_SPACE_RETRY_MS, ROOM_LOOK_MS, SPILL_POLL_MS } from "./limits.ts";
 import { emptyRamFolder } from "./ram_folders.ts";
@@ -48,11 +50,10 @@ import {
   generationPath,
   outgoingPath,
   removeOlderGenerations,
-  removeStuckIndex,
   removeUnused,
   requireFile,
 } from "./state_folders.ts";
-import { STUCK_REASON, voidReason } from "./void_reasons.ts";
+import { voidReason } from "./void_reasons.ts";
 import { type AppliedReply, unpackAnswers, type WriterState } from "./writer_messages.ts";
 import type { LiveState } from "./live_state.ts";
 import { DISK_FULL_REASON, type SpeculationRequest } from "./speculator.ts";
@@ -63,6 +64,8 @@ import { startWriterWorker } from "./writer_thread.ts";
 /** How to run it. */
 export interface StateMachineOptions {
   readonly live: LiveState;
+  /** The state machine disposes of them when it closes. */
+  readonly crashes: CrashRecords;
   /** The writer's thread, when it was started ahead of time (`startWriterWorker`). */
   readonly writer?: Worker | undefined;
   readonly readers: number;
@@ -91,8 +94,6 @@ export class StateMachine implements StateMachinePort {
   readonly #copying = new Set<Promise<unknown>>();
   readonly #files: FileReserve;
   readonly #backups: Backups;
-  /** The entry from which an earlier process did not come back, until it is voided; 0 for none (rule A4b). */
-  #stuckIndex = 0;
   readonly #blocked = new BlockedEntry();
   readonly #spill: Spill;
   #batchesInFlight = 0;
@@ -123,8 +124,6 @@ export class StateMachine implements StateMachinePort {
     const { configuration, members, featureLevel } = threads.state;
     assert(configuration !== undefined && members !== undefined, "StateMachine: no configuration");
     this.#applied = appliedState(threads.state, { configuration, members, featureLevel });
-    this.#stuckIndex = threads.stuckIndex;
-    this.#forgetStuck();
   }
 
   /** Starts the threads on a live file. */
@@ -151,6 +150,10 @@ export class StateMachine implements StateMachinePort {
     return this.#durableIndex;
   }
 
+  get crashes(): CrashRecords {
+    return this.#options.crashes;
+  }
+
   get extensions(): UsedExtensions {
     return this.#threads.extensions;
   }
@@ -171,6 +174,8 @@ export class StateMachine implements StateMachinePort {
     const outcome = await this.#applyAll(entries);
     this.#batchesInFlight -= 1;
     this.#blocked.onApplied(entries, outcome);
+    const parked = outcome.parked && entries.find(({ index }) => index === outcome.parked?.index);
+    if (parked !== undefined) this.crashes.onBlocked(parked);
     const last = entries.at(-1);
     if (isExtensionsEntry(last) && outcome.appliedIndex === last?.index) {
       // The state may have begun to leave the memory meanwhile.
@@ -269,7 +274,7 @@ export class StateMachine implements StateMachinePort {
     index: LogIndex,
     { othersMemoryBytes } = { othersMemoryBytes: Infinity },
   ): Promise<{ readonly ended: boolean; readonly reason: string }> {
-    if (index === this.#stuckIndex) return { ended: false, reason: STUCK_REASON };
+    if (this.crashes.mayAbort(index)) return { ended: false, reason: CRASH_REASON };
     while (this.#switching !== undefined) await this.#switching;
     // The log had a decision after all, and only the first one counts.
     if (this.#blocked.index !== index) return { ended: true, reason: "" };
@@ -294,15 +299,12 @@ export class StateMachine implements StateMachinePort {
     return isFull && await this.#maybeSpill() ? await this.speculate(request) : outcome;
   }
 
-  isStuckAt(index: LogIndex): boolean {
-    return index === this.#stuckIndex;
-  }
-
   verdict(options: {
     readonly index: LogIndex;
     readonly verdict: "run" | "void";
     readonly reason: string;
   }): void {
+    if (options.verdict === "void") this.crashes.onAborted(options.index);
     this.#blocked.onVerdict(options);
     if (this.#switching === undefined) this.#blocked.tell(this.#threads.writer);
   }
@@ -512,7 +514,6 @@ export class StateMachine implements StateMachinePort {
   }
 
   releaseGenerations(generation: number): Promise<void> {
-    this.#forgetStuck();
     const { dataDirectory } = this.#options.live;
     const remove = (): Promise<void> => removeOlderGenerations({ dataDirectory, generation });
     // To list a folder takes a file.
@@ -544,6 +545,7 @@ export class StateMachine implements StateMachinePort {
     await this.#switching;
     await this.#closeThreads();
     this.#live.hold?.release();
+    this.crashes[Symbol.dispose]();
   }
 
   /** Ends the threads as they are, after `onFatal`: the process is about to end too. */
@@ -555,6 +557,7 @@ export class StateMachine implements StateMachinePort {
     await this.#threads.pool.close();
     this.#threads.writer.end();
     this.#live.hold?.release();
+    this.crashes[Symbol.dispose]();
   }
 
   /** Polls while space is low: if writes are refused, no batch would report that there is space again. */
@@ -585,12 +588,5 @@ export class StateMachine implements StateMachinePort {
   #advance(state: WriterState): void {
     if (state.index === this.#applied.index) return;
     this.#applied = movedOn(this.#applied, state);
-  }
-
-  /** Not before a start goes on behind the entry: where it is met again it must park, or its verdict is not looked for. */
-  #forgetStuck(): void {
-    if (this.#stuckIndex === 0 || this.#durableIndex < this.#stuckIndex) return;
-    this.#stuckIndex = 0;
-    removeStuckIndex(this.#live.dataDirectory);
   }
 }

@@ -8,7 +8,7 @@ import { DenoClock } from "../os/deno_clock.ts";
 import { TemporaryFolder } from "../sqlite/testing.ts";
 import type { QueryRequest } from "../command/request.ts";
 import { StateMachine } from "./state_machine.ts";
-import { createTestState, entry, testLiveState } from "./testing.ts";
+import { createTestState, entry, testState } from "./testing.ts";
 
 const BATCH_COUNT = 64;
 const CLIENT_COUNT = 64;
@@ -123,7 +123,7 @@ async function main(seconds: number): Promise<void> {
   createTestState(path);
   print(`before        RSS ${rssMiB()} MiB`);
   const machine = await StateMachine.start({
-    live: testLiveState({ path, dataDirectory: folder.path }),
+    ...await testState({ path, dataDirectory: folder.path }),
     readers: 2,
     clock: new DenoClock(),
     onFatal: (error) => {

@@ -17,7 +17,7 @@ import {
   entry,
   type EntrySettings,
   type ShortStatement,
-  testLiveState,
+  testState,
 } from "./testing.ts";
 
 const ENDLESS =
@@ -85,7 +85,7 @@ async function withMachine(
   createTestState(path);
   const failures: unknown[] = [];
   const machine = await StateMachine.start({
-    live: testLiveState({ path, dataDirectory: folder.path, mode: options.mode ?? "ram" }),
+    ...await testState({ path, dataDirectory: folder.path, mode: options.mode ?? "ram" }),
     readers: options.readers ?? 1,
     clock: new DenoClock(),
     onFatal: (error) => failures.push(error),
@@ -488,7 +488,7 @@ Deno.test("A writer that cannot go on says so, and nothing pretends that it did 
   createTestState(path);
   const failed = Promise.withResolvers<unknown>();
   const machine = await StateMachine.start({
-    live: testLiveState({ path, dataDirectory: folder.path }),
+    ...await testState({ path, dataDirectory: folder.path }),
     readers: 1,
     clock: new DenoClock(),
     onFatal: failed.resolve,

@@ -7,11 +7,9 @@ import type { FileReserve } from "../os/deno_file_reserve.ts";
 import { Comparisons } from "./comparisons.ts";
 import { EntryWatch, NO_ENTRY, Watchdog } from "./entry_watch.ts";
 import { loadExtensionsOf, type SettledExtensions } from "./extensions.ts";
-import { forgetHeavyEntries, HEAVY_TRIES_MAX, readHeavyEntries } from "./heavy_entries.ts";
 import { ReadGate } from "./read_gate.ts";
 import { ReaderPool } from "./reader_pool.ts";
 import { ShortReads } from "./short_reads.ts";
-import { readStuckIndex, writeStuckIndex } from "./state_folders.ts";
 import type { StateMachineOptions } from "./state_machine.ts";
 import { StateScans } from "./state_scans.ts";
 import { WriterMailbox } from "./writer_mailbox.ts";
@@ -29,7 +27,6 @@ export interface Threads {
   readonly comparisons: Comparisons;
   readonly scans: StateScans;
   readonly state: WriterState;
-  readonly stuckIndex: number;
   readonly extensions: SettledExtensions;
 }
 
@@ -37,14 +34,14 @@ export interface Threads {
 export async function startThreads(
   options: StateMachineOptions & { readonly writer: Worker; readonly files: FileReserve },
 ): Promise<Threads> {
-  const { live, readers, clock, files, onFatal } = options;
+  const { live, crashes, readers, clock, files, onFatal } = options;
   const { library, location, path, foreignKeys, isRam } = live;
   const gate = ReadGate.allocate();
   const setup = { library, location, path, foreignKeys, gate };
   const pool = new ReaderPool({ setup, readers, clock, files, onFatal });
   const comparisons = new Comparisons({ location, path, gate, files, onFatal });
   const { dataDirectory } = live;
-  const extensions = await loadExtensionsOf(library, { ...live, library: location });
+  const extensions = await loadExtensionsOf(library, { ...live, library: location, crashes });
   const scans = new StateScans({ location, gate, files, extensions: extensions.list });
   const watch = EntryWatch.allocate();
   const onStuck = (index: number): void => {
@@ -52,26 +49,27 @@ export async function startThreads(
     if (index === NO_ENTRY) {
       return onFatal(new FatalError(74, "Cannot end a statement of an interactive transaction"));
     }
-    writeStuckIndex(dataDirectory, index);
-    onFatal(new FatalError(74, `Cannot end entry ${index}: the next start asks to have it voided`));
+    crashes.onWriterHung(index);
+    onFatal(new FatalError(74, `Entry ${index} hangs: the next start has it aborted`));
   };
   const watchdog = new Watchdog({ memory: watch, clock, onStuck, ...options.watchdog });
-  const listener = { onReadersInTheWay: () => pool.interruptOldest(), onFatal };
+  const listener = {
+    onReadersInTheWay: () => pool.interruptOldest(),
+    onEntryAtFault: () => crashes.onWriterFailed(),
+    onFatal,
+  };
   const mailbox = WriterMailbox.allocate();
   const writer = new WriterThread(options.writer, listener, { watchdog, mailbox });
-  const heavy = readHeavyEntries(dataDirectory).find(({ tries }) => tries >= HEAVY_TRIES_MAX);
-  if (heavy !== undefined) writeStuckIndex(dataDirectory, heavy.index);
-  const stuckIndex = heavy?.index ?? readStuckIndex(dataDirectory);
+  const { poisonIndexes } = crashes;
   const synchronous = live.mode === "disk" ? "normal" as const : "off" as const;
   const file = { library: location, path, dataDirectory, synchronous, isRam } as const;
-  const opening = { kind: "open", ...file, gate, watch, mailbox, stuckIndex } as const;
+  const opening = { kind: "open", ...file, gate, watch, mailbox, poisonIndexes } as const;
   const { state } = await writer.ask("opened", (id) => ({ ...opening, id }));
-  forgetHeavyEntries(dataDirectory, state.index);
   const shortReads = new ShortReads({
     ...{ live, pool, clock, files, onFatal },
     extensions: extensions.list,
     gate: new ReadGate(gate),
   });
   const threads = { writer, pool, shortReads, gate: new ReadGate(gate), comparisons, scans };
-  return { ...threads, state, stuckIndex, extensions };
+  return { ...threads, state, extensions };
 }

@@ -52,7 +52,7 @@ export class StepBudget {
   #isExhausted = false;
 
   readonly #watch: EntryWatch | undefined;
-  readonly #stuckIndex: number;
+  readonly #poisonIndexes: readonly number[];
   readonly #connection: Connection;
   readonly #library: Library;
   /** The connection's count of pages written when the entry began. */
@@ -68,8 +68,8 @@ export class StepBudget {
     readonly nowMs: () => number;
     /** Where to show that an entry gets on. */
     readonly watch?: EntryWatch | undefined;
-    /** The entry from which an earlier process did not come back; 0 for none. */
-    readonly stuckIndex?: number | undefined;
+    /** Entries that crashed or hung earlier processes. */
+    readonly poisonIndexes?: readonly number[] | undefined;
     /** Room for the file and its `-wal`; only trials ask. */
     readonly freeBytes?: (() => number) | undefined;
     /** For tests. */
@@ -77,7 +77,7 @@ export class StepBudget {
   }) {
     this.#nowMs = options.nowMs;
     this.#watch = options.watch;
-    this.#stuckIndex = options.stuckIndex ?? 0;
+    this.#poisonIndexes = options.poisonIndexes ?? [];
     this.#freeBytes = options.freeBytes ?? (() => Infinity);
     this.#connection = connection;
     this.#library = connection.library;
@@ -87,7 +87,7 @@ export class StepBudget {
 
   /**
    * Begins an entry. `timeoutMs` 0 is none.
-   * @throws {Interruption} for the one that nobody comes back from: it waits for its verdict unrun.
+   * @throws {Interruption} for a poison entry: it waits for its verdict without running.
    */
   open(options: {
     readonly index: number;
@@ -96,7 +96,7 @@ export class StepBudget {
     readonly timeoutMs: number;
   }): void {
     const { index, mode, softLimitSteps, timeoutMs } = options;
-    if (index === this.#stuckIndex && mode !== "unlimited") {
+    if (mode === "apply" && this.#poisonIndexes.includes(index)) {
       throw new Interruption({ kind: "exhausted" });
     }
     this.#watch?.enter(index);

@@ -18,6 +18,7 @@ import { testLibrary, testLibraryLocation } from "../sqlite/testing.ts";
 import type { ReadValue } from "../sqlite/values.ts";
 import { Logger } from "../telemetry/logger.ts";
 import { createInitialState } from "./initial_state.ts";
+import { CrashRecords } from "./crash_records.ts";
 import { openStateMachine } from "./open_state.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "./replicated_limits.ts";
 import { ApplyBatch, packBatch } from "./apply_batch.ts";
@@ -237,16 +238,16 @@ function valueText(value: ReadValue): string {
   return typeof value === "number" && Object.is(value, -0) ? "-0" : `${typeof value} ${value}`;
 }
 
-/** The live file of a fresh state (`createTestState`), for a state machine to run. */
-export function testLiveState(
+/** What `StateMachine.start` needs to run on the file at `path`. */
+export async function testState(
   { path, dataDirectory, mode = "ram" }: {
     readonly path: string;
     readonly dataDirectory: string;
     readonly mode?: "ram" | "disk";
   },
-): LiveState {
+): Promise<{ readonly live: LiveState; readonly crashes: CrashRecords }> {
   Deno.mkdirSync(`${dataDirectory}/state`, { recursive: true });
-  return {
+  const live = {
     library: testLibrary(),
     location: testLibraryLocation(),
     path,
@@ -257,6 +258,20 @@ export function testLiveState(
     durableIndex: 1,
     foreignKeys: false,
   };
+  const options = { dataDirectory, lastIndex: 1, abortIndex: 0, logger: testLogger() };
+  return { live, crashes: await CrashRecords.open(options) };
+}
+
+/** A logger that appends its lines to `lines`. */
+export function testLogger(lines: string[] = []): Logger {
+  const sink = (line: string): void => void lines.push(line);
+  return new Logger({
+    level: "DEBUG",
+    format: "text",
+    component: "state",
+    sink,
+    wallClockMs: () => 0,
+  });
 }
 
 /** Makes the first state of a data directory, as a first start does. @returns what its log names. */
@@ -300,13 +315,9 @@ export async function openNode(
     foreignKeys: false,
     sqliteLibrary: undefined,
     clock,
-    logger: new Logger({
-      level: "ERROR",
-      format: "text",
-      component: "state",
-      sink: () => {},
-      wallClockMs: () => 0,
-    }),
+    logger: testLogger(),
+    lastIndex: 1,
+    abortIndex: 0,
     identity: { clusterId: CLUSTER_ID, incarnation: CLUSTER_ID },
     generation,
     verifyHistory: () => Promise.resolve(IS_OWN),

@@ -13,9 +13,6 @@ const REASONS: { readonly [outcome in TrialOutcome]: string } = {
   full: "statement was ended: there is no room for it on the leader's disk",
 };
 
-/** For an entry that never came back. */
-export const STUCK_REASON = "statement was ended: a node did not come back from it";
-
 /** For what came of a trial; empty when the entry ended by itself. `timeoutMs`: what its client allows, 0 for any. */
 export function voidReason(outcome: TrialOutcome, timeoutMs: number): string {
   return outcome === "endless" && timeoutMs > 0 ? TIMEOUT_REASON : REASONS[outcome];

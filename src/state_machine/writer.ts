@@ -59,8 +59,8 @@ export interface WriterOptions {
   readonly sleepMs: (durationMs: number) => void;
   /** Where to show that entries get on (rule A4b); undefined where nobody looks. */
   readonly watch?: EntryWatch | undefined;
-  /** The entry from which an earlier process did not come back: it is not run before its verdict. 0 for none. */
-  readonly stuckIndex?: number | undefined;
+  /** Entries that crashed or hung earlier processes: none is applied before its verdict. */
+  readonly poisonIndexes?: readonly number[] | undefined;
   /** What an entry may take without a verdict, for tests; ENTRY_MEMORY_BYTES otherwise. */
   readonly entryMemoryBytes?: number;
   /** Room for the file and its `-wal`; that of the file system unless told. */
@@ -185,6 +185,11 @@ export class Writer implements Disposable {
     } finally {
       this.#setSynchronous(this.#synchronous);
     }
+  }
+
+  /** Runs statements that the authorizer would refuse to a client. */
+  trusted<Result>(work: () => Result): Result {
+    return this.#session.trusted(work);
   }
 
   /** Closes the connection. Again is allowed. */

@@ -8,7 +8,7 @@ import type { EntryResult, SpeculationOutcome } from "../node/ports.ts";
 import type { LibraryLocation } from "../sqlite/library_location.ts";
 import type { ParkedEntry } from "./batch_runner.ts";
 import type { Verdict } from "./client_write.ts";
-import type { FatalReply } from "./fatal_reply.ts";
+import type { WriterFailure } from "./writer_failure.ts";
 import type { SpeculationRequest } from "./speculator.ts";
 import type { TrialOutcome } from "./vacuum.ts";
 import type { Synchronous } from "./writer.ts";
@@ -30,8 +30,8 @@ export type WriterRequest =
     readonly watch: SharedArrayBuffer;
     /** Where small batches are given and answered (writer_mailbox.ts). */
     readonly mailbox: SharedArrayBuffer;
-    /** The entry from which an earlier process did not come back, 0 for none (rule A4b). */
-    readonly stuckIndex: number;
+    /** Entries that crashed or hung earlier processes (crash-loop breaker, A4b). */
+    readonly poisonIndexes: readonly number[];
   }
   /** A packed batch, transferred. */
   | { readonly kind: "apply"; readonly id: number; readonly batch: ArrayBuffer }
@@ -86,7 +86,7 @@ export type WriterReply =
   | { readonly kind: "closed"; readonly id: number }
   /** Reads have held up the emptying of the `-wal` for too long: interrupt the oldest ones. */
   | { readonly kind: "readers_in_the_way" }
-  | FatalReply;
+  | WriterFailure;
 
 /** The answer to a batch. */
 export type AppliedReply = WriterReply & { readonly kind: "applied" };

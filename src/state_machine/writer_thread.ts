@@ -46,6 +46,8 @@ export class WriterThread {
   constructor(worker: Worker, listener: {
     /** Reads hold up the emptying of the `-wal`. */
     readonly onReadersInTheWay: () => void;
+    /** Comes before `onFatal` when the entries that were running are the cause. */
+    readonly onEntryAtFault: () => void;
     readonly onFatal: (error: unknown) => void;
   }, shared: { readonly watchdog: Watchdog; readonly mailbox: SharedArrayBuffer }) {
     this.#worker = worker;
@@ -54,11 +56,14 @@ export class WriterThread {
     this.#onFatal = listener.onFatal;
     this.#worker.onmessage = ({ data }: MessageEvent<WriterReply>) => {
       if (data.kind === "readers_in_the_way") listener.onReadersInTheWay();
-      else if (data.kind === "fatal") listener.onFatal(errorOfReply(data));
-      else this.#settleInTurn(data);
+      else if (data.kind === "fatal") {
+        if (data.isEntryAtFault) listener.onEntryAtFault();
+        listener.onFatal(errorOfReply(data));
+      } else this.#settleInTurn(data);
     };
     this.#worker.onerror = (event) => {
       event.preventDefault();
+      listener.onEntryAtFault();
       listener.onFatal(new FatalError(74, `The writer thread has ended: ${event.message}`));
     };
   }

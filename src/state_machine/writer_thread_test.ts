@@ -34,7 +34,7 @@ class TestWriterThread implements Disposable {
     const clock = new FakeClock();
     this.#watchdog = new Watchdog({ memory: EntryWatch.allocate(), clock, onStuck: onFatal });
     const shared = { watchdog: this.#watchdog, mailbox: memory };
-    const listener = { onReadersInTheWay: () => undefined, onFatal };
+    const listener = { onReadersInTheWay: () => undefined, onEntryAtFault: () => {}, onFatal };
     this.thread = new WriterThread(this.#port as Worker, listener, shared);
     const module = new URL("./writer_mailbox.ts", import.meta.url).href;
     const source = `import { WriterMailbox } from ${JSON.stringify(module)};

@@ -6,8 +6,7 @@
  */
 import { assert, AssertionError, unreachable } from "../base/assert.ts";
 import { entryChainText } from "../base/entry_chain.ts";
-import { APPLY_BATCH_BYTES_MAX, APPLY_BATCH_ENTRIES_MAX } from "../base/limits.ts";
-import { NO_EXTENSIONS } from "../command/extension_list.ts";
+import { APPLY_BATCH_BYTES_MAX } from "../base/limits.ts";
 import { fileBytes } from "../os/deno_disk_room.ts";
 import { memoryBytesMax } from "../os/deno_memory.ts";
 import { parentPath } from "../os/file_system.ts";
@@ -15,8 +14,6 @@ import { openLibrary } from "../sqlite/library_location.ts";
 import { ApplyBatch } from "./apply_batch.ts";
 import type { BatchOutcome, ParkedEntry } from "./batch_runner.ts";
 import { EntryWatch } from "./entry_watch.ts";
-import { fatalReply } from "./fatal_reply.ts";
-import { forgetHeavyEntries, noteHeavyEntry } from "./heavy_entries.ts";
 import {
   GIVEN_IN_A_ROW_MAX,
   MAILBOX_BATCH_BYTES_MAX,
@@ -25,11 +22,13 @@ import {
   TRIAL_MEMORY_SHARE,
   WAL_GATE_RETRY_MS,
 } from "./limits.ts";
+import { NO_RUN, ProgressWriter } from "./progress_file.ts";
 import { ReadGate } from "./read_gate.ts";
 import { ramStateBytesMax, RoomKeeper } from "./room_keeper.ts";
 import { WalKeeper } from "./wal_keeper.ts";
 import type { SpeculationRequest } from "./speculator.ts";
 import { Writer } from "./writer.ts";
+import { writerFailure } from "./writer_failure.ts";
 import { WriterMailbox } from "./writer_mailbox.ts";
 import {
   type AppliedReply,
@@ -47,8 +46,8 @@ interface Opened {
   readonly walKeeper: WalKeeper;
   readonly roomKeeper: RoomKeeper;
   readonly mailbox: WriterMailbox;
+  readonly progress: ProgressWriter;
   readonly path: string;
-  readonly dataDirectory: string;
   /** Whether the file lies in memory. */
   readonly isRam: boolean;
 }
@@ -72,9 +71,6 @@ let stop:
   | undefined;
 /** Whether the next batch begins with an entry that may take much memory, as where the log's verdict has it run. */
 let isHeavy = false;
-/** How many more entries are noted, in each of which an extension of SQLite may end the process. */
-let notesLeft = 0;
-let comeBack: (() => void) | undefined;
 let isTidying = false;
 /** Batches in a row that were small. */
 let smallBatches = 0;
@@ -118,6 +114,7 @@ function handle(request: WriterRequest): void {
       return reply({ kind: "stats", id: request.id, stats: stats() });
     case "close":
       require().writer[Symbol.dispose]();
+      require().progress[Symbol.dispose]();
       opened = undefined;
       return reply({ kind: "closed", id: request.id });
     default:
@@ -144,8 +141,8 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
     synchronous,
     nowMs,
     sleepMs,
-    watch: new EntryWatch(request.watch, noteEntry),
-    stuckIndex: request.stuckIndex,
+    watch: new EntryWatch(request.watch),
+    poisonIndexes: request.poisonIndexes,
     freeBytes: () => roomKeeper.freeBytes,
   });
   const walKeeper = new WalKeeper({
@@ -161,9 +158,8 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
   if (synchronous !== "off") walKeeper.writeAnew();
   const mailbox = new WriterMailbox(request.mailbox);
   mailbox.onReceived();
-  opened = { writer, walKeeper, roomKeeper, mailbox, path, dataDirectory, isRam };
-  // The one that has ended the last process is in the first batch.
-  if (writer.record.extensions !== NO_EXTENSIONS) notesLeft = APPLY_BATCH_ENTRIES_MAX;
+  const progress = new ProgressWriter(dataDirectory);
+  opened = { writer, walKeeper, roomKeeper, mailbox, progress, path, isRam };
   reply({ kind: "opened", id: request.id, state: state(writer) });
 }
 
@@ -186,7 +182,7 @@ function handleBatches(id: number, first: ApplyBatch): void {
 }
 
 function handleApply(id: number, batch: ApplyBatch): AppliedReply {
-  const { writer, roomKeeper } = require();
+  const { writer, roomKeeper, progress } = require();
   const isSmall = batch.bytes.length <= MAILBOX_BATCH_BYTES_MAX;
   smallBatches = isSmall ? smallBatches + 1 : 0;
   // Sent before its sender knew that apply has stopped short: it comes back untouched.
@@ -198,9 +194,11 @@ function handleApply(id: number, batch: ApplyBatch): AppliedReply {
   stop = undefined;
   // A large entry takes several times its size.
   isHeavy ||= batch.count === 1 && batch.bytes.length > APPLY_BATCH_BYTES_MAX;
-  const outcome = isHeavy
-    ? runHeavy(batch.index(0), () => writer.apply(batch))
-    : writer.apply(batch);
+  const running = { first: batch.index(0), last: batch.index(batch.count - 1), isLarge: isHeavy };
+  progress.note(writer.record.appliedIndex, running);
+  const outcome = writer.apply(batch);
+  // What an aborted entry has left behind may still crash the checkpoint that follows.
+  progress.note(writer.record.appliedIndex, outcome.parked === undefined ? NO_RUN : running);
   isHeavy = false;
   if (outcome.isDiskFull) {
     roomKeeper.giveUpBallast();
@@ -220,12 +218,13 @@ function handleTry(
   { id, index, othersMemoryBytes }: WriterRequest & { readonly kind: "try" },
 ): void {
   assert(stop?.kind === "parked" && stop.parked.index === index, "writer_worker: not parked there");
-  const { writer, path, isRam } = require();
+  const { writer, progress, path, isRam } = require();
   const stateBytes = isRam ? fileBytes(path) + fileBytes(`${path}-wal`) : 0;
   const leftBytes = Math.max(0, Math.min(memoryBytesMax(), othersMemoryBytes) - stateBytes);
   const options = { memoryBytes: leftBytes * TRIAL_MEMORY_SHARE };
   const { batch, at } = stop;
-  const outcome = runHeavy(index, () => writer.try(batch, at, options));
+  progress.note(writer.record.appliedIndex, { first: index, last: index, isLarge: true });
+  const outcome = writer.try(batch, at, options);
   tidy();
   reply({ kind: "tried", id, outcome });
 }
@@ -234,29 +233,6 @@ function handleSpeculation(id: number, request: SpeculationRequest): void {
   const outcome = require().writer.speculate(request);
   tidy();
   reply({ kind: "speculated", id, outcome });
-}
-
-/**
- * Where this ends the process, the next start leaves the entry more memory (open_state.ts), and the one behind that does
- * not run it before others were asked (state_threads.ts).
- */
-function runHeavy<Outcome>(index: number, work: () => Outcome): Outcome {
-  const { dataDirectory, writer } = require();
-  notesLeft = 0;
-  const comeBack = noteHeavyEntry(dataDirectory, index);
-  const outcome = work();
-  comeBack();
-  forgetHeavyEntries(dataDirectory, writer.record.appliedIndex);
-  return outcome;
-}
-
-/** As `runHeavy`, for each entry that begins, until it ends, which 0 stands for. */
-function noteEntry(index: number): void {
-  comeBack?.();
-  comeBack = undefined;
-  if (index <= 0 || notesLeft === 0) return;
-  notesLeft -= 1;
-  comeBack = noteHeavyEntry(require().dataDirectory, index);
 }
 
 function postApplied(applied: AppliedReply): void {
@@ -280,9 +256,10 @@ function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
 
 /** While reads are waited for, the writer looks again even if no batch comes. */
 function tidy(): void {
-  const { walKeeper, roomKeeper } = require();
+  const { writer, walKeeper, roomKeeper, progress } = require();
   const isShort = !roomKeeper.hasRoom();
   walKeeper.tidy({ isShort });
+  progress.note(writer.record.appliedIndex, NO_RUN);
   // Takes up again at once what was given up, before the next write wants it.
   if (isShort) roomKeeper.hasRoom();
   if (!walKeeper.isWaiting || isTidying) return;
@@ -342,7 +319,7 @@ function guard(work: () => void): void {
     work();
   } catch (caught) {
     isBroken = true;
-    reply(fatalReply(caught));
+    reply(writerFailure(caught, opened?.progress.isRunning ? { ...opened, nowMs } : undefined));
   }
 }
 

@@ -132,6 +132,7 @@ const REQUESTS: {
     content: text,
   }),
   send_state: object({ kind: oneOf("send_state"), indexMin: count }),
+  entry_status: object({ kind: oneOf("entry_status"), index: count }),
   // The body comes by itself.
   forward: object({
     kind: oneOf("forward"),
@@ -169,6 +170,11 @@ const ANSWERS: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerAnswers[Kind
   snapshot_now: done,
   report_digest: done,
   send_state: done,
+  entry_status: object({
+    kind: oneOf("entry_status"),
+    state: oneOf("unapplied", "uncertain", "applied", "running", "blocked", "behind"),
+    ledTerms: list(count),
+  }),
   // The results come by themselves.
   forward: object<ForwardAnswer>({
     kind: oneOf("forward"),
@@ -215,6 +221,7 @@ const KINDS = [
   "snapshot_now",
   "report_digest",
   "send_state",
+  "entry_status",
   "forward",
 ] as const satisfies readonly PeerRequest["kind"][];
 

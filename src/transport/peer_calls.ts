@@ -5,6 +5,7 @@
  */
 import type { NodeId } from "../base/ids.ts";
 import type { Answer, ForwardedQuery, RequestBody, ResultFormat } from "../command/request.ts";
+import type { EntryStatus } from "../node/ports.ts";
 import type { RemoteIdentity } from "./peer_identity.ts";
 
 /** Who is there, and who leads. Answered by any node at any time. */
@@ -152,6 +153,17 @@ export interface SendStateRequest {
   readonly indexMin: number;
 }
 
+/** A member that is blocked on an entry asks where another stands with it (A4, A4b). */
+export interface EntryStatusRequest {
+  readonly kind: "entry_status";
+  readonly index: number;
+}
+
+/** @see EntryStatusRequest */
+export interface EntryStatusAnswer extends EntryStatus {
+  readonly kind: "entry_status";
+}
+
 /** It is done; there is nothing more to say. */
 export interface DoneAnswer {
   readonly kind: "done";
@@ -210,6 +222,7 @@ export type PeerRequest =
   | SnapshotNowRequest
   | ReportDigestRequest
   | SendStateRequest
+  | EntryStatusRequest
   | ForwardRequest;
 
 /** What each request is answered with. */
@@ -225,5 +238,6 @@ export interface PeerAnswers {
   readonly snapshot_now: DoneAnswer;
   readonly report_digest: DoneAnswer;
   readonly send_state: DoneAnswer;
+  readonly entry_status: EntryStatusAnswer;
   readonly forward: ForwardAnswer;
 }

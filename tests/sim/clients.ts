@@ -135,7 +135,9 @@ export class Clients {
     const isHeavy = this.#chance.happens(this.#world.options.heavyShare) || this.#world.isHeavyNext;
     // Often two in a row: verdicts must not mix.
     this.#world.isHeavyNext = isHeavy && this.#chance.happens(0.4);
-    const weight = isHeavy ? this.#chance.pick(["heavy", "endless"] as const) : undefined;
+    const weight = isHeavy
+      ? this.#chance.pick(["heavy", "endless", "borderline"] as const)
+      : undefined;
     return {
       key: this.#chance.below(KEYS),
       id: this.#nextId++,

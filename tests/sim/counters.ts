@@ -53,6 +53,8 @@ export interface Counters {
   writesUnknown: number;
   writesPassedOn: number;
   verdicts: number;
+  /** Questions of replicas that were blocked on an entry. */
+  statusCalls: number;
   reads: number;
   followerReads: number;
   freshReads: number;
@@ -111,6 +113,7 @@ export function noCounters(): Counters {
     writesUnknown: 0,
     writesPassedOn: 0,
     verdicts: 0,
+    statusCalls: 0,
     reads: 0,
     followerReads: 0,
     freshReads: 0,

@@ -31,10 +31,13 @@ export interface ModelState {
   readonly taint: number;
 }
 
-/** How much work a command is: `heavy` ones may pass the soft limit, `endless` ones the hard one too. */
-export type Weight = "light" | "heavy" | "endless";
+/**
+ * How much work a command is: `borderline` ones pass the soft limit on some replicas and in some runs, `heavy` ones always,
+ * `endless` ones may pass the hard limit too.
+ */
+export type Weight = "light" | "heavy" | "endless" | "borderline";
 
-const WEIGHTS: readonly Weight[] = ["light", "heavy", "endless"];
+const WEIGHTS: readonly Weight[] = ["light", "heavy", "endless", "borderline"];
 
 /** A write. */
 export interface ModelCommand {

@@ -184,13 +184,13 @@ export class ModelStateMachine implements SimStateMachine {
     this.#digests.set(index, { index, resultChain: String(digest), content });
   }
 
-  /**
-   * Rule A4: past the soft limit nobody commits without a verdict. No entry is near the limit: where one
-   * replica passes it and the leader does not, nothing in the node asks for a verdict.
-   */
+  /** Runaway writes (A4): a replica that passes the soft limit waits for a verdict, also when it is the only one. */
   #parks(entry: ApplyEntry): boolean {
     const weight = decodeModelCommand(entry)?.weight ?? "light";
-    return weight !== "light" && this.#verdict?.index !== entry.index;
+    if (weight === "light" || this.#verdict?.index === entry.index) return false;
+    if (weight !== "borderline" || this.#host.chance.happens(0.4)) return true;
+    this.#host.onFinished(entry.index);
+    return false;
   }
 
   /** Disk mode: one commit with its index (rule A2). @returns false when the disk is full. */
@@ -207,10 +207,11 @@ export class ModelStateMachine implements SimStateMachine {
     return true;
   }
 
-  tryParked(_index: LogIndex): Promise<{ readonly ended: boolean; readonly reason: string }> {
+  tryParked(index: LogIndex): Promise<{ readonly ended: boolean; readonly reason: string }> {
     return this.#turns.take(() => {
       // Only what nobody can have committed without a verdict may pass the hard limit.
-      const ended = this.#parkedWeight === "heavy" || this.#host.chance.happens(0.5);
+      const ended = this.#parkedWeight !== "endless" || this.#host.chance.happens(0.5);
+      if (ended) this.#host.onFinished(index);
       return ended ? { ended, reason: "" } : { ended, reason: "too long" };
     });
   }
@@ -220,7 +221,7 @@ export class ModelStateMachine implements SimStateMachine {
     readonly verdict: "run" | "void";
     readonly reason: string;
   }): void {
-    this.#host.onVerdict();
+    this.#host.onVerdict(options);
     this.#verdict = { index: options.index, isVoid: options.verdict === "void" };
   }
 

@@ -24,6 +24,7 @@ import { ModelStateMachine } from "./model_state_machine.ts";
 import { type Plan, SimClock } from "./sim_clock.ts";
 import { type SimOperation, type SimOutcome, SimulatedCrash } from "./sim_file_system.ts";
 import type { Parcel } from "./sim_network.ts";
+import { callProcess } from "./process_call.ts";
 import { SimCalls } from "./sim_calls.ts";
 import { SimPeers } from "./sim_peers.ts";
 import { SqliteStateMachine } from "./sqlite_state_machine.ts";
@@ -292,6 +293,12 @@ export class SimProcess {
         trailingEntries: options.trailingEntries,
       },
       applyTimeoutMs: 10_000,
+      askEntryStatus: (member, index) =>
+        callProcess({ world: this.#world, from: this, to: member }, ({ node }) => {
+          if (node === undefined) throw new OperatingError("not_ready", "store not open");
+          this.#world.count("statusCalls");
+          return node.entryStatus(index);
+        }),
       onFatal: (error) => this.#onFatal(error),
     });
   }
@@ -317,7 +324,12 @@ export class SimProcess {
         judge.applies(entry.index, machine.facts, machine.id);
         judge.history.apply(entry, state, machine.id);
       },
-      onVerdict: () => this.#world.count("verdicts"),
+      onVerdict: ({ index, verdict }) => {
+        this.#world.count("verdicts");
+        if (verdict === "void" || this.#world.finishedEntries.has(index)) return;
+        judge.fail(`node ${machine.id} runs entry ${index} without limit; it may never end`);
+      },
+      onFinished: (index) => void this.#world.finishedEntries.add(index),
       keepInMemory: (state) => {
         if (this.isAlive) machine.ram = state;
       },

@@ -12,13 +12,13 @@ import { Quarantine } from "../../src/node/quarantine.ts";
 import type { ReplicaHealth } from "../../src/node/replica_health.ts";
 import { ReplicaWatch } from "../../src/node/replica_watch.ts";
 import { allMembers } from "../../src/raft/configuration.ts";
+import { callProcess } from "./process_call.ts";
 import type { SimPeers } from "./sim_peers.ts";
 import type { SimProcess } from "./sim_process.ts";
 import type { SimStateMachine } from "./state_host.ts";
 import type { World } from "./world.ts";
 
 const TIMES = { intervalMs: 2_000, waitMs: 1_000 };
-const CALL_MS_MAX = 3_000;
 
 /** What a process has of it. */
 export interface SimReplicasParts {
@@ -113,32 +113,11 @@ export class SimReplicas {
     else throw new OperatingError("not_ready", "in preparation");
   }
 
-  /** There and back, if both lines hold and both processes live. */
   #call(to: NodeId, run: (there: SimReplicas) => void): Promise<void> {
     const { world, process } = this.#parts;
-    const { network, options } = world;
-    const from = process.machine.id;
-    const [min, max] = options.networkMs;
-    return new Promise((resolve, reject) => {
-      const lost = (): void => reject(new OperatingError("outcome_unknown", "no answer"));
-      process.plan(CALL_MS_MAX, lost);
-      process.plan(max - min + 1, () => {
-        const there = world.machines.get(to)?.process;
-        if (there === undefined || !network.isOpen(from, to)) return;
-        there.enter(() => {
-          if (there.replicas === undefined) return;
-          let answer: () => void = resolve;
-          try {
-            run(there.replicas);
-          } catch (error) {
-            if (!(error instanceof OperatingError)) throw error;
-            answer = () => reject(error);
-          }
-          process.plan(max - min + 1, () => {
-            if (network.isOpen(to, from)) answer();
-          });
-        });
-      });
+    return callProcess({ world, from: process, to }, ({ replicas }) => {
+      if (replicas === undefined) throw new OperatingError("not_ready", "store not open");
+      run(replicas);
     });
   }
 }

@@ -5,6 +5,7 @@
  * (sqlite_state_machine.ts).
  */
 import { OperatingError } from "../../src/base/errors.ts";
+import type { LogIndex } from "../../src/base/ids.ts";
 import type { ApplyEntry, SnapshotOutcome, StateMachinePort } from "../../src/node/ports.ts";
 import { type FileSystem, joinPath } from "../../src/os/file_system.ts";
 import type { Chance } from "./chance.ts";
@@ -31,7 +32,9 @@ export interface StateHost {
   /** A state is complete: entry by entry, in order. */
   onApplied(entry: ApplyEntry, state: AppliedHere): void;
   /** The log's word on a parked entry has come. */
-  onVerdict(): void;
+  onVerdict(verdict: { readonly index: LogIndex; readonly verdict: "run" | "void" }): void;
+  /** An entry that may need a verdict has run to its end without one, or in a dry run. */
+  onFinished(index: LogIndex): void;
   /** Memory that outlives the process. */
   keepInMemory(state: ModelState): void;
 }

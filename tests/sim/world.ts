@@ -42,6 +42,8 @@ export class World implements Disposable {
   hasDiverged = false;
   /** The next write wants a verdict. */
   isHeavyNext = false;
+  /** Entries near or past the soft limit that are known to end. */
+  readonly finishedEntries = new Set<number>();
   /** Told whenever a process ends (rule E2). */
   onDeath: (machine: Machine) => void = () => undefined;
   /** Told whenever voters are to be exchanged, and for whom. */

@@ -239,7 +239,7 @@ export interface Part {
 export interface Head {
   /**
    * `identify`, `join`, `remove`, `pledge`, `abort_pledge`, `form`, `transfer_leader`, `set_time`, `snapshot_now`, `report_digest`,
-   * `send_state`, `forward`.
+   * `send_state`, `entry_status`, `forward`.
    */
   kind: string;
   /** The fields of the request or answer as JSON; byte strings in it are hexadecimal. */

@@ -170,6 +170,11 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     find: "    this.#searched = options.parked.index;",
     replace: "    this.#searched = options.parked.index + 2;",
   }),
+  bug("lone_follower_gets_no_verdict", "a follower that alone passes a limit goes on (rule A4)", {
+    in: "src/node/verdicts.ts",
+    find: "      runInBackground(this.#confirm(index), onFatal);\n",
+    replace: "      void onFatal;\n",
+  }),
   bug("full_disk_counts_as_written", "what met a full disk is promised to nobody", {
     in: "src/node/append_queue.ts",
     find: '      if (!isCode(error, "disk_full")) throw error;\n' +

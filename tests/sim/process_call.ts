@@ -1,0 +1,39 @@
+/**
+ * A simulated call from one process to another. It takes time, and gets an answer only if both links hold and both processes live.
+ */
+import { OperatingError } from "../../src/base/errors.ts";
+import type { NodeId } from "../../src/base/ids.ts";
+import type { SimProcess } from "./sim_process.ts";
+import type { World } from "./world.ts";
+
+const CALL_MS_MAX = 3_000;
+
+/** Runs `answer` in the process of `to`. @throws {OperatingError} its own, or `outcome_unknown` without an answer. */
+export function callProcess<Result>(
+  { world, from, to }: { readonly world: World; readonly from: SimProcess; readonly to: NodeId },
+  answer: (there: SimProcess) => Result,
+): Promise<Result> {
+  const { network, options } = world;
+  const { id } = from.machine;
+  const [min, max] = options.networkMs;
+  return new Promise((resolve, reject) => {
+    from.plan(CALL_MS_MAX, () => reject(new OperatingError("outcome_unknown", "no answer")));
+    from.plan(max - min + 1, () => {
+      const there = world.machines.get(to)?.process;
+      if (there === undefined || !network.isOpen(id, to)) return;
+      there.enter(() => {
+        let settle: () => void;
+        try {
+          const result = answer(there);
+          settle = () => resolve(result);
+        } catch (error) {
+          if (!(error instanceof OperatingError)) throw error;
+          settle = () => reject(error);
+        }
+        from.plan(max - min + 1, () => {
+          if (network.isOpen(to, id)) settle();
+        });
+      });
+    });
+  });
+}
