@@ -66,6 +66,7 @@ export class BatchRunner {
   readonly #begin: OwnStatement;
   readonly #commit: OwnStatement;
   readonly #rollback: OwnStatement;
+  readonly #noOperation: OwnStatement;
   readonly #reader = new CommandReader();
   readonly #write: ClientWrite;
   /** The record as it was last committed. */
@@ -102,6 +103,7 @@ export class BatchRunner {
     this.#begin = session.own("BEGIN IMMEDIATE");
     this.#commit = session.own("COMMIT");
     this.#rollback = session.own("ROLLBACK");
+    this.#noOperation = session.own("SELECT 1 WHERE 0");
     this.#write = new ClientWrite({ ...options, reader: this.#reader });
   }
 
@@ -294,7 +296,9 @@ export class BatchRunner {
 
   #undo(): void {
     const { session } = this.#context;
-    if (!session.connection.isAutocommit) this.#rollback.run();
+    // An aborted statement can leave SQLite's interrupt flag set, and only the start of another statement clears it. Where
+    // SQLite has rolled back by itself, the flag would otherwise fail the next checkpoint.
+    (session.connection.isAutocommit ? this.#noOperation : this.#rollback).run();
     this.#retries.forget();
     const { foreignKeys } = this.#context.record;
     this.#context.record = { ...this.#committed };
