@@ -1,4 +1,4 @@
-import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, ok } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { AssertionError } from "../base/assert.ts";
 import { FatalError } from "../base/errors.ts";
@@ -147,7 +147,7 @@ Deno.test("writerFailure() blames the entry for bugs, and the machine for its di
   const { INTERNAL, NOMEM, CORRUPT, IOERR_WRITE, CANTOPEN } = ResultCode;
   for (const error of [new AssertionError("bug"), ...[INTERNAL, NOMEM, CORRUPT].map(sqlite)]) {
     deepStrictEqual(judge(error), [true, false], error.message);
-    strictEqual(writerFailure(error, undefined).isEntryAtFault, false);
+    ok(!writerFailure(error, undefined).isEntryAtFault);
   }
   const machine = [new Error("I/O error (os error 5)"), new FatalError(65, "unknown format")];
   for (const error of [...machine, ...[IOERR_WRITE, CANTOPEN].map(sqlite)]) {

@@ -119,7 +119,7 @@ Deno.test("A poison entry waits for its verdict without running, and is answered
   ]);
   // One that may have been acknowledged gets a dry run instead.
   strictEqual(after.parked?.index, 6);
-  strictEqual((await machine.tryParked(logIndex(6))).ended, true);
+  deepStrictEqual(await machine.tryParked(logIndex(6)), { ended: true, reason: "" });
   await machine.close();
   deepStrictEqual(place.failures, []);
 });
