@@ -12,11 +12,8 @@ export interface Exception {
   readonly reason: string;
 }
 
-const SAID_BY_HEADER = "The file's header or the members say it; wants a line of its own";
-
 /** All of them. Keep short. */
 export const EXCEPTIONS: readonly Exception[] = [
-  { rule: "docstring", path: "src/node/ports.ts", count: 2, reason: SAID_BY_HEADER },
   {
     rule: "database-file",
     path: "src/state_machine/state_inspection.ts",

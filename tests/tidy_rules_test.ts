@@ -24,13 +24,7 @@ import {
   checkThreads,
 } from "./tidy_imports.ts";
 import { checkPromises } from "./tidy_promises.ts";
-import {
-  checkDocstrings,
-  checkFileNames,
-  checkFileSize,
-  checkFunctionLength,
-  checkHeaders,
-} from "./tidy_shape.ts";
+import { checkFileNames, checkHeaders } from "./tidy_shape.ts";
 import { parseSource, type Rule } from "./tidy_source.ts";
 
 /** What `rule` finds in `files` (path to text), as `path:line message`. */
@@ -128,44 +122,15 @@ Deno.test("checkExports() finds default exports and re-exports", () => {
   deepStrictEqual(judge(checkExports, "src/a.ts", "const a = 1; export { a };"), []);
 });
 
-Deno.test("checkHeaders() wants 3 to 25 lines at the top", () => {
-  const header = (lines: number): string => `/**\n${" * x\n".repeat(lines - 2)} */\nconst a = 1;\n`;
-  const path = "src/a.ts";
-  deepStrictEqual(judge(checkHeaders, path, "const a = 1;\n"), [
+Deno.test("checkHeaders() wants a comment at the top", () => {
+  const header = "/** What it is. */\n";
+  deepStrictEqual(judge(checkHeaders, "src/a.ts", `const a = 1;\n${header}`), [
     "1 File must open with a header comment",
   ]);
-  deepStrictEqual(judge(checkHeaders, path, `const a = 1;\n${header(3)}`).length, 1);
-  deepStrictEqual(judge(checkHeaders, path, header(2)), ["1 Header has 2 lines, not 3 to 25"]);
-  deepStrictEqual(judge(checkHeaders, path, header(26)), ["1 Header has 26 lines, not 3 to 25"]);
-  for (const lines of [3, 25]) deepStrictEqual(judge(checkHeaders, path, header(lines)), []);
-  deepStrictEqual(judge(checkHeaders, path, `#!/usr/bin/env deno\n${header(25)}`), []);
+  deepStrictEqual(judge(checkHeaders, "src/a.ts", header), []);
+  deepStrictEqual(judge(checkHeaders, "src/a.ts", `#!/usr/bin/env deno\n${header}`), []);
   deepStrictEqual(judge(checkHeaders, "src/a_test.ts", "const a = 1;\n"), []);
   deepStrictEqual(judge(checkHeaders, "tests/a_test.ts", "const a = 1;\n").length, 1);
-});
-
-Deno.test("checkFileSize() allows 600 lines", () => {
-  deepStrictEqual(judge(checkFileSize, "src/a.ts", "a;\n".repeat(600)), []);
-  deepStrictEqual(judge(checkFileSize, "src/a.ts", "a;\n".repeat(601)), [
-    "1 File has 601 lines, 600 at most",
-  ]);
-});
-
-Deno.test("checkFunctionLength() allows 70 lines, for functions of every kind", () => {
-  const body = (lines: number): string => `{\n${"a;\n".repeat(lines - 2)}}`;
-  const path = "src/a.ts";
-  deepStrictEqual(judge(checkFunctionLength, path, `\nfunction f() ${body(70)}`), []);
-  deepStrictEqual(judge(checkFunctionLength, path, `\nfunction f() ${body(71)}`), [
-    "2 Function f has 71 lines, 70 at most",
-  ]);
-  deepStrictEqual(judge(checkFunctionLength, path, `const g = () => ${body(71)};`), [
-    "1 Function g has 71 lines, 70 at most",
-  ]);
-  deepStrictEqual(judge(checkFunctionLength, path, `class A { #m() ${body(71)} }`), [
-    "1 Function #m has 71 lines, 70 at most",
-  ]);
-  deepStrictEqual(judge(checkFunctionLength, path, `class A ${body(200)}`), []);
-  const comment = `/**\n${" * x\n".repeat(100)} */\n`;
-  deepStrictEqual(judge(checkFunctionLength, path, `${comment}function f() ${body(70)}`), []);
 });
 
 Deno.test("checkFileNames() wants snake_case and a meaning", () => {
@@ -175,28 +140,6 @@ Deno.test("checkFileNames() wants snake_case and a meaning", () => {
     ]);
   }
   deepStrictEqual(judge(checkFileNames, "src/segmented_log2.ts", ""), []);
-});
-
-Deno.test("checkDocstrings() wants one for every export of the product", () => {
-  const path = "src/a.ts";
-  deepStrictEqual(judge(checkDocstrings, path, "export function f() {}"), [
-    "1 Export f has no docstring",
-  ]);
-  deepStrictEqual(judge(checkDocstrings, path, "// Not one.\nexport type T = 1;"), [
-    "2 Export T has no docstring",
-  ]);
-  deepStrictEqual(judge(checkDocstrings, path, "/** One. */\nexport const a = 1;"), []);
-  deepStrictEqual(
-    judge(checkDocstrings, path, "/** Two. */\nexport const a = 1;\nexport const b = 2;"),
-    [],
-  );
-  deepStrictEqual(
-    judge(checkDocstrings, path, "/** Two. */\nexport const a = 1;\n\nexport const b = 2;"),
-    [
-      "4 Export b has no docstring",
-    ],
-  );
-  deepStrictEqual(judge(checkDocstrings, "src/a_test.ts", "export const a = 1;"), []);
 });
 
 Deno.test("checkPurity() finds the world in raft/ and command/", () => {

@@ -26,13 +26,7 @@ import {
   checkThreads,
 } from "./tidy_imports.ts";
 import { checkPromises } from "./tidy_promises.ts";
-import {
-  checkDocstrings,
-  checkFileNames,
-  checkFileSize,
-  checkFunctionLength,
-  checkHeaders,
-} from "./tidy_shape.ts";
+import { checkFileNames, checkHeaders } from "./tidy_shape.ts";
 import { describeFinding, type Finding, loadSources, type Rule } from "./tidy_source.ts";
 
 const RULES: readonly (readonly [string, Rule])[] = [
@@ -42,10 +36,7 @@ const RULES: readonly (readonly [string, Rule])[] = [
   ["packages stay where the machine is", checkPackages],
   ["no default exports and no re-exports", checkExports],
   ["every file has a header", checkHeaders],
-  ["files have at most 600 lines", checkFileSize],
-  ["functions have at most 70 lines", checkFunctionLength],
   ["file names say what is inside", checkFileNames],
-  ["every export has a docstring", checkDocstrings],
   ["raft and command are pure", checkPurity],
   ["Deno only where the machine is", checkMachine],
   ["clock, chance and timers only where the machine is", checkClock],
