@@ -3,7 +3,7 @@
  * means `serve`, as rqlited takes it. Commands are imported when they are asked for, so that the
  * shell does not load the database. What each command does stands in src/cli/.
  */
-import { crash } from "./src/cli/crash.ts";
+import { crash } from "./src/server/crash.ts";
 import { print } from "./src/cli/print.ts";
 
 /** Oldest runtime that has all of the HTTP/2 interface that peers need. */
@@ -37,11 +37,11 @@ async function run({ argv, environment }: Invocation): Promise<number> {
       return await serve(rest, environment);
     }
     case "shell": {
-      const { shell } = await import("./src/cli/shell.ts");
+      const { shell } = await import("./src/cli/shell/shell.ts");
       return await shell(rest, environment);
     }
     case "bench": {
-      const { bench } = await import("./src/cli/bench.ts");
+      const { bench } = await import("./src/cli/bench/bench.ts");
       return await bench(rest, environment);
     }
     case "check": {

@@ -1,6 +1,6 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { fileURLToPath } from "node:url";
-import { freePort } from "../tests/process.ts";
+import { freePort } from "../tests/support/process.ts";
 import { clusterText, parseClusterOptions } from "./cluster.ts";
 
 Deno.test("parseClusterOptions() reads nodes, port, folder and the flags of the nodes", () => {

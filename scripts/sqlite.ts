@@ -4,7 +4,7 @@
  * A second run finds that nothing changed and ends at once. The library appears under its name only
  * when it is complete (temporary folder, then rename), and two builds at once are one build: the
  * second waits for the first's lock. Progress goes to stderr.
- * What is built is said in src/sqlite/pinned_build.ts.
+ * What is built is said in src/sqlite/build/pinned_build.ts.
  */
 import { createHash } from "node:crypto";
 import { fileURLToPath } from "node:url";
@@ -17,7 +17,7 @@ import {
   recipeHash,
   SOURCE,
   SQLITE_OPTIONS,
-} from "../src/sqlite/pinned_build.ts";
+} from "../src/sqlite/build/pinned_build.ts";
 
 const FOLDER = fileURLToPath(new URL("../lib/", import.meta.url));
 const WORK_PREFIX = ".build-";

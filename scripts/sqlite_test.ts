@@ -31,8 +31,8 @@ function copyProject(target: string): void {
       "deno.json",
       "scripts/sqlite.ts",
       "src/base/errors.ts",
-      "src/sqlite/pinned_build.ts",
-      "src/sqlite/patch.ts",
+      "src/sqlite/build/pinned_build.ts",
+      "src/sqlite/build/patch.ts",
       ...sources,
     ]
   ) {

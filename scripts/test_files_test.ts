@@ -8,7 +8,7 @@ const FILES = [
   "src/b_test.ts",
   "src/c_test.ts",
   "tests/log/d_test.ts",
-  "tests/log_repair_test.ts",
+  "tests/cli/log_repair_test.ts",
   "tests/new_test.ts",
   "tests/z_test.ts",
 ];
@@ -20,7 +20,7 @@ Deno.test("splitTestFiles() orders files as listed, and gives all unlisted files
   };
   deepStrictEqual(splitTestFiles(FILES, lists), {
     quick: ["src/c_test.ts", "tests/log/d_test.ts", "src/a_test.ts"],
-    long: ["tests/z_test.ts", "src/b_test.ts", "tests/log_repair_test.ts", "tests/new_test.ts"],
+    long: ["tests/z_test.ts", "src/b_test.ts", "tests/cli/log_repair_test.ts", "tests/new_test.ts"],
   });
 });
 

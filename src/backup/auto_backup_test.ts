@@ -4,7 +4,7 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import type { Clock } from "../os/clock.ts";
 import { DenoClock } from "../os/deno_clock.ts";
-import { FakeClock } from "../os/fake_clock.ts";
+import { FakeClock } from "../os/testing/fake_clock.ts";
 import { Logger } from "../telemetry/logger.ts";
 import { AutoBackup } from "./auto_backup.ts";
 import type { BackupStorage } from "./storage.ts";

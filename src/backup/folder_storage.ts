@@ -1,7 +1,7 @@
 /**
  * Backups as files of a folder. A new one has its name once all of it is on the disk.
  */
-import { type FileSystem, joinPath } from "../os/file_system.ts";
+import { type FileSystem, joinPath } from "../os/files/file_system.ts";
 import type { FolderSettings } from "./settings.ts";
 import {
   AlreadyExistsError,

@@ -2,7 +2,7 @@
  * Backups in a folder: the last whole one stays until the next one is whole.
  */
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
-import { DenoFileSystem } from "../os/deno_file_system.ts";
+import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { FolderStorage } from "./folder_storage.ts";
 
 const NODE = { nodeId: "a:1", fileSystem: new DenoFileSystem(), assertRoom: () => undefined };

@@ -2,9 +2,9 @@
  * Automatic backups never destroy another cluster's backup, whatever the storage responds.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { FakeS3, refusal } from "../../tests/fake_s3.ts";
+import { FakeS3, refusal } from "../../tests/support/fakes/fake_s3.ts";
 import { DenoClock } from "../os/deno_clock.ts";
-import { DenoFileSystem } from "../os/deno_file_system.ts";
+import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { Logger } from "../telemetry/logger.ts";
 import { AutoBackup } from "./auto_backup.ts";
 import { FolderStorage } from "./folder_storage.ts";

@@ -3,7 +3,7 @@
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { FakeS3 } from "../../tests/fake_s3.ts";
+import { FakeS3 } from "../../tests/support/fakes/fake_s3.ts";
 import type { Clock, Timer } from "../os/clock.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { S3Storage } from "./s3_storage.ts";

@@ -2,7 +2,7 @@
  * The database file in a backup: the backup itself, or what gzip has made smaller. What is neither breaks off before
  * anybody has any of it.
  */
-import { FILE_HEAD_BYTES, isCompressed, isDatabaseFile } from "../command/file_head.ts";
+import { FILE_HEAD_BYTES, isCompressed, isDatabaseFile } from "../command/parsing/file_head.ts";
 
 /** The stream breaks off with an error when `content` does, or ends too early, or holds no database. */
 export function databaseIn(content: ReadableStream<Uint8Array>): ReadableStream<Uint8Array> {

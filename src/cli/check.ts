@@ -9,8 +9,8 @@ import { switchFlag, textFlag } from "../config/flag.ts";
 import { formatFlags } from "../config/flag_help.ts";
 import { parseFlags } from "../config/flag_parser.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
-import { inspect, InspectionRefusal } from "./inspection.ts";
-import { type NodeReport, reportText } from "./inspection_report.ts";
+import { inspect, InspectionRefusal } from "../server/recovery/inspection.ts";
+import { type NodeReport, reportText } from "../server/recovery/inspection_report.ts";
 import { print } from "./print.ts";
 
 const CHECK = "Check";

@@ -1,5 +1,5 @@
 /**
- * What a command prints for its user. A node uses tell.ts instead: it must go on serving where nobody reads.
+ * What a command prints for its user. A node uses server/output.ts instead: it must go on serving where nobody reads.
  */
 
 /** As of a process that SIGPIPE has ended. */

@@ -1,27 +1,32 @@
 /**
  * `dust recover DATA_DIR|REPORT...`: shows how far each of the nodes that are left is, who has the newest log, and what
  * going on with them would lose; with --write-peers it writes the raft/peers.json that the nodes obey at their next
- * start (recovery.ts). Reports are what --json printed on other machines; there the same file is yours to write.
+ * start (server/recovery/quorum_recovery.ts). Reports are what --json printed on other machines; there the same file is yours to write.
  * Where all states are known to be wrong, --trust lets one node go on with its own all the same.
- * Of a node by itself --cut-log keeps what its damaged log has before the damage (log_repair.ts).
+ * Of a node by itself --cut-log keeps what its damaged log has before the damage (server/recovery/log_repair.ts).
  * Until then nothing is changed. Exit status as `dust check`; 1 also for what is refused.
  */
 import { FatalError } from "../base/errors.ts";
 import { listFlag, switchFlag, textFlag } from "../config/flag.ts";
 import { formatFlags } from "../config/flag_help.ts";
 import { parseFlags } from "../config/flag_parser.ts";
-import { HealthFile } from "../node/health_file.ts";
+import { HealthFile } from "../node/integrity/health_file.ts";
 import { DenoClock } from "../os/deno_clock.ts";
-import { DenoFileSystem } from "../os/deno_file_system.ts";
-import { joinPath } from "../os/file_system.ts";
-import { replaceSmallFile } from "../os/small_file.ts";
+import { DenoFileSystem } from "../os/files/deno_file_system.ts";
+import { joinPath } from "../os/files/file_system.ts";
+import { replaceSmallFile } from "../os/files/small_file.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
-import { removeCopyChecksum } from "../state_machine/copy_checksum.ts";
+import { removeCopyChecksum } from "../state_machine/storage/copy_checksum.ts";
 import { look, LOOK_FLAGS, orRefused, refuseUsage } from "./check.ts";
-import { InspectionRefusal } from "./inspection.ts";
-import { adviceFor } from "./inspection_advice.ts";
-import { nameOf, type NodeReport, parseReport, titleOf } from "./inspection_report.ts";
-import { repairLog } from "./log_repair.ts";
+import { InspectionRefusal } from "../server/recovery/inspection.ts";
+import { adviceFor } from "../server/recovery/inspection_advice.ts";
+import {
+  nameOf,
+  type NodeReport,
+  parseReport,
+  titleOf,
+} from "../server/recovery/inspection_report.ts";
+import { repairLog } from "../server/recovery/log_repair.ts";
 import { print } from "./print.ts";
 import {
   acceptanceOf,
@@ -34,7 +39,7 @@ import {
   type RecoveryPlan,
   stateWord,
   wordsOfTrust,
-} from "./recovery_plan.ts";
+} from "../server/recovery/recovery_plan.ts";
 
 const RECOVERY = "Recovery";
 

@@ -4,35 +4,41 @@
  * while log and state are still being recovered; only SQLite is waited for, which the first start of a
  * source tree compiles.
  * A stop is heeded at every moment. Before the node is open nothing needs an orderly end: what opening
- * writes is made for a crash at any line (data_directory.ts), and nobody has been promised anything.
+ * writes is made for a crash at any line (server/data_directory/data_directory.ts), and nobody has been promised anything.
  */
 import type { AutoBackup } from "../backup/auto_backup.ts";
-import type { ChangeFeed } from "../changes/change_feed.ts";
+import type { ChangeFeed } from "../cdc/change_feed.ts";
 import { runInBackground } from "../base/background.ts";
 import { type Config, parseConfig } from "../config/config.ts";
 import { FatalError, OperatingError } from "../base/errors.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
 import { DUST_VERSION } from "../config/version.ts";
-import type { HttpServer } from "../http/server.ts";
+import type { HttpServer } from "../http/server/server.ts";
 import { DenoClock } from "../os/deno_clock.ts";
-import { DenoFileSystem } from "../os/deno_file_system.ts";
-import { DenoNameService } from "../os/deno_name_service.ts";
+import { DenoFileSystem } from "../os/files/deno_file_system.ts";
+import { DenoNameService } from "../discovery/deno_name_service.ts";
 import { ServiceManager } from "../os/deno_service_manager.ts";
 import type { Library } from "../sqlite/library.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
 import { Logger } from "../telemetry/logger.ts";
-import { Upkeep } from "../upkeep/upkeep.ts";
-import { loadAccess } from "./access.ts";
-import { crash, describeError, exitStatusOf } from "./crash.ts";
-import type { OpenedData } from "./data_directory.ts";
-import { DatabaseService } from "./database_service.ts";
-import { openDiscovery } from "./discovery.ts";
-import { forgetPledge } from "./forming.ts";
-import { listenForClients, loadHttpTls } from "./http_port.ts";
-import { nodeIdentity, NodeStart, type Parts, type Running, untilStopped } from "./node_start.ts";
-import type { Registration } from "./registration.ts";
-import { sqliteFingerprint } from "./sqlite_fingerprint.ts";
-import { tell } from "./tell.ts";
+import { Upkeep } from "../maintenance/scheduler.ts";
+import { loadAccess } from "../server/access.ts";
+import { crash, describeError, exitStatusOf } from "../server/crash.ts";
+import type { OpenedData } from "../server/data_directory/data_directory.ts";
+import { DatabaseService } from "../server/database_service.ts";
+import { openDiscovery } from "../discovery/discovery.ts";
+import { forgetPledge } from "../server/bootstrap/cluster_bootstrap.ts";
+import { listenForClients, loadHttpTls } from "../server/http_port.ts";
+import {
+  nodeIdentity,
+  NodeStart,
+  type Parts,
+  type Running,
+  untilStopped,
+} from "../server/node_start.ts";
+import type { Registration } from "../server/bootstrap/registration.ts";
+import { sqliteFingerprint } from "../server/sqlite_fingerprint.ts";
+import { tell } from "../server/output.ts";
 import { processVersion } from "./version.ts";
 
 /** How often a node that joins checks whether it may vote. */
@@ -172,7 +178,7 @@ async function openBackups(
   const { autoBackupPath: path, nodeId, dataDirectory } = config;
   if (path === undefined) return undefined;
   // Loaded only where there are to be some.
-  const { openAutoBackup } = await import("./backups.ts");
+  const { openAutoBackup } = await import("../server/services/backups.ts");
   return await openAutoBackup(path, { nodeId, dataDirectory, clock, logger });
 }
 
@@ -187,7 +193,7 @@ async function openChanges(
     throw new FatalError(1, "Flag -cdc-config needs Dust's own build of SQLite");
   }
   // Loaded only where somebody wants to hear of changes.
-  const { openChangeFeed } = await import("./changes.ts");
+  const { openChangeFeed } = await import("../server/services/cdc.ts");
   return await openChangeFeed(changeEndpoint, { nodeId, clock, logger });
 }
 
@@ -198,8 +204,8 @@ async function openRegistration(
   const { discovery } = config.cluster;
   if (discovery?.mode !== "etcd-kv" && discovery?.mode !== "consul-kv") return undefined;
   // Loaded only where they are used.
-  const { openSharedKey } = await import("./store_settings.ts");
-  const { Registration } = await import("./registration.ts");
+  const { openSharedKey } = await import("../discovery/store_settings.ts");
+  const { Registration } = await import("../server/bootstrap/registration.ts");
   const key = await openSharedKey(discovery);
   return new Registration({ ...tools, key, mode: discovery.mode, self: nodeIdentity(config) });
 }
@@ -210,7 +216,7 @@ async function openExtensions(
   library: Library,
 ): Promise<string> {
   if (extensionPaths.length === 0) return NO_EXTENSIONS;
-  const { installExtensions } = await import("./extension_files.ts");
+  const { installExtensions } = await import("../server/data_directory/extension_files.ts");
   const fileSystem = new DenoFileSystem();
   return await installExtensions(extensionPaths, { dataDirectory, fileSystem, library });
 }

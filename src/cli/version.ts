@@ -2,7 +2,7 @@
  * `dust --version`: the version line of this very process.
  */
 import { versionLine } from "../config/version.ts";
-import { SOURCE } from "../sqlite/pinned_build.ts";
+import { SOURCE } from "../sqlite/build/pinned_build.ts";
 
 /** Without a newline. The SQLite named is the pinned one, which a node says when it runs on another. */
 export function processVersion(): string {

@@ -7,7 +7,7 @@
  * because the leader sets them at the moment it proposes (rule T1).
  */
 import type { EntryChain } from "../base/entry_chain.ts";
-import type { RetryName } from "./retry.ts";
+import type { RetryName } from "./deduplication.ts";
 import type { NamedValue, Value } from "./value.ts";
 
 /** One string of SQL, which may hold several statements, and what is bound to it. */

@@ -6,7 +6,7 @@ import { unreachable } from "../base/assert.ts";
 import type { Command, DigestVerdictCommand, MemberDigest, Statement } from "./command.ts";
 import { FLAG, KIND, TAG, VERDICT } from "./command_format.ts";
 import { CommandReader, undecodable } from "./command_reader.ts";
-import type { RetryName } from "./retry.ts";
+import type { RetryName } from "./deduplication.ts";
 import { type NamedValue, Real, type Value } from "./value.ts";
 
 // A byte order mark is a character of the text like any other; by default it would be dropped.

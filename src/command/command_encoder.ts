@@ -34,7 +34,7 @@ import {
   VERDICT,
 } from "./command_format.ts";
 import { ENCODER_SHARED_BYTES_MAX, ENCODER_SLAB_BYTES } from "./limits.ts";
-import { encodeRetryName, KEY_BYTES_MIN, retryFlag, SESSION_BYTES } from "./retry.ts";
+import { encodeRetryName, KEY_BYTES_MIN, retryFlag, SESSION_BYTES } from "./deduplication.ts";
 import { Real, type Value } from "./value.ts";
 
 /** Up to here a loop over characters is faster than the call into the runtime's encoder. */

@@ -9,7 +9,7 @@ import { CommandEncoder, encodeCommand, stampCommand } from "./command_encoder.t
 import { ELAPSED_MS_MAX, HEADER_BYTES, NOW_MS_END } from "./command_format.ts";
 import { checkCommand, CommandReader } from "./command_reader.ts";
 import { ENCODER_SLAB_BYTES } from "./limits.ts";
-import type { RetryName } from "./retry.ts";
+import type { RetryName } from "./deduplication.ts";
 import { Real, type Value } from "./value.ts";
 
 const anyText = fc.oneof(

@@ -11,7 +11,7 @@
  *   execute   per statement: u8 flags (0) | u32 length, SQL | u32 count of positional values |
  *             u32 count of named values | the values | per named value: u32 length, name | value
  *   value     u8 tag, then: null nothing | i32 | i64 | f64 | u32 length, UTF-8 | u32 length, bytes
- *   names     of a write that is sent again: see retry.ts
+ *   names     of a write that is sent again: see deduplication.ts
  *   barrier, compare   nothing
  *   verdict   u64 index | u8 1 run, 2 void | u32 length, reason
  *   open_session   u64 node id | u64 boot nonce | u64 seen index

@@ -64,7 +64,7 @@ export class CommandReader {
   /** Execute: the statements are the bytes `[bodyFrom, bodyTo)`. */
   bodyFrom = 0;
   bodyTo = 0;
-  /** Execute with a name (retry.ts): how its answer is written. */
+  /** Execute with a name (deduplication.ts): how its answer is written. */
   retryFormat = 0;
   /** Execute with `FLAG.key`: user and key are the bytes `[userFrom, userTo)`, `[keyFrom, keyTo)`. */
   userFrom = 0;

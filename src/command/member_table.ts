@@ -6,7 +6,7 @@
  *   u64 node id | u8 flags (1: read only) | 16 bytes incarnation | name, Raft address, API URL,
  *   each u16 length and UTF-8
  *
- * Little-endian. Frozen: it is in logs and states. Not here: who votes (raft/configuration.ts).
+ * Little-endian. Frozen: it is in logs and states. Not here: who votes (raft/membership/configuration.ts).
  */
 import { assert } from "../base/assert.ts";
 import { LITTLE_ENDIAN } from "./command_format.ts";

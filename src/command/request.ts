@@ -16,7 +16,7 @@ export type BodyText = string | Uint8Array<ArrayBuffer>;
 export type RequestBody =
   | { readonly kind: "json"; readonly text: BodyText }
   | { readonly kind: "sql"; readonly text: BodyText }
-  /** Of libSQL's clients (hrana_statements.ts). */
+  /** Of libSQL's clients (parsing/hrana_statements.ts). */
   | { readonly kind: "hrana"; readonly text: BodyText };
 
 const UTF8 = new TextDecoder();

@@ -1,8 +1,8 @@
 /**
- * What the HTTP API needs of the database; cli/database_service.ts implements it. Arguments and results are
+ * What the HTTP API needs of the database; server/database_service.ts implements it. Arguments and results are
  * plain data, so that the two may one day run on different threads.
  *
- * Failures arrive as `OperatingError`; error_response.ts maps each code to its answer, and the
+ * Failures arrive as `OperatingError`; response/error_response.ts maps each code to its answer, and the
  * message is what the client reads. Anything else that is thrown ends the process.
  */
 import type {
@@ -59,7 +59,7 @@ export interface DatabasePort {
    */
   hasLeader(options: { readonly timeoutMs: number }): Promise<boolean>;
   /**
-   * The sections of `/status` without `http`, which admin_endpoints.ts adds; works while the store is closed,
+   * The sections of `/status` without `http`, which endpoints/admin_endpoints.ts adds; works while the store is closed,
    * and then `store` is `{"open":false}`.
    */
   status(): Promise<{ readonly [section: string]: FactTree }>;

@@ -5,9 +5,9 @@
 import type { Permission } from "../auth/permission.ts";
 import type { Origin } from "../auth/users.ts";
 import { permissionsOf } from "./permissions.ts";
-import type { RequestOptions } from "./query_string.ts";
+import type { RequestOptions } from "./request/query_string.ts";
 
-/** What the API uses of a `Request`, which a server may make by itself (node_server.ts). Names of headers in lower case. */
+/** What the API uses of a `Request`, which a server may make by itself (server/nodejs_server.ts). Names of headers in lower case. */
 export interface ClientRequest
   extends Pick<Request, "method" | "url" | "signal" | "body" | "text" | "bytes"> {
   readonly headers: Pick<Headers, "get" | "has">;

@@ -10,19 +10,19 @@ import type { Users } from "../auth/users.ts";
 import { OperatingError } from "../base/errors.ts";
 import { REQUESTS_IN_FLIGHT_MAX } from "../base/limits.ts";
 import type { Clock } from "../os/clock.ts";
-import { isOutOfFiles } from "../os/deno_out_of_files.ts";
+import { isOutOfFiles } from "../os/deno_workarounds/deno_out_of_files.ts";
 import type { Entropy } from "../os/entropy.ts";
-import { AdminEndpoints } from "./admin_endpoints.ts";
-import { BackupEndpoint } from "./backup_endpoint.ts";
-import { BootEndpoint } from "./boot_endpoint.ts";
-import { serveConsole } from "./console_endpoint.ts";
+import { AdminEndpoints } from "./endpoints/admin_endpoints.ts";
+import { BackupEndpoint } from "./endpoints/backup_endpoint.ts";
+import { BootEndpoint } from "./endpoints/boot_endpoint.ts";
+import { serveConsole } from "./endpoints/console_endpoint.ts";
 import { Counters } from "./counters.ts";
-import { DataAnswers } from "./data_answers.ts";
-import { DataEndpoints } from "./data_endpoints.ts";
-import { ClusterEndpoints } from "./cluster_endpoints.ts";
+import { DataAnswers } from "./response/data_responses.ts";
+import { DataEndpoints } from "./endpoints/data_endpoints.ts";
+import { ClusterEndpoints } from "./endpoints/cluster_endpoints.ts";
 import type { DatabasePort, FactTree } from "./database_port.ts";
-import { DelayedCalls } from "./delayed_calls.ts";
-import { adminErrorAnswer } from "./error_response.ts";
+import { DelayedCalls } from "./server/delayed_calls.ts";
+import { adminErrorAnswer } from "./response/error_response.ts";
 import {
   type Client,
   type ClientRequest,
@@ -32,13 +32,13 @@ import {
   Routes,
   splitUrl,
 } from "./exchange.ts";
-import { isOfBrowser, isOfForeignPage, isOwnName } from "./foreign_page.ts";
+import { isOfBrowser, isOfForeignPage, isOwnName } from "./server/cross_origin_guard.ts";
 import { BODY_IDLE_MS_MAX } from "./limits.ts";
-import { HranaEndpoint } from "./hrana_endpoint.ts";
-import { LoadEndpoint } from "./load_endpoint.ts";
-import { QueryStrings } from "./query_string.ts";
-import { BodyReader } from "./request_body.ts";
-import { JSON_TYPE, Responses } from "./responses.ts";
+import { HranaEndpoint } from "./hrana/hrana_endpoint.ts";
+import { LoadEndpoint } from "./endpoints/load_endpoint.ts";
+import { QueryStrings } from "./request/query_string.ts";
+import { BodyReader } from "./request/request_body.ts";
+import { JSON_TYPE, Responses } from "./response/responses.ts";
 import { WriteQueue, type WriteQueueSettings } from "./write_queue.ts";
 
 const FOREIGN_PAGE =
@@ -237,7 +237,7 @@ export class HttpApi {
 
   #fail(error: unknown): Response {
     if (error instanceof OperatingError) return this.#responses.error(adminErrorAnswer(error));
-    // Connections have taken them all. The server lets these go, and answers again in a moment (server.ts).
+    // Connections have taken them all. The server lets these go, and answers again in a moment (server/server.ts).
     if (isOutOfFiles(error)) {
       return this.#responses.error({ status: 503, message: "Cannot answer: too many open files" });
     }

@@ -3,9 +3,9 @@ import { AssertionError } from "../base/assert.ts";
 import { type ErrorCode, OperatingError } from "../base/errors.ts";
 import { LARGE_BODY_CHARACTERS, REQUESTS_IN_FLIGHT_MAX } from "../base/limits.ts";
 import { FORMAT } from "../command/request.ts";
-import { FakeClock } from "../os/fake_clock.ts";
+import { FakeClock } from "../os/testing/fake_clock.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
-import { FakeDatabase } from "./fake_database.ts";
+import { FakeDatabase } from "./testing/fake_database.ts";
 import { HttpApi } from "./http_api.ts";
 import { BODY_BYTES_MAX, BODY_IDLE_MS_MAX } from "./limits.ts";
 

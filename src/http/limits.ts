@@ -22,14 +22,14 @@ export const BODY_IDLE_MS_MAX = 30_000;
 /** Bytes of a large body that must arrive within each BODY_IDLE_MS_MAX. */
 export const BODY_PACE_BYTES = 1024 * 1024;
 
-/** A request's URL and headers, where it is not the runtime's own parser that reads them (node_server.ts). */
+/** A request's URL and headers, where it is not the runtime's own parser that reads them (server/nodejs_server.ts). */
 export const HEAD_BYTES_MAX = 64 * 1024;
 
 /** How long a client may leave a streamed answer unread before it is cut off. Milliseconds. */
 export const ANSWER_STALL_MS_MAX = 30_000;
 
 /**
- * The same for a backup, which is a file by then and gives way to others (backup_downloads.ts). nginx takes the first GB at
+ * The same for a backup, which is a file by then and gives way to others (state_machine/backup/backup_downloads.ts). nginx takes the first GB at
  * once, and no more until its own client has all of that.
  */
 export const BACKUP_STALL_MS_MAX = 15 * 60_000;

@@ -3,9 +3,9 @@ import { formatAuthorization } from "../auth/credentials.ts";
 import { type Permission, PERMISSIONS } from "../auth/permission.ts";
 import { parseUsers } from "../auth/user_file.ts";
 import { Users } from "../auth/users.ts";
-import { FakeClock } from "../os/fake_clock.ts";
+import { FakeClock } from "../os/testing/fake_clock.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
-import { FakeDatabase } from "./fake_database.ts";
+import { FakeDatabase } from "./testing/fake_database.ts";
 import { HttpApi } from "./http_api.ts";
 
 interface Setup {

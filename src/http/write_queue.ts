@@ -11,7 +11,7 @@ import { runInBackground } from "../base/background.ts";
 import { OperatingError } from "../base/errors.ts";
 import { STATEMENTS_MAX } from "../command/limits.ts";
 import { type Answer, type BodyText, decodeBody } from "../command/request.ts";
-import { parseStatements } from "../command/statement_parser.ts";
+import { parseStatements } from "../command/parsing/statement_parser.ts";
 import type { Clock, Timer } from "../os/clock.ts";
 import type { Counters } from "./counters.ts";
 import type { DatabasePort, FactTree } from "./database_port.ts";

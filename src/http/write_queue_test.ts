@@ -2,8 +2,8 @@ import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../base/errors.ts";
 import { decodeBody, type ExecuteRequest } from "../command/request.ts";
 import { Counters } from "./counters.ts";
-import { FakeClock } from "../os/fake_clock.ts";
-import { FakeDatabase } from "./fake_database.ts";
+import { FakeClock } from "../os/testing/fake_clock.ts";
+import { FakeDatabase } from "./testing/fake_database.ts";
 import {
   QUEUE_ATTEMPTS_MAX,
   QUEUE_BATCH_BYTES_MAX,

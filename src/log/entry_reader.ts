@@ -10,9 +10,9 @@ import type { LogIndex } from "../base/ids.ts";
 import type { LogEntry } from "../node/ports.ts";
 import { LogDamageError } from "./damage.ts";
 import type { EntryPosition } from "./entry_positions.ts";
-import { frameStart, readFrame } from "./frame.ts";
+import { frameStart, readFrame } from "./format/frame.ts";
 import type { LogContents } from "./log_contents.ts";
-import { decodeRecords, type EntryRecord } from "./record.ts";
+import { decodeRecords, type EntryRecord } from "./format/record.ts";
 import type { SegmentFiles } from "./segment_files.ts";
 
 /** Which entries, `[from, to)`, and how many bytes of payload. */

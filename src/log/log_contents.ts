@@ -12,7 +12,7 @@ import type { HardState } from "../node/ports.ts";
 import { ChainWindow } from "./chain_window.ts";
 import { EntryPositions } from "./entry_positions.ts";
 import { CHAINS_KEPT_COUNT } from "./limits.ts";
-import type { EntryRecord, LogPoint, LogRecord, MarkerRecord } from "./record.ts";
+import type { EntryRecord, LogPoint, LogRecord, MarkerRecord } from "./format/record.ts";
 import { TermRuns } from "./term_runs.ts";
 
 /** The frame that a record came from or went to. */

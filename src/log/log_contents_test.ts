@@ -7,7 +7,7 @@ import { nextEntryChain, startEntryChain } from "../base/entry_chain.ts";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import { CHAINS_KEPT_COUNT } from "./limits.ts";
 import { LogContents } from "./log_contents.ts";
-import type { EntryRecord, LogPoint, LogRecord, MarkerRecord } from "./record.ts";
+import type { EntryRecord, LogPoint, LogRecord, MarkerRecord } from "./format/record.ts";
 
 const PLACE = { sequence: 1, offset: 0 };
 const START: LogPoint = {

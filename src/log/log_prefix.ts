@@ -4,10 +4,10 @@
  * a segment that goes, the end of the one before it goes, too. Nothing is changed; the prefix can be copied.
  */
 import { FatalError } from "../base/errors.ts";
-import { type FileSystem, joinPath } from "../os/file_system.ts";
-import { UntouchedFileSystem } from "../os/untouched_file_system.ts";
+import { type FileSystem, joinPath } from "../os/files/file_system.ts";
+import { UntouchedFileSystem } from "../os/files/overlay_file_system.ts";
 import { LogDamageError, type LogPlace } from "./damage.ts";
-import { listSegments } from "./recovery.ts";
+import { listSegments } from "./crash_recovery.ts";
 import { SegmentedLog } from "./segmented_log.ts";
 
 /** A damage, the end of the segment before it, and one more for what nobody thought of. */

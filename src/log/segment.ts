@@ -1,6 +1,6 @@
 /**
  * One segment file of the log: `SEQUENCE-FIRST.log`, both 16 hex digits, FIRST being the index behind
- * the point that its head names. Frames back to back (frame.ts), then zeros up to a fixed size.
+ * the point that its head names. Frames back to back (format/frame.ts), then zeros up to a fixed size.
  * Life: written under a temporary name (pending), synced, renamed (published), sealed when the next
  * one is published, purged. So a file that has its final name has lost something if its head is bad,
  * if its size is not the one its head states, or if it is sealed and nothing follows.
@@ -8,10 +8,10 @@
  */
 import { assert, assertDefined } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
-import { type File, type FileSystem, joinPath, type SyncOptions } from "../os/file_system.ts";
-import { ByteView } from "./byte_view.ts";
-import type { FrameWindow } from "./frame.ts";
-import type { LogPoint } from "./record.ts";
+import { type File, type FileSystem, joinPath, type SyncOptions } from "../os/files/file_system.ts";
+import { ByteView } from "./format/byte_view.ts";
+import type { FrameWindow } from "./format/frame.ts";
+import type { LogPoint } from "./format/record.ts";
 
 const NAME_PATTERN = /^([0-9a-f]{16})-([0-9a-f]{16})\.log$/;
 

@@ -7,12 +7,17 @@
  */
 import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
-import { type File, type FileSystem, joinPath, type SyncOptions } from "../os/file_system.ts";
-import { frameBytes, type FrameContext } from "./frame.ts";
-import { type FramePlan, FrameWriter, planFrames, type PlannedFrame } from "./frame_writer.ts";
-import { isLargeFrame, writeLargeFrame } from "./large_frame.ts";
+import { type File, type FileSystem, joinPath, type SyncOptions } from "../os/files/file_system.ts";
+import { frameBytes, type FrameContext } from "./format/frame.ts";
+import {
+  type FramePlan,
+  FrameWriter,
+  planFrames,
+  type PlannedFrame,
+} from "./format/frame_writer.ts";
+import { isLargeFrame, writeLargeFrame } from "./format/large_frame.ts";
 import { RESERVE_BYTES, SEGMENT_SIZE_BYTES_URGENT } from "./limits.ts";
-import type { LogPoint, LogRecord } from "./record.ts";
+import type { LogPoint, LogRecord } from "./format/record.ts";
 import { Segment } from "./segment.ts";
 import { SegmentPreparer, TEMPORARY_SUFFIX } from "./segment_preparer.ts";
 import { BROKEN_SUFFIX } from "./tail_repair.ts";

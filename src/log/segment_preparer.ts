@@ -7,7 +7,7 @@
  */
 import { runInBackground } from "../base/background.ts";
 import { OperatingError } from "../base/errors.ts";
-import { type File, type FileSystem, joinPath } from "../os/file_system.ts";
+import { type File, type FileSystem, joinPath } from "../os/files/file_system.ts";
 import { PREPARE_PIECE_BYTES } from "./limits.ts";
 
 /** Temporary files of the log; found at a start, they are removed. */

@@ -1,11 +1,11 @@
 /**
  * The write-ahead log: numbered segment files in one directory (segment.ts), each a run of frames
- * (frame.ts) that hold records (record.ts). An append goes as a whole into one segment, in one write;
+ * (format/frame.ts) that hold records (format/record.ts). An append goes as a whole into one segment, in one write;
  * when it does not fit, into the next, which stays pending under a temporary name until `sync`.
  * Invariants: nothing is written while a sync is in flight (rule D6), nothing at or below the commit
  * index is ever replaced, and after a failure of the disk other than "full" all work is refused: the
  * node must stop and read the log again.
- * Not here: files and rotation (segment_files.ts), what a crash leaves (recovery.ts), reading back
+ * Not here: files and rotation (segment_files.ts), what a crash leaves (crash_recovery.ts), reading back
  * (entry_reader.ts), what is in memory (log_contents.ts).
  */
 import { assert } from "../base/assert.ts";
@@ -22,9 +22,9 @@ import { runInBackground } from "../base/background.ts";
 import { FatalError, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex, nodeId, type Term, term } from "../base/ids.ts";
 import { LARGE_ENTRY_BYTES, LARGE_PIECE_BYTES } from "../base/limits.ts";
-import type { LogCheck, VerifiableLog } from "../node/log_scrubber.ts";
+import type { LogCheck, VerifiableLog } from "../node/integrity/log_scrubber.ts";
 import type { HardState, LogEntry, LogMarker, LogPort } from "../node/ports.ts";
-import type { FileSystem, SyncOptions } from "../os/file_system.ts";
+import type { FileSystem, SyncOptions } from "../os/files/file_system.ts";
 import { type EntryRange, EntryReader } from "./entry_reader.ts";
 import { CONFIGURATION_BYTES_MAX, SEGMENT_SIZE_BYTES } from "./limits.ts";
 import { LogContents } from "./log_contents.ts";
@@ -34,8 +34,8 @@ import {
   type LogPoint,
   type LogRecord,
   type MarkerRecord,
-} from "./record.ts";
-import { listSegments, type LogFinding, recoverLog, removeLeftovers } from "./recovery.ts";
+} from "./format/record.ts";
+import { listSegments, type LogFinding, recoverLog, removeLeftovers } from "./crash_recovery.ts";
 import { type RecordBatch, SegmentFiles, type WrittenBatch } from "./segment_files.ts";
 
 /** Where a log lives. */
@@ -131,7 +131,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
 
   /**
    * As `open`, but nothing is prepared, and nothing may be appended: for a file system that nothing is written
-   * to (os/untouched_file_system.ts). @throws as `open` does.
+   * to (os/files/overlay_file_system.ts). @throws as `open` does.
    */
   static async look(options: LogOptions): Promise<SegmentedLog> {
     const recovered = await recoverLog(options);

@@ -1,13 +1,13 @@
 /**
  * The one repair of the log: what a crash left of the last, never synced group of frames is kept in
  * `NAME.broken` and then overwritten with zeros, so that later frames do not run into it.
- * Only recovery calls this, and only for a tail that has the shape of a tear (recovery.ts decides).
+ * Only recovery calls this, and only for a tail that has the shape of a tear (crash_recovery.ts decides).
  * Here too: making durable what is whole.
  * Idempotent: a crash in the middle leaves a tail that is judged and repaired in the same way.
  */
 import { FatalError, OperatingError } from "../base/errors.ts";
-import { type File, type FileSystem, joinPath } from "../os/file_system.ts";
-import { ByteView } from "./byte_view.ts";
+import { type File, type FileSystem, joinPath } from "../os/files/file_system.ts";
+import { ByteView } from "./format/byte_view.ts";
 import { TEMPORARY_SUFFIX } from "./segment_preparer.ts";
 
 /** Added to a segment's name, for the copy made before a repair. */

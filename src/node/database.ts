@@ -2,7 +2,7 @@
  * The database as clients see it: requests in, answers out. Chooses where each request runs (log,
  * this node's state, both) by the read levels of the wire contract. Exists before the node is open, so
  * that the HTTP port can answer from the first moment on. Not here: what /status, /nodes and
- * /readyz say (node_report.ts).
+ * /readyz say (status/node_report.ts).
  */
 import { assert } from "../base/assert.ts";
 import { parseEntryChain } from "../base/entry_chain.ts";
@@ -12,7 +12,7 @@ import { InFlightMap } from "../base/in_flight_map.ts";
 import { LARGE_BODY_CHARACTERS } from "../base/limits.ts";
 import { FLAG, KIND, kindByteOf, LITTLE_ENDIAN, OFFSET } from "../command/command_format.ts";
 import { checkCommand } from "../command/command_reader.ts";
-import { encodeExecuteBody } from "../command/execute_body.ts";
+import { encodeExecuteBody } from "../command/parsing/execute_body.ts";
 import {
   type Answer,
   type Backup,
@@ -27,16 +27,16 @@ import {
   type Speculation,
   type TransactionMark,
 } from "../command/request.ts";
-import { attachRetryName } from "../command/retry.ts";
-import { parseStatements } from "../command/statement_parser.ts";
+import { attachRetryName } from "../command/deduplication.ts";
+import { parseStatements } from "../command/parsing/statement_parser.ts";
 import { NOBODY } from "../raft/types.ts";
-import { answerWrites, type WriteInCall } from "./forwarded_writes.ts";
-import type { ForwardedWork, Forwarding } from "./forwarding.ts";
+import { answerWrites, type WriteInCall } from "./forwarding/forwarded_writes.ts";
+import type { ForwardedWork, Forwarding } from "./forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
-import type { ClusterView } from "./cluster_view.ts";
+import type { ClusterView } from "./membership/cluster_view.ts";
 import type { Node } from "./node.ts";
 import type { StateMachinePort } from "./ports.ts";
-import type { WriteOutcome } from "./proposals.ts";
+import type { WriteOutcome } from "./write/proposals.ts";
 
 /** How often a read is begun anew because the leader has changed. */
 const LEADER_ATTEMPTS_MAX = 4;

@@ -5,17 +5,23 @@ import { InFlightMap } from "../base/in_flight_map.ts";
 import { encodeCommand } from "../command/command_encoder.ts";
 import { decodeCommand } from "../command/command_decoder.ts";
 import type { QueryRequest } from "../command/request.ts";
-import { FakeClock } from "../os/fake_clock.ts";
-import { encodeConfiguration, votersOnly } from "../raft/configuration.ts";
+import { FakeClock } from "../os/testing/fake_clock.ts";
+import { encodeConfiguration, votersOnly } from "../raft/membership/configuration.ts";
 import { NOBODY } from "../raft/types.ts";
 import { Database } from "./database.ts";
-import { FORWARD_RETRY_MS, Forwarding } from "./forwarding.ts";
+import { FORWARD_RETRY_MS, Forwarding } from "./forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
 import type { Node } from "./node.ts";
 import type { PeersPort, QueryOutcome, StateMachinePort } from "./ports.ts";
-import type { WriteOutcome } from "./proposals.ts";
-import { makeTestNode, MemoryLog, MemoryStateMachine, settle, writePayload } from "./testing.ts";
-import { AppliedWaits } from "./waits.ts";
+import type { WriteOutcome } from "./write/proposals.ts";
+import {
+  makeTestNode,
+  MemoryLog,
+  MemoryStateMachine,
+  settle,
+  writePayload,
+} from "./testing/fakes.ts";
+import { AppliedWaits } from "./read/applied_waiters.ts";
 
 /** What a leader and its state were asked, in order; `follows` says what each look at its followers finds. */
 class Leader {

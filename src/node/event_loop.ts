@@ -20,14 +20,14 @@ import { APPEND_BATCH_BYTES_MAX, APPLY_BACKLOG_BYTES_MAX } from "../base/limits.
 import type { MemberTable } from "../command/member_table.ts";
 import type { Clock, Timer } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
-import { allVoters } from "../raft/configuration.ts";
-import type { ConfChange } from "../raft/conf_change.ts";
+import { allVoters } from "../raft/membership/configuration.ts";
+import type { ConfChange } from "../raft/membership/conf_change.ts";
 import { isWordOf, type Message, tellsTime } from "../raft/message.ts";
-import type { RefusalReason } from "../raft/proposal.ts";
+import type { RefusalReason } from "../raft/replication/proposal.ts";
 import { Raft } from "../raft/raft.ts";
 import type { RaftConfig } from "../raft/config.ts";
-import type { SnapshotReport } from "../raft/snapshot.ts";
-import type { TransferOutcome } from "../raft/transfer.ts";
+import type { SnapshotReport } from "../raft/replication/snapshot.ts";
+import type { TransferOutcome } from "../raft/election/transfer.ts";
 import type { Ready, StorageAppend, StorageApply } from "../raft/ready.ts";
 import type {
   ConfState,
@@ -37,20 +37,20 @@ import type {
   SnapshotMetadata,
   SoftState,
 } from "../raft/types.ts";
-import { AppendQueue } from "./append_queue.ts";
-import { AppliedMembers, readChange } from "./applied_members.ts";
-import { ApplyQueue, type Parked } from "./apply_queue.ts";
-import { ChangeGate } from "./change_gate.ts";
-import { CommitNotice } from "./commit_notice.ts";
-import { DataAge } from "./data_age.ts";
-import { EntryStamps, type TimeFacts } from "./entry_stamps.ts";
-import { EntryTail } from "./entry_tail.ts";
-import { Gathering } from "./gathering.ts";
-import { LogView, payloadOf, toLogEntry } from "./log_view.ts";
+import { AppendQueue } from "./log/append_queue.ts";
+import { AppliedMembers, readChange } from "./membership/applied_members.ts";
+import { ApplyQueue, type Parked } from "./apply/apply_queue.ts";
+import { ChangeGate } from "./membership/membership_gate.ts";
+import { CommitNotice } from "./write/commit_notice.ts";
+import { DataAge } from "./read/data_age.ts";
+import { EntryStamps, type TimeFacts } from "./write/entry_stamps.ts";
+import { EntryTail } from "./log/entry_tail.ts";
+import { Gathering } from "./write/proposal_batching.ts";
+import { LogView, payloadOf, toLogEntry } from "./log/log_view.ts";
 import type { ApplyEntry, ApplyOutcome, LogPort, PeersPort, StateMachinePort } from "./ports.ts";
-import { type Proposal, Proposals } from "./proposals.ts";
-import { QuorumClock } from "./quorum_clock.ts";
-import { type ReplicaListener, tellOfReplicas } from "./replica_entries.ts";
+import { type Proposal, Proposals } from "./write/proposals.ts";
+import { QuorumClock } from "./read/quorum_clock.ts";
+import { type ReplicaListener, tellOfReplicas } from "./integrity/replica_entries.ts";
 
 /** Rule E1. */
 export const TICK_MS = 50;

@@ -5,10 +5,10 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import { decodeCommand } from "../command/command_decoder.ts";
-import { FakeClock } from "../os/fake_clock.ts";
-import { type ConfChangeSingle, encodeConfChange } from "../raft/conf_change.ts";
+import { FakeClock } from "../os/testing/fake_clock.ts";
+import { type ConfChangeSingle, encodeConfChange } from "../raft/membership/conf_change.ts";
 import { productionConfig } from "../raft/config.ts";
-import { decodeConfiguration, encodeConfiguration } from "../raft/configuration.ts";
+import { decodeConfiguration, encodeConfiguration } from "../raft/membership/configuration.ts";
 import type { Message } from "../raft/message.ts";
 import type { ConfState, Entry } from "../raft/types.ts";
 import { EventLoop, TICK_MS } from "./event_loop.ts";
@@ -20,7 +20,7 @@ import {
   settle,
   verdictPayload,
   writePayload,
-} from "./testing.ts";
+} from "./testing/fakes.ts";
 
 const THREE: ConfState = configuration(1, 2, 3);
 

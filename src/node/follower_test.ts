@@ -1,14 +1,20 @@
 /** What a node does that follows: nobody waits for what it applies but who reads there. */
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../base/ids.ts";
-import { FakeClock } from "../os/fake_clock.ts";
-import { encodeConfiguration, votersOnly } from "../raft/configuration.ts";
+import { FakeClock } from "../os/testing/fake_clock.ts";
+import { encodeConfiguration, votersOnly } from "../raft/membership/configuration.ts";
 import { TICK_MS } from "./event_loop.ts";
-import { APPLY_DELAY_MS } from "./apply_delay.ts";
+import { APPLY_DELAY_MS } from "./apply/apply_delay.ts";
 import type { Message } from "../raft/message.ts";
 import type { Node } from "./node.ts";
 import type { PeersPort } from "./ports.ts";
-import { makeTestNode, memoryEntry, MemoryLog, MemoryStateMachine, settle } from "./testing.ts";
+import {
+  makeTestNode,
+  memoryEntry,
+  MemoryLog,
+  MemoryStateMachine,
+  settle,
+} from "./testing/fakes.ts";
 
 interface Parts {
   readonly node: Node;

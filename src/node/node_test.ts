@@ -6,8 +6,8 @@ import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/s
 import { OperatingError } from "../base/errors.ts";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import { PROPOSALS_IN_FLIGHT_BYTES_MAX } from "../base/limits.ts";
-import { FakeClock } from "../os/fake_clock.ts";
-import { encodeConfiguration } from "../raft/configuration.ts";
+import { FakeClock } from "../os/testing/fake_clock.ts";
+import { encodeConfiguration } from "../raft/membership/configuration.ts";
 import { READS_PENDING_MAX } from "../raft/limits.ts";
 import type { Message } from "../raft/message.ts";
 import type { Node } from "./node.ts";
@@ -20,7 +20,7 @@ import {
   settle,
   verdictPayload,
   writePayload,
-} from "./testing.ts";
+} from "./testing/fakes.ts";
 
 const THREE = encodeConfiguration({
   voters: [nodeId(1), nodeId(2), nodeId(3)],

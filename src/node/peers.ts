@@ -10,10 +10,10 @@ import { runInBackground } from "../base/background.ts";
 import { OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId, type Term } from "../base/ids.ts";
 import type { Clock } from "../os/clock.ts";
-import { decodeConfiguration } from "../raft/configuration.ts";
+import { decodeConfiguration } from "../raft/membership/configuration.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { SnapshotMetadata } from "../raft/types.ts";
-import { ReplicaHealth } from "./replica_health.ts";
+import { ReplicaHealth } from "./integrity/replica_health.ts";
 import type { LogMarker, LogPort, PeersPort, StateExport, StateMachinePort } from "./ports.ts";
 
 /** Log that is kept for whoever gets a copy of the state (rule N3). */

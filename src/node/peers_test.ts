@@ -5,13 +5,13 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex, nodeId, term } from "../base/ids.ts";
-import { FakeClock } from "../os/fake_clock.ts";
-import { votersOnly } from "../raft/configuration.ts";
+import { FakeClock } from "../os/testing/fake_clock.ts";
+import { votersOnly } from "../raft/membership/configuration.ts";
 import type { SnapshotMessage } from "../raft/message.ts";
 import { EXPORT_IDLE_MS_MAX, EXPORT_RETRY_MS, HELD_LOG_BYTES_MAX, Peers } from "./peers.ts";
-import { ReplicaHealth } from "./replica_health.ts";
+import { ReplicaHealth } from "./integrity/replica_health.ts";
 import type { StateExport, StateMachinePort } from "./ports.ts";
-import { ALONE, MemoryLog, settle } from "./testing.ts";
+import { ALONE, MemoryLog, settle } from "./testing/fakes.ts";
 
 const [SECOND, THIRD] = [nodeId(2), nodeId(3)];
 const FIRST = logIndex(1);

@@ -6,7 +6,7 @@ import type { ErrorCode } from "../base/errors.ts";
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
 import type { Message } from "../raft/message.ts";
 import type { SnapshotMetadata } from "../raft/types.ts";
-import type { SyncOptions } from "../os/file_system.ts";
+import type { SyncOptions } from "../os/files/file_system.ts";
 import type {
   Answer,
   Backup,
@@ -275,7 +275,7 @@ export interface StateMachinePort {
   }): void;
   /** Runs a read; on `/db/request` it may turn out to be a write. */
   query(request: QueryRequest, options: { readonly unified: boolean }): Promise<QueryOutcome>;
-  /** Runs the statements of an interactive transaction, and undoes them (state_machine/speculator.ts). */
+  /** Runs the statements of an interactive transaction, and undoes them (state_machine/writer/speculator.ts). */
   speculate?(request: {
     readonly payload: Uint8Array;
     readonly format: ResultFormat;

@@ -2,7 +2,7 @@
  * How much memory this process can have: the machine's, or less where its service or container is given less.
  * Past it the kernel ends the process, whatever it was about to do.
  */
-import { readText } from "./deno_plain_file.ts";
+import { readText } from "./files/deno_plain_file.ts";
 
 const GROUPS = "/sys/fs/cgroup";
 /** The only line of version 2, whose path is from the container's own root. */

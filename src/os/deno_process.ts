@@ -1,7 +1,7 @@
 /**
  * Facts about the life of this process and of the machine that runs it.
  */
-import { readText } from "./deno_plain_file.ts";
+import { readText } from "./files/deno_plain_file.ts";
 
 const BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id";
 /** As many hexadecimal digits as a number holds exactly. */

@@ -1,7 +1,7 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { hasListener, NotifySocket } from "../../tests/notify_socket.ts";
+import { hasListener, NotifySocket } from "../../tests/support/fakes/notify_socket.ts";
 import { ServiceManager } from "./deno_service_manager.ts";
-import { FakeClock } from "./fake_clock.ts";
+import { FakeClock } from "./testing/fake_clock.ts";
 
 const ignore = !(await hasListener());
 const WATCHDOG = { WATCHDOG_USEC: "4000000", WATCHDOG_PID: String(Deno.pid) };

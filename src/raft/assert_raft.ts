@@ -5,8 +5,8 @@
  */
 import { assert } from "../base/assert.ts";
 import type { NodeId } from "../base/ids.ts";
-import { assertConfiguration } from "./configuration.ts";
-import type { Progress } from "./progress.ts";
+import { assertConfiguration } from "./membership/configuration.ts";
+import type { Progress } from "./replication/progress.ts";
 import type { Raft } from "./raft.ts";
 import type { RaftState } from "./state.ts";
 import { NOBODY } from "./types.ts";

@@ -41,7 +41,7 @@ export interface RaftConfig {
   readonly batchAppends: boolean;
   /**
    * Whether vote requests leave before the candidate's term, vote and log are durable, as the scenario
-   * files have it. UNSAFE in asynchronous mode: see election.ts.
+   * files have it. UNSAFE in asynchronous mode: see election/election.ts.
    */
   readonly areVoteRequestsImmediate: boolean;
   /** Whether votes tell the commit index, so that it spreads without a leader. */

@@ -8,28 +8,28 @@
  */
 import { assert, assertDefined } from "../base/assert.ts";
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
-import type { ConfChange } from "./conf_change.ts";
+import type { ConfChange } from "./membership/conf_change.ts";
 import { assertConfig, type RaftConfig } from "./config.ts";
-import { campaign } from "./election.ts";
-import { forgetLeader } from "./forget_leader.ts";
-import type { LogStorage } from "./log_storage.ts";
-import { applyConfChange, switchConfiguration } from "./membership.ts";
+import { campaign } from "./election/election.ts";
+import { forgetLeader } from "./election/forget_leader.ts";
+import type { LogStorage } from "./log/log_storage.ts";
+import { applyConfChange, switchConfiguration } from "./membership/membership.ts";
 import type { Message } from "./message.ts";
-import { propose, proposeConfChange, type ProposeOutcome } from "./proposal.ts";
-import { RaftLog } from "./raft_log.ts";
-import { readIndex, type ReadOutcome } from "./read_index.ts";
+import { propose, proposeConfChange, type ProposeOutcome } from "./replication/proposal.ts";
+import { RaftLog } from "./log/raft_log.ts";
+import { readIndex, type ReadOutcome } from "./read/read_index.ts";
 import type { AppendAcknowledgement, Ready, StorageAppend, StorageApply } from "./ready.ts";
 import { ReadyMaker } from "./ready_maker.ts";
-import { entriesFetched, tellCommit } from "./replication.ts";
+import { entriesFetched, tellCommit } from "./replication/replication.ts";
 import { becomeFollower } from "./roles.ts";
-import { reportSnapshot, requestSnapshot, type SnapshotReport } from "./snapshot.ts";
+import { reportSnapshot, requestSnapshot, type SnapshotReport } from "./replication/snapshot.ts";
 import { RaftState } from "./state.ts";
 import { type RaftStatus, statusOf } from "./status.ts";
 import { step, type StepOutcome, stepUnchecked } from "./step.ts";
-import { handleAppendAcknowledgement, handleApplied } from "./storage_answers.ts";
-import { tick } from "./tick.ts";
+import { handleAppendAcknowledgement, handleApplied } from "./log/storage_acks.ts";
+import { tick } from "./election/tick.ts";
 import type { TraceSink } from "./trace.ts";
-import { transferLeadership, type TransferOutcome } from "./transfer.ts";
+import { transferLeadership, type TransferOutcome } from "./election/transfer.ts";
 import {
   type ConfState,
   type HardState,
@@ -38,7 +38,7 @@ import {
   type ReadContext,
   type Role,
 } from "./types.ts";
-import { reportUnreachable } from "./unreachable.ts";
+import { reportUnreachable } from "./replication/unreachable.ts";
 
 /** What a node starts from. */
 export interface RaftOptions {

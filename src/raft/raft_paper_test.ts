@@ -5,7 +5,7 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { nodeId, term } from "../base/ids.ts";
 import type { AppendMessage, Message } from "./message.ts";
-import { at, entry, normal, TestCluster, TestNode } from "./test_cluster.ts";
+import { at, entry, normal, TestCluster, TestNode } from "./testing/test_cluster.ts";
 
 function heartbeat(ofTerm: number, from = 2): Message {
   return {

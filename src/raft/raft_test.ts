@@ -1,8 +1,8 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { nodeId } from "../base/ids.ts";
 import { productionConfig } from "./config.ts";
-import { EMPTY_CONFIGURATION } from "./configuration.ts";
-import { MemoryStorage } from "./memory_storage.ts";
+import { EMPTY_CONFIGURATION } from "./membership/configuration.ts";
+import { MemoryStorage } from "./testing/memory_storage.ts";
 import { Raft } from "./raft.ts";
 import { EMPTY_HARD_STATE, NO_INDEX } from "./types.ts";
 

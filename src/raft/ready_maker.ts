@@ -7,7 +7,7 @@
  */
 import { assert } from "../base/assert.ts";
 import type { AppendAcknowledgement, Ready, StorageAppend } from "./ready.ts";
-import { sendDueAppends } from "./replication.ts";
+import { sendDueAppends } from "./replication/replication.ts";
 import type { RaftState } from "./state.ts";
 import {
   type HardState,

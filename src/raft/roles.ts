@@ -1,5 +1,5 @@
 /**
- * Changes of role (Raft figure 4), except becoming leader, which also appends an entry (election.ts).
+ * Changes of role (Raft figure 4), except becoming leader, which also appends an entry (election/election.ts).
  */
 import { assert } from "../base/assert.ts";
 import { type NodeId, type Term, term as toTerm } from "../base/ids.ts";

@@ -10,10 +10,10 @@
 import { assert } from "../base/assert.ts";
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
 import type { RaftConfig } from "./config.ts";
-import { Members } from "./members.ts";
+import { Members } from "./membership/members.ts";
 import type { AppendResponse, Message, VoteRequest, VoteResponse } from "./message.ts";
-import type { RaftLog } from "./raft_log.ts";
-import { ReadQueue } from "./read_queue.ts";
+import type { RaftLog } from "./log/raft_log.ts";
+import { ReadQueue } from "./read/read_queue.ts";
 import type { TraceSink } from "./trace.ts";
 import { type ConfState, type HardState, NO_INDEX, NOBODY, type Role } from "./types.ts";
 

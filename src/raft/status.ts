@@ -2,7 +2,7 @@
  * The engine's state for operators and tests: a copy, taken when asked.
  */
 import type { LogIndex, NodeId } from "../base/ids.ts";
-import type { ProgressState } from "./progress.ts";
+import type { ProgressState } from "./replication/progress.ts";
 import type { RaftState } from "./state.ts";
 import type { ConfState, HardState, SoftState } from "./types.ts";
 

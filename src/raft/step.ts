@@ -3,19 +3,24 @@
  * then the rule for its kind, each in a file of its own.
  */
 import { unreachable } from "../base/assert.ts";
-import { handleAppend } from "./append.ts";
-import { handleAppendResponse } from "./append_response.ts";
-import { handleHeartbeat, handleHeartbeatResponse } from "./heartbeat.ts";
+import { handleAppend } from "./replication/append.ts";
+import { handleAppendResponse } from "./replication/append_response.ts";
+import { handleHeartbeat, handleHeartbeatResponse } from "./replication/heartbeat.ts";
 import { TERM_LEAD_MAX } from "./limits.ts";
 import type { AppendMessage, HeartbeatMessage, Message, SnapshotMessage } from "./message.ts";
-import { handlePropose } from "./proposal.ts";
-import { handleReadIndexRequest, handleReadIndexResponse } from "./read_index.ts";
+import { handlePropose } from "./replication/proposal.ts";
+import { handleReadIndexRequest, handleReadIndexResponse } from "./read/read_index.ts";
 import { becomeFollower } from "./roles.ts";
-import { handleSnapshot, handleSnapshotRequest } from "./snapshot.ts";
+import { handleSnapshot, handleSnapshotRequest } from "./replication/snapshot.ts";
 import type { RaftState } from "./state.ts";
-import { handleTimeoutNow, handleTransferLeader } from "./transfer.ts";
+import { handleTimeoutNow, handleTransferLeader } from "./election/transfer.ts";
 import { NO_INDEX, NO_TERM, NOBODY } from "./types.ts";
-import { handleVoteRequest, handleVoteResponse, ignoresByLease, rejectVote } from "./vote.ts";
+import {
+  handleVoteRequest,
+  handleVoteResponse,
+  ignoresByLease,
+  rejectVote,
+} from "./election/vote.ts";
 
 /**
  * What became of a message. `peer_not_found`: an answer from somebody who is not a member.

@@ -2,7 +2,7 @@ import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { nodeId, term } from "../base/ids.ts";
 import { FatalError } from "../base/errors.ts";
 import type { AppendMessage, Message } from "./message.ts";
-import { at, entry, normal, TestCluster, TestNode } from "./test_cluster.ts";
+import { at, entry, normal, TestCluster, TestNode } from "./testing/test_cluster.ts";
 
 function append(options: Partial<AppendMessage>): AppendMessage {
   return {

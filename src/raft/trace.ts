@@ -1,9 +1,9 @@
 /**
  * Facts that the engine reports as they happen, for logs, metrics and the scenario files. Nothing is
- * formatted here and nothing is built when no sink is given: call `trace?.({...})`. trace_text.ts words them.
+ * formatted here and nothing is built when no sink is given: call `trace?.({...})`. testing/trace_text.ts words them.
  */
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
-import type { ConfChange } from "./conf_change.ts";
+import type { ConfChange } from "./membership/conf_change.ts";
 import type { Ballot, Message } from "./message.ts";
 import type { ConfState, Role } from "./types.ts";
 

@@ -17,7 +17,7 @@ export const NO_INDEX: LogIndex = logIndex(0);
 /** Before the first election; also "no term" where a field says so. */
 export const NO_TERM: Term = term(0);
 
-/** `normal`: the driver's bytes, or empty for a leader's no-op. `conf_change`: see conf_change.ts. */
+/** `normal`: the driver's bytes, or empty for a leader's no-op. `conf_change`: see membership/conf_change.ts. */
 export type EntryKind = "normal" | "conf_change";
 
 /** What a caller proposes; the leader gives it its place. */

@@ -2,7 +2,7 @@ import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { Backup } from "./backup.ts";
 import { Connection } from "./connection.ts";
 import { SqliteError } from "./errors.ts";
-import { openMemory, TemporaryFolder, testLibrary } from "./testing.ts";
+import { openMemory, TemporaryFolder, testLibrary } from "./testing/fixtures.ts";
 
 /** A hundred rows of about a page each. */
 function fill(db: Connection): void {

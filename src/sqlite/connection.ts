@@ -25,7 +25,7 @@ const PREPARE_PERSISTENT = 0x01;
 
 const OUT = allocate(8);
 const OUT_VIEW = new DataView(OUT.buffer);
-/** Where a result code goes that must not come back as a result (call_source.ts). */
+/** Where a result code goes that must not come back as a result (build/call_source.ts). */
 const CODE = allocate(4);
 const CODE_VIEW = new Int32Array(CODE.buffer);
 const TAIL = allocate(8);

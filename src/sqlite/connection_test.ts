@@ -4,7 +4,7 @@ import { OperatingError } from "../base/errors.ts";
 import { Connection } from "./connection.ts";
 import { SqliteError } from "./errors.ts";
 import { SqlText } from "./sql_text.ts";
-import { openMemory, TemporaryFolder, testLibrary } from "./testing.ts";
+import { openMemory, TemporaryFolder, testLibrary } from "./testing/fixtures.ts";
 
 Deno.test("prepareNext() walks a string of statements by byte offsets", () => {
   using db = openMemory();

@@ -1,8 +1,8 @@
 /** One connection per thread (THREADSAFE=2), all on one WAL file, interrupted from the main thread. */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { Connection, interruptConnection } from "./connection.ts";
-import type { ContendingTask, FromContending } from "./contending_worker.ts";
-import { TemporaryFolder, testLibrary, testLibraryLocation } from "./testing.ts";
+import type { ContendingTask, FromContending } from "./testing/contending_worker.ts";
+import { TemporaryFolder, testLibrary, testLibraryLocation } from "./testing/fixtures.ts";
 
 const WRITER_COUNT = 3;
 const ROW_COUNT = 150;
@@ -15,7 +15,7 @@ Deno.test("Threads with a connection each write one WAL file, interrupted, and l
   const addresses: bigint[] = [];
   const workers: Worker[] = [];
   const runs = Array.from({ length: WRITER_COUNT }, (_, writer) => {
-    const worker = new Worker(new URL("./contending_worker.ts", import.meta.url), {
+    const worker = new Worker(new URL("./testing/contending_worker.ts", import.meta.url), {
       type: "module",
     });
     workers.push(worker);

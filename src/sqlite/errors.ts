@@ -35,7 +35,7 @@ export const ResultCode = {
   CORRUPT_VTAB: 267,
   BUSY_SNAPSHOT: 517,
   CONSTRAINT_FOREIGNKEY: 787,
-  /** What failed says OR ROLLBACK. The pinned build's own (pinned_build.ts). */
+  /** What failed says OR ROLLBACK. The pinned build's own (build/pinned_build.ts). */
   CONSTRAINT_ROLLBACK: 25619,
   IOERR_WRITE: 778,
   IOERR_SHMSIZE: 4874,

@@ -1,7 +1,7 @@
 import { deepStrictEqual, ok, throws } from "node:assert/strict";
 import type { Connection } from "./connection.ts";
 import { classifyError, type ErrorClass, SqliteError } from "./errors.ts";
-import { openMemory } from "./testing.ts";
+import { openMemory } from "./testing/fixtures.ts";
 
 function classOf(db: Connection, sql: string): [number, ErrorClass] {
   let seen: [number, ErrorClass] | undefined;

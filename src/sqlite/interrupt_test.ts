@@ -1,9 +1,9 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { interruptConnection } from "./connection.ts";
 import { CallbackError, SqliteError } from "./errors.ts";
-import type { FromInterruptible } from "./interruptible_worker.ts";
-import { setProgressHandler } from "./progress_handler.ts";
-import { openMemory, testLibrary, testLibraryLocation } from "./testing.ts";
+import type { FromInterruptible } from "./testing/interruptible_worker.ts";
+import { setProgressHandler } from "./hooks/progress_handler.ts";
+import { openMemory, testLibrary, testLibraryLocation } from "./testing/fixtures.ts";
 
 const ENDLESS =
   "WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c) SELECT max(n) FROM c";
@@ -22,7 +22,7 @@ function nextMessage(worker: Worker): Promise<FromInterruptible> {
 
 Deno.test("interruptConnection() ends a statement that runs in a Worker, which then goes on", async () => {
   const library = testLibrary();
-  const worker = new Worker(new URL("./interruptible_worker.ts", import.meta.url), {
+  const worker = new Worker(new URL("./testing/interruptible_worker.ts", import.meta.url), {
     type: "module",
   });
   try {
@@ -46,7 +46,7 @@ Deno.test("interruptConnection() ends a statement that runs in a Worker, which t
 Deno.test("A second copy of the library is refused in a Worker (rule Q10)", async () => {
   const copy = Deno.makeTempFileSync({ suffix: ".so" });
   Deno.copyFileSync(testLibrary().path, copy);
-  const worker = new Worker(new URL("./interruptible_worker.ts", import.meta.url), {
+  const worker = new Worker(new URL("./testing/interruptible_worker.ts", import.meta.url), {
     type: "module",
   });
   try {

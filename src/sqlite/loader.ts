@@ -13,7 +13,7 @@ import { assert } from "../base/assert.ts";
 import { FatalError } from "../base/errors.ts";
 import { Library } from "./library.ts";
 import type { LibraryLocation, LibraryOrigin } from "./library_location.ts";
-import { libraryFileName, recipeHash } from "./pinned_build.ts";
+import { libraryFileName, recipeHash } from "./build/pinned_build.ts";
 
 /** What the search goes by. */
 export interface SearchOptions {

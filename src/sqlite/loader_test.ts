@@ -10,8 +10,8 @@ import { FatalError } from "../base/errors.ts";
 import { Library } from "./library.ts";
 import { openLibrary } from "./library_location.ts";
 import { findLibrary, unpackLibrary } from "./loader.ts";
-import { recipeHash } from "./pinned_build.ts";
-import { TemporaryFolder, testLibrary, testLibraryLocation } from "./testing.ts";
+import { recipeHash } from "./build/pinned_build.ts";
+import { TemporaryFolder, testLibrary, testLibraryLocation } from "./testing/fixtures.ts";
 
 Deno.test("findLibrary() takes a given path, resolved, and nothing else", () => {
   using folder = new TemporaryFolder();

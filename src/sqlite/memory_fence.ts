@@ -1,5 +1,5 @@
 /**
- * Bounds what SQLite may allocate in this thread, and how deep it may go (memory_source.ts). Past the fence it reports NOMEM, or, where
+ * Bounds what SQLite may allocate in this thread, and how deep it may go (build/memory_source.ts). Past the fence it reports NOMEM, or, where
  * it can do with less, nothing. Other libraries than the pinned one have none.
  */
 import { assert } from "../base/assert.ts";

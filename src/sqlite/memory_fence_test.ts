@@ -1,6 +1,6 @@
 import { ok, strictEqual, throws } from "node:assert/strict";
 import { fenceMemory, hasMetFence, shareMemory } from "./memory_fence.ts";
-import { openMemory, testLibrary } from "./testing.ts";
+import { openMemory, testLibrary } from "./testing/fixtures.ts";
 
 const MIB = 1024 * 1024;
 /** Sorts rows of a megabyte each. */

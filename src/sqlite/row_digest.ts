@@ -1,9 +1,9 @@
 /**
- * A digest of rows, 128 bits, taken in C by the pinned library (digest_source.ts): by order, type and
+ * A digest of rows, 128 bits, taken in C by the pinned library (build/digest_source.ts): by order, type and
  * bits of the values. Equal everywhere where bytes have the same order, as on all processors that Dust runs on.
  */
 import { assert } from "../base/assert.ts";
-import { DIGEST_BYTES, DIGEST_STATE_BYTES } from "./digest_source.ts";
+import { DIGEST_BYTES, DIGEST_STATE_BYTES } from "./build/digest_source.ts";
 import { allocate, type Library } from "./library.ts";
 import type { Statement } from "./statement.ts";
 

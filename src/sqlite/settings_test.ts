@@ -10,7 +10,7 @@ import {
   setLimits,
   setSwitches,
 } from "./settings.ts";
-import { openMemory, TemporaryFolder, testLibrary } from "./testing.ts";
+import { openMemory, TemporaryFolder, testLibrary } from "./testing/fixtures.ts";
 
 Deno.test("setLimits() bounds values, SQL, columns, parameters, depth and attached databases", () => {
   using db = openMemory();

@@ -14,7 +14,7 @@ import type { Scratch } from "./scratch.ts";
 import { type BindValue, fromInt64, type ReadValue, toInt64, ValueType } from "./values.ts";
 
 const BYTE = allocate(1);
-/** Where a result code goes that must not come back as a result (call_source.ts). */
+/** Where a result code goes that must not come back as a result (build/call_source.ts). */
 const CODE = allocate(4);
 const CODE_VIEW = new Int32Array(CODE.buffer);
 const SIZE_BYTES_MAX = 2 ** 31 - 1;

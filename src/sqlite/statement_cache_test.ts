@@ -4,7 +4,7 @@ import { CACHED_SQL_LENGTH_MAX, CACHED_STATEMENTS_BYTES_MAX } from "./limits.ts"
 import { readCounter } from "./settings.ts";
 import { StatementStatus } from "./statement.ts";
 import { StatementCache } from "./statement_cache.ts";
-import { openMemory } from "./testing.ts";
+import { openMemory } from "./testing/fixtures.ts";
 
 Deno.test("StatementCache gives the same statement again, without its bindings", () => {
   using db = openMemory();

@@ -1,7 +1,7 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { AssertionError } from "../base/assert.ts";
 import { SqliteError } from "./errors.ts";
-import { openMemory } from "./testing.ts";
+import { openMemory } from "./testing/fixtures.ts";
 import type { BindValue } from "./values.ts";
 import { StatementStatus } from "./statement.ts";
 

@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { Connection } from "./connection.ts";
-import { TemporaryFolder, testLibrary } from "./testing.ts";
+import { TemporaryFolder, testLibrary } from "./testing/fixtures.ts";
 import { checkpoint, setAutomaticCheckpoint } from "./wal.ts";
 
 function openWal(path: string): Connection {

@@ -3,7 +3,7 @@
  */
 import { logIndex, term } from "../base/ids.ts";
 import type { AppliedState } from "../node/ports.ts";
-import type { WriterState } from "./writer_messages.ts";
+import type { WriterState } from "./writer/writer_messages.ts";
 
 /** What a writer says now, with what it has said before and does not repeat. */
 export function movedOn(before: AppliedState, state: WriterState): AppliedState {

@@ -1,6 +1,6 @@
 /**
  * Bounds of this room on one node: they may differ between nodes and builds, as no result depends on
- * them. Those that change what a statement computes are in replicated_limits.ts.
+ * them. Those that change what a statement computes are in determinism/replicated_limits.ts.
  */
 
 /** Prepared statements kept by each connection. */
@@ -198,7 +198,7 @@ export const HOLD_PAUSE_MS = 20;
 
 /**
  * Behind a few small batches in a row the writer waits a moment for the next to be given to it
- * (writer_mailbox.ts), but its event loop has a turn now and then. Large ones go as messages: their cost
+ * (writer/writer_mailbox.ts), but its event loop has a turn now and then. Large ones go as messages: their cost
  * is small beside that of what is in them.
  */
 export const MAILBOX_BATCH_BYTES_MAX = 64 * 1024;
@@ -213,7 +213,7 @@ export const DIGEST_SLICE_BYTES = 4 * 1024 * 1024;
 export const DIGEST_REST_FACTOR = 0.5;
 
 /**
- * A state file is read again (state_scan_worker.ts) in slices of about so many milliseconds, between which it
+ * A state file is read again (integrity/state_scan_worker.ts) in slices of about so many milliseconds, between which it
  * rests, as a multiple of what the slice took: a tenth of a core. So often it is looked whether it is time,
  * in steps of SQLite's: each page is one at least. Of a table that cannot be read in so many attempts, as writers are
  * in the way, the last one takes no rest.

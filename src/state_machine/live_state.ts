@@ -1,10 +1,10 @@
 /**
  * The file that the threads of the state machine work on, and how another one takes its place.
  */
-import type { FolderHold } from "../os/deno_folder_hold.ts";
+import type { FolderHold } from "../os/files/deno_folder_lock.ts";
 import type { Library } from "../sqlite/library.ts";
 import type { LibraryLocation } from "../sqlite/library_location.ts";
-import type { StateRecord } from "./state_record.ts";
+import type { StateRecord } from "./system_tables/state_record.ts";
 
 /** A live file that is ready to be opened by the threads. */
 export interface LiveState {

@@ -1,7 +1,7 @@
 /**
  * The replicated state as the node sees it (node/ports.ts): SQLite behind its writer and reader
- * threads, on the main thread only bookkeeping, messages and short reads (short_reads.ts).
- * Not here: how the live file is found or rebuilt (open_state.ts).
+ * threads, on the main thread only bookkeeping, messages and short reads (reader/short_reads.ts).
+ * Not here: how the live file is found or rebuilt (storage/open_state.ts).
  */
 import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
@@ -31,20 +31,20 @@ import type {
   UsedExtensions,
 } from "../node/ports.ts";
 import type { Clock, Timer } from "../os/clock.ts";
-import { FileReserve } from "../os/deno_file_reserve.ts";
-import { parentPath } from "../os/file_system.ts";
+import { FileReserve } from "../os/deno_workarounds/deno_file_reserve.ts";
+import { parentPath } from "../os/files/file_system.ts";
 import { hasRowDigest } from "../sqlite/row_digest.ts";
 import { appliedState, movedOn } from "./applied_state.ts";
-import { isLarge, packBatch, packLargeEntry } from "./apply_batch.ts";
-import { Backups } from "./backups.ts";
-import { BlockedEntry } from "./blocked_entry.ts";
-import { isCompareEntry } from "./comparisons.ts";
-import { type CopiedState, copyOnThread } from "./copy_thread.ts";
-import type { CopyRequest, CopyTarget } from "./copy_worker.ts";
-import type { CrashRecords } from "./crash_records.ts";
-import { isExtensionsEntry } from "./extensions.ts";
+import { isLarge, packBatch, packLargeEntry } from "./writer/apply_batch.ts";
+import { Backups } from "./backup/backups.ts";
+import { BlockedEntry } from "./runaway/blocked_entry.ts";
+import { isCompareEntry } from "./integrity/comparisons.ts";
+import { type CopiedState, copyOnThread } from "./storage/copy_thread.ts";
+import type { CopyRequest, CopyTarget } from "./storage/copy_worker.ts";
+import type { CrashRecords } from "./runaway/crash_records.ts";
+import { isExtensionsEntry } from "./extensions/extensions.ts";
 import { NO_SPACE_RETRY_MS, ROOM_LOOK_MS, SPILL_POLL_MS } from "./limits.ts";
-import { emptyRamFolder } from "./ram_folders.ts";
+import { emptyRamFolder } from "./storage/ram_folders.ts";
 import {
   adoptFile,
   generationPath,
@@ -52,14 +52,14 @@ import {
   removeOlderGenerations,
   removeUnused,
   requireFile,
-} from "./state_folders.ts";
-import { voidReason } from "./void_reasons.ts";
-import { type AppliedReply, unpackAnswers, type WriterState } from "./writer_messages.ts";
+} from "./storage/state_folders.ts";
+import { voidReason } from "./runaway/abort_reasons.ts";
+import { type AppliedReply, unpackAnswers, type WriterState } from "./writer/writer_messages.ts";
 import type { LiveState } from "./live_state.ts";
-import { DISK_FULL_REASON, type SpeculationRequest } from "./speculator.ts";
-import { Spill } from "./spill.ts";
+import { DISK_FULL_REASON, type SpeculationRequest } from "./writer/speculator.ts";
+import { Spill } from "./storage/spill.ts";
 import { startThreads, type Threads } from "./state_threads.ts";
-import { startWriterWorker } from "./writer_thread.ts";
+import { startWriterWorker } from "./writer/writer_thread.ts";
 
 /** How to run it. */
 export interface StateMachineOptions {

@@ -9,7 +9,7 @@ import { decodeCommand } from "../command/command_decoder.ts";
 import type { QueryRequest } from "../command/request.ts";
 import type { ApplyEntry, QueryOutcome } from "../node/ports.ts";
 import { DenoClock } from "../os/deno_clock.ts";
-import { TemporaryFolder } from "../sqlite/testing.ts";
+import { TemporaryFolder } from "../sqlite/testing/fixtures.ts";
 import { READERS_EXTRA_MAX, SHORT_READ_CHARACTERS_MAX } from "./limits.ts";
 import { StateMachine } from "./state_machine.ts";
 import {
@@ -18,7 +18,7 @@ import {
   type EntrySettings,
   type ShortStatement,
   testState,
-} from "./testing.ts";
+} from "./testing/fixtures.ts";
 
 const ENDLESS =
   "WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n) SELECT max(x) FROM n";

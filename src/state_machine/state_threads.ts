@@ -3,18 +3,18 @@
  * compare and scan it. What comes of them is for the state machine to say.
  */
 import { FatalError } from "../base/errors.ts";
-import type { FileReserve } from "../os/deno_file_reserve.ts";
-import { Comparisons } from "./comparisons.ts";
-import { EntryWatch, NO_ENTRY, Watchdog } from "./entry_watch.ts";
-import { loadExtensionsOf, type SettledExtensions } from "./extensions.ts";
-import { ReadGate } from "./read_gate.ts";
-import { ReaderPool } from "./reader_pool.ts";
-import { ShortReads } from "./short_reads.ts";
+import type { FileReserve } from "../os/deno_workarounds/deno_file_reserve.ts";
+import { Comparisons } from "./integrity/comparisons.ts";
+import { EntryWatch, NO_ENTRY, Watchdog } from "./runaway/watchdog.ts";
+import { loadExtensionsOf, type SettledExtensions } from "./extensions/extensions.ts";
+import { ReadGate } from "./reader/read_gate.ts";
+import { ReaderPool } from "./reader/reader_pool.ts";
+import { ShortReads } from "./reader/short_reads.ts";
 import type { StateMachineOptions } from "./state_machine.ts";
-import { StateScans } from "./state_scans.ts";
-import { WriterMailbox } from "./writer_mailbox.ts";
-import type { WriterState } from "./writer_messages.ts";
-import { WriterThread } from "./writer_thread.ts";
+import { StateScans } from "./integrity/state_scans.ts";
+import { WriterMailbox } from "./writer/writer_mailbox.ts";
+import type { WriterState } from "./writer/writer_messages.ts";
+import { WriterThread } from "./writer/writer_thread.ts";
 
 /** The threads of a live file, started. */
 export interface Threads {

@@ -9,13 +9,13 @@ import type { Socket } from "node:net";
 import * as grpc from "@grpc/grpc-js";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import type { Message } from "../raft/message.ts";
-import { encodeChecked } from "./checked_codec.ts";
+import { encodeChecked } from "./raft_stream/checked_codec.ts";
 import { Packet } from "./generated/dust.ts";
 import { makeHello } from "./handshake.ts";
 import { GRPC_MESSAGE_BYTES_MAX } from "./limits.ts";
-import { channelCredentials } from "./peer_credentials.ts";
-import { OpenSockets } from "./quiet_end.ts";
-import { emptyPacket } from "./outbound_queue.ts";
+import { channelCredentials } from "./tls/peer_credentials.ts";
+import { OpenSockets } from "./grpc/close_without_goaway.ts";
+import { emptyPacket } from "./raft_stream/outbound_queue.ts";
 import {
   identityOf,
   introduce,
@@ -23,7 +23,7 @@ import {
   type TestNode,
   until,
   untilConnected,
-} from "./testing.ts";
+} from "./testing/fixtures.ts";
 
 const PREFACE = new TextEncoder().encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 const TALK = "/dust.v1.Peer/Talk";

@@ -9,11 +9,11 @@ import { isSameIdentity } from "../command/member_table.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
 import type { Message } from "../raft/message.ts";
-import type { StreamEnd, StreamEvents } from "./byte_stream.ts";
+import type { StreamEnd, StreamEvents } from "./grpc/byte_stream.ts";
 import type { Hello, SmallCall } from "./generated/dust.ts";
 import { identityOf, type LaneName, makeHello, refusalOf } from "./handshake.ts";
-import type { InboundStream } from "./inbound_stream.ts";
-import { LaneCalls } from "./lane_calls.ts";
+import type { InboundStream } from "./raft_stream/inbound_stream.ts";
+import { LaneCalls } from "./rpc/stream_calls.ts";
 import {
   BULK_QUEUE_BYTES_MAX,
   BULK_SILENCE_MS_MAX,
@@ -22,13 +22,13 @@ import {
   CONTROL_SILENCE_MS_MAX,
   DUPLICATE_AGAIN_MS,
 } from "./limits.ts";
-import { type DialledStream, OutboundLane } from "./outbound_lane.ts";
-import type { Outgoing } from "./outbound_queue.ts";
-import type { ForwardAnswer, ForwardRequest } from "./peer_calls.ts";
+import { type DialledStream, OutboundLane } from "./raft_stream/outbound_stream.ts";
+import type { Outgoing } from "./raft_stream/outbound_queue.ts";
+import type { ForwardAnswer, ForwardRequest } from "./rpc/peer_calls.ts";
 import type { LocalIdentity, Peer, RemoteIdentity } from "./peer_identity.ts";
 import type { PeerServices } from "./peer_services.ts";
 import type { PeerStatus } from "./peer_status.ts";
-import { type Probe, ProcessEvidence } from "./process_evidence.ts";
+import { type Probe, ProcessEvidence } from "./peer_death_detector.ts";
 
 /** What a link needs of the world. */
 export interface PeerLinkOptions {

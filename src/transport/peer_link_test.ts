@@ -1,16 +1,16 @@
 /** One side of a link, with the other's streams played by the test. */
 import { deepStrictEqual } from "node:assert/strict";
 import { nodeId } from "../base/ids.ts";
-import { FakeClock } from "../os/fake_clock.ts";
-import type { StreamEvents } from "./byte_stream.ts";
-import { decodeChecked, encodeChecked } from "./checked_codec.ts";
+import { FakeClock } from "../os/testing/fake_clock.ts";
+import type { StreamEvents } from "./grpc/byte_stream.ts";
+import { decodeChecked, encodeChecked } from "./raft_stream/checked_codec.ts";
 import { Packet } from "./generated/dust.ts";
 import { makeHello } from "./handshake.ts";
-import { emptyPacket } from "./outbound_queue.ts";
-import { emptyHead } from "./part_writer.ts";
+import { emptyPacket } from "./raft_stream/outbound_queue.ts";
+import { emptyHead } from "./rpc/part_writer.ts";
 import type { PeerServices } from "./peer_services.ts";
 import { PeerLink } from "./peer_link.ts";
-import { identityOf, idOf, recordingServices } from "./testing.ts";
+import { identityOf, idOf, recordingServices } from "./testing/fixtures.ts";
 
 Deno.test("PeerLink answers a question that came before the peer has greeted its lanes, once it has", async () => {
   const dialled: StreamEvents[] = [];

@@ -10,16 +10,16 @@ import { type NodeId, nodeId } from "../base/ids.ts";
 import { isSameIdentity } from "../command/member_table.ts";
 import type { Clock, Timer } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
-import type { FileSystem } from "../os/file_system.ts";
-import { DenoFileSystem } from "../os/deno_file_system.ts";
+import type { FileSystem } from "../os/files/file_system.ts";
+import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import type { ByteStream, Method, StreamEvents } from "./byte_stream.ts";
-import { PeerCalls } from "./call_traffic.ts";
+import type { ByteStream, Method, StreamEvents } from "./grpc/byte_stream.ts";
+import { PeerCalls } from "./rpc/call_traffic.ts";
 import type { Hello } from "./generated/dust.ts";
-import { GrpcChannel, GrpcListener } from "./grpc_endpoint.ts";
+import { GrpcChannel, GrpcListener } from "./grpc/grpc_endpoint.ts";
 import { identityOf, laneOf, makeHello, refusalOf } from "./handshake.ts";
-import { type Admission, InboundStream } from "./inbound_stream.ts";
+import { type Admission, InboundStream } from "./raft_stream/inbound_stream.ts";
 import {
   GUESTS_MAX,
   HANDSHAKE_TIMEOUT_MS,
@@ -27,15 +27,15 @@ import {
   LANE_CALL_BYTES_MAX,
   PING_INTERVAL_MS,
 } from "./limits.ts";
-import type { DialledStream } from "./outbound_lane.ts";
+import type { DialledStream } from "./raft_stream/outbound_stream.ts";
 import type { LocalIdentity, Peer, RemoteIdentity } from "./peer_identity.ts";
-import type { ForwardAnswer, PeerAnswers, PeerRequest } from "./peer_calls.ts";
+import type { ForwardAnswer, PeerAnswers, PeerRequest } from "./rpc/peer_calls.ts";
 import { PeerLink } from "./peer_link.ts";
 import type { PeerServices } from "./peer_services.ts";
 import type { PeerStatus } from "./peer_status.ts";
-import type { PeerTls } from "./peer_tls.ts";
-import { type Probe, probeByTcp } from "./process_evidence.ts";
-import { type SnapshotContent, SnapshotTraffic } from "./snapshot_traffic.ts";
+import type { PeerTls } from "./tls/peer_tls.ts";
+import { type Probe, probeByTcp } from "./peer_death_detector.ts";
+import { type SnapshotContent, SnapshotTraffic } from "./snapshot/snapshot_traffic.ts";
 
 /** What a network is made of. */
 export interface PeerNetworkOptions {

@@ -11,7 +11,7 @@ import {
   type TestNode,
   until,
   untilConnected,
-} from "./testing.ts";
+} from "./testing/fixtures.ts";
 
 function heartbeat(from: number, to: number, commit = 0): Message {
   const envelope = { from: nodeId(from), to: nodeId(to), term: term(1) };

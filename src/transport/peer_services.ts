@@ -6,7 +6,7 @@
  */
 import type { NodeId } from "../base/ids.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
-import type { PeerAnswers, PeerRequest } from "./peer_calls.ts";
+import type { PeerAnswers, PeerRequest } from "./rpc/peer_calls.ts";
 import type { RemoteIdentity } from "./peer_identity.ts";
 
 /** `finished`: the receiver has it, durable. `failed`: the engine has to decide anew. */

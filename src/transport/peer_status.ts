@@ -3,7 +3,7 @@
  * of the process; a peer that left takes its figures with it.
  */
 import type { NodeId } from "../base/ids.ts";
-import type { Outgoing } from "./outbound_queue.ts";
+import type { Outgoing } from "./raft_stream/outbound_queue.ts";
 
 /** One of the two connections to a peer (rule N1). */
 export interface StreamStatus {

@@ -6,8 +6,14 @@ import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import type { Message } from "../raft/message.ts";
-import { startTalkingProcess, type TalkingProcess } from "./talking_process.ts";
-import { identityOf, TestNetworks, type TestNode, until, untilConnected } from "./testing.ts";
+import { startTalkingProcess, type TalkingProcess } from "./testing/talking_process.ts";
+import {
+  identityOf,
+  TestNetworks,
+  type TestNode,
+  until,
+  untilConnected,
+} from "./testing/fixtures.ts";
 
 /** A leader has to be missed well before the shortest election timeout (rule E1). */
 const EVIDENCE_MS_MAX = 700;

@@ -3,7 +3,7 @@
  * again, with its data on a real file system and a fault proxy in front of both of its ports. It tells
  * others the addresses of its proxies.
  */
-import { freePort, mainPath } from "../process.ts";
+import { freePort, mainPath } from "../support/process.ts";
 import { FaultProxy, type LinkOf, type SourceOf } from "./fault_proxy.ts";
 
 const STOP_MS_MAX = 20_000;

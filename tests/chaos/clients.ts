@@ -3,7 +3,7 @@
  * what came of it. An answer that did not come, or that says so, leaves the outcome unknown; 4xx and 5xx
  * with a status of their own mean that nothing happened, and the judge holds the nodes to that.
  */
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 import type { ChaosCluster } from "./chaos_cluster.ts";
 import type { ListStep, ListTransaction } from "./list_checker.ts";
 import type { SeededRandom } from "../raft_chaos/random.ts";

@@ -4,7 +4,7 @@
  * of a stream, as TCP would not either: what a stall holds back comes late, or the connection breaks.
  */
 
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 import { runInBackground } from "../../src/base/background.ts";
 
 /** What happens to the bytes of one direction. */

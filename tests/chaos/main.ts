@@ -5,10 +5,10 @@
  * to look into an anomaly stays in the folder that it names. The seed decides faults and requests, not how
  * long anything takes: a second run with it is alike, not equal.
  */
-import { testLibrary } from "../../src/sqlite/testing.ts";
-import { readCampaignOptions } from "../campaign_options.ts";
+import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
+import { readCampaignOptions } from "../support/campaign_options.ts";
 import { reasonAgainstStrace } from "../crash/tracer.ts";
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 import { ChaosCluster } from "./chaos_cluster.ts";
 import { Client, History, SCHEMA } from "./clients.ts";
 import { judge } from "./judge.ts";

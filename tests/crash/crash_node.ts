@@ -3,8 +3,8 @@
  * stay the same over many starts, returned at once and not when it is ready, if wanted under strace.
  * Who makes a `CrashSite` owns its folders; who starts a node waits for its end.
  */
-import { BenchConnection, encodeRequest } from "../../src/cli/bench_connection.ts";
-import { freePort, mainPath, sleep } from "../process.ts";
+import { BenchConnection, encodeRequest } from "../../src/cli/bench/bench_connection.ts";
+import { freePort, mainPath, sleep } from "../support/process.ts";
 
 /** How the state is kept. */
 export type NodeMode = "ram" | "disk";

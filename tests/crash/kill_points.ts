@@ -18,7 +18,7 @@ import {
   type NodeMode,
   removeCrashSite,
 } from "./crash_node.ts";
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 import { Ledger } from "./ledger.ts";
 import {
   countCalls,

@@ -20,7 +20,7 @@ import {
   removeCrashSite,
 } from "./crash_node.ts";
 import { waitUntil } from "../limits/process_figures.ts";
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 import { Ledger } from "./ledger.ts";
 import { compareTables, forgetRows, makeTables, runWriters, USUAL_MIX } from "./workload.ts";
 

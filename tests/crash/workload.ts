@@ -2,7 +2,7 @@
  * Writers that keep a ledger: each on a keep-alive connection of its own, one operation after the
  * other, until the node is gone or they are told to stop. And the look at the database behind them.
  */
-import { BenchConnection, encodeRequest } from "../../src/cli/bench_connection.ts";
+import { BenchConnection, encodeRequest } from "../../src/cli/bench/bench_connection.ts";
 import { SimEntropy } from "../sim/sim_entropy.ts";
 import { ask, isBrokenConnection } from "./crash_node.ts";
 import {

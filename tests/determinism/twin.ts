@@ -6,13 +6,13 @@
 import { entryChainText } from "../../src/base/entry_chain.ts";
 import { Real } from "../../src/command/value.ts";
 import type { ApplyEntry } from "../../src/node/ports.ts";
-import { TemporaryFolder } from "../../src/sqlite/testing.ts";
+import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import {
   contentOf,
   entry,
   type ShortStatement,
   TestWriter,
-} from "../../src/state_machine/testing.ts";
+} from "../../src/state_machine/testing/fixtures.ts";
 
 /** What a twin prints. */
 export interface TwinReport {

@@ -9,9 +9,9 @@ import { OperatingError } from "../../src/base/errors.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { setSwitches } from "../../src/sqlite/settings.ts";
 import type { Statement } from "../../src/sqlite/statement.ts";
-import { checkDatabase } from "../../src/state_machine/database_check.ts";
-import { freezeArithmetic } from "../../src/state_machine/frozen_functions.ts";
-import { testLibrary } from "../../src/sqlite/testing.ts";
+import { checkDatabase } from "../../src/state_machine/integrity/database_check.ts";
+import { freezeArithmetic } from "../../src/state_machine/determinism/deterministic_functions.ts";
+import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { ValueType } from "../../src/sqlite/values.ts";
 
 /** Hashes by table; the schema is `sqlite_schema`. */

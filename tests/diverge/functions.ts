@@ -1,5 +1,5 @@
 /**
- * How every function that the policy allows or freezes is called (sql_policy.ts). A shape is a list of
+ * How every function that the policy allows or freezes is called (state_machine/sql/sql_policy.ts). A shape is a list of
  * signatures; a letter of a signature is an argument:
  *
  *   n number   i small integer   x anything   t text   b blob   j JSON   p path in JSON

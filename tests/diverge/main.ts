@@ -12,7 +12,7 @@
  *                  --statements (20,000 unless told), --per-cluster N, --per-log N, --verbose, at most --minutes N;
  *                  --meddle changes a row behind a node's back: the run must fail (process_run.ts)
  */
-import { type CampaignOptions, readCampaignOptions } from "../campaign_options.ts";
+import { type CampaignOptions, readCampaignOptions } from "../support/campaign_options.ts";
 import { describeEntry, generateLog } from "./generated_log.ts";
 import type { Counts, Job } from "./job.ts";
 import { MANNERS } from "./manners.ts";

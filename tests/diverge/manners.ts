@@ -3,7 +3,7 @@
  * lie, how they are synced, how large batches are, who waits, what happens between batches, and in
  * what environment the process runs.
  */
-import type { Synchronous } from "../../src/state_machine/writer.ts";
+import type { Synchronous } from "../../src/state_machine/writer/writer.ts";
 
 /** How one of the state machines lives. Probabilities are for each batch. */
 export interface Manner {

@@ -4,12 +4,12 @@
  */
 import { bug, type PlantedBug } from "../sim/planted/planted_bug.ts";
 
-const WRITER = "src/state_machine/writer.ts";
-const BATCHES = "src/state_machine/batch_runner.ts";
-const WRITES = "src/state_machine/client_write.ts";
-const ENTRIES = "src/state_machine/entry_runner.ts";
-const STATEMENTS = "src/state_machine/statement_runner.ts";
-const POLICY = "src/state_machine/sql_policy.ts";
+const WRITER = "src/state_machine/writer/writer.ts";
+const BATCHES = "src/state_machine/writer/batch_runner.ts";
+const WRITES = "src/state_machine/writer/client_write.ts";
+const ENTRIES = "src/state_machine/writer/entry_runner.ts";
+const STATEMENTS = "src/state_machine/writer/statement_runner.ts";
+const POLICY = "src/state_machine/sql/sql_policy.ts";
 
 const CHANCE_AND_TIME: readonly PlantedBug[] = [
   bug("chance_not_seeded", "chance comes from the entry (rule Q4)", {
@@ -18,7 +18,7 @@ const CHANCE_AND_TIME: readonly PlantedBug[] = [
     replace: "        if (seed[0] < 0) this.#random.seed(seed[0], seed[1]);\n",
   }),
   bug("chance_not_frozen", "random() is ours (rule Q4)", {
-    in: "src/state_machine/frozen_functions.ts",
+    in: "src/state_machine/determinism/deterministic_functions.ts",
     find: '  define("random", 0, () => options.random.int64());\n',
     replace: "",
   }),
@@ -76,7 +76,7 @@ const LEAKS: readonly PlantedBug[] = [
     replace: "      session.schemaTouched = false;\n",
   }),
   bug("statistics_survive_rollback", "plans do not follow a replica's past (rule Q5)", {
-    in: "src/state_machine/savepoints.ts",
+    in: "src/state_machine/writer/savepoints.ts",
     find: "    if (this.#session.schemaTouched) this.#session.reloadSchema();\n",
     replace: "",
   }),
@@ -135,17 +135,17 @@ const POLICIES: readonly PlantedBug[] = [
     ],
   },
   bug("snapshot_renumbers_rowids", "a copy is the same state (fault S19)", {
-    in: "src/state_machine/state_file.ts",
+    in: "src/state_machine/storage/state_file.ts",
     find: "  backup.finish();\n",
     replace: '  backup.finish();\n  target.exec("VACUUM");\n',
   }),
   bug("kept_statements_of_the_schema", "results do not depend on what is kept (rule Q5)", {
-    in: "src/state_machine/sql_session.ts",
+    in: "src/state_machine/sql/sql_session.ts",
     find: "    if (!prepared.isKept) return prepared;\n",
     replace: "    if (prepared !== undefined) return prepared;\n",
   }),
   bug("explain_is_not_compiled_anew", "results do not depend on what is kept (rule Q5)", {
-    in: "src/state_machine/sql_session.ts",
+    in: "src/state_machine/sql/sql_session.ts",
     find: "    else if (statement.explain === 0) return prepared;\n",
     replace: "    else return prepared;\n",
   }),

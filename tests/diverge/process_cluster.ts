@@ -3,8 +3,8 @@
  * which is watched all the time: what its nodes say of their replicas, in /status, /metrics and their logs,
  * how often they have compared their states themselves, and whether a process has ended that nobody ended.
  */
-import { get, type Member, TestCluster } from "../cluster.ts";
-import { sleep, type TestNode } from "../process.ts";
+import { get, type Member, TestCluster } from "../support/cluster.ts";
+import { sleep, type TestNode } from "../support/process.ts";
 import type { Chance } from "../sim/chance.ts";
 import { MANNERS } from "./manners.ts";
 

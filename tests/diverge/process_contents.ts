@@ -3,9 +3,9 @@
  * answers at level none of the schema and of every table, values with their types, and hashes of the live
  * files, our own tables and the bits of each value included.
  */
-import { get, type Member } from "../cluster.ts";
-import { liveFile } from "../diverging.ts";
-import { sleep } from "../process.ts";
+import { get, type Member } from "../support/cluster.ts";
+import { liveFile } from "../support/diverging.ts";
+import { sleep } from "../support/process.ts";
 import { type ContentHashes, contentHashes, contentRows } from "./content_hash.ts";
 
 const EQUAL_INDEX_MS_MAX = 60_000;

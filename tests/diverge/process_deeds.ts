@@ -3,8 +3,8 @@
  * all of them in another order, so that none is left out. What is counted has happened, and is not only
  * intended. Behind a deed all members run and are ready.
  */
-import { get, type Member } from "../cluster.ts";
-import { sleep } from "../process.ts";
+import { get, type Member } from "../support/cluster.ts";
+import { sleep } from "../support/process.ts";
 import type { Chance } from "../sim/chance.ts";
 import { appliedIndex } from "./process_contents.ts";
 import type { ProcessCluster } from "./process_cluster.ts";

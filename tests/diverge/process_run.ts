@@ -5,8 +5,8 @@
  * compared here; the nodes compare them themselves all the time, and must never raise an alarm. Not
  * repeatable like the fuzzer of state machines: what is sent is, but not when what happens.
  */
-import { meddle } from "../diverging.ts";
-import { sleep } from "../process.ts";
+import { meddle } from "../support/diverging.ts";
+import { sleep } from "../support/process.ts";
 import { stream } from "../sim/chance.ts";
 import { generateLog } from "./generated_log.ts";
 import { ProcessCluster } from "./process_cluster.ts";

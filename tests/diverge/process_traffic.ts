@@ -4,10 +4,10 @@
  * their order is what the cluster makes of it. What only a log has does not go: an entry's time and its seed, which
  * the leader gives, and infinite values, which JSON has no words for.
  */
-import { findDisallowedPragma } from "../../src/command/pragma_filter.ts";
+import { findDisallowedPragma } from "../../src/command/parsing/pragma_filter.ts";
 import { Real, type Value } from "../../src/command/value.ts";
-import type { Member } from "../cluster.ts";
-import { sleep } from "../process.ts";
+import type { Member } from "../support/cluster.ts";
+import { sleep } from "../support/process.ts";
 import type { Chance } from "../sim/chance.ts";
 import { Draw } from "./draw.ts";
 import type { GeneratedEntry, GeneratedStatement } from "./generated_log.ts";

@@ -6,9 +6,9 @@
 import { entryChainText } from "../../src/base/entry_chain.ts";
 import { logIndex, term } from "../../src/base/ids.ts";
 import type { ApplyEntry, EntryResult } from "../../src/node/ports.ts";
-import { ClockVfs } from "../../src/sqlite/clock_vfs.ts";
+import { ClockVfs } from "../../src/sqlite/hooks/clock_vfs.ts";
 import { cString } from "../../src/sqlite/library.ts";
-import { testLibrary } from "../../src/sqlite/testing.ts";
+import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { contentHashes, contentRows, integrityFaults } from "./content_hash.ts";
 import {
   encodeEntry,

@@ -4,14 +4,14 @@
  */
 import { assert } from "../../src/base/assert.ts";
 import { logIndex, type NodeId, type Term, term } from "../../src/base/ids.ts";
-import { decodeConfChange } from "../../src/raft/conf_change.ts";
+import { decodeConfChange } from "../../src/raft/membership/conf_change.ts";
 import { productionConfig, type RaftConfig } from "../../src/raft/config.ts";
-import { MemoryStorage } from "../../src/raft/memory_storage.ts";
+import { MemoryStorage } from "../../src/raft/testing/memory_storage.ts";
 import type { Message } from "../../src/raft/message.ts";
 import { Raft } from "../../src/raft/raft.ts";
 import type { Ready, StorageAppend } from "../../src/raft/ready.ts";
 import type { ConfState, Entry, HardState, ReadState } from "../../src/raft/types.ts";
-import { configurationText } from "../../src/raft/configuration.ts";
+import { configurationText } from "../../src/raft/membership/configuration.ts";
 
 /** What the node's surroundings do with what comes out of it. */
 export interface NodeSurroundings {

@@ -6,7 +6,7 @@
 import { assert } from "../../src/base/assert.ts";
 import { logIndex, type NodeId, nodeId } from "../../src/base/ids.ts";
 import { assertRaft } from "../../src/raft/assert_raft.ts";
-import { votersOnly } from "../../src/raft/configuration.ts";
+import { votersOnly } from "../../src/raft/membership/configuration.ts";
 import type { Message } from "../../src/raft/message.ts";
 import type { RaftConfig } from "../../src/raft/config.ts";
 import type { Entry, ReadState } from "../../src/raft/types.ts";

@@ -3,7 +3,7 @@
  * distinct states of a small cluster (a million unless told) and prints how many there were. Status 1 and
  * the shortest path when something does not hold.
  */
-import { readCampaignOptions } from "../campaign_options.ts";
+import { readCampaignOptions } from "../support/campaign_options.ts";
 import type { Scope } from "./explored_world.ts";
 import { explore } from "./explorer.ts";
 

@@ -2,10 +2,10 @@
  * A node that was down for many writes comes back while 64 clients go on writing: by the log, or by a snapshot
  * when the log is gone (the default settings keep 10,240 entries).
  */
-import { execute, type Member, type TestCluster } from "../cluster.ts";
+import { execute, type Member, type TestCluster } from "../support/cluster.ts";
 import { appliedIndex } from "./failover.ts";
 import { residentMb, Sampler } from "./process_memory.ts";
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 import { Writers } from "./writers.ts";
 
 const FILLERS = 256;

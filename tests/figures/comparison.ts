@@ -3,9 +3,9 @@
  * much, and what they get while a comparison is under way is set beside what they get otherwise. One is under
  * way from the moment that the leader has applied its entry until it has everybody's digest.
  */
-import { type Member, type TestCluster, values } from "../cluster.ts";
-import { replicaFacts } from "../diverging.ts";
-import { sleep } from "../process.ts";
+import { type Member, type TestCluster, values } from "../support/cluster.ts";
+import { replicaFacts } from "../support/diverging.ts";
+import { sleep } from "../support/process.ts";
 import { appliedIndex } from "./failover.ts";
 import { fill } from "./large.ts";
 import { type Outcome, Writers } from "./writers.ts";

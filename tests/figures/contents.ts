@@ -2,7 +2,7 @@
  * Whether all replicas hold the same, and all that was acknowledged: every row of every table is read from each
  * of them, from its own data, some thousands at a time.
  */
-import { type Member, values } from "../cluster.ts";
+import { type Member, values } from "../support/cluster.ts";
 
 const ROWS_AT_ONCE = 5_000;
 

@@ -4,8 +4,8 @@
  * it is what nodes do now and then, a comparison every 20 seconds, a pass over the log with 20 seconds of rest
  * behind it. Fails when what is wrong gets to another node, or an acknowledged write is missing at the end.
  */
-import { eventually, type Member, type TestCluster, values } from "../cluster.ts";
-import { everywhere } from "../diverging.ts";
+import { eventually, type Member, type TestCluster, values } from "../support/cluster.ts";
+import { everywhere } from "../support/diverging.ts";
 import { assertSameContents } from "./contents.ts";
 import { appliedIndex } from "./failover.ts";
 import {

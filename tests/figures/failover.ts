@@ -2,8 +2,8 @@
  * What clients notice when a node dies, falls silent or stops, while 64 of them write through all nodes.
  * The gap is from the blow to the first acknowledgement of a write that was sent after it.
  */
-import { type Member, type TestCluster } from "../cluster.ts";
-import { sleep } from "../process.ts";
+import { type Member, type TestCluster } from "../support/cluster.ts";
+import { sleep } from "../support/process.ts";
 import { type Outcome, Writers } from "./writers.ts";
 
 const CLIENTS = 64;

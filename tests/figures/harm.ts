@@ -3,10 +3,10 @@
  * process; a page of its file is overwritten, so that SQLite notices or does not; an entry of its log is.
  * A process that ends by itself is started again as the systemd unit does it (scripts/systemd/dust.service).
  */
-import { execute, type Member, type TestCluster, values } from "../cluster.ts";
-import { damageLog, type ScrubFacts, scrubFacts } from "../damaged_log.ts";
-import { damagePage, meddle, QUARANTINED, RENEWED, replicaFacts } from "../diverging.ts";
-import { sleep } from "../process.ts";
+import { execute, type Member, type TestCluster, values } from "../support/cluster.ts";
+import { damageLog, type ScrubFacts, scrubFacts } from "../support/damaged_log.ts";
+import { damagePage, meddle, QUARANTINED, RENEWED, replicaFacts } from "../support/diverging.ts";
+import { sleep } from "../support/process.ts";
 
 /** Kinds of harm that a figure may be asked for. */
 export const HARM_KINDS = ["row", "page", "log"] as const;

@@ -2,7 +2,7 @@
  * A large database on disk: what a snapshot, a restart and a new member take. One node holds it; the second
  * one, which joins, gets the state by a snapshot or by the log, as the defaults have it.
  */
-import { execute, get, type Member, type TestCluster, values } from "../cluster.ts";
+import { execute, get, type Member, type TestCluster, values } from "../support/cluster.ts";
 import { folderMb, residentMb } from "./process_memory.ts";
 
 const ROW_BYTES = 4_000;

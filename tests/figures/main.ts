@@ -2,7 +2,7 @@
  * Figures of a cluster of real processes with default settings: what the loss of a node costs its clients, and
  * what it takes to come back. Not a test: each command prints one line of JSON, times in milliseconds.
  */
-import { execute, TestCluster } from "../cluster.ts";
+import { execute, TestCluster } from "../support/cluster.ts";
 import { catchUp } from "./catch_up.ts";
 import { comparison } from "./comparison.ts";
 import { divergence } from "./divergence.ts";

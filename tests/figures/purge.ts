@@ -2,9 +2,9 @@
  * What many writes leave on disk: the log is purged behind snapshots, so that what a data directory takes up
  * stays bounded while nobody stops writing.
  */
-import { get, type TestCluster } from "../cluster.ts";
+import { get, type TestCluster } from "../support/cluster.ts";
 import { folderMb, Sampler } from "./process_memory.ts";
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 import { Writers } from "./writers.ts";
 
 const CLIENTS = 256;

@@ -2,7 +2,7 @@
  * Clients that write without pause, each one insert after the other, and note when each was acknowledged.
  * A client whose request fails goes on at the next node of its list for a while, as a client library does.
  */
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 
 /** How long a client waits for an answer. */
 const TIMEOUT_MS = 5_000;

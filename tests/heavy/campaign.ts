@@ -5,8 +5,8 @@
  *     deno run -A tests/heavy/campaign.ts --rounds 200 [--seed S] [--nodes 3] [--on-disk]
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { readCampaignOptions } from "../campaign_options.ts";
-import { execute, type Member, TestCluster, untilFacts, values } from "../cluster.ts";
+import { readCampaignOptions } from "../support/campaign_options.ts";
+import { execute, type Member, TestCluster, untilFacts, values } from "../support/cluster.ts";
 import { stream } from "../sim/chance.ts";
 
 const ROWS = 60_000;

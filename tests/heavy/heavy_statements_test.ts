@@ -2,7 +2,7 @@
  * Heavy statements that pass a limit are rolled back. Nothing of that may reach the checkpoint or the writes that follow.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import { TestCluster, values } from "../cluster.ts";
+import { TestCluster, values } from "../support/cluster.ts";
 import { assertAlive, documents, runCampaign, write } from "./campaign.ts";
 
 for (const nodes of [1, 3]) {

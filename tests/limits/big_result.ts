@@ -3,10 +3,10 @@
  * running already, at any size (the regular test takes a small one, main.ts the full one).
  */
 import { execute } from "./client.ts";
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 import { MIB, readFigures, resetPeak } from "./process_figures.ts";
 import { RawClient } from "./raw_client.ts";
-import type { TestNode } from "../process.ts";
+import type { TestNode } from "../support/process.ts";
 
 /** What a streamed result took. */
 export interface StreamFigures {

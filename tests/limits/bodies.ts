@@ -5,7 +5,7 @@
 import { post, type TextAnswer } from "./client.ts";
 import { readFigures, resetPeak } from "./process_figures.ts";
 import { type TickerFigures, underTicker } from "./ticker.ts";
-import type { TestNode } from "../process.ts";
+import type { TestNode } from "../support/process.ts";
 
 /** One body, and how it is to be answered. */
 export interface BodyCase {

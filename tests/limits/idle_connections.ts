@@ -4,7 +4,7 @@
 import { RawClient } from "./raw_client.ts";
 import { openFilesMax, readFigures } from "./process_figures.ts";
 import { type TickerFigures, underTicker } from "./ticker.ts";
-import type { TestNode } from "../process.ts";
+import type { TestNode } from "../support/process.ts";
 
 /** What they cost. */
 export interface ConnectionFigures {

@@ -6,9 +6,9 @@ import { bodyCases, ENDLESS_CASES, sendBody } from "./bodies.ts";
 import { LEFTOVER_BYTES_MAX, stopReading, streamRows } from "./big_result.ts";
 import { ENDLESS, execute, post } from "./client.ts";
 import { connectionsProblem, holdConnections } from "./idle_connections.ts";
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 import { MIB, readFigures } from "./process_figures.ts";
-import { startNode } from "../process.ts";
+import { startNode } from "../support/process.ts";
 
 const ROWS = 10_000_000;
 const BODY_BYTES = 100_000_000;

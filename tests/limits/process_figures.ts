@@ -2,7 +2,7 @@
  * What the kernel says about a process, from /proc: memory, processor time, open files. Limits are
  * judged by these figures and never by what the process says of itself.
  */
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 
 /** One look at a process. */
 export interface ProcessFigures {

@@ -5,10 +5,10 @@
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { LogDamageError, type LogDamageKind } from "../../src/log/damage.ts";
-import { ByteView } from "../../src/log/byte_view.ts";
-import { readFrame } from "../../src/log/frame.ts";
-import { FrameWriter, planFrames } from "../../src/log/frame_writer.ts";
-import { decodeRecords, type LogRecord } from "../../src/log/record.ts";
+import { ByteView } from "../../src/log/format/byte_view.ts";
+import { readFrame } from "../../src/log/format/frame.ts";
+import { FrameWriter, planFrames } from "../../src/log/format/frame_writer.ts";
+import { decodeRecords, type LogRecord } from "../../src/log/format/record.ts";
 import { SegmentedLog } from "../../src/log/segmented_log.ts";
 import { logIndex, nodeId, term } from "../../src/base/ids.ts";
 import { SimFileSystem } from "../sim/sim_file_system.ts";

@@ -1,8 +1,8 @@
 /**
  * The log against the model, without crashes, on both file systems; many seeds, small segments.
  */
-import { DenoFileSystem } from "../../src/os/deno_file_system.ts";
-import type { FileSystem } from "../../src/os/file_system.ts";
+import { DenoFileSystem } from "../../src/os/files/deno_file_system.ts";
+import type { FileSystem } from "../../src/os/files/file_system.ts";
 import { SimFileSystem } from "../sim/sim_file_system.ts";
 import {
   applyStep,

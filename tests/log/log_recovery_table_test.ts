@@ -1,11 +1,11 @@
 /**
- * The decision table of src/log/recovery.ts, cell by cell. One log: a first group of frames, synced, and
+ * The decision table of src/log/crash_recovery.ts, cell by cell. One log: a first group of frames, synced, and
  * a last group, not synced. The disk may have any subset of the last group's sectors.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../../src/base/ids.ts";
 import { LogDamageError } from "../../src/log/damage.ts";
-import { frameStart } from "../../src/log/frame.ts";
+import { frameStart } from "../../src/log/format/frame.ts";
 import { SegmentedLog } from "../../src/log/segmented_log.ts";
 import type { HardState, LogEntry } from "../../src/node/ports.ts";
 import { SimEntropy } from "../sim/sim_entropy.ts";

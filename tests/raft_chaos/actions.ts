@@ -4,8 +4,8 @@
  */
 import { assert } from "../../src/base/assert.ts";
 import { nodeId } from "../../src/base/ids.ts";
-import type { ConfChange, ConfChangeSingle } from "../../src/raft/conf_change.ts";
-import { allMembers, configurationText, isJoint } from "../../src/raft/configuration.ts";
+import type { ConfChange, ConfChangeSingle } from "../../src/raft/membership/conf_change.ts";
+import { allMembers, configurationText, isJoint } from "../../src/raft/membership/configuration.ts";
 import type { ChaosNode, World } from "./world.ts";
 
 type Action = (world: World, node: ChaosNode) => void;

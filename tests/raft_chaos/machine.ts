@@ -4,8 +4,8 @@
  */
 import { assert, assertDefined } from "../../src/base/assert.ts";
 import { type LogIndex, logIndex } from "../../src/base/ids.ts";
-import { EMPTY_CONFIGURATION } from "../../src/raft/configuration.ts";
-import { MemoryStorage } from "../../src/raft/memory_storage.ts";
+import { EMPTY_CONFIGURATION } from "../../src/raft/membership/configuration.ts";
+import { MemoryStorage } from "../../src/raft/testing/memory_storage.ts";
 import type { StorageAppend } from "../../src/raft/ready.ts";
 import type { ConfState, Entry, HardState, SnapshotMetadata } from "../../src/raft/types.ts";
 

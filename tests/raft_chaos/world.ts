@@ -6,9 +6,9 @@
 import { assert } from "../../src/base/assert.ts";
 import { logIndex, type NodeId, nodeId, term } from "../../src/base/ids.ts";
 import { assertRaft } from "../../src/raft/assert_raft.ts";
-import { decodeConfChange } from "../../src/raft/conf_change.ts";
+import { decodeConfChange } from "../../src/raft/membership/conf_change.ts";
 import { productionConfig, type RaftConfig } from "../../src/raft/config.ts";
-import { ascending, EMPTY_CONFIGURATION } from "../../src/raft/configuration.ts";
+import { ascending, EMPTY_CONFIGURATION } from "../../src/raft/membership/configuration.ts";
 import type { Message } from "../../src/raft/message.ts";
 import { Raft } from "../../src/raft/raft.ts";
 import type { StorageAppend, StorageApply } from "../../src/raft/ready.ts";

@@ -4,7 +4,7 @@
  */
 import { nodeId } from "../../src/base/ids.ts";
 import type { RaftConfig } from "../../src/raft/config.ts";
-import { ascending, EMPTY_CONFIGURATION } from "../../src/raft/configuration.ts";
+import { ascending, EMPTY_CONFIGURATION } from "../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../src/raft/types.ts";
 import type { Environment, NodeOptions } from "./environment.ts";
 import { OutputError } from "./ready_handling.ts";

@@ -3,15 +3,15 @@
  * (the files' README, section 11). One configuration for each file.
  */
 import { logIndex } from "../../src/base/ids.ts";
-import { configurationText } from "../../src/raft/configuration.ts";
+import { configurationText } from "../../src/raft/membership/configuration.ts";
 import {
   type ChangeOutcome,
   changeSimply,
   enterJoint,
   leaveJoint,
-} from "../../src/raft/configuration_changer.ts";
-import { Members } from "../../src/raft/members.ts";
-import { progressText } from "../../src/raft/progress.ts";
+} from "../../src/raft/membership/configuration_changer.ts";
+import { Members } from "../../src/raft/membership/members.ts";
+import { progressText } from "../../src/raft/replication/progress.ts";
 import { parseChanges } from "./conf_change_input.ts";
 import { OutputError } from "./ready_handling.ts";
 import { type Case, parseBoolean, ScriptError, valueOf } from "./script.ts";

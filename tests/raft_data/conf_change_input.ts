@@ -7,7 +7,7 @@ import type {
   ConfChangeSingle,
   ConfChangeTransition,
   ConfChangeType,
-} from "../../src/raft/conf_change.ts";
+} from "../../src/raft/membership/conf_change.ts";
 import { OutputError } from "./ready_handling.ts";
 import { type Argument, parseBoolean, parseNumber, ScriptError } from "./script.ts";
 

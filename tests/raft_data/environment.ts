@@ -4,12 +4,12 @@
  */
 import { logIndex, type NodeId, nodeId, term } from "../../src/base/ids.ts";
 import type { RaftConfig } from "../../src/raft/config.ts";
-import { EMPTY_CONFIGURATION } from "../../src/raft/configuration.ts";
-import { MemoryStorage } from "../../src/raft/memory_storage.ts";
+import { EMPTY_CONFIGURATION } from "../../src/raft/membership/configuration.ts";
+import { MemoryStorage } from "../../src/raft/testing/memory_storage.ts";
 import type { Message } from "../../src/raft/message.ts";
 import { Raft } from "../../src/raft/raft.ts";
 import type { AppendAcknowledgement, StorageAppend, StorageApply } from "../../src/raft/ready.ts";
-import { traceLine } from "../../src/raft/trace_text.ts";
+import { traceLine } from "../../src/raft/testing/trace_text.ts";
 import {
   type ConfState,
   EMPTY_HARD_STATE,

@@ -3,8 +3,8 @@
  * README, sections 3 and 4).
  */
 import { logIndex, nodeId } from "../../src/base/ids.ts";
-import type { ProposeOutcome } from "../../src/raft/proposal.ts";
-import { progressText } from "../../src/raft/progress.ts";
+import type { ProposeOutcome } from "../../src/raft/replication/proposal.ts";
+import { progressText } from "../../src/raft/replication/progress.ts";
 import { addNodes, ELECTION_TICKS } from "./add_nodes.ts";
 import { parseConfChange } from "./conf_change_input.ts";
 import {

@@ -3,8 +3,13 @@
  * 10). Every case stands for itself.
  */
 import { type NodeId, nodeId } from "../../src/base/ids.ts";
-import { ascending } from "../../src/raft/configuration.ts";
-import { EVERYTHING, jointIndex, jointVote, type JointVoters } from "../../src/raft/quorum.ts";
+import { ascending } from "../../src/raft/membership/configuration.ts";
+import {
+  EVERYTHING,
+  jointIndex,
+  jointVote,
+  type JointVoters,
+} from "../../src/raft/membership/quorum.ts";
 import { type Case, parseNumber, ScriptError, valuesOf } from "./script.ts";
 
 const RESULT_NAMES = { won: "VoteWon", lost: "VoteLost", pending: "VotePending" } as const;

@@ -2,7 +2,7 @@
  * Carries out Readys, storage work and deliveries in interaction files, and prints them (the files'
  * README, section 5).
  */
-import { decodeConfChange } from "../../src/raft/conf_change.ts";
+import { decodeConfChange } from "../../src/raft/membership/conf_change.ts";
 import type { Ready, StorageAppend } from "../../src/raft/ready.ts";
 import type { Entry } from "../../src/raft/types.ts";
 import {

@@ -2,9 +2,9 @@
  * How scenario files write entries, messages, Readys and states (their README, section 6). Ids are hex
  * in messages, decimal elsewhere.
  */
-import { decodeConfChange } from "../../src/raft/conf_change.ts";
+import { decodeConfChange } from "../../src/raft/membership/conf_change.ts";
 import type { Message } from "../../src/raft/message.ts";
-import { messageTypeName } from "../../src/raft/trace_text.ts";
+import { messageTypeName } from "../../src/raft/testing/trace_text.ts";
 import type {
   ConfState,
   Entry,

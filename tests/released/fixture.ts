@@ -3,9 +3,9 @@
  * left (archive.ts), and NAME.json, a `Fixture` with the responses of that release.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { ChangeReceiver, type ReceivedEntry } from "../change_receiver.ts";
-import { eventually, STEADY_LEADER } from "../cluster.ts";
-import { freePort, startNode, type TestNode, waitUntilReady } from "../process.ts";
+import { ChangeReceiver, type ReceivedEntry } from "../support/fakes/change_receiver.ts";
+import { eventually, STEADY_LEADER } from "../support/cluster.ts";
+import { freePort, startNode, type TestNode, waitUntilReady } from "../support/process.ts";
 import { nodePaths, unpack } from "./archive.ts";
 
 /** Covers replaying the log and an election on a busy machine. */

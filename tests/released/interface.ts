@@ -2,7 +2,7 @@
  * Records the interface of a release, the content of RELEASE/interface.json.
  */
 import { ok, strictEqual } from "node:assert/strict";
-import { sleep } from "../process.ts";
+import { sleep } from "../support/process.ts";
 import {
   listCommands,
   listDotCommands,

@@ -4,7 +4,7 @@
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { fileURLToPath } from "node:url";
-import type { Outcome } from "../process.ts";
+import type { Outcome } from "../support/process.ts";
 
 const RUN_MS_MAX = 60_000;
 

@@ -3,9 +3,9 @@
  * /status, /nodes and /debug/vars.
  */
 import { ok, strictEqual } from "node:assert/strict";
-import { ChangeReceiver } from "../change_receiver.ts";
-import { STEADY_LEADER, TestCluster } from "../cluster.ts";
-import type { TestNode } from "../process.ts";
+import { ChangeReceiver } from "../support/fakes/change_receiver.ts";
+import { STEADY_LEADER, TestCluster } from "../support/cluster.ts";
+import type { TestNode } from "../support/process.ts";
 import { post, READY_MS_MAX, temporaryRoot } from "./fixture.ts";
 
 export type Role = "single" | "leader" | "follower";

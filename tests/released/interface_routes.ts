@@ -2,7 +2,7 @@
  * One request for each route and method of the HTTP API. Routes cannot be listed from outside, so a
  * release is recorded with these requests and the statuses that it returned.
  */
-import type { TestNode } from "../process.ts";
+import type { TestNode } from "../support/process.ts";
 
 export interface RouteProbe {
   /** Method and target, such as `GET /status`. */

@@ -4,8 +4,8 @@
  */
 import { deepStrictEqual, notStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { dirname } from "node:path";
-import { untilFacts } from "../cluster.ts";
-import { mainPath, type TestNode } from "../process.ts";
+import { untilFacts } from "../support/cluster.ts";
+import { mainPath, type TestNode } from "../support/process.ts";
 import type { ReleasedInterface } from "./interface.ts";
 import { listDotCommands, listTasks, listVariables, parseFlags } from "./interface_commands.ts";
 import { listNames, type Names, visitRoles } from "./interface_names.ts";

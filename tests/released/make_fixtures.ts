@@ -9,9 +9,9 @@
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { ChangeReceiver } from "../change_receiver.ts";
-import { eventually, STEADY_LEADER } from "../cluster.ts";
-import { freePort, startNode, type TestNode } from "../process.ts";
+import { ChangeReceiver } from "../support/fakes/change_receiver.ts";
+import { eventually, STEADY_LEADER } from "../support/cluster.ts";
+import { freePort, startNode, type TestNode } from "../support/process.ts";
 import { nodePaths, pack } from "./archive.ts";
 import {
   type Call,

@@ -3,7 +3,7 @@
  * entry whose replay could differ in a later build. Each step checks that it had the intended outcome.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import type { TestNode } from "../process.ts";
+import type { TestNode } from "../support/process.ts";
 import { type Call, type Fixture, post, readContents, type Reply } from "./fixture.ts";
 
 const SCHEMA = [

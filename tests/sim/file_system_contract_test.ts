@@ -1,11 +1,11 @@
 /**
  * What every FileSystem must do, run against the machine's and the simulated one. What differs by
  * nature (power cuts, injected errors) is in sim_file_system_test.ts, what only the real one can show
- * (locks between handles, errors of the system) in src/os/deno_file_system_test.ts.
+ * (locks between handles, errors of the system) in src/os/files/deno_file_system_test.ts.
  */
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
-import { DenoFileSystem } from "../../src/os/deno_file_system.ts";
-import { type FileSystem, joinPath, parentPath } from "../../src/os/file_system.ts";
+import { DenoFileSystem } from "../../src/os/files/deno_file_system.ts";
+import { type FileSystem, joinPath, parentPath } from "../../src/os/files/file_system.ts";
 import { SimFileSystem } from "./sim_file_system.ts";
 
 const GIB = 1024 ** 3;

@@ -5,7 +5,7 @@
  */
 import { runInBackground } from "../../src/base/background.ts";
 import type { NodeId } from "../../src/base/ids.ts";
-import { allMembers, isJoint } from "../../src/raft/configuration.ts";
+import { allMembers, isJoint } from "../../src/raft/membership/configuration.ts";
 import type { Clients } from "./clients.ts";
 import { isQuorum } from "./history.ts";
 import { DISK_BYTES } from "./machine.ts";

@@ -3,7 +3,7 @@
  * is committed at each index, what applying it gives, where each write stands. Whoever contradicts what
  * is known already is wrong; the first contradiction is kept.
  */
-import { decodeConfiguration } from "../../src/raft/configuration.ts";
+import { decodeConfiguration } from "../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../src/raft/types.ts";
 import { FLAG, OFFSET } from "../../src/command/command_format.ts";
 import type { ApplyEntry } from "../../src/node/ports.ts";

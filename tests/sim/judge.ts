@@ -8,7 +8,7 @@
 import { type LogIndex, logIndex, type NodeId } from "../../src/base/ids.ts";
 import type { HardState, LogEntry, LogPort } from "../../src/node/ports.ts";
 import { assertRaft } from "../../src/raft/assert_raft.ts";
-import { configurationText, isJoint } from "../../src/raft/configuration.ts";
+import { configurationText, isJoint } from "../../src/raft/membership/configuration.ts";
 import type { Message } from "../../src/raft/message.ts";
 import type { Raft } from "../../src/raft/raft.ts";
 import type { ConfState } from "../../src/raft/types.ts";

@@ -6,7 +6,7 @@ import type { NodeId } from "../../src/base/ids.ts";
 import { logIndex, term } from "../../src/base/ids.ts";
 import { parseEntryChain, startEntryChain } from "../../src/base/entry_chain.ts";
 import { SegmentedLog } from "../../src/log/segmented_log.ts";
-import { encodeConfiguration } from "../../src/raft/configuration.ts";
+import { encodeConfiguration } from "../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../src/raft/types.ts";
 import { DurableFacts } from "./durable_facts.ts";
 import { appliedOf, type ModelState } from "./model_state.ts";
@@ -14,7 +14,7 @@ import type { SimFileSystem } from "./sim_file_system.ts";
 import type { SimProcess } from "./sim_process.ts";
 import { writeWhole } from "./state_host.ts";
 import { drainMicrotasks } from "./traps.ts";
-import { joinPath } from "../../src/os/file_system.ts";
+import { joinPath } from "../../src/os/files/file_system.ts";
 
 /** Where things are on every simulated disk. */
 export const LOG_DIRECTORY = "/data/log";

@@ -5,7 +5,7 @@
  * `--diverge` lets states become other ones, `--short` leaves out all but the first storm of each run, as the regular tests do;
  * `--every N` prints the sum after every N seeds, `--failures N` goes on until N seeds have failed.
  */
-import { readCampaignOptions } from "../campaign_options.ts";
+import { readCampaignOptions } from "../support/campaign_options.ts";
 import { campaign } from "./campaign.ts";
 
 function print(text: string): void {

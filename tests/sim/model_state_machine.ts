@@ -15,7 +15,7 @@ import type {
   StateDigest,
   StateMachineStats,
 } from "../../src/node/ports.ts";
-import { type File, joinPath } from "../../src/os/file_system.ts";
+import { type File, joinPath } from "../../src/os/files/file_system.ts";
 import {
   appliedOf,
   applyEntry,
@@ -91,7 +91,7 @@ export class ModelStateMachine implements SimStateMachine {
     file.writeSync(bytes.subarray(0, fileEnd), 0);
     await file.syncData();
     const machine = new ModelStateMachine({ host, state, generation, generations, file, fileEnd });
-    // As open_state.ts: what memory has and the durable copy is ahead of is of no use.
+    // As state_machine/storage/open_state.ts: what memory has and the durable copy is ahead of is of no use.
     if (kept !== undefined && kept.index >= state.index) machine.#state = kept;
     return machine;
   }

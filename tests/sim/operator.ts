@@ -4,8 +4,8 @@
  * configuration can do without what is lost.
  */
 import type { NodeId } from "../../src/base/ids.ts";
-import type { ConfChange, ConfChangeSingle } from "../../src/raft/conf_change.ts";
-import { allMembers, isJoint } from "../../src/raft/configuration.ts";
+import type { ConfChange, ConfChangeSingle } from "../../src/raft/membership/conf_change.ts";
+import { allMembers, isJoint } from "../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../src/raft/types.ts";
 import type { Chance } from "./chance.ts";
 import type { Machine } from "./machine.ts";

@@ -5,7 +5,7 @@
  */
 import { runInBackground } from "../../src/base/background.ts";
 import { OperatingError } from "../../src/base/errors.ts";
-import { attachRetryName } from "../../src/command/retry.ts";
+import { attachRetryName } from "../../src/command/deduplication.ts";
 import type { Chance } from "./chance.ts";
 import type { SimProcess } from "./sim_process.ts";
 import { faultOfAnswer } from "./sql_commands.ts";

@@ -6,7 +6,7 @@
  */
 import { runInBackground } from "../../src/base/background.ts";
 import type { NodeId } from "../../src/base/ids.ts";
-import { allMembers } from "../../src/raft/configuration.ts";
+import { allMembers } from "../../src/raft/membership/configuration.ts";
 import type { Clients } from "./clients.ts";
 import { type Advance, commits } from "./healing.ts";
 import { isQuorum } from "./history.ts";

@@ -2,7 +2,7 @@
  * One run: a seed, from the first start of the first machine to the last member in the calm. The same seed
  * gives the same trace, event by event.
  */
-import { testLibrary } from "../../src/sqlite/testing.ts";
+import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { Clients } from "./clients.ts";
 import { addCounters, type Counters, noCounters } from "./counters.ts";
 import { heal } from "./healing.ts";

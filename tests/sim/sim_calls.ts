@@ -1,12 +1,12 @@
 /**
- * Calls between the nodes of a run (transport/peer_calls.ts), for writes that one passes on to another (rule X1). One is
+ * Calls between the nodes of a run (transport/rpc/peer_calls.ts), for writes that one passes on to another (rule X1). One is
  * lost with either process, or with the question or the answer; then its outcome is unknown.
  */
 import { notLeader, OperatingError } from "../../src/base/errors.ts";
 import type { NodeId } from "../../src/base/ids.ts";
 import type { Answer } from "../../src/command/request.ts";
 import { Database } from "../../src/node/database.ts";
-import { type ForwardedWork, Forwarding } from "../../src/node/forwarding.ts";
+import { type ForwardedWork, Forwarding } from "../../src/node/forwarding/forwarding.ts";
 import type { Node } from "../../src/node/node.ts";
 import type { StateMachinePort } from "../../src/node/ports.ts";
 import type { Chance } from "./chance.ts";

@@ -16,7 +16,7 @@ import {
   type FileSystem,
   parentPath,
   pathsDownTo,
-} from "../../src/os/file_system.ts";
+} from "../../src/os/files/file_system.ts";
 import { SimInode } from "./sim_inode.ts";
 
 /** A change, told to the hook before it happens. Reads are not told: a crash there is a crash before the next change. */

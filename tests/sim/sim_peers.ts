@@ -5,7 +5,10 @@
 import { type LogIndex, logIndex, type NodeId } from "../../src/base/ids.ts";
 import type { StateWish } from "../../src/node/peers.ts";
 import type { LogMarker, PeersPort } from "../../src/node/ports.ts";
-import { decodeConfiguration, encodeConfiguration } from "../../src/raft/configuration.ts";
+import {
+  decodeConfiguration,
+  encodeConfiguration,
+} from "../../src/raft/membership/configuration.ts";
 import type { Message } from "../../src/raft/message.ts";
 import type { SnapshotMetadata } from "../../src/raft/types.ts";
 import { assert } from "../../src/base/assert.ts";

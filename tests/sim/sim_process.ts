@@ -9,14 +9,14 @@ import { FatalError, OperatingError } from "../../src/base/errors.ts";
 import { runInBackground } from "../../src/base/background.ts";
 import { SegmentedLog } from "../../src/log/segmented_log.ts";
 import { Node } from "../../src/node/node.ts";
-import { assertOwnHistory, isOwnHistory } from "../../src/node/recovery.ts";
+import { assertOwnHistory, isOwnHistory } from "../../src/node/log/history_check.ts";
 import { productionConfig } from "../../src/raft/config.ts";
 import type { Message } from "../../src/raft/message.ts";
 import { NOBODY } from "../../src/raft/types.ts";
 import type { Chance } from "./chance.ts";
 import { Judge, type Witness } from "./judge.ts";
-import { HealthFile } from "../../src/node/health_file.ts";
-import { ReplicaHealth } from "../../src/node/replica_health.ts";
+import { HealthFile } from "../../src/node/integrity/health_file.ts";
+import { ReplicaHealth } from "../../src/node/integrity/replica_health.ts";
 import { SimReplicas } from "./sim_replicas.ts";
 import { HEALTH_DIRECTORY, LOG_DIRECTORY, type Machine, STATE_DIRECTORY } from "./machine.ts";
 import { appliedOf, type ModelState } from "./model_state.ts";
@@ -199,7 +199,7 @@ export class SimProcess {
     };
   }
 
-  /** As production opens a data directory (cli/data_directory.ts), with the model behind it. */
+  /** As production opens a data directory (server/data_directory/data_directory.ts), with the model behind it. */
   async #open(): Promise<void> {
     const { machine } = this;
     const { judge } = this;

@@ -1,17 +1,17 @@
 /**
  * Comparing and renewing states in the simulation (rules V1, V2): production's parts, composed as in
- * cli/replicas.ts, with calls to other nodes that take time, get lost, and end with the process. A state
+ * server/services/replica_integrity.ts, with calls to other nodes that take time, get lost, and end with the process. A state
  * diverges when its taint changes: no entry depends on that, and only a digest of the whole state shows it.
  */
 import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex, NodeId } from "../../src/base/ids.ts";
-import type { HealthFile } from "../../src/node/health_file.ts";
+import type { HealthFile } from "../../src/node/integrity/health_file.ts";
 import type { Node } from "../../src/node/node.ts";
 import type { LogPort } from "../../src/node/ports.ts";
-import { Quarantine } from "../../src/node/quarantine.ts";
-import type { ReplicaHealth } from "../../src/node/replica_health.ts";
-import { ReplicaWatch } from "../../src/node/replica_watch.ts";
-import { allMembers } from "../../src/raft/configuration.ts";
+import { Quarantine } from "../../src/node/integrity/quarantine.ts";
+import type { ReplicaHealth } from "../../src/node/integrity/replica_health.ts";
+import { ReplicaWatch } from "../../src/node/integrity/replica_watch.ts";
+import { allMembers } from "../../src/raft/membership/configuration.ts";
 import { callProcess } from "./process_call.ts";
 import type { SimPeers } from "./sim_peers.ts";
 import type { SimProcess } from "./sim_process.ts";

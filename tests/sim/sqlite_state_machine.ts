@@ -21,15 +21,15 @@ import type {
 import { Connection } from "../../src/sqlite/connection.ts";
 import { setSwitches } from "../../src/sqlite/settings.ts";
 import { hasRowDigest } from "../../src/sqlite/row_digest.ts";
-import { testLibrary } from "../../src/sqlite/testing.ts";
-import { ApplyBatch, packBatch } from "../../src/state_machine/apply_batch.ts";
-import { SOFT_LIMIT_STEPS_DEFAULT } from "../../src/state_machine/replicated_limits.ts";
-import { isCompareEntry } from "../../src/state_machine/comparisons.ts";
-import { digestState } from "../../src/state_machine/state_digest.ts";
-import { copyState } from "../../src/state_machine/state_file.ts";
-import { createState } from "../../src/state_machine/state_record.ts";
-import { contentOf } from "../../src/state_machine/testing.ts";
-import { Writer } from "../../src/state_machine/writer.ts";
+import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
+import { ApplyBatch, packBatch } from "../../src/state_machine/writer/apply_batch.ts";
+import { SOFT_LIMIT_STEPS_DEFAULT } from "../../src/state_machine/determinism/replicated_limits.ts";
+import { isCompareEntry } from "../../src/state_machine/integrity/comparisons.ts";
+import { digestState } from "../../src/state_machine/integrity/state_digest.ts";
+import { copyState } from "../../src/state_machine/storage/state_file.ts";
+import { createState } from "../../src/state_machine/system_tables/state_record.ts";
+import { contentOf } from "../../src/state_machine/testing/fixtures.ts";
+import { Writer } from "../../src/state_machine/writer/writer.ts";
 import { appliedOf, decodeState, encodeState, type ModelState } from "./model_state.ts";
 import { Generations, type SimStateMachine, type StateHost, Turns } from "./state_host.ts";
 

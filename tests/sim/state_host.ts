@@ -7,7 +7,7 @@
 import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex } from "../../src/base/ids.ts";
 import type { ApplyEntry, SnapshotOutcome, StateMachinePort } from "../../src/node/ports.ts";
-import { type FileSystem, joinPath } from "../../src/os/file_system.ts";
+import { type FileSystem, joinPath } from "../../src/os/files/file_system.ts";
 import type { Chance } from "./chance.ts";
 import type { ModelState } from "./model_state.ts";
 

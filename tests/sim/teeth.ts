@@ -4,7 +4,7 @@
  * with status 1 when any bug is missed. `-- --only NAME,...` runs some, `-- --seeds N` gives each N seeds;
  * `-- --explore` lets the explorer search instead, for the engine's bugs, and wants ten of them.
  */
-import { readCampaignOptions } from "../campaign_options.ts";
+import { readCampaignOptions } from "../support/campaign_options.ts";
 import { ALL_BUGS, CANARY } from "./planted/all_bugs.ts";
 import type { PlantedBug } from "./planted/planted_bug.ts";
 import { type Search, trial } from "./planted/trial.ts";

@@ -5,7 +5,7 @@
  */
 import { assert } from "../../src/base/assert.ts";
 import { type NodeId, nodeId } from "../../src/base/ids.ts";
-import { allMembers, EMPTY_CONFIGURATION } from "../../src/raft/configuration.ts";
+import { allMembers, EMPTY_CONFIGURATION } from "../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../src/raft/types.ts";
 import { type Chance, stream } from "./chance.ts";
 import { type Counters, noCounters } from "./counters.ts";

@@ -1,6 +1,6 @@
 /**
  * What libSQL's clients send to /v2/pipeline and /v3/pipeline, checked. Values are checked where the statements are
- * read (command/hrana_statements.ts). Unknown members are passed over, and null is the same as none.
+ * read (command/parsing/hrana_statements.ts). Unknown members are passed over, and null is the same as none.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { assertShape } from "./json_shape.ts";

@@ -9,13 +9,13 @@ import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import type { DatabasePort } from "../database_port.ts";
 import { LINEARIZABLE_TIMEOUT_MS_ON_REQUEST } from "../limits.ts";
-import { outcomesOf, textOf } from "./answer.ts";
+import { outcomesOf, textOf } from "./outcomes.ts";
 import type { StepOutcome } from "./batch.ts";
 import { isReadOnly } from "./control.ts";
 import { NO_STATEMENT, requestError } from "./errors.ts";
 import type { Caller, Stmt } from "./request.ts";
 import { HranaTransaction } from "./transaction.ts";
-import { Turns } from "./turns.ts";
+import { Turns } from "./write_turns.ts";
 
 const DEFERRED = /\bDEFERRED\b/i;
 

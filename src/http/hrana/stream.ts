@@ -15,7 +15,7 @@ import {
   type Stmt,
   type StreamRequest,
 } from "./request.ts";
-import { membersOf } from "./answer.ts";
+import { membersOf } from "./outcomes.ts";
 import type { HranaSql } from "./sql.ts";
 
 /** Texts that a client may have stored, and the characters of each. */

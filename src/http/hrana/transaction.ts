@@ -1,12 +1,12 @@
 /**
  * An interactive transaction of a client. Until its commit it is nothing but the list of its statements and what they
- * have answered: see state_machine/speculator.ts for how that becomes one entry of the log.
+ * have answered: see state_machine/writer/speculator.ts for how that becomes one entry of the log.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { FORMAT, type TransactionMark } from "../../command/request.ts";
 import type { DatabasePort } from "../database_port.ts";
 import { TIMEOUT_MS_DEFAULT } from "../limits.ts";
-import { outcomesOf, textOf } from "./answer.ts";
+import { outcomesOf, textOf } from "./outcomes.ts";
 import type { StepOutcome } from "./batch.ts";
 import { NO_STATEMENT, READ_ONLY, transactionError } from "./errors.ts";
 import type { Caller, Stmt } from "./request.ts";

@@ -38,7 +38,7 @@ export const DISK_BUGS: readonly PlantedBug[] = [
       "      if (!(error instanceof FatalError)) throw this.#fail(error);",
   }),
   bug("tail_of_a_dead_process_trusted", "what a failed fsync left is written again at a start", {
-    in: "src/log/recovery.ts",
+    in: "src/log/crash_recovery.ts",
     find: "    await makeTailDurable(writer, range);\n",
     replace: "    if (range.from > range.to) await makeTailDurable(writer, range);\n",
   }),
@@ -47,20 +47,20 @@ export const DISK_BUGS: readonly PlantedBug[] = [
     breaks: "never an automatic repair of a checksum mismatch",
     edits: [
       {
-        path: "src/log/recovery.ts",
+        path: "src/log/crash_recovery.ts",
         find:
           '    if (finding.kind === "wrong") {\n      throw this.#damage("damaged", name, frameStart(offset), finding.reason);\n    }\n',
         replace: "",
       },
       {
-        path: "src/log/recovery.ts",
+        path: "src/log/crash_recovery.ts",
         find: "if (isProvenDurable(window, offset)) {",
         replace: "if (isProvenDurable(window, size)) {",
       },
     ],
   },
   bug("torn_tail_not_cleared", "later frames do not run into a torn tail", {
-    in: "src/log/recovery.ts",
+    in: "src/log/crash_recovery.ts",
     find: "      isCleared = await this.#repair(name, { from: offset, to: usedEnd });\n",
     replace: "",
   }),

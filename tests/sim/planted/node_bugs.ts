@@ -1,7 +1,7 @@
 /**
  * Bugs in the driver: what is durable when, what clients are told, what a start trusts. Some of them were
  * there once, and the simulator found them; these say so.
- * Not here: entries that were read back and replaced since (log_view_test.ts). They are newer in memory
+ * Not here: entries that were read back and replaced since (node/log/log_view_test.ts). They are newer in memory
  * until they are applied, and forgotten then, unless the tail is full, which takes many megabytes. Nor
  * a switch to an installed state before its marker: no operation of the disk lies between the two.
  */
@@ -10,7 +10,7 @@ import { bug, type PlantedBug } from "./planted_bug.ts";
 /** See the file's header. */
 export const NODE_BUGS: readonly PlantedBug[] = [
   bug("read_shares_a_round_under_way", "the round is asked behind the read (thesis 6.4)", {
-    in: "src/node/read_confirmations.ts",
+    in: "src/node/read/read_confirmations.ts",
     find: "    this.#askWhenDue(nowMs);\n    return promise;",
     replace: "    if (this.#lastRound > this.#endedRound) {\n" +
       "      for (const read of this.#gathering.splice(0)) {\n" +
@@ -18,7 +18,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
       "    this.#askWhenDue(nowMs);\n    return promise;",
   }),
   bug("acknowledged_before_fsync", "nothing is promised before it is on the disk", {
-    in: "src/node/append_queue.ts",
+    in: "src/node/log/append_queue.ts",
     find: "    return this.#log.sync({ mayBlock }).then(() => {\n" +
       "      this.syncTimes.observe(this.#clock.monotonicMs() - startedMs);\n" +
       "      return works;\n    });",
@@ -26,12 +26,12 @@ export const NODE_BUGS: readonly PlantedBug[] = [
       "    return this.#log.sync({ mayBlock }).then(() => []);",
   }),
   bug("never_synced", "entries are synced, not only written", {
-    in: "src/node/append_queue.ts",
+    in: "src/node/log/append_queue.ts",
     find: "if (works.some((work) => work.mustSync)) return this.#write(works);",
     replace: "if (works.some((work) => work.entries.length > 0)) return this.#write(works);",
   }),
   bug("installed_configuration_ignored", "a snapshot's configuration is in force (section 7)", {
-    in: "src/node/applied_members.ts",
+    in: "src/node/membership/applied_members.ts",
     find:
       "    this.#configuration = configuration;\n    this.#table = tableOf(state);\n  }\n\n  /** Rows",
     replace: "    this.#table = tableOf(state);\n  }\n\n  /** Rows",
@@ -52,7 +52,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     replace: 'if (wasLeader && state.role !== "leader" && state.leader < 0) {',
   }),
   bug("unknown_said_to_be_refused", "refused means that nothing happened", {
-    in: "src/node/proposals.ts",
+    in: "src/node/write/proposals.ts",
     find: 'this.#remove(index)?.reject(new OperatingError("outcome_unknown", text));',
     replace: 'this.#remove(index)?.reject(new OperatingError("not_leader", text));',
   }),
@@ -65,7 +65,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
       "    batch.forEach((proposal, place) => {\n      this.proposals.place",
   }),
   bug("answered_before_applied", "a write is answered with its own result", {
-    in: "src/node/proposals.ts",
+    in: "src/node/write/proposals.ts",
     find: "    const proposal = this.#remove(index);\n    if (proposal === undefined) return;",
     replace: "    const proposal = this.#remove(index + 1) ?? this.#remove(index);\n" +
       "    if (proposal === undefined) return;",
@@ -81,24 +81,24 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     replace: "this.leaderId !== NOBODY && appliedIndex >= 0 &&",
   }),
   bug("tail_keeps_replaced_entries", "replaced entries are never applied (figure 7)", {
-    in: "src/node/entry_tail.ts",
+    in: "src/node/log/entry_tail.ts",
     find: "if (first.index < this.to) this.#truncateFrom(first.index);",
     replace: "if (first.index < this.to) return;",
   }),
   bug("batches_joined_without_replacing", "a later batch replaces what it overlaps (figure 7)", {
-    in: "src/node/append_queue.ts",
+    in: "src/node/log/append_queue.ts",
     find:
       "      joined.length = Math.max(0, Math.min(joined.length, first.index - begin.index));\n",
     replace: "      if (first.index < begin.index) joined.length = 0;\n",
   }),
   bug("purged_before_the_marker", "state, marker, purge: in this order", {
-    in: "src/node/compaction.ts",
+    in: "src/node/log/compaction.ts",
     find: "    if (!this.#isTrusted() || !(await this.#saveMarker(marker))) return false;\n",
     replace: "    await this.#stateMachine.releaseGenerations(marker.generation);\n" +
       "    if (!this.#isTrusted() || !(await this.#saveMarker(marker))) return false;\n",
   }),
   bug("log_purged_before_the_marker", "state, marker, purge: in this order", {
-    in: "src/node/compaction.ts",
+    in: "src/node/log/compaction.ts",
     find: "    if (!this.#isTrusted() || !(await this.#saveMarker(marker))) return false;\n" +
       "    const heldIndex",
     replace: "    await this.#log.purge(marker.index);\n" +
@@ -125,19 +125,19 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     breaks: "verdicts of several entries do not mix (rule A4; seed 354)",
     edits: [
       {
-        path: "src/node/verdicts.ts",
+        path: "src/node/runaway/decisions.ts",
         find: "      if (this.#trying === index) this.#trying = undefined;",
         replace: "      this.#trying = index === 0 ? index : undefined;",
       },
       {
-        path: "src/node/verdicts.ts",
+        path: "src/node/runaway/decisions.ts",
         find: "    if (this.#trying !== index) return;\n",
         replace: '    if (this.#trying === undefined) throw new Error("Whose trial was that?");\n',
       },
     ],
   },
   bug("change_behind_a_parked_entry", "no change behind what wants a verdict (seed 1059)", {
-    in: "src/node/change_gate.ts",
+    in: "src/node/membership/membership_gate.ts",
     find: '    if (role === "leader" && log.applied < log.lastIndex) return;\n',
     replace: "",
   }),
@@ -151,13 +151,13 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     breaks: "the first verdict in the log holds (rule A4)",
     edits: [
       {
-        path: "src/node/verdicts.ts",
+        path: "src/node/runaway/decisions.ts",
         find: '    const verdict = ended ? "run" : "void";\n',
         replace: '    const verdict = ended ? "run" : "void";\n' +
           '    this.#options.loop.applyQueue.obeyTrial({ kind: "verdict", index, verdict, reason });\n',
       },
       {
-        path: "src/node/apply_queue.ts",
+        path: "src/node/apply/apply_queue.ts",
         find: "  #obey(verdict: VerdictCommand): void {",
         replace: "  obeyTrial(verdict: VerdictCommand): void {\n    this.#found = verdict;\n" +
           "    this.#resendOnceBack();\n    this.#pump();\n  }\n\n" +
@@ -166,17 +166,17 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     ],
   },
   bug("verdict_search_skips_one", "every replica finds the log's verdict (rule A4)", {
-    in: "src/node/verdict_search.ts",
+    in: "src/node/runaway/decision_search.ts",
     find: "    this.#searched = options.parked.index;",
     replace: "    this.#searched = options.parked.index + 2;",
   }),
   bug("lone_follower_gets_no_verdict", "a follower that alone passes a limit goes on (rule A4)", {
-    in: "src/node/verdicts.ts",
+    in: "src/node/runaway/decisions.ts",
     find: "      runInBackground(this.#confirm(index), onFatal);\n",
     replace: "      void onFatal;\n",
   }),
   bug("full_disk_counts_as_written", "what met a full disk is promised to nobody", {
-    in: "src/node/append_queue.ts",
+    in: "src/node/log/append_queue.ts",
     find: '      if (!isCode(error, "disk_full")) throw error;\n' +
       "      return this.#run(this.#retryLater());",
     replace: '      if (!isCode(error, "disk_full")) throw error;\n' +
@@ -185,12 +185,12 @@ export const NODE_BUGS: readonly PlantedBug[] = [
       "      return this.#run(this.#retryLater());",
   }),
   bug("data_is_as_old_as_its_log", "a read that must be fresh is refused where much is missing", {
-    in: "src/node/data_age.ts",
+    in: "src/node/read/data_age.ts",
     find: "{ commit: leaderCommit ?? commit, toldMs: now.ms }",
     replace: "{ commit: leaderCommit === undefined ? 0 : commit, toldMs: now.ms }",
   }),
   bug("ready_is_asked_once", "whoever can serve says so", {
-    in: "src/node/missed_entries.ts",
+    in: "src/node/read/missed_entries.ts",
     find: "    } finally {\n      this.#isAsking = false;\n",
     replace: "    } finally {\n      this.#isAsking = !this.isNone;\n",
   }),

@@ -18,32 +18,32 @@ function inSqlite(planted: PlantedBug): PlantedBug {
 /** See the file's header. */
 export const SQL_BUGS: readonly PlantedBug[] = [
   bug("sql_chance_not_seeded", "chance comes from the entry (rule Q4)", {
-    in: "src/state_machine/writer.ts",
+    in: "src/state_machine/writer/writer.ts",
     find: "        this.#random.seed(seed[0], seed[1]);\n",
     replace: "        if (seed[0] < 0) this.#random.seed(seed[0], seed[1]);\n",
   }),
   bug("sql_clock_goes_back", "time never goes back (rule T1)", {
-    in: "src/state_machine/writer.ts",
+    in: "src/state_machine/writer/writer.ts",
     find: "if (nowMs !== this.#timeMs) this.#clock.setTimeMs(nowMs);",
     replace: "if (this.#timeMs < 0) this.#clock.setTimeMs(nowMs);",
   }),
   bug("sql_last_rowid_leaks", "nothing leaks between entries (rule Q6)", {
-    in: "src/state_machine/client_write.ts",
+    in: "src/state_machine/writer/client_write.ts",
     find: "    context.session.connection.setLastInsertRowid(0);\n",
     replace: "",
   }),
   bug("sql_prefix_of_a_batch_lost", "a rolled-back transaction takes no others along (rule A4c)", {
-    in: "src/state_machine/batch_runner.ts",
+    in: "src/state_machine/writer/batch_runner.ts",
     find: "      if (at > committed) {\n        target = at;\n        continue;\n      }\n",
     replace: "      if (at > committed) {\n        committed = at;\n        continue;\n      }\n",
   }),
   bug("passed_on_without_a_name", "a write that is sent again happens once (rule X1)", {
-    in: "src/node/forwarding.ts",
+    in: "src/node/forwarding/forwarding.ts",
     find: "payload: () => attachRetryName(payload, named.name(format)),",
     replace: "payload: () => payload.slice(named.name(format) === undefined ? 1 : 0),",
   }),
   bug("answers_forgotten_too_early", "the state keeps what somebody may ask again (rule X1)", {
-    in: "src/node/forwarding_session.ts",
+    in: "src/node/forwarding/forwarding_session.ts",
     find: "return Math.min(sequence, own);",
     replace: "return Math.max(sequence, own);",
   }),

@@ -7,7 +7,13 @@ import { type PlantedBug, type PlantedRun, runPlanted } from "./planted_bug.ts";
 const TRIAL_MS_MAX = 40 * 60_000;
 
 /** What simulator and explorer need. */
-const COPIED = ["src", "tests/campaign_options.ts", "tests/sim", "tests/explore", "deno.json"];
+const COPIED = [
+  "src",
+  "tests/support/campaign_options.ts",
+  "tests/sim",
+  "tests/explore",
+  "deno.json",
+];
 
 /** Which harness, and how long it may search: seeds of the simulator, states of the explorer. */
 export type Search =

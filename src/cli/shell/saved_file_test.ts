@@ -1,0 +1,61 @@
+import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
+import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
+import { saveFile } from "./saved_file.ts";
+
+/** `text`, and then the end of the connection. */
+function brokenOff(text: string): ReadableStream<Uint8Array> {
+  let isBegun = false;
+  return new ReadableStream({
+    pull(controller): void {
+      if (isBegun) controller.error(new Error("connection lost"));
+      else controller.enqueue(new TextEncoder().encode(text));
+      isBegun = true;
+    },
+  });
+}
+
+Deno.test("saveFile() leaves the older file until the new one is whole", async () => {
+  using folder = new TemporaryFolder();
+  const path = folder.file("backup");
+  await rejects(saveFile(path, brokenOff("one")), /connection lost/);
+  deepStrictEqual([...Deno.readDirSync(folder.file("."))], []);
+  await saveFile(path, new Blob(["yesterday"]).stream());
+  Deno.chmodSync(path, 0o600);
+  Deno.symlinkSync(path, folder.file("latest"));
+  await rejects(saveFile(folder.file("latest"), brokenOff("today")), /connection lost/);
+  strictEqual(Deno.readTextFileSync(path), "yesterday");
+  await saveFile(folder.file("latest"), new Blob(["today"]).stream());
+  strictEqual(Deno.readTextFileSync(path), "today");
+  strictEqual((Deno.statSync(path).mode ?? 0) & 0o777, 0o600);
+  strictEqual([...Deno.readDirSync(folder.file("."))].length, 2);
+  await saveFile("/dev/null", new Blob(["gone"]).stream());
+});
+
+Deno.test("saveFile() lets nobody read what arrives who may not read the older file", async () => {
+  using folder = new TemporaryFolder();
+  const path = folder.file("backup");
+  await Deno.writeTextFile(path, "yesterday", { mode: 0o600 });
+  const modes: number[] = [];
+  const content = new ReadableStream<Uint8Array>({
+    pull(controller): void {
+      const files = [...Deno.readDirSync(folder.path)];
+      modes.push(...files.map(({ name }) => Deno.statSync(folder.file(name)).mode ?? 0));
+      controller.close();
+    },
+  }, { highWaterMark: 0 });
+  await saveFile(path, content);
+  deepStrictEqual(modes.map((mode) => mode & 0o777), [0o600, 0o600]);
+});
+
+Deno.test("saveFile() makes the name durable, too, once the file has it", async () => {
+  using folder = new TemporaryFolder();
+  const path = folder.file("backup");
+  const synced: string[] = [];
+  await saveFile(path, new Blob(["today"]).stream(), {
+    syncDirectory: (directory) => {
+      synced.push(`${directory}: ${Deno.readTextFileSync(path)}`);
+      return Promise.resolve();
+    },
+  });
+  deepStrictEqual(synced, [`${folder.path}: today`]);
+});

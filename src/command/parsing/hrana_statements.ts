@@ -1,0 +1,121 @@
+/**
+ * Statements as libSQL's protocol Hrana has them (/v2/pipeline): an array of objects with SQL and typed values. The
+ * types are the client's word: text that looks like a number, or like a blob, stays text.
+ */
+import { OperatingError } from "../../base/errors.ts";
+import type { Statement } from "../command.ts";
+import { BLOB_PARAMETERS, PARAMETERS_MAX, STATEMENTS_MAX } from "../limits.ts";
+import { type NamedValue, Real, type Value } from "../value.ts";
+
+const INTEGER = /^-?\d{1,19}$/;
+
+/** What may stand before a name, and need not. */
+const PREFIX = /^[:@$]/;
+
+/** An object or array of JSON whose members are not checked yet. */
+type Unchecked = { readonly [name: string]: unknown };
+
+/** Reads `[{sql, args, named_args}]`. @throws {OperatingError} `bad_request`; `too_large` past a limit. */
+export function parseHranaStatements(text: string): Statement[] {
+  const statements = listOf(parse(text), "the list of statements");
+  if (statements.length > STATEMENTS_MAX) throw tooMany(`${STATEMENTS_MAX} statements`);
+  let count = 0;
+  return statements.map((each) => {
+    const { sql, args, named_args: namedArgs }: Unchecked = Object(each);
+    const positional = listOf(args ?? [], "args");
+    const named = listOf(namedArgs ?? [], "named_args").map((one): Unchecked => Object(one));
+    // Before any of it takes memory.
+    for (const value of positional) count += weightOf(value);
+    for (const { value } of named) count += weightOf(value);
+    if (count > PARAMETERS_MAX) {
+      throw tooMany(`${PARAMETERS_MAX} parameters, of which a blob counts for ${BLOB_PARAMETERS}`);
+    }
+    return readStatement({ sql, positional, named });
+  });
+}
+
+function weightOf(value: unknown): number {
+  const { type }: Unchecked = Object(value);
+  return type === "blob" ? BLOB_PARAMETERS : 1;
+}
+
+function readStatement({ sql, positional, named }: {
+  readonly sql: unknown;
+  readonly positional: readonly unknown[];
+  readonly named: readonly Unchecked[];
+}): Statement {
+  if (typeof sql !== "string") throw refusal("a statement needs sql");
+  if (sql.includes("\0")) throw refusal("SQL has a NUL character in it");
+  return {
+    sql: sql.toWellFormed(),
+    positional: positional.map(readValue),
+    named: named.map(readNamed),
+  };
+}
+
+function readNamed({ name, value }: Unchecked): NamedValue {
+  if (typeof name !== "string") throw refusal("a named value needs a name");
+  return { name: name.replace(PREFIX, ""), value: readValue(value) };
+}
+
+function readValue(each: unknown): Value {
+  const { type, value, base64 }: Unchecked = Object(each);
+  switch (type) {
+    case "null":
+      return null;
+    case "integer":
+      return readInteger(value);
+    case "float":
+      if (typeof value === "number" && Number.isFinite(value)) return new Real(value);
+      throw refusal("a float needs a number");
+    case "text":
+      if (typeof value === "string") return value.toWellFormed();
+      throw refusal("a text needs a string");
+    case "blob":
+      return readBlob(base64);
+    default:
+      throw refusal("the type of a value must be null, integer, float, text or blob");
+  }
+}
+
+/** A string, since JSON's numbers are often read as doubles. */
+function readInteger(value: unknown): Value {
+  const exact = typeof value === "string" && INTEGER.test(value) ? BigInt(value) : undefined;
+  if (exact === undefined || BigInt.asIntN(64, exact) !== exact) {
+    throw refusal("an integer needs a string with 64 bits at most");
+  }
+  const double = Number(exact);
+  return Number.isSafeInteger(double) ? double : exact;
+}
+
+/** With padding or without. */
+function readBlob(base64: unknown): Uint8Array {
+  try {
+    if (typeof base64 === "string") return Uint8Array.fromBase64(base64);
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+  }
+  throw refusal("a blob needs base64");
+}
+
+function parse(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    if (error instanceof SyntaxError) throw refusal("it is no JSON");
+    throw error;
+  }
+}
+
+function listOf(value: unknown, what: string): readonly unknown[] {
+  if (Array.isArray(value)) return value;
+  throw refusal(`${what} must be an array`);
+}
+
+function refusal(reason: string): OperatingError {
+  return new OperatingError("bad_request", `Cannot take request: ${reason}`);
+}
+
+function tooMany(what: string): OperatingError {
+  return new OperatingError("too_large", `Cannot take request: over ${what}`);
+}

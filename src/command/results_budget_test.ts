@@ -1,0 +1,17 @@
+import { deepStrictEqual } from "node:assert/strict";
+import {
+  RESULTS_TOGETHER_LENGTH_MAX,
+  ResultsRoom,
+  SHORT_RESULTS_LENGTH_MAX,
+} from "./results_budget.ts";
+
+Deno.test("ResultsRoom.take() has room for one of any length, for some long ones, and for all short ones", () => {
+  const taken = (...lengths: readonly number[]): boolean[] => {
+    const room = new ResultsRoom();
+    return lengths.map((length) => room.take(length));
+  };
+  const half = RESULTS_TOGETHER_LENGTH_MAX / 2;
+  const short = SHORT_RESULTS_LENGTH_MAX;
+  deepStrictEqual(taken(6 * half, short, short + 1), [true, true, false]);
+  deepStrictEqual(taken(half, half, short + 1, short), [true, true, false, true]);
+});

@@ -1,0 +1,112 @@
+/**
+ * From `-disco-config` to the key of etcd or Consul under which nodes find each other. The members are rqlite's:
+ * `endpoints`, `username` and `password` for etcd; `address`, `scheme`, `datacenter`, `namespace`, `partition`, `token`
+ * and `basic_auth` for Consul; `tls_config` for both. What is empty counts as missing, and unknown members are passed
+ * over, except in `tls_config`.
+ */
+import { formatAuthorization } from "../auth/credentials.ts";
+import type { DiscoveryConfig } from "../config/config.ts";
+import { ConsulKey } from "./consul_key.ts";
+import { EtcdKey } from "./etcd_key.ts";
+import type { Fetch, SharedKey } from "./shared_key.ts";
+import { fetchBy, loadPem } from "./pem_fetch.ts";
+import { type DiscoverySettings, readDiscoverySettings, unusable } from "./discovery_settings.ts";
+
+const ETCD_DEFAULT = "localhost:2379";
+const CONSUL_DEFAULT = "localhost:8500";
+
+/** Opens nothing but files. @throws {FatalError} (1) that says which setting cannot be used. */
+export async function openSharedKey(
+  { mode, key, settings: text }: DiscoveryConfig,
+): Promise<SharedKey> {
+  const settings = await readDiscoverySettings(text);
+  const tls = membersOf(settings, "tls_config");
+  const hasTls = Object.keys(tls).length > 0;
+  const scheme = textOf(settings, "scheme") || (hasTls ? "https" : "http");
+  const fetch = hasTls ? await fetchWith(tls) : globalThis.fetch;
+  if (mode === "consul-kv") {
+    const endpoint = urlOf(textOf(settings, "address") || CONSUL_DEFAULT, scheme);
+    return new ConsulKey(`${key}/leader`, { endpoint, ...consulScope(settings) }, fetch);
+  }
+  const { endpoints = [ETCD_DEFAULT] } = settings;
+  if (!Array.isArray(endpoints) || endpoints.length === 0) {
+    throw unusable('endpoints must be like ["localhost:2379"]');
+  }
+  const name = textOf(settings, "username");
+  return new EtcdKey(`/${key}/leader`, {
+    endpoints: endpoints.map((each) => urlOf(String(each), scheme)),
+    login: name === "" ? undefined : { name, password: textOf(settings, "password") },
+  }, fetch);
+}
+
+/** Which part of Consul is asked, and by whom. */
+function consulScope(
+  settings: DiscoverySettings,
+): Pick<ConstructorParameters<typeof ConsulKey>[1], "scope" | "headers"> {
+  const login = membersOf(settings, "basic_auth");
+  const [name, password] = [textOf(login, "username"), textOf(login, "password")];
+  return {
+    scope: withoutEmpty({
+      dc: textOf(settings, "datacenter"),
+      ns: textOf(settings, "namespace"),
+      partition: textOf(settings, "partition"),
+    }),
+    headers: withoutEmpty({
+      "x-consul-token": textOf(settings, "token"),
+      authorization: name === "" ? "" : formatAuthorization(`${name}:${password}`),
+    }),
+  };
+}
+
+/** By files in PEM: who vouches for the store, and how this node shows who it is. */
+async function fetchWith(tls: DiscoverySettings): Promise<Fetch> {
+  const { ca_file: ca, cert_file: certificate, key_file: key, ...others } = tls;
+  const [other] = Object.keys(others);
+  if (other !== undefined) {
+    throw unusable(`tls_config can have ca_file, cert_file and key_file, and not ${other}`);
+  }
+  if ((certificate === undefined) !== (key === undefined)) {
+    throw unusable("cert_file and key_file of tls_config go together");
+  }
+  try {
+    return fetchBy(
+      await loadPem({
+        caPath: pathOf(ca),
+        certificatePath: pathOf(certificate),
+        keyPath: pathOf(key),
+      }),
+    );
+  } catch (cause) {
+    if (!(cause instanceof Error)) throw cause;
+    throw unusable(`tls_config: ${cause.message}`);
+  }
+}
+
+function pathOf(setting: unknown): string | undefined {
+  return setting === undefined ? undefined : String(setting);
+}
+
+/** Of `host:port`, or of what is a URL already. */
+function urlOf(text: string, scheme: string): string {
+  const url = text.includes("://") ? text : `${scheme}://${text}`;
+  if (!URL.canParse(url)) throw unusable(`${JSON.stringify(text)} must be host:port or a URL`);
+  return url.replace(/\/+$/, "");
+}
+
+function textOf(settings: DiscoverySettings, name: string): string {
+  const value = settings[name] ?? "";
+  if (typeof value !== "string") throw unusable(`${name} must be a string`);
+  return value;
+}
+
+function membersOf(settings: DiscoverySettings, name: string): DiscoverySettings {
+  const value = settings[name] ?? {};
+  if (typeof value !== "object" || Array.isArray(value)) {
+    throw unusable(`${name} must be an object`);
+  }
+  return withoutEmpty({ ...value });
+}
+
+function withoutEmpty<Value>(members: Readonly<Record<string, Value>>): Record<string, Value> {
+  return Object.fromEntries(Object.entries(members).filter(([, value]) => value));
+}

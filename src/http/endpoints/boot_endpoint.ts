@@ -1,0 +1,79 @@
+/**
+ * POST /boot: a node that is alone replaces its database by the file sent. rqlite bypasses the log for that;
+ * here it is a write like any other, and as durable.
+ */
+import { isDatabaseFile } from "../../command/parsing/file_head.ts";
+import type { DatabasePort } from "../database_port.ts";
+import type { Counters } from "../counters.ts";
+import { answerOfFile } from "./dump_check.ts";
+import type { Exchange } from "../exchange.ts";
+import { LOAD_TIMEOUT_MS_DEFAULT } from "../limits.ts";
+import type { BodyReader } from "../request/request_body.ts";
+import type { Responses } from "../response/responses.ts";
+
+/** A shorter body gets rqlite's answer `EOF`. */
+const FILE_BYTES_MIN = 32;
+
+/** With a callback for pieces, `BodyReader.readWhole` gives bytes for small bodies too, not text. */
+const KEPT_AS_BYTES = (): void => {};
+
+/** See the file's header. */
+export class BootEndpoint {
+  readonly #database: DatabasePort;
+  readonly #responses: Responses;
+  readonly #counters: Counters;
+  readonly #bodies: BodyReader;
+
+  constructor(options: {
+    readonly database: DatabasePort;
+    readonly responses: Responses;
+    readonly counters: Counters;
+    readonly bodies: BodyReader;
+  }) {
+    this.#database = options.database;
+    this.#responses = options.responses;
+    this.#counters = options.counters;
+    this.#bodies = options.bodies;
+  }
+
+  /** @throws {OperatingError} as `adminErrorAnswer` words it. */
+  async handle(exchange: Exchange): Promise<Response> {
+    this.#counters.add("boot");
+    const body = await this.#bodies.readWhole(exchange.request, KEPT_AS_BYTES);
+    try {
+      const { text: content } = body;
+      if (typeof content === "string" || content.length < FILE_BYTES_MIN) {
+        return this.#responses.error({ status: 503, message: "EOF" });
+      }
+      if (!isDatabaseFile(content)) {
+        return this.#responses.error({ status: 400, message: "invalid SQLite data" });
+      }
+      const obstacle = await this.#obstacle(exchange);
+      if (obstacle !== undefined) return this.#responses.error({ status: 503, message: obstacle });
+      const text = await this.#database.readLoad({ kind: "file", content });
+      const { format, dbTimeoutMs: timeoutMs } = exchange.options;
+      answerOfFile(
+        await this.#database.execute({
+          body: { kind: "sql", text },
+          transaction: false,
+          format,
+          timeoutMs,
+          leaderTimeoutMs: LOAD_TIMEOUT_MS_DEFAULT,
+          ...exchange.sender,
+        }),
+      );
+      return this.#responses.empty({ status: 200 });
+    } finally {
+      this.#bodies.release(body.sizeBytes);
+    }
+  }
+
+  /** rqlite's words for why this node is not alone; undefined when it is. */
+  async #obstacle({ options: { timeoutMs } }: Exchange): Promise<string | undefined> {
+    if (await this.#database.leaderUrlFor(undefined, { timeoutMs }) !== undefined) {
+      return "not leader";
+    }
+    const members = await this.#database.nodes({ timeoutMs, nonVoters: true });
+    return members.length > 1 ? "not single-node" : undefined;
+  }
+}

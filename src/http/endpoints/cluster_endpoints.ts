@@ -1,0 +1,143 @@
+/**
+ * The endpoints that change the cluster: DELETE /remove and POST /leader, and POST /time, which is Dust's own.
+ * Any node takes them; the leader carries them out.
+ */
+import { OperatingError } from "../../base/errors.ts";
+import { decodeBody, type OrderOptions } from "../../command/request.ts";
+import type { DatabasePort } from "../database_port.ts";
+import { adminErrorAnswer } from "../response/error_response.ts";
+import type { ClientRequest, Exchange } from "../exchange.ts";
+import type { BodyReader } from "../request/request_body.ts";
+import type { Responses } from "../response/responses.ts";
+
+/** See the file's header. */
+export class ClusterEndpoints {
+  readonly #database: DatabasePort;
+  readonly #responses: Responses;
+  readonly #bodies: BodyReader;
+  readonly #servedBy: string;
+
+  constructor(options: {
+    readonly database: DatabasePort;
+    readonly responses: Responses;
+    readonly bodies: BodyReader;
+    /** The value of `X-RQLITE-SERVED-BY`: this node's advertised HTTP address. */
+    readonly servedBy: string;
+  }) {
+    this.#database = options.database;
+    this.#responses = options.responses;
+    this.#bodies = options.bodies;
+    this.#servedBy = options.servedBy;
+  }
+
+  /** DELETE /remove. */
+  async remove(exchange: Exchange): Promise<Response> {
+    const id = idToRemove(await this.#text(exchange.request));
+    if (id === undefined) return this.#responses.empty({ status: 400 });
+    const redirected = await this.#redirectToLeader(exchange);
+    if (redirected !== undefined) return redirected;
+    await this.#database.remove(id, orderOptions(exchange));
+    return this.#done();
+  }
+
+  /** POST /leader. */
+  async stepDown(exchange: Exchange): Promise<Response> {
+    const { request, options } = exchange;
+    let id: string | undefined;
+    if (request.headers.get("content-type") === "application/json") {
+      const target = targetOf(await this.#text(request));
+      if (target.kind === "wrong") {
+        return this.#responses.error({ status: 400, message: `invalid JSON: ${target.reason}` });
+      }
+      id = target.id;
+    }
+    const redirected = await this.#redirectToLeader(exchange);
+    if (redirected !== undefined) return redirected;
+    try {
+      await this.#database.stepDown(id, orderOptions(exchange));
+    } catch (error) {
+      if (!(error instanceof OperatingError)) throw error;
+      // On a node alone there is nobody to hand over to, which only who waits wants to know.
+      if (!options.wait && error.message === "cannot find peer") {
+        return this.#responses.empty({ status: 200 });
+      }
+      const { status, message } = adminErrorAnswer(error);
+      const isWhole = error.code === "not_leader" || error.code === "unauthorized";
+      const text = isWhole ? message : `stepdown: ${message}`;
+      return this.#responses.error({ status, message: text });
+    }
+    return this.#done();
+  }
+
+  /** POST /time. */
+  async setTime(exchange: Exchange): Promise<Response> {
+    const redirected = await this.#redirectToLeader(exchange);
+    if (redirected !== undefined) return redirected;
+    await this.#database.setTime(orderOptions(exchange));
+    return this.#done();
+  }
+
+  /** Whoever asks for it is sent to the leader. @throws {OperatingError} `not_leader` when none is known. */
+  async #redirectToLeader(exchange: Exchange): Promise<Response | undefined> {
+    const { redirect, timeoutMs } = exchange.options;
+    const leaderUrl = redirect
+      ? await this.#database.leaderUrlFor(undefined, { timeoutMs })
+      : undefined;
+    return leaderUrl === undefined ? undefined : this.#responses.toLeader(leaderUrl, exchange);
+  }
+
+  #done(): Response {
+    const response = this.#responses.empty({ status: 200 });
+    response.headers.append("X-RQLITE-SERVED-BY", this.#servedBy);
+    return response;
+  }
+
+  async #text(request: ClientRequest): Promise<string> {
+    const body = await this.#bodies.read(request);
+    try {
+      return decodeBody(body.text);
+    } finally {
+      this.#bodies.release(body.sizeBytes);
+    }
+  }
+}
+
+function orderOptions({ options, sender }: Exchange): OrderOptions {
+  return { timeoutMs: options.timeoutMs, ...sender };
+}
+
+/** An object with exactly one member, `id`, a text. */
+function idToRemove(text: string): string | undefined {
+  const value = parse(text);
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return undefined;
+  const members = Object.entries(value);
+  const [[name, id] = []] = members;
+  return members.length === 1 && name === "id" && typeof id === "string" ? id : undefined;
+}
+
+/** `{"id": text or null}`, or nothing. */
+function targetOf(
+  text: string,
+):
+  | { readonly kind: "target"; readonly id: string | undefined }
+  | { readonly kind: "wrong"; readonly reason: string } {
+  if (text === "") return { kind: "target", id: undefined };
+  const value = parse(text);
+  if (typeof value !== "object" || value === null || Array.isArray(value)) {
+    return { kind: "wrong", reason: "it is no object" };
+  }
+  const id = "id" in value ? value.id : undefined;
+  if (id === null || id === undefined || id === "") return { kind: "target", id: undefined };
+  return typeof id === "string"
+    ? { kind: "target", id }
+    : { kind: "wrong", reason: "id is no text" };
+}
+
+function parse(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    if (error instanceof SyntaxError) return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,252 @@
+/**
+ * /db/execute, /db/query and /db/request: from body and options to a request of the database port; and /db/sql. Not
+ * here: the answer (response/data_responses.ts); reading statements, which happens behind the port, except for queued writes.
+ */
+import { notLeader, OperatingError } from "../../base/errors.ts";
+import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
+import type { BodyText, MixedRequest, QueryRequest, RequestBody } from "../../command/request.ts";
+import { parseStatements } from "../../command/parsing/statement_parser.ts";
+import type { Clock } from "../../os/clock.ts";
+import type { Counters } from "../counters.ts";
+import type { DataAnswers } from "../response/data_responses.ts";
+import type { DatabasePort } from "../database_port.ts";
+import { DelayedCalls } from "../server/delayed_calls.ts";
+import { DisconnectWatch } from "../server/disconnect_watch.ts";
+import type { ClientRequest, Exchange } from "../exchange.ts";
+import { goString } from "../response/go_json.ts";
+import { idempotencyKey } from "../request/idempotency_key.ts";
+import {
+  DISCONNECT_WATCH_DELAY_MS,
+  LINEARIZABLE_TIMEOUT_MS_ON_REQUEST,
+  TIMEOUT_MS_DEFAULT,
+} from "../limits.ts";
+import { READ_LEVELS, type RequestOptions } from "../request/query_string.ts";
+import type { BodyReader, ReadBody } from "../request/request_body.ts";
+import type { Responses } from "../response/responses.ts";
+import type { WriteQueue } from "../write_queue.ts";
+
+/** The endpoints that run a client's SQL. */
+export class DataEndpoints {
+  readonly #database: DatabasePort;
+  readonly #clock: Clock;
+  readonly #responses: Responses;
+  readonly #answers: DataAnswers;
+  readonly #bodies: BodyReader;
+  readonly #counters: Counters;
+  readonly #queue: WriteQueue;
+  readonly #disconnects: DelayedCalls;
+  readonly #nextId: () => number;
+
+  constructor(options: {
+    readonly database: DatabasePort;
+    readonly clock: Clock;
+    readonly responses: Responses;
+    readonly answers: DataAnswers;
+    readonly bodies: BodyReader;
+    readonly counters: Counters;
+    readonly queue: WriteQueue;
+    /** Names requests to the database that are under way. */
+    readonly nextId: () => number;
+  }) {
+    const { clock } = options;
+    this.#nextId = options.nextId;
+    this.#database = options.database;
+    this.#clock = clock;
+    this.#responses = options.responses;
+    this.#answers = options.answers;
+    this.#bodies = options.bodies;
+    this.#counters = options.counters;
+    this.#queue = options.queue;
+    this.#disconnects = new DelayedCalls({ clock, delayMs: DISCONNECT_WATCH_DELAY_MS });
+  }
+
+  /** POST /db/execute. */
+  async execute(exchange: Exchange): Promise<Response> {
+    const { options, request } = exchange;
+    this.#counters.add("executions");
+    const idempotency = idempotencyKey(request);
+    if (options.queue && idempotency !== undefined) {
+      throw new OperatingError("bad_request", "Cannot queue a write that has an Idempotency-Key");
+    }
+    const body = await this.#readStatements(request);
+    try {
+      if (options.queue) return await this.#enqueue(exchange, body.text);
+      const statements = statementsBody(request, body.text);
+      const work = { body: statements, level: undefined };
+      const elsewhere = options.redirect ? await this.#answers.redirect(exchange, work) : undefined;
+      if (elsewhere !== undefined) return elsewhere;
+      const answer = await this.#database.execute({
+        body: statements,
+        transaction: options.transaction,
+        format: options.format,
+        timeoutMs: options.dbTimeoutMs,
+        leaderTimeoutMs: leaderTimeoutMs(options),
+        credentials: exchange.sender?.credentials,
+        idempotencyKey: idempotency?.idempotencyKey,
+        idempotencyUser: idempotency?.idempotencyUser,
+      });
+      return this.#answers.respond(exchange, answer);
+    } catch (error) {
+      return this.#answers.refuse(exchange, error);
+    } finally {
+      this.#bodies.release(body.sizeBytes);
+      this.#answered("execute", exchange);
+    }
+  }
+
+  /** GET and POST /db/query. */
+  query(exchange: Exchange): Promise<Response> {
+    this.#counters.add("queries");
+    return this.#answer("query", exchange);
+  }
+
+  /** POST /db/request. */
+  request(exchange: Exchange): Promise<Response> {
+    this.#counters.add("requests");
+    return this.#answer("request", exchange);
+  }
+
+  /**
+   * GET and POST /db/sql, which shows how statements are rewritten before they are replicated. Dust has no need of
+   * that, since time and chance are fixed within SQLite: each comes back as it is, and nothing is compiled or run.
+   */
+  async sql(exchange: Exchange): Promise<Response> {
+    const { options: { q }, request } = exchange;
+    if (request.method === "GET") {
+      if (q === undefined) throw new OperatingError("bad_request", "query not specified");
+      return this.#asTheyAre(exchange, { kind: "sql", text: q });
+    }
+    const body = await this.#bodies.read(request);
+    try {
+      return this.#asTheyAre(exchange, jsonBody(body.text));
+    } finally {
+      this.#bodies.release(body.sizeBytes);
+    }
+  }
+
+  /** For /db/execute and /db/query. */
+  #readStatements(request: ClientRequest): Promise<ReadBody> {
+    return isPlainText(request) ? this.#bodies.readWhole(request) : this.#bodies.read(request);
+  }
+
+  #asTheyAre(exchange: Exchange, body: RequestBody): Response {
+    try {
+      if (body.text.length > LARGE_BODY_CHARACTERS) {
+        throw new OperatingError(
+          "too_large",
+          `Cannot show SQL over ${LARGE_BODY_CHARACTERS} bytes`,
+        );
+      }
+      const results = parseStatements(body)
+        .map(({ sql }) => goString(sql))
+        .map((text) => `{"original":${text},"rewritten":${text}}`);
+      return this.#answers.envelope(exchange, { results: `[${results.join()}]` });
+    } catch (error) {
+      return this.#answers.refuse(exchange, error);
+    }
+  }
+
+  #queryRequest(exchange: Exchange, id: number, body: RequestBody): QueryRequest {
+    const { options } = exchange;
+    if (options.level === undefined) {
+      throw new OperatingError(
+        "bad_request",
+        `Unknown level: it is one of ${READ_LEVELS.join(", ")}`,
+      );
+    }
+    return {
+      id,
+      body,
+      transaction: options.transaction,
+      format: options.format,
+      timeoutMs: options.dbTimeoutMs,
+      level: options.level,
+      freshnessMs: options.freshnessMs,
+      freshnessStrict: options.freshnessStrict,
+      linearizableTimeoutMs: options.linearizableTimeoutMs,
+      minIndex: options.minIndex === 0
+        ? undefined
+        : { index: options.minIndex, timeoutMs: options.timeoutMs },
+      leaderTimeoutMs: leaderTimeoutMs(options),
+      credentials: exchange.sender?.credentials,
+    };
+  }
+
+  /** Runs what may take long, and cancels it when its client goes away. */
+  async #answer(endpoint: "query" | "request", exchange: Exchange): Promise<Response> {
+    const { request, options } = exchange;
+    // What is refused for its key need not send its body first.
+    const idempotency = endpoint === "request" ? idempotencyKey(request) : undefined;
+    const read = request.method === "GET"
+      ? { text: options.q ?? "", sizeBytes: 0 }
+      : endpoint === "query"
+      ? await this.#readStatements(request)
+      : await this.#bodies.read(request);
+    const id = this.#nextId();
+    const onDisconnect = (): void => this.#database.cancel(id);
+    const watch = new DisconnectWatch({ delays: this.#disconnects, exchange, onDisconnect });
+    try {
+      const query: MixedRequest = endpoint === "query"
+        ? this.#queryRequest(exchange, id, statementsBody(request, read.text))
+        : {
+          ...this.#queryRequest(exchange, id, jsonBody(read.text)),
+          ...idempotency,
+          linearizableTimeoutMs: LINEARIZABLE_TIMEOUT_MS_ON_REQUEST,
+        };
+      const elsewhere = options.redirect
+        ? await this.#answers.redirect(exchange, query)
+        : undefined;
+      return elsewhere ??
+        this.#answers.respond(exchange, await this.#database[endpoint](query));
+    } catch (error) {
+      return this.#answers.refuse(exchange, error);
+    } finally {
+      watch.end();
+      this.#bodies.release(read.sizeBytes);
+      if (watch.isGone) this.#counters.add("clients_gone");
+      this.#answered(endpoint, exchange);
+    }
+  }
+
+  #answered(endpoint: "execute" | "query" | "request", { startedMs }: Exchange): void {
+    this.#counters.answered(endpoint, this.#clock.monotonicMs() - startedMs);
+  }
+
+  async #enqueue(exchange: Exchange, text: BodyText): Promise<Response> {
+    const { wait, noLeader, timeoutMs } = exchange.options;
+    this.#counters.add("queued_executions");
+    if (!noLeader && !(await this.#database.hasLeader({ timeoutMs }))) {
+      throw notLeader();
+    }
+    const credentials = exchange.sender?.credentials;
+    const queued = await this.#queue.submit({ text, wait, timeoutMs, credentials });
+    if (wait) {
+      this.#counters.add("queued_executions_wait");
+      if (!(await this.#queue.written(queued, { timeoutMs }))) {
+        this.#counters.add("queued_executions_wait_timeout");
+        return this.#responses.error({ status: 408, message: "queue wait timeout" });
+      }
+    }
+    const { sequenceNumber } = queued;
+    return this.#answers.envelope(exchange, { results: "[]", sequenceNumber });
+  }
+}
+
+function isPlainText(request: ClientRequest): boolean {
+  return request.headers.get("content-type")?.startsWith("text/plain") ?? false;
+}
+
+/** What /db/execute and /db/query take; a GET has SQL in its query string. */
+function statementsBody(request: ClientRequest, text: BodyText): RequestBody {
+  const isSql = request.method === "GET" || isPlainText(request);
+  return isSql ? { kind: "sql", text } : jsonBody(text);
+}
+
+function jsonBody(text: BodyText): RequestBody {
+  return { kind: "json", text };
+}
+
+/** Undefined when the client gave no timeout: the node has its own default. */
+function leaderTimeoutMs({ timeoutMs }: RequestOptions): number | undefined {
+  return timeoutMs === TIMEOUT_MS_DEFAULT ? undefined : timeoutMs;
+}

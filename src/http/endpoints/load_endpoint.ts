@@ -1,0 +1,86 @@
+/**
+ * POST /db/load: SQL as one string, whatever its content type, or a database file, which replaces the whole
+ * database. Errors of a file are answered by status, those of SQL in the envelope.
+ */
+import { isCode, OperatingError } from "../../base/errors.ts";
+import type { BodyText } from "../../command/request.ts";
+import type { Counters } from "../counters.ts";
+import type { DataAnswers } from "../response/data_responses.ts";
+import type { DatabasePort } from "../database_port.ts";
+import { answerOfFile, DumpCheck, writesSchema } from "./dump_check.ts";
+import type { ClientRequest, Exchange } from "../exchange.ts";
+import { idempotencyKey } from "../request/idempotency_key.ts";
+import { LOAD_TIMEOUT_MS_DEFAULT, TIMEOUT_MS_DEFAULT } from "../limits.ts";
+import type { BodyReader, ReadBody } from "../request/request_body.ts";
+
+const IN_PARTS =
+  "load the dump in parts, each of whole statements, or a database file by .restore of dust shell";
+
+/** See the file's header. */
+export class LoadEndpoint {
+  readonly #database: DatabasePort;
+  readonly #answers: DataAnswers;
+  readonly #bodies: BodyReader;
+  readonly #counters: Counters;
+
+  constructor(options: {
+    readonly database: DatabasePort;
+    readonly answers: DataAnswers;
+    readonly bodies: BodyReader;
+    readonly counters: Counters;
+  }) {
+    this.#database = options.database;
+    this.#answers = options.answers;
+    this.#bodies = options.bodies;
+    this.#counters = options.counters;
+  }
+
+  /** @throws {OperatingError} as `adminErrorAnswer` words it. */
+  async handle(exchange: Exchange): Promise<Response> {
+    const { request, options: { format, dbTimeoutMs, timeoutMs, redirect } } = exchange;
+    this.#counters.add("loads");
+    const idempotency = idempotencyKey(request);
+    const check = new DumpCheck();
+    const body = await this.#read(request, check);
+    try {
+      check.end();
+      const work = { body: undefined, level: undefined };
+      const elsewhere = redirect ? await this.#answers.redirect(exchange, work) : undefined;
+      if (elsewhere !== undefined) return elsewhere;
+      const text = await this.#sqlOf(body.text, check);
+      const answer = await this.#database.execute({
+        body: { kind: "sql", text },
+        transaction: false,
+        format,
+        timeoutMs: dbTimeoutMs,
+        leaderTimeoutMs: timeoutMs === TIMEOUT_MS_DEFAULT ? LOAD_TIMEOUT_MS_DEFAULT : timeoutMs,
+        ...exchange.sender,
+        ...idempotency,
+      });
+      return this.#answers.respond(exchange, check.isFile ? answerOfFile(answer) : answer);
+    } catch (error) {
+      if (check.isFile) throw error;
+      return this.#answers.refuse(exchange, error);
+    } finally {
+      this.#bodies.release(body.sizeBytes);
+    }
+  }
+
+  async #read(request: ClientRequest, check: DumpCheck): Promise<ReadBody> {
+    try {
+      return await this.#bodies.readWhole(request, (piece) => check.add(piece));
+    } catch (error) {
+      if (!isCode(error, "too_large")) throw error;
+      throw new OperatingError("too_large", `${error.message}; ${IN_PARTS}`, { cause: error });
+    }
+  }
+
+  /** The SQL that loads `content`: itself, or statements with the same effect. */
+  async #sqlOf(content: BodyText, check: DumpCheck): Promise<BodyText> {
+    if (typeof content === "string") return content;
+    if (check.isFile) return await this.#database.readLoad({ kind: "file", content });
+    return writesSchema(content)
+      ? await this.#database.readLoad({ kind: "dump", content })
+      : content;
+  }
+}

@@ -1,0 +1,201 @@
+/** The protocol of libSQL's clients in front of a database that answers what a test says. */
+import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { OperatingError } from "../../base/errors.ts";
+import { REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
+import { DenoEntropy } from "../../os/deno_entropy.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import { FakeDatabase } from "../testing/fake_database.ts";
+import { STREAM_IDLE_MS_MAX } from "./streams.ts";
+import { HttpApi } from "../http_api.ts";
+import { BODY_BYTES_MAX, DISCONNECT_WATCH_DELAY_MS } from "../limits.ts";
+
+const RESULT = '{"cols":[],"rows":[],"affected_row_count":0,"last_insert_rowid":null}';
+const SELECT = { type: "execute", stmt: { sql: "SELECT 1" } };
+const BEGIN = { type: "execute", stmt: { sql: "BEGIN" } };
+
+class Setup {
+  readonly database = new FakeDatabase();
+  readonly clock = new FakeClock();
+  readonly #api = new HttpApi({
+    database: this.database,
+    clock: this.clock,
+    entropy: new DenoEntropy(),
+    version: "1",
+    advertisedAddress: "h:1",
+    bindAddress: "h:1",
+    allowOrigin: undefined,
+    users: undefined,
+    writeQueue: { capacity: 1, batchSize: 1, timeoutMs: 1, transaction: false },
+    bodyBytesMax: BODY_BYTES_MAX,
+    requestsInFlightMax: REQUESTS_IN_FLIGHT_MAX,
+    commandLine: [],
+    crash: (error) => {
+      throw error;
+    },
+  });
+
+  constructor() {
+    this.database.answer = { results: `[${RESULT}]`, raftIndex: 0 };
+  }
+
+  post(body: unknown, init: RequestInit = {}): Promise<Response> {
+    const text = typeof body === "string" ? body : JSON.stringify(body);
+    const request = new Request("http://h/v2/pipeline", { method: "POST", body: text, ...init });
+    return this.#api.handle(request);
+  }
+
+  get(path: string): Promise<Response> {
+    return this.#api.handle(new Request(`http://h${path}`));
+  }
+}
+
+Deno.test("a pipeline answers each request, and keeps a transaction until it is closed or unused", async () => {
+  const setup = new Setup();
+  const first = await (await setup.post({ requests: [SELECT, BEGIN] })).json();
+  deepStrictEqual(first.results[0], {
+    type: "ok",
+    response: { type: "execute", result: JSON.parse(RESULT) },
+  });
+  const { baton } = first;
+  const second = await (await setup.post({ baton, requests: [] })).json();
+  ok(typeof baton === "string" && second.baton !== baton, "a baton is good for once");
+  strictEqual((await setup.post({ baton, requests: [] })).status, 400);
+  const closed = await (await setup.post({ baton: second.baton, requests: [{ type: "close" }] }))
+    .json();
+  deepStrictEqual([closed.baton, closed.results.length], [null, 1]);
+  const idle = await (await setup.post({ requests: [BEGIN] })).json();
+  await setup.clock.advance(STREAM_IDLE_MS_MAX);
+  const { message, code } = await (await setup.post({ baton: idle.baton, requests: [] })).json();
+  match(message, /unused for 10 s/);
+  strictEqual(code, "STREAM_EXPIRED");
+});
+
+Deno.test("a stream without a transaction goes on after any pause, on any node: clients for Go, Python and Rust failed", async () => {
+  const setup = new Setup();
+  const { baton } = await (await setup.post({ requests: [SELECT] })).json();
+  await setup.clock.advance(100 * STREAM_IDLE_MS_MAX);
+  for (const node of [setup, new Setup()]) {
+    const { results } = await (await node.post({ baton, requests: [SELECT] })).json();
+    strictEqual(results[0].type, "ok");
+  }
+  const stored = { type: "store_sql", sql_id: 1, sql: "SELECT 1" };
+  const other = await (await setup.post({ baton, requests: [stored] })).json();
+  const use = { type: "execute", stmt: { sql_id: 1 } };
+  strictEqual((await setup.post({ baton: other.baton, requests: [use] })).status, 200);
+});
+
+Deno.test("what is no pipeline is refused in a form that clients show", async () => {
+  const wrong: readonly unknown[] = [
+    "{",
+    "null",
+    { requests: [{ type: "fly" }] },
+    { requests: [{ type: "execute", stmt: {} }] },
+    { requests: [{ type: "execute", stmt: { sql_id: 1 } }] },
+    { requests: [{ type: "batch", batch: { steps: [{ condition: { type: "ok" } }] } }] },
+    { baton: 1, requests: [] },
+    { requests: [{ type: "close" }, SELECT] },
+  ];
+  for (const body of wrong) {
+    const response = await new Setup().post(body);
+    const { message, code, error } = await response.json();
+    deepStrictEqual([response.status, code, error], [400, "HRANA_PROTO_ERROR", message]);
+    ok(message !== "");
+    strictEqual(response.headers.get("Content-Type"), "application/json");
+  }
+});
+
+Deno.test("a type that is nested deeply is not written down", async () => {
+  const depth = 1_000;
+  const type = "[".repeat(depth) + "]".repeat(depth);
+  const response = await new Setup().post(`{"requests":[{"type":${type}}]}`);
+  strictEqual((await response.json()).message, "Unknown type of request: none");
+});
+
+Deno.test("a request that the cluster cannot carry out is an error of that request", async () => {
+  const setup = new Setup();
+  setup.database.answer = new OperatingError("not_leader", "leader not found");
+  const { results } = await (await setup.post({ requests: [SELECT, { type: "close" }] })).json();
+  deepStrictEqual(results[0].error, { message: "leader not found", code: "NOT_LEADER" });
+});
+
+Deno.test("what runs for a client that goes away is canceled, and nothing more begins", async () => {
+  const setup = new Setup();
+  const abort = new AbortController();
+  const { promise, resolve } = Promise.withResolvers<void>();
+  setup.database.answer = () => {
+    resolve();
+    return new Promise((_, reject) => {
+      const cancel = setup.database.cancel.bind(setup.database);
+      setup.database.cancel = (id) => {
+        cancel(id);
+        reject(new OperatingError("canceled", "context canceled"));
+      };
+    });
+  };
+  const response = setup.post({ requests: [SELECT, SELECT] }, { signal: abort.signal });
+  await promise;
+  abort.abort();
+  await setup.clock.advance(DISCONNECT_WATCH_DELAY_MS);
+  await (await response).body?.cancel();
+  deepStrictEqual(setup.database.calls.map(({ name }) => name), ["request", "cancel"]);
+});
+
+Deno.test("after the loss of a transaction nothing is written by itself, until its client ends it", async () => {
+  const setup = new Setup();
+  const run = (sql: string): unknown => ({ type: "execute", stmt: { sql } });
+  const requests = ["BEGIN", "INSERT 1", "INSERT 2", "COMMIT", "INSERT 3"].map(run);
+  const { results } = await (await setup.post({ requests })).json();
+  deepStrictEqual(results.map(({ error }: { error?: { code: string } }) => error?.code), [
+    undefined,
+    ...["SQLITE_BUSY", "SQLITE_BUSY", "SQLITE_BUSY"],
+    undefined,
+  ]);
+  deepStrictEqual(setup.database.calls.map(({ name }) => name), ["request"]);
+});
+
+Deno.test("whoever goes away while it waits for its turn to write keeps nobody waiting", async () => {
+  const setup = new Setup();
+  const begin = { requests: [{ type: "execute", stmt: { sql: "BEGIN IMMEDIATE" } }] };
+  const { baton } = await (await setup.post(begin)).json();
+  const abort = new AbortController();
+  const gone = setup.post(begin, { signal: abort.signal });
+  // What is sent behind it is answered, so it waits by now.
+  await setup.post({ requests: [] });
+  abort.abort();
+  await setup.clock.advance(2 * DISCONNECT_WATCH_DELAY_MS);
+  await setup.post({ baton, requests: [{ type: "close" }] });
+  await (await gone).body?.cancel();
+  // The clock stands still: one that had to wait would do so for ever.
+  strictEqual((await setup.post(begin)).status, 200);
+});
+
+Deno.test("many large results, or one stored text in many statements, are refused and end no node", async () => {
+  const setup = new Setup();
+  const large = `{"cols":[],"rows":[[{"type":"text","value":"${"x".repeat(10 * 1024 * 1024)}"}]]}`;
+  setup.database.answer = { results: `[${large}]`, raftIndex: 7 };
+  const { results } = await (await setup.post({ requests: [SELECT, SELECT] })).json();
+  deepStrictEqual([results[0].type, results[1].error], ["ok", {
+    message: "An answer may have 16777216 bytes, but the write has happened",
+    code: "TOO_LARGE",
+  }]);
+
+  const count = 10_000;
+  const steps = Array.from({ length: count }, (_, at) => ({
+    condition: at === 0 ? null : { type: "ok", step: at - 1 },
+    stmt: at === 0 ? { sql: "BEGIN" } : at === count - 1 ? { sql: "COMMIT" } : { sql_id: 1 },
+  }));
+  const stored = { type: "store_sql", sql_id: 1, sql: `SELECT 1 --${"x".repeat(90_000)}` };
+  const response = await setup.post({ requests: [stored, { type: "batch", batch: { steps } }] });
+  deepStrictEqual([response.status, await response.text()], [
+    413,
+    "A batch may have 33554432 bytes of SQL\n",
+  ]);
+});
+
+Deno.test("pipelines are counted and timed like rqlite's requests", async () => {
+  const setup = new Setup();
+  await setup.post({ requests: [SELECT] });
+  const metrics = await (await setup.get("/metrics")).text();
+  match(metrics, /^dust_http_pipelines_total 1$/m);
+  match(metrics, /^dust_http_request_seconds_count\{endpoint="pipeline"\} 1$/m);
+});

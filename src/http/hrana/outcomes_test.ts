@@ -1,0 +1,21 @@
+import { deepStrictEqual } from "node:assert/strict";
+import { outcomesOf } from "./outcomes.ts";
+
+const VALUE = '[{"type":"text","value":"}],\\"error_v2\\":{[\\\\"}]';
+
+function rows(end: string): string {
+  return `{"cols":[{"name":"a]","decltype":null}],"rows":[${VALUE},${VALUE}]${end}`;
+}
+
+Deno.test("outcomesOf() leaves results as they are, and finds errors, behind rows too", () => {
+  const whole = rows(',"affected_row_count":0,"last_insert_rowid":null}');
+  const failed = '"error_v2":{"message":"no","sqlite":{"code":19,"extended_code":2067}}}';
+  const error = { message: "SQLite error: no", code: "SQLITE_CONSTRAINT" };
+  deepStrictEqual(outcomesOf(`[${whole},{${failed},${rows(`,${failed}`)},{}]`), [
+    { kind: "ok", result: whole },
+    { kind: "error", error },
+    { kind: "error", error },
+    { kind: "ok", result: "{}" },
+  ]);
+  deepStrictEqual(outcomesOf("[]"), []);
+});

@@ -1,0 +1,107 @@
+/**
+ * How the endpoints that run a client's SQL answer: with results in an envelope, with a redirect to the leader, or
+ * with a refusal, which for some errors is an envelope with status 200 as well (error_response.ts).
+ */
+import { OperatingError } from "../../base/errors.ts";
+import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
+import type { Answer, ReadLevel, RequestBody } from "../../command/request.ts";
+import { parseStatements } from "../../command/parsing/statement_parser.ts";
+import type { Clock } from "../../os/clock.ts";
+import { answerStream, LongTexts } from "./result_stream.ts";
+import type { Counters } from "../counters.ts";
+import type { DatabasePort } from "../database_port.ts";
+import { DelayedCalls } from "../server/delayed_calls.ts";
+import { ENVELOPE_HEAD, envelopeTail } from "./envelope.ts";
+import { dataErrorAnswer } from "./error_response.ts";
+import type { Exchange } from "../exchange.ts";
+import { ANSWER_STALL_MS_MAX, ANSWER_TEXT_CHARACTERS_MAX, INDENTED_BYTES_MAX } from "../limits.ts";
+import { prettyJson } from "./pretty_json.ts";
+import type { Responses } from "./responses.ts";
+
+/** See the file's header. */
+export class DataAnswers {
+  readonly #database: DatabasePort;
+  readonly #clock: Clock;
+  readonly #responses: Responses;
+  readonly #counters: Counters;
+  readonly #servedBy: string;
+  readonly #stalls: DelayedCalls;
+  readonly #longTexts = new LongTexts();
+
+  constructor(options: {
+    readonly database: DatabasePort;
+    readonly clock: Clock;
+    readonly responses: Responses;
+    readonly counters: Counters;
+    /** The value of `X-RQLITE-SERVED-BY`: this node's advertised HTTP address. */
+    readonly servedBy: string;
+  }) {
+    const { clock } = options;
+    this.#database = options.database;
+    this.#clock = clock;
+    this.#responses = options.responses;
+    this.#counters = options.counters;
+    this.#servedBy = options.servedBy;
+    this.#stalls = new DelayedCalls({ clock, delayMs: ANSWER_STALL_MS_MAX });
+  }
+
+  /**
+   * For `?redirect`: sends the client to the leader when only that one can do the work, otherwise undefined.
+   * @param work.body Statements that are checked first: what no leader would take is refused here. Undefined for none.
+   * @param work.level Undefined for a write.
+   * @throws {OperatingError} for `refuse`.
+   */
+  async redirect(exchange: Exchange, { body, level }: {
+    readonly body: RequestBody | undefined;
+    readonly level: ReadLevel | undefined;
+  }): Promise<Response | undefined> {
+    if (body !== undefined && body.text.length <= LARGE_BODY_CHARACTERS) parseStatements(body);
+    const { timeoutMs } = exchange.options;
+    const leaderUrl = await this.#database.leaderUrlFor(level, { timeoutMs });
+    return leaderUrl === undefined ? undefined : this.#responses.toLeader(leaderUrl, exchange);
+  }
+
+  /** The answer to work that was done. */
+  respond(exchange: Exchange, answer: Answer): Response {
+    const response = this.envelope(exchange, {
+      results: answer.results,
+      raftIndex: exchange.options.raftIndex ? answer.raftIndex : undefined,
+    });
+    response.headers.append("X-RQLITE-SERVED-BY", this.#servedBy);
+    const index = answer.stateIndex ?? answer.raftIndex;
+    if (index > 0) response.headers.append("Dust-Raft-Index", String(index));
+    return response;
+  }
+
+  /** The answer to work that failed. Throws on what is a bug. */
+  refuse(exchange: Exchange, error: unknown): Response {
+    if (!(error instanceof OperatingError)) throw error;
+    if (error.code === "not_leader") this.#counters.add("leader_not_found");
+    const answer = dataErrorAnswer(error);
+    if (answer.kind === "text") return this.#responses.error(answer);
+    return this.envelope(exchange, { results: "[]", error: answer.message });
+  }
+
+  /** `{"results":...}` with what else belongs to it. */
+  envelope(exchange: Exchange, members: {
+    readonly results: Answer["results"];
+    readonly error?: string;
+    readonly sequenceNumber?: bigint;
+    readonly raftIndex?: number | undefined;
+  }): Response {
+    const { pretty, timings } = exchange.options;
+    const { results, error, sequenceNumber, raftIndex } = members;
+    const durationMs = timings ? this.#clock.monotonicMs() - exchange.startedMs : undefined;
+    const tail = envelopeTail({ error, durationMs, sequenceNumber, raftIndex });
+    const textLengthMax = pretty ? INDENTED_BYTES_MAX : ANSWER_TEXT_CHARACTERS_MAX;
+    if (typeof results === "string" && results.length <= textLengthMax) {
+      const text = ENVELOPE_HEAD + results + tail;
+      return this.#responses.json(pretty ? prettyJson(text) : text);
+    }
+    const stalls = this.#stalls;
+    const stream = typeof results === "string" ? this.#longTexts.stream(results) : results;
+    return this.#responses.json(
+      answerStream({ head: ENVELOPE_HEAD, results: stream, tail, pretty, stalls }),
+    );
+  }
+}

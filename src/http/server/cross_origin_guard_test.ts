@@ -1,0 +1,15 @@
+import { strictEqual } from "node:assert/strict";
+import { isOfBrowser } from "./cross_origin_guard.ts";
+
+Deno.test("isOfBrowser() does not take programs in Node or Deno for browsers, which say a language, too", () => {
+  const clients = {
+    browser: { "accept-language": "en", "accept-encoding": "gzip, deflate" },
+    node: { "accept-language": "*", "accept-encoding": "gzip, deflate", "sec-fetch-mode": "cors" },
+    deno: { "accept-language": "*", "accept-encoding": "gzip,br" },
+    curl: { accept: "*/*" },
+  };
+  for (const [name, headers] of Object.entries(clients)) {
+    const request = new Request("http://host.docker.internal:4001", { headers });
+    strictEqual(isOfBrowser(request), name === "browser", name);
+  }
+});

@@ -1,0 +1,254 @@
+/**
+ * A server for what the runtime's own one (server.ts) does not take: clients that must show a certificate, and requests
+ * that ask for another protocol beside a body, as Java's client sends them without TLS. It is Node's, and a request costs
+ * more. What fails in a listener here ends the node.
+ */
+import { Buffer } from "node:buffer";
+import { once } from "node:events";
+import {
+  createServer,
+  type IncomingMessage,
+  type Server,
+  type ServerOptions,
+  type ServerResponse,
+} from "node:http";
+import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
+import { type AddressInfo, Server as NetServer, type Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
+import { runInBackground } from "../../base/background.ts";
+import { OperatingError } from "../../base/errors.ts";
+import type { Clock } from "../../os/clock.ts";
+import { AcceptWatch } from "../../os/deno_workarounds/deno_accept_watch.ts";
+import { endConnections } from "../../os/deno_workarounds/deno_connections.ts";
+import { ResumedSessions } from "../../os/deno_workarounds/deno_resumed_sessions.ts";
+import type { HttpApi } from "../http_api.ts";
+import { HEAD_BYTES_MAX } from "../limits.ts";
+import { NodeRequest } from "./nodejs_request.ts";
+import { StreamedResponse } from "../response/responses.ts";
+import type { HttpServer, ServerCertificate } from "./server.ts";
+
+/** Whom to let in by their certificates. */
+export interface ClientCertificates {
+  /** That theirs must have; undefined: any. */
+  readonly commonName: string | undefined;
+}
+
+/** What a server needs. */
+export interface NodeServerOptions {
+  readonly api: HttpApi;
+  readonly hostname: string;
+  /** 0 for any that is free. */
+  readonly port: number;
+  /** Undefined: in the clear. */
+  readonly certificate?: ServerCertificate | undefined;
+  /** Only with a certificate of the server. Undefined: whoever comes. */
+  readonly clients?: ClientCertificates | undefined;
+  readonly clock: Clock;
+  readonly crash: (error: unknown) => void;
+}
+
+/** Requests that a client may send ahead of answers on one connection. Who sends more is cut off: Node would keep them all. */
+const WAITING_MAX = 64;
+
+/** How long the rest of a body is taken that was answered already. */
+const REST_MS_MAX = 1_000;
+
+/** As the runtime's own: a connection that is idle stays, and a body has its time from the API. */
+const SERVER_OPTIONS: ServerOptions = {
+  maxHeaderSize: HEAD_BYTES_MAX,
+  keepAliveTimeout: 0,
+  requestTimeout: 0,
+};
+
+/** Listens and serves. @throws {Error} of the system, when it cannot listen. */
+export async function startNodeServer(options: NodeServerOptions): Promise<HttpServer> {
+  const { hostname: host, port, certificate } = options;
+  const server = certificate === undefined
+    ? createServer(SERVER_OPTIONS)
+    : createTlsServer({ ...SERVER_OPTIONS, ...tlsOptions(certificate, options.clients) });
+  const { promise, resolve, reject } = Promise.withResolvers<void>();
+  server.once("error", reject);
+  server.listen({ host, port }, resolve);
+  await promise;
+  return new NodeServer(server, options);
+}
+
+class NodeServer implements HttpServer {
+  readonly hostname: string;
+  readonly port: number;
+  readonly #options: NodeServerOptions;
+  readonly #server: Server | TlsServer;
+  readonly #watch: AcceptWatch;
+  /** Those that may bring another request. */
+  readonly #sockets = new Set<Socket>();
+  readonly #waitingCounts = new WeakMap<Socket, number>();
+  readonly #underWay = new Set<IncomingMessage>();
+  readonly #sessions: ResumedSessions;
+  /** Resolves once all is answered; undefined until it stops. */
+  #end: PromiseWithResolvers<void> | undefined;
+
+  constructor(server: Server | TlsServer, options: NodeServerOptions) {
+    const { address, port } = server.address() as AddressInfo;
+    const { clock, clients, crash } = options;
+    const isSecure = options.certificate !== undefined;
+    this.hostname = address;
+    this.port = port;
+    this.#options = options;
+    this.#server = server;
+    this.#sessions = new ResumedSessions(options.certificate?.clientAuthorities ?? "");
+    this.#watch = new AcceptWatch({
+      listener: server,
+      clock,
+      dropAll: () => {
+        server.closeAllConnections();
+        // Those are no connections of HTTP yet that have said nothing.
+        if (isSecure) endConnections(port);
+      },
+      onBug: crash,
+    });
+    server.on("request", (incoming: IncomingMessage, outgoing: ServerResponse) => {
+      if (outgoing.socket === null) this.#wait(incoming, outgoing);
+      else this.#take(incoming, outgoing);
+    });
+    server.on(isSecure ? "secureConnection" : "connection", (socket: Socket | TLSSocket) => {
+      this.#sockets.add(socket);
+      socket.once("close", () => this.#sockets.delete(socket));
+      if (clients !== undefined && !this.#isWelcome(socket as TLSSocket, clients)) socket.destroy();
+    });
+  }
+
+  renew(certificate: ServerCertificate): void {
+    try {
+      this.#sessions.renew(certificate.clientAuthorities ?? "");
+      (this.#server as TlsServer).setSecureContext(tlsOptions(certificate, this.#options.clients));
+    } catch (error) {
+      if (!(error instanceof Error)) throw error;
+      throw new OperatingError("conflict", `Cannot use the new certificate: ${error.message}`);
+    }
+    this.#letGo();
+  }
+
+  async shutdown(): Promise<void> {
+    this.#end = Promise.withResolvers<void>();
+    this.#options.api.onShutdown();
+    this.#watch.end();
+    // That of HTTP would also end connections whose request is not answered yet.
+    NetServer.prototype.close.call(this.#server);
+    this.#letGo();
+    // What still arrives is refused, as by the runtime's server.
+    for (const incoming of this.#underWay) {
+      const isRead = incoming.listenerCount("error") > 0;
+      if (!incoming.complete && isRead) incoming.emit("error", new Error("This node is stopping"));
+    }
+    if (this.#underWay.size > 0) await this.#end.promise;
+  }
+
+  /** Ends all connections, those with a request under way behind its answer. */
+  #letGo(): void {
+    const busy = new Set([...this.#underWay].map(({ socket }) => socket));
+    for (const socket of this.#sockets) if (!busy.has(socket)) socket.destroy();
+    this.#sockets.clear();
+  }
+
+  #isWelcome(socket: TLSSocket, { commonName }: ClientCertificates): boolean {
+    return this.#sessions.isWelcome(socket) &&
+      (commonName === undefined || socket.getPeerCertificate().subject?.CN === commonName);
+  }
+
+  /** Its connection has another one under way, which may write what this one reads. */
+  #wait(incoming: IncomingMessage, outgoing: ServerResponse): void {
+    const { socket } = incoming;
+    const count = this.#waitingCounts.get(socket) ?? 0;
+    if (count === WAITING_MAX) socket.destroy();
+    if (socket.destroyed) return;
+    this.#waitingCounts.set(socket, count + 1);
+    outgoing.once("socket", () => {
+      this.#waitingCounts.set(socket, (this.#waitingCounts.get(socket) ?? 0) - 1);
+      this.#take(incoming, outgoing);
+    });
+  }
+
+  #take(incoming: IncomingMessage, outgoing: ServerResponse): void {
+    // The request forgets it with its answer.
+    const { socket } = incoming;
+    // What a client had sent ahead goes on arriving for a moment.
+    if (socket.destroyed) return;
+    this.#underWay.add(incoming);
+    outgoing.once("close", () => {
+      this.#underWay.delete(incoming);
+      if (!this.#sockets.has(socket)) socket.end();
+      if (this.#underWay.size === 0) this.#end?.resolve();
+    });
+    runInBackground(this.#answer(incoming, outgoing), this.#options.crash);
+  }
+
+  async #answer(incoming: IncomingMessage, outgoing: ServerResponse): Promise<void> {
+    const [, otherHost] = incoming.headersDistinct.host ?? [];
+    if (otherHost !== undefined) {
+      outgoing.writeHead(400, { connection: "close" }).end();
+      return;
+    }
+    const { socket } = incoming;
+    const request = new NodeRequest(incoming, outgoing);
+    const remoteAddr = { hostname: socket.remoteAddress ?? "" };
+    const answer = await this.#options.api.handle(request, { remoteAddr });
+    if (!this.#sockets.has(socket)) answer.headers.set("connection", "close");
+    const isLast = !outgoing.shouldKeepAlive;
+    // Where the client has asked for the end of the connection, Node would hang up while it is still sending.
+    const isSending = !incoming.complete;
+    if (isSending) outgoing.shouldKeepAlive = true;
+    const headers = Object.fromEntries(answer.headers);
+    if (answer instanceof StreamedResponse && answer.body !== null) {
+      outgoing.writeHead(answer.status, headers);
+      await send(answer.body, outgoing, request.signal);
+    } else {
+      const text = await answer.text();
+      headers["content-length"] = `${Buffer.byteLength(text)}`;
+      outgoing.writeHead(answer.status, headers).end(text);
+    }
+    if (!isSending) return;
+    if (isLast) incoming.once("end", () => socket.end());
+    this.#readOn(incoming, socket);
+  }
+
+  /** A client may look for the answer only once it has sent its body; one that never ends does not count. */
+  #readOn(incoming: IncomingMessage, socket: Socket): void {
+    incoming.resume();
+    this.#options.clock.startTimer(REST_MS_MAX, () => {
+      if (!incoming.complete) socket.destroy();
+    });
+  }
+}
+
+/** An answer that breaks off is incomplete HTTP: by that the client knows. `gone`: aborted when it has hung up. */
+async function send(
+  body: ReadableStream<Uint8Array>,
+  outgoing: ServerResponse,
+  gone: AbortSignal,
+): Promise<void> {
+  const sink = new WritableStream<Uint8Array>({
+    write: async (piece) => {
+      if (!outgoing.write(piece)) await once(outgoing, "drain", { signal: gone });
+    },
+  });
+  try {
+    await body.pipeTo(sink, { signal: gone });
+    outgoing.end();
+  } catch (error) {
+    outgoing.destroy();
+    if (!gone.aborted && !(error instanceof OperatingError)) throw error;
+  }
+}
+
+function tlsOptions(
+  { certificate, key, clientAuthorities }: ServerCertificate,
+  clients: ClientCertificates | undefined,
+): Parameters<typeof createTlsServer>[0] {
+  return {
+    cert: certificate,
+    key,
+    minVersion: "TLSv1.2",
+    ...(clients === undefined ? {} : { requestCert: true, rejectUnauthorized: true }),
+    ...(clientAuthorities === undefined ? {} : { ca: clientAuthorities }),
+  };
+}

@@ -1,0 +1,387 @@
+/**
+ * The servers on a real socket: what only parsers, streams and signals can show. Both behave alike, but for what is said.
+ */
+import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { once } from "node:events";
+import { type ClientHttp2Stream, connect, constants, type OutgoingHttpHeaders } from "node:http2";
+import { REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
+import { decodeBody, type ExecuteRequest } from "../../command/request.ts";
+import { DenoClock } from "../../os/deno_clock.ts";
+import { DenoEntropy } from "../../os/deno_entropy.ts";
+import { FakeDatabase } from "../testing/fake_database.ts";
+import { HttpApi } from "../http_api.ts";
+import { BODY_BYTES_MAX } from "../limits.ts";
+import { startNodeServer } from "./nodejs_server.ts";
+import { type HttpServer, startHttpServer } from "./server.ts";
+
+interface Setup extends AsyncDisposable {
+  readonly server: HttpServer;
+  readonly database: FakeDatabase;
+  readonly crashes: unknown[];
+}
+
+type Kind = "runtime" | "node";
+
+async function setUp(kind: Kind): Promise<Setup> {
+  const database = new FakeDatabase();
+  const crashes: unknown[] = [];
+  const crash = (error: unknown): void => {
+    crashes.push(error);
+  };
+  const api = new HttpApi({
+    database,
+    clock: new DenoClock(),
+    entropy: new DenoEntropy(),
+    version: "v1",
+    advertisedAddress: "dust:4001",
+    bindAddress: "127.0.0.1:0",
+    allowOrigin: undefined,
+    users: undefined,
+    writeQueue: { capacity: 1024, batchSize: 128, timeoutMs: 50, transaction: false },
+    bodyBytesMax: BODY_BYTES_MAX,
+    requestsInFlightMax: REQUESTS_IN_FLIGHT_MAX,
+    commandLine: [],
+    crash,
+  });
+  const options = { api, hostname: "127.0.0.1", port: 0, clock: new DenoClock(), crash };
+  const server = kind === "node" ? await startNodeServer(options) : startHttpServer(options);
+  return { server, database, crashes, [Symbol.asyncDispose]: () => server.shutdown() };
+}
+
+/** Sends bytes as they are and reads until the server closes, or until `done` is content. */
+async function exchange(
+  { server }: Setup,
+  request: string,
+  done: (text: string) => boolean = () => false,
+): Promise<string> {
+  using connection = await Deno.connect({ hostname: server.hostname, port: server.port });
+  await connection.write(new TextEncoder().encode(request));
+  const decoder = new TextDecoder();
+  const buffer = new Uint8Array(65_536);
+  let text = "";
+  while (!done(text)) {
+    const count = await connection.read(buffer);
+    if (count === null) break;
+    text += decoder.decode(buffer.subarray(0, count), { stream: true });
+  }
+  return text;
+}
+
+const head = (line: string, ...headers: string[]): string =>
+  [line, "Host: x", ...headers, "", ""].join("\r\n");
+
+for (const kind of ["runtime", "node"] as const) {
+  Deno.test(`${kind}: serves, and keeps the exact headers and bytes`, async () => {
+    await using setup = await setUp(kind);
+    setup.database.answer = { results: '[{"rows_affected":1}]', raftIndex: 5 };
+    const body = '["x"]';
+    const text = await exchange(
+      setup,
+      head("POST /db/execute HTTP/1.1", `Content-Length: ${body.length}`, "Connection: close") +
+        body,
+    );
+    match(text, /^HTTP\/1\.1 200 OK\r\n/);
+    match(text, /^content-length: 33\r$/mi);
+    match(text, /^x-rqlite-version: v1\r$/mi);
+    ok(text.includes('\r\n{"results":[{"rows_affected":1}]}'), text);
+  });
+
+  Deno.test(`${kind}: never sees a request with two meanings`, async () => {
+    await using setup = await setUp(kind);
+    const execute = "POST /db/execute HTTP/1.1";
+    const bad = [
+      head(execute, "Content-Length: 5", "Content-Length: 6") + "[1234",
+      head(execute, "Content-Length: 5", "Transfer-Encoding: chunked") + "0\r\n\r\n",
+      head(execute, "Content-Length: -5"),
+      head(execute, "Content-Length: 99999999999999999999"),
+      head(execute, "Content-Length: 5", " folded: x") + "[1234",
+      `${execute}\r\nHost: a\r\nHost: b\r\n\r\n`,
+      head("GET /a b HTTP/1.1"),
+    ];
+    for (const request of bad) {
+      const text = await exchange(setup, request);
+      match(text, /^HTTP\/1\.1 400 Bad Request\r\n/, request);
+      strictEqual(text.match(/HTTP\/1\.1/g)?.length, 1, text);
+    }
+    deepStrictEqual([setup.database.calls, setup.crashes], [[], []]);
+  });
+
+  Deno.test(`${kind}: takes 64 KB of URL and headers, which bounds queries that are sent by GET`, async () => {
+    await using setup = await setUp(kind);
+    const path = "/db/query?q=";
+    for (const [size, status] of [[65_000, "200"], [66_000, "4\\d\\d"]] as const) {
+      const url = path.padEnd(size, "x");
+      const text = await exchange(setup, head(`GET ${url} HTTP/1.1`, "Connection: close"));
+      match(text, new RegExp(`^HTTP/1\\.1 ${status} `), `${size} bytes`);
+    }
+    strictEqual(setup.database.calls.length, 1);
+  });
+
+  Deno.test(`${kind}: a broken chunk is a refused request, and the connection ends`, async () => {
+    await using setup = await setUp(kind);
+    const request = head("POST /db/execute HTTP/1.1", "Transfer-Encoding: chunked") +
+      "5\r\n[1234\r\nzz\r\n";
+    const text = await exchange(setup, request);
+    ok(text === "" || text.startsWith("HTTP/1.1 400 "), text);
+    deepStrictEqual([setup.database.calls, setup.crashes], [[], []]);
+  });
+
+  Deno.test(`${kind}: an announced length past the limit is refused before a byte of it is sent`, async () => {
+    await using setup = await setUp(kind);
+    const text = await exchange(
+      setup,
+      head("POST /db/execute HTTP/1.1", `Content-Length: ${BODY_BYTES_MAX + 1}`),
+      (sofar) => sofar.includes("\r\n\r\n"),
+    );
+    match(text, /^HTTP\/1\.1 413 /);
+    deepStrictEqual(setup.database.calls, []);
+  });
+
+  Deno.test(`${kind}: SQL as text may have any length that HTTP/1.1 tells, and none`, async () => {
+    await using setup = await setUp(kind);
+    const post = [
+      "POST /db/query HTTP/1.1",
+      "Content-Type: text/plain",
+      "Connection: close",
+    ] as const;
+    for (
+      const request of [
+        head(...post),
+        head(...post, "Content-Length: 2") + "é",
+        head(...post, "Transfer-Encoding: chunked") + "2\r\né\r\n0\r\n\r\n",
+      ]
+    ) match(await exchange(setup, request), / 200 OK/, request);
+    const sent = setup.database.calls.map(({ argument }) => (argument as ExecuteRequest).body.text);
+    deepStrictEqual(sent, ["", "é", "é"]);
+  });
+
+  Deno.test(`${kind}: who looks for an answer only once all of a large body is sent finds it`, async () => {
+    await using setup = await setUp(kind);
+    const size = 8_000_000;
+    const headers = [`Content-Length: ${size}`, "Connection: close"];
+    const request = head("POST /status HTTP/1.1", ...headers) + "x".repeat(size);
+    const connection = await Deno.connect(setup.server);
+    const writer = connection.writable.getWriter();
+    await writer.write(new TextEncoder().encode(request));
+    match(await new Response(connection.readable).text(), /^HTTP\/1\.1 405 /);
+  });
+
+  Deno.test(`${kind}: a connection ends behind its last answer, also where a body came during that`, async () => {
+    await using setup = await setUp(kind);
+    setup.database.backupText = "x".repeat(32_000_000);
+    using connection = await Deno.connect(setup.server);
+    const send = (text: string): Promise<number> =>
+      connection.write(new TextEncoder().encode(text));
+    await send(head("GET /db/backup HTTP/1.1", "Content-Length: 2", "Connection: close") + "1");
+    const reader = connection.readable.getReader();
+    const { value: begin } = await reader.read();
+    match(new TextDecoder().decode(begin), /^HTTP\/1\.1 200 /);
+    await send("2");
+    while (!(await reader.read()).done);
+  });
+
+  Deno.test(`${kind}: chunked bodies and bodies in many pieces arrive whole`, async () => {
+    await using setup = await setUp(kind);
+    const { hostname, port } = setup.server;
+    const text = `["${"é".repeat(300_000)}"]`;
+    for (const chunked of [true, false]) {
+      const bytes = new TextEncoder().encode(text);
+      const body = chunked ? new Blob([bytes]).stream() : bytes;
+      const response = await fetch(`http://${hostname}:${port}/db/execute`, {
+        method: "POST",
+        body,
+        headers: { "content-type": "application/json" },
+      });
+      strictEqual(await response.text(), '{"results":[]}');
+    }
+    const bodies = setup.database.calls.map(({ argument }) => (argument as ExecuteRequest).body);
+    deepStrictEqual(bodies.map(({ kind }) => kind), ["json", "json"]);
+    // Not compared as a whole: the difference of two such texts takes minutes to show.
+    for (const body of bodies) ok(decodeBody(body.text) === text);
+  });
+
+  Deno.test(`${kind}: a query is cancelled when its client hangs up, however its request came`, async () => {
+    const get = head("GET /db/query?q=x HTTP/1.1");
+    const post = head("POST /db/query HTTP/1.1", "Content-Length: 5");
+    const long = head("POST /db/query HTTP/1.1", "Content-Length: 2000") + '["x"]'.padEnd(2000);
+    for (const pieces of [[get], [post + '["x"]'], [post, '["x"]'], [long]]) {
+      await using setup = await setUp(kind);
+      const { promise, resolve } = Promise.withResolvers<{ results: string; raftIndex: number }>();
+      const started = Promise.withResolvers<void>();
+      const cancelled = Promise.withResolvers<number>();
+      setup.database.answer = () => {
+        started.resolve();
+        return promise;
+      };
+      setup.database.cancel = (id) => cancelled.resolve(id);
+      const connection = await Deno.connect(setup.server);
+      for (const piece of pieces) {
+        await connection.write(new TextEncoder().encode(piece));
+        await new Promise((done) => setTimeout(done, 20));
+      }
+      await started.promise;
+      connection.close();
+      strictEqual(await cancelled.promise, 1);
+      resolve({ results: "[]", raftIndex: 0 });
+    }
+  });
+
+  Deno.test(`${kind}: takes methods and targets as they are, and knows no such path`, async () => {
+    await using setup = await setUp(kind);
+    const lines = [
+      ["TRACE /readyz HTTP/1.1", 405],
+      ["OPTIONS * HTTP/1.1", 200],
+      ["GET /a/../readyz HTTP/1.1", 404],
+      ["GET //readyz HTTP/1.1", 404],
+      ["GET http://other/readyz HTTP/1.1", 200],
+    ] as const;
+    for (const [line, status] of lines) {
+      match(
+        await exchange(setup, head(line, "Connection: close")),
+        new RegExp(` ${status} `),
+        line,
+      );
+    }
+    deepStrictEqual(setup.crashes, []);
+  });
+
+  Deno.test(`${kind}: a request is run once the one before it on its connection is answered`, async () => {
+    await using setup = await setUp(kind);
+    const empty = { results: "[]", raftIndex: 0 };
+    const answer = Promise.withResolvers<typeof empty>();
+    const started = Promise.withResolvers<void>();
+    setup.database.answer = () => {
+      started.resolve();
+      return answer.promise;
+    };
+    const one = head("POST /db/execute HTTP/1.1", "Content-Length: 5") + '["x"]';
+    const last = head("POST /db/execute HTTP/1.1", "Content-Length: 5", "Connection: close");
+    const text = exchange(setup, one + one + last + '["x"]');
+    await started.promise;
+    await new Promise((resolve) => setTimeout(resolve, 100));
+    strictEqual(setup.database.calls.length, 1);
+    answer.resolve(empty);
+    strictEqual((await text).match(/ 200 OK/g)?.length, 3);
+    // Who hangs up behind requests that wait does not keep the server from stopping.
+    const late = Promise.withResolvers<typeof empty>();
+    setup.database.answer = () => late.promise;
+    const connection = await Deno.connect(setup.server);
+    await connection.write(new TextEncoder().encode(one + one));
+    await new Promise((resolve) => setTimeout(resolve, 100));
+    connection.close();
+    late.resolve(empty);
+  });
+
+  Deno.test(`${kind}: an answer ends with its client also while the next piece is awaited`, async () => {
+    await using setup = await setUp(kind);
+    const cancelled = Promise.withResolvers<void>();
+    const results = new ReadableStream<Uint8Array>({
+      pull: () => new Promise(() => {}),
+      cancel: () => cancelled.resolve(),
+    });
+    setup.database.answer = { results, raftIndex: 0 };
+    const request = head("GET /db/query?q=x HTTP/1.1");
+    await exchange(setup, request, (text) => text.includes("results"));
+    await cancelled.promise;
+    deepStrictEqual(setup.crashes, []);
+  });
+
+  Deno.test(`${kind}: a large answer flows with the client, and ends with it`, async () => {
+    await using setup = await setUp(kind);
+    const cancelled = Promise.withResolvers<void>();
+    const piece = new TextEncoder().encode("1,".repeat(32_768));
+    let pieces = 0;
+    const results = new ReadableStream<Uint8Array>({
+      pull: (controller) => {
+        pieces++;
+        controller.enqueue(piece);
+      },
+      cancel: () => cancelled.resolve(),
+    }, { highWaterMark: 0 });
+    setup.database.answer = { results, raftIndex: 0 };
+    const connection = await Deno.connect(setup.server);
+    await connection.write(new TextEncoder().encode(head("GET /db/query?q=x HTTP/1.1")));
+    const buffer = new Uint8Array(1024);
+    await connection.read(buffer);
+    match(new TextDecoder().decode(buffer), /^HTTP\/1\.1 200 OK\r\n/);
+    // What nobody reads stays unread: only what fits into the buffers on the way was taken.
+    let before = -1;
+    while (before !== pieces) {
+      before = pieces;
+      await new Promise((resolve) => setTimeout(resolve, 100));
+    }
+    ok(pieces < 400, `${pieces} pieces were taken`);
+    connection.close();
+    await cancelled.promise;
+    deepStrictEqual(setup.crashes, []);
+  });
+}
+
+Deno.test("node: who sends thousands of requests ahead of their answers is cut off", async () => {
+  await using setup = await setUp("node");
+  const answer = Promise.withResolvers<{ results: string; raftIndex: number }>();
+  setup.database.answer = () => answer.promise;
+  await rejects(
+    exchange(setup, head("GET /db/query?q=x HTTP/1.1").repeat(10_000)),
+    Deno.errors.ConnectionReset,
+  );
+  answer.resolve({ results: "[]", raftIndex: 0 });
+  strictEqual(setup.database.calls.filter(({ name }) => name === "query").length, 1);
+});
+
+Deno.test("runtime: an answer to HEAD has no body in HTTP/2 either: clients failed at it", async () => {
+  await using setup = await setUp("runtime");
+  const client = connect(`http://127.0.0.1:${setup.server.port}`);
+  const request = client.request({ ":method": "HEAD", ":path": "/console/" });
+  const closed = once(request.resume(), "close");
+  const [headers] = await once(request, "response");
+  await closed;
+  client.destroy();
+  deepStrictEqual([headers[":status"], request.rstCode], [200, 0]);
+  ok(Number(headers["content-length"]) > 0);
+});
+
+Deno.test("runtime: SQL whose client gives up in its midst is not run: by HTTP/2 it looked as if it ended there", async () => {
+  await using setup = await setUp("runtime");
+  const client = connect(`http://127.0.0.1:${setup.server.port}`);
+  const post = (path: string, headers: OutgoingHttpHeaders): ClientHttp2Stream =>
+    client.request({ ":method": "POST", ":path": path, "content-type": "text/plain", ...headers });
+  const [half, rest] = ["DELETE FROM t", " WHERE id = 1"];
+  const length = { "content-length": half.length + rest.length };
+  for (const path of ["/db/execute", "/db/load"]) {
+    for (const headers of [length, {}]) {
+      const request = post(path, headers);
+      const closed = once(request.resume(), "close");
+      request.write(half);
+      await new Promise((resolve) => setTimeout(resolve, 50));
+      request.close(constants.NGHTTP2_CANCEL);
+      await closed;
+    }
+    const whole = post(path, length);
+    whole.end(half + rest);
+    const [answer] = await once(whole, "response");
+    strictEqual(answer[":status"], 200);
+  }
+  client.destroy();
+  const sent = setup.database.calls.map(({ argument }) => (argument as ExecuteRequest).body);
+  deepStrictEqual(sent.map(({ text }) => decodeBody(text)), [half + rest, half + rest]);
+});
+
+/**
+ * As Java's HttpClient sends it in the clear. Once a newer runtime takes these, docs/http-api.md need not send users of
+ * Java to --http-take-upgrades any more.
+ */
+Deno.test("a body beside an Upgrade header is refused by the runtime's server, and taken by Node's", async () => {
+  const upgrade = [
+    "Connection: Upgrade, HTTP2-Settings",
+    "HTTP2-Settings: AAEAAEAA",
+    "Upgrade: h2c",
+  ];
+  const length = ["Content-Length: 5", "Connection: close"];
+  const request = head("POST /db/query HTTP/1.1", ...upgrade, ...length) + '["x"]';
+  for (const [kind, status] of [["runtime", 400], ["node", 200]] as const) {
+    await using setup = await setUp(kind);
+    match(await exchange(setup, request), new RegExp(`^HTTP/1.1 ${status} `));
+    deepStrictEqual([setup.database.calls.length, setup.crashes], [status === 200 ? 1 : 0, []]);
+  }
+});

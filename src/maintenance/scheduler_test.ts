@@ -1,0 +1,140 @@
+/**
+ * When upkeep is due: at the first write in a new period of the calendar, for the leader, whenever it was started.
+ */
+import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
+import { type ErrorCode, OperatingError } from "../base/errors.ts";
+import { FakeClock } from "../os/testing/fake_clock.ts";
+import { Logger } from "../telemetry/logger.ts";
+import { optimize } from "./tasks.ts";
+import { Upkeep, type UpkeepSource } from "./scheduler.ts";
+
+const HOUR_MS = 3_600_000;
+const LOOK_MS = 10_000;
+
+/** A node with a VACUUM each day, and a database of which much is free. */
+class Stage implements UpkeepSource {
+  readonly #clock = new FakeClock();
+  readonly #stop = new AbortController();
+  readonly #running: Promise<void>;
+  readonly upkeep: Upkeep;
+  readonly lines: string[] = [];
+  readonly written: string[] = [];
+  freePages = 50;
+  leads = true;
+  failure: ErrorCode | undefined;
+  #writtenMs: number;
+
+  constructor(openedMs: number) {
+    this.#writtenMs = openedMs;
+    this.upkeep = new Upkeep({
+      vacuumMs: 24 * HOUR_MS,
+      optimizeMs: 0,
+      clock: this.#clock,
+      logger: new Logger({
+        level: "WARN",
+        format: "text",
+        component: "test",
+        sink: (line) => void this.lines.push(line),
+        wallClockMs: () => 0,
+      }),
+    });
+    this.#running = this.upkeep.run(this, { openedMs, stop: this.#stop.signal });
+  }
+
+  writtenMs(): number {
+    return this.#writtenMs;
+  }
+
+  isLeading(): boolean {
+    return this.leads;
+  }
+
+  read(): ReturnType<UpkeepSource["read"]> {
+    return Promise.resolve([[[this.freePages]], [[1000]]]);
+  }
+
+  write(statements: readonly string[]): Promise<void> {
+    if (this.failure !== undefined) {
+      return Promise.reject(new OperatingError(this.failure, "no room"));
+    }
+    this.written.push(...statements);
+    return Promise.resolve();
+  }
+
+  /** Time goes by, and somebody writes at the end of it. @returns how often VACUUM has run so far. */
+  async after(hours: number): Promise<number> {
+    this.#writtenMs += hours * HOUR_MS;
+    this.#clock.advance(hours * HOUR_MS + LOOK_MS);
+    for (let turn = 0; turn < 10; turn++) await Promise.resolve();
+    return this.written.length;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#stop.abort();
+    this.#clock.advance(LOOK_MS);
+    await this.#running;
+  }
+}
+
+/** Noon of some day. */
+const NOON_MS = 20_000.5 * 24 * HOUR_MS;
+
+Deno.test("Upkeep.run() works once a day, at the first write of it", async () => {
+  await using stage = new Stage(NOON_MS);
+  const counts = [];
+  for (const hours of [0, 11, 2, 20, 4, 72, 1]) counts.push(await stage.after(hours));
+  deepStrictEqual(counts, [0, 0, 1, 1, 2, 3, 3]);
+  deepStrictEqual(stage.written, ["VACUUM", "VACUUM", "VACUUM"]);
+  match(stage.upkeep.metricsText(), /job="vacuum",outcome="done"\} 3/);
+});
+
+Deno.test("Upkeep.run() misses no day for a node that was down when it began", async () => {
+  // By the last write before the stop, and the first one since.
+  await using stage = new Stage(NOON_MS);
+  strictEqual(await stage.after(13), 1);
+});
+
+Deno.test("Upkeep.run() leaves an empty database alone, one with little to gain, and other leaders' work", async () => {
+  await using fresh = new Stage(0);
+  strictEqual(await fresh.after(NOON_MS / HOUR_MS), 0);
+  deepStrictEqual(Object.keys(fresh.upkeep.facts().auto_vacuum ?? {}), ["next_vacuum_after"]);
+  fresh.freePages = 49;
+  strictEqual(await fresh.after(24), 0);
+  fresh.freePages = 50;
+  fresh.leads = false;
+  strictEqual(await fresh.after(24), 0);
+  fresh.leads = true;
+  strictEqual(await fresh.after(1), 0);
+  strictEqual(await fresh.after(24), 1);
+});
+
+Deno.test("Upkeep.run() tries again what has failed, three hours later", async () => {
+  await using stage = new Stage(NOON_MS);
+  stage.failure = "disk_full";
+  strictEqual(await stage.after(13), 0);
+  strictEqual(stage.lines.length, 1);
+  match(
+    stage.lines.join(),
+    /Cannot do periodic upkeep, and tries again job=vacuum reason="no room"/,
+  );
+  stage.failure = undefined;
+  strictEqual(await stage.after(2), 0);
+  strictEqual(await stage.after(1), 1);
+});
+
+Deno.test("optimize() leaves out tables that take long to count, and goes on behind one that fails", async () => {
+  const written: string[] = [];
+  const tables = ["odd", "large", "small"].map((name) => ["main", name, "table"]);
+  const answers = [tables, [["large", "i"]], undefined];
+  const done = optimize({
+    read: ([first = ""]) =>
+      Promise.resolve(/count/.test(first) ? [/large/.test(first) ? undefined : [[5]]] : answers),
+    write: ([limit = "", analyze = ""]) => {
+      if (/odd/.test(analyze)) return Promise.reject(new OperatingError("conflict", "odd"));
+      written.push(limit, analyze);
+      return Promise.resolve();
+    },
+  }, new AbortController().signal);
+  await rejects(done, /odd/);
+  deepStrictEqual(written, ["PRAGMA analysis_limit=2000", 'ANALYZE main."small"']);
+});

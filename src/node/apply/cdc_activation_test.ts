@@ -1,0 +1,23 @@
+import { deepStrictEqual } from "node:assert/strict";
+import { notLeader } from "../../base/errors.ts";
+import { WantedChanges } from "./cdc_activation.ts";
+
+Deno.test("WantedChanges has changes kept whenever this node begins to lead, at once", async () => {
+  const failures: unknown[] = [];
+  const kept: number[] = [];
+  const node = {
+    isLeader: false,
+    keepChanges: (deliveredIndex: number) => {
+      kept.push(deliveredIndex);
+      return Promise.reject(notLeader());
+    },
+  };
+  const changes = new WantedChanges({ node, onFatal: (error) => void failures.push(error) });
+  const counts = [false, true, true, false, true].map((isLeader) => {
+    node.isLeader = isLeader;
+    changes.onRoleChanged();
+    return kept.length;
+  });
+  await Promise.resolve();
+  deepStrictEqual([counts, kept, failures], [[0, 1, 1, 1, 2], [0, 0], []]);
+});

@@ -1,0 +1,23 @@
+import { strictEqual } from "node:assert/strict";
+import { PastExtensions } from "./extension_compaction.ts";
+
+Deno.test("PastExtensions drops the log while that needs them, one try at a time", async () => {
+  const node = { needsPastExtensions: false, isReady: false };
+  let [dropped, removed] = [0, 0];
+  const dropLog = (): Promise<void> => Promise.resolve(void dropped++);
+  const removeOld = (): void => void removed++;
+  const past = new PastExtensions({ node, dropLog, removeOld, onFatal: () => undefined });
+  const counts: number[] = [];
+  for (const nowMs of [0, 100, 110, 1_000, 1_100, 2_100]) {
+    node.needsPastExtensions = nowMs >= 100 && nowMs < 2_000;
+    past.onTick(nowMs);
+    past.onTick(nowMs);
+    await Promise.resolve();
+    counts.push(dropped);
+  }
+  strictEqual(counts.join(), "0,1,1,1,2,2");
+  strictEqual(removed, 0);
+  node.isReady = true;
+  for (const nowMs of [2_200, 2_300]) past.onTick(nowMs);
+  strictEqual(removed, 1);
+});

@@ -1,0 +1,281 @@
+/**
+ * Writes on their way to the leader, many in one call: a call costs both nodes a millisecond of work, a write
+ * in it next to nothing. At most FORWARD_CALLS_MAX calls are under way to a leader, and none follows at once on a larger
+ * one; what comes meanwhile goes into the next. Answers come back together, one for each write, as JSON text:
+ *
+ *   [{"results": "[...]", "index": 7}, {"code": "not_leader", "error": "..."}, ...]
+ *
+ * A call that fails fails all its writes; each of them has a name by which it may be sent again. What waits for its turn
+ * longer than its client does is not sent: behind a long entry the leader would have to do all that nobody waits for.
+ *
+ * A leader that only fell silent answers nothing: once another one leads, it is asked no longer. Nor does a write wait
+ * longer than its client, which a call does not know: it goes for as long as the most patient of those in it.
+ */
+import { type ErrorCode, notLeader, OperatingError } from "../../base/errors.ts";
+import { runInBackground } from "../../base/background.ts";
+import type { NodeId } from "../../base/ids.ts";
+import type { Answer, ResultFormat } from "../../command/request.ts";
+import { NO_RESULTS_ROOM, ResultsRoom } from "../../command/results_budget.ts";
+import type { Clock } from "../../os/clock.ts";
+import { FORWARDED_WRITES_MAX } from "../limits.ts";
+
+/** Calls with writes that are under way to a leader at once. */
+export const FORWARD_CALLS_MAX = 2;
+
+/** How long writes wait behind a larger call, which may be held up by what is in it. Looked at with each tick. */
+export const FORWARD_GATHER_MS = 50;
+
+/** Writes in one call, and their bytes; a larger one goes alone. */
+const FORWARD_WRITES_AT_ONCE_MAX = 1024;
+const FORWARD_WRITES_AT_ONCE_BYTES = 1024 * 1024;
+
+const LATE = "timeout waiting for the leader to respond";
+
+/** One write of a call: the body holds their payloads, one after the other. */
+export interface WriteInCall {
+  readonly format: ResultFormat;
+  readonly sizeBytes: number;
+  /** The `Authorization` of its client; undefined for what is the node's own. */
+  readonly credentials?: string | undefined;
+}
+
+/** Carries one call with several writes. @throws {OperatingError} for all of them. */
+export type CarryWrites = (
+  leader: NodeId,
+  call: { readonly writes: readonly WriteInCall[]; readonly body: Uint8Array },
+  options: { readonly timeoutMs: number },
+) => Promise<Answer>;
+
+/** Watches a leader until it is ended (`LeaderWaits.whileLeading`). */
+export type LeaderWatch = (
+  leader: NodeId,
+  watch: { readonly onOther: () => void; readonly onLook: (nowMs: number) => void },
+) => () => void;
+
+/** What became of one write. */
+export type WriteAnswer =
+  | { readonly results: string; readonly index: number }
+  | { readonly code: ErrorCode; readonly error: string };
+
+interface Waiting {
+  readonly payload: Uint8Array;
+  readonly format: ResultFormat;
+  readonly credentials?: string | undefined;
+  readonly timeoutMs: number;
+  readonly cameMs: number;
+  readonly deadlineMs: number;
+  readonly resolve: (answer: Answer) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** The way to one leader. */
+interface Lane {
+  waiting: Waiting[];
+  /** Those that are under way, by call. */
+  readonly sent: Set<readonly Waiting[]>;
+  readonly endWatch: () => void;
+  isPumpPlanned: boolean;
+}
+
+/** See the file's header. One per node. */
+export class ForwardedWrites {
+  readonly #clock: Clock;
+  readonly #carry: CarryWrites;
+  readonly #whileLeading: LeaderWatch;
+  readonly #onBug: (error: unknown) => void;
+  readonly #lanes = new Map<NodeId, Lane>();
+
+  constructor(options: {
+    readonly clock: Clock;
+    readonly carry: CarryWrites;
+    readonly whileLeading: LeaderWatch;
+    readonly onBug: (error: unknown) => void;
+  }) {
+    this.#clock = options.clock;
+    this.#carry = options.carry;
+    this.#whileLeading = options.whileLeading;
+    this.#onBug = options.onBug;
+  }
+
+  /** Sends a write to `leader`. @throws {OperatingError} the leader's, or the call's. */
+  send(
+    leader: NodeId,
+    write: {
+      readonly payload: Uint8Array;
+      readonly format: ResultFormat;
+      readonly credentials?: string | undefined;
+      readonly timeoutMs: number;
+    },
+  ): Promise<Answer> {
+    const lane = this.#lanes.get(leader) ?? this.#open(leader);
+    const { promise, resolve, reject } = Promise.withResolvers<Answer>();
+    const nowMs = this.#clock.monotonicMs();
+    if (lane.waiting.length >= FORWARDED_WRITES_MAX) refuseLate(lane, nowMs);
+    lane.waiting.push({
+      ...write,
+      cameMs: nowMs,
+      deadlineMs: nowMs + write.timeoutMs,
+      resolve,
+      reject,
+    });
+    // What else this turn brings goes along.
+    if (isDue(lane, nowMs) && !lane.isPumpPlanned) {
+      lane.isPumpPlanned = true;
+      queueMicrotask(() => {
+        lane.isPumpPlanned = false;
+        this.#pump(leader, lane);
+      });
+    }
+    return promise;
+  }
+
+  #open(leader: NodeId): Lane {
+    const endWatch = this.#whileLeading(leader, {
+      onOther: () => this.#forget(leader, lane),
+      onLook: (nowMs) => {
+        endLate(lane, nowMs);
+        if (isDue(lane, nowMs)) this.#pump(leader, lane);
+      },
+    });
+    const lane: Lane = { waiting: [], sent: new Set(), endWatch, isPumpPlanned: false };
+    this.#lanes.set(leader, lane);
+    return lane;
+  }
+
+  /** It leads no more: what waits for its turn was not sent, and calls under way are not waited for. */
+  #forget(leader: NodeId, lane: Lane): void {
+    this.#close(leader, lane);
+    for (const { reject } of lane.waiting.splice(0)) reject(notLeader());
+    for (const { reject } of [...lane.sent].flat()) {
+      reject(new OperatingError("outcome_unknown", "leadership lost while committing log"));
+    }
+  }
+
+  #close(leader: NodeId, lane: Lane): void {
+    lane.endWatch();
+    if (this.#lanes.get(leader) === lane) this.#lanes.delete(leader);
+  }
+
+  #pump(leader: NodeId, lane: Lane): void {
+    const nowMs = this.#clock.monotonicMs();
+    refuseLate(lane, nowMs);
+    while (isDue(lane, nowMs)) {
+      const batch = take(lane.waiting);
+      lane.sent.add(batch);
+      const call = this.#call(leader, batch).finally(() => {
+        lane.sent.delete(batch);
+        this.#pump(leader, lane);
+      });
+      runInBackground(call, this.#onBug);
+    }
+    if (lane.sent.size === 0) this.#close(leader, lane);
+  }
+
+  async #call(leader: NodeId, batch: readonly Waiting[]): Promise<void> {
+    const writes = batch.map(({ format, payload, credentials }) => {
+      return { format, sizeBytes: payload.length, credentials };
+    });
+    const body = new Uint8Array(writes.reduce((size, { sizeBytes }) => size + sizeBytes, 0));
+    let at = 0;
+    for (const { payload } of batch) {
+      body.set(payload, at);
+      at += payload.length;
+    }
+    const timeoutMs = Math.max(...batch.map((write) => write.timeoutMs));
+    let answers: readonly WriteAnswer[];
+    try {
+      const { results } = await this.#carry(leader, { writes, body }, { timeoutMs });
+      answers = JSON.parse(typeof results === "string" ? results : await textOf(results));
+    } catch (error) {
+      for (const { reject } of batch) reject(error);
+      return;
+    }
+    batch.forEach(({ resolve, reject }, place) => {
+      const answer = answers[place];
+      if (answer === undefined) {
+        reject(new OperatingError("outcome_unknown", "The leader left a write without an answer"));
+      } else if ("error" in answer) reject(refusalOf(answer));
+      else resolve({ results: answer.results, raftIndex: answer.index });
+    });
+  }
+}
+
+/** Whether those that wait go now. */
+function isDue({ waiting, sent }: Lane, nowMs: number): boolean {
+  const [first] = waiting;
+  if (first === undefined || sent.size >= FORWARD_CALLS_MAX) return false;
+  if (nowMs - first.cameMs >= FORWARD_GATHER_MS) return true;
+  for (const call of sent) if (call.length > waiting.length) return false;
+  return true;
+}
+
+/** Refuses what has waited for its turn for too long. */
+function refuseLate(lane: Lane, nowMs: number): void {
+  const late = lane.waiting.filter(({ deadlineMs }) => deadlineMs <= nowMs);
+  if (late.length === 0) return;
+  lane.waiting = lane.waiting.filter(({ deadlineMs }) => deadlineMs > nowMs);
+  for (const { reject } of late) reject(new OperatingError("timeout", LATE));
+}
+
+/** Ends the waits of all whose time is over. */
+function endLate(lane: Lane, nowMs: number): void {
+  refuseLate(lane, nowMs);
+  for (const batch of lane.sent) {
+    for (const { deadlineMs, reject } of batch) {
+      if (deadlineMs <= nowMs) reject(new OperatingError("outcome_unknown", LATE));
+    }
+  }
+}
+
+/** What a leader that is being stopped has refused is for the next one. */
+function refusalOf(
+  { code, error }: Extract<WriteAnswer, { readonly error: string }>,
+): OperatingError {
+  return new OperatingError(code === "not_ready" ? "not_leader" : code, error);
+}
+
+/** Carries out the writes of a call, all at once. @returns what became of each, as text. */
+export async function answerWrites(
+  call: { readonly writes: readonly WriteInCall[]; readonly body: Uint8Array<ArrayBuffer> },
+  write: (
+    payload: Uint8Array,
+    options: Pick<WriteInCall, "format" | "credentials">,
+  ) => Promise<{ readonly results: string; readonly raftIndex: number }>,
+): Promise<string> {
+  let at = 0;
+  const room = new ResultsRoom();
+  const answers = call.writes.map(async (options): Promise<WriteAnswer> => {
+    const { sizeBytes } = options;
+    const payload = call.body.subarray(at, at + sizeBytes);
+    at += sizeBytes;
+    try {
+      if (payload.length < sizeBytes) {
+        throw new OperatingError("bad_request", "Cannot take write: it is cut short");
+      }
+      const { results, raftIndex: index } = await write(payload, options);
+      if (!room.take(results.length)) throw new OperatingError("conflict", NO_RESULTS_ROOM);
+      return { results, index };
+    } catch (error) {
+      if (!(error instanceof OperatingError)) throw error;
+      return { code: error.code, error: error.message };
+    }
+  });
+  return JSON.stringify(await Promise.all(answers));
+}
+
+/** The next ones: at least one, then within the bounds of a call. */
+function take(waiting: Waiting[]): readonly Waiting[] {
+  let count = 0;
+  let bytes = 0;
+  for (const { payload } of waiting) {
+    bytes += payload.length;
+    const isOver = bytes > FORWARD_WRITES_AT_ONCE_BYTES || count >= FORWARD_WRITES_AT_ONCE_MAX;
+    if (count > 0 && isOver) break;
+    count += 1;
+  }
+  return waiting.splice(0, count);
+}
+
+async function textOf(stream: ReadableStream<Uint8Array>): Promise<string> {
+  return await new Response(stream as ReadableStream<Uint8Array<ArrayBuffer>>).text();
+}

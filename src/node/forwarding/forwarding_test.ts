@@ -1,0 +1,297 @@
+import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
+import { type ErrorCode, OperatingError } from "../../base/errors.ts";
+import { type NodeId, nodeId } from "../../base/ids.ts";
+import type { Command } from "../../command/command.ts";
+import { decodeCommand } from "../../command/command_decoder.ts";
+import type { Answer } from "../../command/request.ts";
+import type { Clock, Timer } from "../../os/clock.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import { NOBODY } from "../../raft/types.ts";
+import { FORWARD_RETRY_MS, Forwarding } from "./forwarding.ts";
+import { LeaderWaits } from "../membership/leader_waiters.ts";
+import type { Node } from "../node.ts";
+import { settle, writePayload } from "../testing/fakes.ts";
+
+const TICK_MS = 50;
+
+const LEADER = nodeId(2);
+
+/** A node that follows node 2, as far as forwarding looks at it. It has yet to apply what is committed. */
+function follower(clock: Clock): Node {
+  return {
+    id: 1,
+    isLeader: false,
+    appliedIndex: 3,
+    leaderWaits: {
+      present: LEADER,
+      untilOther: (_: number, timeoutMs: number) => clock.sleep(timeoutMs),
+      whileLeading: (_: number, watch: { readonly onLook: (nowMs: number) => void }) => {
+        const look = (): Timer =>
+          clock.startTimer(TICK_MS, () => {
+            watch.onLook(clock.monotonicMs());
+            timer = look();
+          });
+        let timer = look();
+        return () => timer.cancel();
+      },
+    },
+    loop: { hardState: { commit: 9 }, members: { nextNodeId: 2, members: [] } },
+  } as unknown as Node;
+}
+
+/** Passes on a write with its client's own name, which is answered with `codes`, one after the other. */
+async function passOn(codes: readonly ErrorCode[]): Promise<number> {
+  const clock = new FakeClock();
+  let attempts = 0;
+  const forwarding = new Forwarding({
+    node: follower(clock),
+    clock,
+    calls: {
+      forward: () => {
+        const code = codes[attempts++] ?? "internal";
+        return Promise.reject(new OperatingError(code, code));
+      },
+    },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
+    },
+  });
+  const write = { payload: writePayload(), format: 0, isNamed: true, timeoutMs: 10_000 };
+  const code = codes.at(-1);
+  const isLost = codes.includes("outcome_unknown");
+  const answer = rejects(forwarding.write(write), { code: isLost ? "outcome_unknown" : code });
+  for (let turn = 0; turn < codes.length; turn++) {
+    await settle();
+    clock.advance(FORWARD_RETRY_MS);
+  }
+  await answer;
+  return attempts;
+}
+
+Deno.test("Forwarding.write() does not call refused what an earlier attempt may have done (X1, X2)", async () => {
+  for (const code of ["overloaded", "disk_full", "timeout", "keys_full", "not_ready"] as const) {
+    deepStrictEqual(await passOn(["outcome_unknown", code]), 2, code);
+    deepStrictEqual(await passOn(["not_leader", code]), 2, code);
+  }
+});
+
+Deno.test("Forwarding.write() goes to the next leader as soon as that is known, without a pause (E5)", async () => {
+  const clock = new FakeClock();
+  let leaderId = LEADER;
+  const leaderWaits = new LeaderWaits(
+    clock,
+    () => ({ leaderId, isKnown: true, isStopping: false }),
+  );
+  const asked: NodeId[] = [];
+  const forwarding = new Forwarding({
+    node: { ...follower(clock), leaderWaits } as unknown as Node,
+    clock,
+    calls: {
+      forward: (leader) => {
+        asked.push(leader);
+        return leader === LEADER
+          ? Promise.reject(new OperatingError("not_leader", "It hands over"))
+          : Promise.resolve({ results: '[{"results":"[]","index":10}]', raftIndex: 0 });
+      },
+    },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
+    },
+  });
+  const answer = forwarding.write({
+    payload: writePayload(),
+    format: 0,
+    isNamed: true,
+    timeoutMs: 1_000,
+  });
+  await settle();
+  deepStrictEqual(asked, [LEADER]);
+  leaderId = nodeId(3);
+  leaderWaits.look();
+  await settle();
+  deepStrictEqual(asked, [LEADER, leaderId]);
+  strictEqual((await answer).raftIndex, 10);
+});
+
+Deno.test("Forwarding.write() asks a leader that has joined behind what is applied here", async () => {
+  const asked: NodeId[] = [];
+  const forwarding = new Forwarding({
+    node: follower(new FakeClock()),
+    clock: new FakeClock(),
+    calls: {
+      forward: (leader) => {
+        asked.push(leader);
+        return Promise.resolve({ results: '[{"results":"[]","index":10}]', raftIndex: 0 });
+      },
+    },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
+    },
+  });
+  const write = { payload: writePayload(), format: 0, isNamed: true, timeoutMs: 1_000 };
+  strictEqual((await forwarding.write(write)).raftIndex, 10);
+  deepStrictEqual(asked, [LEADER]);
+});
+
+Deno.test("Forwarding.write() opens its session in place of the last process's, also while this one has yet to apply that (X1)", async () => {
+  const clock = new FakeClock();
+  const sent: Command[] = [];
+  const forwarding = new Forwarding({
+    node: follower(clock),
+    clock,
+    calls: {
+      forward: (_, { body }) => {
+        sent.push(decodeCommand(body));
+        return Promise.resolve({ results: '[{"results":"[]","index":10}]', raftIndex: 0 });
+      },
+    },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
+    },
+  });
+  const write = { payload: writePayload(), format: 0, isNamed: false, timeoutMs: 1_000 };
+  await forwarding.write(write);
+  const [opening] = sent;
+  deepStrictEqual(opening, { kind: "open_session", nodeId: 1, bootNonce: 0n, seenIndex: 9 });
+});
+
+Deno.test("Forwarding.write() opens its session also before this node has the log up to that of its last process (X1)", async () => {
+  const clock = new FakeClock();
+  const sent: Command[] = [];
+  const lastOpenedIndex = 15;
+  const forwarding = new Forwarding({
+    node: follower(clock),
+    clock,
+    calls: {
+      forward: (_, { body }) => {
+        const command = decodeCommand(body);
+        const index = 20 + sent.push(command);
+        const isLate = command.kind === "open_session" && command.seenIndex < lastOpenedIndex;
+        const answer = isLate
+          ? { code: "session_refused", error: "late" }
+          : { results: "[]", index };
+        return Promise.resolve({ results: JSON.stringify([answer]), raftIndex: 0 });
+      },
+    },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
+    },
+  });
+  const write = { payload: writePayload(), format: 0, isNamed: false, timeoutMs: 1_000 };
+  strictEqual((await forwarding.write(write)).raftIndex, 24);
+  deepStrictEqual(sent.map(({ kind }) => kind), [
+    "open_session",
+    "barrier",
+    "open_session",
+    "execute",
+  ]);
+});
+
+Deno.test("Forwarding.barrier() is one entry for all that wait, and a new one for who comes behind it (A5)", async () => {
+  const calls: PromiseWithResolvers<Answer>[] = [];
+  const clock = new FakeClock();
+  const forwarding = new Forwarding({
+    node: follower(clock),
+    clock,
+    calls: {
+      forward: () => {
+        const call = Promise.withResolvers<Answer>();
+        calls.push(call);
+        return call.promise;
+      },
+    },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
+    },
+  });
+  const answer = (index: number): void =>
+    calls.at(-1)?.resolve({ results: JSON.stringify([{ results: "", index }]), raftIndex: 0 });
+  const first = Promise.all([forwarding.barrier(1000), forwarding.barrier(1000)]);
+  await settle();
+  const later = Promise.all([forwarding.barrier(1000), forwarding.barrier(1000)]);
+  await settle();
+  strictEqual(calls.length, 1);
+  answer(7);
+  deepStrictEqual(await first, [7, 7]);
+  await settle();
+  strictEqual(calls.length, 2);
+  answer(9);
+  deepStrictEqual(await later, [9, 9]);
+});
+
+/** Asks a leader that dies of it, and has no successor. */
+async function askDying(ask: (forwarding: Forwarding) => Promise<unknown>): Promise<void> {
+  let leaderId: NodeId = LEADER;
+  const clock = new FakeClock();
+  const { leaderWaits, ...rest } = follower(clock);
+  const node = {
+    ...rest,
+    leaderWaits: {
+      ...leaderWaits,
+      get present() {
+        return leaderId || undefined;
+      },
+      untilKnown: () => Promise.resolve(leaderId),
+    },
+    get leaderId() {
+      return leaderId;
+    },
+  } as unknown as Node;
+  const forwarding = new Forwarding({
+    node,
+    clock,
+    calls: {
+      forward: () => {
+        leaderId = NOBODY;
+        return Promise.reject(new OperatingError("outcome_unknown", "The connection is gone"));
+      },
+    },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
+    },
+  });
+  const ended = rejects(ask(forwarding), { code: "not_leader" });
+  await settle();
+  clock.advance(FORWARD_RETRY_MS);
+  await ended;
+}
+
+Deno.test("Forwarding.barrier() that is lost with its leader leaves nothing unknown: a read may just be asked again (A5)", async () => {
+  await askDying((forwarding) => forwarding.barrier(1000));
+});
+
+Deno.test("Forwarding.write() has not happened when the opening of its session is lost with the leader (X1)", async () => {
+  const write = { payload: writePayload(), format: 0, isNamed: false, timeoutMs: 1000 };
+  await askDying((forwarding) => forwarding.write(write));
+});
+
+Deno.test("Forwarding.write() ends with its own time, however patient those are that go in one call with it", async () => {
+  const clock = new FakeClock();
+  const forwarding = new Forwarding({
+    node: follower(clock),
+    clock,
+    calls: { forward: () => new Promise(() => undefined) },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
+    },
+  });
+  const write = { payload: writePayload(), format: 0, isNamed: true };
+  const patient = forwarding.write({ ...write, timeoutMs: 30_000 }).catch(() =>
+    clock.monotonicMs()
+  );
+  const hasty = forwarding.write({ ...write, timeoutMs: 1_000 });
+  const ended = rejects(hasty, { code: "outcome_unknown" }).then(() => clock.monotonicMs());
+  for (let passedMs = 0; passedMs < 31_000; passedMs += 500) {
+    await settle();
+    clock.advance(500);
+  }
+  deepStrictEqual(await Promise.all([ended, patient]), [1_500, 30_500]);
+});

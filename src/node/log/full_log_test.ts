@@ -1,0 +1,41 @@
+/**
+ * A log without room gets some back from a snapshot, although entries wait for it.
+ */
+import { ok, strictEqual } from "node:assert/strict";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import {
+  makeTestNode,
+  MemoryLog,
+  MemoryStateMachine,
+  settle,
+  writePayload,
+} from "../testing/fakes.ts";
+
+Deno.test("Node.snapshot() does not wait behind entries that wait for the room it makes", async () => {
+  const log = new MemoryLog();
+  const clock = new FakeClock();
+  const node = makeTestNode({
+    log,
+    stateMachine: new MemoryStateMachine(log).port,
+    clock,
+  });
+  node.start();
+  await settle();
+  log.isFull = true;
+  const written = node.write(writePayload(), 0);
+  await settle();
+  const { purge } = log;
+  log.purge = (index) => {
+    log.isFull = false;
+    return purge.call(log, index);
+  };
+  const snapshot = node.snapshot(undefined);
+  for (let ms = 0; ms < 2_000; ms += 50) {
+    clock.advance(50);
+    await settle();
+  }
+  ok(!log.isFull);
+  ok(await snapshot);
+  strictEqual((await written).raftIndex, log.lastIndex);
+  await node.stop();
+});

@@ -1,0 +1,81 @@
+import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
+import { OperatingError } from "../../base/errors.ts";
+import { nodeId } from "../../base/ids.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import { votersOnly } from "../../raft/membership/configuration.ts";
+import { ClusterView, EXTENSIONS_MS_MAX } from "./cluster_view.ts";
+import type { Membership } from "./membership.ts";
+import type { Node } from "../node.ts";
+import { settle } from "../testing/fakes.ts";
+
+Deno.test("ClusterView.isComplete waits for extensions, but not for ever", () => {
+  const clock = new FakeClock();
+  const membership = { own: { nodeId: 1, isReadOnly: false }, areExtensionsWanted: true };
+  const node = { loop: { configuration: votersOnly([nodeId(1)]) } };
+  const make = (): ClusterView =>
+    new ClusterView({
+      node: node as unknown as Node,
+      membership: membership as unknown as Membership,
+      clock,
+      version: "",
+      votersMin: 1,
+      ask: () => Promise.reject(new Error("nobody is there")),
+      order: () => Promise.reject(new Error("nobody is there")),
+    });
+  const view = make();
+  ok(!view.isComplete);
+  clock.advance(EXTENSIONS_MS_MAX);
+  ok(view.isComplete);
+  const other = make();
+  ok(!other.isComplete);
+  membership.areExtensionsWanted = false;
+  ok(other.isComplete);
+});
+
+Deno.test("ClusterView has the next leader carry out what did not reach the one before", async () => {
+  const clock = new FakeClock();
+  const membership = { leader: { nodeId: 2 } };
+  const asked: number[] = [];
+  const view = new ClusterView({
+    node: {
+      isLeader: false,
+      leaderWaits: { untilKnown: () => Promise.resolve() },
+    } as unknown as Node,
+    membership: membership as unknown as Membership,
+    clock,
+    version: "",
+    votersMin: 1,
+    ask: () => Promise.reject(new Error("nobody is there")),
+    order: ({ nodeId: leader }) => {
+      asked.push(leader);
+      if (leader === 3) return Promise.resolve();
+      membership.leader = { nodeId: 3 };
+      return Promise.reject(new OperatingError("not_ready", "connection refused"));
+    },
+  });
+  const done = view.setTime({ timeoutMs: 1_000 });
+  await settle();
+  clock.advance(50);
+  await done;
+  deepStrictEqual(asked, [2, 3]);
+});
+
+Deno.test("ClusterView.leaderReport() says who leads on a node that has yet to catch up", async () => {
+  const leader = { nodeId: 2, name: "b", raftAddress: "b:4002" };
+  const configuration = votersOnly([1, 2].map(nodeId));
+  const view = new ClusterView({
+    node: {
+      id: 1,
+      isLeader: false,
+      isReady: false,
+      loop: { configuration },
+    } as unknown as Node,
+    membership: { leader } as unknown as Membership,
+    clock: new FakeClock(),
+    version: "",
+    votersMin: 1,
+    ask: () => Promise.resolve({ apiUrl: "http://b:4001", version: "", leader: true }),
+    order: () => Promise.reject(new Error("nobody is there")),
+  });
+  strictEqual((await view.leaderReport({ timeoutMs: 1_000 }))?.id, "b");
+});

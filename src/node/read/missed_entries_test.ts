@@ -1,0 +1,25 @@
+import { deepStrictEqual } from "node:assert/strict";
+import { nodeId } from "../../base/ids.ts";
+import { LEADER_SILENCE_MS_MAX } from "../limits.ts";
+import { MissedEntries } from "./missed_entries.ts";
+
+Deno.test("MissedEntries does not take the word of a leader that has stood still: another one may lead", () => {
+  const missed = new MissedEntries({
+    node: { leaderId: nodeId(1), leaderContactAgeMs: 0, confirmRead: () => Promise.resolve() },
+    onChanged: () => {},
+    onFatal: () => {},
+  });
+  const seen: boolean[] = [];
+  const lead = (term: number): void => {
+    missed.onLeading(term);
+    seen.push(missed.isNone);
+  };
+  lead(2);
+  missed.tick(0);
+  missed.tick(LEADER_SILENCE_MS_MAX - 1);
+  lead(2);
+  missed.tick(2 * LEADER_SILENCE_MS_MAX);
+  lead(2);
+  lead(3);
+  deepStrictEqual(seen, [true, true, false, true]);
+});

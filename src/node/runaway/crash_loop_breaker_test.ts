@@ -1,0 +1,167 @@
+import { deepStrictEqual, strictEqual } from "node:assert/strict";
+import { OperatingError } from "../../base/errors.ts";
+import { logIndex, type NodeId, nodeId, term } from "../../base/ids.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import { votersOnly } from "../../raft/membership/configuration.ts";
+import { NOBODY } from "../../raft/types.ts";
+import { ASK_INTERVAL_MS, BlockedFollower, SILENT_LEADER_MS } from "./blocked_follower.ts";
+import { ABSENT_WAIT_MS, CrashLoopBreaker } from "./crash_loop_breaker.ts";
+import type { EventLoop } from "../event_loop.ts";
+import type { CrashRecordsPort, EntryStatus } from "../ports.ts";
+import { settle } from "../testing/fakes.ts";
+
+const POISON = logIndex(7);
+const TICK_MS = 50;
+
+/** `down`: no contact. `silent`: takes part in Raft, but does not know the status call. */
+type Voter = EntryStatus["state"] | "down" | "silent";
+
+function onFatal(error: unknown): never {
+  throw error;
+}
+
+/**
+ * Node 1 leads term 3 of three voters; the entry is of term 2, which `proposer` led.
+ * @returns what the breaker does, and whether it first waits for absent voters.
+ */
+async function run(
+  states: readonly [Voter, Voter, Voter],
+  { proposer = 2, isForced = false } = {},
+): Promise<string[]> {
+  const clock = new FakeClock();
+  const startMs = clock.monotonicMs();
+  const done = new Map<string, string>();
+  const note = (action: string): void => {
+    const when = clock.monotonicMs() - startMs < ABSENT_WAIT_MS ? "at once" : "after the wait";
+    if (!done.has(action)) done.set(action, `${action} ${when}`);
+  };
+  const ids = [1, 2, 3].map(nodeId);
+  const members = ids.map((id) => ({ id, isActive: states[id - 1] !== "down", isLearner: false }));
+  const loop = {
+    configuration: votersOnly(ids),
+    raft: { term: 3, state: { transferee: NOBODY }, status: () => ({ members }) },
+    transferLeadership: (to: NodeId) => note(`transfer to ${to}`),
+  };
+  const crashes = {
+    isAbortForced: () => isForced,
+    poisonState: () => states[0],
+    onUndecided: () => note("report"),
+  };
+  const breaker = new CrashLoopBreaker({
+    loop: loop as unknown as EventLoop,
+    log: { lastIndex: logIndex(POISON + 1), term: (index) => term(index === POISON ? 2 : 3) },
+    crashes: crashes as unknown as CrashRecordsPort,
+    clock,
+    askEntryStatus: (member) => {
+      const state = states[member - 1] ?? "down";
+      if (state === "down" || state === "silent") {
+        return Promise.reject(new OperatingError("not_ready", "no answer"));
+      }
+      const ledTerms = [...(member === proposer ? [2] : []), ...(member === 1 ? [3] : [])];
+      return Promise.resolve({ state, ledTerms });
+    },
+    onFatal,
+  });
+  for (let ms = 0; ms < 2 * ABSENT_WAIT_MS; ms += TICK_MS) {
+    const decision = breaker.decide(POISON);
+    if (decision !== "wait") return [...(note(decision), done.values())];
+    await settle();
+    clock.advance(TICK_MS);
+  }
+  return [...done.values()];
+}
+
+const CASES: readonly (readonly [string, Parameters<typeof run>, readonly string[]])[] = [
+  ["aborts what no voter has applied", [["unapplied", "unapplied", "unapplied"]], [
+    "abort at once",
+  ]],
+  ["waits for a voter that still runs it", [["unapplied", "unapplied", "running"]], []],
+  ["yields to a voter that has applied it", [["unapplied", "unapplied", "applied"]], [
+    "transfer to 3 at once",
+  ]],
+  ["passes over a voter that is down and has not led", [["unapplied", "unapplied", "down"]], [
+    "abort after the wait",
+  ]],
+  ["does not pass over the voter that proposed it", [["unapplied", "unapplied", "down"], {
+    proposer: 3,
+  }], ["report after the wait"]],
+  ["needs a majority that has never applied it", [["unapplied", "behind", "down"], {
+    proposer: 1,
+  }], ["report after the wait"]],
+  ["lets a blocked voter try it first", [["unapplied", "unapplied", "blocked"]], [
+    "transfer to 3 at once",
+    "abort after the wait",
+  ]],
+  ["lets a voter of an older release lead first", [["unapplied", "unapplied", "silent"]], [
+    "transfer to 3 after the wait",
+    "abort after the wait",
+  ]],
+  ["yields to a proposer that may have applied it", [["unapplied", "uncertain", "unapplied"]], [
+    "report at once",
+    "transfer to 2 at once",
+  ]],
+  ["retries what this node may have applied", [["uncertain", "unapplied", "unapplied"]], [
+    "report at once",
+    "retry at once",
+  ]],
+  ["obeys the operator", [["uncertain", "uncertain", "down"], { isForced: true }], [
+    "abort at once",
+  ]],
+  ["prefers a voter's state to the operator's abort", [["uncertain", "applied", "down"], {
+    isForced: true,
+  }], ["transfer to 2 at once"]],
+];
+
+for (const [name, input, expected] of CASES) {
+  Deno.test(`CrashLoopBreaker ${name} (A4b)`, async () => {
+    deepStrictEqual(await run(...input), expected);
+  });
+}
+
+/** @returns how often a follower asks its leader, and for a snapshot, in `durationMs`. */
+async function follow(
+  { leader, isPoison, durationMs }: { leader: Voter; isPoison: boolean; durationMs: number },
+): Promise<{ questions: number; snapshots: number }> {
+  const clock = new FakeClock();
+  const counts = { questions: 0, snapshots: 0 };
+  const state = { wantsSnapshot: false };
+  const requestSnapshot = (): void => {
+    counts.snapshots += 1;
+    state.wantsSnapshot = true;
+  };
+  const follower = new BlockedFollower({
+    loop: { role: { leader: nodeId(2) }, raft: { state, requestSnapshot } } as unknown as EventLoop,
+    clock,
+    askEntryStatus: () => {
+      counts.questions += 1;
+      return leader === "down" || leader === "silent"
+        ? Promise.reject(new OperatingError("not_ready", "no answer"))
+        : Promise.resolve({ state: leader, ledTerms: [] });
+    },
+    onFatal,
+  });
+  for (let ms = 0; ms < durationMs; ms += TICK_MS) {
+    follower.onBlocked(POISON, { isPoison });
+    await settle();
+    clock.advance(TICK_MS);
+  }
+  return counts;
+}
+
+Deno.test("BlockedFollower asks its leader again and again, and needs no snapshot for a long write (A4)", async () => {
+  const counts = await follow({
+    leader: "applied",
+    isPoison: false,
+    durationMs: 4 * ASK_INTERVAL_MS,
+  });
+  deepStrictEqual(counts, { questions: 3, snapshots: 0 });
+});
+
+Deno.test("BlockedFollower takes the state of a leader that has applied its poison entry, or does not answer (A4b)", async () => {
+  const snapshots = async (leader: Voter, durationMs: number): Promise<number> =>
+    (await follow({ leader, isPoison: true, durationMs })).snapshots;
+  strictEqual(await snapshots("applied", 4 * ASK_INTERVAL_MS), 1);
+  strictEqual(await snapshots("unapplied", 2 * SILENT_LEADER_MS), 0);
+  strictEqual(await snapshots("silent", SILENT_LEADER_MS), 0);
+  strictEqual(await snapshots("silent", 2 * SILENT_LEADER_MS), 1);
+});

@@ -1,0 +1,102 @@
+/**
+ * A leader whose disk stays full while others have room (rule A3).
+ */
+import { deepStrictEqual } from "node:assert/strict";
+import { logIndex, type NodeId, nodeId, term } from "../../base/ids.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import { productionConfig } from "../../raft/config.ts";
+import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
+import type { Message } from "../../raft/message.ts";
+import { FULL_DISK_HAND_OVER_AGAIN_MS, FULL_DISK_PATIENCE_MS, FullDisk } from "./full_disk.ts";
+import type { Node } from "../node.ts";
+import type { PeersPort } from "../ports.ts";
+import { makeTestNode, MemoryLog, MemoryStateMachine, settle } from "../testing/fakes.ts";
+
+const SELF = nodeId(2);
+const TICK_MS = 50;
+
+/** Node 2 leads; the others, which are the test, grant all and have all, but for those in `behind`. */
+class Leader {
+  readonly told: string[] = [];
+  readonly stateMachine: MemoryStateMachine;
+  readonly behind = new Set<NodeId>();
+  readonly #clock = new FakeClock();
+  readonly #node: Node;
+  #sent: Message[] = [];
+
+  constructor(voters: readonly number[]) {
+    const log = new MemoryLog();
+    this.stateMachine = new MemoryStateMachine(log);
+    const configuration = encodeConfiguration(votersOnly(voters.map(nodeId)));
+    this.stateMachine.applied = { ...this.stateMachine.applied, configuration };
+    const peers: Partial<PeersPort> = {
+      send: (message) => void this.#sent.push(message),
+      snapshotToSend: () => undefined,
+    };
+    this.#node = makeTestNode({
+      config: productionConfig(SELF),
+      log,
+      stateMachine: this.stateMachine.port,
+      clock: this.#clock,
+      peers: peers as PeersPort,
+    });
+    this.#node.observe(
+      new FullDisk({ node: this.#node, tell: (change) => this.told.push(change) }),
+    );
+    this.#node.start();
+  }
+
+  /** @returns to whom it has handed over meanwhile. */
+  async pass(durationMs: number): Promise<readonly number[]> {
+    const successors: number[] = [];
+    for (let ms = 0; ms < durationMs; ms += TICK_MS) {
+      this.#clock.advance(TICK_MS);
+      await settle();
+      for (const message of this.#sent.splice(0)) {
+        if (message.kind === "timeout_now") successors.push(message.to);
+        else this.#answer(message);
+      }
+      await settle();
+    }
+    return successors;
+  }
+
+  #answer(message: Message): void {
+    const envelope = { from: message.to, to: SELF, term: message.term };
+    const { loop } = this.#node;
+    if (message.kind === "vote_request") {
+      const unsaid = { commit: logIndex(0), commitTerm: term(0) };
+      const { ballot } = message;
+      loop.receive({ kind: "vote_response", ...envelope, ...unsaid, ballot, isGranted: true });
+    } else if (message.kind === "append" && !this.behind.has(message.to)) {
+      const index = logIndex(message.prevIndex + message.entries.length);
+      loop.receive({ kind: "append_response", ...envelope, index, rejection: undefined });
+    } else if (message.kind === "heartbeat") {
+      const { readRound } = message;
+      loop.receive({ kind: "heartbeat_response", ...envelope, readRound });
+    }
+  }
+}
+
+Deno.test("A leader whose disk stays full hands over to the next that has everything, and again only after a while", async () => {
+  const leader = new Leader([1, 2, 3, 4, 5]);
+  leader.behind.add(nodeId(3));
+  deepStrictEqual(await leader.pass(5_000), []);
+  leader.stateMachine.hasRoom = false;
+  deepStrictEqual(await leader.pass(FULL_DISK_PATIENCE_MS), [], "it may be over in a moment");
+  deepStrictEqual(await leader.pass(1_000), [4]);
+  // It did not take over: this node still leads.
+  deepStrictEqual(await leader.pass(FULL_DISK_HAND_OVER_AGAIN_MS - 2_000), []);
+  deepStrictEqual(await leader.pass(2_000), [4]);
+  leader.stateMachine.hasRoom = true;
+  deepStrictEqual(await leader.pass(FULL_DISK_HAND_OVER_AGAIN_MS + 1_000), []);
+  deepStrictEqual(leader.told, ["full", "has_room"]);
+});
+
+Deno.test("A leader keeps its part while the others could not elect anybody without its vote", async () => {
+  const leader = new Leader([1, 2]);
+  await leader.pass(5_000);
+  leader.stateMachine.hasRoom = false;
+  deepStrictEqual(await leader.pass(10_000), []);
+  deepStrictEqual(leader.told, ["full"]);
+});

@@ -1,0 +1,22 @@
+import { deepStrictEqual } from "node:assert/strict";
+import { nodeId } from "../../base/ids.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import { NOBODY } from "../../raft/types.ts";
+import { type LeaderChange, LeaderChanges } from "./leader_changes.ts";
+
+Deno.test("LeaderChanges tells of each leader once, with the time that there was none before", () => {
+  const clock = new FakeClock();
+  const node = { leaderId: NOBODY };
+  const told: LeaderChange[] = [];
+  const changes = new LeaderChanges({ node, clock, tell: (change) => told.push(change) });
+  for (const leader of [2, 2, 0, 0, 2, 3]) {
+    clock.advance(10);
+    node.leaderId = nodeId(leader);
+    changes.onRoleChanged();
+  }
+  deepStrictEqual(told, [
+    { leaderId: 2, leaderlessMs: 10 },
+    { leaderId: 2, leaderlessMs: 20 },
+    { leaderId: 3, leaderlessMs: 0 },
+  ]);
+});

@@ -1,0 +1,50 @@
+/**
+ * A small file of 64-bit numbers that is overwritten in place and never synced. A write survives the death of the process, but
+ * not a restart of the machine. Each thread opens the file for itself and writes its own slots.
+ */
+import { isNoRoom } from "../../base/errors.ts";
+import { removeFile } from "./deno_plain_file.ts";
+
+/** Readers never see outdated numbers: when the disk is too full for a write, the file is removed. */
+export class NumberFile implements Disposable {
+  readonly #path: string;
+  #file: Deno.FsFile | undefined;
+
+  /** Without `create`, a missing file stays missing and writes do nothing. */
+  constructor(path: string, { create }: { readonly create: boolean }) {
+    this.#path = path;
+    try {
+      this.#file = Deno.openSync(path, { read: true, write: true, create, mode: 0o600 });
+    } catch (error) {
+      const isMissing = !create && error instanceof Deno.errors.NotFound;
+      if (!isMissing && !isNoRoom(error)) throw error;
+    }
+  }
+
+  /** The first `count` numbers; undefined when the file has fewer. */
+  read(count: number): Float64Array | undefined {
+    const numbers = new Float64Array(count);
+    this.#file?.seekSync(0, Deno.SeekMode.Start);
+    const sizeBytes = this.#file?.readSync(new Uint8Array(numbers.buffer));
+    return sizeBytes === numbers.byteLength ? numbers : undefined;
+  }
+
+  /** Overwrites the numbers from `slot` on, in one system call. */
+  write(slot: number, numbers: Float64Array): void {
+    if (this.#file === undefined) return;
+    const bytes = new Uint8Array(numbers.buffer, numbers.byteOffset, numbers.byteLength);
+    try {
+      this.#file.seekSync(slot * numbers.BYTES_PER_ELEMENT, Deno.SeekMode.Start);
+      if (this.#file.writeSync(bytes) === bytes.length) return;
+    } catch (error) {
+      if (!isNoRoom(error)) throw error;
+    }
+    this[Symbol.dispose]();
+    removeFile(this.#path);
+  }
+
+  [Symbol.dispose](): void {
+    this.#file?.close();
+    this.#file = undefined;
+  }
+}

@@ -1,0 +1,513 @@
+/**
+ * Pledges (rule M2): a node gives one at a time, keeps it through a crash, and is let go by its proposer alone.
+ * Without any of these two clusters could come to be out of the same nodes.
+ */
+import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { FatalError, OperatingError } from "../../base/errors.ts";
+import { nodeId } from "../../base/ids.ts";
+import { encodeGenesis } from "../../command/genesis.ts";
+import type { MemberRow } from "../../command/member_table.ts";
+import { parseConfig } from "../../config/config.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import { Logger } from "../../telemetry/logger.ts";
+import type { PeerRequest, PledgeAnswer, PledgeRequest } from "../../transport/rpc/peer_calls.ts";
+import type { LocalIdentity } from "../../transport/peer_identity.ts";
+import type { PeerNetwork } from "../../transport/peer_network.ts";
+import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
+import { NOBODY } from "../../raft/types.ts";
+import { SimFileSystem } from "../../../tests/sim/sim_file_system.ts";
+import { fixedAddresses } from "../../discovery/discovery.ts";
+import { Forming, type FormingOptions } from "./cluster_bootstrap.ts";
+
+const FLAGS = ["--bootstrap-expect", "3", "--join", "a:1,b:1,c:1,d:1", "--node-id", "b", "/data"];
+const [ONE, TWO] = [bytes(1), bytes(2)];
+const GENESIS = encodeGenesis({
+  configuration: encodeConfiguration(votersOnly([nodeId(1)])),
+  members: { nextNodeId: 2, members: [] },
+  foreignKeys: false,
+  softLimitSteps: 1,
+});
+
+function bytes(fill: number): Uint8Array {
+  return new Uint8Array(16).fill(fill);
+}
+
+function identity(name: string, clusterId?: Uint8Array): LocalIdentity {
+  return {
+    clusterId,
+    nodeId: NOBODY,
+    incarnation: bytes(name.charCodeAt(0)),
+    bootNonce: new Uint8Array(8),
+    name,
+    raftAddress: `${name}:1`,
+    apiUrl: `http://${name}:2`,
+    sqliteFingerprint: "",
+    allowsOtherSqlite: false,
+    featureLevel: 1,
+    version: "",
+  };
+}
+
+function proposal(clusterId: Uint8Array, proposer: string): PledgeRequest {
+  const names = [...new Set([proposer, "b", "c"])];
+  return { kind: "pledge", clusterId, members: names.map((name) => identity(name)) };
+}
+
+async function emptyDisk(): Promise<SimFileSystem> {
+  const disk = new SimFileSystem();
+  await disk.makeDirectory("/data");
+  await disk.makeDirectory("/data/raft");
+  await disk.syncDirectory("/data");
+  await disk.syncDirectory("/");
+  return disk;
+}
+
+/** Node b, on a disk; whom it calls answers by `answer`. */
+function node(
+  fileSystem: SimFileSystem,
+  options: {
+    readonly answer?: (address: string, request: PeerRequest) => unknown;
+    readonly stop?: AbortSignal;
+    readonly clock?: FakeClock;
+    readonly open?: FormingOptions["port"]["open"];
+    readonly sink?: (line: string) => void;
+    /** Addresses of others under a name, and no others are expected. */
+    readonly found?: readonly string[];
+    readonly flags?: readonly string[];
+  } = {},
+): Forming {
+  const alone = ["--bootstrap-expect", "1", "--disco-mode", "dns", "--node-id", "b", "/data"];
+  const argv = [...(options.flags ?? []), ...(options.found === undefined ? FLAGS : alone)];
+  const outcome = parseConfig({ argv, environment: {} });
+  ok(outcome.kind === "run");
+  const { clock = new FakeClock() } = options;
+  const call = (address: string, request: PeerRequest): Promise<unknown> => {
+    const answer = options.answer?.(address, request);
+    if (answer !== undefined) return Promise.resolve(answer);
+    return Promise.reject(new OperatingError("not_ready", "nobody is there"));
+  };
+  return new Forming({
+    config: outcome.config,
+    port: {
+      identity: identity("b"),
+      credentials: undefined,
+      call: call as FormingOptions["port"]["call"],
+      open: options.open ?? (() => Promise.resolve({} as PeerNetwork)),
+    },
+    clock,
+    entropy: { bytes: (count) => new Uint8Array(count).fill(7), below: () => 0 },
+    others: fixedAddresses(options.found ?? outcome.config.cluster.join),
+    fileSystem,
+    logger: new Logger({
+      level: "WARN",
+      format: "text",
+      component: "test",
+      sink: options.sink ?? (() => undefined),
+      wallClockMs: () => 0,
+    }),
+    stop: options.stop ?? new AbortController().signal,
+  });
+}
+
+/** A process that starts on what the one before has left: reads its pledge, and is told to stop. */
+async function restarted(disk: SimFileSystem): Promise<Forming> {
+  const forming = node(disk, { stop: AbortSignal.abort() });
+  await rejects(forming.form(), FatalError);
+  return forming;
+}
+
+function taken(clusterId: Uint8Array): PledgeAnswer["outcome"] {
+  return { kind: "taken", clusterId };
+}
+
+Deno.test("Forming.pledge() gives one of two proposers that ask at the same moment its pledge (M2)", async () => {
+  const forming = node(await emptyDisk());
+  const outcomes = await Promise.all([
+    forming.pledge(proposal(ONE, "a")),
+    forming.pledge(proposal(TWO, "c")),
+  ]);
+  deepStrictEqual(outcomes, [{ kind: "pledged" }, taken(ONE)]);
+  deepStrictEqual(await forming.pledge(proposal(ONE, "a")), { kind: "pledged" }, "asked again");
+});
+
+Deno.test("Forming.pledge() is kept through a power cut once it is given (M2)", async () => {
+  const disk = await emptyDisk();
+  deepStrictEqual(await node(disk).pledge(proposal(ONE, "a")), { kind: "pledged" });
+  const after = disk.afterPowerCut(() => 0);
+  deepStrictEqual(await (await restarted(after)).pledge(proposal(TWO, "c")), taken(ONE));
+});
+
+Deno.test("Forming.pledge() is free again when its proposer has lost its disk before it could restore the backup", async () => {
+  for (
+    const [flags, outcome] of [[["--auto-restore", "f"], { kind: "pledged" }], [
+      [],
+      taken(ONE),
+    ]] as const
+  ) {
+    const forming = node(await emptyDisk(), { flags });
+    deepStrictEqual(await forming.pledge(proposal(ONE, "a")), { kind: "pledged" });
+    deepStrictEqual(await forming.pledge(proposal(TWO, "c")), taken(ONE));
+    deepStrictEqual(await forming.pledge(proposal(TWO, "a")), outcome);
+  }
+});
+
+Deno.test("Forming.abort() lets go of its own cluster's pledge only, durably (M2)", async () => {
+  const disk = await emptyDisk();
+  const forming = node(disk);
+  await forming.pledge(proposal(ONE, "a"));
+  await forming.abort(TWO);
+  deepStrictEqual(await forming.pledge(proposal(TWO, "c")), taken(ONE));
+  await forming.abort(ONE);
+  const next = await restarted(disk.afterPowerCut(() => 0));
+  deepStrictEqual(await next.pledge(proposal(TWO, "c")), { kind: "pledged" });
+});
+
+Deno.test("Forming.pledge() is refused to a proposal without this node", async () => {
+  const forming = node(await emptyDisk());
+  const request = { ...proposal(ONE, "a"), members: [identity("a"), identity("c")] };
+  await rejects(forming.pledge(request), { code: "conflict" });
+});
+
+Deno.test("Forming.form(): who asks a cluster to be let in is nobody else's any more, also after a crash (M2)", async () => {
+  const disk = await emptyDisk();
+  let asked = 0;
+  const joined = Promise.withResolvers<void>();
+  const stop = new AbortController();
+  const forming = node(disk, {
+    stop: stop.signal,
+    answer: (address, { kind }) => {
+      if (address !== "a:1") return undefined;
+      if (kind === "identify") {
+        return {
+          kind,
+          identity: identity("a", ONE),
+          leader: undefined,
+          hasData: true,
+          isQuarantined: false,
+        };
+      }
+      asked += 1;
+      joined.resolve();
+      // The answer never comes: the node may be a member, and does not know.
+      return new Promise(() => undefined);
+    },
+  });
+  const formed = forming.form();
+  await Promise.race([joined.promise, formed]);
+  strictEqual(asked, 1);
+  deepStrictEqual(await forming.pledge(proposal(TWO, "c")), taken(ONE));
+  const next = await restarted(disk.afterPowerCut(() => 0));
+  deepStrictEqual(await next.pledge(proposal(TWO, "c")), taken(ONE));
+});
+
+Deno.test("Forming.form() begins with the lowest names where more nodes are up than are expected (M2)", async () => {
+  const pledged: string[] = [];
+  const forming = node(await emptyDisk(), {
+    answer: (address, { kind }) => {
+      // Whoever is at a's address has the highest name.
+      const name = address.replace("a:1", "e").replace(":1", "");
+      if (kind === "identify") return { kind, identity: identity(name), hasData: false };
+      pledged.push(name);
+      return { kind, outcome: { kind: "pledged" } };
+    },
+  });
+  const { genesis, nodeId } = await forming.form();
+  deepStrictEqual(genesis.members.members.map(({ name }) => name), ["b", "c", "d"]);
+  deepStrictEqual([pledged, nodeId], [["c", "d"], 1]);
+});
+
+Deno.test("Forming.form() begins alone where a backup is restored, so that the others take its data over", async () => {
+  const pledged: string[] = [];
+  const forming = node(await emptyDisk(), {
+    flags: ["--auto-restore", "restore.json"],
+    answer: (address, { kind }) => {
+      const name = address.replace(":1", "");
+      if (name === "a") return undefined;
+      if (kind === "identify") return { kind, identity: identity(name), hasData: false };
+      pledged.push(name);
+      return { kind, outcome: { kind: "pledged" } };
+    },
+  });
+  const { genesis, isAlone } = await forming.form();
+  deepStrictEqual(genesis.members.members.map(({ name }) => name), ["b"]);
+  deepStrictEqual([pledged, isAlone], [["c", "d"], true]);
+});
+
+Deno.test("Forming.form() does not go on without the backup where the node that begins knows of none", async () => {
+  const row = (name: string, id: number): MemberRow => {
+    return { ...identity(name), nodeId: id, isReadOnly: false };
+  };
+  const genesis = encodeGenesis({
+    configuration: encodeConfiguration(votersOnly([nodeId(1), nodeId(2)])),
+    members: { nextNodeId: 3, members: [row("a", 1), row("b", 2)] },
+    foreignKeys: false,
+    softLimitSteps: 1,
+  });
+  const join = async (flags: readonly string[]): Promise<unknown> => {
+    const forming = node(await emptyDisk(), {
+      flags,
+      answer: (_, { kind }) =>
+        kind === "identify"
+          ? { kind, identity: identity("a", ONE), hasData: true }
+          : { kind, clusterId: ONE, nodeId: nodeId(2), genesis },
+    });
+    return (await forming.form()).nodeId;
+  };
+  strictEqual(await join([]), 2);
+  await rejects(
+    join(["--auto-restore", "f"]),
+    /Cannot restore a backup: a has begun the cluster without/,
+  );
+});
+
+Deno.test("Forming.form() waits for a member as long as that opens its data, or restores a backup", async () => {
+  const clock = new FakeClock();
+  const forming = node(await emptyDisk(), {
+    clock,
+    answer: (address, { kind }) => {
+      if (address !== "a:1") return undefined;
+      if (kind === "identify") return { kind, identity: identity("a", ONE), hasData: true };
+      return clock.monotonicMs() > 1_000_000
+        ? { kind, clusterId: ONE, nodeId: nodeId(5), genesis: GENESIS }
+        : undefined;
+    },
+  });
+  const formed = forming.form();
+  for (let look = 0; look < 15; look++) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    clock.advance(100_000);
+  }
+  strictEqual((await formed).nodeId, 5);
+});
+
+Deno.test("Forming.form() begins alone only where nobody else may be: a member that starts again is silent (M2)", async () => {
+  strictEqual((await node(await emptyDisk(), { found: [] }).form()).genesis.members.nextNodeId, 2);
+  const clock = new FakeClock();
+  const formed = rejects(
+    node(await emptyDisk(), { clock, found: ["a:1"] }).form(),
+    /nobody else has answered; nobody is there/,
+  );
+  for (let look = 0; look < 5; look++) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    clock.advance(100_000);
+  }
+  await formed;
+});
+
+/**
+ * Node b proposes to c and d; before d can answer it is gone for a moment, and a comes up, whose name is lower.
+ * @returns how it ends, and who was let go of by then.
+ */
+async function overtaken(
+  a: PledgeAnswer["outcome"],
+): Promise<{ readonly members: readonly string[]; readonly released: readonly string[] }> {
+  const clock = new FakeClock();
+  const up = new Set(["c", "d"]);
+  const released: string[] = [];
+  const stop = new AbortController();
+  const forming = node(await emptyDisk(), {
+    clock,
+    stop: stop.signal,
+    answer: (address, { kind }) => {
+      const name = address.replace(":1", "");
+      if (kind === "identify") return up.has(name) ? { kind, identity: identity(name) } : undefined;
+      if (kind === "abort_pledge") {
+        released.push(name);
+        if (released.length === 3) stop.abort();
+        return { kind: "done" };
+      }
+      if (name === "a") return { kind, outcome: a };
+      if (name !== "d" || up.has("a")) return { kind, outcome: { kind: "pledged" } };
+      up.add("a");
+      return undefined;
+    },
+  });
+  const formed = forming.form().then(
+    ({ genesis }) => genesis.members.members.map(({ name }) => name),
+    () => [],
+  );
+  while (clock.monotonicMs() < 200_000) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    clock.advance(1_000);
+  }
+  return { members: await formed, released };
+}
+
+Deno.test("Forming.form() goes on with a proposal that some are pledged to when a lower name comes up (M2)", async () => {
+  const { members, released } = await overtaken({ kind: "pledged" });
+  deepStrictEqual([members, released], [["b", "a", "c"], []]);
+});
+
+Deno.test("Forming.form() lets go of all who may be pledged to a proposal that is given up (M2)", async () => {
+  const { members, released } = await overtaken(taken(TWO));
+  deepStrictEqual([members, released.toSorted()], [[], ["a", "c", "d"]]);
+});
+
+Deno.test("Forming.form() says once what to do about a node that is pledged to one which is gone", async () => {
+  const clock = new FakeClock();
+  const lines: string[] = [];
+  const forming = node(await emptyDisk(), {
+    clock,
+    sink: (line) => lines.push(line),
+    answer: (address, { kind }) => {
+      if (address === "a:1") return undefined;
+      if (kind === "identify") return { kind, identity: identity(address.replace(":1", "")) };
+      return kind === "pledge" ? { kind, outcome: taken(TWO) } : { kind: "done" };
+    },
+    flags: ["--bootstrap-expect-timeout", "1s"],
+  });
+  const formed = rejects(forming.form(), /c is pledged to another .*, remove raft\/pledge.json/);
+  for (let look = 0; look < 15; look++) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    clock.advance(100);
+  }
+  await formed;
+  strictEqual(lines.filter((line) => line.includes("Cannot form a cluster yet")).length, 1);
+});
+
+Deno.test("Forming.form() says at once that the peer port cannot be opened, instead of waiting for others", async () => {
+  const open = (): Promise<never> => Promise.reject(new OperatingError("conflict", "in use"));
+  await rejects(node(await emptyDisk(), { open }).form(), { message: "in use" });
+});
+
+Deno.test("Forming.form() says that two nodes have one name, which keeps them from forming a cluster", async () => {
+  const clock = new FakeClock();
+  const forming = node(await emptyDisk(), {
+    clock,
+    answer: (address, { kind }) => {
+      if (address === "b:1") return undefined;
+      // The last one has been given the name of the first.
+      const incarnation = bytes(address.charCodeAt(0));
+      return { kind, identity: { ...identity("a"), incarnation }, hasData: false };
+    },
+  });
+  const formed = rejects(
+    forming.form(),
+    /several nodes are called a; give each a -node-id of its own/,
+  );
+  for (let look = 0; look < 5; look++) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    clock.advance(100_000);
+  }
+  await formed;
+});
+
+Deno.test("Forming.form() says who is there, and who is not, in its log after a while and at its end", async () => {
+  const clock = new FakeClock();
+  const lines: string[] = [];
+  const forming = node(await emptyDisk(), {
+    clock,
+    sink: (line) => lines.push(line),
+    answer: (address, { kind }) =>
+      address === "a:1" ? { kind, identity: identity("a"), hasData: false } : undefined,
+  });
+  const formed = rejects(forming.form(), /in time: besides this node there are a; nobody is there/);
+  const counts: number[] = [];
+  for (const waitedMs of [9_000, 2_000, 200_000]) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    counts.push(lines.length);
+    clock.advance(waitedMs);
+  }
+  await formed;
+  deepStrictEqual([counts, lines.length], [[0, 0, 1], 1]);
+  match(lines[0] ?? "", /WARN .* Waits for others .* there are a; nobody is there/);
+});
+
+Deno.test("Forming.form() says who should begin and does not, as a node that was told another number", async () => {
+  const clock = new FakeClock();
+  const forming = node(await emptyDisk(), {
+    clock,
+    answer: (address, { kind }) =>
+      kind === "identify" && /^[ac]/.test(address)
+        ? { kind, identity: identity(address.slice(0, 1)), leader: undefined, hasData: false }
+        : undefined,
+  });
+  const formed = rejects(forming.form(), /besides this node there are a,c; a has the lowest name/);
+  for (let look = 0; look < 3; look++) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    clock.advance(100_000);
+  }
+  await formed;
+});
+
+Deno.test("Forming.form() asks one member after the other to be let in: some run on though they were removed", async () => {
+  const asked: string[] = [];
+  const clock = new FakeClock();
+  const forming = node(await emptyDisk(), {
+    clock,
+    answer: (address, { kind }) => {
+      const name = address.replace(":1", "");
+      // The first has none, and the second one that is gone.
+      const leader = name === "a" ? undefined : { nodeId: nodeId(1) };
+      if (kind === "identify") {
+        return { kind, identity: identity(name, ONE), leader, hasData: true };
+      }
+      asked.push(name);
+      return name === "d"
+        ? { kind, clusterId: ONE, nodeId: nodeId(5), genesis: GENESIS }
+        : undefined;
+    },
+  });
+  const formed = forming.form();
+  for (let look = 0; look < 10; look++) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    clock.advance(1_000);
+  }
+  deepStrictEqual(asked, ["c", "d"]);
+  strictEqual((await formed).nodeId, 5);
+});
+
+Deno.test("Forming.form() joins a cluster that has no leader yet, though one that was given up is asked first", async () => {
+  const clock = new FakeClock();
+  const asked: string[] = [];
+  const forming = node(await emptyDisk(), {
+    clock,
+    answer: (address, { kind }) => {
+      const name = address.replace(":1", "");
+      if (name !== "a" && name !== "d") return undefined;
+      const clusterId = name === "a" ? ONE : TWO;
+      const leader = name === "d" && asked.length > 0 ? { nodeId: nodeId(1) } : undefined;
+      if (kind === "identify") {
+        return { kind, identity: identity(name, clusterId), leader, hasData: true };
+      }
+      asked.push(name);
+      return name === "d" ? { kind, clusterId, nodeId: nodeId(5), genesis: GENESIS } : undefined;
+    },
+  });
+  const formed = forming.form();
+  for (let look = 0; look < 10; look++) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    clock.advance(1_000);
+  }
+  strictEqual((await formed).nodeId, 5);
+  deepStrictEqual(asked, ["a", "d"]);
+});
+
+Deno.test("Forming.form() joins the cluster that was begun anew after the one that it had asked lost its majority (M3)", async () => {
+  const genesis = encodeGenesis({
+    configuration: encodeConfiguration(votersOnly([nodeId(1)])),
+    members: { nextNodeId: 2, members: [] },
+    foreignKeys: false,
+    softLimitSteps: 1,
+  });
+  const disk = await emptyDisk();
+  const clock = new FakeClock();
+  let cluster = ONE;
+  const forming = node(disk, {
+    clock,
+    answer: (address, { kind }) => {
+      if (address !== "a:1") return undefined;
+      if (kind === "identify") return { kind, identity: identity("a", cluster), hasData: true };
+      if (cluster === TWO) return { kind, clusterId: TWO, nodeId: nodeId(5), genesis };
+      cluster = TWO;
+      return undefined;
+    },
+  });
+  const formed = forming.form();
+  for (let look = 0; look < 10; look++) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    clock.advance(1_000);
+  }
+  strictEqual((await formed).nodeId, 5);
+  deepStrictEqual(await forming.pledge(proposal(ONE, "c")), taken(TWO));
+});

@@ -1,0 +1,90 @@
+/**
+ * How long a node that joins goes on asking: as often as configured, or for as long as it takes where there is
+ * nothing else that it could do (rule M3).
+ */
+import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import { OperatingError } from "../../base/errors.ts";
+import { parseConfig } from "../../config/config.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import { Logger } from "../../telemetry/logger.ts";
+import { fixedAddresses } from "../../discovery/discovery.ts";
+import { joinCluster, type JoinOptions } from "./join.ts";
+
+/** Joins at addresses of which none takes this node in. */
+async function join({ clock, others, attemptsMax, call, message = /./ }: {
+  readonly clock: FakeClock;
+  readonly others: JoinOptions["others"];
+  readonly attemptsMax: number;
+  readonly call: (address: string) => Promise<never>;
+  /** With which it ends. */
+  readonly message?: RegExp;
+}): Promise<void> {
+  const outcome = parseConfig({ argv: ["--join", "a:1", "/data"], environment: {} });
+  ok(outcome.kind === "run");
+  const joined = joinCluster({
+    config: outcome.config,
+    port: { identity: {}, call } as unknown as JoinOptions["port"],
+    clock,
+    logger: new Logger({
+      level: "ERROR",
+      format: "text",
+      component: "test",
+      sink: () => undefined,
+      wallClockMs: () => 0,
+    }),
+    stop: new AbortController().signal,
+    others,
+    attemptsMax,
+  });
+  const refused = rejects(joined, { name: "FatalError", message });
+  let isOver = false;
+  void refused.finally(() => {
+    isOver = true;
+  });
+  while (!isOver) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    clock.advance(1_000);
+  }
+  await refused;
+}
+
+/** Joins a node that is not ready for so many questions, and then refuses. @returns how often it was asked. */
+async function questionsTo(questions: number, attemptsMax: number): Promise<number> {
+  let asked = 0;
+  const call = (): Promise<never> => {
+    asked += 1;
+    const code = asked > questions ? "conflict" : "not_ready";
+    return Promise.reject(new OperatingError(code, code));
+  };
+  await join({ clock: new FakeClock(), others: fixedAddresses(["a:1"]), attemptsMax, call });
+  return asked;
+}
+
+Deno.test("joinCluster() gives up after its rounds, or never where it may not", async () => {
+  const round = await questionsTo(Infinity, 1);
+  strictEqual(await questionsTo(Infinity, 3), 3 * round);
+  strictEqual(await questionsTo(20 * round, Infinity), 20 * round + 1);
+});
+
+Deno.test("joinCluster() asks the next address after one that is silent", async () => {
+  const clock = new FakeClock();
+  const asked: string[] = [];
+  const call = async (address: string): Promise<never> => {
+    asked.push(address);
+    if (address === "b:1") throw new OperatingError("conflict", "refused");
+    await clock.sleep(30_000);
+    throw new OperatingError("not_ready", "silent");
+  };
+  await join({ clock, others: fixedAddresses(["a:1", "b:1"]), attemptsMax: 1, call });
+  deepStrictEqual(asked, ["a:1", "b:1"]);
+});
+
+Deno.test("joinCluster() ends with the reason why the others could not be looked up", async () => {
+  await join({
+    clock: new FakeClock(),
+    others: { find: () => Promise.reject(new OperatingError("not_ready", "no such name")) },
+    attemptsMax: 2,
+    call: () => Promise.reject(new Error("nobody is asked")),
+    message: /after 2 rounds: no such name$/,
+  });
+});

@@ -1,0 +1,402 @@
+/**
+ * An open node with everything that makes it part of a cluster: peers, membership, the watch on the leader, forwarding
+ * of requests. Composition only.
+ */
+import { notLeader, OperatingError } from "../base/errors.ts";
+import { type LogIndex, type NodeId, nodeId } from "../base/ids.ts";
+import { NO_EXTENSIONS } from "../command/extension_list.ts";
+import { decodeGenesis } from "../command/genesis.ts";
+import { isSameIdentity, type MemberRow } from "../command/member_table.ts";
+import type { Answer } from "../command/request.ts";
+import type { Config } from "../config/config.ts";
+import { DUST_VERSION } from "../config/version.ts";
+import { ClusterView } from "../node/membership/cluster_view.ts";
+import type { Database } from "../node/database.ts";
+import { TICK_MS } from "../node/event_loop.ts";
+import { FullDisk } from "../node/status/full_disk.ts";
+import { type ForwardedWork, Forwarding, type LeaderCalls } from "../node/forwarding/forwarding.ts";
+import { LeaderChanges } from "../node/status/leader_changes.ts";
+import { LeaderlessAlarm } from "../node/status/leaderless_alarm.ts";
+import { MemberAlarm, type SeenMember } from "../node/status/member_alarm.ts";
+import { LeaderWatch } from "../node/membership/leader_watch.ts";
+import { LogScrubber } from "../node/integrity/log_scrubber.ts";
+import { Membership } from "../node/membership/membership.ts";
+import { Node, type NodeObserver } from "../node/node.ts";
+import { PastExtensions } from "../node/apply/extension_compaction.ts";
+import { Peers } from "../node/peers.ts";
+import { PoisonCompaction } from "../node/runaway/poison_compaction.ts";
+import { StateScrubber } from "../node/integrity/state_scrubber.ts";
+import { TimeAlarm } from "../node/status/time_alarm.ts";
+import { ReplicaHealth } from "../node/integrity/replica_health.ts";
+import { WantedChanges } from "../node/apply/cdc_activation.ts";
+import type { Clock } from "../os/clock.ts";
+import type { Entropy } from "../os/entropy.ts";
+import { productionConfig } from "../raft/config.ts";
+import { removeOldExtensions } from "../state_machine/extensions/extensions.ts";
+import type { OpenedData } from "./data_directory/data_directory.ts";
+import { joinRequest } from "./bootstrap/join.ts";
+import type { PeerPort } from "./peer_port.ts";
+import { Replicas } from "./services/replica_integrity.ts";
+import type { Logger } from "../telemetry/logger.ts";
+
+const IDENTIFY = { kind: "identify" } as const;
+
+/** How long a member's question to the leader about itself may take. */
+const ANNOUNCE_TIMEOUT_MS = 5_000;
+
+/** How long a member may take to say where it stands with an entry. */
+const STATUS_TIMEOUT_MS = 2_000;
+
+const NO_LEADER =
+  "There is no leader, so nothing can be written: a majority of the voters has to be up and connected; where they are " +
+  "lost for good, dust recover says how to go on";
+
+const NOT_REACHED =
+  "No leader reaches this node, though it reaches all others: they look for it at the address that it advertises, for " +
+  "which its certificate must be. Their logs say what is wrong";
+
+/** What a cluster node is made of. */
+export interface ClusterNodeOptions {
+  readonly config: Config;
+  readonly data: OpenedData;
+  readonly port: PeerPort;
+  readonly database: Database;
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+  readonly trailingEntries: number;
+  /** See `ClusterViewOptions`. */
+  readonly votersMin: number;
+  /** This node is no longer a member. */
+  readonly onRemoved: () => void;
+  /** Whether `onRemoved` was called. */
+  readonly isRemoved: () => boolean;
+  /** The time of the database is so many milliseconds ahead of the voters' clocks. */
+  readonly onTimeAhead: (aheadMs: number) => void;
+  readonly logger: Logger;
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** See the file's header. */
+export class ClusterNode {
+  readonly node: Node;
+  readonly peers: Peers;
+  readonly membership: Membership;
+  readonly leaderWatch: LeaderWatch;
+  readonly forwarding: Forwarding;
+  readonly view: ClusterView;
+  readonly replicas: Replicas;
+  readonly scrubber: LogScrubber;
+  readonly stateScrubber: StateScrubber;
+  readonly database: Database;
+  readonly port: PeerPort;
+  /** How the cluster began, for those who join. */
+  readonly genesis: Uint8Array;
+  /** Its first members. */
+  readonly founders: readonly MemberRow[];
+
+  constructor(options: ClusterNodeOptions) {
+    const { data, port, clock, entropy, onFatal } = options;
+    this.port = port;
+    this.database = options.database;
+    this.genesis = data.stateMachine.genesis;
+    this.founders = decodeGenesis(this.genesis)?.members.members ?? [];
+    const health = new ReplicaHealth(data.health.mark);
+    this.peers = new Peers({
+      health,
+      carrier: port,
+      stateMachine: data.stateMachine,
+      log: data.log,
+      clock,
+      matchOf: (member) => {
+        const { members } = this.node.loop.raft.status();
+        return members.find(({ id, isActive }) => id === member && isActive)?.match;
+      },
+      onSnapshotLost: (to) => {
+        this.node.loop.reportSnapshot({ peer: to, outcome: "failed" });
+      },
+      onNoCopy: (reason) =>
+        options.logger.warn("Members that need a snapshot get none", { reason }),
+      onFatal,
+    });
+    this.node = makeNode(options, { peers: this.peers, health });
+    this.membership = makeMembership(options, this.node);
+    this.leaderWatch = new LeaderWatch({ node: this.node, clock, entropy });
+    this.forwarding = new Forwarding({
+      node: this.node,
+      clock,
+      calls: leaderCalls(port),
+      bootNonce: port.identity.bootNonce,
+      onBug: onFatal,
+    });
+    this.view = new ClusterView({
+      node: this.node,
+      membership: this.membership,
+      clock,
+      version: DUST_VERSION,
+      votersMin: options.votersMin,
+      ask: async (row, { timeoutMs }) => {
+        const said = await port.call<"identify">(port.addressOf(row), IDENTIFY, { timeoutMs });
+        const { apiUrl, version, name, incarnation } = said.identity;
+        if (!isSameIdentity(incarnation, row.incarnation)) {
+          const text = `${port.addressOf(row)} is ${name} with another data directory`;
+          throw new OperatingError("conflict", text);
+        }
+        return { apiUrl, version, leader: said.leader?.nodeId === row.nodeId };
+      },
+      order: async (leader, order, { timeoutMs, credentials }) => {
+        const request = { ...order, credentials };
+        await port.call(port.addressOf(leader), request, { timeoutMs });
+      },
+    });
+    this.replicas = makeReplicas(options, { node: this.node, peers: this.peers, health });
+    this.scrubber = makeScrubber(options, this.node);
+    this.stateScrubber = makeStateScrubber(options, this);
+    const { membership, leaderWatch, peers, scrubber } = this;
+    const alarms = makeAlarms(options, this.node);
+    const compactions = makeEarlyCompactions(options, this.node);
+    for (const observer of [membership, leaderWatch, peers, scrubber, ...compactions, ...alarms]) {
+      this.node.observe(observer);
+    }
+    if (options.config.changeEndpoint !== undefined) {
+      this.node.observe(new WantedChanges({ node: this.node, onFatal: options.onFatal }));
+    }
+    this.node.observe({ onMembersChanged: () => port.setMembers(this.node.loop.members) });
+    port.setMembers(this.node.loop.members);
+  }
+
+  /** Whether others belong to the cluster, so that they must reach this node from the start. */
+  get hasPeers(): boolean {
+    return this.node.loop.members.members.some((row) => nodeId(row.nodeId) !== this.node.id);
+  }
+}
+
+/** What drops the log before it is due, because no node is to replay it. */
+function makeEarlyCompactions(
+  { config: { dataDirectory }, data, port, clock, onFatal }: ClusterNodeOptions,
+  node: Node,
+): readonly NodeObserver[] {
+  const dropLog = (): Promise<void> => {
+    data.log.cut();
+    return node.compaction.dropApplied();
+  };
+  const removeOld = (): void => {
+    const lists = [node.extensions, port.identity.extensions].map((list) => list ?? NO_EXTENSIONS);
+    removeOldExtensions(dataDirectory, { lists, nowMs: clock.wallMs() });
+  };
+  const { log, stateMachine: { crashes } } = data;
+  const appliedIndex = (): LogIndex => node.appliedIndex;
+  return [
+    new PastExtensions({ node, dropLog, removeOld, onFatal }),
+    new PoisonCompaction({ crashes, log, appliedIndex, dropLog, onFatal }),
+  ];
+}
+
+/** All other members, and why those without a connection have none. */
+function otherMembers(port: PeerPort, node: Node): readonly SeenMember[] {
+  const others = node.loop.members.members.filter((row) => row.nodeId !== port.identity.nodeId);
+  return others.map((row) => {
+    const { name } = row;
+    const address = port.addressOf(row);
+    if (port.isConnected(nodeId(row.nodeId))) return { name, address, reason: undefined };
+    const peer = port.peers().find((each) => each.nodeId === row.nodeId);
+    return { name, address, reason: peer?.lastError || "no answer" };
+  });
+}
+
+/** What warns the operator in the log. */
+function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObserver[] {
+  const { port, logger, isRemoved } = options;
+  const others = (): readonly SeenMember[] => otherMembers(port, node);
+  return [
+    new MemberAlarm({
+      members: others,
+      warn: ({ name, address, reason }) => {
+        if (reason === undefined) logger.warn("A member is back", { name, address });
+        else logger.warn("A member cannot be reached", { name, address, reason });
+      },
+    }),
+    new TimeAlarm({ node, warn: options.onTimeAhead }),
+    new FullDisk({ node, tell: (change) => tellRoom(change, options) }),
+    new LeaderChanges({
+      node,
+      clock: options.clock,
+      tell: ({ leaderId, leaderlessMs }) => {
+        // Who has just joined does not know the members yet.
+        const leader = node.loop.members.members.find((row) => row.nodeId === leaderId)?.name;
+        logger.info("Has a leader", { leader, term: node.loop.raft.term, leaderlessMs });
+      },
+    }),
+    new LeaderlessAlarm({
+      node,
+      isRemoved,
+      warn: () => {
+        const missing = others().filter(({ reason }) => reason !== undefined)
+          .map(({ name, address, reason }) => `${name} at ${address}: ${reason}`).join("; ");
+        // With a wrong -raft-adv-addr, or a certificate for another host, nothing is lost, and dust recover would do harm.
+        if (missing !== "") logger.warn(NO_LEADER, { missing });
+        else logger.warn(NOT_REACHED, { advertised: port.identity.raftAddress });
+      },
+    }),
+  ];
+}
+
+function tellRoom(change: "full" | "has_room", { config, logger }: ClusterNodeOptions): void {
+  const { mode, ramDirectory } = config.storage;
+  const facts = {
+    data: config.dataDirectory,
+    ...(mode === "ram" && ramDirectory !== undefined ? { memory: ramDirectory } : {}),
+  };
+  if (change === "full") logger.error("This node has no room left for writes", facts);
+  else logger.warn("This node has room for writes again", facts);
+}
+
+function makeNode(
+  options: ClusterNodeOptions,
+  parts: { readonly peers: Peers; readonly health: ReplicaHealth },
+): Node {
+  const { config, data, port, clock, entropy, onFatal } = options;
+  return new Node({
+    config: productionConfig(
+      nodeId(data.log.identity.nodeId),
+      Math.ceil(config.raft.electionTimeoutMs / TICK_MS),
+    ),
+    log: data.log,
+    hardState: data.log.hardState,
+    stateMachine: data.stateMachine,
+    clock,
+    entropy,
+    ...parts,
+    policy: {
+      entriesMin: config.raft.snapshotEntries,
+      entriesSuffice: config.raft.areSnapshotEntriesGiven,
+      bytesMin: config.raft.snapshotWalBytes,
+      intervalMs: config.raft.snapshotIntervalMs,
+      trailingEntries: options.trailingEntries,
+    },
+    applyTimeoutMs: config.raft.applyTimeoutMs,
+    othersMemoryBytes: () =>
+      Math.min(...port.peers().map(({ memoryBytes }) => memoryBytes ?? Infinity)),
+    askEntryStatus: async (member, index) => {
+      const address = port.addressOfLeader(member);
+      if (address === undefined) throw new OperatingError("not_ready", "no such member");
+      const request = { kind: "entry_status", index } as const;
+      return await port.call<"entry_status">(address, request, { timeoutMs: STATUS_TIMEOUT_MS });
+    },
+    onFatal,
+  });
+}
+
+function makeScrubber(
+  { config, data, clock, logger, onFatal }: ClusterNodeOptions,
+  node: Node,
+): LogScrubber {
+  return new LogScrubber({
+    log: data.log,
+    appliedIndex: () => node.appliedIndex,
+    heal: () => node.compaction.dropApplied(),
+    clock,
+    intervalMs: config.storage.scrubIntervalMs,
+    onFound: (damage) => logger.error("The log is damaged: what is applied of it goes", { damage }),
+    onHealed: () => logger.warn("The damaged part of the log is gone"),
+    onFatal,
+  });
+}
+
+function makeStateScrubber(
+  { config, data, clock, logger, onFatal }: ClusterNodeOptions,
+  cluster: Pick<ClusterNode, "node" | "hasPeers" | "replicas">,
+): StateScrubber {
+  const { stateMachine } = data;
+  const { node } = cluster;
+  return new StateScrubber({
+    scan: () => stateMachine.scan(),
+    renewCopy: async () => {
+      if (await node.snapshot(undefined)) return;
+      // A snapshot needs an entry that the last one lacks: where nobody writes, this adds one.
+      await node.barrier();
+      await node.snapshot(undefined);
+    },
+    giveUpState: (damage) => stateMachine.giveUpState(damage),
+    mayGiveUp: async () => cluster.hasPeers && await cluster.replicas.quarantine.mayGiveUp(),
+    clock,
+    intervalMs: config.storage.scrubIntervalMs,
+    onFound: (damage) => logger.error("The state's file is damaged", { damage }),
+    onHealed: () => logger.warn("The state's file is sound again"),
+    onFatal,
+  });
+}
+
+function makeMembership(options: ClusterNodeOptions, node: Node): Membership {
+  const { config, port, clock, logger, onFatal } = options;
+  return new Membership({
+    node,
+    self: wishOf(port, config),
+    clock,
+    isAlive: (member) => port.isConnected(member),
+    labelsOf: (member) => port.labelsOf(member),
+    levelOf: (member) => port.peers().find(({ nodeId: id }) => id === member)?.featureLevel,
+    extensions: port.identity.extensions ?? NO_EXTENSIONS,
+    extensionsOf: (member) => port.peers().find(({ nodeId: id }) => id === member)?.extensions,
+    onExtensionsRefused: (reason) =>
+      logger.error("The database keeps the SQLite extensions that it has", { reason }),
+    reapAfterMs: config.cluster.reapAfterMs,
+    announce: async (member) => {
+      const timeoutMs = ANNOUNCE_TIMEOUT_MS;
+      await port.call<"join">(port.addressOf(member), joinRequest(port, config), { timeoutMs });
+    },
+    onOwnRefused: (reason) =>
+      logger.warn("The cluster knows this node by what it was before", { reason }),
+    onRemoved: options.onRemoved,
+    onFatal,
+  });
+}
+
+function makeReplicas(
+  options: ClusterNodeOptions,
+  parts: { readonly node: Node; readonly peers: Peers; readonly health: ReplicaHealth },
+): Replicas {
+  const { config, data, port, clock, logger, onFatal } = options;
+  return new Replicas({
+    ...parts,
+    port,
+    log: data.log,
+    stateMachine: data.stateMachine,
+    store: data.health,
+    clock,
+    logger: logger.forComponent("replicas"),
+    onDivergence: config.cluster.onDivergence,
+    onFatal,
+  });
+}
+
+function wishOf(port: PeerPort, config: Config): Omit<MemberRow, "nodeId"> {
+  const { name, incarnation, raftAddress, apiUrl } = port.identity;
+  return { name, incarnation, raftAddress, apiUrl, isReadOnly: config.cluster.isReadOnly };
+}
+
+/** What did not reach the leader may go to the next one: nothing happened. */
+function leaderCalls(port: PeerPort): LeaderCalls {
+  return {
+    forward: async (
+      leader: NodeId,
+      forwarded: {
+        readonly work: ForwardedWork;
+        readonly body: Uint8Array;
+        readonly credentials: string | undefined;
+      },
+      { timeoutMs, signal },
+    ): Promise<Answer> => {
+      const request = { kind: "forward", ...forwarded, hops: 0 } as const;
+      const options = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
+      const address = port.addressOfLeader(leader);
+      if (address === undefined) throw notLeader();
+      try {
+        const { answer } = await port.call<"forward">(address, request, options);
+        return answer;
+      } catch (error) {
+        if (!(error instanceof OperatingError) || error.code !== "not_ready") throw error;
+        throw notLeader({ cause: error });
+      }
+    },
+  };
+}

@@ -1,0 +1,149 @@
+/**
+ * The files of `-extensions-path`: SQLite extensions by themselves, in folders, or in `.zip` and `.tar.gz` archives. They
+ * are copied to the data directory, from where the state machine loads them (state_machine/extensions/extensions.ts): the flag may name
+ * others one day, and the database still need these.
+ */
+import { createHash } from "node:crypto";
+import { FatalError, OperatingError } from "../../base/errors.ts";
+import {
+  type Extension,
+  EXTENSIONS_MAX,
+  formatExtensions,
+  isExtensionName,
+} from "../../command/extension_list.ts";
+import { type FileSystem, joinPath, parentPath } from "../../os/files/file_system.ts";
+import { replaceFile } from "../../os/files/small_file.ts";
+import type { Library } from "../../sqlite/library.ts";
+import {
+  extensionPath,
+  isThere,
+  loadExtensions,
+  loadListed,
+} from "../../state_machine/extensions/extensions.ts";
+
+/** All files together, unpacked: more is no set of extensions. */
+const FILE_BYTES_MAX = 512 * 1024 * 1024;
+
+/** How shared objects begin: ELF, and Mach-O in its four forms. */
+const OBJECT_HEADS = ["7f454c46", "cffaedfe", "cefaedfe", "cafebabe", "feedfacf"];
+const ZIP_HEAD = "504b0304";
+const GZIP_HEAD = "1f8b";
+const HEAD_BYTES = 4;
+
+const NOT_PINNED =
+  "Cannot use -extensions-path: this SQLite is not the build that Dust is tested with";
+
+interface FoundFile {
+  readonly name: string;
+  readonly bytes: Uint8Array;
+}
+
+/**
+ * Copies the extensions to the data directory, durably, and has SQLite load each once.
+ * @returns their list, as the log has it (command/extension_list.ts).
+ * @throws {FatalError} (1) when a path has none, two files have one name, or SQLite cannot use one.
+ */
+export async function installExtensions(
+  paths: readonly string[],
+  { dataDirectory, fileSystem, library }: {
+    readonly dataDirectory: string;
+    readonly fileSystem: FileSystem;
+    readonly library: Library;
+  },
+): Promise<string> {
+  if (!library.isPinned) throw new FatalError(1, NOT_PINNED);
+  const files = (await Promise.all(paths.map(findObjects))).flat();
+  const extensions = new Map<string, Extension>();
+  for (const { name, bytes } of files) {
+    const sha256 = createHash("sha256").update(bytes).digest("hex");
+    const other = extensions.get(name);
+    if (other !== undefined && other.sha256 !== sha256) throw refusal(name, "another has its name");
+    if (!isExtensionName(name)) throw refusal(name, "letters, digits and . _ + - make its name");
+    extensions.set(name, { name, sha256 });
+    if (extensions.size > EXTENSIONS_MAX) throw refusal(name, `${EXTENSIONS_MAX} are the most`);
+    const path = extensionPath(dataDirectory, { name, sha256 });
+    if (!isThere(path, sha256)) {
+      await fileSystem.makeDirectory(parentPath(path));
+      await replaceFile(fileSystem, { path, bytes });
+    }
+    // What has not been named for long is removed one day.
+    await Deno.utime(parentPath(path), new Date(), new Date());
+  }
+  const list = formatExtensions([...extensions.values()]);
+  loadListed(library, { dataDirectory, list });
+  // Which ones the database uses, its state says.
+  loadExtensions(library, []);
+  return list;
+}
+
+/** The shared objects that a path stands for. */
+async function findObjects(path: string): Promise<readonly FoundFile[]> {
+  try {
+    const files = (await Deno.stat(path)).isDirectory ? await readFolder(path) : await unpack(path);
+    const objects = files.filter(({ bytes }) => OBJECT_HEADS.includes(headOf(bytes)));
+    if (objects.length === 0) throw new OperatingError("bad_request", "there is none in it");
+    return objects.map(({ name, bytes }) => ({ name: fileName(name), bytes }));
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    throw refusal(path, error.message);
+  }
+}
+
+/** Those in the folders of a folder do not count, nor what links to one: Kubernetes mounts files that way. */
+async function readFolder(path: string): Promise<readonly FoundFile[]> {
+  const files: FoundFile[] = [];
+  for await (const { name } of Deno.readDir(path)) {
+    const file = joinPath(path, name);
+    if ((await Deno.stat(file)).isFile) files.push({ name, bytes: await Deno.readFile(file) });
+  }
+  return files;
+}
+
+async function unpack(path: string): Promise<readonly FoundFile[]> {
+  const bytes = await Deno.readFile(path);
+  const head = headOf(bytes);
+  if (head === ZIP_HEAD) return await unzip(bytes);
+  return head.startsWith(GZIP_HEAD) ? await untar(bytes) : [{ name: path, bytes }];
+}
+
+/** The libraries are loaded only where there is an archive. */
+async function unzip(archive: Uint8Array): Promise<readonly FoundFile[]> {
+  const { unzipSync } = await import("fflate");
+  let size = 0;
+  const filter = ({ originalSize }: { readonly originalSize: number }): boolean => {
+    size += originalSize;
+    assertSize(size);
+    return true;
+  };
+  return Object.entries(unzipSync(archive, { filter })).map(([name, bytes]) => ({ name, bytes }));
+}
+
+async function untar(archive: Uint8Array<ArrayBuffer>): Promise<readonly FoundFile[]> {
+  const pieces = new Blob([archive]).stream().pipeThrough(new DecompressionStream("gzip"));
+  const unpacked: Uint8Array<ArrayBuffer>[] = [];
+  let size = 0;
+  for await (const piece of pieces) {
+    size += piece.length;
+    assertSize(size);
+    unpacked.push(piece);
+  }
+  const { parseTar } = await import("nanotar");
+  const items = parseTar(await new Blob(unpacked).bytes());
+  return items.flatMap(({ name, data }) => data === undefined ? [] : [{ name, bytes: data }]);
+}
+
+function assertSize(sizeBytes: number): void {
+  if (sizeBytes > FILE_BYTES_MAX) throw new OperatingError("too_large", "it is too large");
+}
+
+function headOf(bytes: Uint8Array): string {
+  return bytes.subarray(0, HEAD_BYTES).toHex();
+}
+
+function fileName(path: string): string {
+  return path.slice(path.lastIndexOf("/") + 1);
+}
+
+function refusal(path: string, reason: string): FatalError {
+  return new FatalError(1, `Cannot use ${path} of -extensions-path: ${reason}`);
+}

@@ -1,0 +1,26 @@
+import { deepStrictEqual, rejects } from "node:assert/strict";
+import { SimEntropy } from "../../../tests/sim/sim_entropy.ts";
+import { SimFileSystem } from "../../../tests/sim/sim_file_system.ts";
+import { saveLostFrames } from "./wal_rewrite.ts";
+
+const PATH = "/db.sqlite";
+
+Deno.test("saveLostFrames() brings to the disk what a failed sync has left in the page cache", async () => {
+  const disk = new SimFileSystem();
+  const frames = new SimEntropy(1).bytes(5_000_000);
+  const file = disk.createSync(`${PATH}-wal`);
+  await disk.syncDirectory("/");
+  file.writeSync(frames, 0);
+  disk.onOperation = ({ kind }) => kind === "syncData" ? "EIO" : undefined;
+  await rejects(file.syncData(), { exitStatus: 74 });
+  const next = disk.afterProcessCrash();
+  next.onOperation = () => undefined;
+  await saveLostFrames(next, PATH);
+  deepStrictEqual(next.afterPowerCut(() => 0).contentOf(`${PATH}-wal`), frames);
+});
+
+Deno.test("saveLostFrames() does nothing where there is no -wal", async () => {
+  const disk = new SimFileSystem();
+  await saveLostFrames(disk, PATH);
+  deepStrictEqual(await disk.listFiles("/"), []);
+});

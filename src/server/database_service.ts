@@ -1,0 +1,375 @@
+/**
+ * Implements src/http's port to the database: requests go to the node's `Database`, questions about the node to its
+ * `NodeReport`, and facts of the process are added here.
+ */
+import type { AutoBackup } from "../backup/auto_backup.ts";
+import { assert } from "../base/assert.ts";
+import { formatDuration } from "../base/duration.ts";
+import type { ChangeFeed } from "../cdc/change_feed.ts";
+import { extensionNames } from "../command/extension_list.ts";
+import { FEATURE_LEVEL } from "../command/feature_level.ts";
+import { DUST_VERSION } from "../config/version.ts";
+import type {
+  Answer,
+  Backup,
+  BackupRequest,
+  ExecuteRequest,
+  LoadSource,
+  MixedRequest,
+  OrderOptions,
+  QueryRequest,
+  ReadLevel,
+  SpeculateRequest,
+  Speculation,
+} from "../command/request.ts";
+import type { DatabasePort, FactTree, NodeFacts, Readiness } from "../http/database_port.ts";
+import { notLeader } from "../base/errors.ts";
+import { NOBODY } from "../raft/types.ts";
+import { Database, type OpenedNode } from "../node/database.ts";
+import type { Discovery } from "../discovery/discovery.ts";
+import { LEADER_WAIT_MS_MAX } from "../node/limits.ts";
+import { type NodeIdentity, NodeReport } from "../node/status/node_report.ts";
+import { nodeMetricsText } from "../node/status/node_metrics.ts";
+import type { Clock } from "../os/clock.ts";
+import type { Upkeep } from "../maintenance/scheduler.ts";
+import { UpkeptDatabase } from "./services/maintenance.ts";
+
+/** How long an automatic backup waits until this node has everything that was acknowledged. */
+const CATCH_UP_MS_MAX = 30_000;
+
+/** What a part of the node says of itself. */
+export interface PartReport {
+  facts(): FactTree;
+  metricsText(): string;
+}
+
+/** One per process; serves from the first moment, the node is attached when it is open. */
+export class DatabaseService implements DatabasePort {
+  readonly database = new Database();
+  readonly #identity: NodeIdentity;
+  readonly #discovery: Pick<Discovery, "facts">;
+  readonly #report: NodeReport;
+  readonly #clock: Clock;
+  readonly #startedMs: number;
+  /** When the last backup was made; undefined for never. */
+  #backupMs: number | undefined;
+  #peers: (() => FactTree) | undefined;
+  #replicas: PartReport | undefined;
+  #autoBackup: PartReport | undefined;
+  #changeFeed: PartReport | undefined;
+  #upkeep: Upkeep | undefined;
+  /** When the database was last written to, as of the node's start. */
+  #openedMs = 0;
+  #scrubbers: { readonly log: PartReport; readonly state: PartReport } | undefined;
+
+  constructor(options: {
+    readonly identity: NodeIdentity;
+    readonly discovery: Pick<Discovery, "facts">;
+    readonly clock: Clock;
+    /** Aborted when the process is told to stop. */
+    readonly stop: AbortSignal;
+  }) {
+    this.#identity = options.identity;
+    this.#discovery = options.discovery;
+    this.#clock = options.clock;
+    this.#startedMs = options.clock.wallMs();
+    this.#report = new NodeReport({
+      identity: options.identity,
+      opened: () => this.database.opened,
+      hasQueried: () => this.database.hasQueried,
+      clock: options.clock,
+      stop: options.stop,
+    });
+  }
+
+  /** What `/status` shows of the connections to other nodes. */
+  setPeers(peers: () => FactTree): void {
+    this.#peers = peers;
+  }
+
+  /** What `/status` and `/metrics` show of the comparison with other nodes' states. */
+  setReplicas(replicas: PartReport): void {
+    this.#replicas = replicas;
+  }
+
+  /** Has automatic backups made until `stop`, and shown by `/status` and `/metrics`. */
+  async backUp(
+    autoBackup: AutoBackup,
+    { clusterId, stop }: { readonly clusterId: Uint8Array; readonly stop: AbortSignal },
+  ): Promise<void> {
+    this.#autoBackup = autoBackup;
+    await autoBackup.run({
+      clusterId: clusterId.toHex(),
+      writtenIndex: async () => {
+        const { opened } = this.database;
+        if (opened?.node.isLeader !== true || !opened.node.isReady) return undefined;
+        return (await opened.stateMachine.stats()).lastWriteIndex;
+      },
+      backup: (request) => this.backup(request, { isStale: false, timeoutMs: CATCH_UP_MS_MAX }),
+    }, stop);
+  }
+
+  /** Has changes sent on until `stop`, and shown by `/status` and `/metrics`. */
+  async sendChanges(feed: ChangeFeed, stop: AbortSignal): Promise<void> {
+    this.#changeFeed = feed;
+    await feed.run({
+      appliedIndex: () => {
+        const { node } = this.database.require();
+        return node.isLeader && node.isReady ? node.appliedIndex : undefined;
+      },
+      keep: (deliveredIndex) => this.database.require().node.keepChanges(deliveredIndex),
+      read: async (request) => {
+        const { stateMachine } = this.database.require();
+        assert(stateMachine.changes !== undefined, "DatabaseService: this state keeps no changes");
+        const outcome = await stateMachine.changes(request);
+        assert(outcome.kind === "answer", "DatabaseService: changes turned into a write");
+        return { payload: await new Response(outcome.results).text(), index: outcome.index };
+      },
+    }, stop);
+  }
+
+  /** Has the database kept up until `stop`, and shown by `/status` and `/metrics`. */
+  async keepUp(upkeep: Upkeep, stop: AbortSignal): Promise<void> {
+    this.#upkeep = upkeep;
+    await upkeep.run(new UpkeptDatabase(this.database), { openedMs: this.#openedMs, stop });
+  }
+
+  /** What they show of the log and of the state's file, which are read again. */
+  setScrubbers(scrubbers: { readonly log: PartReport; readonly state: PartReport }): void {
+    this.#scrubbers = scrubbers;
+  }
+
+  /** From now on requests are served. To be called before the node starts, while its writer is idle. */
+  async attach(opened: OpenedNode): Promise<void> {
+    await this.#report.stats(opened);
+    this.#openedMs = opened.stateMachine.applied.timeMs ?? 0;
+    this.database.attach(opened);
+  }
+
+  execute(request: ExecuteRequest): Promise<Answer> {
+    return this.database.execute(request);
+  }
+
+  query(request: QueryRequest): Promise<Answer> {
+    return this.database.query(request);
+  }
+
+  request(request: MixedRequest): Promise<Answer> {
+    return this.database.request(request);
+  }
+
+  speculate(request: SpeculateRequest): Promise<Speculation> {
+    return this.database.speculate(request);
+  }
+
+  async backup(
+    request: BackupRequest,
+    options: { readonly isStale: boolean; readonly timeoutMs: number },
+  ): Promise<Backup> {
+    const backup = await this.database.backup(request, options);
+    this.#backupMs = this.#clock.wallMs();
+    return backup;
+  }
+
+  readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>> {
+    return this.database.readLoad(source);
+  }
+
+  cancel(id: number): void {
+    this.database.cancel(id);
+  }
+
+  async hasLeader({ timeoutMs }: { readonly timeoutMs: number }): Promise<boolean> {
+    const { opened } = this.database;
+    if (opened === undefined) return false;
+    const { leaderId, leaderWaits } = opened.node;
+    if (leaderId !== NOBODY) return true;
+    return await leaderWaits.untilKnown(Math.min(timeoutMs, LEADER_WAIT_MS_MAX)) !== NOBODY;
+  }
+
+  async status(): Promise<{ readonly [section: string]: FactTree }> {
+    const store = await this.#report.store() as { readonly [key: string]: FactTree };
+    const { raftAddress, apiUrl } = this.#identity;
+    const { opened } = this.database;
+    const api = apiUrl.replace(/^https?:\/\//, "");
+    const discovery = this.#discovery.facts();
+    return {
+      ...(this.#autoBackup === undefined ? {} : { auto_backups: this.#autoBackup.facts() }),
+      build: {
+        build_time: "",
+        commit: "",
+        compiler_command: "deno",
+        compiler_toolchain: Deno.version.deno,
+        feature_level: FEATURE_LEVEL,
+        version: DUST_VERSION,
+      },
+      ...(this.#changeFeed === undefined ? {} : { cdc: this.#changeFeed.facts() }),
+      cluster: {
+        addr: raftAddress,
+        api_addr: api,
+        ...(opened === undefined ? {} : { feature_level: opened.node.featureLevel }),
+        https: String(apiUrl.startsWith("https:")),
+        ...(this.#peers === undefined ? {} : { peers: this.#peers() }),
+        ...(this.#replicas === undefined ? {} : { replicas: this.#replicas.facts() }),
+      },
+      ...(discovery === undefined ? {} : { disco: discovery }),
+      extensions: { dir: "", names: extensionNames(opened?.node.extensions) },
+      ...(this.#backupMs === undefined
+        ? {}
+        : { last_backup_time: new Date(this.#backupMs).toISOString() }),
+      mux: { addr: raftAddress, handlers: "0", timeout: "30s", tls: "disabled" },
+      network: { interfaces: networkInterfaces() },
+      node: this.#nodeFacts(),
+      os: osFacts(),
+      runtime: runtimeFacts(),
+      store: { ...store, ...this.#scrubFacts(), ...this.#upkeep?.facts() },
+    };
+  }
+
+  nodes(
+    options: { readonly timeoutMs: number; readonly nonVoters: boolean },
+  ): Promise<readonly NodeFacts[]> {
+    return this.#report.nodes(options);
+  }
+
+  leader(options: { readonly timeoutMs: number }): Promise<NodeFacts | undefined> {
+    return this.#report.leader(options);
+  }
+
+  async leaderUrlFor(
+    level: ReadLevel | undefined,
+    { timeoutMs }: { readonly timeoutMs: number },
+  ): Promise<string | undefined> {
+    const { node, cluster } = this.database.require();
+    const ownLevel = level === "auto" ? node.automaticLevel : level;
+    if (node.isLeader || ownLevel === "none") return undefined;
+    const leaderId = await node.leaderWaits.untilKnown(Math.min(timeoutMs, LEADER_WAIT_MS_MAX));
+    if (leaderId === node.id) return undefined;
+    // One that was just elected answers as soon as it can.
+    const leader = cluster?.members.find((member) => member.nodeId === leaderId);
+    if (leader === undefined) throw notLeader();
+    // Where all nodes say one address, as behind a load balancer, it would lead back here, again and again.
+    return leader.apiUrl === this.#identity.apiUrl ? undefined : leader.apiUrl;
+  }
+
+  async remove(name: string, options: OrderOptions): Promise<void> {
+    const { cluster } = this.database.require();
+    await cluster?.remove(name, options);
+  }
+
+  async stepDown(
+    to: string | undefined,
+    options: OrderOptions,
+  ): Promise<void> {
+    const { cluster } = this.database.require();
+    await cluster?.transfer(to, options);
+  }
+
+  async setTime(options: OrderOptions): Promise<void> {
+    const { cluster, node } = this.database.require();
+    await (cluster === undefined ? node.setTime() : cluster.setTime(options));
+  }
+
+  /** Whether /readyz would say so, as far as it is known at once. */
+  get isReady(): boolean {
+    return this.#report.isReady;
+  }
+
+  readiness(options: { readonly sync: boolean; readonly timeoutMs: number }): Promise<Readiness> {
+    return this.#report.readiness(options);
+  }
+
+  async snapshot(
+    options: { readonly trailingLogs: number },
+  ): Promise<"taken" | "nothing_new"> {
+    const { node } = this.database.require();
+    const trailing = options.trailingLogs > 0 ? options.trailingLogs : undefined;
+    return await node.snapshot(trailing) ? "taken" : "nothing_new";
+  }
+
+  /** Go's names for memory: dashboards for rqlite have them. */
+  variables(): { readonly [name: string]: FactTree } {
+    const { heapTotal, heapUsed, rss } = Deno.memoryUsage();
+    const { opened } = this.database;
+    return {
+      memstats: { Alloc: heapUsed, HeapAlloc: heapUsed, HeapSys: heapTotal, Sys: rss },
+      ...(opened === undefined
+        ? {}
+        : { store: { num_snapshots: opened.node.compaction.snapshotCount } }),
+    };
+  }
+
+  async metricsText(): Promise<string> {
+    return await nodeMetricsText(this.database.opened, this.#report) +
+      (this.#replicas?.metricsText() ?? "") +
+      (this.#autoBackup?.metricsText() ?? "") +
+      (this.#changeFeed?.metricsText() ?? "") +
+      (this.#upkeep?.metricsText() ?? "") +
+      (this.#scrubbers?.log.metricsText() ?? "") +
+      (this.#scrubbers?.state.metricsText() ?? "") +
+      processMetricsText(this.#startedMs);
+  }
+
+  #scrubFacts(): { readonly [key: string]: FactTree } {
+    const scrubbers = this.#scrubbers;
+    if (scrubbers === undefined) return {};
+    return { scrub: scrubbers.log.facts(), state_scan: scrubbers.state.facts() };
+  }
+
+  #nodeFacts(): { readonly [key: string]: FactTree } {
+    const nowMs = this.#clock.wallMs();
+    return {
+      current_time: new Date(nowMs).toISOString(),
+      start_time: new Date(this.#startedMs).toISOString(),
+      uptime: formatDuration(nowMs - this.#startedMs),
+    };
+  }
+}
+
+function osFacts(): { readonly [key: string]: FactTree } {
+  return {
+    executable: Deno.execPath(),
+    hostname: Deno.hostname(),
+    page_size: 4096,
+    pid: Deno.pid,
+    ppid: Deno.ppid,
+  };
+}
+
+function runtimeFacts(): { readonly [key: string]: FactTree } {
+  return {
+    GOARCH: Deno.build.arch,
+    GOMAXPROCS: navigator.hardwareConcurrency,
+    GOOS: Deno.build.os,
+    kubernetes_hint: false,
+    num_cpu: navigator.hardwareConcurrency,
+    num_goroutine: 0,
+    version: `deno${Deno.version.deno}`,
+  };
+}
+
+function networkInterfaces(): { readonly [name: string]: FactTree } {
+  const interfaces: Record<string, { hardware_address: string; addresses: { address: string }[] }> =
+    {};
+  for (const { name, mac, cidr } of Deno.networkInterfaces()) {
+    interfaces[name] ??= { hardware_address: mac, addresses: [] };
+    interfaces[name].addresses.push({ address: cidr });
+  }
+  return interfaces;
+}
+
+function processMetricsText(startedMs: number): string {
+  const { rss, heapUsed } = Deno.memoryUsage();
+  return [
+    "# HELP process_resident_memory_bytes Memory of the process",
+    "# TYPE process_resident_memory_bytes gauge",
+    `process_resident_memory_bytes ${rss}`,
+    "# HELP dust_heap_used_bytes Memory of the main thread's objects",
+    "# TYPE dust_heap_used_bytes gauge",
+    `dust_heap_used_bytes ${heapUsed}`,
+    "# HELP process_start_time_seconds When the process has started",
+    "# TYPE process_start_time_seconds gauge",
+    `process_start_time_seconds ${startedMs / 1000}`,
+    "",
+  ].join("\n");
+}

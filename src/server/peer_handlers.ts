@@ -1,0 +1,379 @@
+/**
+ * Answers requests of other nodes, and passes events of the transport to the parts of this node. Until the node is
+ * open only requests that need no state are answered.
+ */
+import { notLeader, OperatingError } from "../base/errors.ts";
+import { logIndex, type NodeId, nodeId } from "../base/ids.ts";
+import { NO_EXTENSIONS } from "../command/extension_list.ts";
+import { isSameIdentity } from "../command/member_table.ts";
+import { makeIncoming } from "../state_machine/storage/state_folders.ts";
+import type { Config } from "../config/config.ts";
+import type { Node } from "../node/node.ts";
+import type { FileSystem } from "../os/files/file_system.ts";
+import type { Message } from "../raft/message.ts";
+import { NOBODY } from "../raft/types.ts";
+import type { Logger } from "../telemetry/logger.ts";
+import { fingerprintRemedy, isFittingFingerprint } from "../transport/fingerprint.ts";
+import type {
+  ForwardAnswer,
+  ForwardRequest,
+  IdentifyAnswer,
+  JoinAnswer,
+  JoinRequest,
+  PeerAnswers,
+  PeerRequest,
+  PledgeAnswer,
+  PledgeRequest,
+  RemoveRequest,
+} from "../transport/rpc/peer_calls.ts";
+import type { RemoteIdentity } from "../transport/peer_identity.ts";
+import type {
+  CallContext,
+  PeerServices,
+  SnapshotOffer,
+  SnapshotSink,
+  SnapshotTransferOutcome,
+} from "../transport/peer_services.ts";
+import type { ClusterNode } from "./cluster_node.ts";
+import type { Forming } from "./bootstrap/cluster_bootstrap.ts";
+import type { Access } from "./access.ts";
+import type { PeerPort } from "./peer_port.ts";
+import type { RecoveryRound } from "./recovery/quorum_recovery.ts";
+
+/** How long the leader may take over a join request that is passed on to it. */
+const RELAY_TIMEOUT_MS = 10_000;
+
+/** How long other members may take to hear the new address of one. */
+const PASS_ON_TIMEOUT_MS = 1_000;
+
+const NOT_RECOVERING = "This node does not recover a cluster: it has no raft/peers.json";
+
+/** The same refusal of the same node is logged once in so long. */
+const REFUSAL_LOG_MS = 60_000;
+
+/** See the file's header. One per process. */
+export class NodeServices implements PeerServices {
+  readonly #config: Config;
+  readonly #logger: Logger;
+  readonly #fileSystem: FileSystem;
+  readonly #monotonicMs: () => number;
+  /** Takes an error that is a bug: the process must end. */
+  readonly onBug: (error: unknown) => void;
+  readonly #onRemoved: () => void;
+  readonly #access: Access;
+  readonly #loggedMs = new Map<string, number>();
+  #port: PeerPort | undefined;
+  #cluster: ClusterNode | undefined;
+  #forming: Forming | undefined;
+  #recovery: RecoveryRound | undefined;
+
+  constructor(options: {
+    readonly config: Config;
+    readonly logger: Logger;
+    readonly fileSystem: FileSystem;
+    readonly monotonicMs: () => number;
+    readonly access: Access;
+    /** Others say that this node was removed. */
+    readonly onRemoved: () => void;
+    readonly crash: (error: unknown) => void;
+  }) {
+    this.#onRemoved = options.onRemoved;
+    this.#access = options.access;
+    this.#config = options.config;
+    this.#logger = options.logger;
+    this.#fileSystem = options.fileSystem;
+    this.#monotonicMs = options.monotonicMs;
+    this.onBug = options.crash;
+  }
+
+  /** The port by which this node asks others. */
+  setPort(port: PeerPort): void {
+    this.#port = port;
+  }
+
+  /** This node is about to form a cluster with others. */
+  setForming(forming: Forming): void {
+    this.#forming = forming;
+  }
+
+  /** While set, this node compares its log with those of others after the loss of a majority (rule M3). */
+  setRecovery(recovery: RecoveryRound | undefined): void {
+    this.#recovery = recovery;
+  }
+
+  /** The node is open. */
+  attach(cluster: ClusterNode): void {
+    this.#cluster = cluster;
+  }
+
+  receive(message: Message): void {
+    this.#cluster?.node.loop.receive(message);
+  }
+
+  onUnreachable(member: NodeId): void {
+    this.#cluster?.node.loop.reportUnreachable(member);
+  }
+
+  onSnapshotReport(
+    peer: NodeId,
+    outcome: SnapshotTransferOutcome,
+    options: { readonly wasTaken: boolean },
+  ): void {
+    this.#cluster?.peers.endSnapshot(peer, options);
+    this.#cluster?.node.loop.reportSnapshot({
+      peer,
+      outcome: outcome === "finished" ? "installed" : "failed",
+    });
+  }
+
+  onLeaderGone(member: NodeId, bootNonce: string): void {
+    this.#cluster?.leaderWatch.onGone(member, bootNonce);
+  }
+
+  onLeaderBack(member: NodeId, bootNonce: string): void {
+    this.#cluster?.leaderWatch.onBack(member, bootNonce);
+  }
+
+  onDuplicate(member: NodeId): void {
+    this.#logger.error(
+      "Two processes have one identity: a data directory was copied, stop one of them",
+      {
+        member,
+      },
+    );
+  }
+
+  onRefused(member: NodeId, reason: string): void {
+    // Node ids are never reused, so whoever says so has applied the removal.
+    const own = this.#port?.identity.nodeId;
+    if (own !== undefined && reason.startsWith(`Node ${own} was removed from the cluster`)) {
+      this.#onRemoved();
+    }
+    this.#warnOnce("No connection with a node", { member, reason });
+  }
+
+  onSnapshotRefused(member: NodeId, reason: string): void {
+    this.#warnOnce("Cannot take the data that this node lacks", { member, reason });
+  }
+
+  #warnOnce(
+    text: string,
+    { member, reason }: { readonly member: NodeId; readonly reason: string },
+  ): void {
+    const key = `${member} ${reason}`;
+    const nowMs = this.#monotonicMs();
+    if (nowMs - (this.#loggedMs.get(key) ?? -Infinity) < REFUSAL_LOG_MS) return;
+    if (this.#loggedMs.size > 100) this.#loggedMs.clear();
+    this.#loggedMs.set(key, nowMs);
+    this.#logger.warn(text, { member, reason });
+  }
+
+  async receiveSnapshot(offer: SnapshotOffer): Promise<SnapshotSink | undefined> {
+    const cluster = this.#cluster;
+    if (cluster === undefined) return undefined;
+    const { index } = offer.message.snapshot;
+    if (index <= cluster.node.appliedIndex) return undefined;
+    cluster.peers.onOffered();
+    const { openSnapshotFile } = await import("../transport/snapshot/snapshot_file.ts");
+    return await openSnapshotFile({
+      fileSystem: this.#fileSystem,
+      directory: makeIncoming(this.#config.dataDirectory),
+      offer,
+      onComplete: (path) => cluster.peers.onReceived(index, path),
+      onCut: (path) => cluster.peers.onCut(index, path),
+    });
+  }
+
+  async answer<Kind extends PeerRequest["kind"]>(
+    request: Extract<PeerRequest, { readonly kind: Kind }>,
+    context: CallContext,
+  ): Promise<PeerAnswers[Kind]>;
+  async answer(
+    request: PeerRequest,
+    context: CallContext,
+  ): Promise<PeerAnswers[PeerRequest["kind"]]> {
+    const access = this.#access;
+    const { caller } = context;
+    switch (request.kind) {
+      case "identify":
+        return this.#identify();
+      case "join":
+        return await this.#join(request, context);
+      case "remove":
+        if (!this.#isLeaving(caller, request)) await access.assertOrder(request);
+        await this.#require().membership.remove(request.name);
+        return { kind: "done" };
+      case "transfer_leader":
+        await access.assertOrder(request);
+        await this.#require().membership.transfer(request.to);
+        return { kind: "done" };
+      case "set_time":
+        await access.assertOrder(request);
+        await this.#require().node.setTime();
+        return { kind: "done" };
+      case "snapshot_now":
+        await access.assertOrder(request);
+        await this.#require().node.snapshot(undefined);
+        return { kind: "done" };
+      case "report_digest":
+        this.#require().replicas.hear(caller.nodeId, request);
+        return { kind: "done" };
+      case "send_state":
+        await this.#require().replicas.sendState(caller.nodeId, request.indexMin);
+        return { kind: "done" };
+      case "entry_status":
+        return { kind: request.kind, ...this.#require().node.entryStatus(logIndex(request.index)) };
+      case "forward":
+        return await this.#forward(request, context);
+      case "pledge":
+        return { kind: "pledge", outcome: await this.#pledge(request) };
+      case "form":
+        if (this.#recovery === undefined) throw new OperatingError("not_ready", NOT_RECOVERING);
+        this.#recovery.hear(request.genesis);
+        return { kind: "done" };
+      case "abort_pledge":
+        await this.#forming?.abort(request.clusterId);
+        return { kind: "done" };
+    }
+  }
+
+  async #pledge(request: PledgeRequest): Promise<PledgeAnswer["outcome"]> {
+    const { clusterId } = this.#requirePort().identity;
+    if (clusterId !== undefined) return { kind: "member", clusterId };
+    if (this.#forming === undefined) {
+      throw new OperatingError("not_ready", "Cannot pledge: this node forms no cluster");
+    }
+    await this.#access.assertPledge(request.credentials);
+    return await this.#forming.pledge(request);
+  }
+
+  #identify(): IdentifyAnswer {
+    const port = this.#requirePort();
+    const row = this.#cluster?.membership.leader;
+    const leader = row === undefined
+      ? undefined
+      : { nodeId: nodeId(row.nodeId), raftAddress: row.raftAddress, apiUrl: row.apiUrl };
+    return {
+      kind: "identify",
+      identity: port.identity,
+      leader,
+      hasData: port.identity.clusterId !== undefined,
+      isQuarantined: this.#cluster?.node.isQuarantined === true,
+    };
+  }
+
+  /** The leader lets the node join; others pass the request on to it, once. */
+  async #join(request: JoinRequest, { caller }: CallContext): Promise<JoinAnswer> {
+    // A member that only has a new name or address asks as who it is, and has its data.
+    if (caller.nodeId === NOBODY) this.#recovery?.hearJoiner(request.name);
+    const { node, membership, genesis, founders } = this.#require();
+    const port = this.#requirePort();
+    const founder = founders.find((row) => isSameIdentity(row.incarnation, request.incarnation));
+    if (founder !== undefined && caller.nodeId === NOBODY) {
+      // It has pledged, but does not know yet that the cluster exists. There is no leader until a quorum knows.
+      const { clusterId } = port.identity;
+      if (clusterId === undefined) throw new OperatingError("not_ready", "store not open");
+      return { kind: "join", clusterId, nodeId: nodeId(founder.nodeId), genesis };
+    }
+    const known = membership.table.members.find((row) =>
+      isSameIdentity(row.incarnation, request.incarnation)
+    );
+    // Whatever the answer: other nodes must find it, and its address may be new.
+    if (known !== undefined) port.heardOf({ ...known, raftAddress: request.raftAddress });
+    if (!node.isLeader) {
+      const { leader } = membership;
+      if (leader === undefined || node.leaderId === NOBODY) {
+        const isOwn = isSameIdentity(caller.incarnation, request.incarnation);
+        if (known !== undefined && isOwn) await this.#passOn(request);
+        throw notLeader();
+      }
+      const timeoutMs = RELAY_TIMEOUT_MS;
+      return await port.call<"join">(port.addressOf(leader), request, { timeoutMs });
+    }
+    const { clusterId, sqliteFingerprint: ours, allowsOtherSqlite } = port.identity;
+    if (clusterId === undefined) throw new OperatingError("not_ready", "store not open");
+    const { sqliteFingerprint: theirs } = request;
+    if (!isFittingFingerprint(theirs, { ours, allowsOtherSqlite })) {
+      throw new OperatingError(
+        "conflict",
+        `Cannot join: ${request.name} computes with ${theirs}, this cluster with ${ours}; ` +
+          fingerprintRemedy(theirs, ours),
+      );
+    }
+    await this.#access.assertJoin(request, known);
+    const { name, incarnation, raftAddress, apiUrl, isReadOnly } = request;
+    const wish = { name, incarnation, raftAddress, apiUrl, isReadOnly };
+    // The caller's number is the joiner's own only if nobody passed the request on.
+    if (isSameIdentity(caller.incarnation, incarnation)) {
+      membership.assertNotRemoved(caller.nodeId, incarnation);
+    }
+    const assertFit = (): void => assertExtensions(request, node);
+    const id = await membership.join(wish, request.featureLevel, assertFit);
+    return { kind: "join", clusterId, nodeId: id, genesis };
+  }
+
+  /**
+   * When all nodes have new addresses, each may know only the address of this one, so that none reaches a majority.
+   * This tells the others where `request` comes from; their answers do not matter.
+   */
+  async #passOn(request: JoinRequest): Promise<void> {
+    const port = this.#requirePort();
+    const { members } = this.#require().membership.table;
+    const others = members.filter((row) =>
+      port.isConnected(nodeId(row.nodeId)) && !isSameIdentity(row.incarnation, request.incarnation)
+    );
+    await Promise.all(others.map(async (row) => {
+      try {
+        await port.call<"join">(port.addressOf(row), request, { timeoutMs: PASS_ON_TIMEOUT_MS });
+      } catch (error) {
+        if (!(error instanceof OperatingError)) throw error;
+      }
+    }));
+  }
+
+  async #forward(request: ForwardRequest, { signal }: CallContext): Promise<ForwardAnswer> {
+    const { database } = this.#require();
+    const { work, body } = request;
+    await this.#access.assertRead(request);
+    const judge = this.#access.judgeWrite;
+    const answer = await database.carryOut(work, body as Uint8Array<ArrayBuffer>, {
+      signal,
+      judge,
+    });
+    return { kind: "forward", answer };
+  }
+
+  /** Whether a member removes itself, not for a client: that needs no permission. */
+  #isLeaving({ incarnation }: RemoteIdentity, { name, credentials }: RemoveRequest): boolean {
+    return credentials === undefined &&
+      this.#require().membership.table.members.some((row) =>
+        row.name === name && isSameIdentity(row.incarnation, incarnation)
+      );
+  }
+
+  #require(): ClusterNode {
+    if (this.#cluster === undefined) throw new OperatingError("not_ready", "store not open");
+    return this.#cluster;
+  }
+
+  #requirePort(): PeerPort {
+    if (this.#port === undefined) throw new OperatingError("not_ready", "store not open");
+    return this.#port;
+  }
+}
+
+/** What the database uses, a newcomer must have. @throws {OperatingError} `conflict`; `not_ready` while it needs more. */
+function assertExtensions({ name, extensions }: JoinRequest, node: Node): void {
+  if (node.needsPastExtensions) {
+    throw new OperatingError("not_ready", "the cluster still replaces its SQLite extensions");
+  }
+  const { extensions: used } = node;
+  const known = new Set(extensions.split("\n"));
+  const missing = (used ?? NO_EXTENSIONS).split("\n").filter((line) => !known.has(line));
+  if (missing.length === 0) return;
+  throw new OperatingError(
+    "conflict",
+    `Cannot join: ${name} lacks SQLite extensions that this cluster uses; start it with the -extensions-path ` +
+      `of the others: ${missing.join(", ")}`,
+  );
+}

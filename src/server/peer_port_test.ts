@@ -1,0 +1,81 @@
+import { deepStrictEqual, match, ok } from "node:assert/strict";
+import { parseConfig } from "../config/config.ts";
+import { DenoClock } from "../os/deno_clock.ts";
+import { DenoEntropy } from "../os/deno_entropy.ts";
+import { Logger } from "../telemetry/logger.ts";
+import type { PeerServices } from "../transport/peer_services.ts";
+import {
+  identityOf,
+  recordingServices,
+  TestNetworks,
+  until,
+} from "../transport/testing/fixtures.ts";
+import { PeerPort } from "./peer_port.ts";
+
+/** A port that nobody has; it may be taken again at once. */
+function freePort(): number {
+  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  return listener.addr.port;
+}
+
+/** A port of a node alone; `tell` hears of bugs and of what is logged. */
+function openPort(argv: readonly string[], tell: (event: string) => void): PeerPort {
+  const outcome = parseConfig({ argv: [...argv, "data"], environment: {} });
+  if (outcome.kind !== "run") throw new Error(JSON.stringify(outcome));
+  return new PeerPort({
+    config: outcome.config,
+    identity: identityOf(1),
+    services: recordingServices({ messages: [], events: [] }, {
+      onBug: (error) => tell(`bug ${error}`),
+      answer: (() => Promise.resolve({ kind: "done" })) as unknown as PeerServices["answer"],
+    }),
+    clock: new DenoClock(),
+    entropy: new DenoEntropy(),
+    logger: new Logger({
+      level: "WARN",
+      format: "text",
+      component: "test",
+      sink: (line) => tell(String(line)),
+      wallClockMs: () => 0,
+    }),
+    credentials: undefined,
+  });
+}
+
+Deno.test("PeerPort.openOnKnock() tells of certificates that cannot be read, outlives a knock, and hears the next", async () => {
+  const port = freePort();
+  const events: string[] = [];
+  const argv = ["-raft-addr", `127.0.0.1:${port}`, "-node-cert", "/none", "-node-key", "/none"];
+  const peers = openPort(argv, (event) => events.push(event));
+  peers.openOnKnock();
+  for (const words of [1, 2, 3]) {
+    if (words > 1) (await Deno.connect({ hostname: "127.0.0.1", port })).close();
+    await until(() => events.length >= words, "a word about it");
+    match(events.at(-1) ?? "", /Nobody can join this node now.*none/);
+  }
+  await peers.close();
+});
+
+Deno.test("PeerPort.openOnKnock() opens the port for who connects and is gone at once, as port checks are", async () => {
+  const port = freePort();
+  const events: string[] = [];
+  const peers = openPort(["-raft-addr", `127.0.0.1:${port}`], (event) => events.push(event));
+  peers.openOnKnock();
+  const knock = `import { connect } from "node:net";
+    const socket = connect(${port}, "127.0.0.1", () => socket.resetAndDestroy());`;
+  // Meanwhile this thread stands still: the connection is gone before it is looked at.
+  const { success } = new Deno.Command(Deno.execPath(), { args: ["eval", knock] }).outputSync();
+  ok(success);
+  await using networks = new TestNetworks();
+  const { network } = await networks.open(identityOf(2));
+  const request = { kind: "remove", name: "x", credentials: undefined } as const;
+  let answer = "";
+  const ask = (): Promise<unknown> =>
+    network.call(`127.0.0.1:${port}`, request, { timeoutMs: 1000 })
+      .then(({ kind }) => answer = kind, () => new DenoClock().sleep(20));
+  for (let attempt = 0; attempt < 200 && answer === "" && events.length === 0; attempt++) {
+    await ask();
+  }
+  deepStrictEqual([answer, events], ["done", []]);
+  await peers.close();
+});

@@ -1,0 +1,56 @@
+/**
+ * Change data capture of this process: from the flag to what sends the changes.
+ */
+import { ChangeFeed, type Destination } from "../../cdc/change_feed.ts";
+import { HttpDestination } from "../../cdc/http_destination.ts";
+import { httpsFetch } from "../../cdc/https_fetch.ts";
+import {
+  type FeedSettings,
+  type FeedTls,
+  isEndpoint,
+  parseFeedSettings,
+  readFeedSettings,
+  STDOUT,
+} from "../../cdc/settings.ts";
+import type { Config } from "../../config/config.ts";
+import type { Clock } from "../../os/clock.ts";
+import type { Fetch } from "../../discovery/shared_key.ts";
+import type { Logger } from "../../telemetry/logger.ts";
+import { fetchBy, loadPem } from "../../discovery/pem_fetch.ts";
+import { readSettings } from "../../os/deno_settings_file.ts";
+
+const FLAG = "-cdc-config";
+
+/** As `flag` says: a URL, `stdout`, or the path of a file. @throws {FatalError} (1) when it cannot be used. */
+export async function openChangeFeed(
+  flag: string,
+  { nodeId, ...tools }: Pick<Config, "nodeId"> & { readonly clock: Clock; readonly logger: Logger },
+): Promise<ChangeFeed> {
+  const settings = isEndpoint(flag)
+    ? readFeedSettings({ endpoint: flag })
+    : parseFeedSettings(await readSettings(flag, FLAG), Deno.env.toObject());
+  return new ChangeFeed({ ...tools, settings, nodeId, destination: await destinationOf(settings) });
+}
+
+async function destinationOf({ endpoint, timeoutMs, tls }: FeedSettings): Promise<Destination> {
+  if (endpoint !== STDOUT) {
+    const isPlain = new URL(endpoint).protocol === "http:";
+    const fetch = isPlain ? globalThis.fetch : await fetchWith(tls);
+    return new HttpDestination(endpoint, { timeoutMs, fetch });
+  }
+  return { place: STDOUT, send: print };
+}
+
+/** Not at once: whoever reads may be slow, and the node must not wait. */
+async function print(body: string): Promise<void> {
+  const bytes = new TextEncoder().encode(`${body}\n`);
+  for (let done = 0; done < bytes.length;) done += await Deno.stdout.write(bytes.subarray(done));
+}
+
+async function fetchWith(tls: FeedTls): Promise<Fetch> {
+  const { serverName, isUnverified } = tls;
+  const pem = await loadPem(tls);
+  if (serverName === undefined && !isUnverified) return fetchBy(pem);
+  const name = serverName === undefined ? {} : { servername: serverName };
+  return httpsFetch({ ...pem, ...name, rejectUnauthorized: !isUnverified });
+}

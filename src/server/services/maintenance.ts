@@ -1,0 +1,78 @@
+/**
+ * The database of this node as upkeep (src/upkeep) uses it while the node leads: reads on its own data, writes like a
+ * client's.
+ */
+import { OperatingError } from "../../base/errors.ts";
+import type { Answer, ExecuteRequest, QueryRequest } from "../../command/request.ts";
+import type { Database } from "../../node/database.ts";
+import type { UpkeepSource } from "../../maintenance/scheduler.ts";
+
+/** Not a client's: those count from 1. */
+const REQUEST_ID = 0;
+
+const WRITE = { transaction: false, format: 0, timeoutMs: 0 } as const satisfies Partial<
+  ExecuteRequest
+>;
+
+const READ = {
+  id: REQUEST_ID,
+  transaction: false,
+  format: 0,
+  // So nothing is begun where no majority is left that could take a write.
+  level: "weak",
+  freshnessMs: 0,
+  freshnessStrict: false,
+  linearizableTimeoutMs: 0,
+} as const satisfies Partial<QueryRequest>;
+
+interface Result {
+  readonly values?: readonly (readonly unknown[])[];
+  readonly error?: string;
+}
+
+/** See the file's header. */
+export class UpkeptDatabase implements UpkeepSource {
+  readonly #database: Database;
+
+  constructor(database: Database) {
+    this.#database = database;
+  }
+
+  writtenMs(): number {
+    return this.#database.require().stateMachine.applied.timeMs ?? 0;
+  }
+
+  isLeading(): boolean {
+    const { node } = this.#database.require();
+    return node.isLeader && node.isReady;
+  }
+
+  async read(
+    statements: readonly string[],
+    { timeoutMs }: { readonly timeoutMs: number },
+  ): ReturnType<UpkeepSource["read"]> {
+    const results = await resultsOf(
+      this.#database.query({ ...READ, timeoutMs, body: bodyOf(statements) }),
+    );
+    return results.map(({ error, values = [] }) => error === undefined ? values : undefined);
+  }
+
+  async write(statements: readonly string[]): Promise<void> {
+    // Another leader, to which this would be passed on, has its own work.
+    this.#database.require().node.assertWritable();
+    const results = await resultsOf(
+      this.#database.execute({ ...WRITE, body: bodyOf(statements) }),
+    );
+    const error = results.find((result) => result.error !== undefined)?.error;
+    if (error !== undefined) throw new OperatingError("conflict", error);
+  }
+}
+
+function bodyOf(statements: readonly string[]): QueryRequest["body"] {
+  return { kind: "json", text: JSON.stringify(statements) };
+}
+
+async function resultsOf(answer: Promise<Answer>): Promise<readonly Result[]> {
+  const { results } = await answer;
+  return JSON.parse(await new Response(results).text());
+}

@@ -1,0 +1,79 @@
+/**
+ * An index holds what its table does, whatever ALTER TABLE does: nodes end when one does not. On the system's library,
+ * which a machine without a C compiler has, these tests are ignored.
+ */
+import { deepStrictEqual, throws } from "node:assert/strict";
+import { SqliteError } from "../errors.ts";
+import { openMemory, testLibraryLocation } from "../testing/fixtures.ts";
+
+const ignore = testLibraryLocation().origin === "system";
+
+/** An index that goes by a name's other meaning, and what would change that. */
+const CHANGES: readonly (readonly [table: string, index: string, change: string])[] = [
+  ["t(a)", `("x")`, "ADD x DEFAULT 7"],
+  ["t(a)", `(a) WHERE a <> "x"`, "ADD X DEFAULT 1"],
+  [`t(a, g AS ("x"))`, "(g)", "ADD x DEFAULT 7"],
+  ["t(a)", "(a) WHERE a IS TRUE", `ADD "true" DEFAULT 2`],
+  ["t(a)", "(a) WHERE rowid > 5", "ADD rowid DEFAULT 9"],
+  ["t(a)", "(a) WHERE t.rowid > 5", "ADD oid DEFAULT 9"],
+  ["t(a, b DEFAULT 9)", "(a) WHERE rowid > 5", "RENAME b TO rowid"],
+  ["t(a, rowid DEFAULT 9)", "(a) WHERE rowid < 5", "DROP rowid"],
+];
+
+for (const [table, index, change] of CHANGES) {
+  Deno.test({
+    name: `ALTER TABLE ${table} ${change} is refused with an index on ${index}`,
+    ignore,
+    fn: () => {
+      using db = openMemory();
+      db.exec(
+        `CREATE TABLE ${table}; INSERT INTO t(a) VALUES (1), (2); CREATE INDEX i ON t${index}`,
+      );
+      throws(() => db.exec(`ALTER TABLE t ${change}`), (error: SqliteError) => {
+        return error.class === "result" && /^".*" means something else in /.test(error.message);
+      });
+      deepStrictEqual(db.query("PRAGMA integrity_check"), [["ok"]]);
+    },
+  });
+}
+
+Deno.test({
+  name: "ALTER TABLE takes other names, and text in double quotes where it can give it others",
+  ignore,
+  fn: () => {
+    using db = openMemory();
+    db.exec(`CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); INSERT INTO t(a) VALUES (1), ('x');
+      CREATE INDEX i ON t(a, a + 1) WHERE a = "x" AND id > 0; ALTER TABLE t ADD c;
+      ALTER TABLE t ADD rowid; ALTER TABLE t RENAME b TO x; ALTER TABLE t DROP x; ALTER TABLE t DROP rowid`);
+    deepStrictEqual(db.query("PRAGMA integrity_check"), [["ok"]]);
+    deepStrictEqual(db.query("SELECT id FROM t INDEXED BY i WHERE a = 'x' AND id > 0"), [[2]]);
+  },
+});
+
+Deno.test({
+  name: "ALTER TABLE adds no column that is computed from itself, behind which there was no VACUUM",
+  ignore,
+  fn: () => {
+    using db = openMemory();
+    db.exec("CREATE TABLE t(a)");
+    for (const sql of ["x", "a || X", `abs("x")`, "iif(a, 1, [x])"]) {
+      throws(
+        () => db.exec(`ALTER TABLE t ADD x AS (${sql})`),
+        /^SqliteError: generated column loop on "x"$/,
+      );
+    }
+    db.exec("ALTER TABLE t ADD x AS (a || 'x'); ALTER TABLE t ADD y AS (x); VACUUM");
+  },
+});
+
+Deno.test({
+  name: "Patch real-default: a default of 17 digits is one number in row and index",
+  ignore,
+  fn: () => {
+    using db = openMemory();
+    db.exec(`CREATE TABLE t(a); INSERT INTO t VALUES (1);
+      ALTER TABLE t ADD b REAL DEFAULT 9007199254740993; CREATE INDEX i ON t(b); UPDATE t SET a = 2`);
+    deepStrictEqual(db.query("PRAGMA integrity_check"), [["ok"]]);
+    deepStrictEqual(db.query("SELECT b FROM t"), [[9007199254740992]]);
+  },
+});

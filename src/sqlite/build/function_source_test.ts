@@ -1,0 +1,49 @@
+/**
+ * A name stands for the same function wherever a client may write it. On the system's library, which a machine without a C
+ * compiler has, these tests are ignored.
+ */
+import { deepStrictEqual, throws } from "node:assert/strict";
+import { SqliteError } from "../errors.ts";
+import { createFunction } from "../hooks/functions.ts";
+import { openMemory, testLibraryLocation } from "../testing/fixtures.ts";
+
+const ignore = testLibraryLocation().origin === "system";
+
+Deno.test({
+  name: "ALTER TABLE ADD CHECK asks the function that replaces one of SQLite's, as each row does",
+  ignore,
+  fn: () => {
+    using db = openMemory();
+    const random = { name: "random", argumentCount: 0, deterministic: false, innocuous: true };
+    createFunction(db, random, () => ({ value: 5 }));
+    db.exec("CREATE TABLE t(a); INSERT INTO t VALUES (1)");
+    throws(() => db.exec("ALTER TABLE t ADD CHECK(random() <> 5)"), /constraint failed/);
+    db.exec("ALTER TABLE t ADD CHECK(random() = 5); INSERT INTO t VALUES (2)");
+    deepStrictEqual(db.query("SELECT count(*) FROM t"), [[2]]);
+  },
+});
+
+Deno.test({
+  name:
+    "No column calls what SQLite has for ALTER TABLE: sqlite_fail() said there that the file is damaged",
+  ignore,
+  fn: () => {
+    using db = openMemory();
+    db.exec("CREATE TABLE t(a)");
+    for (
+      const sql of [
+        "CREATE TABLE u(a DEFAULT (sqlite_fail('x', 11)))",
+        "ALTER TABLE t ADD b DEFAULT (sqlite_fail('x', 11))",
+        "ALTER TABLE t ADD b AS (sqlite_fail('x', 11))",
+        `ALTER TABLE t ADD b AS (a + "SQLite_fail"('x', 11))`,
+        "ALTER TABLE t ADD b CHECK(sqlite_fail('x', 11))",
+        "ALTER TABLE t ADD b AS (sqlite_drop_column(999999, 'CREATE TABLE t(a)', 0))",
+      ]
+    ) {
+      throws(() => db.exec(sql), (error: SqliteError) => {
+        return error.class === "result" && /^no such function: sqlite_/i.test(error.message);
+      }, sql);
+    }
+    db.exec("ALTER TABLE t ADD b; ALTER TABLE t RENAME b TO c; ALTER TABLE t DROP c");
+  },
+});

@@ -1,0 +1,573 @@
+/**
+ * Each patch of rule Q1 by what it does, so each test fails on a library without it. On a machine
+ * without a C compiler the loader may have fallen back to the system's library: then they are ignored.
+ */
+import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/strict";
+import { FatalError } from "../../base/errors.ts";
+import { ClockVfs } from "../hooks/clock_vfs.ts";
+import { Connection } from "../connection.ts";
+import { SqliteError } from "../errors.ts";
+import { PATCHES, patchSource, recipeHash } from "./pinned_build.ts";
+import { setProgressHandler } from "../hooks/progress_handler.ts";
+import { hasDeferredForeignKeys } from "../settings.ts";
+import { openMemory, testLibrary, testLibraryLocation } from "../testing/fixtures.ts";
+
+const ignore = testLibraryLocation().origin === "system";
+
+function testPinned(name: string, fn: () => void): void {
+  Deno.test({ name, ignore, fn });
+}
+
+function isRowidError(error: SqliteError): boolean {
+  deepStrictEqual([error.extendedCode, error.class], [1, "result"]);
+  match(error.message, /largest rowid/);
+  return true;
+}
+
+testPinned("Patch column-names: the sixth equal column has the same name in every database", () => {
+  const names = (): unknown => {
+    using db = openMemory();
+    db.exec(`CREATE TABLE t AS SELECT ${Array(12).fill("1 AS a").join(", ")}`);
+    return db.query("SELECT name FROM pragma_table_info('t')").flat();
+  };
+  const expected = ["a", "a:1", "a:2", "a:3", "a:4", "a:10", "a:11", "a:12", "a:13", "a:14"];
+  deepStrictEqual(names(), [...expected, "a:15", "a:16"]);
+});
+
+testPinned(
+  "Patch column-names: two thousand equal columns, and names that are taken, end soon",
+  () => {
+    using db = openMemory();
+    const taken = `1 AS "a:10", 1 AS "a:11"`;
+    db.exec(`CREATE TABLE t AS SELECT ${taken}, ${Array(1990).fill("1 AS a").join(", ")}`);
+    const names = db.query("SELECT name FROM pragma_table_info('t')").flat();
+    strictEqual(new Set(names).size, 1992);
+  },
+);
+
+testPinned("Patch fts5-locale: a value with a locale is the same bytes on every connection", () => {
+  const bytes = (): unknown => {
+    using db = openMemory();
+    db.exec("CREATE VIRTUAL TABLE f USING fts5(a, locale=1)");
+    return db.query("SELECT hex(fts5_locale('en_US', 'text'))")[0]?.[0];
+  };
+  const first = bytes();
+  strictEqual(bytes(), first);
+  ok(typeof first === "string" && first.startsWith("6D9724F9136E5916AABE807C7FA6039B"));
+});
+
+function fillToTheEnd(db: Connection, declaration: string): void {
+  db.exec(`CREATE TABLE t(a ${declaration}, b); INSERT INTO t VALUES (9223372036854775807, 1)`);
+}
+
+testPinned(
+  "Patch rowid-end: an INSERT behind the largest rowid is an error, no random rowid",
+  () => {
+    using db = openMemory();
+    fillToTheEnd(db, "INTEGER PRIMARY KEY");
+    throws(() => db.exec("INSERT INTO t(b) VALUES (2)"), isRowidError);
+    throws(() => db.exec("INSERT INTO t(b) VALUES (2)"), isRowidError);
+    deepStrictEqual(db.query("SELECT b FROM t"), [[1]]);
+    db.exec("INSERT INTO t VALUES (5, 2)");
+    db.exec("DELETE FROM t WHERE b = 1; INSERT INTO t(b) VALUES (3)");
+    deepStrictEqual(db.query("SELECT a FROM t"), [[5], [6]]);
+  },
+);
+
+testPinned("Patch rowid-end: also in a trigger and for several rows of one statement", () => {
+  using db = openMemory();
+  fillToTheEnd(db, "INTEGER PRIMARY KEY");
+  db.exec(
+    "CREATE TABLE s(x); CREATE TRIGGER g AFTER INSERT ON s BEGIN INSERT INTO t(b) VALUES (1); END",
+  );
+  throws(() => db.exec("INSERT INTO s VALUES (1)"), isRowidError);
+  throws(() => db.exec("INSERT INTO t(b) SELECT b FROM t UNION ALL SELECT 3"), isRowidError);
+  deepStrictEqual(db.query("SELECT count(*) FROM s"), [[0]]);
+});
+
+testPinned(
+  "Patch autoincrement-end: an INSERT at the end is an error and not a full disk (rule A3)",
+  () => {
+    using db = openMemory();
+    fillToTheEnd(db, "INTEGER PRIMARY KEY AUTOINCREMENT");
+    throws(() => db.exec("INSERT INTO t(b) VALUES (2)"), isRowidError);
+    db.exec("DELETE FROM t");
+    throws(() => db.exec("INSERT INTO t(b) VALUES (2)"), isRowidError, "sqlite_sequence remembers");
+  },
+);
+
+testPinned("Patch deferred-keys: a negative count is shown, as COMMIT refuses it (rule A1)", () => {
+  using db = openMemory();
+  db.exec(`CREATE TABLE p(id INTEGER PRIMARY KEY);
+    CREATE TABLE c(p REFERENCES p DEFERRABLE INITIALLY DEFERRED);
+    INSERT INTO c VALUES(1); PRAGMA foreign_keys=ON;
+    BEGIN; INSERT INTO c VALUES(1); INSERT INTO p VALUES(1)`);
+  ok(hasDeferredForeignKeys(db));
+  throws(() => db.exec("COMMIT"), /FOREIGN KEY constraint failed/);
+});
+
+testPinned("Patch fts5-logarithm: bm25() is as it was, but for last bits (rule Q2)", () => {
+  using db = openMemory();
+  db.exec("CREATE VIRTUAL TABLE f USING fts5(a)");
+  for (let row = 1; row <= 40; row++) {
+    db.exec(`INSERT INTO f VALUES('${row % 13 === 0 ? "rare" : "common"} word${row}')`);
+  }
+  const [[rare] = []] = db.query("SELECT bm25(f) FROM f('rare') LIMIT 1");
+  const [[common] = []] = db.query("SELECT bm25(f) FROM f('common') LIMIT 1");
+  // One of 2 words, in documents of average length: the logarithm itself.
+  ok(Math.abs(Number(rare) + Math.log(37.5 / 3.5)) < 1e-14, String(rare));
+  ok(Math.abs(Number(common) + 1e-6) < 1e-14, String(common));
+});
+
+const OBJECT = "json_object('x', 1)";
+const WRITES = [
+  `INSERT INTO t(a, b) SELECT 1, ${OBJECT}`,
+  `INSERT INTO t(a, b) VALUES(2, ${OBJECT}), (3, json('[1]')), (4, 'text')`,
+  "UPDATE t SET b = json('[2]') WHERE a = 4",
+  `REPLACE INTO t(a, b) VALUES(1, ${OBJECT})`,
+  "INSERT INTO t(a, b) VALUES(2, 0) ON CONFLICT(a) DO UPDATE SET b = json_array(excluded.b)",
+];
+const TABLES_THAT_SEE: readonly (readonly [string, string])[] = [
+  ["an index on an expression", "CREATE INDEX i ON t(json_array(b), subtype(b))"],
+  ["a partial index", "CREATE INDEX i ON t(a) WHERE subtype(b) = 74"],
+  ["an index on a virtual column", "CREATE INDEX i ON t(v)"],
+  ["an index on what a stored column says", "CREATE INDEX i ON t(json_array(s))"],
+  ["an index on a virtual column of a stored one", "CREATE INDEX i ON t(w)"],
+];
+
+for (const [name, index] of TABLES_THAT_SEE) {
+  for (const kind of ["", " WITHOUT ROWID"]) {
+    testPinned(`Patch subtypes: ${name} says what the stored value says${kind}`, () => {
+      using db = openMemory();
+      db.exec(`CREATE TABLE t(a INTEGER PRIMARY KEY, b, v AS (json_array(b)),
+        s AS (json(CASE WHEN json_valid(b) THEN b END)) STORED, w AS (json_array(s)))${kind}; ${index}`);
+      for (const sql of WRITES) {
+        db.exec(sql);
+        deepStrictEqual(db.query("PRAGMA integrity_check"), [["ok"]], sql);
+      }
+    });
+  }
+}
+
+testPinned("Patch subtypes: a CHECK judges the stored value", () => {
+  using db = openMemory();
+  db.exec("CREATE TABLE t(b CHECK(json_array(b) LIKE '[\"%'))");
+  db.exec(`INSERT INTO t SELECT ${OBJECT}`);
+  deepStrictEqual(db.query("PRAGMA integrity_check"), [["ok"]]);
+});
+
+Deno.test("patchSource() refuses a source in which a site is missing or stands twice", () => {
+  const source = PATCHES.map((patch) => patch.before).join("\n");
+  const patched = patchSource(source);
+  for (const patch of PATCHES) {
+    ok(patched.includes(patch.after));
+    ok(patch.after.includes(patch.before) || !patched.includes(patch.before), patch.name);
+    const without = source.replace(patch.before, "");
+    throws(
+      () => patchSource(without),
+      new FatalError(1, `Cannot patch SQLite: the site of "${patch.name}" was not found`),
+    );
+    throws(() => patchSource(source + patch.before), /found more than once/);
+  }
+});
+
+testPinned(
+  "The library found is the pinned one, with our options and none that moves plans",
+  () => {
+    const library = testLibrary();
+    ok(library.isPinned);
+    strictEqual(library.recipe, recipeHash());
+    strictEqual(library.versionNumber, 3_053_002);
+    const options = new Set(library.compileOptions);
+    for (
+      const option of [
+        "THREADSAFE=2",
+        "DQS=3",
+        "TEMP_STORE=2",
+        "ENABLE_FTS5",
+        "ENABLE_SNAPSHOT",
+        "ENABLE_SESSION",
+        "ENABLE_GEOPOLY",
+        "ENABLE_MATH_FUNCTIONS",
+        "ENABLE_COLUMN_METADATA",
+      ]
+    ) {
+      ok(options.has(option), option);
+    }
+    ok(!options.has("ENABLE_STAT4") && !options.has("OMIT_PROGRESS_CALLBACK"));
+    ok(!library.compileOptions.some((option) => option.startsWith("COMPILER=")));
+  },
+);
+
+Deno.test("The clock's VFS does not change the default one", () => {
+  const library = testLibrary();
+  using clock = new ClockVfs(library, "test-default");
+  clock.setTimeMs(0);
+  strictEqual(
+    Deno.UnsafePointer.value(library.symbols.sqlite3_vfs_find(null)),
+    library.vfsAddress,
+  );
+});
+
+/** Temporary files are unlinked as soon as they are open; their name stays visible. */
+function temporaryFiles(): readonly string[] {
+  return Array.from(Deno.readDirSync("/proc/self/fd"), ({ name }) => {
+    try {
+      return Deno.readLinkSync(`/proc/self/fd/${name}`);
+    } catch (error) {
+      // The folder's own descriptor is closed by then.
+      if (error instanceof Deno.errors.NotFound) return "";
+      throw error;
+    }
+  }).filter((target) => target.includes("/etilqs_"));
+}
+
+/** How many temporary files a sort of 20 MB has open behind its first row. */
+function filesOfSort(db: Connection): number {
+  using statement = db.prepare(
+    `WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM n LIMIT 20000)
+      SELECT hex(zeroblob(500)) || x AS text FROM n ORDER BY text DESC`,
+  );
+  ok(statement.step());
+  return temporaryFiles().length;
+}
+
+Deno.test({
+  name: "Large sorts stay in memory, where the pinned build keeps what is temporary (Q14)",
+  ignore: ignore || Deno.build.os !== "linux",
+  fn(): void {
+    const before = temporaryFiles().length;
+    using db = openMemory();
+    strictEqual(filesOfSort(db), before);
+    db.exec("PRAGMA temp_store=FILE");
+    ok(filesOfSort(db) > before, "without the option a sort would be on disk");
+  },
+});
+
+testPinned(
+  "Patch fts3-automerge: the setting is kept, and COMMIT merges nothing by itself",
+  () => {
+    const segments = (batch: number): unknown => {
+      using db = openMemory();
+      db.exec("CREATE VIRTUAL TABLE f USING fts4(a); INSERT INTO f(f) VALUES('automerge=2')");
+      for (let at = 0; at < 240; at++) {
+        if (at % batch === 0) db.exec("BEGIN");
+        db.exec(`SAVEPOINT s; INSERT INTO f VALUES('word${at}'); RELEASE s`);
+        if (at % batch === batch - 1) db.exec("COMMIT");
+      }
+      strictEqual(db.query("SELECT value FROM f_stat WHERE id = 2")[0]?.[0], 2);
+      return db.query("SELECT level, idx, hex(root) FROM f_segdir");
+    };
+    deepStrictEqual(segments(120), segments(1));
+  },
+);
+
+testPinned(
+  "Patches fts3-merge, fts3-automerge-setting: FTS3 makes no table that it believes in when it is undone",
+  () => {
+    for (const command of ["merge=4,2", "automerge=2"]) {
+      using db = openMemory();
+      db.exec("CREATE VIRTUAL TABLE f USING fts3(a)");
+      db.exec("BEGIN; INSERT INTO f VALUES('one'); SAVEPOINT s");
+      throws(() => db.exec(`INSERT INTO f(f) VALUES('${command}')`), /SQL logic error/);
+      db.exec("ROLLBACK TO s; INSERT INTO f VALUES('two'); COMMIT");
+      deepStrictEqual(db.query("SELECT count(*) FROM f WHERE f MATCH 'one OR two'"), [[2]]);
+      deepStrictEqual(db.query("SELECT name FROM sqlite_schema WHERE name = 'f_stat'"), []);
+    }
+  },
+);
+
+testPinned(
+  "Patches fts3-stat, fts4-stat, fts3-drop: a client's table stays its own, and rows can be written",
+  () => {
+    using db = openMemory();
+    db.exec("CREATE TABLE f_stat(a)");
+    throws(() => db.exec("CREATE VIRTUAL TABLE f USING fts4(a)"), /constructor failed/);
+    db.exec("CREATE VIRTUAL TABLE f USING fts3(a); INSERT INTO f VALUES('x')");
+    deepStrictEqual(db.query("SELECT * FROM f_stat"), []);
+  },
+);
+
+testPinned("Patch foreign-keys-to-own-tables: a client's foreign key damages no index", () => {
+  using db = openMemory();
+  db.exec(
+    "PRAGMA foreign_keys=ON; CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES('x')",
+  );
+  db.exec("CREATE TABLE c(a REFERENCES f_content(a)); CREATE TABLE d(a REFERENCES f_docsize(id))");
+  db.exec("INSERT INTO d VALUES(1); UPDATE f SET a = 'y'; DELETE FROM f");
+  deepStrictEqual(db.query("SELECT * FROM f"), []);
+});
+
+testPinned("Patch fts5-content-rowid: an index that has its own text has its own key", () => {
+  for (const options of ["content_rowid='key'", "content_rowid='key', content=''"]) {
+    using db = openMemory();
+    db.exec(
+      `CREATE VIRTUAL TABLE f USING fts5(a, ${options}); INSERT INTO f(rowid, a) VALUES(3, 'x')`,
+    );
+    deepStrictEqual(db.query("SELECT rowid FROM f"), [[3]]);
+    deepStrictEqual(db.query("SELECT rowid FROM f WHERE f MATCH 'x'"), [[3]]);
+  }
+});
+
+testPinned("Patch fts5-content-name: no other name stands for content", () => {
+  using db = openMemory();
+  throws(() => db.exec("CREATE VIRTUAL TABLE f USING fts5(a, c='')"), /malformed/);
+});
+
+testPinned("Patch fts4-compress: no index can be made that cannot be read", () => {
+  using db = openMemory();
+  const options = "compress=hex, uncompress=json";
+  throws(() => db.exec(`CREATE VIRTUAL TABLE f USING fts4(a, ${options})`), /not supported/);
+});
+
+testPinned("Patch fts4-prefix: no index is many of them", () => {
+  using db = openMemory();
+  const lengths = (count: number): string => Array(count).fill("3").join(",");
+  db.exec(`CREATE VIRTUAL TABLE f USING fts4(a, prefix="${lengths(31)}")`);
+  const many = `CREATE VIRTUAL TABLE g USING fts4(a, prefix="${lengths(32)}")`;
+  throws(() => db.exec(many), /no more than 31 lengths/);
+});
+
+testPinned("Patches for depth: no chain of COLLATE or USING ends the process", () => {
+  using db = openMemory();
+  db.exec("CREATE TABLE t(a)");
+  const collated = `SELECT a ${"COLLATE NOCASE ".repeat(300_000)} FROM t`;
+  const joined = `SELECT 1 FROM t JOIN t x USING (${Array(300_000).fill("a").join(", ")})`;
+  for (const sql of [collated, joined]) throws(() => db.exec(sql), /too large \(maximum depth/);
+});
+
+testPinned("Patch fts5-segments: no setting has an index run out of segments", () => {
+  using db = openMemory();
+  db.exec("CREATE VIRTUAL TABLE f USING fts5(a)");
+  for (const setting of ["'automerge', 0", "'crisismerge', 1999"]) {
+    db.exec(`INSERT INTO f(f, rank) VALUES(${setting})`);
+  }
+  // Each row before the last one begins a segment.
+  db.exec(`WITH RECURSIVE n(x) AS (SELECT 5000 UNION ALL SELECT x - 1 FROM n LIMIT 5000)
+    INSERT INTO f(rowid, a) SELECT x, 'word' FROM n`);
+  deepStrictEqual(db.query("SELECT count(*) FROM f WHERE f MATCH 'word'"), [[5000]]);
+});
+
+testPinned("Patch fts5-cookie: an emptied index is the same bytes on a fresh connection", () => {
+  const cookies = (connections: 1 | 2): unknown => {
+    const path = Deno.makeTempFileSync();
+    try {
+      const open = (): Connection => Connection.open(testLibrary(), { path, mode: "readwrite" });
+      let db = open();
+      db.exec("CREATE VIRTUAL TABLE f USING fts5(a, content='')");
+      db.exec("INSERT INTO f(f, rank) VALUES('pgsz', 64)");
+      if (connections === 2) {
+        db.close();
+        db = open();
+      }
+      db.exec("INSERT INTO f(f) VALUES('delete-all')");
+      const rows = db.query("SELECT id, hex(block) FROM f_data");
+      db.close();
+      return rows;
+    } finally {
+      Deno.removeSync(path);
+    }
+  };
+  deepStrictEqual(cookies(2), cookies(1));
+});
+
+testPinned("Functions may spoil what their callers were optimized on: the process lives", () => {
+  const program = new URL("../testing/deoptimizing_program.ts", import.meta.url);
+  const { success, stdout, stderr } = new Deno.Command(Deno.execPath(), {
+    args: ["run", "-A", "--no-prompt", "--no-check", program.pathname],
+  }).outputSync();
+  const text = new TextDecoder().decode(stdout);
+  ok(success && text === "alive true\n", text + new TextDecoder().decode(stderr).slice(0, 300));
+});
+
+testPinned(
+  "Patches fts5-settings, fts5-cookie-undone: settings that were undone are forgotten",
+  () => {
+    const table = "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES('x'), ('x x')";
+    const content = (db: Connection): unknown => {
+      db.exec("INSERT INTO f VALUES('fox'); DELETE FROM f WHERE rowid = 2");
+      const shadows = ["f_config", "f_data", "f_idx"].map((name) =>
+        db.query(`SELECT * FROM ${name}`)
+      );
+      return [shadows, db.query("SELECT rowid, rank FROM f WHERE f MATCH 'x'")];
+    };
+    const expected = ((): unknown => {
+      using db = openMemory();
+      db.exec(table);
+      return content(db);
+    })();
+    const settings = [
+      "'secure-delete', 1",
+      "'pgsz', 64",
+      "'rank', 'bm25(9.0)'",
+      "'deletemerge', 5",
+    ];
+    for (const setting of settings) {
+      using db = openMemory();
+      db.exec(table);
+      db.exec(`BEGIN; SAVEPOINT s; INSERT INTO f VALUES('undone');
+        INSERT INTO f(f, rank) VALUES(${setting}); ROLLBACK TO s; COMMIT`);
+      deepStrictEqual(content(db), expected, setting);
+    }
+  },
+);
+
+testPinned("Patches for functions without end: what no interrupt stops is bounded (A4b)", () => {
+  using db = openMemory();
+  const long = (letter: string, length: number): string => letter.repeat(length);
+  const keys = (letter: string): string =>
+    JSON.stringify(Object.fromEntries(Array.from({ length: 15_000 }, (_, at) => [letter + at, 1])));
+  const complex = /^LIKE or GLOB pattern too complex$/;
+  const cases: readonly (readonly [string, string, string, RegExp])[] = [
+    ["? LIKE ?", long("a", 200_000), `%${long("a", 40_000)}b`, complex],
+    ["? GLOB ?", long("a", 200_000), `*[${long("b", 40_000)}]`, complex],
+    [
+      "unhex(?, ?)",
+      long("x", 100_000),
+      `${long("y", 100_000)}x`,
+      /^unhex: arguments are too long$/,
+    ],
+    ["json_patch(?, ?)", keys("a"), keys("b"), /^JSON patch too complex$/],
+  ];
+  for (const [sql, first, second, message] of cases) {
+    throws(() => db.query(`SELECT ${sql}`, first, second), { message });
+  }
+  // Nor is anything left of it for who comes next.
+  deepStrictEqual(
+    db.query("SELECT 'abc' LIKE '%B_', 'abc' GLOB '*[a-b]?', json_patch('{}', '{}')"),
+    [
+      [1, 1, "{}"],
+    ],
+  );
+});
+
+testPinned(
+  "Patches for the compiler: queries that stand for each other count as steps, and can be interrupted (A4)",
+  () => {
+    using db = openMemory();
+    const stepsOf = (depth: number): number => {
+      const parts = Array.from(
+        { length: depth },
+        (_, at) => `, c${at + 1} AS (SELECT x.a FROM c${at} x, c${at} y)`,
+      );
+      let steps = 0;
+      setProgressHandler(db, 10_000, () => (steps += 10_000) < 20_000_000);
+      const sql = `WITH c0 AS (SELECT 1 a)${parts.join("")} SELECT * FROM c${depth}`;
+      throws(() => db.query(sql), depth > 12 ? { message: "interrupted" } : /too many FROM/);
+      return steps;
+    };
+    ok(stepsOf(10) > 1_000_000);
+    strictEqual(stepsOf(14), 20_000_000);
+  },
+);
+
+testPinned(
+  "Patches for long values: what a step does with them counts, in one row and in many (A4)",
+  () => {
+    using db = openMemory();
+    db.exec("CREATE TABLE t(v); INSERT INTO t VALUES(hex(zeroblob(1000000)))");
+    let steps = 0;
+    setProgressHandler(db, 1000, () => (steps += 1000) < 1_000_000);
+    const expressions = [
+      "length(hex(v))",
+      "v || 1",
+      "v = v || 1",
+      "v + 1",
+      "v & 1",
+      "CAST(v AS REAL)",
+      "v BETWEEN '' AND '1'",
+      "group_concat(v)",
+      "v LIKE '%1%'",
+      "(SELECT count(*) FROM json_each('[' || json_quote(v) || ']'))",
+    ];
+    for (const expression of expressions) {
+      steps = 0;
+      db.query(`SELECT ${expression} IS NULL FROM t`);
+      ok(steps >= 10_000, `${expression}: ${steps}`);
+    }
+    steps = 0;
+    const row = Array(200).fill("length(hex(v))").map((call, at) => `${call} + ${at}`);
+    throws(() => db.query(`SELECT ${row.join(", ")} FROM t`), { message: "interrupted" });
+    strictEqual(steps, 1_000_000);
+  },
+);
+
+testPinned(
+  "Patches for full-text search: what it does within a step counts, and can be interrupted (A4)",
+  () => {
+    using db = openMemory();
+    db.exec("CREATE VIRTUAL TABLE f USING fts5(a); CREATE VIRTUAL TABLE g USING fts4(a)");
+    const text = "a b a 1 ".repeat(20_000);
+    for (const table of ["f", "g"]) db.query(`INSERT INTO ${table} VALUES(?)`, text);
+    const words = Array.from({ length: 10_000 }, (_, at) => `w${at}`).join(" ");
+    db.exec(`CREATE VIRTUAL TABLE h USING fts4(a); INSERT INTO h VALUES('${words}')`);
+    const many = Array(100).fill("a*").join(" OR ");
+    const cases: readonly (readonly [string, string, string])[] = [
+      ["f", `NEAR(${Array(50).fill("a").join(" ")}, 100000)`, "1"],
+      ["f", '"a b a"', "snippet(f, 0, '[', ']', '', 60)"],
+      ["f", many, "rank"],
+      ["g", many, "snippet(g)"],
+      ["g", many, "offsets(g)"],
+      ["g", many, "matchinfo(g, 's')"],
+      ["h", "w*", "1"],
+    ];
+    let steps = 0;
+    setProgressHandler(db, 1000, () => (steps += 1000) < 100_000);
+    for (const [table, words, expression] of cases) {
+      steps = 0;
+      const sql = `SELECT ${expression} FROM ${table} WHERE ${table} MATCH ?`;
+      throws(() => db.query(sql, words), { message: "interrupted" }, expression);
+    }
+  },
+);
+
+testPinned("Patch highlight-append: the text is as it was, however many pieces it has", () => {
+  using db = openMemory();
+  db.exec("CREATE VIRTUAL TABLE f USING fts5(a)");
+  for (const text of ["a", "b a", "a, b; a b"]) {
+    for (const count of [1, 1000]) {
+      db.exec("DELETE FROM f");
+      db.query("INSERT INTO f VALUES(?)", `${text} c `.repeat(count));
+      const expected = `${text.replaceAll("a", "<a>")} c `.repeat(count);
+      deepStrictEqual(db.query("SELECT highlight(f, 0, '<', '>') FROM f('a')"), [[expected]]);
+    }
+  }
+});
+
+testPinned(
+  "Patches for searches and polygons: long ones count, and can be interrupted (A4b)",
+  () => {
+    using db = openMemory();
+    const long = "hex(zeroblob(100000))";
+    const corners = Array.from({ length: 10_000 }, (_, at) => [(at % 2) * 10_000 + at / 100, at]);
+    const polygon = (y: number): string =>
+      JSON.stringify([...corners, [0, 0]].map(([x = 0, up = 0]) => [x, up + y]));
+    const letters = Array.from({ length: 2000 }, (_, at) => String.fromCodePoint(256 + at)).join(
+      "",
+    );
+    const cases = [
+      [`instr(${long} || ${long}, substr(${long}, 2) || 1)`, "", ""],
+      [`replace(${long} || ${long}, substr(${long}, 2) || 1, '')`, "", ""],
+      ["trim(?1, ?2)", letters.slice(-1).repeat(20_000), letters],
+      ["geopoly_overlap(?1, ?2)", polygon(0), polygon(30_000)],
+    ] as const;
+    let steps = 0;
+    setProgressHandler(db, 1000, () => (steps += 1000) < 1_000_000);
+    for (const [expression, first, second] of cases) {
+      steps = 0;
+      const sql = `SELECT ${expression} WHERE ?1 = ?1 AND ?2 = ?2`;
+      throws(() => db.query(sql, first, second), { message: "interrupted" }, expression);
+    }
+  },
+);
+
+testPinned("Patch for the compiler: generated columns count, and can be interrupted (A4)", () => {
+  using db = openMemory();
+  const columns = Array.from({ length: 40 }, (_, at) => `c${at + 1} AS (c${at} + c${at})`);
+  let steps = 0;
+  setProgressHandler(db, 10_000, () => (steps += 10_000) < 1_000_000);
+  throws(() => db.exec(`CREATE TABLE t(c0, ${columns.join(", ")})`), { message: "interrupted" });
+  steps = 0;
+  db.exec(`CREATE TABLE t(c0, ${columns.slice(0, 3).join(", ")}); INSERT INTO t(c0) VALUES(1)`);
+  deepStrictEqual(db.query("SELECT c3 FROM t"), [[8]]);
+});

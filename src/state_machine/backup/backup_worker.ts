@@ -1,0 +1,128 @@
+/**
+ * A thread that makes of one copy of the state what a client has asked for (the wire contract, section 12.1):
+ * the users' database, as a file, vacuumed, as SQL text, in gzip. One request, one reply, and the thread has ended.
+ * Memory stays flat whatever the size, and of two steps only one result is there at a time, besides the next.
+ */
+import { closeSync, openSync, rmSync, writeSync } from "node:fs";
+import type { BackupRequest } from "../../command/request.ts";
+import { parentPath } from "../../os/files/file_system.ts";
+import { Connection } from "../../sqlite/connection.ts";
+import type { Library } from "../../sqlite/library.ts";
+import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
+import { type FailedReply, failedReply } from "../thread_call.ts";
+import { assertBackupRoom } from "./backup_space.ts";
+import { checkDatabase } from "../integrity/database_check.ts";
+import { fileStream } from "./file_stream.ts";
+import { BACKUP_LOOK_BYTES, BACKUP_PIECE_BYTES } from "../limits.ts";
+import { dumpDatabase } from "./sql_dump.ts";
+import { removeOwnTables } from "./user_copy.ts";
+
+/** What to make of the copy at `path`; it lies in a folder of its own. */
+export interface BackupJob {
+  readonly library: LibraryLocation;
+  readonly path: string;
+  readonly request: BackupRequest;
+}
+
+/** What came of it. */
+export type BackupReply =
+  | { readonly kind: "made"; readonly path: string }
+  | FailedReply;
+
+const ENCODER = new TextEncoder();
+
+async function carryOut({ library: location, path, request }: BackupJob): Promise<string> {
+  const library = openLibrary(location);
+  if (request.isChecked === true) checkDatabase(library, { path, origin: "state" });
+  removeOwnTables(library, path);
+  const made = transform(library, path, request);
+  return request.compress ? await compress(made) : made;
+}
+
+/** @returns where it is then; what it was made of is gone. */
+function transform(library: Library, path: string, request: BackupRequest): string {
+  const { format, vacuum, tables } = request;
+  using connection = Connection.open(library, { path, mode: "readwrite" });
+  if (format === "sql") {
+    const text = `${path}.sql`;
+    using file = new BackupFile(text);
+    for (const statement of dumpDatabase(connection, { tables })) file.writeText(statement);
+    rmSync(path);
+    return text;
+  }
+  if (vacuum) {
+    // Rowids that no column shows stay as they are, which a plain VACUUM does not promise (fault S19).
+    connection.query("VACUUM INTO ?", `${path}.vacuumed`);
+    rmSync(path);
+    return `${path}.vacuumed`;
+  }
+  connection.exec(`PRAGMA journal_mode=${format === "binary" ? "WAL" : "DELETE"}`);
+  return path;
+}
+
+async function compress(path: string): Promise<string> {
+  const compressed = `${path}.gz`;
+  using file = new BackupFile(compressed);
+  const pieces = fileStream(path, () => Promise.resolve()).pipeThrough(
+    new CompressionStream("gzip"),
+  );
+  for await (const piece of pieces) file.write(piece);
+  rmSync(path);
+  return compressed;
+}
+
+/** A file that grows as long as it leaves room for log and database. */
+class BackupFile implements Disposable {
+  readonly #path: string;
+  readonly #file: number;
+  #text: string[] = [];
+  #textLength = 0;
+  #bytesUnseen = 0;
+
+  constructor(path: string) {
+    this.#path = path;
+    this.#file = openSync(path, "wx", 0o600);
+  }
+
+  writeText(text: string): void {
+    this.#text.push(text);
+    this.#textLength += text.length;
+    if (this.#textLength >= BACKUP_PIECE_BYTES) this.#flush();
+  }
+
+  write(bytes: Uint8Array): void {
+    this.#bytesUnseen += bytes.length;
+    if (this.#bytesUnseen >= BACKUP_LOOK_BYTES) {
+      assertBackupRoom(parentPath(this.#path), this.#bytesUnseen);
+      this.#bytesUnseen = 0;
+    }
+    for (let at = 0; at < bytes.length;) at += writeSync(this.#file, bytes, at);
+  }
+
+  #flush(): void {
+    const text = this.#text.join("");
+    this.#text = [];
+    this.#textLength = 0;
+    this.write(ENCODER.encode(text));
+  }
+
+  [Symbol.dispose](): void {
+    try {
+      this.#flush();
+    } finally {
+      closeSync(this.#file);
+    }
+  }
+}
+
+self.onmessage = async (event: MessageEvent<BackupJob>) => {
+  let reply: BackupReply;
+  try {
+    reply = { kind: "made", path: await carryOut(event.data) };
+  } catch (error) {
+    // Nothing of this ends a node: what it reads is a copy.
+    reply = failedReply(error);
+  }
+  self.postMessage(reply);
+  self.close();
+};

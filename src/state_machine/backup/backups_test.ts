@@ -1,0 +1,162 @@
+/**
+ * Backups through a state machine: what is in them, and that nothing of them is left behind.
+ */
+import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { existsSync, readdirSync } from "node:fs";
+import type { BackupRequest } from "../../command/request.ts";
+import { DenoClock } from "../../os/deno_clock.ts";
+import { Connection } from "../../sqlite/connection.ts";
+import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
+import { BACKUP_GIVES_WAY_MS, BACKUPS_AT_ONCE_MAX } from "../limits.ts";
+import type { StateMachine } from "../state_machine.ts";
+import { generationPath } from "../storage/state_folders.ts";
+import { entry, openNode } from "../testing/fixtures.ts";
+
+const PLAIN: BackupRequest = { format: "binary", vacuum: false, compress: false, tables: [] };
+
+/** Bytes 18 and 19 of a file say how it is written. */
+const WAL = 2;
+const ROLLBACK = 1;
+
+async function write(machine: StateMachine, sql: string): Promise<void> {
+  await machine.apply([entry(machine.applied.index + 1, [sql])]);
+}
+
+async function bytesOf(
+  machine: StateMachine,
+  request: Partial<BackupRequest>,
+): Promise<Uint8Array> {
+  const { content, sizeBytes } = await machine.backup({ ...PLAIN, ...request });
+  const bytes = await new Response(content as ReadableStream<Uint8Array<ArrayBuffer>>).bytes();
+  strictEqual(bytes.length, sizeBytes);
+  return bytes;
+}
+
+/** What others find in the file. */
+function lookInto(folder: TemporaryFolder, bytes: Uint8Array): unknown {
+  const path = folder.file("backup.sqlite");
+  Deno.writeFileSync(path, bytes);
+  using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
+  deepStrictEqual(connection.query("PRAGMA integrity_check"), [["ok"]]);
+  deepStrictEqual(connection.query("SELECT name FROM sqlite_schema"), [["t"]]);
+  return connection.query("SELECT rowid, a FROM t");
+}
+
+function leftOvers(folder: TemporaryFolder): readonly string[] {
+  const outgoing = folder.file("a/data/state/outgoing");
+  return existsSync(outgoing) ? readdirSync(outgoing) : [];
+}
+
+for (const mode of ["ram", "disk"] as const) {
+  Deno.test(`A backup is its users' database, in every format, mode ${mode}`, async () => {
+    using folder = new TemporaryFolder();
+    const machine = await openNode(folder.file("a"), mode);
+    await write(machine, "CREATE TABLE t(a)");
+    await write(machine, "INSERT INTO t(rowid, a) VALUES(5, 'x'), (7, 'y')");
+    const rows = [[5, "x"], [7, "y"]];
+    const formats = [
+      [{}, WAL],
+      [{ format: "delete" }, ROLLBACK],
+      [{ vacuum: true }, ROLLBACK],
+    ] as const;
+    for (const [request, version] of formats) {
+      const bytes = await bytesOf(machine, request);
+      deepStrictEqual([...bytes.subarray(18, 20)], [version, version]);
+      deepStrictEqual(lookInto(folder, bytes), rows);
+    }
+    const text = new TextDecoder().decode(await bytesOf(machine, { format: "sql" }));
+    match(text, /^PRAGMA .*INSERT INTO "t" VALUES\('x'\);.*COMMIT;\n$/s);
+    const compressed = await bytesOf(machine, { format: "sql", compress: true });
+    const unpacked = new Blob([compressed as Uint8Array<ArrayBuffer>]).stream()
+      .pipeThrough(new DecompressionStream("gzip"));
+    strictEqual(await new Response(unpacked).text(), text);
+    deepStrictEqual(leftOvers(folder), []);
+    await machine.close();
+  });
+}
+
+Deno.test("A backup is of one point in time, and writes go on beside it", async () => {
+  using folder = new TemporaryFolder();
+  const machine = await openNode(folder.file("a"), "ram");
+  await write(machine, "CREATE TABLE t(a)");
+  await write(machine, "INSERT INTO t VALUES(0)");
+  const making = machine.backup(PLAIN);
+  for (let number = 1; number <= 200; number++) {
+    await write(machine, `INSERT INTO t VALUES(${number})`);
+  }
+  const { content, stateIndex } = await making;
+  const response = new Response(content as ReadableStream<Uint8Array<ArrayBuffer>>);
+  const rows = lookInto(folder, new Uint8Array(await response.arrayBuffer()));
+  // Each entry from the third on has made one row.
+  deepStrictEqual(
+    rows,
+    Array.from({ length: stateIndex - 2 }, (_, number) => [number + 1, number]),
+  );
+  await machine.close();
+});
+
+Deno.test("A backup that is to be checked is none where a page of the state is damaged", async () => {
+  using folder = new TemporaryFolder();
+  let machine = await openNode(folder.file("a"), "disk");
+  await write(machine, "CREATE TABLE t(a)");
+  await write(
+    machine,
+    "INSERT INTO t SELECT hex(zeroblob(1000)) FROM json_each('[1,2,3,4,5,6,7,8]')",
+  );
+  await machine.close();
+  const path = generationPath({ dataDirectory: folder.file("a/data"), generation: 1 });
+  {
+    using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
+    connection.query("PRAGMA wal_checkpoint(TRUNCATE)");
+    const [[page] = []] = connection.query("SELECT max(pageno) FROM dbstat WHERE name='t'");
+    connection.close();
+    using file = Deno.openSync(path, { write: true });
+    file.seekSync((Number(page) - 1) * 4096, Deno.SeekMode.Start);
+    file.writeSync(new Uint8Array(4096).fill(7));
+  }
+  machine = await openNode(folder.file("a"), "disk");
+  ok((await bytesOf(machine, {})).length > 0);
+  await rejects(machine.backup({ ...PLAIN, isChecked: true }), /it is damaged/);
+  deepStrictEqual(leftOvers(folder), []);
+  await machine.close();
+});
+
+Deno.test("Backups that nobody reads any more leave nothing behind, and too many are refused", async () => {
+  using folder = new TemporaryFolder();
+  const machine = await openNode(folder.file("a"), "ram");
+  await write(machine, "CREATE TABLE t(a)");
+  const backups = await Promise.all(
+    Array.from({ length: BACKUPS_AT_ONCE_MAX }, () => machine.backup(PLAIN)),
+  );
+  await rejects(machine.backup(PLAIN), { code: "overloaded" });
+  const content = new TextEncoder().encode("CREATE TABLE u(a)");
+  match(new TextDecoder().decode(await machine.readLoad({ kind: "dump", content })), /TABLE u/);
+  const [first, ...others] = backups.map(({ content }) => content.getReader());
+  ok((await first?.read())?.value !== undefined);
+  for (const reader of [first, ...others]) await reader?.cancel();
+  deepStrictEqual(leftOvers(folder), []);
+  await write(machine, "CREATE VIRTUAL TABLE bare USING fts5(a, content='')");
+  await rejects(machine.backup({ ...PLAIN, format: "sql" }), { code: "bad_request" });
+  deepStrictEqual(leftOvers(folder), []);
+  await machine.close();
+});
+
+Deno.test("The backup that has stalled longest gives way to one more, and does not look complete", async () => {
+  using folder = new TemporaryFolder();
+  const clock = new DenoClock();
+  const machine = await openNode(folder.file("a"), "ram", 1, clock);
+  await write(machine, "CREATE TABLE t(a)");
+  const readers: ReadableStreamDefaultReader<Uint8Array>[] = [];
+  while (readers.length < BACKUPS_AT_ONCE_MAX) {
+    readers.push((await machine.backup(PLAIN)).content.getReader());
+  }
+  const [reading, stalled, ...others] = readers;
+  ok(reading !== undefined && stalled !== undefined);
+  clock.monotonicMs = () => performance.now() + BACKUP_GIVES_WAY_MS;
+  await reading.read();
+  deepStrictEqual(lookInto(folder, await bytesOf(machine, {})), []);
+  await rejects(stalled.read(), { code: "overloaded" });
+  for (const reader of [reading, ...others]) while (!(await reader.read()).done);
+  deepStrictEqual(leftOvers(folder), []);
+  await machine.close();
+});

@@ -1,0 +1,166 @@
+/**
+ * A thread that fills the first state of a cluster with a database file (restore_state.ts). The file becomes SQL, like one
+ * that a client loads (fault S32), and each part of that an entry behind the genesis. No log ever has these entries:
+ * whoever joins lacks them, and gets a copy of the state. One request, one reply, and the thread has ended.
+ */
+import { assert } from "../../base/assert.ts";
+import { entryChainText } from "../../base/entry_chain.ts";
+import { OperatingError } from "../../base/errors.ts";
+import { logIndex, term } from "../../base/ids.ts";
+import { encodeCommand } from "../../command/command_encoder.ts";
+import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
+import type { Value } from "../../command/value.ts";
+import { parentPath } from "../../os/files/file_system.ts";
+import { Connection } from "../../sqlite/connection.ts";
+import type { Library } from "../../sqlite/library.ts";
+import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
+import { checkpoint } from "../../sqlite/wal.ts";
+import { ApplyBatch, packBatch } from "../writer/apply_batch.ts";
+import type { FailedReply } from "../thread_call.ts";
+import { writeCopyChecksum } from "../storage/copy_checksum.ts";
+import { checkDatabase } from "../integrity/database_check.ts";
+import { isDiskFull } from "../disk_full.ts";
+import { restoreParts } from "./restore_parts.ts";
+import { DUMP_HEAD } from "./sql_dump.ts";
+import { generationPath, type GenerationPlace, syncGeneration } from "../storage/state_folders.ts";
+import { readState } from "../system_tables/state_record.ts";
+import { Writer } from "../writer/writer.ts";
+
+/** What to fill, and the database file that it is filled from, which nobody has open. */
+export interface FillJob extends GenerationPlace {
+  readonly library: LibraryLocation;
+  readonly from: string;
+  /** Of SQLite, which are loaded. */
+  readonly extensions: string;
+}
+
+/** Where the state stands then. */
+export type FillReply =
+  | {
+    readonly kind: "filled";
+    readonly index: number;
+    readonly term: number;
+    readonly entryChain: string;
+  }
+  | FailedReply;
+
+/** Of SQL, about: a part takes up to a hundred times as much memory while it is run. */
+const PART_BYTES = 4 * 1024 * 1024;
+
+/** A longer part is one row, or a very long view. */
+const PLAIN_BYTES_MAX = 32 * 1024 * 1024;
+
+/** What stands in front of values. Names may hold what looks like a blob: theirs are no doubled quotes. */
+const IN_FRONT = /^(?:"[^"]*"|[^"])*? VALUES\(/;
+
+const sleeper = new Int32Array(new SharedArrayBuffer(4));
+
+function carryOut({ library: location, from, extensions, ...place }: FillJob): FillReply {
+  const library = openLibrary(location);
+  checkDatabase(library, { path: from, origin: "foreign" });
+  const path = generationPath(place);
+  useExtensions(library, { path, extensions });
+  fill(library, { path, from });
+  using connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
+  connection.exec("PRAGMA synchronous=FULL");
+  const [[mode] = []] = connection.query("PRAGMA journal_mode=DELETE");
+  assert(mode === "delete", "fill_worker: the state is not in rollback mode");
+  const { appliedIndex: index, appliedTerm, entryChain } = readState(connection).record;
+  connection.close();
+  // A node in memory keeps this copy until its next snapshot.
+  writeCopyChecksum(place);
+  syncGeneration(place);
+  return { kind: "filled", index, term: appliedTerm, entryChain: entryChainText(entryChain) };
+}
+
+function useExtensions(
+  library: Library,
+  { path, extensions }: { readonly path: string; readonly extensions: string },
+): void {
+  using connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
+  connection.query("UPDATE sqlite_dust_state SET extensions=?", extensions);
+}
+
+function fill(
+  library: Library,
+  { path, from }: { readonly path: string; readonly from: string },
+): void {
+  using writer = new Writer({
+    library,
+    path,
+    // Each checkpoint syncs what it writes.
+    synchronous: "normal",
+    sortFolder: parentPath(path),
+    nowMs: () => performance.now(),
+    sleepMs: (durationMs) => void Atomics.wait(sleeper, 0, 0, durationMs),
+  });
+  for (const part of restoreParts(library, { path: from, partBytes: PART_BYTES })) {
+    apply(writer, part);
+    const { isComplete } = checkpoint(writer.connection, "truncate");
+    assert(isComplete, "fill_worker: somebody else reads the state");
+  }
+}
+
+function encodeSql(sql: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer> {
+  const body = { kind: "sql", text: sql } as const;
+  const payload = encodeExecuteBody({ body, transaction: false, rows: false, timeoutMs: 0 });
+  assert(payload !== undefined, "fill_worker: a part without SQL");
+  return payload;
+}
+
+/** With the blobs of a row as they are: one that just fits into an entry is twice as long in SQL. */
+function encodeLarge(part: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer> {
+  const text = new TextDecoder().decode(part);
+  const [front] = text.startsWith(`${DUMP_HEAD}INSERT `) ? IN_FRONT.exec(text) ?? [] : [];
+  if (front === undefined) return encodeSql(part);
+  const positional: Value[] = [];
+  // Within a text the quote would be doubled.
+  const values = text.slice(front.length).replace(/X'([0-9a-f]+)'/gi, (_literal, digits) => {
+    positional.push(Uint8Array.fromHex(digits));
+    return "?";
+  });
+  return encodeCommand({
+    kind: "execute",
+    options: { transaction: false, rows: false, timeoutMs: 0 },
+    ...{ nowMs: 0, elapsedMs: 0, seed: 0n },
+    statements: [{ sql: front + values, positional, named: [] }],
+  });
+}
+
+/** @throws {OperatingError} with what is wrong with the SQL. */
+function apply(writer: Writer, sql: Uint8Array<ArrayBuffer>): void {
+  const payload = sql.length > PLAIN_BYTES_MAX ? encodeLarge(sql) : encodeSql(sql);
+  const { appliedIndex, appliedTerm } = writer.record;
+  const index = logIndex(appliedIndex + 1);
+  // No other node runs it, so no limit has to be the same everywhere (rule A4).
+  writer.setVerdict({ index, verdict: "run", reason: "" });
+  const entry = {
+    index,
+    term: term(appliedTerm),
+    kind: "normal",
+    payload,
+    format: 0,
+    configuration: undefined,
+  } as const;
+  const { answers: [answer], isDiskFull } = writer.apply(new ApplyBatch(packBatch([entry])));
+  if (isDiskFull) throw new OperatingError("disk_full", "there is no room for the database");
+  assert(typeof answer === "string", "fill_worker: no answer");
+  const [result] = JSON.parse(answer);
+  if (typeof result?.error === "string") throw new OperatingError("bad_request", result.error);
+}
+
+function failure(error: unknown): FillReply {
+  const message = error instanceof Error ? error.message : String(error);
+  return { kind: "failed", code: isDiskFull(error) ? "disk_full" : "bad_request", message };
+}
+
+self.onmessage = ({ data }: MessageEvent<FillJob>) => {
+  let reply: FillReply;
+  try {
+    reply = carryOut(data);
+  } catch (error) {
+    reply = failure(error);
+  }
+  self.postMessage(reply);
+  self.close();
+};

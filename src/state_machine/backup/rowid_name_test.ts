@@ -1,0 +1,41 @@
+import { doesNotThrow, match, strictEqual, throws } from "node:assert/strict";
+import { fenceMemory } from "../../sqlite/memory_fence.ts";
+import { hasRowDigest } from "../../sqlite/row_digest.ts";
+import { openMemory, TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
+import { checkDatabase } from "../integrity/database_check.ts";
+import { rowidName } from "./rowid_name.ts";
+import { dumpDatabase } from "./sql_dump.ts";
+import { digestState } from "../integrity/state_digest.ts";
+
+Deno.test("rowidName() is a name that no column has, and none where there is no rowid", () => {
+  using made = openMemory();
+  made.exec("CREATE TABLE t(a, RowId); CREATE TABLE keyed(a PRIMARY KEY) WITHOUT ROWID");
+  strictEqual(rowidName(made, "t", ["a", "RowId"]), "_rowid_");
+  strictEqual(rowidName(made, "t", ["rowid", "_rowid_", "oid"]), undefined);
+  strictEqual(rowidName(made, "keyed", ["a"]), undefined);
+});
+
+Deno.test({
+  name:
+    "Views that are nested past the end of the stack are in nobody's way but that of who reads them",
+  ignore: !hasRowDigest(testLibrary()),
+  fn(): void {
+    using folder = new TemporaryFolder();
+    using made = openMemory();
+    made.exec("CREATE TABLE t(a); INSERT INTO t VALUES(1); CREATE VIEW v0 AS SELECT a FROM t");
+    for (let depth = 1; depth <= 2000; depth++) {
+      made.exec(`CREATE VIEW v${depth} AS SELECT a FROM v${depth - 1}`);
+    }
+    const path = folder.file("copy");
+    made.query("VACUUM INTO ?", path);
+    fenceMemory(made.library, Infinity, { stackBytes: 256 * 1024 });
+    try {
+      throws(() => made.query("SELECT * FROM v2000"), /out of memory/);
+      doesNotThrow(() => [...digestState(made, { sliceBytes: 1 })]);
+      match([...dumpDatabase(made, { tables: [], isReplacing: true })].join(""), /VALUES\(1,1\);/);
+      doesNotThrow(() => checkDatabase(made.library, { path, origin: "foreign" }));
+    } finally {
+      fenceMemory(made.library, Infinity);
+    }
+  },
+});

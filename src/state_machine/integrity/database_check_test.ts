@@ -1,0 +1,266 @@
+/**
+ * Files that must not become the state, each with its reason, and files that may.
+ */
+import { deepStrictEqual, doesNotThrow, strictEqual, throws } from "node:assert/strict";
+import { Connection } from "../../sqlite/connection.ts";
+import { setSwitches } from "../../sqlite/settings.ts";
+import {
+  TemporaryFolder,
+  testLibrary,
+  testLibraryLocation,
+} from "../../sqlite/testing/fixtures.ts";
+import { checkDatabase, freezeForChecks, lookThroughState } from "./database_check.ts";
+import { changeBytes, createTestState, TestWriter } from "../testing/fixtures.ts";
+
+/** Makes a file by `sql`, as any program would. */
+function makeFile(path: string, sql: string): void {
+  using connection = Connection.open(testLibrary(), { path, mode: "create" });
+  setSwitches(connection, { writableSchema: true, defensive: false });
+  connection.exec(sql);
+}
+
+/** Overwrites the beginning of pages of 4 KiB, without that at `to`. */
+function damagePages(
+  path: string,
+  { from, to }: { readonly from: number; readonly to: number },
+): void {
+  const bytes = Deno.readFileSync(path);
+  for (let page = from; page < to; page++) bytes.fill(0xa5, 4096 * page, 4096 * page + 200);
+  Deno.writeFileSync(path, bytes);
+}
+
+const GOOD =
+  `PRAGMA page_size=65536; CREATE TABLE p(a PRIMARY KEY, b DEFAULT (random())) WITHOUT ROWID;
+  CREATE TABLE c(a REFERENCES p(a), d AS (a || 'x')); CREATE INDEX i ON c(d) WHERE a > 1;
+  CREATE VIRTUAL TABLE f USING fts5(x); CREATE VIRTUAL TABLE r USING rtree(id, x0, x1);
+  INSERT INTO p VALUES(1, 2); INSERT INTO c(a) VALUES(1); INSERT INTO f VALUES('some words');
+  CREATE TRIGGER t AFTER INSERT ON c BEGIN INSERT INTO p(a) VALUES(datetime('now')); END;
+  CREATE VIEW v AS SELECT * FROM c; CREATE VIEW broken AS SELECT * FROM gone; ANALYZE`;
+
+/** What clients of a node can make too, and have in their backups. */
+const ODD: readonly string[] = [
+  "PRAGMA encoding='UTF-16'; CREATE TABLE t(a)",
+  "CREATE TABLE p(a PRIMARY KEY); CREATE TABLE c(a REFERENCES p(a)); INSERT INTO c VALUES(7)",
+  "CREATE TABLE p(a); CREATE TABLE c(a REFERENCES p(a)); INSERT INTO c VALUES(7)",
+  "CREATE VIEW v AS SELECT * FROM pragma_database_list",
+  "CREATE VIEW v AS SELECT sqlite_source_id()",
+  "CREATE TABLE pragma_table_list(a); CREATE TABLE pragma_integrity_check(a)",
+  // With another sin() than ours.
+  "CREATE TABLE t(a); CREATE INDEX i ON t(sin(a), exp(a)); INSERT INTO t WITH n(i) AS (SELECT 1 " +
+  "UNION ALL SELECT i+1 FROM n LIMIT 9999) SELECT i/7.0 FROM n",
+  "CREATE TABLE t(a); CREATE TRIGGER x AFTER INSERT ON t BEGIN SELECT sqlite_version(); END",
+];
+
+const BAD: readonly (readonly [string, RegExp])[] = [
+  ["CREATE VIRTUAL TABLE d USING dbstat(main)", /table d is of a module that is not/],
+  ["CREATE VIRTUAL TABLE d USING/**/dbstat(main)", /table d is of a module that is not/],
+  ['CREATE VIRTUAL TABLE " using fts5(" USING dbstat(main)', /is of a module that is not/],
+  ["CREATE TABLE sqlite_dust_state(a)", /sqlite_dust_state has a name that is reserved/],
+  [
+    "CREATE TABLE t(a); CREATE VIEW v AS SELECT * FROM sqlite_dust_state",
+    /view v names a table that is reserved/,
+  ],
+];
+
+Deno.test("checkDatabase() ends although a computed column would take hours for the rows that are there", () => {
+  using folder = new TemporaryFolder();
+  const path = folder.file("slow");
+  makeFile(
+    path,
+    `CREATE TABLE t(a); 
+    WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM n WHERE x < 200000)
+      INSERT INTO t SELECT x FROM n;
+    ALTER TABLE t ADD COLUMN b TEXT AS (hex(zeroblob(5000000)))`,
+  );
+  doesNotThrow(() => checkDatabase(testLibrary(), { path, origin: "foreign" }));
+});
+
+Deno.test("checkDatabase() takes what any program may have made, and states of ours", () => {
+  using folder = new TemporaryFolder();
+  const good = folder.file("good");
+  makeFile(good, GOOD);
+  doesNotThrow(() => checkDatabase(testLibrary(), { path: good, origin: "foreign" }));
+  makeFile(folder.file("wal"), `PRAGMA journal_mode=WAL; ${GOOD}`);
+  doesNotThrow(() => checkDatabase(testLibrary(), { path: folder.file("wal"), origin: "foreign" }));
+  makeFile(folder.file("small"), GOOD.replace("65536", "512"));
+  doesNotThrow(() =>
+    checkDatabase(testLibrary(), { path: folder.file("small"), origin: "foreign" })
+  );
+  for (const [at, sql] of ODD.entries()) {
+    const path = folder.file(`odd${at}`);
+    makeFile(path, sql);
+    doesNotThrow(() => checkDatabase(testLibrary(), { path, origin: "foreign" }), sql);
+  }
+  const state = folder.file("state");
+  createTestState(state);
+  {
+    using writer = TestWriter.reopen(state);
+    writer.run(["CREATE TABLE t(a)", "CREATE VIEW v AS SELECT * FROM pragma_database_list"]);
+  }
+  doesNotThrow(() => checkDatabase(testLibrary(), { path: state, origin: "state" }));
+  throws(
+    () => checkDatabase(testLibrary(), { path: state, origin: "foreign" }),
+    /a name that is reserved/,
+  );
+});
+
+Deno.test("checkDatabase() refuses what is damaged, ours, or of a module that nobody may use (S32)", () => {
+  using folder = new TemporaryFolder();
+  for (const [at, [sql, reason]] of BAD.entries()) {
+    const path = folder.file(`bad${at}`);
+    makeFile(path, sql);
+    throws(() => checkDatabase(testLibrary(), { path, origin: "foreign" }), reason, sql);
+  }
+  const garbage = folder.file("garbage");
+  Deno.writeTextFileSync(garbage, "this is no database, whatever its name says ".repeat(200));
+  throws(
+    () => checkDatabase(testLibrary(), { path: garbage, origin: "foreign" }),
+    /Cannot use database: .*no database/,
+  );
+});
+
+const WHOLE: readonly (readonly [name: string, statements: readonly string[]])[] = [
+  ["an index on a function that is ours", [
+    "CREATE TABLE t(a)",
+    "CREATE INDEX i ON t(sin(a), exp(a), pow(a, 0.3), log(a), atan2(a, 3), replace(a, 1, 'x'), trim(a))",
+    "INSERT INTO t WITH n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 999) SELECT i/7.0 FROM n",
+  ]],
+  ["a CHECK that depends on chance", [
+    "CREATE TABLE t(a CHECK(a > abs(random() % 100)))",
+    ...Array.from({ length: 40 }, () => "INSERT INTO t VALUES(50)"),
+  ]],
+  ["a computed column that older rows do not suit", [
+    "CREATE TABLE t(a)",
+    "INSERT INTO t VALUES('no JSON')",
+    "ALTER TABLE t ADD COLUMN b INT AS (json(a))",
+  ]],
+  ["a full-text index that does not fit its content", [
+    "CREATE TABLE t(a, b)",
+    "INSERT INTO t VALUES('one', 'two')",
+    "CREATE VIRTUAL TABLE f4 USING fts4(content='t', a, b)",
+    "INSERT INTO f4(docid, a, b) VALUES(1, 'other', 'words'), (7, 'nowhere', 'else')",
+    "CREATE VIRTUAL TABLE f5 USING fts5(a, b, content='t')",
+    "INSERT INTO f5(rowid, a, b) VALUES(1, 'other', 'words')",
+    "INSERT INTO f5(f5, rowid, a, b) VALUES('delete', 1, 'not', 'these')",
+    "CREATE VIRTUAL TABLE fx USING fts5(a, content='')",
+    "INSERT INTO fx(rowid, a) VALUES(1, 'word'), (2, 'word')",
+    "INSERT INTO fx(fx, rowid, a) VALUES('delete', 2, 'nothing like it')",
+  ]],
+  ["full-text indexes whose content has no end", [
+    "CREATE TABLE t(a)",
+    "CREATE VIRTUAL TABLE f4 USING fts4(content='t', a)",
+    "CREATE VIRTUAL TABLE f5 USING fts5(a, content='t')",
+    "DROP TABLE t",
+    "CREATE VIEW t(rowid, a) AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT 1 FROM n) SELECT i, i FROM n",
+  ]],
+];
+
+Deno.test("checkDatabase() takes a state that no statement has damaged, whatever SQLite says of it", () => {
+  using folder = new TemporaryFolder();
+  for (const [name, statements] of WHOLE) {
+    const path = folder.file(name);
+    {
+      using writer = new TestWriter(path);
+      for (const sql of statements) writer.run([sql]);
+    }
+    doesNotThrow(() => checkDatabase(testLibrary(), { path, origin: "state" }), name);
+  }
+});
+
+Deno.test("checkDatabase() finds a page that was damaged", () => {
+  using folder = new TemporaryFolder();
+  const path = folder.file("damaged");
+  makeFile(
+    path,
+    "CREATE TABLE t(a, b); CREATE INDEX i ON t(b);" +
+      "WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n WHERE x<5000) INSERT INTO t SELECT x, x FROM n",
+  );
+  damagePages(path, { from: 3, to: 4 });
+  throws(() => checkDatabase(testLibrary(), { path, origin: "foreign" }), /damaged/);
+});
+
+Deno.test("checkDatabase() names the first of many damaged pages, in one line", () => {
+  using folder = new TemporaryFolder();
+  const path = folder.file("damaged");
+  makeFile(
+    path,
+    "CREATE TABLE t(a); WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n WHERE x<9000) " +
+      "INSERT INTO t SELECT x FROM n",
+  );
+  damagePages(path, { from: 4, to: 16 });
+  throws(
+    () => checkDatabase(testLibrary(), { path, origin: "foreign" }),
+    /damaged, or no database: Tree \d+ page \d+: [^\n]+$/,
+  );
+});
+
+Deno.test("freezeForChecks() bounds what a computed column may take", () => {
+  using connection = Connection.open(testLibrary(), { path: ":memory:", mode: "create" });
+  freezeForChecks(connection);
+  throws(() => connection.query("SELECT printf('%.*c', 900000000, 'x')"), /too big/);
+});
+
+Deno.test("checkDatabase() finds a damaged index behind a table whose rows cannot all be looked at", async () => {
+  using folder = new TemporaryFolder();
+  const path = folder.file("damaged");
+  makeFile(
+    path,
+    `CREATE TABLE a(a); INSERT INTO a VALUES('no JSON'); ALTER TABLE a ADD COLUMN b INT AS (json(a));
+      CREATE TABLE t(v); CREATE INDEX i ON t('index ' || v); INSERT INTO t VALUES('one')`,
+  );
+  doesNotThrow(() => checkDatabase(testLibrary(), { path, origin: "state" }));
+  await changeBytes(path, "index one", "x");
+  throws(() => checkDatabase(testLibrary(), { path, origin: "state" }), /missing from index i/);
+});
+
+Deno.test({
+  name: "checkDatabase() computes no column that is in no file: a snapshot could take for ever",
+  ignore: testLibraryLocation().origin === "system",
+  fn: async () => {
+    using folder = new TemporaryFolder();
+    const path = folder.file("computed");
+    // That the column cannot be computed at all shows whether anybody has tried.
+    makeFile(
+      path,
+      `CREATE TABLE t(a); CREATE INDEX i ON t('index ' || a); INSERT INTO t VALUES('one');
+        ALTER TABLE t ADD COLUMN b INT AS (json(a))`,
+    );
+    await changeBytes(path, "index one", "x");
+    throws(() => checkDatabase(testLibrary(), { path, origin: "state" }), /missing from index i/);
+  },
+});
+
+Deno.test("checkDatabase() refuses a header that is damaged (S32)", () => {
+  using folder = new TemporaryFolder();
+  const cases: readonly (readonly [string, number, number, RegExp])[] = [
+    ["page size that is no power of two", 17, 3, /no database/],
+    ["bytes reserved that are in use", 20, 8, /damaged/],
+    ["format to be read with", 19, 9, /no database/],
+  ];
+  for (const [name, at, value, reason] of cases) {
+    const path = folder.file(String(at));
+    makeFile(path, "CREATE TABLE t(a); INSERT INTO t VALUES(1)");
+    const bytes = Deno.readFileSync(path);
+    bytes[at] = value;
+    Deno.writeFileSync(path, bytes);
+    throws(() => checkDatabase(testLibrary(), { path, origin: "foreign" }), reason, name);
+    deepStrictEqual(Deno.readFileSync(path), bytes);
+  }
+});
+
+Deno.test("lookThroughState() takes a foreign key that refers to no key for what a client wrote, not for damage", () => {
+  using folder = new TemporaryFolder();
+  const path = folder.file("db.sqlite");
+  {
+    using writer = new TestWriter(path);
+    writer.run([
+      "CREATE TABLE p(a)",
+      "CREATE TABLE c(b REFERENCES p(a))",
+      "INSERT INTO c VALUES(1)",
+    ]);
+  }
+  using connection = Connection.open(testLibrary(), { path, mode: "readonly" });
+  const { damage, notes } = lookThroughState(connection);
+  strictEqual(damage, undefined);
+  strictEqual(notes[0], 'foreign key mismatch - "c" referencing "p"');
+});

@@ -1,0 +1,62 @@
+/** A look at the state of a node that does not run (`dust check`). */
+import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { join } from "node:path";
+import { Connection } from "../../sqlite/connection.ts";
+import { setSwitches } from "../../sqlite/settings.ts";
+import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
+import { checkpoint } from "../../sqlite/wal.ts";
+import { inspectState } from "./state_inspection.ts";
+import { entry, openNode } from "../testing/fixtures.ts";
+
+const ROWS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 5000)";
+
+Deno.test("inspectState() tells that it goes on while SQLite looks, and while the copy is read", async () => {
+  using folder = new TemporaryFolder();
+  const machine = await openNode(folder.path, "ram");
+  await machine.apply([entry(2, ["CREATE TABLE t(a)", `${ROWS} INSERT INTO t SELECT i FROM n`])]);
+  const { generation } = await machine.snapshot();
+  await machine.close();
+  const told: string[] = [];
+  const { damages } = inspectState(testLibrary(), {
+    dataDirectory: join(folder.path, "data"),
+    generation,
+    onLong: (text) => told.push(text),
+    onProgress: (text) => told.push(text),
+  });
+  deepStrictEqual(damages, []);
+  // One at least for the only piece in which such a small copy is read.
+  ok(told.length > 1 && told.every((text) => text === "state: still being looked through"));
+});
+
+Deno.test("inspectState() takes frames that a power cut has left for no damage, unless a checkpoint had made them durable", async () => {
+  for (const isCheckpointed of [false, true]) {
+    using folder = new TemporaryFolder();
+    const machine = await openNode(folder.path, "disk");
+    for (let index = 2; index < 12; index++) {
+      await machine.apply([
+        entry(index, ["CREATE TABLE IF NOT EXISTS t(a)", "INSERT INTO t VALUES(1)"]),
+      ]);
+    }
+    await machine.close();
+    const dataDirectory = join(folder.path, "data");
+    const path = join(dataDirectory, "state/1/db.sqlite");
+    if (isCheckpointed) {
+      using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
+      setSwitches(connection, { noCheckpointOnClose: true });
+      // Until it is read from, SQLite does not know of the file.
+      connection.query("SELECT 1 FROM t");
+      ok(checkpoint(connection, "passive").logFrameCount > 0);
+    }
+    // Written back was what is behind, and not yet this.
+    using wal = Deno.openSync(`${path}-wal`, { write: true });
+    wal.seekSync(Math.floor(wal.statSync().size / 2), Deno.SeekMode.Start);
+    wal.writeSync(new Uint8Array(4096));
+    const nothing = (): void => undefined;
+    const options = { dataDirectory, generation: 1, onLong: nothing, onProgress: nothing };
+    const { damages, notes, state } = inspectState(testLibrary(), options);
+    ok((state?.record.appliedIndex ?? 0) < 11);
+    strictEqual(damages.length, isCheckpointed ? 1 : 0, JSON.stringify(damages));
+    const text = isCheckpointed ? damages[0]?.reason : notes[0];
+    match(text ?? "", isCheckpointed ? /the database has what is behind it/ : /as a power cut/);
+  }
+});

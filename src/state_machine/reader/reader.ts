@@ -1,0 +1,58 @@
+/**
+ * A read-only connection and how it is set up: the same functions, limits and allow-list as the
+ * writer's, but with the real clock, and with facts about this node allowed.
+ */
+import { NO_EXTENSIONS } from "../../command/extension_list.ts";
+import { Connection } from "../../sqlite/connection.ts";
+import type { Library } from "../../sqlite/library.ts";
+import { type ProgressHandler, setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
+import { setLimits, setSwitches } from "../../sqlite/settings.ts";
+import { freezeArithmetic } from "../determinism/deterministic_functions.ts";
+import { BUSY_TIMEOUT_MS, READER_CACHE_KIB, SHORT_READ_STEPS } from "../limits.ts";
+import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
+import { SqlSession } from "../sql/sql_session.ts";
+
+interface ReaderOptions {
+  readonly path: string;
+  readonly foreignKeys: boolean;
+  /** For short reads: looked at all the time, also while the schema is read. */
+  readonly mayGoOn?: ProgressHandler;
+}
+
+/** Opens a session for reads. Close its connection in the end. @throws {SqliteError} */
+export function openReader(library: Library, options: ReaderOptions): SqlSession {
+  const connection = Connection.open(library, {
+    path: options.path,
+    mode: "readonly",
+    noFollow: true,
+  });
+  try {
+    return setUp(connection, options);
+  } catch (error) {
+    connection.close();
+    throw error;
+  }
+}
+
+function setUp(connection: Connection, options: ReaderOptions): SqlSession {
+  const { mayGoOn } = options;
+  if (mayGoOn !== undefined) setProgressHandler(connection, SHORT_READ_STEPS, mayGoOn);
+  connection.setBusyTimeoutMs(mayGoOn === undefined ? BUSY_TIMEOUT_MS : 0);
+  connection.exec(`PRAGMA cache_size=-${READER_CACHE_KIB}; PRAGMA temp_store=MEMORY`);
+  connection.exec("PRAGMA query_only=ON");
+  setLimits(connection, { ...SQL_LIMITS, attachedCount: 0 });
+  const [[extensions] = []] = connection.query("SELECT extensions FROM sqlite_dust_state");
+  setSwitches(connection, {
+    foreignKeys: options.foreignKeys,
+    defensive: true,
+    // As in writes.
+    trustedSchema: extensions !== NO_EXTENSIONS,
+    noCheckpointOnClose: true,
+    doubleQuotedStringsInDml: true,
+    doubleQuotedStringsInDdl: true,
+    loadExtension: false,
+    fts3Tokenizer: false,
+  });
+  freezeArithmetic(connection);
+  return new SqlSession(connection, { isWriter: false });
+}

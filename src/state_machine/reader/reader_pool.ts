@@ -1,0 +1,568 @@
+/**
+ * Gives queries to reader threads, in batches, and their answers back.
+ *
+ * Threads are started when they are needed. One that has been busy with the same batch for a while is
+ * held up by a long query: what waits behind that query is given to another thread, at need to an extra
+ * one, and whoever answers first counts. Queues are bounded: full means refuse now.
+ *
+ * The last thread that there may be is the express: while long queries have all others, it is for short ones. One that
+ * turns out to be long gives way there, and begins anew on another thread, when one is free.
+ */
+import { assert } from "../../base/assert.ts";
+import { OperatingError } from "../../base/errors.ts";
+import { InFlightMap } from "../../base/in_flight_map.ts";
+import type { BodyText, ChangesRequest, QueryRequest, RequestBody } from "../../command/request.ts";
+import type { QueryOutcome } from "../../node/ports.ts";
+import type { Clock, Timer } from "../../os/clock.ts";
+import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
+import { errorOfReply } from "../fatal_reply.ts";
+import {
+  EXPRESS_ALL_MS_MAX,
+  EXPRESS_MS_MAX,
+  QUERIES_WAITING_MAX,
+  QUERY_BATCH_CHARACTERS_MAX,
+  QUERY_BATCH_COUNT_MAX,
+  QUERY_WAIT_MS_MAX,
+  READER_BATCHES_IN_FLIGHT_MAX,
+  READER_HELD_UP_MS,
+  READER_IDLE_MS_MAX,
+  READERS_EXTRA_MAX,
+  READS_FINISH_MS_MAX,
+  STREAM_AHEAD_AT_ONCE_BYTES,
+  STREAM_AHEAD_BYTES_MAX,
+  STREAM_QUEUED_BYTES_MAX,
+  STREAM_YIELD_MS,
+  WAL_GATE_MS_MAX,
+} from "../limits.ts";
+import { PendingQuery } from "./pending_query.ts";
+import { QueryPace } from "./query_batching.ts";
+import {
+  creditsOf,
+  deadlineExceeded,
+  FORMAT_SHIFT,
+  QUERY_FLAG,
+  type ReaderReply,
+  STOP,
+} from "./reader_messages.ts";
+import { type ReaderSetup, ReaderThread } from "./reader_thread.ts";
+
+const CLOSE_POLL_MS = 2;
+const TICKET_MAX = 0x7fff_ffff;
+
+/** What the pool is made of. */
+export interface ReaderPoolOptions {
+  readonly setup: ReaderSetup;
+  /** Threads in normal times, at least 1. */
+  readonly readers: number;
+  readonly clock: Clock;
+  /** What a thread needs while it starts. */
+  readonly files: FileReserve;
+  readonly onFatal: (error: Error) => void;
+}
+
+/** See the file's header. One per state machine, on the main thread. */
+export class ReaderPool {
+  readonly #options: ReaderPoolOptions;
+  readonly #threads: ReaderThread[] = [];
+  readonly #pace = new QueryPace();
+  readonly #waiting: PendingQuery[] = [];
+  /** What the express is not for. */
+  readonly #long: PendingQuery[] = [];
+  /** Every query that is not settled, by ticket; streams until their end. */
+  readonly #byTicket = new InFlightMap<PendingQuery>();
+  readonly #byId = new InFlightMap<PendingQuery>();
+  /** Which thread a query was given to last; none for those that wait. */
+  readonly #owners = new InFlightMap<ReaderThread>();
+  /** On which thread a query gave way: what that one says of it does not count, also once it has begun elsewhere. */
+  readonly #left = new InFlightMap<ReaderThread>();
+  readonly #deadlines = new InFlightMap<Timer>();
+  /** Stops that did not find their query running yet. */
+  readonly #stops = new Map<number, number>();
+  /** One thread more, for the bodies of writes: long queries may have all others. Made when it is needed. */
+  #encoders: ReaderPool | undefined;
+  /** Streams of which clients have something to take, also when their query has ended; and how many bytes. */
+  readonly #untaken = new InFlightMap<PendingQuery>();
+  #queuedBytes = 0;
+  #nextTicket = 1;
+  #isFlushing = false;
+  #isClosed = false;
+  #timer: Timer | undefined;
+
+  constructor(options: ReaderPoolOptions) {
+    assert(options.readers >= 1, "ReaderPool: no readers");
+    this.#options = options;
+  }
+
+  /** Threads that run. */
+  get readers(): number {
+    return this.#threads.length;
+  }
+
+  /** Queries without an answer. */
+  get inFlight(): number {
+    return this.#byTicket.size;
+  }
+
+  /** Runs a read; on `/db/request` it may turn out to be a write. */
+  query(
+    request: QueryRequest,
+    options: { readonly unified: boolean },
+  ): Promise<QueryOutcome> {
+    let flags = flagsOf(request.body) | request.format << FORMAT_SHIFT;
+    if (request.transaction) flags |= QUERY_FLAG.transaction;
+    if (options.unified) flags |= QUERY_FLAG.unified;
+    const { id, timeoutMs, body } = request;
+    return this.#add({ id, flags, timeoutMs, text: body.text });
+  }
+
+  /** Reads what entries have changed (system_tables/cdc_reader.ts). */
+  changes(request: ChangesRequest): Promise<QueryOutcome> {
+    const text = JSON.stringify(request);
+    return this.#add({ id: undefined, flags: QUERY_FLAG.changes, timeoutMs: 0, text });
+  }
+
+  /** Parses a body to the payload of a log entry; undefined when there is nothing to run. */
+  async encode(options: {
+    readonly body: RequestBody;
+    readonly transaction: boolean;
+    readonly rows: boolean;
+    readonly timeoutMs: number;
+  }): Promise<Uint8Array | undefined> {
+    let flags = flagsOf(options.body) | QUERY_FLAG.encode;
+    if (options.transaction) flags |= QUERY_FLAG.transaction;
+    if (options.rows) flags |= QUERY_FLAG.rows;
+    const { timeoutMs } = options;
+    this.#assertOpen();
+    this.#encoders ??= new ReaderPool({ ...this.#options, readers: 1 });
+    const query = { id: undefined, flags, timeoutMs, text: options.body.text };
+    const outcome = await this.#encoders.#add(query);
+    assert(outcome.kind === "write", "ReaderPool: encoding gave an answer");
+    return outcome.payload.length === 0 ? undefined : outcome.payload;
+  }
+
+  /** Ends a query whose client is gone; unknown ids are ignored. */
+  cancel(id: number): void {
+    const query = this.#byId.get(id);
+    if (query !== undefined) this.#stop(query, STOP.canceled);
+  }
+
+  /** Ends the reads that have held up the `-wal` for so long that it cannot be emptied (rule D3). */
+  interruptOldest(): void {
+    for (const thread of this.#threads) {
+      const query = this.#byTicket.get(thread.currentTicket);
+      if (query !== undefined && thread.heldUpMs >= WAL_GATE_MS_MAX) {
+        this.#stop(query, STOP.inTheWay);
+      }
+    }
+  }
+
+  /** Waits until all is answered, unless that takes long. There must come no more. */
+  async finish(): Promise<void> {
+    const { clock } = this.#options;
+    const untilMs = clock.monotonicMs() + READS_FINISH_MS_MAX;
+    while (this.inFlight + (this.#encoders?.inFlight ?? 0) > 0 && clock.monotonicMs() < untilMs) {
+      await clock.sleep(CLOSE_POLL_MS);
+    }
+  }
+
+  /** Ends what is under way and closes all connections. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    for (const query of this.#byTicket.items()) {
+      // First, as it is no client that ends it: what is not ready may be tried again.
+      query.fail(new OperatingError("not_ready", "store not open"));
+      this.#stop(query, STOP.canceled);
+    }
+    // A connection can only be interrupted until it is told to close (rule Q12): first all must end.
+    while (this.#threads.some(({ batches }) => batches.length > 0)) {
+      for (const thread of this.#threads) thread.stop(thread.currentTicket, STOP.canceled);
+      await this.#options.clock.sleep(CLOSE_POLL_MS);
+    }
+    await Promise.all([this.#encoders?.close(), ...this.#threads.map((thread) => thread.close())]);
+    this.#threads.length = 0;
+  }
+
+  #add(options: {
+    readonly id: number | undefined;
+    readonly flags: number;
+    readonly timeoutMs: number;
+    readonly text: BodyText;
+  }): Promise<QueryOutcome> {
+    this.#assertOpen();
+    if (this.#waiting.length + this.#long.length >= QUERIES_WAITING_MAX) {
+      throw new OperatingError("overloaded", "Cannot take query: too many are waiting");
+    }
+    const ticket = this.#nextTicket;
+    this.#nextTicket = ticket === TICKET_MAX ? 1 : ticket + 1;
+    const isEncoding = (options.flags & QUERY_FLAG.encode) !== 0;
+    const addedMs = this.#options.clock.monotonicMs();
+    const query = new PendingQuery({ ticket, addedMs, ...options });
+    this.#byTicket.set(ticket, query);
+    if (query.id !== undefined) this.#byId.set(query.id, query);
+    if (query.timeoutMs > 0 && !isEncoding) {
+      const timer = this.#options.clock.startTimer(
+        query.timeoutMs,
+        () => this.#stop(query, STOP.timeout),
+      );
+      this.#deadlines.set(ticket, timer);
+    }
+    this.#waiting.push(query);
+    this.#flushSoon();
+    return query.outcome;
+  }
+
+  /** Whether there are queries that no thread has. */
+  get #isWaitedFor(): boolean {
+    return this.#waiting.length + this.#long.length > 0;
+  }
+
+  #assertOpen(): void {
+    if (this.#isClosed) throw new OperatingError("not_ready", "store not open");
+  }
+
+  /** What comes in one turn of the loop goes out together. */
+  #flushSoon(): void {
+    if (this.#isFlushing) return;
+    this.#isFlushing = true;
+    queueMicrotask(() => {
+      this.#isFlushing = false;
+      this.#flush();
+    });
+  }
+
+  #flush(): void {
+    if (this.#isClosed) return;
+    // What more of them answer would take memory as well, and nobody else bounds how many clients are slow.
+    if (this.#queuedBytes < STREAM_QUEUED_BYTES_MAX) this.#giveAll();
+    if (this.#byTicket.size > 0) this.#startTimer();
+  }
+
+  #giveAll(): void {
+    this.#beginLong();
+    for (let first = this.#waiting[0]; first !== undefined; first = this.#waiting[0]) {
+      const thread = this.#choose(first);
+      if (thread === undefined) return;
+      if (first.isAlone && this.#isExpress(thread)) {
+        // It could not give way.
+        this.#waiting.shift();
+        this.#long.push(first);
+      } else this.#give(thread, this.#takeBatch(thread));
+    }
+  }
+
+  #beginLong(): void {
+    for (let query = this.#long[0]; query !== undefined; query = this.#long[0]) {
+      const thread = this.#threads.find((each) =>
+        each.batches.length === 0 && !this.#isExpress(each)
+      );
+      if (thread === undefined) return;
+      this.#long.shift();
+      this.#give(thread, [query]);
+    }
+  }
+
+  #give(thread: ReaderThread, batch: readonly PendingQuery[]): void {
+    for (const { ticket } of batch) this.#owners.set(ticket, thread);
+    thread.post(batch);
+  }
+
+  #isExpress(thread: ReaderThread): boolean {
+    const isFull = this.#threads.length === this.#options.readers + READERS_EXTRA_MAX;
+    return isFull && this.#threads.at(-1) === thread;
+  }
+
+  /** Ends a long query on the express; it begins anew elsewhere. */
+  #giveWay(thread: ReaderThread, query: PendingQuery): void {
+    const { ticket } = query;
+    this.#owners.delete(ticket);
+    this.#left.set(ticket, thread);
+    this.#long.push(query);
+    thread.stop(ticket, STOP.canceled);
+  }
+
+  /** The least busy thread that is not held up; a new one when there may be one more. */
+  #choose(query: PendingQuery): ReaderThread | undefined {
+    let best: ReaderThread | undefined;
+    for (const thread of this.#threads) {
+      if (thread.heldUpMs > 0) continue;
+      if (best === undefined || thread.batches.length < best.batches.length) best = thread;
+    }
+    if (best !== undefined && best.batches.length === 0) return best;
+    const { readers } = this.#options;
+    const countMax = best === undefined ? readers + READERS_EXTRA_MAX : readers;
+    if (this.#threads.length < countMax) return this.#startThread();
+    const isEnough = !query.isAlone && this.#waiting.length >= this.#pace.togetherMin;
+    const batchesMax = isEnough ? READER_BATCHES_IN_FLIGHT_MAX : 1;
+    return best !== undefined && best.batches.length < batchesMax ? best : undefined;
+  }
+
+  #startThread(): ReaderThread {
+    const { setup, files, onFatal } = this.#options;
+    const listener = { onReply: (reply: ReaderReply) => this.#onReply(thread, reply), onFatal };
+    const start = (): ReaderThread => new ReaderThread(setup, listener);
+    const thread = files.lend(start, ({ opened }) => opened);
+    this.#threads.push(thread);
+    return thread;
+  }
+
+  #takeBatch(thread: ReaderThread): PendingQuery[] {
+    // Those behind one that gives way would be begun there in vain, one after the other.
+    const countMax = this.#isExpress(thread) ? 1 : QUERY_BATCH_COUNT_MAX;
+    let characters = 0;
+    let count = 0;
+    // An even share for each thread, so that a burst does not queue up behind one of them.
+    const even = Math.ceil(this.#waiting.length / this.#options.readers);
+    const share = Math.max(even, this.#pace.togetherMin);
+    for (const { text, isAlone } of this.#waiting) {
+      if (isAlone && count > 0) break;
+      characters += text.length;
+      if (count > 0 && characters > QUERY_BATCH_CHARACTERS_MAX) break;
+      if (++count >= Math.min(share, countMax) || isAlone) break;
+    }
+    return this.#waiting.splice(0, count);
+  }
+
+  #onReply(thread: ReaderThread, reply: ReaderReply): void {
+    switch (reply.kind) {
+      case "opened":
+      case "closed":
+        return;
+      case "answers":
+        return this.#onAnswers(thread, reply);
+      case "failed":
+        this.#takeFrom(thread, reply.ticket)?.fail(new OperatingError(reply.code, reply.message));
+        return;
+      case "write":
+        this.#takeFrom(thread, reply.ticket)?.write(reply.payload);
+        return;
+      case "piece":
+        return this.#onPiece(thread, reply);
+      case "fatal":
+        this.#options.onFatal(errorOfReply(reply));
+    }
+  }
+
+  #onAnswers(thread: ReaderThread, reply: ReaderReply & { readonly kind: "answers" }): void {
+    const { tickets, lengths, indexes, text, batchMs } = reply;
+    let at = 0;
+    for (let index = 0; index < tickets.length; index++) {
+      const end = at + (lengths[index] ?? 0);
+      const query = this.#takeFrom(thread, tickets[index] ?? 0);
+      query?.answer(text.substring(at, end), indexes[index] ?? 0);
+      at = end;
+    }
+    if (batchMs === undefined) return;
+    this.#pace.took(batchMs, thread.batches.shift()?.length ?? 0);
+    if (thread.batches.length === 0) thread.idleSinceMs = this.#options.clock.monotonicMs();
+    if (this.#isWaitedFor) this.#flushSoon();
+  }
+
+  #onPiece(thread: ReaderThread, reply: ReaderReply & { readonly kind: "piece" }): void {
+    const { ticket, bytes, index, isLast } = reply;
+    const query = this.#byTicket.get(ticket);
+    // Two threads may have it: only the one whose piece came first goes on.
+    if (query === undefined || this.#isElsewhere(thread, ticket)) {
+      thread.stop(ticket, STOP.canceled);
+      return;
+    }
+    const isLong = !isLast && !query.isStreaming;
+    if (isLong && this.#isExpress(thread)) return this.#giveWay(thread, query);
+    this.#leaveQueue(query);
+    this.#owners.set(ticket, thread);
+    query.piece(bytes, {
+      index,
+      isLast,
+      host: {
+        onQueued: (queuedBytes) => {
+          this.#queuedBytes += queuedBytes;
+          if (query.untakenBytes > 0) this.#untaken.set(ticket, query);
+          else this.#untaken.delete(ticket);
+        },
+        onTaken: (credits) => {
+          // Behind its last piece the thread is at another query, which has credits of its own.
+          if (this.#byTicket.has(ticket)) thread.addCredits(credits);
+        },
+        onCanceled: () => {
+          // Its last piece may have come: then nobody would forget that it was to be stopped.
+          if (this.#byTicket.has(ticket)) this.#stop(query, STOP.canceled);
+        },
+      },
+    });
+    if (isLast) this.#take(ticket);
+  }
+
+  /** Whether the query gave way here, or another thread was first with a large answer: what this one says counts no more. */
+  #isElsewhere(thread: ReaderThread, ticket: number): boolean {
+    const isStreaming = this.#byTicket.get(ticket)?.isStreaming === true;
+    return this.#left.get(ticket) === thread ||
+      (isStreaming && this.#owners.get(ticket) !== thread);
+  }
+
+  /** Forgets a query that a thread has come to the end of. */
+  #takeFrom(thread: ReaderThread, ticket: number): PendingQuery | undefined {
+    return this.#isElsewhere(thread, ticket) ? undefined : this.#take(ticket);
+  }
+
+  /** Forgets a query that is being settled. */
+  #take(ticket: number): PendingQuery | undefined {
+    const query = this.#byTicket.get(ticket);
+    if (query === undefined) return undefined;
+    this.#leaveQueue(query);
+    this.#byTicket.delete(ticket);
+    this.#owners.delete(ticket);
+    this.#left.delete(ticket);
+    this.#stops.delete(ticket);
+    if (query.id !== undefined) this.#byId.delete(query.id);
+    const deadline = this.#deadlines.get(ticket);
+    if (deadline !== undefined) {
+      deadline.cancel();
+      this.#deadlines.delete(ticket);
+    }
+    return query;
+  }
+
+  /** The thread that it was taken back from may come to it all the same: then no other is to begin it. */
+  #leaveQueue(query: PendingQuery): void {
+    if (this.#owners.has(query.ticket)) return;
+    for (const queue of [this.#waiting, this.#long]) {
+      const at = queue.indexOf(query);
+      if (at >= 0) queue.splice(at, 1);
+    }
+  }
+
+  /** Ends a query: at once when it waits or runs, otherwise as soon as a thread comes to it. */
+  #stop(query: PendingQuery, reason: number): void {
+    const { ticket } = query;
+    if (!this.#owners.has(ticket)) {
+      this.#take(ticket)?.fail(stopError(reason));
+      return;
+    }
+    this.#stops.set(ticket, reason);
+    this.#owners.get(ticket)?.stop(ticket, reason);
+    this.#startTimer();
+  }
+
+  #startTimer(): void {
+    if (this.#timer !== undefined || this.#isClosed) return;
+    this.#timer = this.#options.clock.startTimer(READER_HELD_UP_MS, () => {
+      this.#timer = undefined;
+      this.#look();
+    });
+  }
+
+  /** Now and then while there is work, or an extra thread: who is held up, who is to be stopped? */
+  #look(): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    for (const thread of this.#threads) {
+      this.#stopOn(thread);
+      thread.look(READER_HELD_UP_MS);
+      if (thread.heldUpMs > 0) this.#takeBack(thread);
+      const count = this.#waiting.length;
+      const shareMs = Math.min(EXPRESS_MS_MAX, EXPRESS_ALL_MS_MAX / count);
+      if (count > 0 && thread.heldUpMs >= shareMs) this.#clear(thread);
+    }
+    this.#refuseLate(nowMs);
+    if (this.#isWaitedFor) this.#sendAhead();
+    this.#endLargest(nowMs);
+    this.#retire(nowMs);
+    if (this.#isWaitedFor) this.#flush();
+    const isExtra = this.#threads.length > this.#options.readers;
+    if (this.#byTicket.size > 0 || isExtra) this.#startTimer();
+  }
+
+  /** Others wait: what has been running for so long is not for the express. */
+  #clear(thread: ReaderThread): void {
+    const query = this.#byTicket.get(thread.currentTicket);
+    const isOver = query === undefined || query.isStreaming || this.#stops.has(query.ticket);
+    if (isOver || !this.#isExpress(thread) || this.#isElsewhere(thread, query.ticket)) return;
+    this.#giveWay(thread, query);
+  }
+
+  /** An interrupt between two statements is lost, so it is sent until the query has ended. */
+  #stopOn(thread: ReaderThread): void {
+    const ticket = thread.currentTicket;
+    if (ticket === 0) return;
+    const isWanted = this.#byTicket.has(ticket) && !this.#isElsewhere(thread, ticket);
+    const reason = isWanted ? this.#stops.get(ticket) : STOP.canceled;
+    if (reason !== undefined) thread.stop(ticket, reason);
+  }
+
+  /** What stands behind a long query waits again, for another thread. */
+  #takeBack(thread: ReaderThread): void {
+    const current = thread.currentTicket;
+    if (current === 0) return;
+    for (const query of thread.batches.flat()) {
+      const { ticket } = query;
+      const isItsOwn = this.#byTicket.has(ticket) && this.#owners.get(ticket) === thread;
+      const hasBegun = ticket === current || query.isStreaming;
+      if (!isItsOwn || hasBegun || query.isAlone) continue;
+      const reason = this.#stops.get(ticket);
+      if (reason === undefined) {
+        this.#owners.delete(ticket);
+        this.#waiting.push(query);
+      } else {
+        // Nobody may come to it for long.
+        this.#take(ticket)?.fail(stopError(reason));
+      }
+    }
+  }
+
+  /** Clients who read large answers slowly may have all threads: those send ahead, and are free the sooner. */
+  #sendAhead(): void {
+    for (const thread of this.#threads) {
+      if (this.#queuedBytes >= STREAM_AHEAD_BYTES_MAX) return;
+      const pieceBytes = this.#byTicket.get(thread.currentTicket)?.pieceBytes ?? 0;
+      if (pieceBytes === 0 || !thread.isOutOfCredit) continue;
+      const pieces = Math.ceil(STREAM_AHEAD_AT_ONCE_BYTES / pieceBytes);
+      thread.addCredits(pieces * creditsOf(pieceBytes));
+    }
+  }
+
+  /** Who leaves the most untaken gives way to those who wait: a few clients that read nothing kept all others from reading. */
+  #endLargest(nowMs: number): void {
+    const first = this.#waiting[0] ?? this.#long[0];
+    if (first === undefined || nowMs - first.addedMs < STREAM_YIELD_MS) return;
+    if (this.#queuedBytes < STREAM_QUEUED_BYTES_MAX) return;
+    let largest: PendingQuery | undefined;
+    for (const query of this.#untaken.items()) {
+      if (query.untakenBytes > (largest?.untakenBytes ?? 0)) largest = query;
+    }
+    if (largest === undefined) return;
+    const message =
+      "Cannot go on with the answer: others wait, and its client has left too much of it";
+    largest.fail(new OperatingError("overloaded", message));
+    if (this.#byTicket.has(largest.ticket)) this.#stop(largest, STOP.canceled);
+  }
+
+  /** Long queries may have all threads for as long as they like. Who has said how long he waits is told so then. */
+  #refuseLate(nowMs: number): void {
+    const late = [...this.#waiting, ...this.#long].filter(({ ticket, addedMs }) =>
+      nowMs - addedMs >= QUERY_WAIT_MS_MAX && !this.#deadlines.has(ticket)
+    );
+    for (const { ticket } of late) {
+      const message = "Cannot take query: it has waited too long for a reader thread";
+      this.#take(ticket)?.fail(new OperatingError("overloaded", message));
+    }
+  }
+
+  #retire(nowMs: number): void {
+    if (this.#threads.length <= this.#options.readers || this.#isWaitedFor) return;
+    const index = this.#threads.findIndex(({ idleSinceMs }) =>
+      idleSinceMs !== undefined && nowMs - idleSinceMs > READER_IDLE_MS_MAX
+    );
+    const [thread] = index < 0 ? [] : this.#threads.splice(index, 1);
+    thread?.close().then(undefined, this.#options.onFatal);
+  }
+}
+
+function flagsOf(body: RequestBody): number {
+  if (body.kind === "hrana") return QUERY_FLAG.isHrana;
+  return body.kind === "sql" ? QUERY_FLAG.isSql : 0;
+}
+
+function stopError(reason: number): OperatingError {
+  return reason === STOP.timeout
+    ? deadlineExceeded()
+    : new OperatingError("canceled", "context canceled");
+}

@@ -1,0 +1,273 @@
+/**
+ * What reads do while the writer empties the `-wal` behind the closed gate, and while long ones have all threads; the
+ * rest of the pool is tested behind the node's port (state_machine_test.ts).
+ */
+import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import type { QueryOutcome } from "../../node/ports.ts";
+import type { Clock } from "../../os/clock.ts";
+import { DenoClock } from "../../os/deno_clock.ts";
+import { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import {
+  TemporaryFolder,
+  testLibrary,
+  testLibraryLocation,
+} from "../../sqlite/testing/fixtures.ts";
+import {
+  QUERY_WAIT_MS_MAX,
+  READ_GATE_MS_MAX,
+  READER_HELD_UP_MS,
+  READERS_EXTRA_MAX,
+  STREAM_QUEUED_BYTES_MAX,
+  STREAM_YIELD_MS,
+} from "../limits.ts";
+import { ReadGate } from "./read_gate.ts";
+import { ReaderPool } from "./reader_pool.ts";
+import { createTestState, TestWriter, wantedChanges } from "../testing/fixtures.ts";
+
+const THREADS = 1 + READERS_EXTRA_MAX;
+const LARGE_ROWS = 40;
+const LARGE = rowsOf(LARGE_ROWS);
+/** Holds its thread while nobody takes the answer, and needs no processor for that. */
+const ENDLESS = rowsOf(Infinity);
+
+/** Takes some seconds. */
+const SLOW_ROWS = 5_000_000;
+const SLOW =
+  `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT ${SLOW_ROWS}) SELECT count(*) FROM c`;
+
+/** One step of a third of a second or so, which nothing can interrupt. */
+const LONG_STEP = "SELECT length(printf('%090000000d', 1))";
+
+function rowsOf(count: number): string {
+  const end = count === Infinity ? "" : ` WHERE x<${count}`;
+  return `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c${end}) SELECT printf('%0100000d', x) FROM c`;
+}
+
+function streamOf(outcome: QueryOutcome): ReadableStream<Uint8Array<ArrayBuffer>> {
+  ok(outcome.kind === "answer" && typeof outcome.results !== "string");
+  return outcome.results as ReadableStream<Uint8Array<ArrayBuffer>>;
+}
+
+/** A pool of one reader on a fresh state. */
+class TestPool implements AsyncDisposable {
+  readonly clock = new DenoClock();
+  readonly gate = ReadGate.allocate();
+  readonly pool: ReaderPool;
+  readonly failures: Error[] = [];
+  readonly #folder = new TemporaryFolder();
+  readonly path = this.#folder.file("db.sqlite");
+  readonly #files = new FileReserve(this.clock);
+  #ticker: ReturnType<typeof setInterval> | undefined;
+
+  /** `clock`: by which it looks after its threads. */
+  constructor(clock: Clock = new DenoClock()) {
+    const { gate, path } = this;
+    createTestState(path);
+    const location = testLibraryLocation();
+    this.pool = new ReaderPool({
+      setup: { library: testLibrary(), location, path, foreignKeys: false, gate },
+      readers: 1,
+      clock,
+      files: this.#files,
+      onFatal: (error) => this.failures.push(error),
+    });
+  }
+
+  query(id: number, sql: string): ReturnType<ReaderPool["query"]> {
+    return this.pool.query({
+      id,
+      body: { kind: "sql", text: sql },
+      transaction: false,
+      format: 0,
+      timeoutMs: 0,
+      level: "none",
+      freshnessMs: 0,
+      freshnessStrict: false,
+      linearizableTimeoutMs: 0,
+    }, { unified: false });
+  }
+
+  /** Has so many threads at a query each that does not end. @returns for each what settles once it was ended. */
+  async holdThreads(looks: FakeClock, count: number): Promise<Promise<unknown>[]> {
+    const ends: Promise<unknown>[] = [];
+    for (let id = 1; id <= count; id++) {
+      ends.push(streamOf(await this.query(id, ENDLESS)).getReader().closed.catch(() => undefined));
+      await this.untilHeldUp(looks, id);
+    }
+    return ends;
+  }
+
+  /** Until so many threads are seen to be at a long query each: what stands behind those waits for any other. */
+  async untilHeldUp(looks: FakeClock, count: number): Promise<void> {
+    while (this.pool.readers < count || this.#files.size === 0) await this.clock.sleep(5);
+    for (let look = 0; look < 20; look++) {
+      looks.advance(READER_HELD_UP_MS);
+      await this.clock.sleep(5);
+    }
+  }
+
+  /** From now on it looks after them by itself. */
+  keepLooking(looks: FakeClock): void {
+    this.#ticker = setInterval(() => looks.advance(READER_HELD_UP_MS), 5);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.pool.close();
+    clearInterval(this.#ticker);
+    this.#files[Symbol.dispose]();
+    this.#folder[Symbol.dispose]();
+    deepStrictEqual(this.failures, []);
+  }
+}
+
+Deno.test("ReaderPool.query() waits at a closed gate together with those behind it, not one after another", async () => {
+  await using test = new TestPool();
+  const { clock, gate } = test;
+  new ReadGate(gate).close();
+  const count = 20;
+  const startedMs = clock.monotonicMs();
+  await Promise.all(Array.from({ length: count }, (_, at) => test.query(at + 1, "SELECT 1")));
+  ok(clock.monotonicMs() - startedMs < count / 2 * READ_GATE_MS_MAX);
+});
+
+Deno.test("ReaderPool.query() streams one answer, though it waited for another thread when its own came to it", async () => {
+  const looks = new FakeClock();
+  await using test = new TestPool(looks);
+  const { pool } = test;
+  const ends = await test.holdThreads(looks, THREADS - 2);
+  const last = test.query(THREADS - 1, ENDLESS);
+  const large = test.query(THREADS, LARGE);
+  await test.untilHeldUp(looks, THREADS - 1);
+  await test.untilHeldUp(looks, THREADS);
+  pool.cancel(THREADS - 1);
+  await last;
+  const results = streamOf(await large);
+  for (let id = 1; id < THREADS - 1; id++) pool.cancel(id);
+  await Promise.all(ends);
+  test.keepLooking(looks);
+  // Stood behind it.
+  await test.query(THREADS + 1, "SELECT 1");
+  const [result] = await new Response(results).json();
+  strictEqual(result.values.length, LARGE_ROWS);
+});
+
+Deno.test("ReaderPool.query() need not wait for the clients who read large answers slowly, or not at all", async () => {
+  const looks = new FakeClock();
+  await using test = new TestPool(looks);
+  const slow: ReadableStream<Uint8Array<ArrayBuffer>>[] = [];
+  for (let id = 1; id < THREADS; id++) {
+    slow.push(streamOf(await test.query(id, LARGE)));
+    await test.untilHeldUp(looks, id);
+  }
+  test.keepLooking(looks);
+  slow.push(streamOf(await test.query(THREADS, LARGE)));
+  for (const results of slow) {
+    const [result] = await new Response(results).json();
+    strictEqual(result.values.length, LARGE_ROWS);
+  }
+});
+
+Deno.test("ReaderPool.query() waits while clients leave too many bytes of others untaken, until the one with the most gives way", async () => {
+  const looks = new FakeClock();
+  await using test = new TestPool(looks);
+  // As much as is sent ahead of one client, so that none of them keeps a thread.
+  const rowBytes = Math.ceil(STREAM_QUEUED_BYTES_MAX / 640);
+  const untaken: ReadableStream<Uint8Array>[] = [];
+  for (let bytes = 0; bytes < STREAM_QUEUED_BYTES_MAX; bytes += rowBytes) {
+    const sizeBytes = rowBytes + (bytes === 0 ? 100_000 : 0);
+    const sql = `SELECT printf('%0${sizeBytes}d', 1)`;
+    untaken.push(streamOf(await test.query(untaken.length + 1, sql)));
+  }
+  let isAnswered = false;
+  const last = test.query(2000, "SELECT 1").then(() => isAnswered = true);
+  await test.clock.sleep(50);
+  ok(!isAnswered);
+  looks.advance(STREAM_YIELD_MS);
+  looks.advance(READER_HELD_UP_MS);
+  await last;
+  await rejects(new Response(untaken[0]).bytes(), /others wait/);
+  ok((await new Response(untaken[1]).bytes()).length > rowBytes);
+});
+
+Deno.test("ReaderPool.query() answers short ones though long ones have all other threads, and the long ones in turn", async () => {
+  const looks = new FakeClock();
+  await using test = new TestPool(looks);
+  await test.holdThreads(looks, THREADS - 1);
+  // One that would send a large answer, and one that computes.
+  const large = test.query(THREADS, LARGE);
+  const slow = test.query(THREADS + 1, SLOW);
+  test.keepLooking(looks);
+  for (let id = 1; id < 10; id++) await test.query(THREADS + 1 + id, "SELECT 1");
+  ok(test.pool.inFlight === THREADS + 1, `${test.pool.inFlight}`);
+  test.pool.cancel(1);
+  const [result] = await new Response(streamOf(await large)).json();
+  strictEqual(result.values.length, LARGE_ROWS);
+  const answer = await slow;
+  ok(answer.kind === "answer" && String(answer.results).includes(`[[${SLOW_ROWS}]]`));
+});
+
+Deno.test("ReaderPool.query() that gave way is answered by its next thread, though the first ends it later", async () => {
+  const looks = new FakeClock();
+  await using test = new TestPool(looks);
+  await test.holdThreads(looks, THREADS - 1);
+  const long = test.query(THREADS, LONG_STEP);
+  const short = test.query(THREADS + 1, "SELECT 1");
+  await test.untilHeldUp(looks, THREADS);
+  for (let look = 0; look < 4; look++) looks.advance(READER_HELD_UP_MS);
+  // It has given way, and is still at its step.
+  test.pool.cancel(1);
+  test.keepLooking(looks);
+  const answer = await long;
+  ok(
+    answer.kind === "answer" && String(answer.results).includes("[[90000000]]"),
+    JSON.stringify(answer),
+  );
+  await short;
+});
+
+Deno.test("ReaderPool.query() answers a short one in time though a hundred reports came before it", async () => {
+  const looks = new FakeClock();
+  await using test = new TestPool(looks);
+  await test.holdThreads(looks, THREADS - 1);
+  const reports = Array.from({ length: 100 }, (_, at) => test.query(THREADS + at, SLOW));
+  const refused = Promise.allSettled(reports);
+  test.keepLooking(looks);
+  await test.query(THREADS + reports.length, "SELECT 1");
+  for (let id = 1; id < THREADS + reports.length; id++) test.pool.cancel(id);
+  await refused;
+});
+
+Deno.test("ReaderPool.query() is refused when it is long and others have all threads for too long", async () => {
+  const looks = new FakeClock();
+  await using test = new TestPool(looks);
+  await test.holdThreads(looks, THREADS - 1);
+  const refused = rejects(test.query(THREADS, LARGE), { code: "overloaded" });
+  await test.untilHeldUp(looks, THREADS);
+  looks.advance(QUERY_WAIT_MS_MAX);
+  looks.advance(READER_HELD_UP_MS);
+  await refused;
+  test.keepLooking(looks);
+});
+
+Deno.test("ReaderPool.changes() holds up no query behind it, though the changes of an entry are many", async () => {
+  await using test = new TestPool();
+  {
+    using writer = TestWriter.reopen(test.path);
+    writer.apply([wantedChanges(writer.nextIndex)]);
+    writer.run(["CREATE TABLE t(a, b, c)"]);
+    writer.run([`WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c WHERE x<190000)
+      INSERT INTO t SELECT x, 'abc', x*0.5 FROM c`]);
+  }
+  await test.query(1, "SELECT 1");
+  const ended: string[] = [];
+  const request = { afterIndex: 0, countMax: 1, tableFilter: "", rowIdsOnly: false };
+  const changes = test.pool.changes(request).then(async (outcome) => {
+    ended.push("changes");
+    await streamOf(outcome).cancel();
+  });
+  await test.query(2, "SELECT 1");
+  ended.push("query");
+  await changes;
+  deepStrictEqual(ended, ["query", "changes"]);
+});

@@ -1,0 +1,212 @@
+/**
+ * The main thread's own connection for short reads, and how long they may take there: all else that the node does waits
+ * meanwhile. Not here: which reads come here, and when (short_reads.ts).
+ */
+import { OperatingError } from "../../base/errors.ts";
+import { logIndex } from "../../base/ids.ts";
+import type { Statement } from "../../command/command.ts";
+import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
+import type { QueryRequest } from "../../command/request.ts";
+import { parseStatements } from "../../command/parsing/statement_parser.ts";
+import type { QueryOutcome } from "../../node/ports.ts";
+import type { Clock } from "../../os/clock.ts";
+import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
+import { SqliteError } from "../../sqlite/errors.ts";
+import { sqliteFailed } from "../fatal_reply.ts";
+import { JsonWriter } from "../results/json_writer.ts";
+import {
+  LONG_READS_KNOWN_MAX,
+  LONG_READS_KNOWN_MS,
+  SHORT_READ_LOOKS,
+  SHORT_READ_MEMORY_BYTES,
+  SHORT_READ_MS_MAX,
+  SHORT_READ_SCHEMA_LOOKS,
+  SHORT_READ_SCHEMA_MS_MAX,
+  SHORT_READS_MS_EACH,
+  SHORT_READS_MS_MAX,
+} from "../limits.ts";
+import type { LiveState } from "../live_state.ts";
+import { QueryRunner, QueryStopped } from "./query_runner.ts";
+import { openReader } from "./reader.ts";
+import type { SqlSession } from "../sql/sql_session.ts";
+
+/** A read that may be a short one. */
+export interface ShortRead {
+  readonly request: QueryRequest;
+  /** Whether it may turn out to be a write: `/db/request`. */
+  readonly isUnified: boolean;
+}
+
+/** What came of it: its outcome, why it is refused, or undefined when it was not short. */
+export type ShortReadOutcome = QueryOutcome | OperatingError | undefined;
+
+interface ShortReaderOptions {
+  readonly live: LiveState;
+  readonly clock: Clock;
+  /** What the connection needs while it is opened. */
+  readonly files: FileReserve;
+}
+
+interface Opened {
+  readonly session: SqlSession;
+  readonly runner: QueryRunner;
+}
+
+/** See the file's header. */
+export class ShortReader {
+  readonly #options: ShortReaderOptions;
+  readonly #clock: Clock;
+  readonly #json = new JsonWriter();
+  #opened: Opened | undefined;
+  /** Until then nothing is read here: the schema is too large. */
+  #restsUntilMs = -Infinity;
+  /** SQL that was not short, and until when that is believed: something else may have held it up. */
+  readonly #long = new Map<string, number>();
+  /** When the work at hand has had its time. */
+  #untilMs = 0;
+  /** Looks at the time that do not count. */
+  #freeLooks = 0;
+  /** Whether SQLite was told to end. What it has made of that need not be an error: PRAGMA table_list counts no columns. */
+  #isEnded = false;
+
+  constructor(options: ShortReaderOptions) {
+    this.#options = options;
+    this.#clock = options.clock;
+  }
+
+  close(): void {
+    this.#opened?.session.connection.close();
+    this.#opened = undefined;
+  }
+
+  /**
+   * Runs reads in one snapshot. All have come before it, so it misses nothing that was acknowledged when they did.
+   * @throws {FatalError}
+   */
+  runAll(reads: readonly ShortRead[]): readonly ShortReadOutcome[] {
+    const startMs = this.#clock.monotonicMs();
+    if (startMs < this.#restsUntilMs) return [];
+    this.#untilMs = startMs + SHORT_READ_SCHEMA_MS_MAX;
+    this.#freeLooks = SHORT_READ_SCHEMA_LOOKS;
+    try {
+      const { runner } = this.#opened ??= this.#open();
+      return runner.shareSnapshot(() => {
+        const endMs = this.#clock.monotonicMs() + turnMsOf(reads.length);
+        const outcomes = reads.map((read) => this.#tryToRun(runner, read, endMs));
+        this.#untilMs = Infinity;
+        return outcomes;
+      });
+    } catch (error) {
+      // Whatever else SQLite has against it, reader threads know what to do.
+      if (!(error instanceof QueryStopped || error instanceof SqliteError)) throw error;
+      throwDamage(error);
+      this.#restsUntilMs = startMs + LONG_READS_KNOWN_MS;
+      return [];
+    }
+  }
+
+  /** Opens the live file. @throws {SqliteError} also when the time is over. */
+  #open(): Opened {
+    const { live, clock, files } = this.#options;
+    const { library, path, foreignKeys } = live;
+    const mayGoOn = (): boolean => {
+      const isInTime = this.#freeLooks-- > 0 || clock.monotonicMs() < this.#untilMs;
+      if (!isInTime) this.#isEnded = true;
+      return isInTime;
+    };
+    const open = (): SqlSession => openReader(library, { path, foreignKeys, mayGoOn });
+    const session = files.lend(open, () => Promise.resolve());
+    const leaveIt = (): never => {
+      // What ends the snapshot may take its time.
+      this.#untilMs = Infinity;
+      throw new QueryStopped("left to a thread of its own");
+    };
+    try {
+      const runner = new QueryRunner(session, this.#json, {
+        onChunk: leaveIt,
+        sentCount: 0,
+        stopMessage: leaveIt,
+        onOwnInterrupted: leaveIt,
+        onNext: () => {
+          if (!mayGoOn()) leaveIt();
+        },
+        onMemoryRefused: leaveIt,
+        memoryBytes: SHORT_READ_MEMORY_BYTES,
+        nowMs: () => clock.monotonicMs(),
+      });
+      return { session, runner };
+    } catch (error) {
+      session.connection.close();
+      throw error;
+    }
+  }
+
+  #tryToRun(runner: QueryRunner, read: ShortRead, endMs: number): ShortReadOutcome {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs >= endMs) return undefined;
+    try {
+      return this.#run(runner, read, nowMs);
+    } catch (error) {
+      throwDamage(error);
+      if (error instanceof OperatingError) return error;
+      throw error;
+    }
+  }
+
+  #run(
+    runner: QueryRunner,
+    { request, isUnified }: ShortRead,
+    nowMs: number,
+  ): QueryOutcome | undefined {
+    const { body, transaction, format, timeoutMs } = request;
+    const statements = parseStatements(body);
+    if (this.#isLong(statements, nowMs)) return undefined;
+    this.#untilMs = nowMs + SHORT_READ_MS_MAX;
+    this.#freeLooks = SHORT_READ_LOOKS;
+    this.#isEnded = false;
+    let isWrite = false;
+    try {
+      isWrite = isUnified && !runner.isRead(statements);
+      this.#json.clear();
+      if (!isWrite) runner.run(statements, { format });
+    } catch (error) {
+      if (!(error instanceof QueryStopped)) throw error;
+      this.#isEnded = true;
+    }
+    if (this.#isEnded) {
+      this.#remember(statements, nowMs + LONG_READS_KNOWN_MS);
+      return undefined;
+    }
+    if (isWrite) {
+      const payload = encodeExecuteBody({ body, transaction, rows: true, timeoutMs });
+      return { kind: "write", payload: payload ?? new Uint8Array(0) };
+    }
+    // 0: the file was locked, and others may wait for it.
+    if (runner.stateIndex === 0) return undefined;
+    return { kind: "answer", results: this.#json.text(), index: logIndex(runner.stateIndex) };
+  }
+
+  #isLong(statements: readonly Statement[], nowMs: number): boolean {
+    return this.#long.size > 0 &&
+      statements.some(({ sql }) => (this.#long.get(sql) ?? -Infinity) > nowMs);
+  }
+
+  #remember(statements: readonly Statement[], untilMs: number): void {
+    if (this.#long.size >= LONG_READS_KNOWN_MAX) this.#long.clear();
+    for (const { sql } of statements) {
+      this.#long.set(sql, untilMs);
+      // It may have been compiled when the time was over, and say so the next time.
+      this.#opened?.session.cache.forget(sql);
+    }
+  }
+}
+
+/** For how long reads are begun in a turn that has so many. */
+function turnMsOf(count: number): number {
+  return Math.min(Math.max(SHORT_READ_MS_MAX, count * SHORT_READS_MS_EACH), SHORT_READS_MS_MAX);
+}
+
+/** The next start has to know that the file is no good. @throws {FatalError} if that is what the error says. */
+function throwDamage(error: unknown): void {
+  if (error instanceof SqliteError && error.isDamage) throw sqliteFailed("read", error);
+}

@@ -1,0 +1,294 @@
+/**
+ * Which reads the main thread answers, and which it leaves to the reader threads, here one that only says so. What they
+ * answer is tested behind the node's port (state_machine_test.ts).
+ */
+import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import { FatalError, OperatingError } from "../../base/errors.ts";
+import { logIndex } from "../../base/ids.ts";
+import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
+import { NO_EXTENSIONS } from "../../command/extension_list.ts";
+import type { RequestBody } from "../../command/request.ts";
+import type { QueryOutcome } from "../../node/ports.ts";
+import { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import {
+  TemporaryFolder,
+  testLibrary,
+  testLibraryLocation,
+} from "../../sqlite/testing/fixtures.ts";
+import {
+  LONG_READS_KNOWN_MS,
+  SHORT_READ_CHARACTERS_MAX,
+  SHORT_READ_MEMORY_BYTES,
+} from "../limits.ts";
+import type { LiveState } from "../live_state.ts";
+import { ReadGate } from "./read_gate.ts";
+import { ShortReads, type ShortReadsOptions } from "./short_reads.ts";
+import { TestWriter } from "../testing/fixtures.ts";
+
+const ENDLESS =
+  "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c) SELECT count(*) FROM c";
+/** Each part stands for the one before it twice. */
+const SLOW_TO_COMPILE = `WITH c0(a) AS (SELECT 1)${
+  Array.from({ length: 14 }, (_, at) => `, c${at + 1}(a) AS (SELECT 1 FROM c${at}, c${at} AS d)`)
+    .join("")
+} SELECT a FROM c14`;
+const ELSEWHERE: QueryOutcome = { kind: "answer", results: "elsewhere", index: logIndex(1) };
+
+/** Each look at it takes a hundredth of a millisecond, unless told, whatever else the machine does. */
+class SteadyClock extends FakeClock {
+  lookMs = 0.01;
+
+  override monotonicMs(): number {
+    this.advance(this.lookMs);
+    return super.monotonicMs();
+  }
+}
+
+/** Reads of a state with one row in `t`. */
+class Bench implements Disposable {
+  readonly clock = new SteadyClock();
+  readonly gate = new ReadGate(ReadGate.allocate());
+  readonly reads: ShortReads;
+  /** SQL that was left to others. */
+  readonly left: string[] = [];
+  readonly #folder = new TemporaryFolder();
+  readonly #files = new FileReserve(this.clock);
+  readonly writer: TestWriter;
+
+  constructor(
+    options: Partial<LiveState & Pick<ShortReadsOptions, "extensions" | "onFatal">> = {},
+  ) {
+    const path = this.#folder.file("db.sqlite");
+    this.writer = new TestWriter(path);
+    this.writer.run(["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+    this.reads = new ShortReads({
+      live: {
+        library: testLibrary(),
+        location: testLibraryLocation(),
+        path,
+        mode: "ram",
+        isRam: true,
+        dataDirectory: this.#folder.path,
+        generation: 1,
+        durableIndex: 1,
+        foreignKeys: false,
+        ...options,
+      },
+      extensions: options.extensions ?? NO_EXTENSIONS,
+      gate: this.gate,
+      clock: this.clock,
+      files: this.#files,
+      pool: {
+        query: ({ body }) => {
+          this.left.push(String(body.text));
+          return Promise.resolve(ELSEWHERE);
+        },
+      },
+      onFatal: options.onFatal ?? ((error) => {
+        throw error;
+      }),
+    });
+  }
+
+  query(
+    text: string,
+    options: { readonly unified: boolean; readonly id?: number } = { unified: false },
+  ): Promise<QueryOutcome> {
+    return this.ask({ kind: "sql", text }, options);
+  }
+
+  ask(
+    body: RequestBody,
+    options: { readonly unified: boolean; readonly id?: number } = { unified: false },
+  ): Promise<QueryOutcome> {
+    return this.reads.query({
+      ...{ id: options.id ?? 1, body, transaction: false, format: 0, timeoutMs: 0, level: "none" },
+      ...{ freshnessMs: 0, freshnessStrict: false, linearizableTimeoutMs: 0 },
+    }, options);
+  }
+
+  /** The only value that a query answers. */
+  async value(sql: string): Promise<unknown> {
+    const outcome = await this.query(sql);
+    ok(outcome.kind === "answer" && typeof outcome.results === "string");
+    return JSON.parse(outcome.results)[0].values[0][0];
+  }
+
+  [Symbol.dispose](): void {
+    this.reads.close();
+    this.#files[Symbol.dispose]();
+    this.writer[Symbol.dispose]();
+    this.#folder[Symbol.dispose]();
+  }
+}
+
+Deno.test("ShortReads.query() answers what comes in one turn from one snapshot, and says of which entry it is", async () => {
+  using bench = new Bench();
+  const outcomes = Promise.all([bench.query("SELECT a FROM t"), bench.query("SELECT nope FROM t")]);
+  strictEqual(bench.reads.waiting, 2);
+  // Written before they are run: their clients know nothing of it yet, and may see it.
+  bench.writer.run(["UPDATE t SET a=2"]);
+  deepStrictEqual(await outcomes, [
+    { kind: "answer", results: '[{"columns":["a"],"types":["integer"],"values":[[2]]}]', index: 3 },
+    { kind: "answer", results: '[{"error":"no such column: nope"}]', index: 3 },
+  ]);
+  bench.writer.run(["UPDATE t SET a=3"]);
+  strictEqual(await bench.value("SELECT a FROM t"), 3);
+  deepStrictEqual([bench.left, bench.reads.waiting], [[], 0]);
+});
+
+Deno.test("ShortReads.query() leaves to others what takes long, and for a while what took long before", async () => {
+  using bench = new Bench();
+  const looksOf = async (sql: string): Promise<number> => {
+    const beforeMs = bench.clock.wallMs();
+    strictEqual(await bench.query(sql), ELSEWHERE);
+    return Math.round((bench.clock.wallMs() - beforeMs) * 100);
+  };
+  ok(await looksOf(ENDLESS) > 50);
+  ok(await looksOf(ENDLESS) < 5);
+  strictEqual(await bench.value("SELECT a FROM t"), 1);
+  bench.clock.advance(LONG_READS_KNOWN_MS);
+  ok(await looksOf(ENDLESS) > 50);
+});
+
+Deno.test("ShortReads.query() has time for each of many quick reads in a turn, but not for any number", async () => {
+  using bench = new Bench();
+  const leftOf = async (count: number): Promise<number> => {
+    await Promise.all(Array.from({ length: count }, () => bench.query("SELECT a FROM t")));
+    return bench.left.splice(0).length;
+  };
+  strictEqual(await leftOf(200), 0);
+  ok(await leftOf(2000) >= 1000);
+  bench.clock.lookMs = 0.2;
+  ok(await leftOf(200) >= 150);
+});
+
+Deno.test("ShortReads.query() leaves to others what answers much, takes much memory, or is long itself", async () => {
+  using bench = new Bench();
+  const texts = [
+    "SELECT hex(zeroblob(100000))",
+    "SELECT length(printf('%090000000d', 1))",
+    `SELECT 1 -- ${"x".repeat(SHORT_READ_CHARACTERS_MAX)}`,
+  ];
+  for (const text of texts) strictEqual(await bench.query(text), ELSEWHERE);
+  deepStrictEqual(bench.left, texts);
+  strictEqual(await bench.value("SELECT a FROM t"), 1);
+});
+
+Deno.test("ShortReads.query() leaves to others what says little a thousand times", async () => {
+  using bench = new Bench();
+  const many = (sql: string): RequestBody => ({
+    kind: "json",
+    text: JSON.stringify(Array(300).fill(sql)),
+  });
+  strictEqual(await bench.ask(many("SELECT 1")), ELSEWHERE);
+  strictEqual(await bench.ask(many("nonsense")), ELSEWHERE);
+  strictEqual(await bench.query("SELECT 2;".repeat(300)), ELSEWHERE);
+  strictEqual(await bench.ask(many("SELECT 3"), { unified: true }), ELSEWHERE);
+  strictEqual(await bench.query("SELECT 4;".repeat(300), { unified: true }), ELSEWHERE);
+});
+
+Deno.test("ShortReads.query() answers nothing that SQLite has made of a time that was over", async () => {
+  using bench = new Bench();
+  // It counts the columns of a view that it cannot compile as none.
+  bench.writer.run([`CREATE VIEW v AS ${SLOW_TO_COMPILE}`]);
+  strictEqual(await bench.query("PRAGMA table_list"), ELSEWHERE);
+  bench.writer.run(["DROP VIEW v"]);
+  bench.clock.advance(LONG_READS_KNOWN_MS);
+  strictEqual((await bench.query("PRAGMA table_list")).kind, "answer");
+});
+
+Deno.test("ShortReads.query() answers nothing that SQLite has made of a lack of memory", async () => {
+  using bench = new Bench();
+  bench.clock.lookMs = 0;
+  bench.writer.run([
+    "CREATE VIRTUAL TABLE f USING fts4(a)",
+    "WITH c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 3000) INSERT INTO f SELECT 'aa bb cc aa w'||i FROM c",
+  ]);
+  const seen = new Set<unknown>();
+  for (let leftBytes = 0; leftBytes < 200_000; leftBytes += 1_000) {
+    const ballast = `length(randomblob(${SHORT_READ_MEMORY_BYTES - leftBytes}))`;
+    const outcome = await bench.query(`SELECT ${ballast}, (SELECT * FROM pragma_quick_check('f'))`);
+    ok(outcome.kind === "answer" && typeof outcome.results === "string");
+    seen.add(outcome === ELSEWHERE ? "elsewhere" : JSON.parse(outcome.results)[0].values[0][1]);
+  }
+  deepStrictEqual(seen, new Set(["elsewhere", "ok"]));
+});
+
+Deno.test("ShortReads.query() comes back where the time is over when a statement of ours is compiled", async () => {
+  using bench = new Bench();
+  strictEqual(await bench.value("PRAGMA foreign_keys"), 0);
+  bench.writer.run(["CREATE TABLE other(a)"]);
+  bench.clock.lookMs = 0.9;
+  const text = JSON.stringify([...Array(5).fill("nonsense"), "PRAGMA foreign_keys"]);
+  strictEqual(await bench.ask({ kind: "json", text }), ELSEWHERE);
+});
+
+Deno.test("ShortReads.query() leaves all to others for a while where the schema takes long to read, at first and when it changes", async () => {
+  using bench = new Bench();
+  bench.writer.run(Array.from({ length: 500 }, (_, at) => `CREATE TABLE t${at}(a, b, c)`));
+  for (const name of ["first", "second"]) {
+    bench.clock.lookMs = 1;
+    strictEqual(await bench.query("SELECT a FROM t"), ELSEWHERE);
+    bench.clock.lookMs = 0.01;
+    strictEqual(await bench.query("SELECT a FROM t"), ELSEWHERE);
+    bench.clock.advance(LONG_READS_KNOWN_MS);
+    strictEqual(await bench.value("SELECT a FROM t"), 1);
+    bench.writer.run([`CREATE TABLE ${name}(a)`]);
+  }
+});
+
+Deno.test("ShortReads.cancel() ends a read before its turn, and no other: it went on elsewhere for nobody", async () => {
+  using bench = new Bench();
+  const canceled = rejects(bench.query(ENDLESS, { unified: false, id: 7 }), /context canceled/);
+  const value = bench.value("SELECT a FROM t");
+  bench.reads.cancel(8);
+  bench.reads.cancel(7);
+  await canceled;
+  strictEqual(await value, 1);
+  deepStrictEqual(bench.left, []);
+});
+
+Deno.test("ShortReads.query() turns a request that writes into its command, and refuses what is no request", async () => {
+  using bench = new Bench();
+  const text = "INSERT INTO t VALUES(5)";
+  const command = { transaction: false, rows: true, timeoutMs: 0 };
+  deepStrictEqual(await bench.query(text, { unified: true }), {
+    kind: "write",
+    payload: encodeExecuteBody({ body: { kind: "sql", text }, ...command }),
+  });
+  strictEqual((await bench.query("SELECT a FROM t", { unified: true })).kind, "answer");
+  // It is not known yet which of both this is.
+  strictEqual(await bench.query(SLOW_TO_COMPILE, { unified: true }), ELSEWHERE);
+  await rejects(bench.ask({ kind: "json", text: "[1" }), OperatingError);
+  deepStrictEqual(bench.left, [SLOW_TO_COMPILE]);
+});
+
+Deno.test("ShortReads.query() reads nothing while the gate is closed (rule D3), or the file", async () => {
+  using bench = new Bench();
+  bench.gate.close();
+  strictEqual(await bench.query("SELECT 1"), ELSEWHERE);
+  bench.gate.open();
+  strictEqual(await bench.value("SELECT 1"), 1);
+  const last = bench.query("SELECT 2");
+  bench.reads.close();
+  strictEqual(await last, ELSEWHERE);
+});
+
+Deno.test("ShortReads.query() runs nothing where SQLite might not come back: from a disk, with extensions", async () => {
+  for (const options of [{ isRam: false }, { extensions: "vec0.so" }]) {
+    using bench = new Bench(options);
+    strictEqual(await bench.query("SELECT 1"), ELSEWHERE);
+  }
+});
+
+Deno.test("ShortReads.query() says of a damaged file that it is damaged: the next start took it again", async () => {
+  using folder = new TemporaryFolder();
+  const path = folder.file("db.sqlite");
+  Deno.writeTextFileSync(path, "no database ".repeat(1000));
+  const { promise, resolve } = Promise.withResolvers<unknown>();
+  using bench = new Bench({ path, onFatal: resolve });
+  const error = await Promise.race([bench.query("SELECT 1"), promise]);
+  ok(error instanceof FatalError && error.isStateDamaged);
+});

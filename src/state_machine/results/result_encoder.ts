@@ -1,0 +1,266 @@
+/**
+ * Results of statements as JSON, byte for byte as the wire contract has them (sections 5.2 to 5.7).
+ *
+ * One result is one object; the caller writes the array around them. A result that fails half-way is
+ * taken back with `JsonWriter.truncate` and replaced by its error, unless parts of it have left already:
+ * then `endWithError` closes it.
+ * Not here: names and types (column_plan.ts), bytes and numbers (json_writer.ts).
+ */
+import { FORMAT, type ResultFormat } from "../../command/request.ts";
+import type { Statement } from "../../sqlite/statement.ts";
+import { ValueType } from "../../sqlite/values.ts";
+import {
+  ColumnKind,
+  type ColumnPlan,
+  columnPlan,
+  headBytes,
+  isOwnSchemaRow,
+  type PlannedColumn,
+} from "./column_plan.ts";
+import {
+  type Changes,
+  hranaChanges,
+  hranaHead,
+  hranaTail,
+  NO_CHANGES,
+  writeHranaValue,
+} from "./hrana_result.ts";
+import { jsonString, type JsonWriter } from "./json_writer.ts";
+import { STREAM_CHUNK_BYTES } from "../limits.ts";
+import { ERROR_LENGTH_MAX } from "../determinism/replicated_limits.ts";
+import { UnshowableValueError } from "../sql/statement_error.ts";
+import { integerAsTime, textAsTime } from "./wire_time.ts";
+
+const COMMA = 0x2c;
+const OPEN_BRACKET = 0x5b;
+const CLOSE_BRACKET = 0x5d;
+const OPEN_BRACE = 0x7b;
+const CLOSE_BRACE = 0x7d;
+
+const UTF8 = new TextEncoder();
+const VALUES = UTF8.encode(',"values":[');
+const ROWS = UTF8.encode('"rows":[');
+
+/** The counters that an execute-type result shows; 0 is left out. */
+export interface Counters {
+  readonly lastInsertId: number | bigint;
+  readonly rowsAffected: number;
+}
+
+/** An execute-type result. `seconds` is undefined without `FORMAT.timings`. */
+export function executeResult(
+  counters: Counters,
+  format: ResultFormat,
+  seconds?: number,
+): string {
+  const { lastInsertId, rowsAffected } = counters;
+  if (format === 0 && lastInsertId !== 0 && rowsAffected !== 0) {
+    return `{"last_insert_id":${lastInsertId},"rows_affected":${rowsAffected}}`;
+  }
+  const members: string[] = [];
+  if (lastInsertId !== 0) members.push(`"last_insert_id":${lastInsertId}`);
+  if (rowsAffected !== 0) members.push(`"rows_affected":${rowsAffected}`);
+  if (seconds !== undefined) members.push(timeMember(seconds));
+  if ((format & FORMAT.associative) !== 0) members.push('"rows":null');
+  return `{${members.join(",")}}`;
+}
+
+/** The result of a statement that failed; `code` is SQLite's extended one, if it was SQLite (`codeOf`). */
+export function errorResult(
+  message: string,
+  format: ResultFormat,
+  options: { readonly isQuery: boolean; readonly code?: number | undefined },
+): string {
+  const error = errorMember(message, format, options.code);
+  return options.isQuery && (format & FORMAT.associative) !== 0
+    ? `{"rows":[],${error}}`
+    : `{${error}}`;
+}
+
+/** In JSON a message can be six times as long, and the runtime has no text for a whole one then. */
+function errorMember(message: string, format: ResultFormat, code: number | undefined): string {
+  const text = jsonString(message.substring(0, ERROR_LENGTH_MAX));
+  if ((format & FORMAT.errorCodes) === 0) return `"error":${text}`;
+  const codes = code === undefined
+    ? ""
+    : `,"sqlite":{"code":${code & 0xff},"extended_code":${code}}`;
+  return `"error_v2":{"message":${text}${codes}}`;
+}
+
+/** A query-type result without columns. */
+export function emptyResult(format: ResultFormat): string {
+  if ((format & FORMAT.hrana) !== 0) return hranaChanges(NO_CHANGES);
+  return (format & FORMAT.associative) !== 0 ? '{"rows":[]}' : "{}";
+}
+
+function timeMember(seconds: number): string {
+  return `"time":${Number(seconds.toFixed(9))}`;
+}
+
+/** What happens while rows are written. */
+export interface RowSink {
+  /** The document has grown past `STREAM_CHUNK_BYTES`, perhaps within a row; may send it off and clear the writer. */
+  readonly onChunk?: () => void;
+  /** A row is at hand, shown or not; may read it. */
+  readonly onRow?: () => void;
+  /** Present with `FORMAT.timings`: seconds since the statement began. */
+  readonly elapsedSeconds?: () => number;
+  /** For `FORMAT.hrana`, at its end: what it has changed; absent for one that only reads. */
+  readonly changes?: () => Changes;
+}
+
+/**
+ * Runs a statement from its first step to its end and writes its rows as one result.
+ * @throws {SqliteError} as `Statement.step`. @throws {UnshowableValueError} for a value that has no form.
+ */
+export function writeRows(
+  writer: JsonWriter,
+  statement: Statement,
+  options: { readonly format: ResultFormat; readonly sink: RowSink },
+): void {
+  const { format, sink } = options;
+  const isStepped = statement.step();
+  const plan = columnPlan(statement, format);
+  const hasRow = isStepped && settleOnRow(statement, plan, sink);
+  if ((format & FORMAT.hrana) !== 0) {
+    writer.raw(hranaHead(statement, plan.names));
+    if (hasRow) allRows(writer, statement, { plan, sink });
+    return writer.raw(hranaTail(sink.changes?.() ?? NO_CHANGES));
+  }
+  const isAssociative = (format & FORMAT.associative) !== 0;
+  writer.rawBytes(headBytes(plan, statement, { hasRow }));
+  if (isAssociative) writer.rawBytes(ROWS);
+  else if (hasRow) writer.rawBytes(VALUES);
+  if (hasRow) allRows(writer, statement, { plan, sink });
+  if (isAssociative || hasRow) writer.byte(CLOSE_BRACKET);
+  const seconds = sink.elapsedSeconds?.();
+  if (seconds !== undefined) {
+    const isFirst = !isAssociative && plan.names.length === 0;
+    writer.raw((isFirst ? "" : ",") + timeMember(seconds));
+  }
+  writer.byte(CLOSE_BRACE);
+}
+
+/** Ends a result of which some rows have been sent off already. `code` as for `errorResult`. */
+export function endWithError(
+  writer: JsonWriter,
+  message: string,
+  { format, code }: { readonly format: ResultFormat; readonly code: number | undefined },
+): void {
+  writer.raw(`],${errorMember(message, format, code)}}`);
+}
+
+/** From the row at hand on, the first one that is shown. @returns false when there is none. */
+function settleOnRow(statement: Statement, plan: ColumnPlan, sink: RowSink): boolean {
+  for (;;) {
+    sink.onRow?.();
+    if (!isOwnSchemaRow(plan, statement)) return true;
+    if (!statement.step()) return false;
+  }
+}
+
+function allRows(
+  writer: JsonWriter,
+  statement: Statement,
+  options: { readonly plan: ColumnPlan; readonly sink: RowSink },
+): void {
+  const { plan, sink } = options;
+  const { onChunk } = sink;
+  let isSound = false;
+  const onPiece = (): void => {
+    if (onChunk === undefined || writer.size < STREAM_CHUNK_BYTES) return;
+    // Of a large row a part may leave once the rest cannot fail.
+    if (!isSound) assertShowable(statement, plan);
+    isSound = true;
+    onChunk();
+  };
+  for (let isFirst = true;; isFirst = false) {
+    const from = writer.size;
+    isSound = false;
+    try {
+      if (!isFirst) writer.byte(COMMA);
+      oneRow(writer, statement, { plan, onPiece });
+    } catch (error) {
+      // What came before may have been sent off: an error must not stand within a row.
+      writer.truncate(from);
+      throw error;
+    }
+    if (!statement.step() || !settleOnRow(statement, plan, sink)) return;
+    if (writer.size >= STREAM_CHUNK_BYTES) onChunk?.();
+  }
+}
+
+/** Whether all of the row at hand has a form, and SQLite the memory to show it. @throws as `writeRows`. */
+function assertShowable(statement: Statement, { columns }: ColumnPlan): void {
+  for (const { index, kind } of columns) {
+    const type = statement.columnType(index);
+    if (type === ValueType.INTEGER && kind === ColumnKind.time) timeOf(statement, index);
+    else if (type === ValueType.TEXT || type === ValueType.BLOB) {
+      statement.columnBytes(index, { from: 0, sizeBytesMax: 1 });
+    }
+  }
+}
+
+function oneRow(
+  writer: JsonWriter,
+  statement: Statement,
+  options: { readonly plan: ColumnPlan; readonly onPiece: () => void },
+): void {
+  const { plan, onPiece } = options;
+  const { columns } = plan;
+  const isAssociative = (plan.format & FORMAT.associative) !== 0;
+  const isBlobArray = (plan.format & FORMAT.blobArray) !== 0;
+  const isHrana = (plan.format & FORMAT.hrana) !== 0;
+  writer.byte(isAssociative ? OPEN_BRACE : OPEN_BRACKET);
+  for (let at = 0; at < columns.length; at++) {
+    const column = columns[at] as PlannedColumn;
+    if (isAssociative) writer.rawBytes(column.key);
+    else if (at > 0) writer.byte(COMMA);
+    if (isHrana) writeHranaValue(writer, statement, { column: column.index, onPiece });
+    else writeValue(writer, statement, { column, isBlobArray, onPiece });
+  }
+  writer.byte(isAssociative ? CLOSE_BRACE : CLOSE_BRACKET);
+}
+
+function writeValue(
+  writer: JsonWriter,
+  statement: Statement,
+  options: {
+    readonly column: PlannedColumn;
+    readonly isBlobArray: boolean;
+    /** A piece of a long value is written, and may leave. */
+    readonly onPiece: () => void;
+  },
+): void {
+  const { column: { index, kind, isTextLike }, isBlobArray, onPiece } = options;
+  switch (statement.columnType(index)) {
+    case ValueType.INTEGER:
+      return writeInteger(writer, statement, options.column);
+    case ValueType.REAL:
+      return writer.real(statement.columnReal(index));
+    case ValueType.TEXT:
+      if (kind === ColumnKind.time) return writer.string(textAsTime(statement.columnText(index)));
+      return writer.columnText(statement, index, onPiece);
+    case ValueType.BLOB:
+      if (isTextLike) return writer.columnAsText(statement, index, onPiece);
+      if (isBlobArray) return writer.columnByteList(statement, index, onPiece);
+      return writer.columnBase64(statement, index, onPiece);
+    default:
+      return writer.raw("null");
+  }
+}
+
+function writeInteger(writer: JsonWriter, statement: Statement, column: PlannedColumn): void {
+  const { index, kind } = column;
+  const value = statement.columnReal(index);
+  if (kind === ColumnKind.boolean) return writer.raw(value > 0 ? "true" : "false");
+  if (kind === ColumnKind.time) return writer.string(timeOf(statement, index));
+  if (Number.isSafeInteger(value)) writer.integer(value);
+  else writer.raw(String(statement.columnInteger(index)));
+}
+
+function timeOf(statement: Statement, column: number): string {
+  const time = integerAsTime(statement.columnReal(column));
+  if (time !== undefined) return time;
+  throw new UnshowableValueError("Time.MarshalText: year outside of range [0,9999]");
+}

@@ -1,0 +1,59 @@
+/**
+ * `DATA_DIR/state/poison`: the entries that this node does not run, because they crashed or hung it (crash-loop breaker, A4b).
+ * One line for each: its index, a space, and `unapplied` or `uncertain`. The file is replaced atomically and synced, since other
+ * nodes abort an entry on the strength of this node's promise not to run it.
+ */
+import type { PoisonState } from "../../node/ports.ts";
+import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
+import { readText, removeFile } from "../../os/files/deno_plain_file.ts";
+import { joinPath } from "../../os/files/file_system.ts";
+import { replaceSmallFile } from "../../os/files/small_file.ts";
+import { isDiskFull } from "../disk_full.ts";
+
+export const POISON_FILE_NAME = "poison";
+
+/** How many processes an entry may crash, running alone, before it counts as poison. */
+export const CRASHES_MAX = 2;
+
+export type PoisonEntries = Map<number, PoisonState>;
+
+/**
+ * Includes what release 25382b2 recorded: `stuck` holds an index, `heavy` lines of an index and a count of crashes. Neither
+ * says whether the entry was ever applied.
+ */
+export function readPoisonEntries(dataDirectory: string): PoisonEntries {
+  const read = (name: string, pattern: RegExp): RegExpExecArray[] => [
+    ...readText(pathOf(dataDirectory, name)).matchAll(pattern),
+  ];
+  const entries: PoisonEntries = new Map();
+  for (const [index] of read("stuck", /^[1-9]\d*$/gm)) entries.set(Number(index), "uncertain");
+  for (const [, index, count] of read("heavy", /^(\d+) (\d+)$/gm)) {
+    if (Number(count) >= CRASHES_MAX) entries.set(Number(index), "uncertain");
+  }
+  for (const [, index, state] of read(POISON_FILE_NAME, /^(\d+) (\w+)$/gm)) {
+    entries.set(Number(index), state === "unapplied" ? "unapplied" : "uncertain");
+  }
+  return entries;
+}
+
+/** Durable when it resolves. A full disk stops no node (A3): the file then stays as it was. */
+export async function writePoisonEntries(
+  dataDirectory: string,
+  entries: PoisonEntries,
+): Promise<void> {
+  const path = pathOf(dataDirectory, POISON_FILE_NAME);
+  const text = [...entries].map(([index, state]) => `${index} ${state}\n`).join("");
+  try {
+    // A file that comes back after a power cut names entries that are no longer in the log.
+    if (entries.size === 0) removeFile(path);
+    else await replaceSmallFile(new DenoFileSystem(), { path, text });
+  } catch (error) {
+    if (isDiskFull(error)) return;
+    throw error;
+  }
+  for (const name of ["stuck", "heavy"]) removeFile(pathOf(dataDirectory, name));
+}
+
+function pathOf(dataDirectory: string, name: string): string {
+  return joinPath(dataDirectory, `state/${name}`);
+}

@@ -1,0 +1,125 @@
+/**
+ * The watch over the writer (rule A4b): what is stuck is told from what is long, from what waits outside
+ * of entries, and from a process that was stopped itself; and whom a start finds on record is not run.
+ */
+import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
+import { logIndex } from "../../base/ids.ts";
+import { CRASH_REASON } from "../../command/command.ts";
+import { DenoClock } from "../../os/deno_clock.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
+import { EntryWatch, Watchdog } from "./watchdog.ts";
+import { STUCK_LOOK_MS, STUCK_LOOKS_MAX } from "../limits.ts";
+import { StateMachine } from "../state_machine.ts";
+import { createTestState, entry, testState } from "../testing/fixtures.ts";
+
+/** A tenth of a second or more, in one step of SQLite's that cannot be ended. */
+const ONE_LONG_STEP = "INSERT INTO t SELECT length(hex(zeroblob(40000000)))";
+const IMPATIENT = { lookMs: 5, looksMax: 10 };
+
+Deno.test("Watchdog tells a writer that does not get on within an entry, once", () => {
+  const memory = EntryWatch.allocate();
+  const watch = new EntryWatch(memory);
+  const clock = new FakeClock();
+  const stuck: number[] = [];
+  const watchdog = new Watchdog({ memory, clock, onStuck: (index) => stuck.push(index) });
+  const pass = (looks: number, work: () => void = () => {}): void => {
+    for (let look = 0; look < looks; look++) {
+      clock.advance(STUCK_LOOK_MS);
+      work();
+    }
+  };
+  pass(2 * STUCK_LOOKS_MAX);
+  watch.enter(2 ** 40);
+  pass(2 * STUCK_LOOKS_MAX, () => watch.beat());
+  pass(STUCK_LOOKS_MAX - 1);
+  watch.enter(0);
+  pass(2 * STUCK_LOOKS_MAX);
+  watch.enter(7);
+  pass(STUCK_LOOKS_MAX);
+  deepStrictEqual(stuck, []);
+  pass(2 * STUCK_LOOKS_MAX);
+  deepStrictEqual(stuck, [7]);
+  watchdog.stop();
+});
+
+interface Place {
+  readonly path: string;
+  readonly dataDirectory: string;
+  readonly failures: unknown[];
+}
+
+async function start(
+  { path, dataDirectory, failures }: Place,
+  watchdog?: { readonly lookMs: number; readonly looksMax: number },
+): Promise<StateMachine> {
+  return await StateMachine.start({
+    ...await testState({ path, dataDirectory }),
+    readers: 1,
+    clock: new DenoClock(),
+    watchdog,
+    onFatal: (error) => failures.push(error),
+  });
+}
+
+Deno.test("An entry that nothing interrupts is recorded and ends the process; the next start has it voided unrun (A4b)", async () => {
+  using folder = new TemporaryFolder();
+  const dataDirectory = folder.path;
+  Deno.mkdirSync(`${dataDirectory}/state`);
+  const place = { path: folder.file("db.sqlite"), dataDirectory, failures: [] as unknown[] };
+  createTestState(place.path);
+  const stuck = await start(place, IMPATIENT);
+  strictEqual((await stuck.apply([entry(2, ["CREATE TABLE t(a)"])])).appliedIndex, 2);
+  const entries = [entry(3, ["INSERT INTO t VALUES(1)"]), entry(4, [ONE_LONG_STEP])];
+  // Here it comes back after all, since a test cannot end its process.
+  await stuck.apply(entries);
+  await stuck.close();
+  strictEqual(place.failures.length, 1);
+  match(String(place.failures[0]), /Entry 4 hangs/);
+  const next = await start(place);
+  deepStrictEqual(next.crashes.poisonIndexes, [4]);
+  await next.close();
+});
+
+Deno.test("An interactive transaction that nothing interrupts leaves no record: the next start would refuse all others", async () => {
+  using folder = new TemporaryFolder();
+  const dataDirectory = folder.path;
+  Deno.mkdirSync(`${dataDirectory}/state`);
+  const place = { path: folder.file("db.sqlite"), dataDirectory, failures: [] as unknown[] };
+  createTestState(place.path);
+  const stuck = await start(place, IMPATIENT);
+  await stuck.apply([entry(2, ["CREATE TABLE t(a)"])]);
+  const { payload = new Uint8Array() } = entry(3, ["BEGIN", ONE_LONG_STEP]);
+  await stuck.speculate({ payload, format: 0, answeredCount: 0, digest: "0".repeat(16) });
+  await stuck.close();
+  match(String(place.failures), /Cannot end a statement of an interactive transaction/);
+  const next = await start(place);
+  deepStrictEqual(next.crashes.poisonIndexes, []);
+  await next.close();
+});
+
+Deno.test("A poison entry waits for its verdict without running, and is answered with the reason (A4b)", async () => {
+  using folder = new TemporaryFolder();
+  const dataDirectory = folder.path;
+  Deno.mkdirSync(`${dataDirectory}/state`);
+  const place = { path: folder.file("db.sqlite"), dataDirectory, failures: [] as unknown[] };
+  createTestState(place.path);
+  Deno.writeTextFileSync(`${dataDirectory}/state/poison`, "4 unapplied\n6 uncertain\n");
+  const machine = await start(place);
+  const inserts = [3, 4, 5, 6].map((index) => entry(index, [`INSERT INTO t VALUES(${index})`]));
+  const entries = [entry(2, ["CREATE TABLE t(a)"]), ...inserts];
+  const parked = await machine.apply(entries);
+  deepStrictEqual([parked.appliedIndex, parked.parked?.index], [3, 4]);
+  deepStrictEqual(await machine.tryParked(logIndex(4)), { ended: false, reason: CRASH_REASON });
+  machine.verdict({ index: logIndex(4), verdict: "void", reason: CRASH_REASON });
+  const after = await machine.apply(entries.slice(2));
+  deepStrictEqual(after.results, [
+    `[{"error":"${CRASH_REASON}"}]`,
+    '[{"last_insert_id":2,"rows_affected":1}]',
+  ]);
+  // One that may have been acknowledged gets a dry run instead.
+  strictEqual(after.parked?.index, 6);
+  deepStrictEqual(await machine.tryParked(logIndex(6)), { ended: true, reason: "" });
+  await machine.close();
+  deepStrictEqual(place.failures, []);
+});

@@ -1,0 +1,32 @@
+/**
+ * The first word of a statement, wherever it stands, and that finding it costs what the text in front of it does, once.
+ */
+import { ok, strictEqual } from "node:assert/strict";
+import { firstKeyword, firstKeywordOf } from "./sql_keyword.ts";
+import { TestWriter } from "../testing/fixtures.ts";
+import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
+
+Deno.test("firstKeywordOf() finds the word that firstKeyword() does, behind blanks and comments of any length", () => {
+  for (const length of [0, 1, 1000, 1008, 1015, 1022, 1024, 5000]) {
+    for (
+      const front of [" ".repeat(length), `/*${"é".repeat(length)}*/`, `--${"/".repeat(length)}\n;`]
+    ) {
+      for (const rest of ["select 1", "WITH", "", "'x'", "replace into t values (1); SELECT 2"]) {
+        const sql = front + rest;
+        strictEqual(firstKeywordOf(new TextEncoder().encode(sql)), firstKeyword(sql), sql);
+      }
+    }
+  }
+});
+
+Deno.test("Names of columns behind a long comment do not have it read again for each: a request of 10 MB took days", () => {
+  using folder = new TemporaryFolder();
+  using writer = new TestWriter(folder.file("state"));
+  const names = Array(1000).fill("rootpage").join(",");
+  const startedMs = performance.now();
+  writer.run([
+    `/*${"*".repeat(3_000_000)}*/ SELECT ${names} FROM sqlite_schema`,
+    "SELECT rootpage FROM sqlite_schema;".repeat(20_000),
+  ]);
+  ok(performance.now() - startedMs < 10_000);
+});

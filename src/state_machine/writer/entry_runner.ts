@@ -1,0 +1,435 @@
+/**
+ * Runs one log entry inside the batch's open transaction and words its answer (rules A1 to A4c, Q6).
+ *
+ * Whatever ends the transaction, or must not be decided here, is an `Interruption`: the batch starts
+ * over from its last commit, and knows more then. Everything else is a result, the same everywhere.
+ * Not here: transactions and their recovery (batch_runner.ts), one statement (statement_runner.ts).
+ */
+import { type EntryChain, isSameEntryChain } from "../../base/entry_chain.ts";
+import type { Replay } from "../../command/command.ts";
+import { FLAG } from "../../command/command_format.ts";
+import { CommandReader } from "../../command/command_reader.ts";
+import { CHANGED_MESSAGE, FORMAT, type ResultFormat } from "../../command/request.ts";
+import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
+import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
+import { SqlText } from "../../sqlite/sql_text.ts";
+import type { Statement } from "../../sqlite/statement.ts";
+import { emptyDatabase, EMPTYING_PRAGMA } from "../backup/empty_database.ts";
+import { hranaChanges, NO_CHANGES } from "../results/hrana_result.ts";
+import { Interruption, type KnownFailure } from "./interruption.ts";
+import { bindFromCommand, bindValues, readValues } from "../sql/parameters.ts";
+import { emptyResult, errorResult, executeResult } from "../results/result_encoder.ts";
+import {
+  FAILURE_STEPS,
+  JSON_BYTES_MAX,
+  PARAMETER_STEPS,
+  SCHEMA_STEPS,
+} from "../determinism/replicated_limits.ts";
+import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
+import { isVacuumInto } from "../sql/sql_keyword.ts";
+import type { StatementFacts } from "../sql/sql_session.ts";
+import type { EntryResult } from "../../node/ports.ts";
+import { resultMessage, type StatementRunner } from "./statement_runner.ts";
+import { codeOf, StatementError } from "../sql/statement_error.ts";
+import type { WriterContext } from "./writer_context.ts";
+
+/** How to run an entry. */
+export interface EntryOptions {
+  /** Undefined when nobody here waits for the answer. */
+  readonly format: ResultFormat | undefined;
+  readonly failures: readonly KnownFailure[];
+}
+
+const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
+
+/** What a part of an interactive transaction answers. */
+export interface Speculated {
+  /** Of the statements that were not answered before, as the text of a JSON array. */
+  readonly results: string;
+  /** Of what all statements have answered. */
+  readonly digest: EntryChain;
+  /** False when a statement has ended the transaction. */
+  readonly isOpen: boolean;
+  /** Whether there is anything to commit. */
+  readonly hasWritten: boolean;
+}
+
+/** See the file's header. One per writer. */
+export class EntryRunner {
+  readonly #context: WriterContext;
+  readonly #runner: StatementRunner;
+  #results: string[] = [];
+  /** Length of all results so far. */
+  #length = 0;
+  /** Where the result of the open BEGIN or outermost SAVEPOINT stands, and the error that it is, if it is one. */
+  #begun: { readonly at: number; readonly error: string | undefined } = { at: 0, error: undefined };
+  #statementCount = 0;
+  readonly #user: UserTransaction;
+  #options: EntryOptions = { format: 0, failures: [] };
+  /** At the string of SQL that runs. */
+  #command = new CommandReader();
+  #isTransaction = false;
+  #isRows = false;
+
+  constructor(context: WriterContext, runner: StatementRunner) {
+    this.#context = context;
+    this.#runner = runner;
+    const { session, savepoints } = context;
+    this.#user = new UserTransaction(session.connection, savepoints, () => context.undeferKeys());
+  }
+
+  /**
+   * Runs the execute command at which `command` was opened.
+   * @throws {Interruption} when the transaction is gone or must be given up.
+   */
+  run(command: CommandReader, options: EntryOptions): EntryResult {
+    this.#begin(command, options);
+    const refusal = this.#checkPrecondition();
+    if (refusal !== undefined) return refusal;
+    if (command.replay !== undefined) return this.#replay(command.replay);
+    return this.#isTransaction ? this.#transaction() : this.#statements();
+  }
+
+  /**
+   * Runs the statements of an interactive transaction, of which some were answered before. It stays open.
+   * @returns undefined when those answer something else by now. @throws {Interruption}
+   */
+  speculate(
+    command: CommandReader,
+    options: EntryOptions,
+    before: { readonly answeredCount: number; readonly digest: EntryChain },
+  ): Speculated | undefined {
+    const { answeredCount } = before;
+    this.#begin(command, options);
+    this.#context.isNamed = true;
+    const { digest } = this.#context;
+    digest.open({ high: 0, low: 0 }, 0);
+    digest.beginOwn();
+    for (let count = 0; command.nextStatement(); count++) {
+      const isChanged = count === answeredCount && count > 0 &&
+        !isSameEntryChain(digest.own, before.digest);
+      if (isChanged) return undefined;
+      // What was shown before is run again, and not worded.
+      this.#options = count < answeredCount ? { ...options, format: undefined } : options;
+      this.#string();
+    }
+    const results = `[${this.#results.slice(answeredCount).join()}]`;
+    return { results, digest: digest.own, isOpen: this.#user.isOpen, hasWritten: this.#hasWritten };
+  }
+
+  get #hasWritten(): boolean {
+    const { hasWritten, session, totalChangesBefore } = this.#context;
+    return hasWritten || session.schemaTouched ||
+      session.connection.totalChanges !== totalChangesBefore;
+  }
+
+  #begin(command: CommandReader, options: EntryOptions): void {
+    this.#options = options;
+    this.#command = command;
+    this.#results = [];
+    this.#length = 0;
+    this.#statementCount = 0;
+    this.#isTransaction = (command.flags & FLAG.transaction) !== 0;
+    this.#isRows = (command.flags & FLAG.rows) !== 0;
+    this.#user.reset({ isEnclosed: this.#isTransaction });
+  }
+
+  /** For wording; when nobody waits it does not matter. */
+  get #format(): ResultFormat {
+    return this.#options.format ?? 0;
+  }
+
+  /** The answer of a VACUUM that was run outside; `failure` is its error's text. */
+  answerVacuum(failure: string | undefined, format: ResultFormat | undefined): EntryResult {
+    this.#options = { format, failures: [] };
+    if (failure === undefined) return `[${this.#counters({ isDml: false }, undefined)}]`;
+    this.#context.digest.error(failure);
+    return `[${errorResult(failure, this.#format, { isQuery: false })}]`;
+  }
+
+  #checkPrecondition(): EntryResult | undefined {
+    const limit = this.#command.lastWriteIndexMax;
+    if (limit === undefined || this.#context.record.lastWriteIndex <= limit) return undefined;
+    return { error: "precondition failed: the database has changed since" };
+  }
+
+  #statements(): EntryResult {
+    while (this.#command.nextStatement()) this.#string();
+    if (this.#user.isOpen) this.#rollbackOpen();
+    return this.#text();
+  }
+
+  /** All of it as its client has seen it, and then the commit; or nothing. */
+  #replay({ digest: expected }: Replay): EntryResult {
+    const { digest, savepoints, session } = this.#context;
+    savepoints.open("entry");
+    digest.beginOwn();
+    while (this.#command.nextStatement()) this.#string();
+    const isSame = isSameEntryChain(digest.endOwn(), expected);
+    const isViolated = isSame && hasDeferredForeignKeys(session.connection);
+    if (isSame && !isViolated) {
+      if (this.#user.isOpen) this.#user.run({ verb: "commit", name: "" });
+      savepoints.release("entry");
+      return "[]";
+    }
+    savepoints.rollback("entry");
+    return isViolated
+      ? { error: FOREIGN_KEY_MESSAGE }
+      : { error: CHANGED_MESSAGE, code: "conflict" };
+  }
+
+  /** The first error rolls back and stops; what was listed before it stays listed (section 6.4). */
+  #transaction(): EntryResult {
+    const { savepoints, session } = this.#context;
+    savepoints.open("entry");
+    let isFailed = false;
+    while (!isFailed && this.#command.nextStatement()) isFailed = !this.#string();
+    const isViolated = !isFailed && hasDeferredForeignKeys(session.connection);
+    if (!isFailed && !isViolated) {
+      savepoints.release("entry");
+      return this.#text();
+    }
+    savepoints.rollback("entry");
+    return isViolated ? { error: FOREIGN_KEY_MESSAGE } : this.#text();
+  }
+
+  #text(): string {
+    return this.#results.length === 1 ? `[${this.#results[0]}]` : `[${this.#results.join(",")}]`;
+  }
+
+  /** One string of SQL, one result. @returns false when it failed. */
+  #string(): boolean {
+    const { bytes, sqlFrom, sqlTo } = this.#command;
+    if (sqlTo === sqlFrom) return true;
+    const at = this.#results.length;
+    const wasOpen = this.#user.isOpen;
+    const result = this.#stringResult(UTF8.decode(bytes.subarray(sqlFrom, sqlTo)));
+    if (!wasOpen && this.#user.isOpen) this.#begun = { at, error: result.error };
+    this.#results.push(this.#bounded(result.text));
+    return result.error === undefined;
+  }
+
+  /** A result, or an error in its place where one text could not hold them all: names of columns can be long. */
+  #bounded(result: string): string {
+    this.#length += result.length;
+    if (this.#length <= JSON_BYTES_MAX) return result;
+    this.#length -= result.length;
+    const message = `result is too large: a write may have ${JSON_BYTES_MAX} bytes of JSON`;
+    return errorResult(message, this.#format, { isQuery: true });
+  }
+
+  #stringResult(sql: string): { readonly text: string; readonly error: string | undefined } {
+    const { session } = this.#context;
+    // Counted before it is compiled: whether an error comes then or when it runs is the cache's affair.
+    const number = this.#statementCount++;
+    let isQuery = false;
+    try {
+      const { statement, tail, isKept } = session.compile(sql);
+      if (statement === undefined) return { text: this.#empty(), error: undefined };
+      try {
+        const facts = session.facts(statement);
+        isQuery = this.#isQuery(statement, facts);
+        const kept = isKept ? sql : undefined;
+        const bind = (): void => bindFromCommand(statement, facts, this.#command);
+        const text = facts.isWhole
+          ? this.#one(statement, facts, { number, kept, bind })
+          : this.#keepingForeignKeys(() => this.#several(sql, { statement, tail, number, kept }));
+        return { text, error: undefined };
+      } finally {
+        if (!isKept) statement.finalize();
+      }
+    } catch (error) {
+      const message = resultMessage(error);
+      if (endsTransaction(error)) this.#user.rollback();
+      const { budget, digest, isNamed } = this.#context;
+      // RAISE, and the names of columns, make messages of megabytes.
+      budget.spend(FAILURE_STEPS + Math.floor(message.length / 8));
+      digest.error(message);
+      // Whether what cannot be compiled was a query is known only of statements that the cache holds.
+      const options = { isQuery: isQuery && !isNamed, code: codeOf(error) };
+      const text = errorResult(message, this.#format, options);
+      return { text, error: message };
+    }
+  }
+
+  /** Dumps begin by switching foreign keys off, and none switches them on again: off they are until its end. */
+  #keepingForeignKeys(run: () => string): string {
+    const context = this.#context;
+    const isOn = context.record.foreignKeys;
+    try {
+      return run();
+    } finally {
+      if (isOn && !context.record.foreignKeys) context.setForeignKeys({ isOn });
+    }
+  }
+
+  /** A string of several statements: all run, the last one's result counts (section 6.2). */
+  #several(
+    sql: string,
+    first: {
+      readonly statement: Statement;
+      readonly tail: number;
+      readonly number: number;
+      readonly kept: string | undefined;
+    },
+  ): string {
+    const { session } = this.#context;
+    const values = readValues(this.#command);
+    const run = (
+      statement: Statement,
+      options: { readonly number: number; readonly kept: string | undefined },
+    ): string => {
+      const facts = session.facts(statement);
+      const bind = (): void => bindValues(statement, facts, values);
+      return this.#one(statement, facts, { ...options, bind });
+    };
+    let text = run(first.statement, first);
+    const script = new SqlText(sql);
+    for (let from = first.tail; from < script.sizeBytes;) {
+      const number = this.#statementCount++;
+      const { statement, tail } = session.compileNext(script, from);
+      from = tail;
+      if (statement === undefined) break;
+      using running = statement;
+      this.#context.budget.spend(running.parameterCount * PARAMETER_STEPS);
+      text = run(running, { number, kept: undefined });
+    }
+    return text;
+  }
+
+  /**
+   * Whether a statement answers with rows: what changes rows and returns some, always; what only
+   * reads, when the request asked for rows (the wire contract, sections 5.2, 6.6, 6.7).
+   */
+  #isQuery(statement: Statement, facts: StatementFacts): boolean {
+    if (facts.isDml && statement.explain === 0) return statement.columnCount > 0;
+    if (!this.#isRows) return false;
+    return statement.columnCount > 0 || statement.isReadonly;
+  }
+
+  /** Binds and runs one statement, and words its result. @throws what makes it fail. */
+  #one(
+    statement: Statement,
+    facts: StatementFacts,
+    options: {
+      readonly number: number;
+      /** The SQL under which it was kept, if it was. */
+      readonly kept: string | undefined;
+      readonly bind: () => void;
+    },
+  ): string {
+    const { number, kept, bind } = options;
+    const isQuery = this.#isQuery(statement, facts);
+    try {
+      bind();
+      if (this.#context.isNamed && isQuery && statement.explain !== 0) {
+        throw new StatementError("cannot EXPLAIN in a write that is answered once and for all");
+      }
+    } catch (error) {
+      // What was kept may no longer compile. A fresh one would have failed by that, so that error comes first here, too.
+      if (kept !== undefined) this.#context.session.checkCompiles(kept);
+      throw error;
+    }
+    const known = this.#options.failures.find((failure) => failure.statement === number);
+    if (known !== undefined) {
+      // What such a failure undoes is the client's own transaction, if there is one.
+      this.#user.rollback();
+      throw this.#runner.repeatFailure(known, facts);
+    }
+    const isReplay = this.#command.replay !== undefined;
+    const isLoose = !this.#isTransaction && !isReplay && !this.#user.isOpen;
+    // What came before could not be undone without it, nor committed.
+    const isSecond = isReplay && number > 0 && !this.#user.isOpen &&
+      ["begin", "savepoint"].includes(facts.control?.verb ?? "");
+    if (isSecond) {
+      throw new StatementError("cannot begin a transaction in the string that ends another one");
+    }
+    const { budget, session } = this.#context;
+    const isUndoing = facts.keyword === "ROLLBACK" && session.schemaTouched;
+    if (facts.touchesSchema || isUndoing) budget.spend(SCHEMA_STEPS);
+    if (this.#maybeStandIn(facts, { isLoose })) {
+      return this.#isRows ? this.#empty() : this.#counters(facts, undefined);
+    }
+    if (facts.keyword === "VACUUM") {
+      // The name of its file can be a query, which would run without limits outside: one without end stopped every node.
+      if (isVacuumInto(statement.sql)) throw new StatementError("cannot VACUUM INTO a file");
+      // Nothing behind it, and nothing before it: not in its string, nor in another one.
+      this.#refuseVacuum({ isLoose, isOnly: facts.isWhole && number === 0 });
+    }
+    const { format } = this.#options;
+    const outcome = this.#runner.run(statement, facts, { format, number, isLoose, isQuery });
+    return outcome.rows ?? this.#counters(facts, outcome.seconds);
+  }
+
+  /** Does in SQLite's place what would reach beyond the entry. @returns false for all else. */
+  #maybeStandIn(
+    { control, pragma }: StatementFacts,
+    { isLoose }: { readonly isLoose: boolean },
+  ): boolean {
+    if (control !== undefined) {
+      this.#user.run(control);
+      return true;
+    }
+    if (pragma?.name === "foreign_keys" && pragma.value !== undefined) {
+      // As in SQLite it does nothing within a transaction.
+      if (isLoose) this.#context.setForeignKeys({ isOn: isTrue(pragma.value) });
+      return true;
+    }
+    if (pragma?.name === "analysis_limit" && /^\d{1,9}$/.test(pragma.value ?? "")) {
+      // SQLite would do it while it compiles, which a statement that is kept is not.
+      this.#context.setAnalysisLimit(Number(pragma.value));
+      return true;
+    }
+    if (pragma?.name !== EMPTYING_PRAGMA) return false;
+    if (isLoose) throw new StatementError("cannot empty the database outside of a transaction");
+    emptyDatabase(this.#context.session);
+    return true;
+  }
+
+  #counters({ isDml }: Pick<StatementFacts, "isDml">, seconds: number | undefined): string {
+    const { record, digest, session } = this.#context;
+    const { changes: rowsAffected, lastInsertRowid: lastInsertId } = session.connection;
+    const changes = isDml ? { rowsAffected, lastInsertId } : NO_CHANGES;
+    // What an earlier entry has left behind is nothing that a transaction has seen.
+    const shown = this.#command.replay === undefined ? record : changes;
+    digest.counters(shown.lastInsertId, shown.rowsAffected);
+    if ((this.#format & FORMAT.hrana) !== 0) return hranaChanges(changes);
+    return executeResult(record, this.#format, seconds);
+  }
+
+  #empty(): string {
+    this.#context.digest.end();
+    return this.#isRows ? emptyResult(this.#format) : "{}";
+  }
+
+  /** @throws {Interruption} when it is alone in its entry, as it must be. */
+  #refuseVacuum(options: { readonly isLoose: boolean; readonly isOnly: boolean }): never {
+    const isAlone = options.isLoose && options.isOnly && this.#command.statementCount === 1;
+    if (isAlone) throw new Interruption({ kind: "outside" });
+    throw new StatementError(
+      options.isLoose
+        ? "cannot VACUUM beside other statements: it must be alone in its request"
+        : "cannot VACUUM from within a transaction",
+    );
+  }
+
+  #rollbackOpen(): void {
+    this.#user.rollback();
+    const { at, error } = this.#begun;
+    const reason = "transaction was rolled back: it was still open at the end of the request";
+    // A script that failed midway has not come to its COMMIT: what it failed by is the news.
+    const message = error === undefined ? reason : `${error}; ${reason}`;
+    this.#context.digest.error(message);
+    this.#results[at] = errorResult(message, this.#format, { isQuery: false });
+  }
+}
+
+/** Whether a client's transaction is over with the statement that failed (rule A4c). */
+function endsTransaction(error: unknown): boolean {
+  return error instanceof SqliteError && error.extendedCode === ResultCode.CONSTRAINT_ROLLBACK;
+}
+
+/** SQLite's reading of a pragma's boolean. */
+function isTrue(value: string): boolean {
+  return /^(?:on|yes|true|extra|full|[1-9]\d*)$/i.test(value);
+}

@@ -1,0 +1,93 @@
+import { deepStrictEqual } from "node:assert/strict";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import { EntryWatch, Watchdog } from "../runaway/watchdog.ts";
+import { WriterMailbox } from "./writer_mailbox.ts";
+import { readPlainReply, type WriterRequest } from "./writer_messages.ts";
+import { WriterThread } from "./writer_thread.ts";
+
+const PLAIN = '[7,1,"",0,[]]\n';
+
+/** Messages to and from the writer; what it is given in memory a thread answers, and says so in `answered`. */
+class TestWriterThread implements Disposable {
+  readonly thread: WriterThread;
+  /** Of the requests that came as messages. */
+  readonly ids: number[] = [];
+  readonly #answered = new Int32Array(new SharedArrayBuffer(4));
+  readonly #watchdog: Watchdog;
+  readonly #url: string;
+  readonly #taker: Worker;
+  readonly #port: Pick<Worker, "onmessage" | "postMessage">;
+
+  constructor() {
+    const memory = WriterMailbox.allocate();
+    const receiver = new WriterMailbox(memory);
+    this.#port = {
+      onmessage: null,
+      postMessage: (request: WriterRequest) => {
+        receiver.onReceived();
+        if ("id" in request) this.ids.push(request.id);
+      },
+    };
+    const onFatal = (error: unknown): void => {
+      throw error;
+    };
+    const clock = new FakeClock();
+    this.#watchdog = new Watchdog({ memory: EntryWatch.allocate(), clock, onStuck: onFatal });
+    const shared = { watchdog: this.#watchdog, mailbox: memory };
+    const listener = { onReadersInTheWay: () => undefined, onEntryAtFault: () => {}, onFatal };
+    this.thread = new WriterThread(this.#port as Worker, listener, shared);
+    const module = new URL("./writer_mailbox.ts", import.meta.url).href;
+    const source = `import { WriterMailbox } from ${JSON.stringify(module)};
+      self.onmessage = ({ data: { memory, answered } }) => {
+        const mailbox = new WriterMailbox(memory);
+        while (mailbox.take(60_000) === undefined);
+        mailbox.answer(${JSON.stringify(PLAIN)});
+        Atomics.store(answered, 0, 1);
+      };`;
+    this.#url = URL.createObjectURL(new Blob([source], { type: "text/javascript" }));
+    this.#taker = new Worker(this.#url, { type: "module" });
+    this.#taker.postMessage({ memory, answered: this.#answered });
+  }
+
+  /** The writer's answer to a request that came as a message arrives. */
+  reply(id: number): void {
+    const event = new MessageEvent("message", { data: readPlainReply(id, PLAIN) });
+    this.#port.onmessage?.call(this.#port as Worker, event);
+  }
+
+  /** Has a batch applied that goes through memory. @returns its answer, wrapped: it may take its time. */
+  async give(): Promise<{ readonly answer: Promise<unknown> }> {
+    for (;;) {
+      const messages = this.ids.length;
+      const answer = this.thread.apply(new ArrayBuffer(8));
+      const id = this.ids[messages];
+      if (id === undefined) return { answer };
+      this.reply(id);
+      await answer;
+      await new Promise((resolve) => setTimeout(resolve, 1));
+    }
+  }
+
+  /** The thread stands still until the answer is in memory. */
+  blockUntilAnswered(): void {
+    while (Atomics.load(this.#answered, 0) === 0);
+  }
+
+  [Symbol.dispose](): void {
+    this.#watchdog.stop();
+    this.#taker.terminate();
+    URL.revokeObjectURL(this.#url);
+  }
+}
+
+Deno.test("WriterThread.apply() answers in order when a message is faster than what is in memory", async () => {
+  using writer = new TestWriterThread();
+  const order: string[] = [];
+  const { answer } = await writer.give();
+  const first = answer.then(() => order.push("given"));
+  const second = writer.thread.apply(new ArrayBuffer(8)).then(() => order.push("posted"));
+  writer.blockUntilAnswered();
+  writer.reply(writer.ids.at(-1) ?? 0);
+  await Promise.all([first, second]);
+  deepStrictEqual(order, ["given", "posted"]);
+});

@@ -1,0 +1,326 @@
+/**
+ * The writer thread's entry point: requests in, one at a time, replies out (writer_messages.ts).
+ *
+ * After an error that is no reply nothing more is done here: the connection may hold a lock, and only
+ * the end of the process gives it back (rule Q11).
+ */
+import { assert, AssertionError, unreachable } from "../../base/assert.ts";
+import { entryChainText } from "../../base/entry_chain.ts";
+import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
+import { fileBytes } from "../../os/files/deno_disk_space.ts";
+import { memoryBytesMax } from "../../os/deno_memory.ts";
+import { parentPath } from "../../os/files/file_system.ts";
+import { openLibrary } from "../../sqlite/library_location.ts";
+import { ApplyBatch } from "./apply_batch.ts";
+import type { BatchOutcome, ParkedEntry } from "./batch_runner.ts";
+import { EntryWatch } from "../runaway/watchdog.ts";
+import {
+  GIVEN_IN_A_ROW_MAX,
+  MAILBOX_BATCH_BYTES_MAX,
+  MAILBOX_WAIT_MS,
+  SMALL_BATCHES_MIN,
+  TRIAL_MEMORY_SHARE,
+  WAL_GATE_RETRY_MS,
+} from "../limits.ts";
+import { NO_RUN, ProgressWriter } from "../runaway/progress_file.ts";
+import { ReadGate } from "../reader/read_gate.ts";
+import { ramStateBytesMax, RoomKeeper } from "./free_space_guard.ts";
+import { WalKeeper } from "./wal_checkpointer.ts";
+import type { SpeculationRequest } from "./speculator.ts";
+import { Writer } from "./writer.ts";
+import { writerFailure } from "../runaway/writer_failure.ts";
+import { WriterMailbox } from "./writer_mailbox.ts";
+import {
+  type AppliedReply,
+  packAnswers,
+  writePlainReply,
+  type WriterReply,
+  type WriterRequest,
+  type WriterState,
+  type WriterStats,
+} from "./writer_messages.ts";
+
+/** What this thread has once it was told to open. */
+interface Opened {
+  readonly writer: Writer;
+  readonly walKeeper: WalKeeper;
+  readonly roomKeeper: RoomKeeper;
+  readonly mailbox: WriterMailbox;
+  readonly progress: ProgressWriter;
+  readonly path: string;
+  /** Whether the file lies in memory. */
+  readonly isRam: boolean;
+}
+
+const nowMs = (): number => performance.now();
+const sleeper = new Int32Array(new SharedArrayBuffer(4));
+const sleepMs = (durationMs: number): void => {
+  Atomics.wait(sleeper, 0, 0, durationMs);
+};
+
+let opened: Opened | undefined;
+/** Why apply has stopped short, if it has: for a verdict on an entry of a batch, or for room. */
+let stop:
+  | {
+    readonly kind: "parked";
+    readonly batch: ApplyBatch;
+    readonly at: number;
+    readonly parked: ParkedEntry;
+  }
+  | { readonly kind: "full" }
+  | undefined;
+/** Whether the next batch begins with an entry that may take much memory, as where the log's verdict has it run. */
+let isHeavy = false;
+let isTidying = false;
+/** Batches in a row that were small. */
+let smallBatches = 0;
+let configurationSent: Uint8Array | undefined;
+let membersSent: Uint8Array | undefined;
+let featureLevelSent: number | undefined;
+let isBroken = false;
+
+function reply(message: WriterReply, transfer: Transferable[] = []): void {
+  self.postMessage(message, { transfer });
+}
+
+function handle(request: WriterRequest): void {
+  opened?.mailbox.onReceived();
+  switch (request.kind) {
+    case "open":
+      return handleOpen(request);
+    case "apply":
+      return handleBatches(request.id, new ApplyBatch(request.batch));
+    case "try":
+      return handleTry(request);
+    case "speculate":
+      return handleSpeculation(request.id, request.request);
+    case "park":
+      stop = {
+        kind: "parked",
+        batch: new ApplyBatch(request.batch),
+        at: 0,
+        parked: request.parked,
+      };
+      return;
+    case "verdict":
+      stop = undefined;
+      isHeavy = request.verdict.verdict === "run";
+      return require().writer.setVerdict(request.verdict);
+    case "sync":
+      return reply({ kind: "synced", id: request.id, index: require().writer.sync() });
+    case "stats":
+      // No batch comes while writes are refused for lack of room.
+      if (!require().roomKeeper.hasRoom()) tidy();
+      return reply({ kind: "stats", id: request.id, stats: stats() });
+    case "close":
+      require().writer[Symbol.dispose]();
+      require().progress[Symbol.dispose]();
+      opened = undefined;
+      return reply({ kind: "closed", id: request.id });
+    default:
+      return unreachable(request);
+  }
+}
+
+function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
+  // Every local time is UTC, or 'localtime' would differ between replicas (fault S5).
+  Deno.env.set("TZ", "UTC");
+  const { path, dataDirectory, synchronous, isRam } = request;
+  const walBytes = (): number => fileBytes(`${path}-wal`);
+  const roomKeeper = new RoomKeeper({
+    directory: parentPath(path),
+    isRam,
+    nowMs,
+    walBytes,
+    stateBytes: () => fileBytes(path) + walBytes(),
+    stateBytesMax: isRam ? ramStateBytesMax() : Infinity,
+  });
+  const writer = new Writer({
+    library: openLibrary(request.library),
+    path,
+    synchronous,
+    nowMs,
+    sleepMs,
+    watch: new EntryWatch(request.watch),
+    poisonIndexes: request.poisonIndexes,
+    freeBytes: () => roomKeeper.freeBytes,
+  });
+  const walKeeper = new WalKeeper({
+    connection: writer.connection,
+    gate: new ReadGate(request.gate),
+    walBytes,
+    digestWalBytesMax: () => roomKeeper.digestWalBytesMax(),
+    nowMs,
+    sleepMs,
+    onFull: () => roomKeeper.giveUpBallast(),
+    onReadersInTheWay: () => reply({ kind: "readers_in_the_way" }),
+  });
+  if (synchronous !== "off") walKeeper.writeAnew();
+  const mailbox = new WriterMailbox(request.mailbox);
+  mailbox.onReceived();
+  const progress = new ProgressWriter(dataDirectory);
+  opened = { writer, walKeeper, roomKeeper, mailbox, progress, path, isRam };
+  reply({ kind: "opened", id: request.id, state: state(writer) });
+}
+
+/** Applies a batch that came as a message, and, while only small ones come, those that are given behind it. */
+function handleBatches(id: number, first: ApplyBatch): void {
+  const { mailbox } = require();
+  postApplied(handleApply(id, first));
+  tidy();
+  for (let given = 0; given < GIVEN_IN_A_ROW_MAX && smallBatches >= SMALL_BATCHES_MIN; given++) {
+    const next = mailbox.take(MAILBOX_WAIT_MS);
+    if (next === undefined) return;
+    const applied = handleApply(next.id, new ApplyBatch(next.batch));
+    const plain = writePlainReply(applied);
+    if (plain === undefined || !mailbox.answer(plain)) {
+      mailbox.answer("");
+      postApplied(applied);
+    }
+    tidy();
+  }
+}
+
+function handleApply(id: number, batch: ApplyBatch): AppliedReply {
+  const { writer, roomKeeper, progress } = require();
+  const isSmall = batch.bytes.length <= MAILBOX_BATCH_BYTES_MAX;
+  smallBatches = isSmall ? smallBatches + 1 : 0;
+  // Sent before its sender knew that apply has stopped short: it comes back untouched.
+  if (stop !== undefined && !isRetry(batch, writer)) {
+    const parked = stop.kind === "parked" ? stop.parked : undefined;
+    return appliedReply(id, { answers: [], parked, isDiskFull: stop.kind === "full" });
+  }
+  assert(batch.index(0) === writer.record.appliedIndex + 1, "writer_worker: batch is out of order");
+  stop = undefined;
+  // A large entry takes several times its size.
+  isHeavy ||= batch.count === 1 && batch.bytes.length > APPLY_BATCH_BYTES_MAX;
+  const running = { first: batch.index(0), last: batch.index(batch.count - 1), isLarge: isHeavy };
+  progress.note(writer.record.appliedIndex, running);
+  const outcome = writer.apply(batch);
+  // What an aborted entry has left behind may still crash the checkpoint that follows.
+  progress.note(writer.record.appliedIndex, outcome.parked === undefined ? NO_RUN : running);
+  isHeavy = false;
+  if (outcome.isDiskFull) {
+    roomKeeper.giveUpBallast();
+    stop = { kind: "full" };
+  } else if (outcome.parked !== undefined) {
+    stop = { kind: "parked", batch, at: outcome.answers.length, parked: outcome.parked };
+  }
+  return appliedReply(id, outcome);
+}
+
+/** After a full disk the same entries come again; a parked one waits for its verdict. */
+function isRetry(batch: ApplyBatch, writer: Writer): boolean {
+  return stop?.kind === "full" && batch.index(0) === writer.record.appliedIndex + 1;
+}
+
+function handleTry(
+  { id, index, othersMemoryBytes }: WriterRequest & { readonly kind: "try" },
+): void {
+  assert(stop?.kind === "parked" && stop.parked.index === index, "writer_worker: not parked there");
+  const { writer, progress, path, isRam } = require();
+  const stateBytes = isRam ? fileBytes(path) + fileBytes(`${path}-wal`) : 0;
+  const leftBytes = Math.max(0, Math.min(memoryBytesMax(), othersMemoryBytes) - stateBytes);
+  const options = { memoryBytes: leftBytes * TRIAL_MEMORY_SHARE };
+  const { batch, at } = stop;
+  progress.note(writer.record.appliedIndex, { first: index, last: index, isLarge: true });
+  const outcome = writer.try(batch, at, options);
+  tidy();
+  reply({ kind: "tried", id, outcome });
+}
+
+function handleSpeculation(id: number, request: SpeculationRequest): void {
+  const outcome = require().writer.speculate(request);
+  tidy();
+  reply({ kind: "speculated", id, outcome });
+}
+
+function postApplied(applied: AppliedReply): void {
+  reply(applied, [applied.answers.lengths.buffer]);
+}
+
+function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
+  const { writer, roomKeeper } = require();
+  const answers = packAnswers(outcome.answers);
+  const { parked, isDiskFull } = outcome;
+  return {
+    kind: "applied",
+    id,
+    state: state(writer),
+    answers,
+    parked,
+    isDiskFull,
+    hasRoom: roomKeeper.hasRoom(),
+  };
+}
+
+/** While reads are waited for, the writer looks again even if no batch comes. */
+function tidy(): void {
+  const { writer, walKeeper, roomKeeper, progress } = require();
+  const isShort = !roomKeeper.hasRoom();
+  walKeeper.tidy({ isShort });
+  progress.note(writer.record.appliedIndex, NO_RUN);
+  // Takes up again at once what was given up, before the next write wants it.
+  if (isShort) roomKeeper.hasRoom();
+  if (!walKeeper.isWaiting || isTidying) return;
+  isTidying = true;
+  setTimeout(() => {
+    isTidying = false;
+    guard(() => {
+      if (opened !== undefined) tidy();
+    });
+  }, WAL_GATE_RETRY_MS);
+}
+
+function state(writer: Writer): WriterState {
+  const { appliedIndex, appliedTerm, entryChain, lastTimeMs, featureLevel } = writer.record;
+  const configuration = writer.configuration;
+  const isNew = configuration !== configurationSent;
+  configurationSent = configuration;
+  const { members } = writer;
+  const areMembersNew = members !== membersSent;
+  membersSent = members;
+  const isLevelNew = featureLevel !== featureLevelSent;
+  featureLevelSent = featureLevel;
+  return {
+    index: appliedIndex,
+    term: appliedTerm,
+    entryChain: entryChainText(entryChain),
+    configuration: isNew ? configuration : undefined,
+    members: areMembersNew ? members : undefined,
+    featureLevel: isLevelNew ? featureLevel : undefined,
+    timeMs: lastTimeMs,
+  };
+}
+
+function stats(): WriterStats {
+  const { writer, path, roomKeeper } = require();
+  const { lastWriteIndex, foreignKeys, resultChain, lastTimeMs } = writer.record;
+  return {
+    databaseBytes: fileBytes(path),
+    walBytes: fileBytes(`${path}-wal`),
+    lastWriteIndex,
+    foreignKeys,
+    resultChain: entryChainText(resultChain),
+    lastTimeMs,
+    hasRoom: roomKeeper.hasRoom(),
+  };
+}
+
+function require(): Opened {
+  if (opened === undefined) throw new AssertionError("writer_worker: not open");
+  return opened;
+}
+
+/** Runs one piece of work; its failure is the end. */
+function guard(work: () => void): void {
+  if (isBroken) return;
+  try {
+    work();
+  } catch (caught) {
+    isBroken = true;
+    reply(writerFailure(caught, opened?.progress.isRunning ? { ...opened, nowMs } : undefined));
+  }
+}
+
+self.onmessage = (event: MessageEvent<WriterRequest>) => guard(() => handle(event.data));

@@ -1,0 +1,75 @@
+/**
+ * The API in front of a database that answers at once, to be put under load from outside: what the
+ * room costs, apart from what it calls. `deno run -A tests/benchmarks/http_api_bench.ts PORT [bare]`; with
+ * `bare` a server that only reads the body, for comparison in the same run.
+ */
+import { REQUESTS_IN_FLIGHT_MAX } from "../../src/base/limits.ts";
+import { DenoClock } from "../../src/os/deno_clock.ts";
+import { DenoEntropy } from "../../src/os/deno_entropy.ts";
+import type { DatabasePort } from "../../src/http/database_port.ts";
+import { HttpApi } from "../../src/http/http_api.ts";
+import { BODY_BYTES_MAX } from "../../src/http/limits.ts";
+import { startHttpServer } from "../../src/http/server/server.ts";
+
+const LEADER_KNOWN = true;
+const RESULTS = '[{"last_insert_id":1,"rows_affected":1}]';
+
+function unused(): never {
+  throw new Error("Not part of this measurement");
+}
+
+const database: DatabasePort = {
+  execute: () => Promise.resolve({ results: RESULTS, raftIndex: 7 }),
+  query: () => Promise.resolve({ results: RESULTS, raftIndex: 0 }),
+  speculate: unused,
+  request: () => Promise.resolve({ results: RESULTS, raftIndex: 0 }),
+  backup: unused,
+  readLoad: unused,
+  cancel: () => {},
+  hasLeader: () => Promise.resolve(LEADER_KNOWN),
+  status: unused,
+  nodes: unused,
+  leader: unused,
+  leaderUrlFor: unused,
+  remove: unused,
+  stepDown: unused,
+  setTime: unused,
+  readiness: unused,
+  snapshot: unused,
+  variables: unused,
+  metricsText: unused,
+};
+
+if (import.meta.main) {
+  const port = Number(Deno.args[0]);
+  const hostname = "127.0.0.1";
+  const crash = (error: unknown): void => {
+    throw error;
+  };
+  if (Deno.args[1] === "bare") {
+    Deno.serve({ port, hostname }, async (request) => {
+      await request.text();
+      return new Response(`{"results":${RESULTS}}`, {
+        headers: { "content-type": "application/json" },
+      });
+    });
+  } else {
+    const clock = new DenoClock();
+    const api = new HttpApi({
+      database,
+      clock,
+      entropy: new DenoEntropy(),
+      version: "bench",
+      advertisedAddress: `${hostname}:${port}`,
+      bindAddress: `${hostname}:${port}`,
+      allowOrigin: undefined,
+      users: undefined,
+      writeQueue: { capacity: 1024, batchSize: 128, timeoutMs: 50, transaction: false },
+      bodyBytesMax: BODY_BYTES_MAX,
+      requestsInFlightMax: REQUESTS_IN_FLIGHT_MAX,
+      commandLine: [],
+      crash,
+    });
+    startHttpServer({ api, hostname, port, clock, crash });
+  }
+}

@@ -1,0 +1,84 @@
+/**
+ * Where a node has to run that nobody has prepared for it: data behind a symbolic link, a user without an
+ * account, as containers have them, and standard streams that take nothing.
+ */
+import { ok, strictEqual } from "node:assert/strict";
+import { execute, post } from "../limits/client.ts";
+import { waitUntil } from "../limits/process_figures.ts";
+import { freePort, mainPath, startNode } from "../support/process.ts";
+
+const NODE = ["run", "-A", "--no-prompt", "--quiet", mainPath(), "serve"] as const;
+
+Deno.test("a data directory behind a symbolic link is as good as any, in memory and on disk", async () => {
+  const parent = await Deno.makeTempDir({ prefix: "dust-test-" });
+  try {
+    await Deno.mkdir(`${parent}/real`);
+    await Deno.symlink(`${parent}/real`, `${parent}/link`);
+    const ramDirectory = ["--ram-dir", `${parent}/link`];
+    for (const flags of [ramDirectory, ["--on-disk", ...ramDirectory]]) {
+      await using node = await startNode({ dataDirectory: `${parent}/link/data`, flags });
+      await execute(node.url, ["CREATE TABLE IF NOT EXISTS t(x)", "INSERT INTO t VALUES(1)"]);
+      strictEqual((await node.stop("SIGTERM")).code, 0, node.log());
+    }
+    await using node = await startNode({
+      dataDirectory: `${parent}/real/data`,
+      flags: ramDirectory,
+    });
+    const { text } = await post(node.url, "/db/query", '["SELECT count(*) FROM t"]');
+    ok(text.includes('"values":[[2]]'), text);
+  } finally {
+    await Deno.remove(parent, { recursive: true });
+  }
+});
+
+/** Runs a node by a shell command, in which `"$@"` is the node, until `/readyz` answers. */
+async function runsBy(command: string): Promise<boolean> {
+  const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
+  const address = `127.0.0.1:${freePort()}`;
+  const addresses = ["-http-addr", address, "-raft-addr", `127.0.0.1:${freePort()}`];
+  const child = new Deno.Command("sh", {
+    args: [
+      ...["-c", command, "sh", Deno.execPath(), ...NODE, ...addresses],
+      ...["-raft-log-level", "DEBUG", "--ram-dir", folder, `${folder}/data`],
+    ],
+    stdin: "null",
+  }).spawn();
+  let hasEnded = false;
+  const end = child.status.then(() => hasEnded = true);
+  try {
+    await waitUntil(
+      async () => hasEnded || await isReady(address),
+      "the node is ready or has ended",
+    );
+    return !hasEnded;
+  } finally {
+    if (!hasEnded) child.kill("SIGKILL");
+    await end;
+    await Deno.remove(folder, { recursive: true });
+  }
+}
+
+async function isReady(address: string): Promise<boolean> {
+  try {
+    const response = await fetch(`http://${address}/readyz`);
+    await response.body?.cancel();
+    return response.status === 200;
+  } catch (error) {
+    if (error instanceof TypeError) return false;
+    throw error;
+  }
+}
+
+Deno.test("a node runs as a user that has no account", async () => {
+  const asNobody = "unshare --user --map-user=54321";
+  const { success } = await new Deno.Command("sh", {
+    args: ["-c", `${asNobody} true`],
+    stderr: "null",
+  }).output();
+  // Not every machine lets a process be somebody else.
+  if (success) ok(await runsBy(`exec ${asNobody} "$@" > /dev/null 2> /dev/null`));
+});
+
+Deno.test("a node runs although nothing takes what it says", async () => {
+  ok(await runsBy('exec "$@" > /dev/full 2> /dev/full'));
+});

@@ -1,0 +1,156 @@
+/**
+ * A node by itself whose log is damaged in the middle: it does not start, and says what can be done;
+ * `dust recover --cut-log` keeps all that can be known, and nothing changes before the loss is accepted in words.
+ */
+import { deepStrictEqual, doesNotMatch, match, strictEqual } from "node:assert/strict";
+import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { execute, type Member, ramDirectoryOf, TestCluster, values } from "../support/cluster.ts";
+import { damageLog } from "../support/damaged_log.ts";
+import { dust, type Outcome } from "../support/process.ts";
+import { compileExtension } from "../support/test_extension.ts";
+
+const ROWS = 50;
+const DAMAGED_ROW = 30;
+const COUNT = "SELECT count(*), max(id) FROM t";
+
+/** A node that has ended, and whose log is damaged at one of its rows. */
+async function damaged(
+  flags: readonly string[] = [],
+  { schema = [] }: { readonly schema?: readonly string[] } = {},
+): Promise<TestCluster> {
+  const cluster = await TestCluster.start(1, { flags });
+  const node = only(cluster);
+  await execute(node, ["CREATE TABLE t(id INTEGER PRIMARY KEY, v)", ...schema]);
+  for (let id = 1; id <= ROWS; id++) {
+    const text = `row ${id} `.padEnd(100, ".");
+    match(await execute(node, [["INSERT INTO t VALUES(?, ?)", id, text]]), /"rows_affected":1/);
+  }
+  await node.node.stop("SIGKILL");
+  await damageLog(node, `row ${DAMAGED_ROW} `);
+  return cluster;
+}
+
+function only({ members: [node] }: TestCluster): Member {
+  if (node === undefined) throw new Error("only: no member");
+  return node;
+}
+
+async function cutLog(node: Member, words = ""): Promise<Outcome> {
+  const accepted = words === "" ? [] : [`--accept-data-loss=${words}`];
+  const ram = ["--ram-dir", ramDirectoryOf(node)];
+  return await dust("recover", "--cut-log", ...ram, ...accepted, node.dataDirectory);
+}
+
+/** Cuts the log with the words that the refusal names. @returns them. */
+async function cutAsTold(node: Member): Promise<string> {
+  const shown = await dust("recover", node.dataDirectory);
+  match(shown.stdout, /go on with what is before the damage.*: dust recover --cut-log /);
+  doesNotMatch(shown.stdout, /once the others run|No recovery/);
+  const refused = await cutLog(node);
+  const words = /--accept-data-loss="(.*)"/.exec(refused.stderr)?.[1] ?? refused.stderr;
+  strictEqual(refused.code, 1);
+  const { code, stderr } = await cutLog(node, words);
+  deepStrictEqual([code, stderr], [0, ""]);
+  return words;
+}
+
+/** It serves what it has, and takes more, which the next start finds. */
+async function assertGoesOn(cluster: TestCluster, content: string): Promise<void> {
+  const node = only(cluster);
+  await cluster.restart(node);
+  strictEqual(await values(node, COUNT), content);
+  match(node.node.log(), /A new cluster begins with this node alone/);
+  match(await execute(node, ["INSERT INTO t VALUES(1000, 'more')"]), /"rows_affected":1/);
+  await node.node.stop("SIGKILL");
+  strictEqual((await dust("check", node.dataDirectory)).code, 0);
+  await cluster.restart(node);
+  strictEqual(await values(node, "SELECT v FROM t WHERE id = 1000"), '[["more"]]');
+}
+
+Deno.test("a log that is damaged in the middle is cut there, once the loss is accepted in words (D2)", async () => {
+  await using cluster = await damaged();
+  const node = only(cluster);
+  // As after a power cut: only the log has the rows.
+  const memory = ramDirectoryOf(node);
+  for (const { name } of Deno.readDirSync(memory)) {
+    await Deno.remove(`${memory}/${name}`, { recursive: true });
+  }
+  const refused = await cluster.restart(node).then(() => "", String);
+  match(refused, /ended with status 65/);
+  match(refused, /Cannot use log file \S+ at offset \d+: .*/);
+  match(refused, /dust check says what can be done/);
+  match((await dust("check", node.dataDirectory)).stdout, /dust recover --cut-log/);
+  match(
+    (await cutLog(node, "yes")).stderr,
+    /Cannot recover .*at offset \d+: .*written behind entry \d+"/,
+  );
+  match(await cutAsTold(node), /^lose what was written behind entry \d+$/);
+  match((await cutLog(node)).stderr, /its log is whole/);
+  await assertGoesOn(cluster, `[[${DAMAGED_ROW - 1},${DAMAGED_ROW - 1}]]`);
+});
+
+Deno.test("the log of a node that has others is not cut: they have everything (D2, D5)", async () => {
+  await using cluster = await TestCluster.start(2);
+  const [node, other] = cluster.members;
+  if (node === undefined || other === undefined) throw new Error("no member");
+  await execute(node, ["CREATE TABLE t(v)", "INSERT INTO t VALUES('some text')"]);
+  for (const each of cluster.members) await each.node.stop("SIGKILL");
+  await damageLog(node, "some text");
+  const { code, stderr } = await cutLog(node, "lose what was written behind entry 1");
+  deepStrictEqual([code, /it is not alone in its cluster/.test(stderr)], [1, true], stderr);
+  // Its report goes to the other machine, where the whole data may have the same path.
+  const report = `${node.dataDirectory}/report.json`;
+  await Deno.writeTextFile(report, (await dust("check", "--json", node.dataDirectory)).stdout);
+  const { stdout } = await dust("recover", other.dataDirectory, report);
+  match(stdout, /^ {2}Move \S+ on the machine of \S+report\.json aside; once the others run/m);
+});
+
+Deno.test("a node by itself whose log somebody has removed goes on with what its state has (D2)", async () => {
+  await using cluster = await damaged();
+  await Deno.remove(`${only(cluster).dataDirectory}/log`, { recursive: true });
+  await cutAsTold(only(cluster));
+  await assertGoesOn(cluster, `[[${ROWS},${ROWS}]]`);
+});
+
+Deno.test("what a cut-off recovery has made is kept for the next start, which finishes it: nothing else may have it (D2)", async () => {
+  await using cluster = await damaged();
+  const node = only(cluster);
+  const { dataDirectory } = node;
+  await cutAsTold(node);
+  // As a power cut leaves it that comes before the last step: the state is from memory, which is gone.
+  const [archive = ""] = [...Deno.readDirSync(dataDirectory)].map(({ name }) => name)
+    .filter((name) => name.startsWith("recovered-"));
+  await Deno.mkdir(`${dataDirectory}/recovery`);
+  for (const name of ["log", "state"]) {
+    await Deno.rename(`${dataDirectory}/${name}`, `${dataDirectory}/recovery/${name}`);
+    await Deno.rename(`${dataDirectory}/${archive}/${name}`, `${dataDirectory}/${name}`);
+  }
+  await Deno.rename(`${dataDirectory}/raft/peers.json`, `${dataDirectory}/recovery/peers.json`);
+  await Deno.writeTextFile(`${dataDirectory}/recovery/READY`, "");
+  const memory = ramDirectoryOf(node);
+  for (const { name } of Deno.readDirSync(memory)) {
+    await Deno.remove(`${memory}/${name}`, { recursive: true });
+  }
+  const checked = await dust("check", dataDirectory);
+  deepStrictEqual([checked.code, checked.stdout], [75, ""]);
+  match(checked.stderr, /a recovery of it did not come to its end; start the node/);
+  match((await cutLog(node)).stderr, /did not come to its end: start the node/);
+  await assertGoesOn(cluster, `[[${ROWS},${ROWS}]]`);
+});
+
+for (const flags of [[], ["--on-disk"]]) {
+  const where = flags.length === 0 ? "in memory" : "on disk";
+  Deno.test(`a state ${where} that has more than the log before its damage is gone on with (D2)`, async () => {
+    await using cluster = await damaged(flags);
+    await cutAsTold(only(cluster));
+    await assertGoesOn(cluster, `[[${ROWS},${ROWS}]]`);
+  });
+}
+
+Deno.test("a state in memory is gone on with whose indexes a SQLite extension has computed (D2)", async () => {
+  using folder = new TemporaryFolder();
+  const flags = ["--extensions-path", compileExtension(folder.path, "!")];
+  await using cluster = await damaged(flags, { schema: ["CREATE INDEX i ON t(lower(v))"] });
+  await cutAsTold(only(cluster));
+  await assertGoesOn(cluster, `[[${ROWS},${ROWS}]]`);
+});

@@ -1,0 +1,151 @@
+/**
+ * A majority is lost for good (rule M3): those that are left, listed in raft/peers.json, become a
+ * new cluster with all that the furthest of them holds; who was not listed belongs to another cluster.
+ */
+import { match, ok, rejects, strictEqual } from "node:assert/strict";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  ramDirectoryOf,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
+import { mainPath, startNode } from "../support/process.ts";
+
+async function list(members: readonly Member[]): Promise<void> {
+  const peers = members.map(({ name, node }) => ({ id: name, address: node.raftAddress }));
+  for (const { dataDirectory } of members) {
+    await Deno.writeTextFile(`${dataDirectory}/raft/peers.json`, JSON.stringify(peers));
+  }
+}
+
+async function startAgain(member: Member): Promise<void> {
+  const { name: nodeId, dataDirectory, node: at, flags } = member;
+  const ram = flags.slice(flags.indexOf("--ram-dir"), flags.indexOf("--ram-dir") + 2);
+  member.node = await startNode({ nodeId, dataDirectory, at, flags: ram });
+}
+
+Deno.test("one node that is left goes on alone, and the others are of another cluster then", async () => {
+  await using cluster = await TestCluster.start(3);
+  const leader = await cluster.leader();
+  const [survivor, late] = cluster.others(leader);
+  ok(survivor !== undefined && late !== undefined);
+  await execute(survivor, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  for (const { node } of cluster.members) await node.stop("SIGKILL");
+  const peers = `${survivor.dataDirectory}/raft/peers.json`;
+  await Deno.writeTextFile(peers, '[{"id":"other","address":"127.0.0.1:1"}]');
+  await rejects(startAgain(survivor), /status 1\n.*peers.json lists other, and this is n\d/);
+  await list([survivor]);
+  const mark = `${survivor.dataDirectory}/state/replica`;
+  await Deno.writeTextFile(mark, '{"cleanIndex":0,"quarantine":{"index":2,"verdictIndex":3}}\n');
+  await rejects(startAgain(survivor), /Cannot recover: this node is in quarantine/);
+  await Deno.remove(mark);
+  await startAgain(survivor);
+  strictEqual(await values(survivor, "SELECT count(*) FROM t"), "[[1]]");
+  match(await execute(survivor, ["INSERT INTO t VALUES(2)"]), /"rows_affected":1/);
+  strictEqual(Object.keys(JSON.parse(await get(survivor, "/nodes"))).join(), survivor.name);
+  await survivor.node.stop("SIGKILL");
+  await startAgain(survivor);
+  strictEqual(await values(survivor, "SELECT count(*) FROM t"), "[[2]]");
+  const { name: nodeId, dataDirectory, flags } = late;
+  await rejects(startNode({ nodeId, dataDirectory, flags, at: late.node, readyMsMax: 3_000 }));
+  const joiner = await startNode({ nodeId: "new", flags: ["--join", survivor.node.raftAddress] });
+  await using _joiner = joiner;
+  const member = { ...survivor, node: joiner };
+  strictEqual(await values(member, "SELECT count(*) FROM t"), "[[2]]");
+});
+
+Deno.test("two nodes that are left agree on the one that is furthest, and the other joins it", async () => {
+  await using cluster = await TestCluster.start(3);
+  const leader = await cluster.leader();
+  const [behind, ahead] = cluster.others(leader);
+  ok(behind !== undefined && ahead !== undefined);
+  await execute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await behind.node.stop("SIGKILL");
+  await execute(leader, ["INSERT INTO t VALUES(2)"]);
+  for (const { node } of cluster.members) await node.stop("SIGKILL");
+  await list([behind, ahead]);
+  await Promise.all([startAgain(behind), startAgain(ahead)]);
+  await eventually(async () => {
+    const names = Object.keys(JSON.parse(await get(ahead, "/nodes"))).sort().join();
+    return names === [behind.name, ahead.name].sort().join();
+  }, "both to be members");
+  for (const member of [behind, ahead]) {
+    strictEqual(await values(member, "SELECT count(*) FROM t"), "[[2]]");
+    match(await execute(member, ["UPDATE t SET a = a + 1"]), /"rows_affected":2/);
+  }
+});
+
+/** Starts a member and kills it once its data is set aside, before it has joined anybody. */
+async function killWhileItJoins({ name, dataDirectory, node, flags }: Member): Promise<void> {
+  const child = new Deno.Command(Deno.execPath(), {
+    args: [
+      ...["run", "-A", "--no-prompt", mainPath(), "serve", "-node-id", name],
+      ...["-http-addr", node.httpAddress, "-raft-addr", node.raftAddress],
+      ...["--ram-dir", ramDirectoryOf({ flags }), dataDirectory],
+    ],
+    stdin: "null",
+    stdout: "null",
+    stderr: "null",
+  }).spawn();
+  await eventually(() => {
+    const names = [...Deno.readDirSync(dataDirectory)].map((entry) => entry.name);
+    const isAside = names.some((each) => each.startsWith("removed-"));
+    return Promise.resolve(isAside && !names.includes("REMOVED"));
+  }, "the data to be set aside");
+  child.kill("SIGKILL");
+  await child.status;
+}
+
+Deno.test("a node that ends after its data was set aside goes on joining, and never begins alone", async () => {
+  await using cluster = await TestCluster.start(2);
+  const [first, second] = cluster.members;
+  ok(first !== undefined && second !== undefined);
+  await execute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  // The leader has at least what the other has; of two that are equally far the one with the lower name goes on.
+  for (const { node } of cluster.members) await node.stop("SIGKILL");
+  await list([first, second]);
+  await Promise.all([startAgain(first), killWhileItJoins(second)]);
+  await startAgain(second);
+  strictEqual(await values(second, "SELECT count(*) FROM t"), "[[1]]");
+  strictEqual(Object.keys(JSON.parse(await get(second, "/nodes"))).join(), "n1,n2");
+});
+
+Deno.test("the one that goes on may end before the new cluster is there: the others have set their data aside by then", async () => {
+  await using cluster = await TestCluster.start(2);
+  const [first, second] = cluster.members;
+  ok(first !== undefined && second !== undefined);
+  await execute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  for (const { node } of cluster.members) await node.stop("SIGKILL");
+  await list([first, second]);
+  const { dataDirectory, flags } = first;
+  const before = `${dataDirectory}-before`;
+  await new Deno.Command("cp", { args: ["-r", dataDirectory, before] }).output();
+  await Promise.all([startAgain(first), killWhileItJoins(second)]);
+  await first.node.stop("SIGKILL");
+  // As a power cut leaves it that comes before the last step of the recovery.
+  await Deno.remove(dataDirectory, { recursive: true });
+  await Deno.rename(before, dataDirectory);
+  for (const { name } of [...Deno.readDirSync(ramDirectoryOf({ flags }))]) {
+    await Deno.remove(`${ramDirectoryOf({ flags })}/${name}`, { recursive: true });
+  }
+  await Promise.all([startAgain(first), startAgain(second)]);
+  strictEqual(await values(second, "SELECT count(*) FROM t"), "[[1]]");
+  strictEqual(Object.keys(JSON.parse(await get(second, "/nodes"))).join(), "n1,n2");
+});
+
+Deno.test("SIGTERM while a node waits for others to recover with ends it with status 0, and its list stays", async () => {
+  await using cluster = await TestCluster.start(2);
+  const [first] = cluster.members;
+  ok(first !== undefined);
+  for (const { node } of cluster.members) await node.stop("SIGKILL");
+  await list(cluster.members);
+  const { name: nodeId, dataDirectory, node: at, flags } = first;
+  first.node = await startNode({ nodeId, dataDirectory, at, flags, isNotAwaited: true });
+  const isWaiting = (): boolean => first.node.log().includes("once all of raft/peers.json are up");
+  await eventually(() => Promise.resolve(isWaiting()), "the node to wait for the other");
+  strictEqual((await first.node.stop("SIGTERM")).code, 0);
+  ok(Deno.statSync(`${dataDirectory}/raft/peers.json`).isFile);
+});

@@ -1,0 +1,93 @@
+/**
+ * What nodes say of trouble that only an operator can end: it has to be true, and enough to go by.
+ */
+import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  ramDirectoryOf,
+  TestCluster,
+} from "../support/cluster.ts";
+import { hasListener, NotifySocket } from "../support/fakes/notify_socket.ts";
+import { freePort, startNode } from "../support/process.ts";
+
+Deno.test("a node that lost its directory and began a cluster of its own is not shown as the member it was", async () => {
+  await using cluster = await TestCluster.start(3);
+  const [first, second] = cluster.members;
+  ok(first !== undefined && second !== undefined);
+  await first.node.stop("SIGKILL");
+  await Deno.remove(first.dataDirectory, { recursive: true });
+  // As its flags were when it began the cluster: without -join.
+  await cluster.restart(first);
+  // It opens its port for others only when one has knocked.
+  await eventually(async () => {
+    const { n1 } = JSON.parse(await get(second, "/nodes"));
+    ok(!n1.reachable && !n1.leader);
+    return /is n1 with another data directory/.test(n1.error);
+  }, "the other n1 to be told apart");
+});
+
+Deno.test("who is left of a lost majority says that there is no leader, who is missing and what to do", async () => {
+  await using cluster = await TestCluster.start(3);
+  const [left, ...lost] = cluster.members;
+  ok(left !== undefined);
+  for (const { node } of lost) await node.stop("SIGKILL");
+  await eventually(() => {
+    return Promise.resolve(
+      /There is no leader.*dust recover.*n2 at .*; n3 at /.test(left.node.log()),
+    );
+  }, "the warning");
+});
+
+Deno.test("a member that advertises a wrong address says so, and nothing of dust recover", async () => {
+  await using cluster = await TestCluster.start(2);
+  const [, second] = cluster.members;
+  ok(second !== undefined);
+  const { name: nodeId, dataDirectory, node: at } = second;
+  await at.stop("SIGTERM");
+  const advertised = `127.0.0.1:${freePort()}`;
+  const flags = [...second.flags, "--raft-adv-addr", advertised];
+  second.node = await startNode({ nodeId, dataDirectory, at, flags, isNotAwaited: true });
+  await eventually(() => {
+    return Promise.resolve(/WARN .*No leader reaches this node/.test(second.node.log()));
+  }, "the warning");
+  ok(second.node.log().includes(`advertised=${advertised}`));
+  doesNotMatch(second.node.log(), /dust recover/);
+});
+
+/** Starts a member that was removed while it was down, as its service did before. */
+async function startRemoved(member: Member, notifySocket: string): Promise<void> {
+  const { name: nodeId, dataDirectory, node: at } = member;
+  member.node = await startNode({
+    nodeId,
+    dataDirectory,
+    at,
+    flags: ["--ram-dir", ramDirectoryOf(member)],
+    environment: { NOTIFY_SOCKET: notifySocket },
+    isNotAwaited: true,
+  });
+}
+
+Deno.test({
+  name: "a node that finds that it was removed while it was down does not say that it is ready",
+  ignore: !(await hasListener()),
+  fn: async () => {
+    await using cluster = await TestCluster.start(3);
+    const [first, , third] = cluster.members;
+    ok(first !== undefined && third !== undefined);
+    await execute(first, ["CREATE TABLE t(a)"]);
+    await third.node.stop("SIGKILL");
+    const body = JSON.stringify({ id: "n3" });
+    const response = await fetch(`${first.node.url}/remove`, { method: "DELETE", body });
+    strictEqual(response.status, 200, await response.text());
+    await using socket = await NotifySocket.open(`${third.dataDirectory}/notify`);
+    await startRemoved(third, socket.name);
+    await eventually(() => {
+      return Promise.resolve(/was removed.*started again with -join/.test(third.node.log()));
+    }, "the removal to be found out");
+    strictEqual((await third.node.stop("SIGTERM")).code, 0);
+    match(await socket.next(), /^STOPPING=1\n/);
+  },
+});

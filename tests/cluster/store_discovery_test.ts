@@ -1,0 +1,54 @@
+/**
+ * Nodes that find each other by a key of etcd (`--disco-mode etcd-kv`): started at the same moment they form one cluster,
+ * the key follows their leader, and they come back to each other though all have new addresses.
+ */
+import { deepStrictEqual } from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
+import { eventually, execute, get, type Member, values } from "../support/cluster.ts";
+import { FakeEtcd } from "../support/fakes/fake_etcd.ts";
+import { startNode } from "../support/process.ts";
+
+const NAMES = ["a", "b", "c"];
+
+/** The node that the key names. */
+function registered(server: FakeEtcd): { readonly id: string; readonly addr: string } {
+  const { id, addr } = JSON.parse(server.valueOf("/test/leader") ?? "{}");
+  return { id, addr };
+}
+
+Deno.test("three nodes form one cluster by a key of etcd, which follows their leader and brings them together again (M6)", async () => {
+  await using server = new FakeEtcd();
+  const folder = await Deno.makeTempDir({ prefix: "dust-store-" });
+  const settings = JSON.stringify({ endpoints: [server.address] });
+  const discovery = ["--disco-mode=etcd-kv", "--disco-key=test", `--disco-config=${settings}`];
+  const start = async (name: string): Promise<Member> => {
+    const dataDirectory = `${folder}/${name}`;
+    const flags = [...discovery, "--ram-dir", `${folder}/ram-${name}`];
+    await Deno.mkdir(`${folder}/ram-${name}`, { mode: 0o700, recursive: true });
+    const node = await startNode({ nodeId: name, dataDirectory, flags });
+    return { name, dataDirectory, flags, environment: {}, program: undefined, node };
+  };
+  let members: Member[] = [];
+  try {
+    members = await Promise.all(NAMES.map(start));
+    const [one] = members as [Member];
+    await execute(one, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+    deepStrictEqual(Object.keys(JSON.parse(await get(one, "/nodes"))).sort(), NAMES);
+    const isLeaderNamed = async (): Promise<boolean> => {
+      const { addr, node_id: id } = JSON.parse(await get(one, "/status?key=store.leader"));
+      return isDeepStrictEqual(registered(server), { id, addr });
+    };
+    await eventually(isLeaderNamed, "the leader's registration");
+    const { id } = registered(server);
+    await members.find(({ name }) => name === id)?.node.stop("SIGKILL");
+    await eventually(() => Promise.resolve(registered(server).id !== id), "the next leader's");
+    for (const { node } of members) await node.stop("SIGKILL");
+    members = await Promise.all(NAMES.map(start));
+    for (const member of members) {
+      deepStrictEqual(await values(member, "SELECT a FROM t"), "[[1]]");
+    }
+  } finally {
+    for (const { node } of members) await node.stop("SIGKILL");
+    await Deno.remove(folder, { recursive: true });
+  }
+});

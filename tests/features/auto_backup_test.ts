@@ -1,0 +1,92 @@
+/**
+ * Automatic backups of a whole node (`--auto-backup`): files that any SQLite reads, in a folder.
+ */
+import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { Connection } from "../../src/sqlite/connection.ts";
+import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
+import { eventually } from "../support/cluster.ts";
+import { FakeS3 } from "../support/fakes/fake_s3.ts";
+import { dust, startNode } from "../support/process.ts";
+
+Deno.test("a node saves its database by itself, compressed, whenever something was written", async () => {
+  using folder = new TemporaryFolder();
+  const settings = folder.file("backup.json");
+  const sub = { dir: "$PLACE", name: "db.gz" };
+  const text = JSON.stringify({ version: 1, type: "file", interval: "200ms", sub });
+  await Deno.writeTextFile(settings, text);
+  const place = folder.file("backups");
+  await Deno.mkdir(place);
+  await Deno.writeTextFile(`${place}/db.gz`, "of a cluster that was lost");
+  const flags = ["--auto-backup", settings];
+  await using node = await startNode({ flags, environment: { PLACE: place } });
+  const write = async (sql: string): Promise<void> => {
+    const response = await fetch(`${node.url}/db/execute`, { method: "POST", body: sql });
+    doesNotMatch(await response.text(), /error/);
+  };
+  // A few intervals. Nothing was written, and an empty database is no backup.
+  await new Promise((resolve) => setTimeout(resolve, 1_000));
+  strictEqual(await Deno.readTextFile(`${place}/db.gz`), "of a cluster that was lost");
+  await write("CREATE TABLE t(a)");
+  for (const value of [1, 2]) {
+    await write(`INSERT INTO t VALUES(${value})`);
+    await eventually(
+      async () => (await valuesIn(`${place}/db.gz`, folder)).length === value,
+      "backup",
+    );
+  }
+  deepStrictEqual(await valuesIn(`${place}/db.gz`, folder), [[1], [2]]);
+  const names = [...Deno.readDirSync(place)].map(({ name }) => name).sort();
+  const [former = ""] = names;
+  match(former, /^\d{14}_db\.gz$/);
+  deepStrictEqual(names, [former, "db.gz", "db.gz.cluster"]);
+  strictEqual(await Deno.readTextFile(`${place}/${former}`), "of a cluster that was lost");
+  const status = await (await fetch(`${node.url}/status?key=auto_backups`)).json();
+  deepStrictEqual([status.last_error, status.upload_destination], ["", `${place}/db.gz`]);
+  match(
+    await (await fetch(`${node.url}/metrics`)).text(),
+    /dust_auto_backups_total\{outcome="saved"}/,
+  );
+});
+
+Deno.test("a node that stops during an upload takes back the parts, which would be paid for", async () => {
+  using folder = new TemporaryFolder();
+  await using storage = new FakeS3("backups");
+  storage.isStuck = true;
+  const settings = folder.file("backup.json");
+  const sub = {
+    endpoint: storage.endpoint,
+    force_path_style: true,
+    bucket: "backups",
+    path: "db",
+    access_key_id: "KEY",
+    secret_access_key: "SECRET",
+  };
+  const text = JSON.stringify({ version: 1, type: "s3", interval: "1s", no_compress: true, sub });
+  await Deno.writeTextFile(settings, text);
+  await using node = await startNode({ flags: ["--auto-backup", settings] });
+  const body = "CREATE TABLE t AS SELECT zeroblob(20000000)";
+  await (await fetch(`${node.url}/db/execute`, { method: "POST", body })).text();
+  const parts = (): number => [...storage.uploads.values()].flat().length;
+  await eventually(() => Promise.resolve(parts() === 1), "the first part");
+  await node.stop("SIGTERM");
+  strictEqual(storage.uploads.size, 0);
+});
+
+/** What the table of a backup holds. */
+async function valuesIn(path: string, folder: TemporaryFolder): Promise<unknown[][]> {
+  const content = await Deno.readFile(path);
+  const stream = new Blob([content]).stream().pipeThrough(new DecompressionStream("gzip"));
+  const file = folder.file("found.sqlite");
+  await Deno.writeFile(file, stream);
+  using found = Connection.open(testLibrary(), { path: file, mode: "immutable" });
+  return found.query("SELECT a FROM t");
+}
+
+Deno.test("a node does not start with a file for backups that it cannot use", async () => {
+  using folder = new TemporaryFolder();
+  const settings = folder.file("backup.json");
+  await Deno.writeTextFile(settings, '{"version": 1, "type": "gcs", "interval": "1m", "sub": {}}');
+  const { code, stderr } = await dust("serve", "--auto-backup", settings, folder.file("data"));
+  ok(code === 1, stderr);
+  match(stderr, /Cannot use the file of -auto-backup: type must be s3 or file/);
+});

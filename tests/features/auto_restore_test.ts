@@ -1,0 +1,306 @@
+/**
+ * Clusters that begin with the data of a backup (`--auto-restore`): once, whole or not at all, and never over what is
+ * there already.
+ */
+import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
+import { Connection } from "../../src/sqlite/connection.ts";
+import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
+import { eventually } from "../support/cluster.ts";
+import { LoopDisk, reasonAgainstLoopDisk } from "../crash/loop_disk.ts";
+import { FakeEtcd } from "../support/fakes/fake_etcd.ts";
+import { FakeS3, refusal } from "../support/fakes/fake_s3.ts";
+import {
+  freePort,
+  startNode,
+  type StartOptions,
+  type TestNode,
+  waitUntilReady,
+} from "../support/process.ts";
+
+/** How long a node may take that waits for others and copies their data. */
+const READY_MS_MAX = 90_000;
+
+/** A database file in mode WAL, as rqlite's backups are. */
+function databaseOf(folder: TemporaryFolder, ...values: readonly number[]): Uint8Array {
+  const path = folder.file(`made-${values.join("-")}`);
+  using made = Connection.open(testLibrary(), { path, mode: "create" });
+  made.exec("PRAGMA journal_mode=WAL; CREATE TABLE t(a)");
+  for (const value of values) made.query("INSERT INTO t VALUES(?)", value);
+  made.close();
+  return Deno.readFileSync(path);
+}
+
+/** Flags of a node that restores as `members` say, with its memory in the folder. */
+async function flagsFor(folder: TemporaryFolder, members: object): Promise<string[]> {
+  const path = folder.file("restore.json");
+  await Deno.writeTextFile(path, JSON.stringify({ version: 1, ...members }));
+  return ["--auto-restore", path, "--ram-dir", folder.path];
+}
+
+function bucketAt({ endpoint }: FakeS3): object {
+  return { endpoint, force_path_style: true, bucket: "backups", secret_access_key: "SECRET" };
+}
+
+async function execute({ url }: TestNode, sql: string): Promise<string> {
+  return await (await fetch(`${url}/db/execute`, { method: "POST", body: sql })).text();
+}
+
+/** What the table holds, by this node's own data. */
+async function valuesOf({ url }: TestNode): Promise<unknown> {
+  const sql = encodeURIComponent("SELECT a FROM t");
+  const { results: [result] } = await (await fetch(`${url}/db/query?level=none&q=${sql}`)).json();
+  return result.values?.flat() ?? result.error;
+}
+
+Deno.test("a node begins with a backup from S3, after a crash as well, and never loads it again", async () => {
+  using folder = new TemporaryFolder();
+  await using storage = new FakeS3("backups");
+  const packing = new Blob([databaseOf(folder, 1, 2).slice()]).stream()
+    .pipeThrough(new CompressionStream("gzip"));
+  storage.objects.set("a/db.gz", await new Response(packing).bytes());
+  const sub = { ...bucketAt(storage), path: "a/db.gz", access_key_id: "$KEY" };
+  const flags = await flagsFor(folder, { type: "s3", sub });
+  const start = { flags, environment: { KEY: "KEY" }, dataDirectory: folder.file("data") };
+  storage.isStuck = true;
+  // As a crash leaves it while the state is filled.
+  const fetched = `${start.dataDirectory}/state/incoming/backup.sqlite`;
+  await Deno.mkdir(`${start.dataDirectory}/state/incoming`, { recursive: true });
+  await Deno.writeTextFile(`${start.dataDirectory}/BIRTH`, "");
+  await Deno.writeTextFile(fetched, "as large as the backup");
+  {
+    await using node = await startNode({ ...start, isNotAwaited: true });
+    await eventually(() => Promise.resolve(storage.readCount === 1), "a download");
+    await rejects(Deno.stat(fetched), Deno.errors.NotFound);
+    strictEqual((await fetch(`${node.url}/readyz`)).status, 503);
+    match(await execute(node, "CREATE TABLE early(a)"), /store not open/);
+  }
+  storage.isStuck = false;
+  {
+    await using node = await startNode(start);
+    deepStrictEqual(await valuesOf(node), [1, 2]);
+    match(await execute(node, "INSERT INTO t VALUES(3)"), /"rows_affected":1/);
+  }
+  await using node = await startNode(start);
+  deepStrictEqual(await valuesOf(node), [1, 2, 3]);
+  strictEqual(storage.readCount, 2);
+});
+
+/** Nodes a, b and c, and their flags, by which they restore a backup of 1 and 2. */
+async function threeIn(
+  folder: TemporaryFolder,
+): Promise<{ readonly members: readonly StartOptions[]; readonly flags: readonly string[] }> {
+  await Deno.writeFile(folder.file("db"), databaseOf(folder, 1, 2));
+  const sub = { dir: folder.path, name: "db" };
+  const restore = await flagsFor(folder, { type: "file", sub });
+  const members = ["a", "b", "c"].map((nodeId) => {
+    const at = {
+      httpAddress: `127.0.0.1:${freePort()}`,
+      raftAddress: `127.0.0.1:${freePort()}`,
+    };
+    return { nodeId, at, dataDirectory: folder.file(nodeId) };
+  });
+  const join = members.map(({ at }) => at.raftAddress).join();
+  return { members, flags: ["--bootstrap-expect", "3", "--join", join, ...restore] };
+}
+
+Deno.test("nodes that form a cluster begin with a backup that one of them has fetched (M5)", async () => {
+  using folder = new TemporaryFolder();
+  const { members, flags } = await threeIn(folder);
+  {
+    await using nodes = await startAll(members, flags);
+    const [a, b, c] = nodes.all;
+    await waitUntilReady(a, READY_MS_MAX);
+    // Before that a write could be on its disk alone.
+    const voters = await (await fetch(`${a.url}/nodes`)).json();
+    deepStrictEqual(Object.keys(voters), ["a", "b", "c"]);
+    for (const node of [b, c]) {
+      await waitUntilReady(node, READY_MS_MAX);
+      deepStrictEqual(await valuesOf(node), [1, 2]);
+    }
+    match(await execute(b, "INSERT INTO t VALUES(3)"), /"rows_affected":1/);
+  }
+  await using nodes = await startAll(members, flags);
+  for (const node of nodes.all) {
+    await waitUntilReady(node, READY_MS_MAX);
+    await eventually(async () => String(await valuesOf(node)) === "1,2,3", "all rows");
+  }
+});
+
+Deno.test("a node that has restored a backup for several waits for them after a crash as well (M5)", async () => {
+  using folder = new TemporaryFolder();
+  const { members, flags } = await threeIn(folder);
+  const [first] = members;
+  {
+    await using nodes = await startAll(members, flags);
+    const [a, b, c] = nodes.all;
+    await eventually(() => Promise.resolve(a.log().includes("Restores a backup")), "a restore");
+    await Promise.all([b.stop("SIGKILL"), c.stop("SIGKILL")]);
+    await eventually(async () => String(await valuesOf(a)) === "1,2", "its data");
+  }
+  {
+    await using alone = await startNode({ ...first, flags, isNotAwaited: true });
+    await eventually(async () => String(await valuesOf(alone)) === "1,2", "its data");
+    match(await execute(alone, "INSERT INTO t VALUES(3)"), /"rows_affected":1/);
+    strictEqual((await fetch(`${alone.url}/readyz`)).status, 503);
+    match(await (await fetch(`${alone.url}/metrics`)).text(), /^dust_ready 0$/m);
+    strictEqual(await (await fetch(`${alone.url}/status?key=store.ready`)).text(), "false");
+    match(alone.log(), /is ready once as many nodes as -bootstrap-expect says .* voters=3/);
+  }
+  await using nodes = await startAll(members, flags);
+  for (const node of nodes.all) await waitUntilReady(node, READY_MS_MAX);
+});
+
+/** Three processes, ready or not; disposing of them ends all. */
+async function startAll(
+  members: readonly StartOptions[],
+  flags: readonly string[],
+): Promise<AsyncDisposable & { readonly all: readonly [TestNode, TestNode, TestNode] }> {
+  const start = (place: number): Promise<TestNode> =>
+    startNode({ ...members[place], flags, isNotAwaited: true });
+  const all = [await start(0), await start(1), await start(2)] as const;
+  return {
+    all,
+    [Symbol.asyncDispose]: async () => {
+      for (const node of all) await node[Symbol.asyncDispose]();
+    },
+  };
+}
+
+Deno.test("a node that finds the others by etcd waits until the first one has restored the backup", async () => {
+  using folder = new TemporaryFolder();
+  await using storage = new FakeS3("backups");
+  await using store = new FakeEtcd();
+  storage.objects.set("db", databaseOf(folder, 1));
+  storage.busyCount = Infinity;
+  const sub = { ...bucketAt(storage), path: "db", access_key_id: "KEY" };
+  const flags = [
+    ...await flagsFor(folder, { type: "s3", sub }),
+    ...[
+      "--disco-mode",
+      "etcd-kv",
+      "--disco-config",
+      JSON.stringify({ endpoints: [store.address] }),
+    ],
+    ...["--join-attempts", "1", "--join-interval", "1s"],
+  ];
+  await using first = await startNode({ nodeId: "a", flags, isNotAwaited: true });
+  await eventually(() => Promise.resolve(first.log().includes("tries again")), "a restore");
+  await using second = await startNode({ nodeId: "b", flags, isNotAwaited: true });
+  const hasAskedTwice = (): boolean =>
+    second.log().includes("round=2") || second.ended() !== undefined;
+  await eventually(() => Promise.resolve(hasAskedTwice()), "more than the usual rounds");
+  storage.busyCount = 0;
+  await waitUntilReady(second, READY_MS_MAX);
+  deepStrictEqual(await valuesOf(second), [1]);
+});
+
+Deno.test("a node does not begin without its backup, unless the file says that it may", async () => {
+  using folder = new TemporaryFolder();
+  const place = folder.file("db");
+  const sub = { dir: folder.path, name: "db" };
+  const dataDirectory = folder.file("data");
+  const flags = await flagsFor(folder, { type: "file", sub });
+  await rejects(
+    startNode({ flags, dataDirectory }),
+    /status 1\n[^]*fatal: Cannot restore \S+\/db: there is no such file\n/,
+  );
+  const whole = databaseOf(folder, 1, 2);
+  await Deno.writeFile(place, whole.subarray(0, -4096));
+  await rejects(
+    startNode({ flags, dataDirectory }),
+    /Cannot restore \S+: Cannot use database: it is/,
+  );
+  await flagsFor(folder, { type: "file", sub, continue_on_failure: true });
+  await using node = await startNode({ flags, dataDirectory });
+  match(
+    node.log(),
+    /ERROR .*the cluster begins without data place=\S+ reason="Cannot use database/,
+  );
+  match(String(await valuesOf(node)), /no such table/);
+  match(await execute(node, "CREATE TABLE t(a)"), /\{\}/);
+});
+
+Deno.test("a cluster does not begin without its backup because the storage was busy", async () => {
+  using folder = new TemporaryFolder();
+  await using storage = new FakeS3("backups");
+  storage.objects.set("db", databaseOf(folder, 1));
+  // It is asked four times at once.
+  storage.busyCount = 5;
+  const sub = { ...bucketAt(storage), path: "db", access_key_id: "KEY" };
+  const flags = await flagsFor(folder, { type: "s3", continue_on_failure: true, sub });
+  await using node = await startNode({ flags });
+  deepStrictEqual(await valuesOf(node), [1]);
+  match(
+    node.log(),
+    /Cannot fetch the backup, and tries again place=\S+ reason="status 503: SlowDown: No\."/,
+  );
+});
+
+Deno.test("continue_on_failure does not start empty after a RequestTimeout or a proxy's 404", async () => {
+  using folder = new TemporaryFolder();
+  await using storage = new FakeS3("backups");
+  storage.objects.set("db", databaseOf(folder, 1));
+  storage.readFaults = [refusal(400, "RequestTimeout"), new Response("not found", { status: 404 })];
+  const sub = { ...bucketAt(storage), path: "db", access_key_id: "KEY" };
+  const flags = await flagsFor(folder, { type: "s3", continue_on_failure: true, sub });
+  await using node = await startNode({ flags, isNotAwaited: true });
+  await waitUntilReady(node, READY_MS_MAX);
+  deepStrictEqual(await valuesOf(node), [1]);
+});
+
+Deno.test("a cluster that starts empty after a failed restore does not destroy the backup", async () => {
+  using folder = new TemporaryFolder();
+  await using storage = new FakeS3("backups");
+  const backup = databaseOf(folder, 1);
+  storage.objects.set("db", backup);
+  storage.readFaults = Array.from({ length: 3 }, () => refusal(403, "AccessDenied"));
+  const sub = { ...bucketAt(storage), path: "db", access_key_id: "KEY" };
+  const flags = await flagsFor(folder, { type: "s3", continue_on_failure: true, sub });
+  const settings = folder.file("backup.json");
+  await Deno.writeTextFile(
+    settings,
+    JSON.stringify({ version: 1, type: "s3", interval: "200ms", sub }),
+  );
+  await using node = await startNode({
+    flags: [...flags, "--auto-backup", settings],
+    isNotAwaited: true,
+  });
+  await waitUntilReady(node, READY_MS_MAX);
+  strictEqual(storage.readCount, 3);
+  storage.readFaults = [refusal(400, "RequestTimeout"), refusal(400, "RequestTimeout")];
+  match(await execute(node, "CREATE TABLE t(a)"), /\{\}/);
+  await eventually(() => Promise.resolve(storage.objects.get("db") !== backup), "a new backup");
+  const copies = [...storage.objects].filter(([name]) => /^\d{14}_db$/.test(name));
+  deepStrictEqual(copies.map(([, content]) => content), [backup]);
+  match(node.log(), /db is not overwritten: status 400: RequestTimeout/);
+});
+
+Deno.test({
+  name: "a cluster does not begin without its backup because the disk is too small",
+  ignore: await reasonAgainstLoopDisk() !== undefined,
+  fn: async () => {
+    using folder = new TemporaryFolder();
+    await using disk = await LoopDisk.make(64);
+    const path = folder.file("db");
+    using made = Connection.open(testLibrary(), { path, mode: "create" });
+    made.exec("CREATE TABLE t(a); INSERT INTO t VALUES(zeroblob(48 * 1024 * 1024))");
+    made.close();
+    const sub = { dir: folder.path, name: "db" };
+    const flags = await flagsFor(folder, { type: "file", continue_on_failure: true, sub });
+    const dataDirectory = `${disk.path}/data`;
+    await rejects(startNode({ flags, dataDirectory }), /Cannot restore \S+: there is no room/);
+  },
+});
+
+Deno.test("a node does not wait for ever for a backup that does not come", async () => {
+  using folder = new TemporaryFolder();
+  await using storage = new FakeS3("backups");
+  storage.objects.set("db", databaseOf(folder, 1));
+  storage.isStuck = true;
+  const sub = { ...bucketAt(storage), path: "db", access_key_id: "KEY" };
+  const flags = await flagsFor(folder, { type: "s3", timeout: "500ms", sub });
+  await rejects(
+    startNode({ flags }),
+    /Cannot restore http\S+\/backups\/db: it has not come within 500ms/,
+  );
+});

@@ -1,0 +1,81 @@
+/**
+ * All nodes of a cluster in quarantine at once, as several disks may leave them (rule V2): nobody is left who could
+ * renew a state. Each says what an operator can do, and that works.
+ */
+import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { changeBytes } from "../../src/state_machine/testing/fixtures.ts";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  ramDirectoryOf,
+  TestCluster,
+} from "../support/cluster.ts";
+import { everywhere, replicaFacts } from "../support/diverging.ts";
+import { dust, startNode } from "../support/process.ts";
+
+const CONTENT = "SELECT count(*) FROM t WHERE v LIKE 'row%'";
+
+async function takeCopy({ node }: Member): Promise<void> {
+  const response = await fetch(`${node.url}/snapshot`, { method: "POST" });
+  strictEqual(response.status, 200, await response.text());
+}
+
+/** Memory is gone, as after a power cut, and a row has changed in the copy on the disk. */
+async function damageCopy(member: Member, row: string): Promise<void> {
+  const folder = `${member.dataDirectory}/state`;
+  const names = [...Deno.readDirSync(folder)].map(({ name }) => Number(name));
+  await changeBytes(
+    `${folder}/${Math.max(...names.filter((name) => name > 0))}/db.sqlite`,
+    row,
+    "bad",
+  );
+  const memory = ramDirectoryOf(member);
+  for (const { name } of Deno.readDirSync(memory)) {
+    await Deno.remove(`${memory}/${name}`, { recursive: true });
+  }
+}
+
+/** Starts a node that will not be ready. */
+async function startStranded(member: Member): Promise<void> {
+  const { name: nodeId, dataDirectory, flags, node: at } = member;
+  member.node = await startNode({ nodeId, dataDirectory, flags, at, isNotAwaited: true });
+}
+
+Deno.test("nodes that are all in quarantine say what to do, and go on with the state that is chosen (V2)", async () => {
+  await using cluster = await TestCluster.start(3);
+  const numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100)";
+  await execute(cluster.members[0] as Member, [
+    "CREATE TABLE t(v)",
+    `${numbers} INSERT INTO t SELECT 'row ' || i || '.' FROM n`,
+  ]);
+  await eventually(async () => (await everywhere(cluster, CONTENT)).size === 1, "all to have them");
+  for (const member of cluster.members) await takeCopy(member);
+  for (const { node } of cluster.members) await node.stop("SIGKILL");
+  for (const [at, member] of cluster.members.entries()) await damageCopy(member, `row ${at + 7}.`);
+  await Promise.all(cluster.members.map(startStranded));
+  for (const member of cluster.members) {
+    await eventually(
+      async () => (await get(member, "/readyz").catch(String)).includes("dust recover"),
+      `${member.name} to say what to do`,
+    );
+    match(String((await replicaFacts(member)).advice), /none that answers has a right state/);
+    match(member.node.log(), /Nobody serves.*dust recover/);
+  }
+  for (const { node } of cluster.members) await node.stop("SIGTERM");
+  const directories = cluster.members.map(({ dataDirectory }) => dataDirectory);
+  const shown = await dust("recover", ...directories);
+  const words = "go on with what n2 holds, right or wrong";
+  ok(shown.stdout.includes(`dust recover --trust n2 --accept-data-loss="${words}"`), shown.stdout);
+  const refused = await dust("recover", "--trust", "n2", ...directories);
+  deepStrictEqual([refused.code, refused.stderr.includes(words)], [1, true]);
+  const accepted = `--accept-data-loss=${words}`;
+  strictEqual((await dust("recover", "--trust", "n2", accepted, ...directories)).code, 0);
+  await Promise.all(cluster.members.map((member) => cluster.restart(member)));
+  await eventually(
+    async () => [...await everywhere(cluster, CONTENT)].join() === "[[99]]",
+    "all to have what n2 had",
+  );
+  match(await execute(cluster.members[0] as Member, ["DELETE FROM t"]), /"rows_affected":100/);
+});

@@ -1,0 +1,57 @@
+/**
+ * A quota that is used up, of which the file system's free space says nothing: for SQLite's files as
+ * for any others that is a full disk, and not one that has failed. Wants strace.
+ */
+import { match, ok } from "node:assert/strict";
+import { ask, CrashNode, makeCrashSite, removeCrashSite } from "../crash/crash_node.ts";
+import { reasonAgainstStrace } from "../crash/tracer.ts";
+
+const reason = await reasonAgainstStrace();
+const suffix = reason === undefined ? "" : ` (skipped: ${reason})`;
+
+/** SQLite's writes that fail, of each thread: the writer's first ones come before it serves. */
+const FAILING = "when=20..35";
+const WRITES = 40;
+
+Deno.test({
+  name: `A node whose quota is used up goes on once there is room again (D9)${suffix}`,
+  ignore: reason !== undefined,
+  fn: async () => {
+    const site = await makeCrashSite({ mode: "disk", flags: [] });
+    const trace = `${site.ramDirectory}/trace`;
+    const tracer = [
+      ...["strace", "-D", "-f", "-qq", "-o", trace, "--seccomp-bpf"],
+      ...["-e", "trace=pwrite64", "-e", `inject=pwrite64:error=EDQUOT:${FAILING}`],
+    ];
+    // A node is not born without room.
+    let node = CrashNode.start(site);
+    try {
+      ok(await node.untilReady() !== undefined, node.text);
+      await node.kill();
+      node = CrashNode.start(site, { tracer });
+      ok(await node.untilReady() !== undefined, node.text);
+      const execute = async (sql: string): Promise<string> => {
+        const answer = await ask(site.address, {
+          path: "/db/execute",
+          body: JSON.stringify([sql]),
+        });
+        return `${answer?.status} ${answer?.body}`;
+      };
+      match(await execute("CREATE TABLE t(id INTEGER PRIMARY KEY)"), /^200 /);
+      let written = 0;
+      while (written < WRITES) {
+        const answer = await execute("INSERT INTO t DEFAULT VALUES");
+        if (answer.startsWith("200 ")) written += 1;
+        else match(answer, /^507 /, node.text);
+      }
+      const body = '["SELECT count(*) FROM t"]';
+      const counted = await ask(site.address, { path: "/db/query", body });
+      match(counted?.body ?? "", /\[\[40\]\]/);
+      ok((await Deno.readTextFile(trace)).includes("EDQUOT"), "no write has failed");
+      ok(!node.isEnded, node.text);
+    } finally {
+      await node.kill();
+      await removeCrashSite(site);
+    }
+  },
+});

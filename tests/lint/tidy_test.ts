@@ -1,0 +1,105 @@
+/**
+ * The tidy test: the house rules that neither the formatter nor lint nor the compiler knows, over all
+ * files of the project. A finding fails unless tidy_exceptions.ts allows it; an exception without its
+ * finding fails too. That each rule can fail is shown in tidy_rules_test.ts.
+ */
+import { deepStrictEqual, ok } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
+import { checkAssertions } from "./tidy_assertions.ts";
+import {
+  checkBitOperators,
+  checkCatches,
+  checkClock,
+  checkConsole,
+  checkDatabaseFiles,
+  checkLeftovers,
+  checkMachine,
+  checkPurity,
+  checkTypes,
+} from "./tidy_bans.ts";
+import { EXCEPTIONS } from "./tidy_exceptions.ts";
+import {
+  checkCircles,
+  checkExports,
+  checkFolders,
+  checkPackages,
+  checkThreads,
+} from "./tidy_imports.ts";
+import { checkPromises } from "./tidy_promises.ts";
+import { checkFileNames, checkHeaders } from "./tidy_shape.ts";
+import { describeFinding, type Finding, loadSources, type Rule } from "./tidy_source.ts";
+
+const RULES: readonly (readonly [string, Rule])[] = [
+  ["folders import one way", checkFolders],
+  ["no file imports itself in a circle", checkCircles],
+  ["lasting threads load little", checkThreads],
+  ["packages stay where the machine is", checkPackages],
+  ["no default exports and no re-exports", checkExports],
+  ["every file has a header", checkHeaders],
+  ["file names say what is inside", checkFileNames],
+  ["raft and command are pure", checkPurity],
+  ["Deno only where the machine is", checkMachine],
+  ["clock, chance and timers only where the machine is", checkClock],
+  ["no way around the compiler", checkTypes],
+  ["no empty catch", checkCatches],
+  ["no console", checkConsole],
+  ["no bit operators on offsets", checkBitOperators],
+  ["only SQLite opens SQLite's files", checkDatabaseFiles],
+  ["nothing left over", checkLeftovers],
+  ["every test asserts something", checkAssertions],
+  ["no promise is dropped", checkPromises],
+];
+
+const ROOT = fileURLToPath(new URL("../..", import.meta.url)).replace(/\/$/, "");
+
+/** What the project's root may hold, besides hidden files. The last four are made, and not committed. */
+const ROOT_NAMES = new Set([
+  ...["CHANGELOG.md", "LICENSE", "README.md", "deno.json", "deno.lock", "main.ts"],
+  ...["docs", "proto", "scripts", "src", "tests"],
+  ...["dust", "dust-data", "lib", "node_modules"],
+]);
+
+const sources = loadSources(ROOT);
+
+/** Findings beyond the exceptions, as lines; and exceptions beyond the findings. */
+function judge(findings: readonly Finding[]): string[] {
+  const complaints: string[] = [];
+  const groups = Map.groupBy(findings, ({ rule, path }) => `${rule} ${path}`);
+  for (const [key, group] of groups) {
+    const allowed = EXCEPTIONS.find(({ rule, path }) => `${rule} ${path}` === key)?.count ?? 0;
+    if (group.length > allowed) complaints.push(...group.map(describeFinding));
+  }
+  return complaints.sort();
+}
+
+const found: Finding[] = [];
+
+for (const [name, rule] of RULES) {
+  Deno.test(`tidy: ${name}`, () => {
+    const findings = rule(sources);
+    found.push(...findings);
+    deepStrictEqual(judge(findings), []);
+  });
+}
+
+Deno.test("tidy: no exception is larger than it must be", () => {
+  const stale = EXCEPTIONS.filter(({ rule, path, count }) =>
+    found.filter((finding) => finding.rule === rule && finding.path === path).length < count
+  );
+  deepStrictEqual(stale.map(({ rule, path }) => `${path} ${rule}`), []);
+});
+
+Deno.test("tidy: the whole project is looked at", () => {
+  ok(sources.length > 100);
+  for (
+    const path of ["main.ts", "src/base/assert.ts", "tests/lint/tidy_test.ts", "scripts/test.ts"]
+  ) {
+    ok(sources.some((source) => source.path === path), path);
+  }
+});
+
+Deno.test("tidy: nothing lies about in the project's root, where a measurement once left 170 MB", () => {
+  const names = [...Deno.readDirSync(ROOT)].map(({ name }) => name);
+  ok(names.includes("README.md"));
+  deepStrictEqual(names.filter((name) => !name.startsWith(".") && !ROOT_NAMES.has(name)), []);
+});

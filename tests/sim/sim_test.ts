@@ -1,0 +1,85 @@
+/**
+ * The simulator as part of the regular tests: a share of the seeds, those that found something, and the
+ * question whether it can still fail. The campaign is `deno task sim`, all teeth are `deno task sim-teeth`.
+ */
+import { deepStrictEqual, notStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
+import { explore } from "../explore/explorer.ts";
+import { ALL_BUGS, CANARY } from "./planted/all_bugs.ts";
+import { applyEdit } from "./planted/planted_bug.ts";
+import { trial } from "./planted/trial.ts";
+import { REGRESSION_SEEDS } from "./regression_seeds.ts";
+import { runSeed } from "./run.ts";
+import { assertSurvives, LAST_SEED } from "./test_seeds.ts";
+import { withTraps } from "./traps.ts";
+
+const STATES = 30_000;
+const ROOT = new URL("../../", import.meta.url);
+
+Deno.test("Simulated clusters keep their promises, and work again when healed", async () => {
+  for (let seed = 1; seed <= LAST_SEED.quick.ordinary; seed++) {
+    await assertSurvives(seed, { isShort: true });
+  }
+});
+
+Deno.test("Simulated clusters find states that differ, contain and renew them (V1, V2)", async () => {
+  for (let seed = 1; seed <= LAST_SEED.quick.diverging; seed++) {
+    await assertSurvives(seed, { isShort: true, diverges: true });
+  }
+});
+
+Deno.test("Simulated clusters survive what once broke them", async () => {
+  for (const { seed } of REGRESSION_SEEDS) await assertSurvives(seed, { isShort: false });
+});
+
+Deno.test("runSeed() gives the same events for the same seed, and others for another", async () => {
+  const hashes = [];
+  for (const seed of [3, 3, 7, 7, 8]) {
+    const { hash, events } = await runSeed(seed, { hasText: false, isShort: true });
+    hashes.push(`${hash} ${events}`);
+  }
+  deepStrictEqual(hashes[0], hashes[1]);
+  deepStrictEqual(hashes[2], hashes[3]);
+  strictEqual(new Set(hashes).size, 3);
+});
+
+Deno.test("withTraps() lets nobody see the real clock, timers or chance, and takes them back", () => {
+  withTraps(() => {
+    throws(() => Date.now(), /used Date.now/);
+    throws(() => Math.random(), /used Math.random/);
+    throws(() => setTimeout(() => undefined, 0), /used setTimeout/);
+    throws(() => performance.now(), /used performance.now/);
+    throws(() => crypto.getRandomValues(new Uint8Array(1)), /used crypto.getRandomValues/);
+  });
+  ok(Date.now() > 0 && Math.random() < 1 && performance.now() > 0);
+});
+
+Deno.test("The simulator notices the canary in a single seed", async () => {
+  const { outcome, reason } = await trial(CANARY, { harness: "sim", seeds: 1 });
+  strictEqual(outcome, "caught", reason);
+});
+
+Deno.test("Every planted bug finds its place in the code exactly once", () => {
+  for (const { name, edits } of [...ALL_BUGS, CANARY]) {
+    for (const edit of edits) {
+      const text = Deno.readTextFileSync(new URL(edit.path, ROOT));
+      notStrictEqual(applyEdit(text, edit), text, name);
+    }
+  }
+});
+
+Deno.test("explore() finds nothing wrong in the first states of a small cluster", () => {
+  const scope = {
+    terms: 3,
+    entries: 2,
+    crashes: 1,
+    doublings: 0,
+    heartbeats: 1,
+    reads: 1,
+    changes: 0,
+    wire: 6,
+    preVote: false,
+  };
+  const found = explore(scope, { statesMax: STATES, onProgress: () => undefined });
+  strictEqual(found.violation, undefined, JSON.stringify(found.violation));
+  ok(found.states >= STATES);
+});
