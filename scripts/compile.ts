@@ -1,6 +1,6 @@
 /**
  * `deno task compile [--output FILE]`: builds the executable. It holds the program, the Worker entry
- * points (every src/**\/*_worker.ts, which nothing imports) and the pinned libsqlite3, which this
+ * points (every src/**\/*_worker.ts outside testing/) and the pinned libsqlite3, which this
  * builds first where it is missing. It has all permissions: Deno gives access to /dev, where memory
  * files live (/dev/shm), only together with all others. The runtime is set as `deno task start` sets
  * it: an executable cannot be told later. Deno takes a base runtime (`denort`) from its own host;
@@ -13,7 +13,9 @@ const OUTPUT_DEFAULT = "dust";
 
 /** The files that nothing imports, relative to the project: Workers and the library. */
 export function includedFiles(project: string): string[] {
-  const workers = [...listFiles(project, "src")].filter((path) => path.endsWith("_worker.ts"));
+  const workers = [...listFiles(project, "src")].filter((path) =>
+    path.endsWith("_worker.ts") && !path.includes("/testing/")
+  );
   const libraries = [...listFiles(project, "lib")].filter((path) =>
     /\/libsqlite3\.(so|dylib|dll)$/.test(path)
   );

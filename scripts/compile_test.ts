@@ -1,20 +1,21 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { explainFailure, includedFiles, runtimeOptions } from "./compile.ts";
 
 const PROJECT = fileURLToPath(new URL("..", import.meta.url)).replace(/\/$/, "");
 
-Deno.test("includedFiles() has every Worker entry point that the program starts, and the library", () => {
+Deno.test("includedFiles() has exactly the Workers that the program starts, and the library", () => {
   const included = includedFiles(PROJECT);
-  const started = [...sourceFiles("src")].flatMap((path) => {
-    const text = Deno.readTextFileSync(`${PROJECT}/${path}`);
-    const folder = path.slice(0, path.lastIndexOf("/"));
-    return [...text.matchAll(/new Worker\(\s*new URL\("\.\/([^"]+)"/g)].map(([, name]) =>
-      `${folder}/${name}`
-    );
-  });
-  ok(started.length > 0);
-  for (const path of started) ok(included.includes(path), `${path} is not in the executable`);
+  const started = [...sourceFiles("src")].filter((path) => !/_test\.ts$|\/testing\//.test(path))
+    .flatMap((path) => {
+      const text = Deno.readTextFileSync(`${PROJECT}/${path}`);
+      const folder = path.slice(0, path.lastIndexOf("/"));
+      return [...text.matchAll(/new URL\("([^"]+_worker\.ts)"/g)].map(([, name]) =>
+        join(folder, name ?? "")
+      );
+    });
+  deepStrictEqual(included.filter((path) => path.startsWith("src/")), [...new Set(started)].sort());
   ok(included.some((path) => path.startsWith("lib/libsqlite3.")));
 });
 

@@ -8,7 +8,7 @@
  */
 import { createHash } from "node:crypto";
 import { fileURLToPath } from "node:url";
-import { FatalError } from "../src/base/errors.ts";
+import { FatalError, messageOf } from "../src/base/errors.ts";
 import {
   COMPILER_OPTIONS,
   libraryFileName,
@@ -62,7 +62,7 @@ async function readSource(): Promise<string> {
     // Importing a file of the package is what makes Deno fetch it and resolve its path.
     await import(manifest, { with: { type: "json" } });
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message.split("\n", 1)[0] : String(cause);
+    const reason = messageOf(cause).split("\n", 1)[0];
     throw new FatalError(
       1,
       `Cannot fetch npm:${SOURCE.package}, which carries SQLite's source: ${reason}`,

@@ -1,4 +1,5 @@
 import { match, ok, strictEqual } from "node:assert/strict";
+import { cpSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 const PROJECT = fileURLToPath(new URL("../", import.meta.url));
@@ -20,23 +21,8 @@ async function runBuild(project: string, env: Record<string, string>): Promise<R
 
 /** A project without lib/, which holds only what the build needs. */
 function copyProject(target: string): void {
-  Deno.mkdirSync(`${target}/scripts`);
-  Deno.mkdirSync(`${target}/src/sqlite`, { recursive: true });
-  Deno.mkdirSync(`${target}/src/base`);
-  const sources = [...Deno.readDirSync(`${PROJECT}src/sqlite`)]
-    .filter(({ name }) => name.endsWith("_source.ts")).map(({ name }) => `src/sqlite/${name}`);
-  ok(sources.length > 0);
-  for (
-    const file of [
-      "deno.json",
-      "scripts/sqlite.ts",
-      "src/base/errors.ts",
-      "src/sqlite/build/pinned_build.ts",
-      "src/sqlite/build/patch.ts",
-      ...sources,
-    ]
-  ) {
-    Deno.copyFileSync(PROJECT + file, `${target}/${file}`);
+  for (const path of ["deno.json", "scripts/sqlite.ts", "src/base", "src/sqlite/build"]) {
+    cpSync(PROJECT + path, `${target}/${path}`, { recursive: true });
   }
 }
 

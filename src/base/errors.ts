@@ -90,3 +90,13 @@ export function isNoRoom(error: unknown): error is Error {
 export function isNoRoomNumber(systemNumber: number): boolean {
   return NO_ROOM_NUMBERS.has(systemNumber);
 }
+
+/** The message of anything that was thrown. */
+export function messageOf(thrown: unknown): string {
+  return thrown instanceof Error ? thrown.message : String(thrown);
+}
+
+/** Anything that was thrown, as an `Error`. */
+export function asError(thrown: unknown): Error {
+  return thrown instanceof Error ? thrown : new Error(String(thrown));
+}

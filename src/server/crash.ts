@@ -3,7 +3,7 @@
  * its kind. `Deno.serve` and gRPC turn a thrown error into an answer, so their outermost handlers call this.
  */
 import { AssertionError } from "../base/assert.ts";
-import { FatalError, isDiskFailure, isNoRoom, OperatingError } from "../base/errors.ts";
+import { FatalError, isDiskFailure, isNoRoom, messageOf, OperatingError } from "../base/errors.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 import { sqliteFailed } from "../state_machine/fatal_reply.ts";
 import { tell } from "./output.ts";
@@ -66,5 +66,5 @@ function isOfMachine(error: unknown): error is Error {
 
 function describeCause(cause: unknown): string {
   if (cause === undefined) return "";
-  return ` (cause: ${cause instanceof Error ? cause.message : String(cause)})`;
+  return ` (cause: ${messageOf(cause)})`;
 }

@@ -5,7 +5,7 @@
  */
 import { type NodeId, nodeId } from "../base/ids.ts";
 import { runInBackground } from "../base/background.ts";
-import { FatalError, OperatingError } from "../base/errors.ts";
+import { asError, FatalError, OperatingError } from "../base/errors.ts";
 import type { MemberRow, MemberTable } from "../command/member_table.ts";
 import type { Config, PeerTlsConfig } from "../config/config.ts";
 import { isLoopback } from "../config/address.ts";
@@ -86,7 +86,7 @@ export class PeerPort implements PeerCarrier {
     } catch (error) {
       logger.warn("Nobody can join this node: cannot listen for others", {
         address: listen.text,
-        error: error instanceof Error ? error : new Error(String(error)),
+        error: asError(error),
       });
       return;
     }

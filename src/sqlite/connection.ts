@@ -6,7 +6,7 @@
  * Not here: which SQL, functions and pragmas are allowed (state_machine/).
  */
 import { assert } from "../base/assert.ts";
-import { isNoRoomNumber } from "../base/errors.ts";
+import { isNoRoomNumber, messageOf } from "../base/errors.ts";
 import { CallbackError, ResultCode, SqliteError } from "./errors.ts";
 import { allocate, cString, type Library, readCString, type Symbols } from "./library.ts";
 import { SqlText } from "./sql_text.ts";
@@ -228,7 +228,7 @@ export class Connection implements Disposable {
     if (failure === undefined) return;
     this.#callbackFailure = undefined;
     const { cause } = failure;
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = messageOf(cause);
     throw new CallbackError(`Cannot trust the last call of SQLite: a callback threw: ${reason}`, {
       cause,
     });

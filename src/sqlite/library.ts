@@ -7,7 +7,7 @@
  * Not here: where the library is found (loader.ts).
  */
 import { assert } from "../base/assert.ts";
-import { FatalError } from "../base/errors.ts";
+import { FatalError, messageOf } from "../base/errors.ts";
 import { Scratch } from "./scratch.ts";
 
 const I32 = "i32";
@@ -213,7 +213,7 @@ export class Library {
     try {
       symbols = Deno.dlopen(path, SYMBOLS).symbols;
     } catch (cause) {
-      const reason = cause instanceof Error ? cause.message : String(cause);
+      const reason = messageOf(cause);
       throw new FatalError(1, `Cannot open ${path} as libsqlite3 3.37 or later: ${reason}`, {
         cause,
       });

@@ -2,7 +2,7 @@
  * One request to a thread of its own, and its one reply, behind which the thread has ended: for work on backups that
  * takes long.
  */
-import { type ErrorCode, FatalError, OperatingError } from "../base/errors.ts";
+import { type ErrorCode, FatalError, messageOf, OperatingError } from "../base/errors.ts";
 import { isDiskFull } from "./disk_full.ts";
 
 /** What a thread answers that could not do it. */
@@ -14,7 +14,7 @@ export interface FailedReply {
 
 /** In the thread: what to say of an error. */
 export function failedReply(error: unknown): FailedReply {
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   if (isDiskFull(error)) return { kind: "failed", code: "disk_full", message };
   const code = error instanceof OperatingError ? error.code : "internal";
   return { kind: "failed", code, message };

@@ -5,6 +5,7 @@
  * Invariant: one call writes at most one line, whatever its arguments hold (log_text.ts).
  * Not here: where lines go (the sink) and what time it is; both are handed in.
  */
+import { messageOf } from "../base/errors.ts";
 import { fitText, quoteValue } from "./log_text.ts";
 
 /** From the gravest to the most talkative. */
@@ -120,5 +121,5 @@ function jsonLine({ time, level, component, message, fields }: Line): string {
 }
 
 function plainText(value: LogFields[string]): string {
-  return value instanceof Error ? value.message : String(value);
+  return messageOf(value);
 }

@@ -31,8 +31,8 @@ const IMPURE_NAMES: ReadonlySet<string> = new Set([
 
 /** Where `Deno.*` may be used. */
 const MACHINE_ALLOWED = new RegExp(
-  "^(src/os/deno_[a-z_]+\\.ts|src/sqlite/.*|src/state_machine/[a-z_]*worker\\.ts|" +
-    "src/transport/.*|src/http/server\\.ts|src/cli/.*|scripts/.*|main\\.ts)$",
+  "^(src/os/(\\w+/)?deno_[a-z_]+\\.ts|src/(sqlite|transport|discovery|server|cli)/.*|" +
+    "src/state_machine/\\w+/[a-z_]*worker\\.ts|src/http/server/server\\.ts|scripts/.*|main\\.ts)$",
 );
 
 const MACHINE_NAMES: ReadonlySet<string> = new Set([

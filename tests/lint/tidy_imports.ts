@@ -6,8 +6,8 @@
 import ts from "typescript";
 import { type Finding, findingAt, isTestPath, type Rule, type Source } from "./tidy_source.ts";
 
-/** Each folder of src/, and the folders that it may import. */
-const FOLDERS: ReadonlyMap<string, readonly string[]> = new Map([
+/** What server/ wires together. */
+const PARTS: readonly (readonly [string, readonly string[]])[] = [
   ["base", []],
   ["raft", ["base"]],
   ["command", ["base"]],
@@ -17,34 +17,21 @@ const FOLDERS: ReadonlyMap<string, readonly string[]> = new Map([
   ["config", ["base"]],
   ["auth", ["base"]],
   ["backup", ["base", "command", "telemetry", "os"]],
-  ["changes", ["base", "command", "telemetry", "os"]],
-  ["upkeep", ["base", "telemetry", "os"]],
+  ["cdc", ["base", "command", "telemetry", "os"]],
+  ["maintenance", ["base", "telemetry", "os"]],
+  ["discovery", ["base", "telemetry", "os", "config", "auth", "transport"]],
   ["node", ["base", "raft", "command", "telemetry", "os"]],
   ["log", ["base", "telemetry", "os", "node"]],
   ["state_machine", ["base", "command", "telemetry", "os", "node", "sqlite"]],
   ["transport", ["base", "raft", "command", "telemetry", "os", "node"]],
   ["http", ["base", "command", "telemetry", "os", "auth", "node"]],
-  [
-    "cli",
-    [
-      "base",
-      "raft",
-      "command",
-      "telemetry",
-      "os",
-      "sqlite",
-      "config",
-      "auth",
-      "backup",
-      "changes",
-      "upkeep",
-      "node",
-      "log",
-      "state_machine",
-      "transport",
-      "http",
-    ],
-  ],
+];
+
+/** Each folder of src/, and the folders that it may import. */
+const FOLDERS: ReadonlyMap<string, readonly string[]> = new Map([
+  ...PARTS,
+  ["server", PARTS.map(([name]) => name)],
+  ["cli", [...PARTS.map(([name]) => name), "server"]],
 ]);
 
 /** Adapters know the node by its interfaces only. */
@@ -62,10 +49,12 @@ const PURE: ReadonlySet<string> = new Set([
 
 /** Where `npm:` packages may be imported. */
 const PACKAGES_ALLOWED =
-  /^(scripts\/|main\.ts$|src\/((sqlite|transport|cli)\/|(http\/server|auth\/bcrypt_worker|backup\/s3_storage|command\/table_filter)\.ts$))/;
+  /^(scripts\/|main\.ts$|src\/((sqlite|transport|server|cli)\/|(auth\/bcrypt_worker|backup\/s3_storage|command\/table_filter)\.ts$))/;
 
 /** Threads that every node has. */
-const LASTING_THREADS = ["writer", "reader"].map((name) => `src/state_machine/${name}_worker.ts`);
+const LASTING_THREADS = ["writer", "reader"].map((name) =>
+  `src/state_machine/${name}/${name}_worker.ts`
+);
 
 interface Import {
   readonly node: ts.Node;
@@ -92,6 +81,8 @@ export const checkFolders: Rule = (sources) => {
       if (target === undefined) continue;
       if (targetFolder === undefined) {
         if (!isTestPath(source.path)) say(`src/${folder} may not import ${target}`);
+      } else if (isTestPath(target) && !isTestPath(source.path)) {
+        say(`Product code may not import ${target}`);
       } else if (targetFolder !== folder && !allowed.includes(targetFolder)) {
         say(`src/${folder} may not import src/${targetFolder}`);
       } else if (

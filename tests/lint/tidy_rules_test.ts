@@ -90,11 +90,12 @@ Deno.test("checkThreads() finds what a thread loads over any number of steps, an
   const files = {
     "src/state_machine/writer/writer_worker.ts":
       'import { a } from "./a.ts";\nimport type { c } from "./c.ts";',
-    "src/state_machine/a.ts": 'import { b } from "node:fs";\nimport { d } from "node:buffer";',
-    "src/state_machine/c.ts": 'import { e } from "node:crypto";',
+    "src/state_machine/writer/a.ts":
+      'import { b } from "node:fs";\nimport { d } from "node:buffer";',
+    "src/state_machine/writer/c.ts": 'import { e } from "node:crypto";',
   };
   deepStrictEqual(findings(checkThreads, files), [
-    "src/state_machine/a.ts:1 node:fs is loaded by a thread that every node has",
+    "src/state_machine/writer/a.ts:1 node:fs is loaded by a thread that every node has",
   ]);
 });
 
@@ -103,7 +104,7 @@ Deno.test("checkPackages() finds packages, the runtime and a second SQLite out o
     "1 Package fast-check may not be imported here",
   ]);
   deepStrictEqual(
-    judge(checkPackages, "src/http/server/server.ts", 'import x from "npm:x@1";'),
+    judge(checkPackages, "src/transport/a.ts", 'import x from "npm:x@1";'),
     [],
   );
   deepStrictEqual(judge(checkPackages, "src/raft/a.ts", 'import { b } from "node:fs";'), [

@@ -1,10 +1,10 @@
 /**
  * GET /console/: a page for people, which runs SQL and shows who leads. Its files are part of the program.
  */
-import script from "./console/app.js" with { type: "text" };
-import page from "./console/index.html" with { type: "text" };
-import sqlText from "./console/sql_text.js" with { type: "text" };
-import style from "./console/style.css" with { type: "text" };
+import script from "../console/app.js" with { type: "text" };
+import page from "../console/index.html" with { type: "text" };
+import sqlText from "../console/sql_text.js" with { type: "text" };
+import style from "../console/style.css" with { type: "text" };
 import type { Exchange } from "../exchange.ts";
 import type { Responses } from "../response/responses.ts";
 

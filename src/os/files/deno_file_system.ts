@@ -5,7 +5,7 @@
  */
 import { statfs } from "node:fs/promises";
 import { assert } from "../../base/assert.ts";
-import { FatalError, isNoRoom, OperatingError } from "../../base/errors.ts";
+import { FatalError, isNoRoom, messageOf, OperatingError } from "../../base/errors.ts";
 import {
   type DirectoryLock,
   type File,
@@ -314,8 +314,4 @@ function fatalError(operation: string, path: string, error: unknown): FatalError
   const remedy = isForbidden ? "; it has to belong to the user that runs the node" : "";
   const message = `Cannot ${operation} ${path}: ${messageOf(error)}${remedy}`;
   return new FatalError(74, message, { cause: error });
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

@@ -6,6 +6,7 @@
  * connection, and thrown by the call that ran the statement.
  * Not here: which functions Dust replaces, and by what (state_machine/).
  */
+import { messageOf } from "../../base/errors.ts";
 import { assert } from "../../base/assert.ts";
 import type { Connection } from "../connection.ts";
 import { SqlFunctionError } from "../errors.ts";
@@ -179,7 +180,7 @@ function setResult(
 }
 
 function setError(library: Library, context: Deno.PointerValue, error: unknown): void {
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   const sizeBytes = library.scratch.encode(message);
   library.symbols.sqlite3_result_error(context, library.scratch.bytes, sizeBytes);
 }

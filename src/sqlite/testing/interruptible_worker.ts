@@ -3,6 +3,7 @@
  * without end, and says how it ended and whether the next one works.
  */
 /// <reference lib="deno.worker" />
+import { messageOf } from "../../base/errors.ts";
 import { Connection } from "../connection.ts";
 import { type LibraryLocation, openLibrary } from "../library_location.ts";
 
@@ -41,6 +42,6 @@ self.onmessage = ({ data }: MessageEvent<LibraryLocation | "go on">): void => {
   try {
     run(data);
   } catch (error) {
-    post({ kind: "refused", message: error instanceof Error ? error.message : String(error) });
+    post({ kind: "refused", message: messageOf(error) });
   }
 };

@@ -5,7 +5,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { entryChainText } from "../../base/entry_chain.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { messageOf, OperatingError } from "../../base/errors.ts";
 import { logIndex, term } from "../../base/ids.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
@@ -150,7 +150,7 @@ function apply(writer: Writer, sql: Uint8Array<ArrayBuffer>): void {
 }
 
 function failure(error: unknown): FillReply {
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   return { kind: "failed", code: isDiskFull(error) ? "disk_full" : "bad_request", message };
 }
 

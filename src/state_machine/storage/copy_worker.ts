@@ -5,7 +5,7 @@
  */
 import { rmSync } from "node:fs";
 import { entryChainText } from "../../base/entry_chain.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { messageOf, OperatingError } from "../../base/errors.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
 import { isOutOfFiles } from "../../os/deno_workarounds/deno_out_of_files.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -146,7 +146,7 @@ function stateOf(library: Library, path: string): State {
 function failure(request: CopyRequest, error: unknown): CopyReply {
   if (request.to === "file") rmSync(request.path, { force: true });
   else removeGeneration(request);
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   if (isDiskFull(error)) return { kind: "disk_full", message };
   return {
     kind: "failed",

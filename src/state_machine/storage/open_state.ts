@@ -7,7 +7,7 @@
  */
 import { dirname } from "node:path";
 import { runInBackground } from "../../base/background.ts";
-import { FatalError, isCode, OperatingError } from "../../base/errors.ts";
+import { asError, FatalError, isCode, OperatingError } from "../../base/errors.ts";
 import { assertLevelIsKnown } from "../../command/feature_level.ts";
 import type { AppliedState } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
@@ -427,10 +427,6 @@ function tryPeek(library: Library, path: string): AppliedState | undefined {
     if (error instanceof SqliteError || error instanceof FatalError) return undefined;
     throw error;
   }
-}
-
-function asError(error: unknown): Error {
-  return error instanceof Error ? error : new Error(String(error));
 }
 
 function isEqual(left: Uint8Array, right: Uint8Array): boolean {

@@ -5,7 +5,7 @@
  * What an earlier try has found out about it is kept here: the batch starts over, and then the statement is known to fail.
  * Not here: the statements (entry_runner.ts), transactions and what ends them (batch_runner.ts).
  */
-import { FatalError, isCode } from "../../base/errors.ts";
+import { FatalError, isCode, messageOf } from "../../base/errors.ts";
 import type { CommandReader } from "../../command/command_reader.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import type { EntryResult } from "../../node/ports.ts";
@@ -245,6 +245,6 @@ export class ClientWrite {
 
 /** This build cannot read the entry, and must not guess. */
 export function undecodable(index: number, cause: unknown): FatalError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
+  const reason = messageOf(cause);
   return new FatalError(65, `Cannot apply entry ${index}: ${reason}`, { cause });
 }

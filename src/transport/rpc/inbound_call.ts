@@ -2,7 +2,7 @@
  * One call from another node: collects the request, has it answered, sends the answer. Nodes of another cluster are
  * refused, except for `identify`. An `OperatingError` of the services is sent as the answer; any other error is a bug.
  */
-import { type ErrorCode, OperatingError } from "../../base/errors.ts";
+import { type ErrorCode, messageOf, OperatingError } from "../../base/errors.ts";
 import { runInBackground } from "../../base/background.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { ByteStream, StreamEvents } from "../grpc/byte_stream.ts";
@@ -148,7 +148,7 @@ export class InboundCall {
       : error instanceof WireError
       ? "bad_request"
       : "internal";
-    const errorText = error instanceof Error ? error.message : String(error);
+    const errorText = messageOf(error);
     const head = { ...emptyHead(), errorCode, errorText };
     await this.#writer.sendWhole({ hello: this.#options.hello(), head }, "");
     this.#stream.finish();

@@ -5,7 +5,7 @@
  * Invariant: a question that was taken is answered, or fails as `outcome_unknown` when a stream with the
  * peer ends or its time is over. It is never sent again here: whoever asks knows whether it may be.
  */
-import { type ErrorCode, OperatingError } from "../../base/errors.ts";
+import { type ErrorCode, messageOf, OperatingError } from "../../base/errors.ts";
 import { runInBackground } from "../../base/background.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
@@ -169,7 +169,7 @@ export class LaneCalls {
   }
 
   #errorOf(error: unknown): Pick<Head, "errorCode" | "errorText"> {
-    const errorText = error instanceof Error ? error.message : String(error);
+    const errorText = messageOf(error);
     const codeOf = (): ErrorCode => {
       if (error instanceof OperatingError) return error.code;
       if (error instanceof WireError) return "bad_request";

@@ -6,7 +6,7 @@
  */
 import { Buffer } from "node:buffer";
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { FatalError, OperatingError } from "../../base/errors.ts";
+import { FatalError, messageOf, OperatingError } from "../../base/errors.ts";
 import { runInBackground } from "../../base/background.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Logger } from "../../telemetry/logger.ts";
@@ -213,7 +213,7 @@ async function readPem(path: string): Promise<Buffer> {
   try {
     return Buffer.from(await Deno.readFile(path));
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     throw new OperatingError("conflict", `Cannot read ${path}: ${reason}`, { cause: error });
   }
 }
