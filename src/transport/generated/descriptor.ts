@@ -1,8 +1,8 @@
 // Written by scripts/proto.ts. DO NOT EDIT.
 // SHA-256 of what it was made of and of what was made with it.
 export const DIGESTS: Readonly<Record<string, string>> = {
-  "proto/dust.proto": "11196f6b565dfbb7df79d717370d462aaf4322617a9e4178f78f33e3091507e5",
-  "src/transport/generated/dust.ts": "3300c75f6efcf4ba54504ba5e005c354f5a9380edbc352c5eeb98349f985f062",
+  "proto/dust.proto": "cade74c0733ddac03f92d31178077e5657d27ea99bbbb3963322d1fdb26407b8",
+  "src/transport/generated/dust.ts": "46720f72280bd3de9f9cd6673d717b5b2171861c6b24db8378ff30291f675c3b",
   "proto/health.proto": "0576b64705c27417e3dbb9645087c750b409b024c3e92aac348880d9fd984252",
   "src/transport/generated/health.ts": "55e96e578c22433d99baaf2da43ad3c77679d911fdb5c8c447bb5ce261aa3ddb",
   "proto/reflection.proto": "ff94d3e1552af778eea0bd7829f6e3a40e6363ee61ab8d564e5e768015a2470c",
