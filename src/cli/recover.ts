@@ -10,35 +10,25 @@ import { FatalError } from "../base/errors.ts";
 import { listFlag, switchFlag, textFlag } from "../config/flag.ts";
 import { formatFlags } from "../config/flag_help.ts";
 import { parseFlags } from "../config/flag_parser.ts";
-import { HealthFile } from "../node/integrity/health_file.ts";
 import { DenoClock } from "../os/deno_clock.ts";
-import { DenoFileSystem } from "../os/files/deno_file_system.ts";
-import { joinPath } from "../os/files/file_system.ts";
-import { replaceSmallFile } from "../os/files/small_file.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
-import { removeCopyChecksum } from "../state_machine/storage/copy_checksum.ts";
 import { look, LOOK_FLAGS, orRefused, refuseUsage } from "./check.ts";
 import { InspectionRefusal } from "../server/recovery/inspection.ts";
-import { adviceFor } from "../server/recovery/inspection_advice.ts";
-import {
-  nameOf,
-  type NodeReport,
-  parseReport,
-  titleOf,
-} from "../server/recovery/inspection_report.ts";
+import { nameOf, type NodeReport, parseReport } from "../server/recovery/inspection_report.ts";
 import { repairLog } from "../server/recovery/log_repair.ts";
 import { print } from "./print.ts";
 import {
-  acceptanceOf,
-  isUsable,
-  lastResorts,
+  assertOwn,
+  factsOf,
+  trustState,
+  writePeersFile,
+} from "../server/recovery/recovery_files.ts";
+import { overview } from "../server/recovery/recovery_overview.ts";
+import {
   type PeerLine,
   peersFor,
   planRecovery,
   reasonAgainstTrust,
-  type RecoveryPlan,
-  stateWord,
-  wordsOfTrust,
 } from "../server/recovery/recovery_plan.ts";
 
 const RECOVERY = "Recovery";
@@ -148,18 +138,6 @@ async function cutLog(
     : print(Deno.stderr, `fatal: Cannot recover ${directory}: ${text}\n`, 1);
 }
 
-/** What root writes the node could not open. @throws {InspectionRefusal} (77) when the node has another user. */
-async function assertOwn(directory: string | undefined): Promise<void> {
-  if (directory === undefined) return;
-  // The directory itself may have been made for the node; this the node has made.
-  const uid = (await factsOf(joinPath(directory, "log")))?.uid ?? null;
-  if (uid === null || uid === Deno.uid()) return;
-  throw new InspectionRefusal(
-    77,
-    `Cannot recover ${directory}: the node could not read what this user writes; run as the node's: sudo -u '#${uid}' dust recover ...`,
-  );
-}
-
 async function lookAt(
   operand: string,
   values: Parameters<typeof look>[1],
@@ -174,17 +152,6 @@ async function lookAt(
   }
   const place = `${report.directory} on the machine of ${operand}`;
   return { report, directory: undefined, place };
-}
-
-/** @returns undefined where there is nothing. */
-async function factsOf(path: string): Promise<Deno.FileInfo | undefined> {
-  try {
-    return await Deno.stat(path);
-  } catch (error) {
-    const { NotADirectory, NotFound } = Deno.errors;
-    if (error instanceof NotFound || error instanceof NotADirectory) return undefined;
-    throw error;
-  }
 }
 
 /** From the next start on the node's state counts as right. */
@@ -205,26 +172,6 @@ async function trust(
   await trustState({ dataDirectory: chosen.directory, ...log });
   const text = `${name} goes on with its state. Start all nodes: the others take it from there.\n`;
   return print(Deno.stdout, text, 0);
-}
-
-async function trustState(
-  { dataDirectory, generation, lastIndex }: {
-    readonly dataDirectory: string;
-    readonly generation: number;
-    readonly lastIndex: number;
-  },
-): Promise<void> {
-  const fileSystem = new DenoFileSystem();
-  const lock = await fileSystem.lockDirectory(dataDirectory);
-  try {
-    removeCopyChecksum({ dataDirectory, generation });
-    const directory = joinPath(dataDirectory, "state");
-    const health = await HealthFile.open({ fileSystem, directory });
-    // Verdicts in the log, which the next start reads again, are about the state that was not trusted.
-    await health.save({ cleanIndex: lastIndex, quarantine: undefined });
-  } finally {
-    lock.release();
-  }
 }
 
 async function writePeers(
@@ -254,121 +201,6 @@ async function writePeers(
       "the old cluster again, and take writes that the new one never has.",
   );
   return 0;
-}
-
-/** Durable when it resolves. @returns its path. */
-async function writePeersFile(directory: string, text: string): Promise<string> {
-  const fileSystem = new DenoFileSystem();
-  const lock = await fileSystem.lockDirectory(directory);
-  try {
-    const folder = joinPath(directory, "raft");
-    await fileSystem.makeDirectory(folder);
-    const path = joinPath(folder, "peers.json");
-    await replaceSmallFile(fileSystem, { path, text });
-    return path;
-  } finally {
-    lock.release();
-  }
-}
-
-/** The nodes as a table, and what can be done. */
-function overview(reports: readonly NodeReport[]): string {
-  const rows = [
-    [
-      "node",
-      "state",
-      "term",
-      "last",
-      "committed",
-      "applied",
-      "cluster",
-      "incarnation",
-      "directory",
-    ],
-    ...reports.map((report) => {
-      const { log, state, directory } = report;
-      const last = log === null ? "?" : `${log.lastIndex} (term ${log.lastTerm})`;
-      return [
-        nameOf(report) ?? "?",
-        stateWord(report),
-        `${log?.term ?? "?"}`,
-        last,
-        `${log?.commitIndex ?? "?"}`,
-        `${state?.appliedIndex ?? "?"}`,
-        (log?.cluster ?? state?.cluster ?? "?").slice(0, 8),
-        (log?.incarnation ?? "?").slice(0, 8),
-        directory,
-      ];
-    }),
-  ];
-  const widths =
-    rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];
-  const table = rows.map((row) =>
-    row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join("  ").trimEnd()
-  );
-  const plan = planRecovery(reports);
-  const hasOthers = plan.kind !== "impossible";
-  const damaged = reports.filter((report) => !isUsable(report)).flatMap((report) =>
-    wordsFor(report, { hasOthers })
-  );
-  // Of one directory nobody can say here whether there are others that have its data.
-  const advice = reports.length === 1 ? reports.flatMap(adviceFor) : [];
-  const words = advice.length > 0 ? advice.map((sentence) => `  ${sentence}`) : planWords(plan);
-  const resorts = lastResorts(reports).flatMap((report) => trustWords(reports, report));
-  return `${[...table, "", ...damaged, ...words, ...resorts].join("\n")}\n`;
-}
-
-/** What is wrong with a node that cannot take part, and what becomes of it where others go on. */
-function wordsFor(
-  report: NodeReport,
-  { hasOthers }: { readonly hasOthers: boolean },
-): readonly string[] {
-  const title = titleOf(report);
-  const word = stateWord(report);
-  if (word === "removed") return [`${title} was removed from its cluster and has no say.`];
-  if (word === "quarantined") {
-    return [
-      `${title} is in quarantine: its state is wrong, and no cluster begins with it.`,
-    ];
-  }
-  const damage = report.parts.find(({ status }) => status === "damaged");
-  const reason = damage === undefined ? "" : `: ${damage.file ?? damage.part}: ${damage.text}`;
-  const first = `${title} is ${report.verdict}${reason}.`;
-  if (!hasOthers) return [first];
-  const never = report.verdict === "amnesic" ? "It must never vote again as who it was. " : "";
-  return [
-    first,
-    `  ${never}Move ${report.directory} aside; once the others run, start it empty, with -join.`,
-  ];
-}
-
-function trustWords(reports: readonly NodeReport[], report: NodeReport): readonly string[] {
-  const words = wordsOfTrust(reports, report);
-  return [
-    `To have ${titleOf(report)} go on with its state as it is, and the others take that:`,
-    `  dust recover --trust ${titleOf(report)} --accept-data-loss="${words}" DATA_DIR...`,
-  ];
-}
-
-function planWords(plan: RecoveryPlan): readonly string[] {
-  if (plan.kind === "impossible") return [`No recovery with these: ${plan.reason}.`];
-  const newest = titleOf(plan.newest);
-  const first = `The newest log is that of ${newest}: entry ${plan.newest.log?.lastIndex ?? 0}.`;
-  if (plan.kind === "not_needed") {
-    return [
-      first,
-      "A majority of the voters is here: start the nodes. Nothing needs to be recovered.",
-    ];
-  }
-  const words = acceptanceOf(plan, undefined);
-  const loss = words === undefined
-    ? ["Fewer than a majority are missing: it has all that was acknowledged."]
-    : [
-      `A majority of the voters cannot be read (${plan.missing.join(", ")}), so writes that were`,
-      `acknowledged behind that entry may be lost. If one of them can be brought back, do that first.`,
-    ];
-  const flag = words === undefined ? "" : ` --accept-data-loss="${words}"`;
-  return [first, ...loss, `To go on: dust recover --write-peers ADDR,...${flag} DATA_DIR...`];
 }
 
 function help(): string {

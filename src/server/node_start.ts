@@ -1,6 +1,6 @@
 /**
  * The start of a node: opens its data directory, or creates it (alone, by joining a cluster, or by forming one), then
- * starts the node with its peers and attaches it to the HTTP API. cli/serve.ts stops it.
+ * starts the node with its peers and attaches it to the HTTP API. shutdown.ts stops it.
  */
 import { runInBackground } from "../base/background.ts";
 import { FatalError, OperatingError } from "../base/errors.ts";

@@ -1,0 +1,68 @@
+/**
+ * The changes that `dust recover` makes to the data directory of a stopped node. They take effect
+ * at the node's next start.
+ */
+import { HealthFile } from "../../node/integrity/health_file.ts";
+import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
+import { joinPath } from "../../os/files/file_system.ts";
+import { replaceSmallFile } from "../../os/files/small_file.ts";
+import { removeCopyChecksum } from "../../state_machine/storage/copy_checksum.ts";
+import { InspectionRefusal } from "./inspection.ts";
+
+export async function trustState(
+  { dataDirectory, generation, lastIndex }: {
+    readonly dataDirectory: string;
+    readonly generation: number;
+    readonly lastIndex: number;
+  },
+): Promise<void> {
+  const fileSystem = new DenoFileSystem();
+  const lock = await fileSystem.lockDirectory(dataDirectory);
+  try {
+    removeCopyChecksum({ dataDirectory, generation });
+    const directory = joinPath(dataDirectory, "state");
+    const health = await HealthFile.open({ fileSystem, directory });
+    // Verdicts in the log, which the next start reads again, are about the state that was not trusted.
+    await health.save({ cleanIndex: lastIndex, quarantine: undefined });
+  } finally {
+    lock.release();
+  }
+}
+
+/** Durable when it resolves. @returns its path. */
+export async function writePeersFile(directory: string, text: string): Promise<string> {
+  const fileSystem = new DenoFileSystem();
+  const lock = await fileSystem.lockDirectory(directory);
+  try {
+    const folder = joinPath(directory, "raft");
+    await fileSystem.makeDirectory(folder);
+    const path = joinPath(folder, "peers.json");
+    await replaceSmallFile(fileSystem, { path, text });
+    return path;
+  } finally {
+    lock.release();
+  }
+}
+
+/** What root writes the node could not open. @throws {InspectionRefusal} (77) when the node has another user. */
+export async function assertOwn(directory: string | undefined): Promise<void> {
+  if (directory === undefined) return;
+  // The directory itself may have been made for the node; this the node has made.
+  const uid = (await factsOf(joinPath(directory, "log")))?.uid ?? null;
+  if (uid === null || uid === Deno.uid()) return;
+  throw new InspectionRefusal(
+    77,
+    `Cannot recover ${directory}: the node could not read what this user writes; run as the node's: sudo -u '#${uid}' dust recover ...`,
+  );
+}
+
+/** @returns undefined where there is nothing. */
+export async function factsOf(path: string): Promise<Deno.FileInfo | undefined> {
+  try {
+    return await Deno.stat(path);
+  } catch (error) {
+    const { NotADirectory, NotFound } = Deno.errors;
+    if (error instanceof NotFound || error instanceof NotADirectory) return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,114 @@
+/**
+ * The text that `dust recover` prints: a table of the surviving nodes and the recovery options.
+ */
+import { adviceFor } from "./inspection_advice.ts";
+import { nameOf, type NodeReport, titleOf } from "./inspection_report.ts";
+import {
+  acceptanceOf,
+  isUsable,
+  lastResorts,
+  planRecovery,
+  type RecoveryPlan,
+  stateWord,
+  wordsOfTrust,
+} from "./recovery_plan.ts";
+
+/** The nodes as a table, and what can be done. */
+export function overview(reports: readonly NodeReport[]): string {
+  const rows = [
+    [
+      "node",
+      "state",
+      "term",
+      "last",
+      "committed",
+      "applied",
+      "cluster",
+      "incarnation",
+      "directory",
+    ],
+    ...reports.map((report) => {
+      const { log, state, directory } = report;
+      const last = log === null ? "?" : `${log.lastIndex} (term ${log.lastTerm})`;
+      return [
+        nameOf(report) ?? "?",
+        stateWord(report),
+        `${log?.term ?? "?"}`,
+        last,
+        `${log?.commitIndex ?? "?"}`,
+        `${state?.appliedIndex ?? "?"}`,
+        (log?.cluster ?? state?.cluster ?? "?").slice(0, 8),
+        (log?.incarnation ?? "?").slice(0, 8),
+        directory,
+      ];
+    }),
+  ];
+  const widths =
+    rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];
+  const table = rows.map((row) =>
+    row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join("  ").trimEnd()
+  );
+  const plan = planRecovery(reports);
+  const hasOthers = plan.kind !== "impossible";
+  const damaged = reports.filter((report) => !isUsable(report)).flatMap((report) =>
+    wordsFor(report, { hasOthers })
+  );
+  // Of one directory nobody can say here whether there are others that have its data.
+  const advice = reports.length === 1 ? reports.flatMap(adviceFor) : [];
+  const words = advice.length > 0 ? advice.map((sentence) => `  ${sentence}`) : planWords(plan);
+  const resorts = lastResorts(reports).flatMap((report) => trustWords(reports, report));
+  return `${[...table, "", ...damaged, ...words, ...resorts].join("\n")}\n`;
+}
+
+/** What is wrong with a node that cannot take part, and what becomes of it where others go on. */
+function wordsFor(
+  report: NodeReport,
+  { hasOthers }: { readonly hasOthers: boolean },
+): readonly string[] {
+  const title = titleOf(report);
+  const word = stateWord(report);
+  if (word === "removed") return [`${title} was removed from its cluster and has no say.`];
+  if (word === "quarantined") {
+    return [
+      `${title} is in quarantine: its state is wrong, and no cluster begins with it.`,
+    ];
+  }
+  const damage = report.parts.find(({ status }) => status === "damaged");
+  const reason = damage === undefined ? "" : `: ${damage.file ?? damage.part}: ${damage.text}`;
+  const first = `${title} is ${report.verdict}${reason}.`;
+  if (!hasOthers) return [first];
+  const never = report.verdict === "amnesic" ? "It must never vote again as who it was. " : "";
+  return [
+    first,
+    `  ${never}Move ${report.directory} aside; once the others run, start it empty, with -join.`,
+  ];
+}
+
+function trustWords(reports: readonly NodeReport[], report: NodeReport): readonly string[] {
+  const words = wordsOfTrust(reports, report);
+  return [
+    `To have ${titleOf(report)} go on with its state as it is, and the others take that:`,
+    `  dust recover --trust ${titleOf(report)} --accept-data-loss="${words}" DATA_DIR...`,
+  ];
+}
+
+function planWords(plan: RecoveryPlan): readonly string[] {
+  if (plan.kind === "impossible") return [`No recovery with these: ${plan.reason}.`];
+  const newest = titleOf(plan.newest);
+  const first = `The newest log is that of ${newest}: entry ${plan.newest.log?.lastIndex ?? 0}.`;
+  if (plan.kind === "not_needed") {
+    return [
+      first,
+      "A majority of the voters is here: start the nodes. Nothing needs to be recovered.",
+    ];
+  }
+  const words = acceptanceOf(plan, undefined);
+  const loss = words === undefined
+    ? ["Fewer than a majority are missing: it has all that was acknowledged."]
+    : [
+      `A majority of the voters cannot be read (${plan.missing.join(", ")}), so writes that were`,
+      `acknowledged behind that entry may be lost. If one of them can be brought back, do that first.`,
+    ];
+  const flag = words === undefined ? "" : ` --accept-data-loss="${words}"`;
+  return [first, ...loss, `To go on: dust recover --write-peers ADDR,...${flag} DATA_DIR...`];
+}
