@@ -1,6 +1,6 @@
 /**
- * What the HTTP API needs of the database; server/database_service.ts implements it. Arguments and results are
- * plain data, so that the two may one day run on different threads.
+ * The two ports of the HTTP API: one for data requests, one for status and administration.
+ * Arguments and results are plain data, so that the API could run on a thread of its own.
  *
  * Failures arrive as `OperatingError`; response/error_response.ts maps each code to its answer, and the
  * message is what the client reads. Anything else that is thrown ends the process.
@@ -29,7 +29,7 @@ export type FactTree =
   | readonly FactTree[]
   | { readonly [key: string]: FactTree };
 
-/** The database behind the HTTP API. */
+/** Reads and writes. Implemented by the node's `Database`. */
 export interface DatabasePort {
   /** A write, answered when it is durable and applied. */
   execute(request: ExecuteRequest): Promise<Answer>;
@@ -42,6 +42,14 @@ export interface DatabasePort {
    * @throws {OperatingError} `conflict` when what it has seen was changed, or it cannot go on.
    */
   speculate(request: SpeculateRequest): Promise<Speculation>;
+  /** SQL to `execute` in the place of what a client loads; nothing is changed. @throws {OperatingError} */
+  readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>>;
+  /** The client of a `query` or `request` is gone. Unknown ids are ignored: it may just have ended. */
+  cancel(id: number): void;
+}
+
+/** Status, administration and leader lookup. Implemented by server/database_service.ts. */
+export interface AdminPort {
   /** The users' database of one point in time. @throws {OperatingError} with what hindered it. */
   backup(request: BackupRequest, options: {
     /** Whether this node's data will do as it is, without asking a leader. */
@@ -49,10 +57,6 @@ export interface DatabasePort {
     /** How long to wait for other nodes. Milliseconds, at least 0. */
     readonly timeoutMs: number;
   }): Promise<Backup>;
-  /** SQL to `execute` in the place of what a client loads; nothing is changed. @throws {OperatingError} */
-  readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>>;
-  /** The client of a `query` or `request` is gone. Unknown ids are ignored: it may just have ended. */
-  cancel(id: number): void;
   /**
    * Whether a leader is known, here or elsewhere: what a queued write asks before it is accepted. `timeoutMs` is for
    * waiting until one is elected.

@@ -20,7 +20,7 @@ import { Counters } from "./counters.ts";
 import { DataAnswers } from "./response/data_responses.ts";
 import { DataEndpoints } from "./endpoints/data_endpoints.ts";
 import { ClusterEndpoints } from "./endpoints/cluster_endpoints.ts";
-import type { DatabasePort, FactTree } from "./database_port.ts";
+import type { AdminPort, DatabasePort, FactTree } from "./database_port.ts";
 import { DelayedCalls } from "./server/delayed_calls.ts";
 import { adminErrorAnswer } from "./response/error_response.ts";
 import {
@@ -51,6 +51,7 @@ const FOREIGN_NAME =
 /** What the API needs to know and to call. */
 export interface HttpApiOptions {
   readonly database: DatabasePort;
+  readonly admin: AdminPort;
   readonly clock: Clock;
   /** For what nobody may guess. */
   readonly entropy: Entropy;
@@ -101,7 +102,7 @@ export class HttpApi {
   #inFlight = 0;
 
   constructor(options: HttpApiOptions) {
-    const { database, clock, entropy, crash, requestsInFlightMax } = options;
+    const { database, admin, clock, entropy, crash, requestsInFlightMax } = options;
     assert(
       requestsInFlightMax >= 1 && requestsInFlightMax <= REQUESTS_IN_FLIGHT_MAX,
       "HttpApi: requestsInFlightMax is out of bounds",
@@ -122,7 +123,7 @@ export class HttpApi {
     const servedBy = options.advertisedAddress;
     let lastId = 0;
     const nextId = (): number => lastId = lastId === Number.MAX_SAFE_INTEGER ? 1 : lastId + 1;
-    const answers = new DataAnswers({ database, clock, responses, counters, servedBy });
+    const answers = new DataAnswers({ admin, clock, responses, counters, servedBy });
     this.#clock = clock;
     this.#users = options.users;
     this.#allowOrigin = options.allowOrigin;
@@ -133,16 +134,16 @@ export class HttpApi {
     this.#inFlightMax = requestsInFlightMax;
     this.#routes = routeTable({
       responses,
-      backup: new BackupEndpoint({ database, clock, responses, counters }),
-      boot: new BootEndpoint({ database, responses, counters, bodies }),
+      backup: new BackupEndpoint({ admin, clock, responses, counters }),
+      boot: new BootEndpoint({ database, admin, responses, counters, bodies }),
       data: new DataEndpoints({
-        ...{ database, clock, responses, answers, bodies, counters, queue, nextId },
+        ...{ database, admin, clock, responses, answers, bodies, counters, queue, nextId },
       }),
       hrana: new HranaEndpoint({ database, clock, counters, entropy, responses, bodies, nextId }),
       load: new LoadEndpoint({ database, answers, bodies, counters }),
-      cluster: new ClusterEndpoints({ database, responses, bodies, servedBy }),
+      cluster: new ClusterEndpoints({ admin, responses, bodies, servedBy }),
       admin: new AdminEndpoints({
-        database,
+        admin,
         responses,
         counters,
         queue,

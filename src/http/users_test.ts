@@ -23,6 +23,7 @@ function setUp(perms: readonly Permission[] = []): Setup {
   const database = new FakeDatabase();
   const api = new HttpApi({
     database,
+    admin: database,
     clock: new FakeClock(),
     entropy: new DenoEntropy(),
     version: "1",

@@ -1,6 +1,7 @@
 /**
- * Implements src/http's port to the database: requests go to the node's `Database`, questions about the node to its
- * `NodeReport`, and facts of the process are added here.
+ * Implements the HTTP API's port for status and administration, and connects the background services
+ * to the database. Node status comes from `NodeReport`; process status is added here. Reads and
+ * writes do not pass through this class: the HTTP API calls `database` directly.
  */
 import type { AutoBackup } from "../backup/auto_backup.ts";
 import { assert } from "../base/assert.ts";
@@ -9,20 +10,8 @@ import type { ChangeFeed } from "../cdc/change_feed.ts";
 import { extensionNames } from "../command/extension_list.ts";
 import { FEATURE_LEVEL } from "../command/feature_level.ts";
 import { DUST_VERSION } from "../config/version.ts";
-import type {
-  Answer,
-  Backup,
-  BackupRequest,
-  ExecuteRequest,
-  LoadSource,
-  MixedRequest,
-  OrderOptions,
-  QueryRequest,
-  ReadLevel,
-  SpeculateRequest,
-  Speculation,
-} from "../command/request.ts";
-import type { DatabasePort, FactTree, NodeFacts, Readiness } from "../http/database_port.ts";
+import type { Backup, BackupRequest, OrderOptions, ReadLevel } from "../command/request.ts";
+import type { AdminPort, FactTree, NodeFacts, Readiness } from "../http/database_port.ts";
 import { notLeader } from "../base/errors.ts";
 import { NOBODY } from "../raft/types.ts";
 import { Database, type OpenedNode } from "../node/database.ts";
@@ -44,7 +33,7 @@ export interface PartReport {
 }
 
 /** One per process; serves from the first moment, the node is attached when it is open. */
-export class DatabaseService implements DatabasePort {
+export class DatabaseService implements AdminPort {
   readonly database = new Database();
   readonly #identity: NodeIdentity;
   readonly #discovery: Pick<Discovery, "facts">;
@@ -146,22 +135,6 @@ export class DatabaseService implements DatabasePort {
     this.database.attach(opened);
   }
 
-  execute(request: ExecuteRequest): Promise<Answer> {
-    return this.database.execute(request);
-  }
-
-  query(request: QueryRequest): Promise<Answer> {
-    return this.database.query(request);
-  }
-
-  request(request: MixedRequest): Promise<Answer> {
-    return this.database.request(request);
-  }
-
-  speculate(request: SpeculateRequest): Promise<Speculation> {
-    return this.database.speculate(request);
-  }
-
   async backup(
     request: BackupRequest,
     options: { readonly isStale: boolean; readonly timeoutMs: number },
@@ -169,14 +142,6 @@ export class DatabaseService implements DatabasePort {
     const backup = await this.database.backup(request, options);
     this.#backupMs = this.#clock.wallMs();
     return backup;
-  }
-
-  readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>> {
-    return this.database.readLoad(source);
-  }
-
-  cancel(id: number): void {
-    this.database.cancel(id);
   }
 
   async hasLeader({ timeoutMs }: { readonly timeoutMs: number }): Promise<boolean> {

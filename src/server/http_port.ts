@@ -63,7 +63,8 @@ async function startServer(
   certificate: ServerCertificate | undefined,
 ): Promise<HttpServer> {
   const api = new HttpApi({
-    database: service,
+    database: service.database,
+    admin: service,
     clock,
     entropy: new DenoEntropy(),
     version: DUST_VERSION,

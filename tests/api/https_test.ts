@@ -200,6 +200,7 @@ Deno.test("HttpServer.renew() lets requests end that are under way, and stays wi
   const clock = new DenoClock();
   const api = new HttpApi({
     database,
+    admin: database,
     clock,
     entropy: new DenoEntropy(),
     version: "v1",

@@ -6,7 +6,7 @@
 import { REQUESTS_IN_FLIGHT_MAX } from "../../src/base/limits.ts";
 import { DenoClock } from "../../src/os/deno_clock.ts";
 import { DenoEntropy } from "../../src/os/deno_entropy.ts";
-import type { DatabasePort } from "../../src/http/database_port.ts";
+import type { AdminPort, DatabasePort } from "../../src/http/database_port.ts";
 import { HttpApi } from "../../src/http/http_api.ts";
 import { BODY_BYTES_MAX } from "../../src/http/limits.ts";
 import { startHttpServer } from "../../src/http/server/server.ts";
@@ -18,7 +18,7 @@ function unused(): never {
   throw new Error("Not part of this measurement");
 }
 
-const database: DatabasePort = {
+const database: DatabasePort & AdminPort = {
   execute: () => Promise.resolve({ results: RESULTS, raftIndex: 7 }),
   query: () => Promise.resolve({ results: RESULTS, raftIndex: 0 }),
   speculate: unused,
@@ -57,6 +57,7 @@ if (import.meta.main) {
     const clock = new DenoClock();
     const api = new HttpApi({
       database,
+      admin: database,
       clock,
       entropy: new DenoEntropy(),
       version: "bench",

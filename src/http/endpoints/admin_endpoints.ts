@@ -6,7 +6,7 @@ import { formatDuration } from "../../base/duration.ts";
 import { unreachable } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Counters } from "../counters.ts";
-import type { DatabasePort, FactTree, NodeFacts, Readiness } from "../database_port.ts";
+import type { AdminPort, FactTree, NodeFacts, Readiness } from "../database_port.ts";
 import { adminErrorAnswer } from "../response/error_response.ts";
 import type { Exchange } from "../exchange.ts";
 import { goJson, goSeconds, goString, isList } from "../response/go_json.ts";
@@ -17,7 +17,7 @@ import type { WriteQueue } from "../write_queue.ts";
 
 /** The endpoints that run no SQL. */
 export class AdminEndpoints {
-  readonly #database: DatabasePort;
+  readonly #admin: AdminPort;
   readonly #responses: Responses;
   readonly #counters: Counters;
   readonly #queue: WriteQueue;
@@ -25,7 +25,7 @@ export class AdminEndpoints {
   readonly #commandLine: readonly string[];
 
   constructor(options: {
-    readonly database: DatabasePort;
+    readonly admin: AdminPort;
     readonly responses: Responses;
     readonly counters: Counters;
     readonly queue: WriteQueue;
@@ -34,7 +34,7 @@ export class AdminEndpoints {
     /** What /debug/vars shows under `cmdline`. */
     readonly commandLine: readonly string[];
   }) {
-    this.#database = options.database;
+    this.#admin = options.admin;
     this.#responses = options.responses;
     this.#counters = options.counters;
     this.#queue = options.queue;
@@ -45,7 +45,7 @@ export class AdminEndpoints {
   /** GET /status. */
   async status(exchange: Exchange): Promise<Response> {
     this.#counters.add("num_status");
-    const sections = await this.#database.status();
+    const sections = await this.#admin.status();
     const queue = { _default: this.#queue.facts() };
     const tree = { ...sections, http: { ...this.#httpFacts, queue } };
     const { key, pretty } = exchange.options;
@@ -59,7 +59,7 @@ export class AdminEndpoints {
     const { timeoutMs, nonVoters, pretty, version } = exchange.options;
     let nodes: readonly NodeFacts[];
     try {
-      nodes = await this.#database.nodes({ timeoutMs, nonVoters });
+      nodes = await this.#admin.nodes({ timeoutMs, nonVoters });
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       const { status, message } = adminErrorAnswer(error);
@@ -74,7 +74,7 @@ export class AdminEndpoints {
   /** GET /leader. */
   async leader(exchange: Exchange): Promise<Response> {
     const { timeoutMs, pretty } = exchange.options;
-    const leader = await this.#database.leader({ timeoutMs });
+    const leader = await this.#admin.leader({ timeoutMs });
     if (leader === undefined) {
       this.#counters.add("leader_not_found");
       return this.#responses.error({ status: 503, message: "leader not found" });
@@ -88,7 +88,7 @@ export class AdminEndpoints {
     this.#counters.add("num_readyz");
     const { noLeader, sync, timeoutMs } = exchange.options;
     if (noLeader) return this.#responses.text("[+]node ok");
-    const readiness = await this.#database.readiness({ sync, timeoutMs });
+    const readiness = await this.#admin.readiness({ sync, timeoutMs });
     const status = readiness.state === "ready" ? 200 : 503;
     return this.#responses.text(readinessText(readiness, { sync }), { status });
   }
@@ -97,7 +97,7 @@ export class AdminEndpoints {
   async snapshot(exchange: Exchange): Promise<Response> {
     this.#counters.add("user_snapshots");
     const { trailingLogs } = exchange.options;
-    const outcome = await this.#database.snapshot({ trailingLogs });
+    const outcome = await this.#admin.snapshot({ trailingLogs });
     return this.#responses.empty({ status: outcome === "taken" ? 200 : 204 });
   }
 
@@ -112,7 +112,7 @@ export class AdminEndpoints {
     const variables: [string, FactTree][] = [
       ["cmdline", this.#commandLine],
       ["http", this.#counters.facts()],
-      ...Object.entries(this.#database.variables()),
+      ...Object.entries(this.#admin.variables()),
     ];
     const { key } = exchange.options;
     const lines = variables
@@ -123,7 +123,7 @@ export class AdminEndpoints {
 
   /** GET /metrics. */
   async metrics(): Promise<Response> {
-    const text = await this.#database.metricsText();
+    const text = await this.#admin.metricsText();
     return this.#responses.text(text + this.#counters.metricsText(), {
       contentType: "text/plain; version=0.0.4; charset=utf-8",
     });

@@ -17,6 +17,7 @@ function setUp(): Setup {
   const database = new FakeDatabase();
   const api = new HttpApi({
     database,
+    admin: database,
     clock: new FakeClock(),
     entropy: new DenoEntropy(),
     version: "v1",

@@ -7,7 +7,7 @@ import { OperatingError } from "../../base/errors.ts";
 import type { Clock } from "../../os/clock.ts";
 import { answerStream } from "../response/result_stream.ts";
 import type { Counters } from "../counters.ts";
-import type { DatabasePort } from "../database_port.ts";
+import type { AdminPort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import type { Exchange } from "../exchange.ts";
 import { BACKUP_STALL_MS_MAX } from "../limits.ts";
@@ -18,18 +18,18 @@ const SQL_TYPE = "application/sql";
 
 /** See the file's header. */
 export class BackupEndpoint {
-  readonly #database: DatabasePort;
+  readonly #admin: AdminPort;
   readonly #responses: Responses;
   readonly #counters: Counters;
   readonly #stalls: DelayedCalls;
 
   constructor(options: {
-    readonly database: DatabasePort;
+    readonly admin: AdminPort;
     readonly clock: Clock;
     readonly responses: Responses;
     readonly counters: Counters;
   }) {
-    this.#database = options.database;
+    this.#admin = options.admin;
     this.#responses = options.responses;
     this.#counters = options.counters;
     this.#stalls = new DelayedCalls({ clock: options.clock, delayMs: BACKUP_STALL_MS_MAX });
@@ -47,10 +47,10 @@ export class BackupEndpoint {
       throw new OperatingError("bad_request", "Cannot send the rest of a backup: begin anew");
     }
     if (redirect && !isStale) {
-      const leaderUrl = await this.#database.leaderUrlFor("weak", { timeoutMs });
+      const leaderUrl = await this.#admin.leaderUrlFor("weak", { timeoutMs });
       if (leaderUrl !== undefined) return this.#responses.toLeader(leaderUrl, exchange);
     }
-    const backup = await this.#database.backup(request, { isStale, timeoutMs });
+    const backup = await this.#admin.backup(request, { isStale, timeoutMs });
     const { content, sizeBytes, stateIndex } = backup;
     const stalls = this.#stalls;
     const response = this.#responses.bytes(

@@ -22,6 +22,7 @@ function setUp({ bodyBytesMax = BODY_BYTES_MAX } = {}): Setup {
   const clock = new FakeClock();
   const api = new HttpApi({
     database,
+    admin: database,
     clock,
     entropy: new DenoEntropy(),
     version: "v1.2.3",

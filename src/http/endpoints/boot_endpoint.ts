@@ -3,7 +3,7 @@
  * here it is a write like any other, and as durable.
  */
 import { isDatabaseFile } from "../../command/parsing/file_head.ts";
-import type { DatabasePort } from "../database_port.ts";
+import type { AdminPort, DatabasePort } from "../database_port.ts";
 import type { Counters } from "../counters.ts";
 import { answerOfFile } from "./dump_check.ts";
 import type { Exchange } from "../exchange.ts";
@@ -20,17 +20,20 @@ const KEPT_AS_BYTES = (): void => {};
 /** See the file's header. */
 export class BootEndpoint {
   readonly #database: DatabasePort;
+  readonly #admin: AdminPort;
   readonly #responses: Responses;
   readonly #counters: Counters;
   readonly #bodies: BodyReader;
 
   constructor(options: {
     readonly database: DatabasePort;
+    readonly admin: AdminPort;
     readonly responses: Responses;
     readonly counters: Counters;
     readonly bodies: BodyReader;
   }) {
     this.#database = options.database;
+    this.#admin = options.admin;
     this.#responses = options.responses;
     this.#counters = options.counters;
     this.#bodies = options.bodies;
@@ -70,10 +73,10 @@ export class BootEndpoint {
 
   /** rqlite's words for why this node is not alone; undefined when it is. */
   async #obstacle({ options: { timeoutMs } }: Exchange): Promise<string | undefined> {
-    if (await this.#database.leaderUrlFor(undefined, { timeoutMs }) !== undefined) {
+    if (await this.#admin.leaderUrlFor(undefined, { timeoutMs }) !== undefined) {
       return "not leader";
     }
-    const members = await this.#database.nodes({ timeoutMs, nonVoters: true });
+    const members = await this.#admin.nodes({ timeoutMs, nonVoters: true });
     return members.length > 1 ? "not single-node" : undefined;
   }
 }

@@ -4,7 +4,7 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import { decodeBody, type OrderOptions } from "../../command/request.ts";
-import type { DatabasePort } from "../database_port.ts";
+import type { AdminPort } from "../database_port.ts";
 import { adminErrorAnswer } from "../response/error_response.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";
 import type { BodyReader } from "../request/request_body.ts";
@@ -12,19 +12,19 @@ import type { Responses } from "../response/responses.ts";
 
 /** See the file's header. */
 export class ClusterEndpoints {
-  readonly #database: DatabasePort;
+  readonly #admin: AdminPort;
   readonly #responses: Responses;
   readonly #bodies: BodyReader;
   readonly #servedBy: string;
 
   constructor(options: {
-    readonly database: DatabasePort;
+    readonly admin: AdminPort;
     readonly responses: Responses;
     readonly bodies: BodyReader;
     /** The value of `X-RQLITE-SERVED-BY`: this node's advertised HTTP address. */
     readonly servedBy: string;
   }) {
-    this.#database = options.database;
+    this.#admin = options.admin;
     this.#responses = options.responses;
     this.#bodies = options.bodies;
     this.#servedBy = options.servedBy;
@@ -36,7 +36,7 @@ export class ClusterEndpoints {
     if (id === undefined) return this.#responses.empty({ status: 400 });
     const redirected = await this.#redirectToLeader(exchange);
     if (redirected !== undefined) return redirected;
-    await this.#database.remove(id, orderOptions(exchange));
+    await this.#admin.remove(id, orderOptions(exchange));
     return this.#done();
   }
 
@@ -54,7 +54,7 @@ export class ClusterEndpoints {
     const redirected = await this.#redirectToLeader(exchange);
     if (redirected !== undefined) return redirected;
     try {
-      await this.#database.stepDown(id, orderOptions(exchange));
+      await this.#admin.stepDown(id, orderOptions(exchange));
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       // On a node alone there is nobody to hand over to, which only who waits wants to know.
@@ -73,7 +73,7 @@ export class ClusterEndpoints {
   async setTime(exchange: Exchange): Promise<Response> {
     const redirected = await this.#redirectToLeader(exchange);
     if (redirected !== undefined) return redirected;
-    await this.#database.setTime(orderOptions(exchange));
+    await this.#admin.setTime(orderOptions(exchange));
     return this.#done();
   }
 
@@ -81,7 +81,7 @@ export class ClusterEndpoints {
   async #redirectToLeader(exchange: Exchange): Promise<Response | undefined> {
     const { redirect, timeoutMs } = exchange.options;
     const leaderUrl = redirect
-      ? await this.#database.leaderUrlFor(undefined, { timeoutMs })
+      ? await this.#admin.leaderUrlFor(undefined, { timeoutMs })
       : undefined;
     return leaderUrl === undefined ? undefined : this.#responses.toLeader(leaderUrl, exchange);
   }

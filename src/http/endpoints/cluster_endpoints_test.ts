@@ -9,6 +9,7 @@ function setUp(): { readonly database: FakeDatabase; readonly api: HttpApi } {
   const database = new FakeDatabase();
   const api = new HttpApi({
     database,
+    admin: database,
     clock: new FakeClock(),
     entropy: new DenoEntropy(),
     version: "1",

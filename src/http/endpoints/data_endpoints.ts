@@ -9,7 +9,7 @@ import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Counters } from "../counters.ts";
 import type { DataAnswers } from "../response/data_responses.ts";
-import type { DatabasePort } from "../database_port.ts";
+import type { AdminPort, DatabasePort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";
@@ -28,6 +28,7 @@ import type { WriteQueue } from "../write_queue.ts";
 /** The endpoints that run a client's SQL. */
 export class DataEndpoints {
   readonly #database: DatabasePort;
+  readonly #admin: AdminPort;
   readonly #clock: Clock;
   readonly #responses: Responses;
   readonly #answers: DataAnswers;
@@ -39,6 +40,7 @@ export class DataEndpoints {
 
   constructor(options: {
     readonly database: DatabasePort;
+    readonly admin: AdminPort;
     readonly clock: Clock;
     readonly responses: Responses;
     readonly answers: DataAnswers;
@@ -51,6 +53,7 @@ export class DataEndpoints {
     const { clock } = options;
     this.#nextId = options.nextId;
     this.#database = options.database;
+    this.#admin = options.admin;
     this.#clock = clock;
     this.#responses = options.responses;
     this.#answers = options.answers;
@@ -215,7 +218,7 @@ export class DataEndpoints {
   async #enqueue(exchange: Exchange, text: BodyText): Promise<Response> {
     const { wait, noLeader, timeoutMs } = exchange.options;
     this.#counters.add("queued_executions");
-    if (!noLeader && !(await this.#database.hasLeader({ timeoutMs }))) {
+    if (!noLeader && !(await this.#admin.hasLeader({ timeoutMs }))) {
       throw notLeader();
     }
     const credentials = exchange.sender?.credentials;

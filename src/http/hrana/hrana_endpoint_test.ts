@@ -18,6 +18,7 @@ class Setup {
   readonly clock = new FakeClock();
   readonly #api = new HttpApi({
     database: this.database,
+    admin: this.database,
     clock: this.clock,
     entropy: new DenoEntropy(),
     version: "1",

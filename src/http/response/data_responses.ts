@@ -9,7 +9,7 @@ import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
 import { answerStream, LongTexts } from "./result_stream.ts";
 import type { Counters } from "../counters.ts";
-import type { DatabasePort } from "../database_port.ts";
+import type { AdminPort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { ENVELOPE_HEAD, envelopeTail } from "./envelope.ts";
 import { dataErrorAnswer } from "./error_response.ts";
@@ -20,7 +20,7 @@ import type { Responses } from "./responses.ts";
 
 /** See the file's header. */
 export class DataAnswers {
-  readonly #database: DatabasePort;
+  readonly #admin: AdminPort;
   readonly #clock: Clock;
   readonly #responses: Responses;
   readonly #counters: Counters;
@@ -29,7 +29,7 @@ export class DataAnswers {
   readonly #longTexts = new LongTexts();
 
   constructor(options: {
-    readonly database: DatabasePort;
+    readonly admin: AdminPort;
     readonly clock: Clock;
     readonly responses: Responses;
     readonly counters: Counters;
@@ -37,7 +37,7 @@ export class DataAnswers {
     readonly servedBy: string;
   }) {
     const { clock } = options;
-    this.#database = options.database;
+    this.#admin = options.admin;
     this.#clock = clock;
     this.#responses = options.responses;
     this.#counters = options.counters;
@@ -57,7 +57,7 @@ export class DataAnswers {
   }): Promise<Response | undefined> {
     if (body !== undefined && body.text.length <= LARGE_BODY_CHARACTERS) parseStatements(body);
     const { timeoutMs } = exchange.options;
-    const leaderUrl = await this.#database.leaderUrlFor(level, { timeoutMs });
+    const leaderUrl = await this.#admin.leaderUrlFor(level, { timeoutMs });
     return leaderUrl === undefined ? undefined : this.#responses.toLeader(leaderUrl, exchange);
   }
 

@@ -30,6 +30,7 @@ async function setUp(kind: Kind): Promise<Setup> {
   };
   const api = new HttpApi({
     database,
+    admin: database,
     clock: new DenoClock(),
     entropy: new DenoEntropy(),
     version: "v1",

@@ -13,10 +13,10 @@ import {
   type ReadLevel,
   type Speculation,
 } from "../../command/request.ts";
-import type { DatabasePort, FactTree, NodeFacts, Readiness } from "../database_port.ts";
+import type { AdminPort, DatabasePort, FactTree, NodeFacts, Readiness } from "../database_port.ts";
 
 /** Answers with its fields; a field that is an Error is thrown. */
-export class FakeDatabase implements DatabasePort {
+export class FakeDatabase implements DatabasePort, AdminPort {
   readonly calls: { readonly name: string; readonly argument: unknown }[] = [];
   answer: Answer | Error | (() => Promise<Answer>) = { results: "[]", raftIndex: 0 };
   leaderKnown = true;
