@@ -11,6 +11,7 @@ import type { Logger } from "../telemetry/logger.ts";
 import { type FormerBackup, keepFormerBackup, markOwner, type NewOwner } from "./former_backup.ts";
 import { backupName, type BackupSettings } from "./settings.ts";
 import type { BackupStorage } from "./storage.ts";
+import { gauge, metricText, outcomeSamples } from "../telemetry/prometheus.ts";
 
 /** Pause behind a failure, unless the interval is shorter. */
 const RETRY_MS = 60_000;
@@ -88,17 +89,17 @@ export class AutoBackup {
   /** For /metrics. */
   metricsText(): string {
     const counts = { saved: this.#savedCount, failed: this.#failedCount };
-    return [
-      "# HELP dust_auto_backups_total Automatic backups of this node",
-      "# TYPE dust_auto_backups_total counter",
-      ...Object.entries(counts).map(([name, count]) =>
-        `dust_auto_backups_total{outcome="${name}"} ${count}`
-      ),
-      "# HELP dust_auto_backup_last_time_seconds When this node has made the last one; 0 for never",
-      "# TYPE dust_auto_backup_last_time_seconds gauge",
-      `dust_auto_backup_last_time_seconds ${this.#lastMs / 1000}`,
-      "",
-    ].join("\n");
+    return metricText({
+      name: "dust_auto_backups_total",
+      type: "counter",
+      help: "Automatic backups attempted by this node",
+      samples: outcomeSamples(counts),
+    }) +
+      gauge(
+        "dust_auto_backup_last_time_seconds",
+        this.#lastMs / 1000,
+        "Unix time of this node's last automatic backup; 0 if there was none",
+      );
   }
 
   async #rest(durationMs: number, stop: AbortSignal): Promise<void> {

@@ -9,6 +9,7 @@ import type { ChangesRequest } from "../command/request.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import type { FeedSettings } from "./settings.ts";
+import { gauge, metricText, outcomeSamples } from "../telemetry/prometheus.ts";
 
 /** How often the log hears that changes are still wanted, if it gets on at all. Much less than they are kept for. */
 const RENEWAL_MS = 5 * 60_000;
@@ -126,17 +127,17 @@ export class ChangeFeed {
       failed: this.#failedCount,
       dropped: this.#droppedCount,
     };
-    return [
-      "# HELP dust_cdc_requests_total Requests with changes that this node has sent",
-      "# TYPE dust_cdc_requests_total counter",
-      ...Object.entries(counts).map(([name, count]) =>
-        `dust_cdc_requests_total{outcome="${name}"} ${count}`
-      ),
-      "# HELP dust_cdc_delivered_index Entry of the log up to which changes have arrived; 0 where another node sends them",
-      "# TYPE dust_cdc_delivered_index gauge",
-      `dust_cdc_delivered_index ${this.#deliveredIndex}`,
-      "",
-    ].join("\n");
+    return metricText({
+      name: "dust_cdc_requests_total",
+      type: "counter",
+      help: "CDC requests sent by this node",
+      samples: outcomeSamples(counts),
+    }) +
+      gauge(
+        "dust_cdc_delivered_index",
+        this.#deliveredIndex,
+        "Log index up to which change events were delivered; 0 if another node sends them",
+      );
   }
 
   /** Another node sends. @returns the pause. */

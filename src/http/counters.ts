@@ -1,7 +1,8 @@
 /**
  * Counters of the HTTP API since the process started, for /debug/vars, under rqlite's names, and /metrics.
  */
-import { Histogram, histogramHead } from "../telemetry/histogram.ts";
+import { Histogram } from "../telemetry/histogram.ts";
+import { counter, metricText } from "../telemetry/prometheus.ts";
 
 /** The names, in the order in which they are shown. */
 const COUNTER_NAMES = [
@@ -62,15 +63,16 @@ export class Counters {
 
   /** All of them, and the durations, in Prometheus' text format. */
   metricsText(): string {
-    const counters = [...this.#values].map(([name, value]) => {
-      const metric = `dust_http_${name}_total`;
-      const help = `What /debug/vars has as ${name}`;
-      return `# HELP ${metric} ${help}\n# TYPE ${metric} counter\n${metric} ${value}\n`;
+    const counters = [...this.#values].map(([name, value]) =>
+      counter(`dust_http_${name}_total`, value, `The ${name} counter of /debug/vars`)
+    );
+    return counters.join("") + metricText({
+      name: "dust_http_request_seconds",
+      type: "histogram",
+      help: "Time from receiving a request to the start of its response",
+      samples: Object.entries(this.#durations).flatMap(([endpoint, histogram]) =>
+        histogram.samples({ endpoint })
+      ),
     });
-    const duration = "dust_http_request_seconds";
-    const series = Object.entries(this.#durations)
-      .map(([endpoint, histogram]) => histogram.series(duration, `endpoint="${endpoint}"`));
-    const head = histogramHead(duration, "From a request to the beginning of its answer");
-    return [...counters, head, ...series].join("");
   }
 }

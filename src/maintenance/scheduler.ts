@@ -9,6 +9,7 @@ import { OperatingError } from "../base/errors.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { optimize, type Task, type Upkept, vacuum } from "./tasks.ts";
+import { metricText, outcomeSamples } from "../telemetry/prometheus.ts";
 
 /** How often it is looked whether something is due; more often where periods are short. */
 const LOOK_MS_MAX = 10_000;
@@ -101,13 +102,12 @@ export class Upkeep {
 
   /** For /metrics. */
   metricsText(): string {
-    const lines = this.#jobs.flatMap(({ name, counts }) =>
-      Object.entries(counts).map(([outcome, count]) =>
-        `dust_upkeep_total{job="${name}",outcome="${outcome}"} ${count}\n`
-      )
-    );
-    return "# HELP dust_upkeep_total Periodic VACUUM and new statistics by this node\n" +
-      `# TYPE dust_upkeep_total counter\n${lines.join("")}`;
+    return metricText({
+      name: "dust_upkeep_total",
+      type: "counter",
+      help: "Periodic VACUUM and statistics updates run by this node",
+      samples: this.#jobs.flatMap(({ name, counts }) => outcomeSamples(counts, { job: name })),
+    });
   }
 
   /** Other nodes count the periods as well, and leave the work to the leader. */

@@ -22,6 +22,7 @@ import { nodeMetricsText } from "../node/status/node_metrics.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Upkeep } from "../maintenance/scheduler.ts";
 import { UpkeptDatabase } from "./services/maintenance.ts";
+import { gauge } from "../telemetry/prometheus.ts";
 
 /** How long an automatic backup waits until this node has everything that was acknowledged. */
 const CATCH_UP_MS_MAX = 30_000;
@@ -326,15 +327,8 @@ function networkInterfaces(): { readonly [name: string]: FactTree } {
 function processMetricsText(startedMs: number): string {
   const { rss, heapUsed } = Deno.memoryUsage();
   return [
-    "# HELP process_resident_memory_bytes Memory of the process",
-    "# TYPE process_resident_memory_bytes gauge",
-    `process_resident_memory_bytes ${rss}`,
-    "# HELP dust_heap_used_bytes Memory of the main thread's objects",
-    "# TYPE dust_heap_used_bytes gauge",
-    `dust_heap_used_bytes ${heapUsed}`,
-    "# HELP process_start_time_seconds When the process has started",
-    "# TYPE process_start_time_seconds gauge",
-    `process_start_time_seconds ${startedMs / 1000}`,
-    "",
-  ].join("\n");
+    gauge("process_resident_memory_bytes", rss, "Resident memory of the process"),
+    gauge("dust_heap_used_bytes", heapUsed, "JavaScript heap in use on the main thread"),
+    gauge("process_start_time_seconds", startedMs / 1000, "Unix time at which the process started"),
+  ].join("");
 }

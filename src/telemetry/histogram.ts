@@ -2,6 +2,7 @@
  * How long things take, counted in buckets, in the text that Prometheus reads. What is counted once costs a
  * few comparisons.
  */
+import type { Labels, Sample } from "./prometheus.ts";
 
 /** Upper bounds, in milliseconds: from an fsync of a good disk to a request that was nearly given up. */
 const BOUNDS_MS = [0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];
@@ -20,24 +21,19 @@ export class Histogram {
     this.#sumMs += durationMs;
   }
 
-  /** Its series, without HELP and TYPE. `label` is such as `endpoint="execute"`, or empty. */
-  series(name: string, label = ""): string {
-    const more = label === "" ? "" : `${label},`;
-    const own = label === "" ? "" : `{${label}}`;
+  /** The cumulative buckets, the sum and the count, in seconds, each with `labels`. */
+  samples(labels: Labels = {}): Sample[] {
     let count = 0;
     const buckets = this.#counts.map((each, place) => {
       count += each;
       const bound = BOUNDS_MS[place];
-      const limit = bound === undefined ? "+Inf" : String(bound / 1000);
-      return `${name}_bucket{${more}le="${limit}"} ${count}\n`;
+      const le = bound === undefined ? "+Inf" : String(bound / 1000);
+      return { suffix: "_bucket", labels: { ...labels, le }, value: count };
     });
-    return `${buckets.join("")}${name}_sum${own} ${
-      this.#sumMs / 1000
-    }\n${name}_count${own} ${count}\n`;
+    return [
+      ...buckets,
+      { suffix: "_sum", labels, value: this.#sumMs / 1000 },
+      { suffix: "_count", labels, value: count },
+    ];
   }
-}
-
-/** What stands before the series of a name. */
-export function histogramHead(name: string, help: string): string {
-  return `# HELP ${name} ${help}\n# TYPE ${name} histogram\n`;
 }

@@ -3,7 +3,7 @@
  * the hot paths keep only the numbers that they need themselves.
  */
 import { nodeId } from "../../base/ids.ts";
-import { histogramHead } from "../../telemetry/histogram.ts";
+import { counter, gauge, metricText } from "../../telemetry/prometheus.ts";
 import type { OpenedNode } from "../database.ts";
 import type { EventLoop } from "../event_loop.ts";
 import type { NodeReport } from "./node_report.ts";
@@ -33,8 +33,12 @@ export async function nodeMetricsText(
       "Time of the state ahead of the voters' clocks",
     ),
     gauge("dust_log_bytes", log.logBytes, "Bytes of all log segments"),
-    histogramHead("dust_log_sync_seconds", "What an fsync of the log takes"),
-    loop.appendQueue.syncTimes.series("dust_log_sync_seconds"),
+    metricText({
+      name: "dust_log_sync_seconds",
+      type: "histogram",
+      help: "Duration of Raft log fsync calls",
+      samples: loop.appendQueue.syncTimes.samples(),
+    }),
     memberMetricsText(loop),
     counter("dust_snapshots_total", compaction.snapshotCount, "Snapshots taken"),
     gauge("dust_writes_in_flight", loop.proposals.count, "Writes accepted and not answered"),
@@ -48,15 +52,13 @@ export async function nodeMetricsText(
 /** How far each other member's log has come, which only the leader knows. */
 function memberMetricsText({ raft, members, role }: EventLoop): string {
   if (role.role !== "leader") return "";
-  const name = "dust_raft_match_index";
-  const lines = members.members.filter((row) => row.nodeId !== raft.id).map((row) => {
-    const match = raft.state.members.progress(nodeId(row.nodeId))?.match ?? 0;
-    return `${name}{member=${JSON.stringify(row.name)}} ${match}\n`;
-  });
-  const help = "Last index of the log that a member is known to have";
-  return lines.length === 0
-    ? ""
-    : `# HELP ${name} ${help}\n# TYPE ${name} gauge\n${lines.join("")}`;
+  const samples = members.members.filter((row) => row.nodeId !== raft.id).map((row) => ({
+    labels: { member: row.name },
+    value: raft.state.members.progress(nodeId(row.nodeId))?.match ?? 0,
+  }));
+  if (samples.length === 0) return "";
+  const help = "Highest log index known to be replicated on the member";
+  return metricText({ name: "dust_raft_match_index", type: "gauge", help, samples });
 }
 
 /** What is known of this node's state beside those of others (rules V1, V2). */
@@ -104,22 +106,4 @@ export function scanMetricsText(
   const help = "Whether the state's file is damaged";
   return gauge("dust_state_damaged", facts.isDamaged ? 1 : 0, help) +
     counter("dust_state_scans_total", facts.passCount, "How often the state's file was read again");
-}
-
-function gauge(name: string, value: number, help: string): string {
-  return metric({ name, value, help, type: "gauge" });
-}
-
-function counter(name: string, value: number, help: string): string {
-  return metric({ name, value, help, type: "counter" });
-}
-
-function metric(options: {
-  readonly name: string;
-  readonly value: number;
-  readonly help: string;
-  readonly type: "gauge" | "counter";
-}): string {
-  const { name, value, help, type } = options;
-  return `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n${name} ${value}\n`;
 }
