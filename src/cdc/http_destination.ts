@@ -1,7 +1,7 @@
 /**
  * An HTTP endpoint that takes changes. Nothing that is said of it shows more than its host: the rest may be a secret.
  */
-import type { Fetch } from "../discovery/shared_key.ts";
+import type { Fetch } from "../os/fetch.ts";
 import type { Destination } from "./change_feed.ts";
 
 /** What the endpoint has to answer. */

@@ -1,10 +1,10 @@
 /**
  * A key of Consul, by its HTTP API: values are read in base64, and written as they are.
  */
+import type { Fetch } from "../os/fetch.ts";
 import {
   askStore,
   contentOf,
-  type Fetch,
   type SharedKey,
   type SharedValue,
   type StoreAnswer,

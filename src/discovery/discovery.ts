@@ -6,7 +6,7 @@
 import { OperatingError } from "../base/errors.ts";
 import { addressText } from "../config/address.ts";
 import type { Config } from "../config/config.ts";
-import type { FactTree } from "../http/database_port.ts";
+import type { FactTree } from "../telemetry/status_tree.ts";
 import type { NameService } from "./name_service.ts";
 import { type DiscoverySettings, readDiscoverySettings, unusable } from "./discovery_settings.ts";
 

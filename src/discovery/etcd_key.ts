@@ -3,10 +3,10 @@
  * strings, and what is 0, false or empty is left out.
  */
 import { assert } from "../base/assert.ts";
+import type { Fetch } from "../os/fetch.ts";
 import {
   askStore,
   contentOf,
-  type Fetch,
   type SharedKey,
   type SharedValue,
   type StoreAnswer,

@@ -2,6 +2,7 @@
  * One key of a store that several machines share, such as etcd or Consul, as an interface; and how the stores are
  * asked. Each change names what it replaces, so that of several that are made at once only one is.
  */
+import type { Fetch } from "../os/fetch.ts";
 
 /** See the file's header. Calls reject with an {Error} when the store does not answer, or refuses. */
 export interface SharedKey {
@@ -22,9 +23,6 @@ export interface SharedValue {
   /** Another one after each change. */
   readonly revision: string;
 }
-
-/** The runtime's `fetch`, with the certificates that the store asks for. */
-export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
 /** A store on the same network answers in milliseconds. */
 const ANSWER_MS_MAX = 2_000;

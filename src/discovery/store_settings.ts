@@ -6,10 +6,12 @@
  */
 import { formatAuthorization } from "../auth/credentials.ts";
 import type { DiscoveryConfig } from "../config/config.ts";
+import { tlsFetch } from "../os/deno_tls_fetch.ts";
+import type { Fetch } from "../os/fetch.ts";
+import { loadPem } from "../transport/tls/pem_files.ts";
 import { ConsulKey } from "./consul_key.ts";
 import { EtcdKey } from "./etcd_key.ts";
-import type { Fetch, SharedKey } from "./shared_key.ts";
-import { fetchBy, loadPem } from "./pem_fetch.ts";
+import type { SharedKey } from "./shared_key.ts";
 import { type DiscoverySettings, readDiscoverySettings, unusable } from "./discovery_settings.ts";
 
 const ETCD_DEFAULT = "localhost:2379";
@@ -69,7 +71,7 @@ async function fetchWith(tls: DiscoverySettings): Promise<Fetch> {
     throw unusable("cert_file and key_file of tls_config go together");
   }
   try {
-    return fetchBy(
+    return await tlsFetch(
       await loadPem({
         caPath: pathOf(ca),
         certificatePath: pathOf(certificate),

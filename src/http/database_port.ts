@@ -18,16 +18,7 @@ import type {
   SpeculateRequest,
   Speculation,
 } from "../command/request.ts";
-
-/** A tree of facts; numbers are finite, integers past 2^53 are bigints. Keys are sorted when it is shown. */
-export type FactTree =
-  | null
-  | boolean
-  | number
-  | bigint
-  | string
-  | readonly FactTree[]
-  | { readonly [key: string]: FactTree };
+import type { FactTree } from "../telemetry/status_tree.ts";
 
 /** Reads and writes. Implemented by the node's `Database`. */
 export interface DatabasePort {

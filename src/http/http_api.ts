@@ -20,7 +20,8 @@ import { Counters } from "./counters.ts";
 import { DataAnswers } from "./response/data_responses.ts";
 import { DataEndpoints } from "./endpoints/data_endpoints.ts";
 import { ClusterEndpoints } from "./endpoints/cluster_endpoints.ts";
-import type { AdminPort, DatabasePort, FactTree } from "./database_port.ts";
+import type { AdminPort, DatabasePort } from "./database_port.ts";
+import type { FactTree } from "../telemetry/status_tree.ts";
 import { DelayedCalls } from "./server/delayed_calls.ts";
 import { adminErrorAnswer } from "./response/error_response.ts";
 import {

@@ -14,7 +14,8 @@ import { type Answer, type BodyText, decodeBody } from "../command/request.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
 import type { Clock, Timer } from "../os/clock.ts";
 import type { Counters } from "./counters.ts";
-import type { DatabasePort, FactTree } from "./database_port.ts";
+import type { DatabasePort } from "./database_port.ts";
+import type { FactTree } from "../telemetry/status_tree.ts";
 import {
   QUEUE_ATTEMPTS_MAX,
   QUEUE_BATCH_BYTES_MAX,

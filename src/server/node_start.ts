@@ -18,7 +18,7 @@ import { memoryBytesMax } from "../os/deno_memory.ts";
 import { joinPath } from "../os/files/file_system.ts";
 import { NOBODY } from "../raft/types.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import type { FactTree } from "../http/database_port.ts";
+import type { FactTree } from "../telemetry/status_tree.ts";
 import type { LocalIdentity } from "../transport/peer_identity.ts";
 import type { PeerStatus } from "../transport/peer_status.ts";
 import type { Access } from "./access.ts";

@@ -2,7 +2,7 @@
  * JSON as the wire has it where it differs from JSON.stringify: strings with the escapes that Go
  * adds, and objects with sorted keys.
  */
-import type { FactTree } from "../database_port.ts";
+import type { FactTree } from "../../telemetry/status_tree.ts";
 
 const ESCAPED = /[<>&\u2028\u2029]/g;
 

@@ -13,7 +13,8 @@ import {
   type ReadLevel,
   type Speculation,
 } from "../../command/request.ts";
-import type { AdminPort, DatabasePort, FactTree, NodeFacts, Readiness } from "../database_port.ts";
+import type { AdminPort, DatabasePort, NodeFacts, Readiness } from "../database_port.ts";
+import type { FactTree } from "../../telemetry/status_tree.ts";
 
 /** Answers with its fields; a field that is an Error is thrown. */
 export class FakeDatabase implements DatabasePort, AdminPort {

@@ -8,7 +8,7 @@
  * another cluster.
  */
 import { OperatingError } from "../../base/errors.ts";
-import type { FactTree } from "../../http/database_port.ts";
+import type { FactTree } from "../../telemetry/status_tree.ts";
 import type { Membership } from "../../node/membership/membership.ts";
 import type { Node } from "../../node/node.ts";
 import type { NodeIdentity } from "../../node/status/node_report.ts";

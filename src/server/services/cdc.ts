@@ -3,7 +3,6 @@
  */
 import { ChangeFeed, type Destination } from "../../cdc/change_feed.ts";
 import { HttpDestination } from "../../cdc/http_destination.ts";
-import { httpsFetch } from "../../cdc/https_fetch.ts";
 import {
   type FeedSettings,
   type FeedTls,
@@ -14,9 +13,10 @@ import {
 } from "../../cdc/settings.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../os/clock.ts";
-import type { Fetch } from "../../discovery/shared_key.ts";
+import type { Fetch } from "../../os/fetch.ts";
 import type { Logger } from "../../telemetry/logger.ts";
-import { fetchBy, loadPem } from "../../discovery/pem_fetch.ts";
+import { loadPem } from "../../transport/tls/pem_files.ts";
+import { tlsFetch } from "../../os/deno_tls_fetch.ts";
 import { readSettings } from "../../os/deno_settings_file.ts";
 
 const FLAG = "-cdc-config";
@@ -49,8 +49,5 @@ async function print(body: string): Promise<void> {
 
 async function fetchWith(tls: FeedTls): Promise<Fetch> {
   const { serverName, isUnverified } = tls;
-  const pem = await loadPem(tls);
-  if (serverName === undefined && !isUnverified) return fetchBy(pem);
-  const name = serverName === undefined ? {} : { servername: serverName };
-  return httpsFetch({ ...pem, ...name, rejectUnauthorized: !isUnverified });
+  return await tlsFetch({ ...await loadPem(tls), serverName, isUnverified });
 }

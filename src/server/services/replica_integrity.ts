@@ -5,7 +5,7 @@
 import { FatalError, notLeader, OperatingError } from "../../base/errors.ts";
 import { logIndex, type NodeId } from "../../base/ids.ts";
 import type { MemberRow } from "../../command/member_table.ts";
-import type { FactTree } from "../../http/database_port.ts";
+import type { FactTree } from "../../telemetry/status_tree.ts";
 import type { HealthFile } from "../../node/integrity/health_file.ts";
 import type { Node } from "../../node/node.ts";
 import { replicaMetricsText } from "../../node/status/node_metrics.ts";
