@@ -39,7 +39,7 @@ import type {
 } from "../raft/types.ts";
 import { AppendQueue } from "./log/append_queue.ts";
 import { AppliedMembers, readChange } from "./membership/applied_members.ts";
-import { ApplyQueue, type Parked } from "./apply/apply_queue.ts";
+import { type ApplyListener, ApplyQueue, type DecisionSource } from "./apply/apply_queue.ts";
 import { ChangeGate } from "./membership/membership_gate.ts";
 import { CommitNotice } from "./write/commit_notice.ts";
 import { DataAge } from "./read/data_age.ts";
@@ -74,6 +74,8 @@ export interface EventLoopOptions {
   readonly entropy: Entropy;
   /** Undefined for a node that has none: then any message to a peer is a bug. */
   readonly peers: PeersPort | undefined;
+  /** Used by the apply queue only. */
+  readonly decisions: DecisionSource;
   readonly listener: EventLoopListener;
 }
 
@@ -92,10 +94,6 @@ export interface EventLoopListener extends ReplicaListener {
   onMembersChanged?(): void;
   /** Applied entries that a peer needs cannot be read; `damage` says why. Called again and again. */
   onLogDamaged?(damage: string): void;
-  /** Whether this node may run the parked entry, as its verdict says. */
-  mayRun(parked: Parked): boolean;
-  /** The leader must find out whether the parked entry ends, and propose a verdict. */
-  onVerdictMissing(parked: Parked): void;
   /** Called every 50 ms or so, with the monotonic time: waits whose time is over are to end. */
   onTick(nowMs: number): void;
   onFatal(error: unknown): void;
@@ -131,7 +129,7 @@ export class EventLoop {
   #stopped = false;
 
   constructor(options: EventLoopOptions) {
-    const { log, stateMachine, clock } = options;
+    const { log, stateMachine, clock, decisions } = options;
     this.#log = log;
     this.#stateMachine = stateMachine;
     this.#clock = clock;
@@ -157,7 +155,8 @@ export class EventLoop {
     const onFatal = (error: unknown): void => this.#fail(error);
     const isIdle = (): boolean => this.#isIdle();
     this.appendQueue = new AppendQueue({ log, tail, clock, isIdle, onFatal });
-    this.applyQueue = new ApplyQueue({ stateMachine, log, clock, listener: this.#applyListener() });
+    const listener = this.#applyListener();
+    this.applyQueue = new ApplyQueue({ stateMachine, log, clock, decisions, listener });
     this.#raft = new Raft({
       config: options.config,
       storage: this.#view,
@@ -515,15 +514,13 @@ export class EventLoop {
     this.#listener.onRoleChanged(state);
   }
 
-  #applyListener(): ConstructorParameters<typeof ApplyQueue>[0]["listener"] {
+  #applyListener(): ApplyListener {
     return {
       isAwaited: () =>
         this.#softState.role !== "follower" || this.isAlone || this.#listener.hasReadsWaiting(),
       prepareEntry: (entry) => this.#prepareEntry(entry),
       onApplied: (entries, outcome) => this.#onApplied(entries, outcome),
       onItemApplied: (item) => this.#onItemApplied(item),
-      mayRun: (parked) => this.#listener.mayRun(parked),
-      onVerdictMissing: (parked) => this.#listener.onVerdictMissing(parked),
       onFatal: (error) => this.#fail(error),
     };
   }

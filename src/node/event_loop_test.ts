@@ -69,14 +69,13 @@ function startFollower(log = new MemoryLog(), clock = new FakeClock()): Follower
     clock,
     entropy: { bytes: (count) => new Uint8Array(count), below: () => 0 },
     peers,
+    decisions: { mayRun: () => true, onMissing: ({ index }) => missing.push(index) },
     listener: {
-      mayRun: () => true,
       hasReadsWaiting: () => true,
       onApplied: () => {},
       onReadIndex: () => {},
       onReadOverload: () => {},
       onRoleChanged: () => {},
-      onVerdictMissing: ({ index }) => missing.push(index),
       onTick: () => {},
       onFatal: (error) => {
         throw error;

@@ -106,8 +106,15 @@ export class Node {
         : this.leaderId !== NOBODY,
       isStopping: this.#isStopping,
     }));
+    this.#verdicts = new Verdicts({
+      ...options,
+      loop: () => this.#loop,
+      othersMemoryBytes: options.othersMemoryBytes ?? (() => Infinity),
+      propose: (payload) => this.#propose({ payload, isUrgent: true }),
+    });
     this.#loop = new EventLoop({
       ...options,
+      decisions: this.#verdicts,
       listener: {
         hasReadsWaiting: () => !this.#waits.isEmpty,
         onApplied: (index) => this.#onApplied(index),
@@ -124,8 +131,6 @@ export class Node {
         onLogDamaged: (damage) => {
           for (const observer of this.#observers) observer.onLogDamaged?.(damage);
         },
-        mayRun: (parked) => this.#verdicts.mayRun(parked),
-        onVerdictMissing: (parked) => this.#verdicts.onMissing(parked),
         onTick: (nowMs) => this.#onTick(nowMs),
         onFatal,
       },
@@ -138,12 +143,6 @@ export class Node {
       },
     });
     this.#missed = new MissedEntries({ node: this, onChanged: () => this.#checkReady(), onFatal });
-    this.#verdicts = new Verdicts({
-      ...options,
-      loop: this.#loop,
-      othersMemoryBytes: options.othersMemoryBytes ?? (() => Infinity),
-      propose: (payload) => this.#propose({ payload, isUrgent: true }),
-    });
     this.#barrier = new SharedBarrier({
       propose: (entry) => this.#propose(entry, BARRIER_WAIT_MS_MAX),
       isLeader: () => this.isLeader,

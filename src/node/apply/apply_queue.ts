@@ -47,12 +47,16 @@ export interface ApplyListener {
   onApplied(entries: readonly ApplyEntry[], outcome: ApplyOutcome): void;
   /** All entries of this item, or of the next part of one, are applied. */
   onItemApplied(item: StorageApply): void;
-  /** Whether this node may run the parked entry, as its verdict says. Asked again and again while it may not. */
-  mayRun(parked: Parked): boolean;
-  /** The entry at `parked.index` waits for a verdict and the log so far has none. Comes again and again. */
-  onVerdictMissing(parked: Parked): void;
   /** The node cannot go on. */
   onFatal(error: unknown): void;
+}
+
+/** What the queue needs while an entry is blocked on a decision (runaway/decisions.ts). */
+export interface DecisionSource {
+  /** Whether this node may obey a decision to run the entry. Polled until it returns true. */
+  mayRun(parked: Parked): boolean;
+  /** The committed log has no decision that this node may obey. Called until it has one. */
+  onMissing(parked: Parked): void;
 }
 
 /** See the file's header. One per node; all methods are called on the node's loop. */
@@ -60,6 +64,7 @@ export class ApplyQueue {
   readonly #stateMachine: StateMachinePort;
   readonly #log: LogPort;
   readonly #clock: Clock;
+  readonly #decisions: DecisionSource;
   readonly #listener: ApplyListener;
   #backlog: Entry[] = [];
   #sent = 0;
@@ -85,11 +90,13 @@ export class ApplyQueue {
     readonly stateMachine: StateMachinePort;
     readonly log: LogPort;
     readonly clock: Clock;
+    readonly decisions: DecisionSource;
     readonly listener: ApplyListener;
   }) {
     this.#stateMachine = options.stateMachine;
     this.#log = options.log;
     this.#clock = options.clock;
+    this.#decisions = options.decisions;
     this.#listener = options.listener;
     this.#delay = new ApplyDelay(options.clock, () => this.#pump());
     this.#applied = options.stateMachine.applied.index;
@@ -324,13 +331,13 @@ export class ApplyQueue {
     this.#search = new VerdictSearch({
       parked,
       log: this.#log,
-      mayObey: ({ verdict }) => verdict === "void" || this.#listener.mayRun(parked),
+      mayObey: ({ verdict }) => verdict === "void" || this.#decisions.mayRun(parked),
       onFound: (verdict) => {
         this.#found = verdict;
         this.#resendOnceBack();
         this.#pump();
       },
-      onMissing: () => this.#listener.onVerdictMissing(parked),
+      onMissing: () => this.#decisions.onMissing(parked),
       onFatal: (error) => this.#listener.onFatal(error),
     });
     this.#search.advance(logIndex(this.#committed));

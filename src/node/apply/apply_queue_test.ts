@@ -44,8 +44,8 @@ function setUp(): Parts {
     stateMachine: stateMachine.port,
     log,
     clock,
+    decisions: { mayRun: () => true, onMissing: ({ index }) => said.push(`missing ${index}`) },
     listener: {
-      mayRun: () => true,
       isAwaited: () => awaited.is,
       prepareEntry: (entry) => ({
         ...memoryEntry(entry.index, entry.payload === undefined ? {} : { payload: entry.payload }),
@@ -55,7 +55,6 @@ function setUp(): Parts {
       }),
       onApplied: (_entries, { appliedIndex }) => said.push(`applied ${appliedIndex}`),
       onItemApplied: (item) => said.push(`item ${item.entries.at(-1)?.index}`),
-      onVerdictMissing: ({ index }) => said.push(`missing ${index}`),
       onFatal: (error) => said.push(`fatal ${error}`),
     },
   });

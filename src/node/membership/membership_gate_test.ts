@@ -44,14 +44,13 @@ class Leader {
       clock: new FakeClock(),
       entropy: { bytes: (count) => new Uint8Array(count), below: () => 0 },
       peers,
+      decisions: { mayRun: () => true, onMissing: () => {} },
       listener: {
-        mayRun: () => true,
         hasReadsWaiting: () => true,
         onApplied: () => {},
         onReadIndex: () => {},
         onReadOverload: () => {},
         onRoleChanged: () => {},
-        onVerdictMissing: () => {},
         onTick: () => {},
         onFatal: (error) => {
           throw error;

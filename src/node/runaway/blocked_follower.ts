@@ -20,7 +20,7 @@ export const ASK_INTERVAL_MS = 500;
 export const SILENT_LEADER_MS = 10_000;
 
 export interface BlockedFollowerOptions {
-  readonly loop: EventLoop;
+  readonly loop: () => EventLoop;
   readonly clock: Clock;
   readonly askEntryStatus: AskEntryStatus;
   readonly onFatal: (error: unknown) => void;
@@ -37,7 +37,7 @@ export class BlockedFollower {
 
   /** Whether no leader has answered for `SILENT_LEADER_MS`, and none is known. */
   get isLeaderless(): boolean {
-    return this.#isLeaderSilent && this.#options.loop.role.leader === NOBODY;
+    return this.#isLeaderSilent && this.#options.loop().role.leader === NOBODY;
   }
 
   get #isLeaderSilent(): boolean {
@@ -52,11 +52,11 @@ export class BlockedFollower {
       const nextAskMs = nowMs + ASK_INTERVAL_MS;
       this.#wait = { index, answeredMs: nowMs, nextAskMs, isAppliedByLeader: false };
     }
-    if (loop.role.leader === NOBODY || nowMs < this.#wait.nextAskMs) return;
+    if (loop().role.leader === NOBODY || nowMs < this.#wait.nextAskMs) return;
     if (!isPoison || !(this.#wait.isAppliedByLeader || this.#isLeaderSilent)) {
       return runInBackground(this.#ask(index), onFatal);
     }
-    if (!loop.raft.state.wantsSnapshot) loop.raft.requestSnapshot();
+    if (!loop().raft.state.wantsSnapshot) loop().raft.requestSnapshot();
     // The next leader may not have applied it.
     this.#wait.isAppliedByLeader = false;
     this.#wait.answeredMs = nowMs;
@@ -67,7 +67,7 @@ export class BlockedFollower {
     const wait = this.#wait;
     wait.nextAskMs = Infinity;
     try {
-      const { state } = await askEntryStatus(loop.role.leader, index);
+      const { state } = await askEntryStatus(loop().role.leader, index);
       wait.answeredMs = clock.monotonicMs();
       wait.isAppliedByLeader = state === "applied";
     } catch (error) {

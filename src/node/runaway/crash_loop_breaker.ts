@@ -25,7 +25,7 @@ export const ABSENT_WAIT_MS = 10_000;
 export type BreakerDecision = "wait" | "abort" | "retry";
 
 export interface CrashLoopBreakerOptions {
-  readonly loop: EventLoop;
+  readonly loop: () => EventLoop;
   readonly log: Pick<LogPort, "term" | "lastIndex">;
   readonly crashes: CrashRecordsPort;
   readonly clock: Clock;
@@ -65,14 +65,14 @@ export class CrashLoopBreaker {
     const inquiry = this.#inquiryFor(index);
     const { statuses } = inquiry;
     inquiry.statuses = undefined;
-    if (loop.raft.state.transferee !== NOBODY) return "wait";
+    if (loop().raft.state.transferee !== NOBODY) return "wait";
     if (statuses !== undefined) return this.#evaluate(inquiry, statuses);
     if (clock.monotonicMs() >= inquiry.nextPollMs) runInBackground(this.#poll(inquiry), onFatal);
     return "wait";
   }
 
   #inquiryFor(index: LogIndex): Inquiry {
-    const { term } = this.#options.loop.raft;
+    const { term } = this.#options.loop().raft;
     if (this.#inquiry?.index === index && this.#inquiry.term === term) return this.#inquiry;
     if (this.#silent.index !== index) this.#silent = { index, offered: new Set() };
     const sinceMs = this.#options.clock.monotonicMs();
@@ -85,7 +85,7 @@ export class CrashLoopBreaker {
     inquiry.nextPollMs = Infinity;
     const statuses = new Map<NodeId, EntryStatus>();
     await Promise.all(
-      allVoters(loop.configuration).map(async (voter) => {
+      allVoters(loop().configuration).map(async (voter) => {
         try {
           statuses.set(voter, await askEntryStatus(voter, inquiry.index));
         } catch (error) {
@@ -100,12 +100,12 @@ export class CrashLoopBreaker {
   #evaluate(inquiry: Inquiry, statuses: ReadonlyMap<NodeId, EntryStatus>): BreakerDecision {
     const { loop, crashes, clock } = this.#options;
     const { index } = inquiry;
-    const voters = allVoters(loop.configuration);
+    const voters = allVoters(loop().configuration);
     const having = (state: EntryStatus["state"]): NodeId[] =>
       voters.filter((voter) => statuses.get(voter)?.state === state);
     const [applied] = having("applied");
     if (applied !== undefined) {
-      loop.transferLeadership(applied);
+      loop().transferLeadership(applied);
       return "wait";
     }
     if (having("running").length > 0) return "wait";
@@ -135,13 +135,13 @@ export class CrashLoopBreaker {
     const successor = candidates.find((voter) => !offered.has(voter));
     if (successor === undefined) return false;
     offered.add(successor);
-    this.#options.loop.transferLeadership(successor);
+    this.#options.loop().transferLeadership(successor);
     return true;
   }
 
   /** Voters that take part in Raft, but do not answer the status call. */
   #silentVoters(statuses: ReadonlyMap<NodeId, EntryStatus>): NodeId[] {
-    const { members } = this.#options.loop.raft.status();
+    const { members } = this.#options.loop().raft.status();
     return members.filter(({ id, isActive, isLearner }) =>
       isActive && !isLearner && !statuses.has(id)
     ).map(({ id }) => id);
@@ -151,7 +151,7 @@ export class CrashLoopBreaker {
   #isUnacknowledged(index: LogIndex, statuses: ReadonlyMap<NodeId, EntryStatus>): boolean {
     const { loop, log } = this.#options;
     const unapplied = [...statuses.values()].filter(({ state }) => state === "unapplied");
-    if (2 * unapplied.length <= allVoters(loop.configuration).length) return false;
+    if (2 * unapplied.length <= allVoters(loop().configuration).length) return false;
     const ledTerms = new Set(unapplied.flatMap((status) => status.ledTerms));
     for (let at: number = index; at <= log.lastIndex; at++) {
       if (!ledTerms.has(log.term(logIndex(at)) ?? 0)) return false;

@@ -48,7 +48,7 @@ async function run(
     onUndecided: () => note("report"),
   };
   const breaker = new CrashLoopBreaker({
-    loop: loop as unknown as EventLoop,
+    loop: () => loop as unknown as EventLoop,
     log: { lastIndex: logIndex(POISON + 1), term: (index) => term(index === POISON ? 2 : 3) },
     crashes: crashes as unknown as CrashRecordsPort,
     clock,
@@ -130,7 +130,8 @@ async function follow(
     state.wantsSnapshot = true;
   };
   const follower = new BlockedFollower({
-    loop: { role: { leader: nodeId(2) }, raft: { state, requestSnapshot } } as unknown as EventLoop,
+    loop: () =>
+      ({ role: { leader: nodeId(2) }, raft: { state, requestSnapshot } }) as unknown as EventLoop,
     clock,
     askEntryStatus: () => {
       counts.questions += 1;

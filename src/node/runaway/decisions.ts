@@ -9,7 +9,7 @@ import { OperatingError } from "../../base/errors.ts";
 import type { LogIndex, NodeId } from "../../base/ids.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import type { Clock } from "../../os/clock.ts";
-import type { Parked } from "../apply/apply_queue.ts";
+import type { DecisionSource, Parked } from "../apply/apply_queue.ts";
 import { BlockedFollower } from "./blocked_follower.ts";
 import { CrashLoopBreaker } from "./crash_loop_breaker.ts";
 import type { EventLoop } from "../event_loop.ts";
@@ -17,7 +17,8 @@ import type { AskEntryStatus, EntryStatus, LogPort, StateMachinePort } from "../
 
 /** What the verdicts need. */
 export interface VerdictsOptions {
-  readonly loop: EventLoop;
+  /** A function, because the loop is constructed after this object. */
+  readonly loop: () => EventLoop;
   readonly log: LogPort;
   readonly stateMachine: StateMachinePort;
   readonly clock: Clock;
@@ -31,7 +32,7 @@ export interface VerdictsOptions {
 }
 
 /** See the file's header. One per node. */
-export class Verdicts {
+export class Verdicts implements DecisionSource {
   readonly #options: VerdictsOptions;
   readonly #follower: BlockedFollower;
   readonly #breaker: CrashLoopBreaker | undefined;
@@ -46,7 +47,7 @@ export class Verdicts {
     this.#options = options;
     const { crashes } = options.stateMachine;
     const askEntryStatus = (member: NodeId, index: LogIndex): Promise<EntryStatus> => {
-      if (member === options.loop.raft.id) return Promise.resolve(this.#statusOf(index));
+      if (member === options.loop().raft.id) return Promise.resolve(this.#statusOf(index));
       return options.askEntryStatus?.(member, index) ??
         Promise.reject(new OperatingError("not_ready", "no connection to other members"));
     };
@@ -59,7 +60,7 @@ export class Verdicts {
     const { loop, stateMachine, onFatal } = this.#options;
     const { index } = parked;
     const isPoison = !this.mayRun(parked);
-    if (loop.role.role !== "leader") {
+    if (loop().role.role !== "leader") {
       this.#follower.onBlocked(index, { isPoison });
       // Behind a membership change that waits for this entry, no leader can be elected.
       const isUncertain = stateMachine.crashes?.poisonState(index) === "uncertain";
@@ -67,7 +68,7 @@ export class Verdicts {
       return;
     }
     // Only a leader that has committed in its term knows that the log holds no verdict yet.
-    if (!loop.isOfOwnTerm(loop.hardState.commit) || this.#trying === index) return;
+    if (!loop().isOfOwnTerm(loop().hardState.commit) || this.#trying === index) return;
     if (isPoison) {
       const decision = this.#breaker?.decide(index);
       // The next search obeys a verdict to run it; where there is none, the entry gets a dry run.
@@ -91,7 +92,7 @@ export class Verdicts {
   onStatusAsked(index: LogIndex): EntryStatus {
     const { loop, onFatal } = this.#options;
     const status = this.#statusOf(index);
-    if (status.state === "applied" && loop.role.role === "leader" && this.#confirmed !== index) {
+    if (status.state === "applied" && loop().role.role === "leader" && this.#confirmed !== index) {
       this.#confirmed = index;
       runInBackground(this.#confirm(index), onFatal);
     }
@@ -99,7 +100,8 @@ export class Verdicts {
   }
 
   #statusOf(index: LogIndex): EntryStatus {
-    const { loop: { applyQueue }, stateMachine: { crashes } } = this.#options;
+    const { applyQueue } = this.#options.loop();
+    const { crashes } = this.#options.stateMachine;
     const ledTerms = crashes?.ledTerms ?? [];
     if (applyQueue.appliedIndex >= index) return { state: "applied", ledTerms };
     const isBlocked = applyQueue.isBlocked && applyQueue.appliedIndex + 1 === index;
