@@ -35,7 +35,7 @@ import type { ForwardedWork, Forwarding } from "./forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
 import type { ClusterView } from "./membership/cluster_view.ts";
 import type { Node } from "./node.ts";
-import type { StateMachinePort } from "./ports.ts";
+import type { QueryPort } from "./ports.ts";
 import type { WriteOutcome } from "./write/proposals.ts";
 
 /** How often a read is begun anew because the leader has changed. */
@@ -71,7 +71,7 @@ export type WriteJudge = (
 /** What there is once the node is open. */
 export interface OpenedNode {
   readonly node: Node;
-  readonly stateMachine: StateMachinePort;
+  readonly stateMachine: QueryPort;
   /** To the leader, when that is another node; undefined for a node that has no others. */
   readonly forwarding?: Forwarding | undefined;
   /** The other members; undefined for a node that has no others. */
@@ -129,7 +129,6 @@ export class Database {
    */
   async speculate(request: SpeculateRequest): Promise<Speculation> {
     const { stateMachine } = this.require();
-    assert(stateMachine.speculate !== undefined, "Database: this state has no transactions");
     const { mark, format } = request;
     await this.#catchUp(request.leaderTimeoutMs);
     const { timeMs = 0 } = stateMachine.applied;
@@ -319,7 +318,6 @@ export class Database {
     { isStale, timeoutMs }: { readonly isStale: boolean; readonly timeoutMs: number },
   ): Promise<Backup> {
     const { stateMachine } = this.require();
-    assert(stateMachine.backup !== undefined, "Database: this state has no backups");
     if (!isStale) await this.#catchUp(timeoutMs);
     return await stateMachine.backup(request);
   }
@@ -327,7 +325,6 @@ export class Database {
   /** SQL to execute in the place of what a client loads. */
   async readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>> {
     const { stateMachine } = this.require();
-    assert(stateMachine.readLoad !== undefined, "Database: nothing can be loaded into this state");
     return await stateMachine.readLoad(source);
   }
 

@@ -12,7 +12,7 @@ import { Database } from "./database.ts";
 import { FORWARD_RETRY_MS, Forwarding } from "./forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
 import type { Node } from "./node.ts";
-import type { PeersPort, QueryOutcome, StateMachinePort } from "./ports.ts";
+import type { PeersPort, QueryOutcome, QueryPort } from "./ports.ts";
 import type { WriteOutcome } from "./write/proposals.ts";
 import {
   makeTestNode,
@@ -56,7 +56,7 @@ class Leader {
           index: logIndex(7),
         });
       },
-    } as unknown as StateMachinePort;
+    } as unknown as QueryPort;
     this.database.attach({ node, stateMachine });
   }
 }
@@ -123,7 +123,7 @@ Deno.test("Database.query() reads at once what is linearizable, but not where a 
 Deno.test("Database.cancel() ends a read that waits for an index, which may never come", async () => {
   const waits = new AppliedWaits(() => {});
   const node = { isLeader: true, untilApplied: waits.until.bind(waits) } as unknown as Node;
-  const stateMachine = { cancelQuery: () => {} } as unknown as StateMachinePort;
+  const stateMachine = { cancelQuery: () => {} } as unknown as QueryPort;
   const database = new Database();
   database.attach({ node, stateMachine });
   const read = database.query({ ...WEAK, minIndex: { index: 99, timeoutMs: 1e9 } });
@@ -147,7 +147,7 @@ Deno.test("Database.query() on a follower waits for a leader once, whatever the 
   // It has waited itself.
   const forwarding = { barrier: () => Promise.reject(refusal) } as unknown as Forwarding;
   const database = new Database();
-  database.attach({ node, stateMachine: {} as StateMachinePort, forwarding });
+  database.attach({ node, stateMachine: {} as QueryPort, forwarding });
   for (const level of ["weak", "strong"] as const) {
     await rejects(database.query({ ...WEAK, level }), { code: "not_leader" });
   }
@@ -169,7 +169,7 @@ Deno.test("Database.query() asks again with a large body when the leader has cha
       if (refusals.pop() === "behind") return Promise.reject(refusal);
       return Promise.resolve({ kind: "answer", results: `[${length}]`, index: logIndex(7) });
     },
-  } as unknown as StateMachinePort;
+  } as unknown as QueryPort;
   const database = new Database();
   database.attach({ node, stateMachine, forwarding: {} as Forwarding });
   const read = async (): Promise<unknown> => {
@@ -193,7 +193,7 @@ Deno.test("Database.speculate() waits for the next leader: a transaction survive
   const stateMachine = {
     applied: {},
     speculate: () => Promise.resolve(outcome),
-  } as unknown as StateMachinePort;
+  } as unknown as QueryPort;
   const database = new Database();
   database.attach({ node, stateMachine });
   const { results } = await database.speculate({
@@ -238,7 +238,7 @@ Deno.test("Database.execute() sends what is promised again, by its name, however
     onBug: () => {},
   });
   const database = new Database();
-  database.attach({ node, stateMachine: {} as StateMachinePort, forwarding });
+  database.attach({ node, stateMachine: {} as QueryPort, forwarding });
   const { body } = WEAK;
   const options = { transaction: false, format: 0, timeoutMs: 0, isPromised: true };
   const answer = database.execute({ body, ...options });
@@ -260,7 +260,7 @@ Deno.test("Database.carryOut() proposes nothing that this build cannot read: it 
     },
   } as unknown as Node;
   const database = new Database();
-  database.attach({ node, stateMachine: {} as unknown as StateMachinePort });
+  database.attach({ node, stateMachine: {} as unknown as QueryPort });
   const { signal } = new AbortController();
   const known = new Uint8Array(writePayload());
   const newer = new Uint8Array(known);
@@ -282,7 +282,7 @@ Deno.test("Database.carryOut() proposes nothing that only a leader writes by its
     write: () => Promise.reject(new Error("proposed")),
   } as unknown as Node;
   const database = new Database();
-  database.attach({ node, stateMachine: {} as unknown as StateMachinePort });
+  database.attach({ node, stateMachine: {} as unknown as QueryPort });
   const { signal } = new AbortController();
   const commands = [{ kind: "raise_level", level: 999 }, { kind: "set_time", nowMs: 0 }] as const;
   for (const command of commands) {
@@ -302,7 +302,7 @@ Deno.test("Database.carryOut() takes the entry of another node's strong reads al
     write: () => Promise.resolve({ results: "", raftIndex: logIndex(9) }),
   } as unknown as Node;
   const database = new Database();
-  database.attach({ node, stateMachine: {} as unknown as StateMachinePort });
+  database.attach({ node, stateMachine: {} as unknown as QueryPort });
   const { signal } = new AbortController();
   const barrier = new Uint8Array(encodeCommand({ kind: "barrier" }));
   const work = { kind: "execute", format: 0 } as const;
@@ -319,7 +319,7 @@ Deno.test("Database.carryOut() runs a read of another node's beside one of this 
       queries.set(id, String(body.text));
       return Promise.resolve({ kind: "answer", results: "[]", index: logIndex(7) });
     },
-  } as unknown as StateMachinePort;
+  } as unknown as QueryPort;
   const database = new Database();
   database.attach({ node, stateMachine });
   const { body: _, ...request } = { ...WEAK, level: "none" } as const;
@@ -351,7 +351,7 @@ function quarantined(options: { readonly isLeader: boolean }): Database {
       ok(unified, "the state was read");
       return Promise.resolve({ kind: "answer", results: "[]", index: logIndex(7) });
     },
-  } as unknown as StateMachinePort;
+  } as unknown as QueryPort;
   const database = new Database();
   database.attach({ node, stateMachine, forwarding });
   return database;

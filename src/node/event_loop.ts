@@ -47,7 +47,14 @@ import { EntryStamps, type TimeFacts } from "./write/entry_stamps.ts";
 import { EntryTail } from "./log/entry_tail.ts";
 import { Gathering } from "./write/proposal_batching.ts";
 import { LogView, payloadOf, toLogEntry } from "./log/log_view.ts";
-import type { ApplyEntry, ApplyOutcome, LogPort, PeersPort, StateMachinePort } from "./ports.ts";
+import type {
+  ApplyEntry,
+  ApplyOutcome,
+  ApplyPort,
+  LogPort,
+  PeersPort,
+  QueryPort,
+} from "./ports.ts";
 import { type Proposal, Proposals } from "./write/proposals.ts";
 import { QuorumClock } from "./read/quorum_clock.ts";
 import { type ReplicaListener, tellOfReplicas } from "./integrity/replica_entries.ts";
@@ -69,7 +76,7 @@ export interface EventLoopOptions {
   readonly log: LogPort;
   /** The hard state as the log recovered it. */
   readonly hardState: HardState;
-  readonly stateMachine: StateMachinePort;
+  readonly stateMachine: ApplyPort & Pick<QueryPort, "isReading">;
   readonly clock: Clock;
   readonly entropy: Entropy;
   /** Undefined for a node that has none: then any message to a peer is a bug. */
@@ -106,7 +113,7 @@ export class EventLoop {
   readonly #commitNotice: CommitNotice;
   readonly #gathering: Gathering;
   readonly #log: LogPort;
-  readonly #stateMachine: StateMachinePort;
+  readonly #stateMachine: EventLoopOptions["stateMachine"];
   readonly #view: LogView;
   readonly #clock: Clock;
   readonly #entropy: Entropy;
@@ -404,7 +411,7 @@ export class EventLoop {
 
   /** Whether nobody but one write needs this thread: no peer, no read, no other write. */
   #isIdle(): boolean {
-    return this.proposals.count <= 1 && this.isAlone && this.#stateMachine.isReading !== true;
+    return this.proposals.count <= 1 && this.isAlone && !this.#stateMachine.isReading;
   }
 
   /** How far the state's time is ahead of the voters' clocks, as far as this leader knows; milliseconds. */

@@ -14,12 +14,19 @@ import type { RaftConfig } from "../raft/config.ts";
 import type { ConfChange } from "../raft/membership/conf_change.ts";
 import { isVoter } from "../raft/membership/configuration.ts";
 import { type HardState, NOBODY } from "../raft/types.ts";
-import { Compaction, type CompactionPolicy } from "./log/compaction.ts";
+import { Compaction, type CompactionPolicy, type CompactionSource } from "./log/compaction.ts";
 import { EventLoop } from "./event_loop.ts";
 import { LeaderWaits } from "./membership/leader_waiters.ts";
 import { ELECTION_TIMEOUT_MS } from "./limits.ts";
 import { MissedEntries } from "./read/missed_entries.ts";
-import type { AskEntryStatus, EntryStatus, LogPort, PeersPort, StateMachinePort } from "./ports.ts";
+import type {
+  ApplyPort,
+  AskEntryStatus,
+  EntryStatus,
+  LogPort,
+  PeersPort,
+  QueryPort,
+} from "./ports.ts";
 import type { Proposal, WriteOutcome } from "./write/proposals.ts";
 import { ReadConfirmations } from "./read/read_confirmations.ts";
 import type { ReplicaListener } from "./integrity/replica_entries.ts";
@@ -47,7 +54,7 @@ export interface NodeOptions {
   readonly config: RaftConfig;
   readonly log: LogPort;
   readonly hardState: HardState;
-  readonly stateMachine: StateMachinePort;
+  readonly stateMachine: ApplyPort & Pick<QueryPort, "isReading"> & CompactionSource;
   readonly clock: Clock;
   readonly entropy: Entropy;
   /** Undefined for a node on its own. */
@@ -311,7 +318,7 @@ export class Node {
     const { appendQueue, applyQueue } = this.#loop;
     // False while there is still some: an entry in the log that finds none holds up all behind it, a DELETE too.
     return !appendQueue.isDiskFull && !applyQueue.isDiskFull &&
-      this.#options.stateMachine.hasRoom !== false;
+      this.#options.stateMachine.hasRoom;
   }
 
   /** Proposes an encoded command. @throws {OperatingError} refused, or `outcome_unknown`. */
@@ -392,19 +399,19 @@ export class Node {
   }
 
   /** Of SQLite, as of what is applied; undefined where none can be used. */
-  get extensions(): string | undefined {
-    return this.#options.stateMachine.extensions?.list;
+  get extensions(): string {
+    return this.#options.stateMachine.extensions.list;
   }
 
   /** Why they are not those that the last entry about them wanted, where this process has applied that. */
   get extensionsRefusal(): string | undefined {
-    return this.#options.stateMachine.extensions?.refusal;
+    return this.#options.stateMachine.extensions.refusal;
   }
 
   /** Whether the log has entries that were run with other extensions, whose files a newcomer may lack. */
   get needsPastExtensions(): boolean {
     const { stateMachine: { extensions }, log } = this.#options;
-    return extensions !== undefined && log.firstIndex <= extensions.replacedAt;
+    return log.firstIndex <= extensions.replacedAt;
   }
 
   /** The last entry whose effects are here. */
@@ -540,7 +547,7 @@ export class Node {
       if (this.#ready) this.#loop.dataAge.onComplete(this.#ledUntilMs);
     }
     this.#wasLeader = this.isLeader;
-    if (this.isLeader) this.#options.stateMachine.crashes?.onLeading(this.#loop.raft.term);
+    if (this.isLeader) this.#options.stateMachine.crashes.onLeading(this.#loop.raft.term);
     this.#missed.look(this.#options.clock.monotonicMs());
     this.#checkReady();
     this.#leaderWaits.look();

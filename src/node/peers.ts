@@ -14,7 +14,7 @@ import { decodeConfiguration } from "../raft/membership/configuration.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { SnapshotMetadata } from "../raft/types.ts";
 import { ReplicaHealth } from "./integrity/replica_health.ts";
-import type { LogMarker, LogPort, PeersPort, StateExport, StateMachinePort } from "./ports.ts";
+import type { LogMarker, LogPort, PeersPort, SnapshotPort, StateExport } from "./ports.ts";
 
 /** Log that is kept for whoever gets a copy of the state (rule N3). */
 export const HELD_LOG_BYTES_MAX = 512 * 1024 * 1024;
@@ -65,7 +65,7 @@ interface Held {
 /** See the file's header. One per node. */
 export class Peers implements PeersPort {
   readonly #carrier: PeerCarrier;
-  readonly #stateMachine: StateMachinePort;
+  readonly #stateMachine: SnapshotPort;
   readonly #log: LogPort;
   readonly #clock: Clock;
   readonly #health: ReplicaHealth;
@@ -88,7 +88,7 @@ export class Peers implements PeersPort {
 
   constructor(options: {
     readonly carrier: PeerCarrier;
-    readonly stateMachine: StateMachinePort;
+    readonly stateMachine: SnapshotPort;
     readonly log: LogPort;
     readonly clock: Clock;
     /** Whether the state may be sent at all (rule V2); it may where nobody watches that. */
@@ -271,7 +271,6 @@ export class Peers implements PeersPort {
   async #stage(wanted: LogIndex): Promise<LogMarker> {
     const path = this.#received.get(wanted);
     assert(path !== undefined, "Peers.stage: no content");
-    assert(this.#stateMachine.stageFile !== undefined, "Peers.stage: not possible");
     this.#received.delete(wanted);
     const staged = await this.#stateMachine.stageFile(path);
     assert(staged.index === wanted, "Peers.stage: the content is of another entry");
@@ -280,9 +279,7 @@ export class Peers implements PeersPort {
   }
 
   async activate(marker: LogMarker): Promise<void> {
-    const { activateGeneration } = this.#stateMachine;
-    assert(activateGeneration !== undefined, "Peers.activate: not possible");
-    await activateGeneration.call(this.#stateMachine, marker.generation);
+    await this.#stateMachine.activateGeneration(marker.generation);
     await this.#stateMachine.releaseGenerations(marker.generation);
   }
 
@@ -296,14 +293,12 @@ export class Peers implements PeersPort {
   }
 
   async #prepare(): Promise<void> {
-    const { exportState } = this.#stateMachine;
-    assert(exportState !== undefined, "Peers: this state cannot be sent");
     if (this.#held !== undefined) {
       if (this.#held.receivers.size > 0) return;
       this.#drop(this.#held);
     }
     try {
-      const file = await exportState.call(this.#stateMachine);
+      const file = await this.#stateMachine.exportState();
       const configuration = decodeConfiguration(file.configuration);
       assert(configuration !== undefined, "Peers: a state without configuration");
       const { index, term } = file;
@@ -335,7 +330,6 @@ export class Peers implements PeersPort {
   }
 
   #remove(path: string): void {
-    const removed = this.#stateMachine.dropExport?.(path);
-    if (removed !== undefined) runInBackground(removed, this.#onFatal);
+    runInBackground(this.#stateMachine.dropExport(path), this.#onFatal);
   }
 }

@@ -10,7 +10,7 @@ import { votersOnly } from "../raft/membership/configuration.ts";
 import type { SnapshotMessage } from "../raft/message.ts";
 import { EXPORT_IDLE_MS_MAX, EXPORT_RETRY_MS, HELD_LOG_BYTES_MAX, Peers } from "./peers.ts";
 import { ReplicaHealth } from "./integrity/replica_health.ts";
-import type { StateExport, StateMachinePort } from "./ports.ts";
+import type { SnapshotPort, StateExport } from "./ports.ts";
 import { ALONE, MemoryLog, settle } from "./testing/fakes.ts";
 
 const [SECOND, THIRD] = [nodeId(2), nodeId(3)];
@@ -39,7 +39,7 @@ function make(): Made {
   const matches = new Map<number, LogIndex>();
   const disk = { isFull: false, index: 10, applied: 0 };
   const health = new ReplicaHealth();
-  const stateMachine: Partial<StateMachinePort> = {
+  const stateMachine: Partial<SnapshotPort> = {
     get applied() {
       const chain = { entryChain: "", configuration: ALONE };
       return { index: logIndex(Math.max(disk.index, disk.applied)), term: term(1), ...chain };
@@ -68,7 +68,7 @@ function make(): Made {
       sendSnapshot: ({ to }, { path }) => void calls.push(`send ${path} to ${to}`),
       cancelSnapshot: (to) => void calls.push(`cancel to ${to}`),
     },
-    stateMachine: stateMachine as StateMachinePort,
+    stateMachine: stateMachine as SnapshotPort,
     log,
     clock,
     health,

@@ -243,53 +243,69 @@ export interface CrashRecordsPort {
   forget(index: LogIndex): Promise<void>;
 }
 
-/** The replicated state: SQLite behind its writer and reader threads. */
-export interface StateMachinePort {
+/** The state machine: the replicated SQLite database, behind its writer and reader threads. */
+export type StateMachinePort = ApplyPort & QueryPort & SnapshotPort & IntegrityPort;
+
+/** Applies committed entries to the database. */
+export interface ApplyPort {
   readonly applied: AppliedState;
-  /** Index up to which the state survives a power cut without the log (rule D3). */
-  readonly durableIndex: LogIndex;
-  /** Undefined where none can be used. */
-  readonly extensions?: UsedExtensions;
-  /** False while its file system has little room left (rule A3); undefined when nobody watches that. */
-  readonly hasRoom?: boolean;
-  /** Whether queries run or wait, which need the node's thread; undefined counts as not. */
-  readonly isReading?: boolean;
-  /** Applies entries in order, gapless after `applied.index`. At most `APPLY_BATCHES_IN_FLIGHT_MAX` at a time. */
+  readonly extensions: UsedExtensions;
+  /** False while the database's file system is low on free space (error classes, A3). */
+  readonly hasRoom: boolean;
+  /** Records which entries have crashed this node. */
+  readonly crashes: CrashRecordsPort;
+  /**
+   * Applies entries in order, starting right after `applied.index`. At most
+   * `APPLY_BATCHES_IN_FLIGHT_MAX` calls may be in flight.
+   */
   apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome>;
   /**
-   * Runs the parked entry up to the hard limit and its `timeoutMs` and rolls it back, whatever happens. All members are
-   * to run it then, so it may take no more memory than the smallest of the others allows.
-   * @returns whether it came to an end by itself, and the error text to void it with if not.
+   * Dry run of the blocked entry: runs it up to the hard limit and its `timeoutMs`, then always
+   * rolls it back. All members may have to run it afterwards, so it may use no more memory than
+   * the smallest of the other members allows.
+   * @returns whether it finished, and if not, the error text with which to abort it.
    */
   tryParked(
     index: LogIndex,
     options?: { readonly othersMemoryBytes: number },
   ): Promise<{ readonly ended: boolean; readonly reason: string }>;
-  /** Which entries have crashed this node; absent where that is not recorded. */
-  readonly crashes?: CrashRecordsPort;
-  /** The log's verdict on the parked entry: the next `apply` starts with it again and obeys. */
+  /** Delivers the decision on the blocked entry. The next `apply` starts with it and obeys. */
   verdict(options: {
     readonly index: LogIndex;
     readonly verdict: "run" | "void";
     readonly reason: string;
   }): void;
-  /** Runs a read; on `/db/request` it may turn out to be a write. */
+}
+
+/** Serves requests that do not change the database. */
+export interface QueryPort {
+  readonly applied: AppliedState;
+  /** Whether queries are running or queued. They need the main thread. */
+  readonly isReading: boolean;
+  /** Runs a read. On `/db/request` it may turn out to be a write. */
   query(request: QueryRequest, options: { readonly unified: boolean }): Promise<QueryOutcome>;
-  /** Runs the statements of an interactive transaction, and undoes them (state_machine/writer/speculator.ts). */
-  speculate?(request: {
+  /** Cancels a running or queued read. An unknown id is ignored: the read may have finished. */
+  cancelQuery(id: number): void;
+  /**
+   * Runs the statements of an interactive transaction and rolls them back
+   * (state_machine/writer/speculator.ts).
+   */
+  speculate(request: {
     readonly payload: Uint8Array;
     readonly format: ResultFormat;
     readonly answeredCount: number;
     readonly digest: string;
   }): Promise<SpeculationOutcome>;
   /**
-   * What entries have changed, as JSON objects with commas between them; `index` is the last entry that was looked at, or
-   * that of the request when there is nothing behind it. Where it is missing, no changes are kept.
+   * Reads change events, as comma-separated JSON objects. The result's `index` is the last entry
+   * examined, or the request's index if no entry follows it.
    */
-  changes?(request: ChangesRequest): Promise<QueryOutcome>;
-  /** Ends a read, running or waiting; unknown ids are ignored, since it may just have ended. */
-  cancelQuery(id: number): void;
-  /** Parses a large body away from the main thread; undefined when there is nothing to run. @throws {OperatingError} as parsing does. */
+  changes(request: ChangesRequest): Promise<QueryOutcome>;
+  /**
+   * Parses a large request body off the main thread.
+   * @returns undefined if it has no statements.
+   * @throws {OperatingError} on a parse error.
+   */
   encodeExecute(options: {
     readonly body: RequestBody;
     readonly transaction: boolean;
@@ -297,47 +313,70 @@ export interface StateMachinePort {
     readonly timeoutMs: number;
   }): Promise<Uint8Array | undefined>;
   /**
-   * Makes a durable state up to some index at or behind `applied.index` and returns it: RAM mode copies
-   * the file into a new generation, disk mode only syncs (rule D3). The caller then records the marker.
+   * Makes a consistent backup of the user data, as of this call or later.
+   * @throws {OperatingError} `disk_full`, `overloaded`, `bad_request`.
+   */
+  backup(request: BackupRequest): Promise<Backup>;
+  /**
+   * Converts a client's upload into the SQL of one entry.
+   * @throws {OperatingError} `bad_request` if it is invalid; `too_large`, `disk_full`,
+   * `overloaded`.
+   */
+  readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>>;
+  /** Statistics for /status and /metrics. */
+  stats(): Promise<StateMachineStats>;
+}
+
+/** Manages the database's files: creates, exports and installs snapshots. */
+export interface SnapshotPort {
+  readonly applied: AppliedState;
+  /** The database survives a power failure up to here without the log (durable applied index, D3). */
+  readonly durableIndex: LogIndex;
+  /**
+   * Makes the database durable up to `applied.index` or later. RAM mode copies the file into a new
+   * generation; disk mode only syncs it (D3). The caller then writes the snapshot record.
    */
   snapshot(): Promise<SnapshotOutcome>;
-  /** Copies the state of now into a file of its own, to be sent. @throws {OperatingError} `disk_full`. */
-  exportState?(): Promise<StateExport>;
-  /** The users' database of one point in time, which is not before this call. @throws {OperatingError} `disk_full`, `overloaded`, `bad_request`.
-   */
-  backup?(request: BackupRequest): Promise<Backup>;
+  /** Copies the database into a file to send to a peer. @throws {OperatingError} `disk_full`. */
+  exportState(): Promise<StateExport>;
+  /** Deletes a file that `exportState` made. A missing file is not an error. */
+  dropExport(path: string): Promise<void>;
   /**
-   * Turns what a client loads into SQL for one entry, and changes nothing.
-   * @throws {OperatingError} `bad_request` with what is wrong with it; `too_large`, `disk_full`, `overloaded`.
+   * Moves a complete file from a peer into a new generation, which is verified and durable but not
+   * yet in use (atomic snapshot install, S2).
+   * @throws {FatalError} if the file is not a database of this cluster.
    */
-  readLoad?(source: LoadSource): Promise<Uint8Array<ArrayBuffer>>;
-  /** Deletes what `exportState` made; what is gone already is fine. */
-  dropExport?(path: string): Promise<void>;
+  stageFile(path: string): Promise<SnapshotOutcome>;
+  /** Switches to a staged generation. Meanwhile nothing is applied, and reads wait. */
+  activateGeneration(generation: number): Promise<void>;
   /**
-   * Makes a new generation of a file that came whole from a peer, which is moved: verified, durable, not in
-   * use yet (rule S2). @throws {FatalError} when it is not a state of this cluster.
+   * Deletes older generations; call it once the snapshot record is durable. Newer ones stay,
+   * because one may be being installed.
    */
-  stageFile?(path: string): Promise<SnapshotOutcome>;
-  /** Goes on with a generation that was staged; nothing is applied meanwhile, and reads wait. */
-  activateGeneration?(generation: number): Promise<void>;
-  /** After the marker is durable: generations before this one may go. A newer one may be on its way in. */
   releaseGenerations(generation: number): Promise<void>;
+  close(): Promise<void>;
+}
+
+/** Detects divergence and corruption. */
+export interface IntegrityPort {
   /**
-   * The digest of the state behind the entry `compare` at `index`, when it is done; undefined when it was given
-   * up, for a newer such entry, a replaced state, or readers that were in the way (rules V1, D3). Where it
-   * is missing, this state cannot be compared.
+   * Resolves to the digest of the database right after the `compare` entry at `index` (consistency
+   * check, V1). Resolves to undefined if the computation was abandoned: for a newer `compare`
+   * entry, a replaced database, or readers that blocked a checkpoint (D3).
+   * Absent with a system SQLite, which cannot compute digests.
    */
   comparison?(index: LogIndex): Promise<StateDigest | undefined>;
   /**
-   * Reads again, slowly, the state's file on disk: in RAM mode the durable copy. Undefined when another took its place
-   * meanwhile. Rows that are other ones and well-formed it does not see: replicas compare those.
+   * Slowly rereads the database file on disk (in RAM mode, the durable copy) to find corruption.
+   * Resolves to undefined if the file was replaced meanwhile. Wrong but well-formed rows are found
+   * only by the consistency check.
    */
-  scan?(): Promise<StateScan | undefined>;
-  /** Ends the process, as the live file is damaged: the next start takes the state of the leader (rule V2). */
-  giveUpState?(damage: string): void;
-  /** Facts for /status and /metrics. */
-  stats(): Promise<StateMachineStats>;
-  close(): Promise<void>;
+  scan(): Promise<StateScan | undefined>;
+  /**
+   * Exits the process because the live file is corrupt. The next start re-seeds from the leader
+   * (quarantine, V2).
+   */
+  giveUpState(damage: string): void;
 }
 
 export type QueryOutcome =

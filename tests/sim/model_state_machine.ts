@@ -26,10 +26,16 @@ import {
   type ModelState,
   type Weight,
 } from "./model_state.ts";
-import { Generations, type SimStateMachine, type StateHost, Turns } from "./state_host.ts";
+import {
+  Generations,
+  type SimStateMachine,
+  type StateHost,
+  Turns,
+  UnsimulatedMembers,
+} from "./state_host.ts";
 
 /** See the file's header. */
-export class ModelStateMachine implements SimStateMachine {
+export class ModelStateMachine extends UnsimulatedMembers implements SimStateMachine {
   readonly #host: StateHost;
   readonly #turns: Turns;
   readonly #generations: Generations;
@@ -53,6 +59,7 @@ export class ModelStateMachine implements SimStateMachine {
     readonly file: File;
     readonly fileEnd: number;
   }) {
+    super();
     this.#host = options.host;
     this.#state = options.state;
     this.#generation = options.generation;

@@ -8,7 +8,7 @@ import type { Answer } from "../../src/command/request.ts";
 import { Database } from "../../src/node/database.ts";
 import { type ForwardedWork, Forwarding } from "../../src/node/forwarding/forwarding.ts";
 import type { Node } from "../../src/node/node.ts";
-import type { StateMachinePort } from "../../src/node/ports.ts";
+import type { QueryPort } from "../../src/node/ports.ts";
 import type { Chance } from "./chance.ts";
 import type { SimProcess } from "./sim_process.ts";
 import type { World } from "./world.ts";
@@ -28,7 +28,7 @@ export class SimCalls {
     readonly world: World;
     readonly process: SimProcess;
     readonly node: Node;
-    readonly stateMachine: StateMachinePort;
+    readonly stateMachine: QueryPort;
   }) {
     const { world, process, node, stateMachine } = options;
     this.#world = world;

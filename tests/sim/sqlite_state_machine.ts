@@ -31,7 +31,13 @@ import { createState } from "../../src/state_machine/system_tables/state_record.
 import { contentOf } from "../../src/state_machine/testing/fixtures.ts";
 import { Writer } from "../../src/state_machine/writer/writer.ts";
 import { appliedOf, decodeState, encodeState, type ModelState } from "./model_state.ts";
-import { Generations, type SimStateMachine, type StateHost, Turns } from "./state_host.ts";
+import {
+  Generations,
+  type SimStateMachine,
+  type StateHost,
+  Turns,
+  UnsimulatedMembers,
+} from "./state_host.ts";
 
 const CLUSTER_ID = new Uint8Array(16).fill(7);
 const HEAD_BYTES = 8;
@@ -39,7 +45,7 @@ const SLICE_BYTES = 2 ** 30;
 const NO_VALUES: ModelState["values"] = new Map();
 
 /** See the file's header. */
-export class SqliteStateMachine implements SimStateMachine {
+export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMachine {
   readonly #host: StateHost;
   readonly #turns: Turns;
   readonly #generations: Generations;
@@ -58,6 +64,7 @@ export class SqliteStateMachine implements SimStateMachine {
     readonly durableIndex: LogIndex;
     readonly path: string;
   }) {
+    super();
     this.#host = options.host;
     this.#turns = new Turns(options.host);
     this.#generations = options.generations;

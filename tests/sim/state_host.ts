@@ -6,7 +6,15 @@
  */
 import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex } from "../../src/base/ids.ts";
-import type { ApplyEntry, SnapshotOutcome, StateMachinePort } from "../../src/node/ports.ts";
+import type {
+  ApplyEntry,
+  ApplyPort,
+  IntegrityPort,
+  QueryPort,
+  SnapshotOutcome,
+  SnapshotPort,
+} from "../../src/node/ports.ts";
+import { NO_CRASHES, NO_EXTENSIONS } from "../../src/node/testing/fakes.ts";
 import { type FileSystem, joinPath } from "../../src/os/files/file_system.ts";
 import type { Chance } from "./chance.ts";
 import type { ModelState } from "./model_state.ts";
@@ -40,7 +48,12 @@ export interface StateHost {
 }
 
 /** A state machine as the simulation sees it. */
-export interface SimStateMachine extends StateMachinePort {
+export interface SimStateMachine
+  extends
+    ApplyPort,
+    QueryPort,
+    Pick<SnapshotPort, "durableIndex" | "snapshot" | "releaseGenerations" | "close">,
+    Pick<IntegrityPort, "comparison"> {
   /** The state as reads see it. */
   readonly state: ModelState;
   /** The whole state as bytes, to be sent or kept. */
@@ -51,6 +64,30 @@ export interface SimStateMachine extends StateMachinePort {
   switchTo(generation: number): ModelState;
   /** The process has died. */
   abandon(): void;
+}
+
+/** The members of the ports that the simulation does not exercise. */
+export abstract class UnsimulatedMembers {
+  readonly crashes = NO_CRASHES;
+  readonly extensions = NO_EXTENSIONS;
+  readonly hasRoom = true;
+  readonly isReading = false;
+
+  speculate(): Promise<never> {
+    throw new Error("Interactive transactions are not simulated");
+  }
+
+  changes(): Promise<never> {
+    throw new Error("Change events are not simulated");
+  }
+
+  backup(): Promise<never> {
+    throw new Error("Backups are not simulated");
+  }
+
+  readLoad(): Promise<never> {
+    throw new Error("Loads are not simulated");
+  }
 }
 
 /** The writer's thread: one thing after the other, each after a while. */

@@ -22,7 +22,7 @@ import type { Clock, Timer } from "../../os/clock.ts";
 import type { StorageApply } from "../../raft/ready.ts";
 import type { Entry } from "../../raft/types.ts";
 import { ApplyDelay } from "./apply_delay.ts";
-import type { ApplyEntry, ApplyOutcome, LogPort, StateMachinePort } from "../ports.ts";
+import type { ApplyEntry, ApplyOutcome, ApplyPort, LogPort } from "../ports.ts";
 import { VerdictSearch } from "../runaway/decision_search.ts";
 
 /** A batch is sent ahead of the running one's answer only when it is at least as large: a message costs. */
@@ -61,7 +61,7 @@ export interface DecisionSource {
 
 /** See the file's header. One per node; all methods are called on the node's loop. */
 export class ApplyQueue {
-  readonly #stateMachine: StateMachinePort;
+  readonly #stateMachine: ApplyPort;
   readonly #log: LogPort;
   readonly #clock: Clock;
   readonly #decisions: DecisionSource;
@@ -87,7 +87,7 @@ export class ApplyQueue {
 
   /** Starts behind what the state machine has applied. */
   constructor(options: {
-    readonly stateMachine: StateMachinePort;
+    readonly stateMachine: ApplyPort;
     readonly log: LogPort;
     readonly clock: Clock;
     readonly decisions: DecisionSource;
@@ -265,7 +265,7 @@ export class ApplyQueue {
       const entry = this.#backlog[end];
       assert(entry !== undefined, "ApplyQueue: hole in the backlog");
       bytes += entry.size;
-      const isAlone = this.#stateMachine.crashes?.isSuspect(entry.index) === true;
+      const isAlone = this.#stateMachine.crashes.isSuspect(entry.index);
       if (end > this.#sent && (isAlone || bytes > APPLY_BATCH_BYTES_MAX)) break;
       end += 1;
       if (isAlone || endsBatch(entry)) break;

@@ -9,7 +9,7 @@ import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { encodeConfiguration } from "../../raft/membership/configuration.ts";
 import type { Node } from "../node.ts";
 import type { ApplyEntry, HardState, LogEntry, LogPort, StateMachinePort } from "../ports.ts";
-import { makeTestNode } from "../testing/fakes.ts";
+import { makeTestNode, NO_CRASHES } from "../testing/fakes.ts";
 
 const APPLY_TIMEOUT_MS = 5_000;
 const CONFIGURATION = encodeConfiguration({
@@ -62,6 +62,8 @@ function stateMachine(): StateMachinePort {
   };
   const port = {
     applied,
+    hasRoom: true,
+    crashes: NO_CRASHES,
     apply: (entries: readonly ApplyEntry[]) =>
       Promise.resolve({
         appliedIndex: entries.at(-1)?.index,

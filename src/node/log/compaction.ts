@@ -12,7 +12,7 @@ import { runInBackground } from "../../base/background.ts";
 import { isCode, OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
-import type { LogPort, StateMachinePort } from "../ports.ts";
+import type { LogPort, QueryPort, SnapshotPort } from "../ports.ts";
 
 /** Log that stays behind a snapshot for members that are a little behind, at most. */
 export const TRAILING_LOG_BYTES = 256 * 1024 * 1024;
@@ -20,6 +20,11 @@ export const TRAILING_LOG_BYTES = 256 * 1024 * 1024;
 /** How often, and how far apart, it is looked whether the state holds an entry. Milliseconds. */
 const APPLIED_LOOKS_MAX = 50;
 const APPLIED_LOOK_MS = 20;
+
+/** The part of the state machine that compaction uses. */
+export type CompactionSource =
+  & Pick<SnapshotPort, "applied" | "snapshot" | "releaseGenerations">
+  & Pick<QueryPort, "stats">;
 
 /** When to compact. */
 export interface CompactionPolicy {
@@ -38,7 +43,7 @@ export interface CompactionPolicy {
 /** One per node; at most one snapshot runs at a time. */
 export class Compaction {
   readonly #log: LogPort;
-  readonly #stateMachine: StateMachinePort;
+  readonly #stateMachine: CompactionSource;
   readonly #clock: Clock;
   readonly #policy: CompactionPolicy;
   readonly #saveMarker: (marker: LogPort["marker"]) => Promise<boolean>;
@@ -56,7 +61,7 @@ export class Compaction {
 
   constructor(options: {
     readonly log: LogPort;
-    readonly stateMachine: StateMachinePort;
+    readonly stateMachine: CompactionSource;
     readonly clock: Clock;
     readonly policy: CompactionPolicy;
     /**

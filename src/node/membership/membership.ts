@@ -348,7 +348,7 @@ export class Membership implements NodeObserver {
   /** Whether the flags of all members name the same extensions, and the database uses others. */
   get areExtensionsWanted(): boolean {
     const { node, extensions, extensionsOf } = this.#options;
-    if (node.extensions === undefined || node.extensions === extensions) return false;
+    if (node.extensions === extensions) return false;
     // It would be the same again, and takes long where there are many rows.
     if (node.extensionsRefusal !== undefined) return false;
     return this.table.members.every(({ nodeId: id }) =>

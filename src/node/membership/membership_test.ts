@@ -32,7 +32,7 @@ class Leader {
   /** Whether the others were heard from since the last look for a quorum. */
   areHeard = true;
   /** Those that the database uses, how often others were proposed, and whether all that was is applied. */
-  extensions: string | undefined;
+  extensions = "";
   extensionsAsked = 0;
   isSettled = true;
   onSettling = (): void => undefined;
@@ -53,7 +53,7 @@ class Leader {
       },
       isReady: true,
       featureLevel: FEATURE_LEVEL,
-      get extensions(): string | undefined {
+      get extensions(): string {
         return leader().extensions;
       },
       useExtensions: () => {

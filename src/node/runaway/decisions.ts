@@ -13,14 +13,14 @@ import type { DecisionSource, Parked } from "../apply/apply_queue.ts";
 import { BlockedFollower } from "./blocked_follower.ts";
 import { CrashLoopBreaker } from "./crash_loop_breaker.ts";
 import type { EventLoop } from "../event_loop.ts";
-import type { AskEntryStatus, EntryStatus, LogPort, StateMachinePort } from "../ports.ts";
+import type { ApplyPort, AskEntryStatus, EntryStatus, LogPort } from "../ports.ts";
 
 /** What the verdicts need. */
 export interface VerdictsOptions {
   /** A function, because the loop is constructed after this object. */
   readonly loop: () => EventLoop;
   readonly log: LogPort;
-  readonly stateMachine: StateMachinePort;
+  readonly stateMachine: Pick<ApplyPort, "crashes" | "tryParked">;
   readonly clock: Clock;
   /** What the smallest of the other members can have, as far as is known; `Infinity` where there is none. */
   readonly othersMemoryBytes: () => number;
@@ -35,7 +35,7 @@ export interface VerdictsOptions {
 export class Verdicts implements DecisionSource {
   readonly #options: VerdictsOptions;
   readonly #follower: BlockedFollower;
-  readonly #breaker: CrashLoopBreaker | undefined;
+  readonly #breaker: CrashLoopBreaker;
   /** The entry that is being tried, or whose verdict is on its way. */
   #trying: LogIndex | undefined;
   /** The poison entry that this node runs once more. */
@@ -52,7 +52,7 @@ export class Verdicts implements DecisionSource {
         Promise.reject(new OperatingError("not_ready", "no connection to other members"));
     };
     this.#follower = new BlockedFollower({ ...options, askEntryStatus });
-    this.#breaker = crashes && new CrashLoopBreaker({ ...options, crashes, askEntryStatus });
+    this.#breaker = new CrashLoopBreaker({ ...options, crashes, askEntryStatus });
   }
 
   /** What is committed holds no verdict on the parked entry that this node obeys. Called again and again while that is so. */
@@ -63,14 +63,14 @@ export class Verdicts implements DecisionSource {
     if (loop().role.role !== "leader") {
       this.#follower.onBlocked(index, { isPoison });
       // Behind a membership change that waits for this entry, no leader can be elected.
-      const isUncertain = stateMachine.crashes?.poisonState(index) === "uncertain";
+      const isUncertain = stateMachine.crashes.poisonState(index) === "uncertain";
       if (isUncertain && this.#follower.isLeaderless) this.#retried = index;
       return;
     }
     // Only a leader that has committed in its term knows that the log holds no verdict yet.
     if (!loop().isOfOwnTerm(loop().hardState.commit) || this.#trying === index) return;
     if (isPoison) {
-      const decision = this.#breaker?.decide(index);
+      const decision = this.#breaker.decide(index);
       // The next search obeys a verdict to run it; where there is none, the entry gets a dry run.
       if (decision === "retry") this.#retried = index;
       if (decision !== "abort") return;
@@ -82,7 +82,7 @@ export class Verdicts implements DecisionSource {
   /** Whether this node obeys a verdict to run the parked entry. */
   mayRun({ index }: Parked): boolean {
     return index === this.#retried ||
-      this.#options.stateMachine.crashes?.poisonState(index) === undefined;
+      this.#options.stateMachine.crashes.poisonState(index) === undefined;
   }
 
   /**
@@ -102,11 +102,11 @@ export class Verdicts implements DecisionSource {
   #statusOf(index: LogIndex): EntryStatus {
     const { applyQueue } = this.#options.loop();
     const { crashes } = this.#options.stateMachine;
-    const ledTerms = crashes?.ledTerms ?? [];
+    const { ledTerms } = crashes;
     if (applyQueue.appliedIndex >= index) return { state: "applied", ledTerms };
     const isBlocked = applyQueue.isBlocked && applyQueue.appliedIndex + 1 === index;
     const other = applyQueue.isBusy ? "running" : isBlocked ? "blocked" : "behind";
-    return { state: crashes?.poisonState(index) ?? other, ledTerms };
+    return { state: crashes.poisonState(index) ?? other, ledTerms };
   }
 
   async #confirm(index: LogIndex): Promise<void> {

@@ -24,6 +24,7 @@ import type {
   LogPort,
   SnapshotOutcome,
   StateMachinePort,
+  UsedExtensions,
 } from "../ports.ts";
 
 /** A cluster of node 1 alone. */
@@ -34,6 +35,21 @@ export const ALONE: Uint8Array = encodeConfiguration({
   learnersNext: [],
   autoLeave: false,
 });
+
+/** The crash records of a node that no entry has crashed. */
+export const NO_CRASHES: CrashRecordsPort = {
+  poisonIndexes: [],
+  ledTerms: [],
+  isSuspect: () => false,
+  poisonState: () => undefined,
+  isAbortForced: () => false,
+  onLeading: () => {},
+  onUndecided: () => {},
+  forget: () => Promise.resolve(),
+};
+
+/** The extensions of a database that has never used any. */
+export const NO_EXTENSIONS: UsedExtensions = { list: "", refusal: undefined, replacedAt: 0 };
 
 /** A node with the real engine, by itself unless `options` say otherwise; what is fatal to it fails the test. */
 export function makeTestNode(
@@ -197,7 +213,8 @@ export class MemoryStateMachine {
   /** Entries that park until they have a verdict. */
   readonly parks = new Set<number>();
   readonly verdicts: string[] = [];
-  crashes: CrashRecordsPort | undefined;
+  crashes = NO_CRASHES;
+  extensions = NO_EXTENSIONS;
   /** Whether queries run. */
   isReading = false;
   /** Whether it sees room for more. */
