@@ -1,16 +1,17 @@
 /**
- * What a log entry says (rule F2). An entry of kind "normal" with an empty payload is the leader's
- * own no-op; every other payload is one `Command`, laid out as `command_format.ts` says.
+ * Commands: the contents of log entries (command format, F2). An entry of kind "normal" with an
+ * empty payload is the leader's no-op. Every other normal entry holds one `Command`, encoded as
+ * described in command_format.ts.
  *
- * A command is complete: with it and the state before it, every replica computes the same state.
- * So it carries the proposer's time and a random seed; these sit at fixed places in the encoded form,
- * because the leader sets them at the moment it proposes (rule T1).
+ * Commands are deterministic: from a command and the preceding state, every replica computes the
+ * same new state. A command therefore carries the proposer's time and a random seed. Both are at
+ * fixed offsets, because the leader sets them at the moment it proposes: replicated time (T1).
  */
 import type { EntryChain } from "../base/entry_chain.ts";
 import type { RetryName } from "./deduplication.ts";
 import type { NamedValue, Value } from "./value.ts";
 
-/** One string of SQL, which may hold several statements, and what is bound to it. */
+/** One SQL string, which may contain several statements, and its bound parameters. */
 export interface Statement {
   readonly sql: string;
   readonly positional: readonly Value[];
@@ -21,68 +22,76 @@ export interface Statement {
 export interface ExecuteCommand {
   readonly kind: "execute";
   readonly options: ExecuteOptions;
-  /** Proposed wall time in milliseconds since 1970; apply clamps it (rule T1). */
+  /** Proposed Unix time in milliseconds. Apply clamps it: replicated time (T1). */
   readonly nowMs: number;
   /**
-   * Milliseconds on the proposer's monotonic clock since the entry that it proposed before, at most
-   * `ELAPSED_MS_MAX`: by these the log's own clock moves (rule T1).
+   * Milliseconds on the proposer's monotonic clock since its previous proposal, at most
+   * `ELAPSED_MS_MAX`. Advances the log clock: replicated time (T1).
    */
   readonly elapsedMs: number;
   /** Seeds `random()` and `randomblob()` of this entry. */
   readonly seed: bigint;
   readonly statements: readonly Statement[];
-  /** What makes it happen once however often it is sent (rules X1, X2). */
+  /**
+   * Makes a retried write apply once: forwarded-write deduplication (X1), idempotency keys (X2).
+   */
   readonly retry?: RetryName;
 }
 
-/** How the statements of an `ExecuteCommand` run. All of it changes meaning, so all is replicated. */
+/** How the statements of an `ExecuteCommand` run. All options affect results and are replicated. */
 export interface ExecuteOptions {
   /** One transaction around all statements: the first error rolls back and stops. */
   readonly transaction: boolean;
-  /** Statements that only read answer with rows (`/db/request`), not with the counters (`/db/execute`). */
+  /** Read-only statements return rows (`/db/request`) rather than counters (`/db/execute`). */
   readonly rows: boolean;
   /**
-   * The client's `db_timeout` in milliseconds, 0 for none. It lowers the count of VM steps after which
-   * the entry needs a verdict (rule A4); it never ends a statement by the clock of one replica.
+   * The client's `db_timeout` in milliseconds, 0 for none. It lowers the number of VM steps after
+   * which the entry needs a run/abort decision: runaway writes (A4). A replica never aborts a
+   * statement by its own clock.
    */
   readonly timeoutMs: number;
-  /** Rule F2: apply only if the last write's index is at most this. */
+  /** Precondition (command format, F2): apply only if the last write's index is at most this. */
   readonly lastWriteIndexMax?: number;
-  /** The statements are an interactive transaction, which its client has seen run. */
+  /** Set when the statements are an interactive transaction whose results the client has seen. */
   readonly replay?: Replay;
 }
 
-/** What makes a transaction run as its client has seen it, or not at all (rule F2). */
+/** Makes an interactive transaction commit with the results that its client saw, or not at all. */
 export interface Replay {
-  /** The time at which it began, in milliseconds since 1970: what its statements take for now. */
+  /** Unix time in milliseconds at which it began; its statements use this as the current time. */
   readonly nowMs: number;
-  /** As in `ExecuteCommand`; halves of 32 bits, the lower one first. */
+  /** As in `ExecuteCommand`, but as two 32-bit halves. */
   readonly seed: readonly [low: number, high: number];
-  /** Of all that its statements have answered. */
+  /** The digest of all results that the client has seen. */
   readonly digest: EntryChain;
 }
 
-/** An entry without SQL that strong reads wait for (rule A5). */
+/** An entry without SQL that strong reads wait for: the strong-read barrier (A5). */
 export interface BarrierCommand {
   readonly kind: "barrier";
 }
 
-/** Whether the entry at `index`, which passed its soft limit, runs to its end or never happened (rule A4). */
+/**
+ * Decides whether to run or abort the entry at `index`, a runaway write (A4) past its soft limit.
+ */
 export interface VerdictCommand {
   readonly kind: "verdict";
   readonly index: number;
   readonly verdict: "run" | "void";
-  /** The error text that a void entry answers with, for example `execute timeout`. */
+  /** The error that an aborted entry returns, for example `execute timeout`. */
   readonly reason: string;
 }
 
-/** The reason of the crash-loop breaker (A4b). It is part of the format: only an abort with this text overrides an earlier `run`. */
+/**
+ * The abort reason of the crash-loop breaker (A4b). The text is part of the log format: only an
+ * abort with exactly this reason overrides an earlier `run`.
+ */
 export const CRASH_REASON = "statement aborted: it hung or crashed a node";
 
 /**
- * Begins the forwarding session of a node's process (rule X1), in place of that of an earlier one.
- * `seenIndex` is an index that this node knew to be committed: an opening that was under way for long, and
- * knows nothing of the session there is, must not replace it.
+ * Opens the session of a node's process for forwarded-write deduplication (X1), replacing that of
+ * an earlier process. `seenIndex` is an index that the node knew to be committed. It keeps a
+ * long-delayed open command from replacing a newer session.
  */
 export interface OpenSessionCommand {
   readonly kind: "open_session";
@@ -92,19 +101,21 @@ export interface OpenSessionCommand {
   readonly seenIndex: number;
 }
 
-/** All replicas take a digest of the state right behind this entry, to be compared (rule V1). */
+/** Starts a consistency check (V1): every replica hashes its database right after this entry. */
 export interface CompareCommand {
   readonly kind: "compare";
 }
 
-/** What a member has found its state to be. */
+/** One member's report in a consistency check. */
 export interface MemberDigest {
   readonly nodeId: number;
-  /** Of the content of its state, as text. */
+  /** The digest of the member's database contents, as text. */
   readonly digest: string;
 }
 
-/** The digests that members have reported of their states at `index`, where an entry `compare` is (rule V1). */
+/**
+ * The result of the consistency check (V1) started at `index`: the digests that members reported.
+ */
 export interface DigestVerdictCommand {
   readonly kind: "digest_verdict";
   readonly index: number;
@@ -112,8 +123,8 @@ export interface DigestVerdictCommand {
 }
 
 /**
- * Takes the state's time to that of this entry, back too: the only thing that does (rule T1). For an operator
- * whose clocks were far ahead once.
+ * Sets the replicated time (T1) to `nowMs`. This is the only command that can move it backward.
+ * Operators use it after the cluster's clocks have been far ahead.
  */
 export interface SetTimeCommand {
   readonly kind: "set_time";
@@ -121,15 +132,16 @@ export interface SetTimeCommand {
   readonly nowMs: number;
 }
 
-/** Every member runs a build of this feature level, or a higher one: what comes with it may be written (rule F1). */
+/** Raises the feature level (F1). Proposed once every member's build supports `level`. */
 export interface RaiseLevelCommand {
   readonly kind: "raise_level";
   readonly level: number;
 }
 
 /**
- * Somebody wants to hear what changes: from here on every replica keeps that, until no leader has said so for a while.
- * What entries up to `deliveredIndex` have changed has arrived, and goes.
+ * Turns on change data capture: every replica retains change events from this entry on, until no
+ * leader has repeated the command for a while. Events of entries up to `deliveredIndex` have been
+ * delivered and are deleted.
  */
 export interface KeepChangesCommand {
   readonly kind: "keep_changes";
@@ -138,15 +150,15 @@ export interface KeepChangesCommand {
 }
 
 /**
- * From here on every connection to the state has these extensions of SQLite, and no others (extension_list.ts). Each
- * member has said that it has them. What was read before counts as changed, since it may be computed otherwise now.
+ * From this entry on, every database connection loads exactly these SQLite extensions
+ * (extension_list.ts). Every member has confirmed that it has them. Earlier reads count as
+ * invalidated, since the same query may now return other results.
  */
 export interface UseExtensionsCommand {
   readonly kind: "use_extensions";
   readonly extensions: string;
 }
 
-/** All that can be in a log entry today. */
 export type Command =
   | ExecuteCommand
   | BarrierCommand

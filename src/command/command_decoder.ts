@@ -1,6 +1,6 @@
 /**
- * Commands from bytes as plain values: for tests, tools and rare kinds. What is hot walks the bytes
- * with `CommandReader` itself.
+ * Decodes commands into plain objects, for tests, tools and infrequent command kinds. Hot paths
+ * use `CommandReader` directly.
  */
 import { unreachable } from "../base/assert.ts";
 import type { Command, DigestVerdictCommand, MemberDigest, Statement } from "./command.ts";
@@ -9,12 +9,12 @@ import { CommandReader, undecodable } from "./command_reader.ts";
 import type { RetryName } from "./deduplication.ts";
 import { type NamedValue, Real, type Value } from "./value.ts";
 
-// A byte order mark is a character of the text like any other; by default it would be dropped.
+// Keep a leading byte order mark as part of the text; TextDecoder drops it by default.
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
- * The command that `payload` encodes; its BLOBs are copies.
- * @throws {OperatingError} `bad_request` when the bytes are not one, or text in it is not UTF-8.
+ * Decodes a command. Its BLOBs are copies.
+ * @throws {OperatingError} `bad_request` if the command is malformed or has invalid UTF-8.
  */
 export function decodeCommand(payload: Uint8Array): Command {
   const reader = new CommandReader();
@@ -133,7 +133,7 @@ function decodeValue(reader: CommandReader): Value {
   }
 }
 
-/** The text that a reader stands at. @throws {OperatingError} `bad_request` when it is not UTF-8. */
+/** Decodes a reader's current text. @throws {OperatingError} `bad_request` for invalid UTF-8. */
 export function decodeText(
   { bytes, from, to }: { readonly bytes: Uint8Array; readonly from: number; readonly to: number },
 ): string {

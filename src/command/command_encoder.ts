@@ -1,9 +1,9 @@
 /**
- * Commands to bytes; the layout is in command_format.ts.
+ * Encodes commands in the layout described in command_format.ts.
  *
- * Small commands share slabs, since a buffer of its own costs a command more than writing it does.
- * Invariant: bytes below `#at` in the slab belong to commands already handed out and are never
- * written again by the encoder.
+ * Small commands share a buffer (a slab), because allocating one costs more than encoding them.
+ * Invariant: slab bytes below `#at` belong to commands already returned, and the encoder never
+ * writes them again.
  */
 import { assert, unreachable } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
@@ -37,27 +37,27 @@ import { ENCODER_SHARED_BYTES_MAX, ENCODER_SLAB_BYTES } from "./limits.ts";
 import { encodeRetryName, KEY_BYTES_MIN, retryFlag, SESSION_BYTES } from "./deduplication.ts";
 import { Real, type Value } from "./value.ts";
 
-/** Up to here a loop over characters is faster than the call into the runtime's encoder. */
+/** Up to this length, a loop over the characters is faster than calling TextEncoder. */
 const LOOP_LENGTH_MAX = 24;
 
 const UTF8 = new TextEncoder();
 const TWO_TO_32 = 2 ** 32;
 
-/** Encodes commands one after the other. One per thread; reuse it, since it shares buffers. */
+/** Use one encoder per thread and reuse it, since it shares buffers between commands. */
 export class CommandEncoder {
   #bytes: Uint8Array<ArrayBuffer> = new Uint8Array(0);
   #view: DataView<ArrayBuffer> = new DataView(this.#bytes.buffer);
-  /** Where the next byte goes. */
+  /** The offset of the next byte to write. */
   #at = 0;
-  /** Where the command that is being written began. */
+  /** The offset at which the current command starts. */
   #from = 0;
-  /** The command that is being written: asked for its size when it outgrows the slab. */
+  /** The current command, kept to estimate its size if it outgrows the slab. */
   #command: Command = { kind: "barrier" };
 
   /**
-   * The bytes of `command`. They are the caller's to patch with `stampCommand`. A small command shares
-   * its buffer with others: transfer it only if `byteLength` is that of its buffer.
-   * @throws {OperatingError} `too_large` when they would pass ENTRY_SIZE_BYTES_MAX.
+   * Encodes `command`. The caller may patch the bytes with `stampCommand`. A small command shares
+   * its buffer with others, so transfer the buffer only if the result covers all of it.
+   * @throws {OperatingError} `too_large` if the result would exceed ENTRY_SIZE_BYTES_MAX.
    */
   encode(command: Command): Uint8Array<ArrayBuffer> {
     this.#begin(command);
@@ -115,7 +115,7 @@ export class CommandEncoder {
     assert(size >= HEADER_BYTES, "CommandEncoder: no header");
     if (size > ENTRY_SIZE_BYTES_MAX) throw tooLarge();
     if (this.#bytes.length <= ENCODER_SLAB_BYTES) return this.#bytes.subarray(this.#from, this.#at);
-    // A large command outgrew the slab, into a buffer that is not kept; ASCII fits into it exactly.
+    // A large command moved to its own buffer, which is not reused. ASCII fills it exactly.
     const bytes = size === this.#bytes.length
       ? this.#bytes
       : this.#bytes.slice(this.#from, this.#at);
@@ -129,7 +129,7 @@ export class CommandEncoder {
     this.#view = new DataView(bytes.buffer);
   }
 
-  /** Makes room for `size` bytes more, moving the command that is being written when it must. */
+  /** Ensures space for `size` more bytes, moving the current command to a new buffer if needed. */
   #reserve(size: number): void {
     if (this.#at + size <= this.#bytes.length) return;
     const written = this.#at - this.#from;
@@ -241,7 +241,7 @@ export class CommandEncoder {
       this.#view.setFloat64(this.#at, value.value, LITTLE_ENDIAN);
       this.#at += 8;
     } else if (typeof value === "bigint") {
-      assert(BigInt.asIntN(64, value) === value, "CommandEncoder: integer past 64 bits");
+      assert(BigInt.asIntN(64, value) === value, "CommandEncoder: integer exceeds 64 bits");
       this.#byte(TAG.int64);
       this.#reserve(8);
       this.#view.setBigInt64(this.#at, value, LITTLE_ENDIAN);
@@ -260,7 +260,7 @@ export class CommandEncoder {
       this.#at += 4;
       return;
     }
-    assert(Number.isSafeInteger(value), "CommandEncoder: number that is no safe integer");
+    assert(Number.isSafeInteger(value), "CommandEncoder: number is not a safe integer");
     this.#byte(TAG.int64);
     this.#view.setUint32(this.#at, value % TWO_TO_32, LITTLE_ENDIAN);
     this.#view.setInt32(this.#at + 4, Math.floor(value / TWO_TO_32), LITTLE_ENDIAN);
@@ -295,7 +295,7 @@ export class CommandEncoder {
     this.#at += bytes.length;
   }
 
-  /** UTF-8 behind its length; a lone surrogate becomes U+FFFD. */
+  /** Writes length-prefixed UTF-8. A lone surrogate becomes U+FFFD. */
   #text(text: string): void {
     this.#reserve(4 + text.length);
     const lengthOffset = this.#at - this.#from;
@@ -306,7 +306,7 @@ export class CommandEncoder {
   }
 
   #utf8(text: string): void {
-    // Room for ASCII is there; what does not fit takes at most three bytes for a UTF-16 unit.
+    // Space for ASCII is already reserved. The rest needs at most three bytes per UTF-16 unit.
     const first = UTF8.encodeInto(text, this.#bytes.subarray(this.#at));
     this.#at += first.written;
     if (first.read === text.length) return;
@@ -329,15 +329,15 @@ export class CommandEncoder {
   }
 }
 
-/** One command to bytes of its own; see `CommandEncoder`, which is faster for many. */
+/** Encodes one command into its own buffer. `CommandEncoder` is faster for many commands. */
 export function encodeCommand(command: Command): Uint8Array<ArrayBuffer> {
   return new CommandEncoder().encode(command).slice();
 }
 
 /**
- * Sets times and seed of an encoded command in place: the leader's last act before it proposes it.
- * `nowMs` is an integer from 0 to below `NOW_MS_END`, `elapsedMs` from 0 to `ELAPSED_MS_MAX`, `seed` an
- * unsigned 64-bit number.
+ * Sets the times and seed of an encoded command in place. The leader calls this just before it
+ * proposes. `nowMs` is an integer in `[0, NOW_MS_END)`, `elapsedMs` is in `[0, ELAPSED_MS_MAX]`,
+ * and `seed` is an unsigned 64-bit number.
  */
 export function stampCommand(
   payload: Uint8Array,
@@ -383,14 +383,16 @@ function sizeOfAsciiValue(value: Value): number {
   return typeof value === "number" && (value | 0) === value ? 5 : 9;
 }
 
-/** Both into eight bytes, the upper two of which no time needs. */
+/**
+ * Packs both times into eight bytes: `elapsedMs` takes the upper two, which `nowMs` never needs.
+ */
 function setTimes(
   view: DataView,
   from: number,
   times: { readonly nowMs: number; readonly elapsedMs: number },
 ): void {
   const { nowMs, elapsedMs } = times;
-  assert(nowMs < NOW_MS_END, "setTimes: now is past its end");
+  assert(nowMs < NOW_MS_END, "setTimes: now is out of bounds");
   assert(elapsedMs >= 0 && elapsedMs <= ELAPSED_MS_MAX, "setTimes: elapsed is out of bounds");
   setUint64(view, from + OFFSET.nowMs, nowMs);
   view.setUint16(from + OFFSET.elapsedMs, elapsedMs, LITTLE_ENDIAN);
@@ -405,6 +407,6 @@ function setUint64(view: DataView, at: number, value: number): void {
 function tooLarge(): OperatingError {
   return new OperatingError(
     "too_large",
-    `Cannot take request: it needs over ${ENTRY_SIZE_BYTES_MAX} bytes of the log`,
+    `Request too large: its log entry would exceed ${ENTRY_SIZE_BYTES_MAX} bytes`,
   );
 }

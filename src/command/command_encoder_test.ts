@@ -187,7 +187,7 @@ Deno.test("CommandEncoder.encode() shares slabs, and gives large commands buffer
   assertSame(decodeCommand(first), small);
 });
 
-Deno.test("CommandEncoder.encode() knows the size of a large ASCII command beforehand", () => {
+Deno.test("CommandEncoder.encode() computes the size of a large ASCII command in advance", () => {
   const text = fc.string({ maxLength: 50 });
   const value = fc.oneof(
     fc.constant(null),
@@ -211,7 +211,7 @@ Deno.test("CommandEncoder.encode() knows the size of a large ASCII command befor
         ...command,
         options: { ...command.options, lastWriteIndexMax: 5 },
       });
-      // Exactly as long as its buffer was made: any estimate that is off would show as a copy or a rest.
+      // The payload fills its buffer exactly: a wrong estimate would cause a copy or spare bytes.
       strictEqual(payload.byteOffset, 0);
       strictEqual(payload.length, payload.buffer.byteLength);
       assertSame(decodeCommand(encoder.encode(command)), command);
@@ -219,7 +219,7 @@ Deno.test("CommandEncoder.encode() knows the size of a large ASCII command befor
   );
 });
 
-Deno.test("CommandEncoder.encode() refuses what would not fit into an entry, and goes on", () => {
+Deno.test("CommandEncoder.encode() rejects a command too large for an entry, and stays usable", () => {
   const encoder = new CommandEncoder();
   const blob = new Uint8Array(ENTRY_SIZE_BYTES_MAX);
   throws(
@@ -238,7 +238,7 @@ Deno.test("CommandEncoder.encode() asserts that integers fit", () => {
   }
 });
 
-Deno.test("encodeCommand() writes U+FFFD for a lone surrogate, by either way of writing", () => {
+Deno.test("encodeCommand() writes U+FFFD for a lone surrogate, in short and long strings", () => {
   for (const text of ["a\ud800b", `${"x".repeat(100)}\udc00`]) {
     const command = decodeCommand(
       encodeCommand(execute([{ sql: text, positional: [], named: [] }])),
@@ -310,7 +310,7 @@ Deno.test("checkCommand() refuses every truncation and every extension", () => {
   );
 });
 
-Deno.test("checkCommand() and decodeCommand() meet hostile bytes with an OperatingError, quickly", () => {
+Deno.test("checkCommand() and decodeCommand() quickly reject corrupt bytes with an OperatingError", () => {
   const damaged = fc.tuple(anyCommand, fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 }))
     .map(([command, edits]) => {
       const payload = encodeCommand(command);
@@ -331,7 +331,7 @@ Deno.test("checkCommand() and decodeCommand() meet hostile bytes with an Operati
   );
 });
 
-Deno.test("checkCommand() refuses counts that the bytes cannot hold before it walks them", () => {
+Deno.test("checkCommand() rejects impossible counts before iterating", () => {
   const payload = encodeCommand(execute([]));
   new DataView(payload.buffer).setUint32(HEADER_BYTES - 4, 0xffffffff);
   throws(() => checkCommand(payload), /no room for 4294967295 statements/);

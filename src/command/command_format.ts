@@ -1,39 +1,40 @@
 /**
- * The bytes of a command, little-endian; every replica reads them for ever (rules F1, F2).
+ * The binary command format (F2), little-endian. Every later build must be able to read it; see
+ * feature levels (F1).
  *
  *    0  u8   format version       8  u48  now, milliseconds since 1970
  *    1  u8   apply version       14  u16  elapsed, milliseconds (0 in format 1)
  *    2  u8   kind                16  u64  seed
  *    3  u8   flags               24  u32  timeout, milliseconds
  *    4  u32  database id         28  u32  count of statements
- *                                32  what the flags announce, in the order of their bits, then the body
+ *                                32  optional sections, in the order of their flag bits; the body
  *
  *   execute   per statement: u8 flags (0) | u32 length, SQL | u32 count of positional values |
  *             u32 count of named values | the values | per named value: u32 length, name | value
  *   value     u8 tag, then: null nothing | i32 | i64 | f64 | u32 length, UTF-8 | u32 length, bytes
- *   names     of a write that is sent again: see deduplication.ts
+ *   key, session   the optional section of a deduplicated write: see deduplication.ts
  *   barrier, compare   nothing
- *   verdict   u64 index | u8 1 run, 2 void | u32 length, reason
+ *   decision   u64 index | u8 1 run, 2 abort | u32 length, reason
  *   open_session   u64 node id | u64 boot nonce | u64 seen index
- *   digest_verdict   u64 index | u32 count | per member: u64 node id | u32 length, digest
- *   set_time   nothing; its `now` is what counts
+ *   check_result   u64 index | u32 count | per member: u64 node id | u32 length, digest
+ *   set_time   no body; uses `now` from the header
  *   raise_level   u32 feature level
  *   keep_changes   u64 delivered index
- *   use_extensions   u32 length, their list
+ *   use_extensions   u32 length, extension list
  *
- * A flag that this build does not know means a command of a newer one, and is refused.
+ * A command with an unknown flag comes from a newer build and is rejected.
  */
 
-/** The byte order, as DataView wants it. */
+/** The byte order argument for DataView. */
 export const LITTLE_ENDIAN = true;
 
-/** Raised when a byte changes its place or meaning. */
+/** Increment when the position or meaning of a byte changes. */
 export const FORMAT_VERSION = 2;
 
-/** The oldest that is read as it is: what has come since was zero in it. */
+/** The oldest readable format. Fields added since then were zero in it. */
 export const FORMAT_VERSION_MIN = 1;
 
-/** Raised when the same bytes would compute something else. */
+/** Increment when applying the same bytes would give a different result. */
 export const APPLY_VERSION = 1;
 
 /** The byte at `OFFSET.kind`. */
@@ -51,8 +52,9 @@ export const KIND = {
 } as const;
 
 /**
- * Bits of the byte at `OFFSET.flags`; `lastWriteIndexMax` puts a u64 behind the header, `key` or
- * `session` a name, and never both; `replay` u64 now, u64 seed and the u64 of an expected digest.
+ * Bits of the byte at `OFFSET.flags`. Some add a section after the header: `lastWriteIndexMax` a
+ * u64; `key` or `session` (never both) a deduplication id; `replay` u64 now, u64 seed and the
+ * expected digest as a u64.
  */
 export const FLAG = {
   transaction: 1,
@@ -67,13 +69,13 @@ export const FLAG = {
 export const FLAGS_KNOWN = FLAG.transaction | FLAG.rows | FLAG.lastWriteIndexMax | FLAG.key |
   FLAG.session | FLAG.replay;
 
-/** The byte before a value. */
+/** The type tag that precedes a value. */
 export const TAG = { null: 0, int32: 1, int64: 2, real: 3, text: 4, blob: 5 } as const;
 
-/** The byte of a verdict. */
+/** The byte that encodes a run/abort decision. */
 export const VERDICT = { run: 1, void: 2 } as const;
 
-/** Places in the header. */
+/** Byte offsets of the header fields. */
 export const OFFSET = {
   formatVersion: 0,
   applyVersion: 1,
@@ -87,21 +89,21 @@ export const OFFSET = {
   statementCount: 28,
 } as const;
 
-/** Past the end of `now`. */
+/** The exclusive upper bound of `now`. */
 export const NOW_MS_END = 2 ** 48;
 
-/** The most that one entry moves the log's own clock (rule T1). */
+/** The most that one entry can advance the log clock: replicated time (T1). */
 export const ELAPSED_MS_MAX = 10_000;
 
 /** Bytes of the header; no command is shorter. */
 export const HEADER_BYTES = 32;
 
-/** The byte of a command's kind, without reading the rest; undefined for what is too short to be one. */
+/** Reads only the kind byte. Returns undefined if the payload is shorter than a header. */
 export function kindByteOf(payload: Uint8Array): number | undefined {
   return payload.length < HEADER_BYTES ? undefined : payload[OFFSET.kind];
 }
 
-/** Bytes that `FLAG.replay` announces. */
+/** Size of the section that `FLAG.replay` adds. */
 export const REPLAY_BYTES = 24;
 
 /** Bytes of a statement without its SQL and values. */

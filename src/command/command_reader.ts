@@ -1,10 +1,12 @@
 /**
- * Commands from bytes; the layout is in command_format.ts. `CommandReader` walks them and allocates
- * nothing, so that SQLite can be given ranges of the batch's own buffer.
+ * Reads commands in the layout described in command_format.ts. `CommandReader` is a cursor that
+ * does not allocate, so SQLite can be given ranges of the batch's own buffer.
  *
- * The bytes may come from a peer or a disk: every length is checked against the end of the command
- * before it is used, and what does not fit is refused with `bad_request`. `checkCommand` does that for
- * a whole command, so that one which passed it can later be walked without surprise.
+ * The bytes may come from a peer or from disk. Every length is checked against the end of the
+ * command before use, and malformed input throws `bad_request`. `checkCommand` validates a whole
+ * command, so that reading it later cannot fail.
+ *
+ * The error texts can become the result of a replicated write, so they must not change.
  */
 import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
@@ -27,10 +29,10 @@ import {
 const TWO_TO_32 = 2 ** 32;
 
 /**
- * A cursor over one command. `open` it, then for an `execute` command call `nextStatement` until it
- * says false, and after each of them `nextPositional` and then `nextNamed` until they say false; the
- * fields tell what was reached. What is not read of a statement is skipped by the next `nextStatement`.
- * All offsets are places in `bytes`.
+ * A cursor over one command. Call `open`. For an `execute` command, then call `nextStatement` until
+ * it returns false, and for each statement `nextPositional` and then `nextNamed` until they return
+ * false. The public fields describe the current item. `nextStatement` skips any unread values.
+ * All offsets index `bytes`.
  */
 export class CommandReader {
   #bytes: Uint8Array = new Uint8Array(0);
@@ -46,7 +48,7 @@ export class CommandReader {
   kind = 0;
   /** Execute: bits of `FLAG`. */
   flags = 0;
-  /** Any kind: milliseconds on the proposer's clock since its last entry; bound it (rule T1). */
+  /** Any kind: milliseconds since the proposer's last entry. The caller must cap it (T1). */
   elapsedMs = 0;
   /** Execute: proposed wall time in milliseconds since 1970. */
   nowMs = 0;
@@ -59,33 +61,35 @@ export class CommandReader {
   statementCount = 0;
   /** Execute: the precondition, or undefined. */
   lastWriteIndexMax: number | undefined = undefined;
-  /** Execute: what its client has seen, or undefined. */
+  /** Execute: set for the commit of an interactive transaction. */
   replay: Replay | undefined = undefined;
   /** Execute: the statements are the bytes `[bodyFrom, bodyTo)`. */
   bodyFrom = 0;
   bodyTo = 0;
-  /** Execute with a name (deduplication.ts): how its answer is written. */
+  /** Execute with a deduplication id (deduplication.ts): the result format. */
   retryFormat = 0;
-  /** Execute with `FLAG.key`: user and key are the bytes `[userFrom, userTo)`, `[keyFrom, keyTo)`. */
+  /**
+   * Execute with `FLAG.key`: user and key are the bytes `[userFrom, userTo)`, `[keyFrom, keyTo)`.
+   */
   userFrom = 0;
   userTo = 0;
   keyFrom = 0;
   keyTo = 0;
-  /** Execute with `FLAG.session`, and an opening of one. The nonce's eight bytes begin at `nonceFrom`. */
+  /** Execute with `FLAG.session`, and open_session. The 8-byte nonce starts at `nonceFrom`. */
   sessionNodeId = 0;
   nonceFrom = 0;
   sequence = 0;
   lowestOutstanding = 0;
-  /** Opening of a session: what its node had seen applied. */
+  /** open_session: an index that the node knew to be committed. */
   seenIndex = 0;
-  /** Raise of the feature level. */
+  /** raise_level: the new level. */
   featureLevel = 0;
-  /** Keeping of changes: up to where they have arrived. */
+  /** keep_changes: the index up to which change events were delivered. */
   deliveredIndex = 0;
-  /** Verdict: the entry it is about, and one of `VERDICT`. Its reason is the bytes `[from, to)`. */
+  /** Decision: the entry's index, and one of `VERDICT`. The reason is the bytes `[from, to)`. */
   verdictIndex = 0;
   verdict = 0;
-  /** Verdict on digests, which is about `verdictIndex`: a member; its digest's text is the bytes `[from, to)`. */
+  /** Check result for `verdictIndex`: the current member. Its digest is the bytes `[from, to)`. */
   memberId = 0;
 
   /** Statement: its SQL is the bytes `[sqlFrom, sqlTo)`; how many values it has. */
@@ -96,7 +100,9 @@ export class CommandReader {
   /** Named value: its name is the bytes `[nameFrom, nameTo)`. */
   nameFrom = 0;
   nameTo = 0;
-  /** Value: one of `TAG`. Text and blob are the bytes `[from, to)`, as is an `int64`'s own encoding. */
+  /**
+   * Value: one of `TAG`. Text and blob are the bytes `[from, to)`, as is an `int64`'s own encoding.
+   */
   tag = 0;
   from = 0;
   to = 0;
@@ -108,14 +114,15 @@ export class CommandReader {
   /** Value of an `int64`: whether `number` is exact. True for all others. */
   isSafe = true;
 
-  /** What the command stands in. */
+  /** The buffer that contains the command. */
   get bytes(): Uint8Array {
     return this.#bytes;
   }
 
   /**
-   * Reads the head of the command that is the bytes `[from, to)`, by default all. They must not change while it is walked.
-   * @throws {OperatingError} `bad_request` when it is none, or one of a newer build.
+   * Reads the header of the command in `[from, to)`, by default all of `bytes`. The bytes must not
+   * change while the reader is in use.
+   * @throws {OperatingError} `bad_request` if the command is malformed or from a newer build.
    */
   open(bytes: Uint8Array, range?: { readonly from: number; readonly to: number }): void {
     const { from, to } = range ?? { from: 0, to: bytes.length };
@@ -250,7 +257,7 @@ export class CommandReader {
     if (this.#digestsLeft === 0) this.#expectEnd();
   }
 
-  /** Moves on to the next member of a verdict on digests. @throws {OperatingError} `bad_request`. */
+  /** Moves to the next member of a check result. @throws {OperatingError} `bad_request` */
   nextDigest(): boolean {
     if (this.#digestsLeft === 0) return false;
     this.#digestsLeft--;
@@ -280,7 +287,7 @@ export class CommandReader {
     if (this.#at !== this.#to) throw undecodable(`${this.#to - this.#at} bytes are left over`);
   }
 
-  /** Moves to the next statement, past values that were not read. @throws {OperatingError} `bad_request` */
+  /** Moves to the next statement, skipping unread values. @throws {OperatingError} `bad_request` */
   nextStatement(): boolean {
     while (this.nextPositional());
     while (this.nextNamed());
@@ -296,7 +303,7 @@ export class CommandReader {
     this.sqlTo = this.to;
     this.positionalCount = this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
     this.namedCount = this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
-    // A positional value takes a byte at least, a named one five.
+    // A positional value takes at least one byte, and a named value at least five.
     if (this.positionalCount + 5 * this.namedCount > this.#to - this.#at) {
       throw undecodable("it has no room for its values");
     }
@@ -325,13 +332,13 @@ export class CommandReader {
     return true;
   }
 
-  /** The value of the `int64` at hand, exactly. */
+  /** The exact value of the current `int64`. */
   int64(): bigint {
-    assert(this.tag === TAG.int64, "CommandReader: no int64 at hand");
+    assert(this.tag === TAG.int64, "CommandReader: the current value is not an int64");
     return this.#view.getBigInt64(this.from, LITTLE_ENDIAN);
   }
 
-  /** The nonce of a session, or of an opening. */
+  /** The boot nonce of a session section or an open_session command. */
   bootNonce(): bigint {
     return this.#view.getBigUint64(this.nonceFrom, LITTLE_ENDIAN);
   }
@@ -369,7 +376,7 @@ export class CommandReader {
     }
   }
 
-  /** Passes `size` bytes and returns where they began. */
+  /** Consumes `size` bytes and returns their start offset. */
   #take(size: number): number {
     const at = this.#at;
     if (size > this.#to - at) throw undecodable("it ends too early");
@@ -377,7 +384,7 @@ export class CommandReader {
     return at;
   }
 
-  /** Passes a length and as many bytes, which become `[from, to)`. */
+  /** Consumes a length-prefixed byte range and sets `[from, to)` to it. */
   #takeRange(): void {
     const size = this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
     this.from = this.#take(size);
@@ -393,8 +400,8 @@ export class CommandReader {
 }
 
 /**
- * Walks all of a command, as its bytes come from somewhere else.
- * @throws {OperatingError} `bad_request` when any of it cannot be decoded.
+ * Validates a whole command from an untrusted source.
+ * @throws {OperatingError} `bad_request` if any part cannot be decoded.
  */
 export function checkCommand(payload: Uint8Array): void {
   const reader = new CommandReader();
@@ -403,7 +410,7 @@ export function checkCommand(payload: Uint8Array): void {
   while (reader.nextDigest());
 }
 
-/** Why a command is refused. */
+/** The error for a malformed command. */
 export function undecodable(reason: string): OperatingError {
   return new OperatingError("bad_request", `Cannot decode command: ${reason}`);
 }

@@ -1,12 +1,12 @@
 /**
- * What makes a write happen once however often it is sent: its name, which goes with the command into
- * the log (rules X1, X2). The section stands where command_format.ts says:
+ * Deduplication ids, which make a retried write apply only once: forwarded-write deduplication (X1)
+ * and idempotency keys (X2). The id is an optional section of the command (command_format.ts):
  *
  *   key       u32 format | u32 length, user | u32 length, key
  *   session   u32 format | u64 node id | u64 boot nonce | u64 sequence | u64 lowest outstanding
  *
- * The format of the answer is part of it, because every replica keeps the answer in that form.
- * Not here: what the state remembers (state_machine/system_tables/dedup_store.ts).
+ * The id includes the result format, because every replica stores the result in that format.
+ * See state_machine/system_tables/dedup_store.ts for what the database stores.
  */
 import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
@@ -15,64 +15,65 @@ import { FLAG, FORMAT_VERSION, HEADER_BYTES, LITTLE_ENDIAN, OFFSET } from "./com
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from "./limits.ts";
 import type { ResultFormat } from "./request.ts";
 
-/** A client's own name for a write: the header `Idempotency-Key`, with who sent it. */
+/** A client's `Idempotency-Key` header, scoped to the user who sent it. */
 export interface ClientKey {
   readonly kind: "key";
   /** Empty without authentication. */
   readonly user: string;
   /** See `checkIdempotencyKey`. */
   readonly key: string;
-  /** How the answer is written, now and when it is repeated. */
+  /** The format of the result, for the first response and for retries. */
   readonly format: ResultFormat;
 }
 
-/** A forwarding node's name for a write (rule X1). Numbers are safe integers of at least 0. */
+/**
+ * The id that a node gives a write that it forwards (X1). Numbers are non-negative safe integers.
+ */
 export interface ForwardingSession {
   readonly kind: "session";
   /** The forwarder's Raft id. */
   readonly nodeId: number;
-  /** Of its process: unsigned 64 bits. */
+  /** Identifies the forwarder's process. Unsigned 64 bits. */
   readonly bootNonce: bigint;
   readonly sequence: number;
-  /** Whoever waits for an answer has this sequence or a higher one; at most `sequence`. */
+  /** The lowest sequence for which the forwarder still awaits a result; at most `sequence`. */
   readonly lowestOutstanding: number;
   readonly format: ResultFormat;
 }
 
-/** At most one of them goes with a command. */
+/** A command carries at most one deduplication id. */
 export type RetryName = ClientKey | ForwardingSession;
 
-/** Bytes of a session's section. */
+/** Size of an encoded session section. */
 export const SESSION_BYTES = 36;
 
-/** Bytes of a key's section without its texts. */
+/** Size of an encoded key section, excluding the user and the key. */
 export const KEY_BYTES_MIN = 12;
 
-/** Visible ASCII without the comma, by which HTTP joins headers that were sent twice. */
+/** Visible ASCII except the comma, which HTTP uses to join repeated headers. */
 const KEY_PATTERN = /^[\x21-\x2b\x2d-\x7e]+$/;
 const UTF8 = new TextEncoder();
 
-/** A client's key, as it may go into the log. @throws {OperatingError} `bad_request`. */
+/** Validates a client's key before it enters the log. @throws {OperatingError} `bad_request`. */
 export function checkIdempotencyKey(key: string): void {
   if (key.length === 0) {
-    throw new OperatingError("bad_request", "Cannot take Idempotency-Key: it is empty");
+    throw new OperatingError("bad_request", "Invalid Idempotency-Key: it is empty");
   }
   if (key.length > IDEMPOTENCY_KEY_LENGTH_MAX) {
     const message = `it has over ${IDEMPOTENCY_KEY_LENGTH_MAX} characters`;
-    throw new OperatingError("bad_request", `Cannot take Idempotency-Key: ${message}`);
+    throw new OperatingError("bad_request", `Invalid Idempotency-Key: ${message}`);
   }
   if (!KEY_PATTERN.test(key)) {
-    const message = "it has other characters than visible ASCII without comma, or was sent twice";
-    throw new OperatingError("bad_request", `Cannot take Idempotency-Key: ${message}`);
+    const message = "it must be visible ASCII without commas, and must not be sent twice";
+    throw new OperatingError("bad_request", `Invalid Idempotency-Key: ${message}`);
   }
 }
 
-/** The bit that announces a section. */
+/** The header flag for this kind of id. */
 export function retryFlag(name: RetryName): number {
   return name.kind === "key" ? FLAG.key : FLAG.session;
 }
 
-/** The bytes of a section. */
 export function encodeRetryName(name: RetryName): Uint8Array<ArrayBuffer> {
   if (name.kind === "session") return encodeSession(name);
   const user = UTF8.encode(name.user);
@@ -101,19 +102,20 @@ function encodeSession(name: ForwardingSession): Uint8Array<ArrayBuffer> {
 }
 
 /**
- * An encoded execute command with a name, which it must not have yet. The bytes given stay as they are.
- * @throws {OperatingError} `too_large` when they would pass ENTRY_SIZE_BYTES_MAX.
+ * Returns a copy of an encoded execute command with a deduplication id added. The command must not
+ * have one yet.
+ * @throws {OperatingError} `too_large` if the result would exceed ENTRY_SIZE_BYTES_MAX.
  */
 export function attachRetryName(payload: Uint8Array, name: RetryName): Uint8Array<ArrayBuffer> {
   const flags = payload[OFFSET.flags] ?? 0;
   assert(payload[OFFSET.formatVersion] === FORMAT_VERSION, "attachRetryName: another format");
-  assert((flags & (FLAG.key | FLAG.session)) === 0, "attachRetryName: it has a name");
+  assert((flags & (FLAG.key | FLAG.session)) === 0, "attachRetryName: already has an id");
   const section = encodeRetryName(name);
   const size = payload.length + section.length;
   if (size > ENTRY_SIZE_BYTES_MAX) {
     throw new OperatingError(
       "too_large",
-      `Cannot take request: it needs over ${ENTRY_SIZE_BYTES_MAX} bytes of the log`,
+      `Request too large: its log entry would exceed ${ENTRY_SIZE_BYTES_MAX} bytes`,
     );
   }
   const at = HEADER_BYTES + ((flags & FLAG.lastWriteIndexMax) === 0 ? 0 : 8);

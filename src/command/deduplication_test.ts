@@ -31,7 +31,7 @@ function command(more: Partial<ExecuteCommand> = {}): ExecuteCommand {
   };
 }
 
-Deno.test("encodeCommand() writes the bytes that logs hold, for ever", () => {
+Deno.test("encodeCommand() keeps the byte format of existing logs", () => {
   const head = "0504030201000506" + "8877665544332211" + "07000000" + "01000000";
   const body = "00" + "0100000078" + "01000000" + "00000000" + "0101000000";
   const expected: [Command, string][] = [
@@ -66,12 +66,12 @@ Deno.test("attachRetryName() gives the bytes that the encoder writes, with a pre
   }
 });
 
-Deno.test("attachRetryName() takes no command that has a name", () => {
+Deno.test("attachRetryName() rejects a command that already has an id", () => {
   const named = encodeCommand(command({ retry: KEY }));
   throws(() => attachRetryName(named, SESSION), AssertionError);
 });
 
-Deno.test("checkCommand() refuses a command with two names, and a session that waits for what is to come", () => {
+Deno.test("checkCommand() rejects two ids, and a lowest outstanding sequence above the sequence", () => {
   const both = encodeCommand(command({ retry: SESSION }));
   both[OFFSET.flags] = (both[OFFSET.flags] ?? 0) | FLAG.key;
   throws(() => checkCommand(both), /both a key and a session/);
@@ -80,7 +80,7 @@ Deno.test("checkCommand() refuses a command with two names, and a session that w
   throws(() => checkCommand(ahead), /past its own/);
 });
 
-Deno.test("decodeCommand() reads format 1, in which no time had elapsed", () => {
+Deno.test("decodeCommand() reads format 1, with an elapsed time of 0", () => {
   const payload = encodeCommand(command({ elapsedMs: 0 }));
   payload[OFFSET.formatVersion] = 1;
   deepStrictEqual(decodeCommand(payload), command({ elapsedMs: 0 }));

@@ -1,26 +1,26 @@
 /**
- * Feature levels (rule F1): which entries, and which meaning of them, a build knows. The cluster's own level is
- * in the state. An entry raises it once every member, learners included, runs a build that has announced a higher
- * one; nothing that is newer than the cluster's level is written to the log. So nodes can be upgraded one by one,
- * and until the last one is, each of them can go back.
+ * Feature levels (F1) identify the entries and apply semantics that a build supports. The cluster's
+ * level is stored in the database. An entry raises it once every member, including learners, has
+ * announced a higher one, and nothing newer than the cluster's level is written to the log. Nodes
+ * can therefore be upgraded one by one, and each can be downgraded until the last is upgraded.
  *
  *   1   version 0.1
  */
 import { FatalError } from "../base/errors.ts";
 
-/** Of this build. Raised with the first entry, flag or meaning that the build before does not know. */
+/** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */
 export const FEATURE_LEVEL = 1;
 
-/** Of a cluster that begins. */
+/** The level of a new cluster. */
 export const FEATURE_LEVEL_FIRST = 1;
 
-/** @throws {FatalError} (65) that begins with `what` when this build does not know a cluster's level. */
+/** @throws {FatalError} (65), prefixed with `what`, if this build does not support `level`. */
 export function assertLevelIsKnown(level: number, what: string): void {
   if (level <= FEATURE_LEVEL) return;
   throw new FatalError(65, `${what}: ${levelRefusal(level, FEATURE_LEVEL)}`);
 }
 
-/** Why a build that knows levels up to `known` is none for a cluster of `level`, and what to do. */
+/** Explains that a build supporting levels up to `known` cannot serve a cluster at `level`. */
 export function levelRefusal(level: number, known: number): string {
   return `the cluster has feature level ${level}, and this build knows ${known}; ` +
     "start the version of Dust that its other members run, or a newer one";

@@ -1,21 +1,21 @@
 /**
- * How a cluster began: all that makes its first state, entry 1 of term 1. Each state keeps it, so that
- * whoever joins makes the very same first state and continues the log from there.
+ * The genesis defines a cluster's initial state (index 1, term 1). Every database stores it, so
+ * that a joining node can build an identical initial state and replay the log from there.
  *
  *   u8 version = 1 | u8 flags (1: foreign keys) | f64 soft limit in steps |
- *   u32 length, the engine's configuration | the rest: the member table
+ *   u32 length, Raft configuration | the rest: the member table
  *
- * Little-endian. Frozen: it is in states and goes between nodes.
+ * Little-endian. The format must not change: it is stored in databases and sent between nodes.
  */
 import { LITTLE_ENDIAN } from "./command_format.ts";
 import { decodeMemberTable, encodeMemberTable, type MemberTable } from "./member_table.ts";
 
-/** The first state's content beside the cluster id. */
+/** Everything that defines the initial state, apart from the cluster id. */
 export interface Genesis {
-  /** The engine's configuration, in its own encoding. */
+  /** The Raft configuration, in the Raft core's encoding. */
   readonly configuration: Uint8Array;
   readonly members: MemberTable;
-  /** Replicated settings, as they were then. */
+  /** The replicated settings at the cluster's creation. */
   readonly foreignKeys: boolean;
   readonly softLimitSteps: number;
 }
@@ -24,7 +24,6 @@ const VERSION = 1;
 const HEAD_BYTES = 14;
 const FLAG_FOREIGN_KEYS = 1;
 
-/** The bytes of a genesis. */
 export function encodeGenesis(genesis: Genesis): Uint8Array<ArrayBuffer> {
   const { configuration } = genesis;
   const members = encodeMemberTable(genesis.members);
@@ -39,7 +38,7 @@ export function encodeGenesis(genesis: Genesis): Uint8Array<ArrayBuffer> {
   return bytes;
 }
 
-/** The genesis in `bytes`; undefined when they are not one of this version. */
+/** Returns undefined if `bytes` is not a valid genesis of this version. */
 export function decodeGenesis(bytes: Uint8Array): Genesis | undefined {
   if (bytes.length < HEAD_BYTES || bytes[0] !== VERSION) return undefined;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);

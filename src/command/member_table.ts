@@ -1,21 +1,21 @@
 /**
- * The members of a cluster as rows: who has which number, under which name and where (rule M1). The
- * context of a configuration change holds the rows that it puts; with the state goes the table as a whole.
+ * The member table: each member's unique node id (M1), name and addresses. The context of a
+ * configuration change holds the rows that it adds or updates; the database holds the whole table.
  *
  *   u8 version = 1 | u64 next node id (0 in a context) | u16 count | per row, ids ascending:
  *   u64 node id | u8 flags (1: read only) | 16 bytes incarnation | name, Raft address, API URL,
  *   each u16 length and UTF-8
  *
- * Little-endian. Frozen: it is in logs and states. Not here: who votes (raft/membership/configuration.ts).
+ * Little-endian. The format must not change: it is stored in logs and databases. Which members
+ * vote is recorded in the Raft configuration (raft/membership/configuration.ts).
  */
 import { assert } from "../base/assert.ts";
 import { LITTLE_ENDIAN } from "./command_format.ts";
 
-/** One member. */
 export interface MemberRow {
-  /** The engine's number, at least 1, never reused. */
+  /** The id in the Raft core: at least 1, never reused. */
   readonly nodeId: number;
-  /** 16 bytes, born with the member's data directory: a wiped or copied directory is told by it. */
+  /** 16 bytes, generated with the member's data directory. Detects a wiped or copied directory. */
   readonly incarnation: Uint8Array;
   /** `--node-id`; a label, unique among the members. */
   readonly name: string;
@@ -29,7 +29,7 @@ export interface MemberRow {
 
 /** All members, ids ascending. */
 export interface MemberTable {
-  /** What the next joiner gets; past all ids that were ever given. */
+  /** The id for the next node that joins; greater than every id ever assigned. */
   readonly nextNodeId: number;
   readonly members: readonly MemberRow[];
 }
@@ -37,10 +37,9 @@ export interface MemberTable {
 /** Bytes of an incarnation, and of a cluster id. */
 export const INCARNATION_BYTES = 16;
 
-/** The most that a name or an address has, in UTF-8. */
+/** The maximum size of a name or an address, in UTF-8. */
 export const LABEL_BYTES_MAX = 65_535;
 
-/** Nobody yet. */
 export const NO_MEMBERS: MemberTable = { nextNodeId: 1, members: [] };
 
 const VERSION = 1;
@@ -49,7 +48,6 @@ const ROW_BYTES_MIN = 8 + 1 + INCARNATION_BYTES + 3 * 2;
 const FLAG_READ_ONLY = 1;
 const UTF8 = new TextEncoder();
 
-/** The bytes of a table. */
 export function encodeMemberTable({ nextNodeId, members }: MemberTable): Uint8Array<ArrayBuffer> {
   const texts = members.map((row) =>
     [row.name, row.raftAddress, row.apiUrl].map((text) => UTF8.encode(text))
@@ -77,7 +75,7 @@ export function encodeMemberTable({ nextNodeId, members }: MemberTable): Uint8Ar
   return bytes;
 }
 
-/** The table in `bytes`, nothing of it shared; undefined when they are not one of this version. */
+/** Returns undefined if `bytes` is not a valid table of this version. The result is a copy. */
 export function decodeMemberTable(bytes: Uint8Array): MemberTable | undefined {
   if (bytes.length < HEAD_BYTES || bytes[0] !== VERSION) return undefined;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -108,14 +106,14 @@ export function decodeMemberTable(bytes: Uint8Array): MemberTable | undefined {
       members.push({ nodeId, incarnation, name, raftAddress, apiUrl, isReadOnly });
     }
   } catch (error) {
-    // Shorter than it says, or not UTF-8.
+    // Truncated, or invalid UTF-8.
     if (error instanceof RangeError || error instanceof TypeError) return undefined;
     throw error;
   }
   return at === bytes.length ? { nextNodeId, members } : undefined;
 }
 
-/** The table behind a change: rows put, rows of those who are no members any more gone. */
+/** Returns the table after a change: adds or updates `put`, and drops rows not in `memberIds`. */
 export function changeMembers(
   table: MemberTable,
   change: { readonly put: readonly MemberRow[]; readonly memberIds: readonly number[] },
@@ -129,7 +127,7 @@ export function changeMembers(
   return { nextNodeId: Math.max(table.nextNodeId, highest + 1), members };
 }
 
-/** Whether two ids of 16 bytes are the same. */
+/** Compares two 16-byte ids (incarnations or cluster ids). */
 export function isSameIdentity(left: Uint8Array, right: Uint8Array): boolean {
   return left.length === right.length && left.every((byte, at) => byte === right[at]);
 }

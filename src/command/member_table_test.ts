@@ -25,7 +25,7 @@ Deno.test("decodeMemberTable() reads what was written, names of any kind include
   deepStrictEqual(decodeMemberTable(encodeMemberTable(NO_MEMBERS)), NO_MEMBERS);
 });
 
-Deno.test("decodeMemberTable() refuses what is cut short, too long, unordered or newer", () => {
+Deno.test("decodeMemberTable() rejects truncated, overlong, unordered and newer tables", () => {
   const bytes = encodeMemberTable({ nextNodeId: 3, members: [row(1), row(2)] });
   for (let size = 0; size < bytes.length; size++) {
     strictEqual(decodeMemberTable(bytes.subarray(0, size)), undefined, `${size} bytes`);
@@ -36,7 +36,7 @@ Deno.test("decodeMemberTable() refuses what is cut short, too long, unordered or
   strictEqual(decodeMemberTable(unordered), undefined);
 });
 
-Deno.test("changeMembers() never gives a number again, also not that of who is gone (M1)", () => {
+Deno.test("changeMembers() never reuses a node id, even that of a removed member (M1)", () => {
   const grown = changeMembers(NO_MEMBERS, { put: [row(1), row(2)], memberIds: [1, 2] });
   strictEqual(grown.nextNodeId, 3);
   const shrunk = changeMembers(grown, { put: [], memberIds: [1] });

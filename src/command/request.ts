@@ -1,27 +1,27 @@
 /**
- * Requests to the database and their answers, as plain data that can be posted between threads: from src/http to
- * the node, and from there to the threads that run SQL.
+ * Database requests and responses, as plain data that can be posted between threads: from src/http
+ * to the node, and from the node to the threads that run SQL.
  */
 
 /**
- * The text of a body. A large one stays UTF-8 until the thread that parses it has it: it goes there
- * without a copy, so whoever passes it on must not look at its bytes again.
+ * The text of a request body. A large body stays UTF-8 until it reaches the thread that parses it.
+ * Its buffer is transferred, not copied, so the sender must not use the bytes afterward.
  */
 export type BodyText = string | Uint8Array<ArrayBuffer>;
 
 /**
- * A client's body, not parsed yet: parsing happens where it costs least. `json` is an array of
- * statements, `sql` is one string of SQL.
+ * An unparsed request body; parsing is deferred to the thread where it is cheapest. `json` is an
+ * array of statements, and `sql` is one SQL string.
  */
 export type RequestBody =
   | { readonly kind: "json"; readonly text: BodyText }
   | { readonly kind: "sql"; readonly text: BodyText }
-  /** Of libSQL's clients (parsing/hrana_statements.ts). */
+  /** From libSQL clients (parsing/hrana_statements.ts). */
   | { readonly kind: "hrana"; readonly text: BodyText };
 
 const UTF8 = new TextDecoder();
 
-/** A body's text as a string; what is not UTF-8 becomes U+FFFD. */
+/** Decodes a body to a string. Invalid UTF-8 becomes U+FFFD. */
 export function decodeBody(text: BodyText): string {
   return typeof text === "string" ? text : UTF8.decode(text);
 }
@@ -34,89 +34,97 @@ export const FORMAT = {
   timings: 2,
   /** BLOBs as arrays of byte values. */
   blobArray: 4,
-  /** Column names with their table in front. */
+  /** Column names prefixed with their table name. */
   qualifyColumns: 8,
-  /** Errors as objects that have SQLite's codes, not as text. */
+  /** Errors as objects with SQLite's result codes, rather than as strings. */
   errorCodes: 16,
-  /** Results as libSQL's protocol has them, each value with its type. */
+  /** Results in libSQL's Hrana protocol, with typed values. */
   hrana: 32,
-  /** Of a query: what its statements are, which are not run. */
+  /** Describe a query's statements instead of running them. */
   description: 64,
 } as const;
 
-/** How results are written as JSON: a sum of `FORMAT` bits. Never part of the log entry. */
+/**
+ * How results are encoded as JSON: `FORMAT` bits. In the log only as part of a deduplication id.
+ */
 export type ResultFormat = number;
 
 /** A write: `POST /db/execute`. One log entry. */
 export interface ExecuteRequest {
-  /** The client's own name for this write (rule X2), checked (`checkIdempotencyKey`). */
+  /** The client's idempotency key (X2), already validated by `checkIdempotencyKey`. */
   readonly idempotencyKey?: string | undefined;
-  /** Whose name it is: that of the user, as it was sent; absent without credentials. */
+  /** The user that the key belongs to, as sent; absent without credentials. */
   readonly idempotencyUser?: string | undefined;
   /**
-   * Whether its client has an answer already, and cannot send it again: then this node does, under a name of its own, for as
-   * long as `leaderTimeoutMs` says.
+   * The client has already been sent a response and cannot retry. This node then retries the write
+   * itself, under its own deduplication id, for up to `leaderTimeoutMs`.
    */
   readonly isPromised?: boolean;
   readonly body: RequestBody;
   readonly transaction: boolean;
-  /** The commit of an interactive transaction: `body` has all of its statements, and `conflict` says that it did not happen. */
+  /**
+   * Set to commit an interactive transaction. `body` then has all its statements, and a `conflict`
+   * error means that it did not commit.
+   */
   readonly replay?: TransactionMark | undefined;
   readonly format: ResultFormat;
   /** `db_timeout` in milliseconds; 0 for none. */
   readonly timeoutMs: number;
-  /** `timeout` in milliseconds: how long another node may be asked, when it is the leader. */
+  /** `timeout` in milliseconds: the time limit for forwarding to the leader. */
   readonly leaderTimeoutMs?: number | undefined;
-  /** The client's `Authorization`, which goes along when that node is asked. */
+  /** The client's `Authorization` header, forwarded with the request. */
   readonly credentials?: string | undefined;
 }
 
-/** How far an interactive transaction has come (rule F2). */
+/** The progress of an interactive transaction. */
 export interface TransactionMark {
-  /** So many of its statements were answered. */
+  /** The number of statements whose results the client has received. */
   readonly answeredCount: number;
-  /** When it began, in milliseconds since 1970: its statements take that for now. */
+  /** Unix time in milliseconds at which it began; its statements use this as the current time. */
   readonly nowMs: number;
-  /** What it draws random values from: two words of 32 bits. */
+  /** The seed of its random values, as two 32-bit words. */
   readonly seed: readonly [low: number, high: number];
-  /** Of what they have answered; empty before the first. */
+  /** The digest of the results so far; empty before the first. */
   readonly digest: string;
 }
 
-/** What a write on the query path gets. */
+/** The error for a write sent as a query. The text is rqlite's. */
 export const WRITE_REFUSED = "attempt to change database via query operation";
 
-/** What a client is told whose transaction would not answer what it has seen. */
+/**
+ * The error for an interactive transaction whose results would differ from those that the client
+ * saw. It can be the result of a replicated write, so the text must not change.
+ */
 export const CHANGED_MESSAGE =
   "the data that this transaction has seen was changed meanwhile: begin it again";
 
-/** A statement of an interactive transaction, behind those before it: they are run, and undone. */
+/** Runs an interactive transaction's statements so far, plus new ones, then rolls them back. */
 export interface SpeculateRequest {
-  /** All of them, the first a BEGIN. */
+  /** All statements of the transaction, starting with BEGIN. */
   readonly body: RequestBody;
   readonly format: ResultFormat;
   readonly mark: TransactionMark;
-  /** How long another node may be asked whether this one has all that was acknowledged. Milliseconds. */
+  /** Time limit in milliseconds for confirming that this node has all acknowledged writes. */
   readonly leaderTimeoutMs: number;
 }
 
-/** What came of it. */
+/** The result of a `SpeculateRequest`. */
 export interface Speculation {
-  /** Of the statements that were not answered before, as the text of a JSON array. */
+  /** The results of the new statements, as the text of a JSON array. */
   readonly results: string;
   readonly mark: TransactionMark;
-  /** False when a statement has ended the transaction. */
+  /** False if a statement committed or rolled back the transaction. */
   readonly isOpen: boolean;
   /** Whether there is anything to commit. */
   readonly hasWritten: boolean;
 }
 
-/** How fresh a read must be. */
+/** The consistency level of a read. */
 export type ReadLevel = "none" | "weak" | "linearizable" | "strong" | "auto";
 
 /** A read: `/db/query`. */
 export interface QueryRequest {
-  /** Chosen by the caller, unique among the requests in flight; names the request to `cancel`. */
+  /** Chosen by the caller, unique among requests in flight; identifies the request to `cancel`. */
   readonly id: number;
   readonly body: RequestBody;
   readonly transaction: boolean;
@@ -124,83 +132,83 @@ export interface QueryRequest {
   /** `db_timeout` in milliseconds; 0 for none. Measured from the start of execution. */
   readonly timeoutMs: number;
   readonly level: ReadLevel;
-  /** Limit on the age of the leader's last contact, level none only; 0 for no limit. Milliseconds. */
+  /** For level none: the maximum milliseconds since contact with the leader; 0 for no limit. */
   readonly freshnessMs: number;
   readonly freshnessStrict: boolean;
   /** How long a linearizable read may wait for apply. Milliseconds. */
   readonly linearizableTimeoutMs: number;
-  /** What this node must have applied before it reads, and how long the read waits for that. */
+  /** The index that this node must have applied before reading, and how long to wait for it. */
   readonly minIndex?: { readonly index: number; readonly timeoutMs: number } | undefined;
-  /** `timeout` in milliseconds: how long another node may be asked, when it is the leader. */
+  /** `timeout` in milliseconds: the time limit for forwarding to the leader. */
   readonly leaderTimeoutMs?: number | undefined;
-  /** The client's `Authorization`, which goes along when that node is asked. */
+  /** The client's `Authorization` header, forwarded with the request. */
   readonly credentials?: string | undefined;
 }
 
-/** For change data capture: which of the changes that are kept to read. */
+/** Selects retained change events (change data capture). */
 export interface ChangesRequest {
-  /** Those of entries behind this one. */
+  /** Only events of entries after this index. */
   readonly afterIndex: number;
-  /** Entries at most. */
+  /** The maximum number of entries. */
   readonly countMax: number;
-  /** Which tables (table_filter.ts); "" for all. */
+  /** A pattern for table names (table_filter.ts); "" for all tables. */
   readonly tableFilter: string;
-  /** Whether rows are left out, but for their rowids. */
+  /** Return only rowids, without row contents. */
   readonly rowIdsOnly: boolean;
 }
 
-/** `/db/request`: a read, or a write when any statement is one; with a key one log entry whatever they do. */
+/** `/db/request`: a write if any statement writes or there is an idempotency key, else a read. */
 export interface MixedRequest
   extends QueryRequest, Pick<ExecuteRequest, "idempotencyKey" | "idempotencyUser"> {}
 
-/** How the leader is given an order by way of another node. */
+/** Options for an administrative request that may be forwarded to the leader. */
 export interface OrderOptions {
-  /** How long it is waited for. Milliseconds. */
+  /** How long to wait for the leader, in milliseconds. */
   readonly timeoutMs: number;
   /** The client's `Authorization`. */
   readonly credentials?: string | undefined;
 }
 
-/** What goes to another node of a read, besides its body and who asks. */
+/** The part of a query that is forwarded alongside its body and credentials. */
 export type ForwardedQuery = Omit<QueryRequest, "body" | "credentials">;
 
-/** What a backup is to be: `GET /db/backup`. */
+/** The options of `GET /db/backup`. */
 export interface BackupRequest {
-  /** A database file in WAL mode, one in rollback mode, or SQL text that makes it anew. */
+  /** A database file in WAL mode, a database file in rollback journal mode, or a SQL dump. */
   readonly format: "binary" | "delete" | "sql";
-  /** Without free pages, in rollback mode. For `binary`. */
+  /** For `binary`: omit free pages. The file is then in rollback journal mode. */
   readonly vacuum: boolean;
-  /** Whether it is in gzip. */
+  /** Compress with gzip. */
   readonly compress: boolean;
-  /** What `sql` is to hold; empty for everything. */
+  /** For `sql`: the tables to dump; empty for all. */
   readonly tables: readonly string[];
-  /** Whether damage is looked for, which takes some seconds for each GB: then there is no backup. */
+  /** Check for corruption, which takes a few seconds per GB, and fail if any is found. */
   readonly isChecked?: boolean;
 }
 
-/** What is loaded besides plain SQL; whoever passes it on must not look at its bytes again. */
+/** Input to a load other than plain SQL. The sender must not use `content` after passing it on. */
 export interface LoadSource {
-  /** A database file, to take the place of what is there; or a dump that writes to the schema itself. */
+  /** A database file that replaces the current one, or a dump that writes to the schema table. */
   readonly kind: "file" | "dump";
   readonly content: Uint8Array<ArrayBuffer>;
 }
 
-/** A backup as the bytes of a file. Whoever takes the stream reads it to its end or cancels it. */
+/** A backup file as a stream. The receiver must read the stream to its end or cancel it. */
 export interface Backup {
   readonly content: ReadableStream<Uint8Array>;
   readonly sizeBytes: number;
-  /** The last entry whose effects it holds. */
+  /** The index of the last entry included in the backup. */
   readonly stateIndex: number;
 }
 
 /**
- * What came of a request. `results` is the text of the JSON array of results: whole when small,
- * a stream of its UTF-8 bytes when large. Whoever takes a stream reads it to its end or cancels it.
+ * The response to a request. `results` is the JSON array of results: a string when small, and a
+ * stream of UTF-8 when large. The receiver must read a stream to its end or cancel it.
  */
 export interface Answer {
   readonly results: string | ReadableStream<Uint8Array>;
-  /** Index of the log entry behind the answer; 0 when it did not go through the log. */
+  /** The index of the request's log entry; 0 if it did not go through the log. */
   readonly raftIndex: number;
-  /** A read: the last entry whose effects it shows; undefined where the answer is an entry's own. */
+  /** For a read, the index of the last entry that it reflects. Undefined for an entry's result. */
   readonly stateIndex?: number;
 }

@@ -1,23 +1,26 @@
 /**
- * Room for the results of writes that are answered together: of many long ones the runtime has neither the memory nor a
- * text that holds them all, and would end the process. What is written does not depend on it, only what is shown.
+ * Limits the total size of write results that are returned together. Many long results would
+ * exceed Deno's memory or maximum string length and crash the process. The budget affects only
+ * what is returned, never what is written.
  */
 
-/** Characters of long results together; one by itself may have more. */
+/** The total characters of long results. A single result may exceed it. */
 export const RESULTS_TOGETHER_LENGTH_MAX = 64 * 1024 * 1024;
 
-/** There is always room for results up to here. */
+/** Results up to this length always fit and do not count against the budget. */
 export const SHORT_RESULTS_LENGTH_MAX = 64 * 1024;
 
-/** What is answered where there is none; its code is `conflict`, as for what was written before and is not repeated. */
+/**
+ * The error returned instead of results that do not fit. Its code is `conflict`, as for a retried
+ * write that was applied earlier but whose result cannot be repeated.
+ */
 export const NO_RESULTS_ROOM =
-  "Cannot show the results of the write, which has happened: others have long ones, too";
+  "The write was applied, but its results were dropped: concurrent results are too large";
 
-/** See the file's header. */
 export class ResultsRoom {
   #length = 0;
 
-  /** Takes room for results of `length` characters. @returns false when there is none. */
+  /** Reserves `length` characters of the budget. @returns false if they do not fit. */
   take(length: number): boolean {
     if (length <= SHORT_RESULTS_LENGTH_MAX) return true;
     if (this.#length > 0 && this.#length + length > RESULTS_TOGETHER_LENGTH_MAX) return false;

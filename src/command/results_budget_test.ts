@@ -5,7 +5,7 @@ import {
   SHORT_RESULTS_LENGTH_MAX,
 } from "./results_budget.ts";
 
-Deno.test("ResultsRoom.take() has room for one of any length, for some long ones, and for all short ones", () => {
+Deno.test("ResultsRoom.take() admits one result of any length, some long ones, and all short ones", () => {
   const taken = (...lengths: readonly number[]): boolean[] => {
     const room = new ResultsRoom();
     return lengths.map((length) => room.take(length));

@@ -1,17 +1,18 @@
 /**
- * Of which tables changes are sent: of those in whose name a regular expression finds something. It is one of Go's, as in
- * rqlite's file, and takes time in proportion to the name. One of JavaScript's may take hours for 50 characters, and
- * whoever may create a table chooses them.
+ * Selects the tables whose change events are sent: those whose name matches a regular expression.
+ * The syntax is Go's (RE2), as in rqlite's settings file, and matching takes linear time. A
+ * JavaScript expression can take hours on 50 characters, and any user who can create a table
+ * controls those characters.
  */
 import { RE2JS, RE2JSException } from "re2js";
 
-/** Judges the names of tables. @throws {Error} for what `tableFilterFault` finds. */
+/** Returns a predicate on table names. @throws {Error} if the pattern is invalid. */
 export function tableFilter(pattern: string): (table: string) => boolean {
   const expression = RE2JS.compile(pattern);
   return (table) => expression.test(table);
 }
 
-/** What is wrong with an expression; undefined for nothing. */
+/** Returns why a pattern is invalid, or undefined if it is valid. */
 export function tableFilterFault(pattern: string): string | undefined {
   try {
     RE2JS.compile(pattern);

@@ -1,5 +1,5 @@
 /**
- * Which tables an expression of rqlite's file finds, and that none takes long.
+ * Tests which tables a pattern in rqlite's syntax matches, and that matching is always fast.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { tableFilter, tableFilterFault } from "./table_filter.ts";
@@ -17,13 +17,13 @@ Deno.test("tableFilter() takes expressions as rqlite does", () => {
   ]);
 });
 
-Deno.test("tableFilter() takes no longer for a name that nearly fits", () => {
+Deno.test("tableFilter() does not backtrack on a name that nearly matches", () => {
   const startedMs = performance.now();
   ok(!tableFilter("^(\\w+\\s?)*$")(`${"a".repeat(50)}!`));
   ok(performance.now() - startedMs < 1000);
 });
 
-Deno.test("tableFilterFault() says what is wrong", () => {
+Deno.test("tableFilterFault() explains an invalid pattern", () => {
   match(tableFilterFault("(") ?? "", /missing closing \)/);
   strictEqual(tableFilterFault("a"), undefined);
 });

@@ -1,6 +1,6 @@
 /**
- * The values of SQLite as they travel in commands: typed once, when the request is read, and never
- * re-derived at apply (faults S13, S14).
+ * SQLite values as they appear in commands. A value's type is determined once, when the request is
+ * parsed, and never inferred again at apply.
  *
  *   null          NULL
  *   number        INTEGER; always a safe integer
@@ -10,7 +10,7 @@
  *   Uint8Array    BLOB; not copied, do not modify
  */
 
-/** A REAL. A class of its own, because a JavaScript number cannot say whether `1` was `1` or `1.0`. */
+/** A REAL. It needs a wrapper because a JavaScript number cannot distinguish `1` from `1.0`. */
 export class Real {
   readonly value: number;
   constructor(value: number) {
@@ -18,10 +18,10 @@ export class Real {
   }
 }
 
-/** One bound value; see the table above. */
+/** A bound parameter value. */
 export type Value = null | number | bigint | Real | string | Uint8Array;
 
-/** A value bound by name; `name` is without its prefix (`:`, `@` or `$`), as the wire has it. */
+/** A named parameter. As in the HTTP API, `name` has no prefix (`:`, `@` or `$`). */
 export interface NamedValue {
   readonly name: string;
   readonly value: Value;

@@ -1,9 +1,9 @@
 /**
- * Network addresses as flags give them: `host:port`, an IPv6 host in brackets. Names are not
- * resolved here. Invariant: `text` is the canonical spelling, so that equal addresses compare equal.
+ * Parses network addresses from flags: `host:port`, with an IPv6 host in brackets. Host names are
+ * not resolved. Invariant: `text` is canonical, so equal addresses compare equal as strings.
  */
 
-/** Where to listen, or what to tell others. */
+/** A listen address or an advertised address. */
 export interface Address {
   /** A name or an IP address, without brackets; never empty. */
   readonly host: string;
@@ -13,7 +13,7 @@ export interface Address {
   readonly text: string;
 }
 
-/** An address, or what is wrong with the text, as the end of a sentence. */
+/** The parsed address, or the reason why it is invalid, phrased to end an error message. */
 export type AddressOutcome =
   | { readonly kind: "address"; readonly address: Address }
   | { readonly kind: "wrong"; readonly reason: string };
@@ -23,7 +23,7 @@ const PLAIN = /^([^:[\]/\s]*):([^:]*)$/;
 const PORT = /^\d{1,5}$/;
 const UNSPECIFIED_HOSTS: ReadonlySet<string> = new Set(["0.0.0.0", "::", "0:0:0:0:0:0:0:0"]);
 
-/** Reads `host:port`; `:port` is that of every interface, as for Go's programs. */
+/** Parses `host:port`. As in Go, `:port` means all interfaces. */
 export function parseAddress(text: string): AddressOutcome {
   if (text.includes("://")) {
     return { kind: "wrong", reason: "it must be host:port, without a scheme such as http://" };
@@ -43,12 +43,12 @@ export function addressText(host: string, port: number): string {
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;
 }
 
-/** Whether only this machine reaches the address. */
+/** Whether the address is reachable only from this machine. */
 export function isLoopback({ host }: Address): boolean {
   return host === "localhost" || host === "::1" || /^127(\.\d{1,3}){3}$/.test(host);
 }
 
-/** Whether the host means "every interface", which nobody can connect to. */
+/** Whether the host is a wildcard (all interfaces), which clients cannot connect to. */
 export function isUnspecified(address: Address): boolean {
   return UNSPECIFIED_HOSTS.has(address.host);
 }

@@ -1,7 +1,7 @@
 /**
- * The configuration of a node: argv and environment in, one checked and frozen `Config` out, or the
- * sentence and the exit status that refuse it. Pure: nothing is opened, looked up or printed here.
- * Every duration is in milliseconds, every size in bytes.
+ * Turns argv and the environment into a validated, frozen `Config`, or into an error message and
+ * an exit status. Pure: nothing is opened, resolved or printed here. All durations are in
+ * milliseconds and all sizes in bytes.
  */
 import { type Address, parseAddress } from "./address.ts";
 import { availabilityNote, findWithoutEffect } from "./feature_gate.ts";
@@ -10,42 +10,42 @@ import { environmentName, type FlagOutcome, type FlagValues, parseFlags } from "
 import { SERVE_FLAGS } from "./serve_flags.ts";
 import { type Addresses, DISCOVERY_MODES, type DiscoveryMode, findInvalid } from "./validation.ts";
 
-/** Everything that a node is told from outside. Deeply frozen. */
+/** A node's complete configuration. Deeply frozen. */
 export interface Config {
-  /** As given, maybe relative. */
+  /** As given; may be relative. */
   readonly dataDirectory: string;
-  /** The name in the cluster, never empty. */
+  /** The node's name in the cluster; never empty. */
   readonly nodeId: string;
   readonly http: {
     readonly listen: Address;
     readonly advertised: Address;
-    /** For CORS; undefined: no header. */
+    /** The CORS header's value; undefined for no header. */
     readonly allowOrigin: string | undefined;
     readonly bodyBytesMax: number;
     readonly requestsInFlightMax: number;
-    /** The file of users and what they may do; undefined: everybody may do everything. */
+    /** The file of users and permissions; undefined disables authentication. */
     readonly usersPath: string | undefined;
-    /** For HTTPS; undefined: in the clear. */
+    /** Undefined for plain HTTP. */
     readonly tls: { readonly certificatePath: string; readonly keyPath: string } | undefined;
-    /** Clients must show one; undefined: whoever comes is served. */
+    /** Mutual TLS; undefined if clients need no certificate. */
     readonly clientCertificates: {
-      /** Who vouches for them; undefined: those that the runtime trusts. */
+      /** The CA that signs client certificates; undefined for Deno's trusted roots. */
       readonly caPath: string | undefined;
       readonly commonName: string | undefined;
     } | undefined;
-    /** Whether requests are taken that ask for another protocol beside a body, which the runtime's server refuses. */
+    /** Accept requests that have both a body and an Upgrade header, which `Deno.serve` rejects. */
     readonly takesUpgrades: boolean;
   };
   readonly storage: {
     readonly mode: "ram" | "disk";
-    /** Where the file lives in mode `ram`; undefined: tmpfs of the machine. */
+    /** The directory of the database file in `ram` mode; undefined for the machine's tmpfs. */
     readonly ramDirectory: string | undefined;
     /** Reader threads, at least 1. */
     readonly readers: number;
     readonly foreignKeys: boolean;
-    /** undefined: the pinned library, or what is found in its place. */
+    /** Undefined for the pinned library, or the fallback if that is missing. */
     readonly sqliteLibrary: string | undefined;
-    /** Files, folders and archives with extensions of SQLite. */
+    /** Files, directories and archives that contain SQLite extensions. */
     readonly extensionPaths: readonly string[];
     /** Pause between background checks of the log; the database checks are paced by it too. */
     readonly scrubIntervalMs: number;
@@ -55,12 +55,12 @@ export interface Config {
     readonly advertised: Address;
     /** Log entries that trigger a snapshot, at least 1. */
     readonly snapshotEntries: number;
-    /** Whether somebody has said so, by flag or variable: then they are enough (rule N4). */
+    /** Whether the user set it. Then it alone triggers a snapshot: snapshot amortization (N4). */
     readonly areSnapshotEntriesGiven: boolean;
-    /** WAL bytes that trigger one; 0: they do not. */
+    /** Log bytes that trigger a snapshot; 0 disables this trigger. */
     readonly snapshotWalBytes: number;
     readonly snapshotIntervalMs: number;
-    /** Silence of a leader after which others may stand for election, at least; at most twice as long. */
+    /** The minimum election timeout. The actual one is random, up to twice as long. */
     readonly electionTimeoutMs: number;
     readonly applyTimeoutMs: number;
     readonly stepsDownOnShutdown: boolean;
@@ -70,25 +70,25 @@ export interface Config {
   readonly cluster: {
     /** Raft addresses of members to join; empty for a node that does not join. */
     readonly join: readonly string[];
-    /** How the others are found instead; undefined: not at all. */
+    /** Finds other nodes instead of `join`; undefined disables discovery. */
     readonly discovery: DiscoveryConfig | undefined;
     readonly joinAttempts: number;
     readonly joinIntervalMs: number;
-    /** User of the auth file to join as. */
+    /** The user from the auth file to join as. */
     readonly joinAs: string | undefined;
-    /** Nodes that form a new cluster together; below 2 for none. */
+    /** The number of nodes that bootstrap a new cluster together; below 2 for none. */
     readonly bootstrapExpect: number;
     readonly bootstrapTimeoutMs: number;
-    /** Gets the log and has no vote. */
+    /** A read replica: receives the log but does not vote. */
     readonly isReadOnly: boolean;
-    /** 0: never. */
+    /** How long a member may be unreachable before it is removed; 0 for never. */
     readonly reapAfterMs: { readonly voters: number; readonly readOnly: number };
     readonly connectTimeoutMs: number;
-    /** undefined: in the clear. */
+    /** Undefined for plaintext connections. */
     readonly tls: PeerTlsConfig | undefined;
     readonly allowsInsecurePeers: boolean;
     readonly allowsUnpinnedSqlite: boolean;
-    /** What a node does whose state differs from others when nobody knows which is right (rule V1). */
+    /** What to do when a consistency check (V1) finds a difference but no majority. */
     readonly onDivergence: "serve" | "stop";
     /** The poison entry that the operator wants aborted; 0 for none. */
     readonly abortIndex: number;
@@ -99,13 +99,13 @@ export interface Config {
     readonly timeoutMs: number;
     readonly transaction: boolean;
   };
-  /** Periods of what the leader does by itself; 0 for never. */
+  /** Intervals of the leader's automatic maintenance; 0 for never. */
   readonly upkeep: { readonly vacuumMs: number; readonly optimizeMs: number };
-  /** The file that says how; undefined: no automatic backups. */
+  /** The backup settings file; undefined disables automatic backups. */
   readonly autoBackupPath: string | undefined;
-  /** The file that says where a new cluster finds its data; undefined: it begins with none. */
+  /** The restore settings file; undefined if a new cluster starts empty. */
   readonly autoRestorePath: string | undefined;
-  /** Where changes are sent: a URL, which may hold a secret, `stdout`, or a file that says how; undefined: nowhere. */
+  /** The CDC destination: a URL (may contain a secret), `stdout` or a settings file, if any. */
   readonly changeEndpoint: string | undefined;
   readonly log: {
     readonly level: "ERROR" | "WARN" | "INFO" | "DEBUG";
@@ -114,56 +114,57 @@ export interface Config {
 }
 
 /**
- * `dns`: each address of a host is a node. `dns-srv`: the hosts and ports of a service are. `etcd-kv`, `consul-kv`: a
- * key of that store says where one is.
+ * `dns`: each address of a host name is a node. `dns-srv`: each SRV record of a service is a node.
+ * `etcd-kv`, `consul-kv`: a key in that store holds the address of one node.
  */
 export interface DiscoveryConfig {
   readonly mode: DiscoveryMode;
-  /** Names the cluster in the store. */
+  /** Identifies the cluster in the key-value store. */
   readonly key: string;
-  /** JSON, or the path of a file with it; "": as rqlite has it. */
+  /** JSON, or the path of a JSON file; "" for rqlite's defaults. */
   readonly settings: string;
 }
 
-/** TLS between nodes: files in PEM. */
+/** TLS between nodes. All files are PEM. */
 export interface PeerTlsConfig {
   readonly certificatePath: string;
   readonly keyPath: string;
-  /** undefined: those that the runtime trusts. */
+  /** Undefined for Deno's trusted roots. */
   readonly caPath: string | undefined;
   readonly verifiesServers: boolean;
   readonly verifiesClients: boolean;
-  /** Expected in the certificates of others; undefined: their host. */
+  /** The name expected in peers' certificates; undefined for the peer's host name. */
   readonly serverName: string | undefined;
   readonly clientCommonName: string | undefined;
 }
 
 /**
- * `run`: start, and log the notices. `version`, `help`: print and exit with 0 (the version and help
- * texts go where rqlited's go: stderr and stdout). `refused`: print `text` to stderr, exit with `status`.
+ * `run`: start the node and log the notices. `version`, `help`: print and exit with 0 (the version
+ * goes to stderr and the help to stdout, as in rqlited). `refused`: print `text` to stderr and exit
+ * with `status`.
  */
 export type ConfigOutcome =
   | { readonly kind: "run"; readonly config: Config; readonly notices: readonly string[] }
   | { readonly kind: "version" }
   | { readonly kind: "help"; readonly text: string }
-  /** 2: the command line cannot be read. 1: what it says is impossible. */
+  /** Status 2: the command line cannot be parsed. Status 1: the configuration is invalid. */
   | { readonly kind: "refused"; readonly status: 1 | 2; readonly text: string };
 
 /** Prefix of all environment variables of Dust. */
 const ENVIRONMENT_PREFIX = "DUST";
 
-/** Stands for the data directory where the command line names none, since it is no flag. */
+/** Supplies the data directory, which is not a flag, when the command line has none. */
 const DATA_DIRECTORY_VARIABLE = "DUST_DATA_DIR";
 
 type Values = FlagValues<typeof SERVE_FLAGS>;
 
-/** What the process was started with: the words behind `serve`, and the whole environment. */
+/** The arguments after `serve`, and the whole environment. */
 export interface ConfigSource {
   readonly argv: readonly string[];
   readonly environment: Readonly<Record<string, string>>;
 }
 
-/** Reads and checks a node's configuration. @see ConfigOutcome */
+/** Parses and validates a node's configuration. */
 export function parseConfig(source: ConfigSource): ConfigOutcome {
   const parsed = parseFlags(SERVE_FLAGS, { ...source, environmentPrefix: ENVIRONMENT_PREFIX });
   switch (parsed.kind) {
@@ -185,10 +186,11 @@ export function parseConfig(source: ConfigSource): ConfigOutcome {
 export function serveHelp(): string {
   return `Usage: dust [serve] [flags] DATA_DIR
 
-Runs a node that keeps its data in DATA_DIR. Flags take one dash or two, --name VALUE or
---name=VALUE; those without a value are switches and take one only as --name=false. Each is also an
-environment variable, such as DUST_HTTP_ADDR; the command line wins. DUST_DATA_DIR stands for
-DATA_DIR. Durations are like 500ms, 10s, 1m30s; sizes like 1048576 or 1MiB.
+Runs a node that stores its data in DATA_DIR. Flags take one dash or two, as --name VALUE or
+--name=VALUE. A flag listed without a value is a switch; turn it off with --name=false. Every flag
+except --version can also be set as an environment variable, such as DUST_HTTP_ADDR, and DATA_DIR
+as DUST_DATA_DIR; the command line takes precedence. Durations are written like 500ms, 10s or 1m30s,
+and sizes like 1048576 or 1MiB.
 
 ${formatFlags(SERVE_FLAGS, availabilityNote)}`;
 }
@@ -303,7 +305,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
   };
 }
 
-/** Timers hold no more than 2^31 ms, so whoever wants to wait for longer, as for "never", waits for 12 days. */
+/** Timers overflow at 2^31 ms, so longer waits, typically meaning "never", are cut to 12 days. */
 const WAIT_MS_MAX = 2 ** 30;
 
 /** The state scrubber waits 30 intervals on one timer, which must stay below 2^31 ms. */
@@ -313,7 +315,7 @@ function waitOf(durationMs: number): number {
   return Math.min(durationMs, WAIT_MS_MAX);
 }
 
-/** The silence of a leader after which others may stand for election, and that of rqlite by default. */
+/** Dust's default election timeout, and rqlite's default for -raft-heartbeat-timeout. */
 const ELECTION_TIMEOUT_MS = 800;
 const RQLITE_HEARTBEAT_MS = 1_000;
 
@@ -337,7 +339,7 @@ function buildRaft({ values, given, addresses }: Parts): Config["raft"] {
 }
 
 function buildCluster(values: Values, { raftAdvertised }: Addresses): Config["cluster"] {
-  // The list of a cluster of one: nobody but the node itself could ever answer.
+  // A one-node cluster that lists only itself has no other node to contact.
   const isAlone = values["bootstrap-expect"] === 1 &&
     values.join.every((address) => address === raftAdvertised.text);
   const mode = DISCOVERY_MODES.find((each) => each === values["disco-mode"]);
@@ -373,7 +375,7 @@ function buildCluster(values: Values, { raftAdvertised }: Addresses): Config["cl
   };
 }
 
-/** A misspelt variable would otherwise be silently without effect. */
+/** Reports unknown DUST_ variables, so that a misspelled one is not silently ignored. */
 function unknownVariables(environment: Readonly<Record<string, string>>): string[] {
   const known = new Set([
     DATA_DIRECTORY_VARIABLE,

@@ -1,6 +1,6 @@
 /**
- * A node's configuration: the defaults, what test suites of rqlite pass, and every refusal of the
- * wire contract with its exit status.
+ * Tests the defaults, the flags that rqlite's test suites pass, and every configuration error with
+ * its exit status.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { type Config, type ConfigOutcome, parseConfig, serveHelp } from "./config.ts";
@@ -36,7 +36,7 @@ Deno.test("parseConfig() has rqlited's defaults", () => {
   strictEqual(config.http.allowOrigin, undefined);
   deepStrictEqual(config.storage, {
     mode: "ram",
-    // The log names it where it is full.
+    // The log names this directory when it is full.
     ramDirectory: "/dev/shm",
     readers: 2,
     foreignKeys: false,
@@ -74,7 +74,7 @@ Deno.test("parseConfig() takes the command line of rqlite's end-to-end tests, wi
   deepStrictEqual(noticesOf(line), []);
 });
 
-Deno.test("parseConfig() takes an address without a host for that of every interface", () => {
+Deno.test("parseConfig() treats an address without a host as all interfaces", () => {
   const { http, raft } = configOf(
     "-http-addr :4001 -http-adv-addr h:4001 -raft-addr :4002 -raft-adv-addr h:4002 data",
   );
@@ -90,7 +90,7 @@ Deno.test("parseConfig() names the node after its advertised Raft address", () =
   strictEqual(configOf("-node-id n1 d").nodeId, "n1");
 });
 
-Deno.test("parseConfig() freezes what it returns, to the bottom", () => {
+Deno.test("parseConfig() deeply freezes its result", () => {
   const config = configOf("data");
   ok(
     Object.isFrozen(config) && Object.isFrozen(config.raft) && Object.isFrozen(config.http.listen),
@@ -116,7 +116,7 @@ Deno.test("parseConfig() has Dust's own flags", () => {
   strictEqual(configOf("-raft-heartbeat-timeout 3s d").raft.electionTimeoutMs, 3_000);
 });
 
-Deno.test("parseConfig() cuts what timers cannot hold, and no other duration", () => {
+Deno.test("parseConfig() caps durations that would overflow a timer, and no others", () => {
   const line = "-raft-snap-int 9999h -raft-apply-timeout 9999h -write-queue-timeout 9999h " +
     "-join-interval 9999h -cluster-connect-timeout 9999h -raft-reap-node-timeout 9999h data";
   const { raft, writeQueue, cluster } = configOf(line);
@@ -131,7 +131,7 @@ Deno.test("parseConfig() cuts what timers cannot hold, and no other duration", (
   strictEqual(cluster.reapAfterMs.voters, 9999 * 3_600_000);
 });
 
-Deno.test("parseConfig() wants the data directory, last and alone", () => {
+Deno.test("parseConfig() requires exactly one data directory, as the last argument", () => {
   strictEqual(
     JSON.stringify(parse("-fk")),
     '{"kind":"refused","status":1,"text":"fatal: No data directory given: usage is dust [flags] ' +
@@ -158,10 +158,10 @@ Deno.test("parseConfig() refuses an unreadable command line with status 2 and us
 });
 
 const IMPOSSIBLE: readonly (readonly [string, string])[] = [
-  ["-http-cert c", "Flags -http-cert and -http-key go together: one of them is missing"],
-  ["-http-key k", "Flags -http-cert and -http-key go together: one of them is missing"],
-  ["-node-cert c", "Flags -node-cert and -node-key go together: one of them is missing"],
-  ["-otlp-key k", "Flags -otlp-cert and -otlp-key go together: one of them is missing"],
+  ["-http-cert c", "Flags -http-cert and -http-key must be set together"],
+  ["-http-key k", "Flags -http-cert and -http-key must be set together"],
+  ["-node-cert c", "Flags -node-cert and -node-key must be set together"],
+  ["-otlp-key k", "Flags -otlp-cert and -otlp-key must be set together"],
   ["-http-verify-common-name n", "Flag -http-verify-common-name needs -http-verify-client"],
   ["-node-verify-common-name n", "Flag -node-verify-common-name needs -node-verify-client"],
   [
@@ -189,46 +189,46 @@ const IMPOSSIBLE: readonly (readonly [string, string])[] = [
   ],
   [
     "-http-addr 0.0.0.0:4001",
-    "Advertised address 0.0.0.0:4001 cannot be connected to: name a host with -http-adv-addr",
+    "Advertised address 0.0.0.0:4001 is a wildcard address: set a reachable host with -http-adv-addr",
   ],
   [
     "-raft-addr [::]:4002",
-    "Advertised address [::]:4002 cannot be connected to: name a host with -raft-adv-addr",
+    "Advertised address [::]:4002 is a wildcard address: set a reachable host with -raft-adv-addr",
   ],
   [
     "-raft-addr :4002",
-    "Advertised address 0.0.0.0:4002 cannot be connected to: name a host with -raft-adv-addr",
+    "Advertised address 0.0.0.0:4002 is a wildcard address: set a reachable host with -raft-adv-addr",
   ],
   [
     "-raft-non-voter -bootstrap-expect 1",
-    "Flag -bootstrap-expect is not for a node with -raft-non-voter",
+    "Flag -bootstrap-expect cannot be used with -raft-non-voter",
   ],
   ["-join nonsense", "Join address nonsense must be host:port"],
   ["-join localhost:4002", "Node cannot join itself: localhost:4002 is its own Raft address"],
-  ["-join a:1 -auto-restore f", "Flags -join and -auto-restore exclude each other"],
-  ["-join a:1 -disco-mode dns", "Flags -join and -disco-mode exclude each other"],
+  ["-join a:1 -auto-restore f", "Flags -join and -auto-restore cannot be used together"],
+  ["-join a:1 -disco-mode dns", "Flags -join and -disco-mode cannot be used together"],
   [
     "-disco-mode zeroconf",
     'Unknown discovery mode "zeroconf": it must be one of consul-kv, etcd-kv, dns, dns-srv',
   ],
   [
     "-disco-mode etcd-kv -bootstrap-expect 1",
-    "Flag -bootstrap-expect is not for discovery mode etcd-kv",
+    "Flag -bootstrap-expect cannot be used with discovery mode etcd-kv",
   ],
   ["-disco-mode dns", "Discovery mode dns needs -bootstrap-expect"],
   [
     "-disco-mode consul-kv -disco-key /a",
-    "Flag -disco-key must name the cluster, without a slash at either end",
+    "Flag -disco-key must not be empty, or begin or end with a slash",
   ],
-  ["-cdc-config c -raft-non-voter", "Flag -cdc-config is not for a node with -raft-non-voter"],
-  ["-raft-reap-node-timeout 0s", "Flag -raft-reap-node-timeout must be more than 0"],
+  ["-cdc-config c -raft-non-voter", "Flag -cdc-config cannot be used with -raft-non-voter"],
+  ["-raft-reap-node-timeout 0s", "Flag -raft-reap-node-timeout must be greater than 0"],
   [
     "-raft-election-timeout 900ms",
-    "Flag -raft-election-timeout must not be below -raft-heartbeat-timeout",
+    "Flag -raft-election-timeout must not be less than -raft-heartbeat-timeout",
   ],
   [
     "-raft-leader-lease-timeout 2s",
-    "Flag -raft-leader-lease-timeout must not be above -raft-heartbeat-timeout",
+    "Flag -raft-leader-lease-timeout must not be greater than -raft-heartbeat-timeout",
   ],
 ];
 
@@ -238,7 +238,7 @@ for (const [line, sentence] of IMPOSSIBLE) {
   });
 }
 
-Deno.test("parseConfig() refuses a node id that cannot be shown", () => {
+Deno.test("parseConfig() rejects a node id that is too long or has control characters", () => {
   const outcome = parseConfig({ argv: ["-node-id", "a\nb", "data"], environment: {} });
   strictEqual(outcome.kind, "refused");
   strictEqual(refusalOf(`-node-id ${"x".repeat(255)}`), "run");
@@ -248,7 +248,7 @@ Deno.test("parseConfig() refuses a node id that cannot be shown", () => {
   );
 });
 
-Deno.test("parseConfig() takes -auto-restore with -join where nodes form a cluster", () => {
+Deno.test("parseConfig() accepts -auto-restore with -join during bootstrap", () => {
   strictEqual(refusalOf("-auto-restore f -bootstrap-expect 3 -join a:1,b:1,c:1"), "run");
 });
 
@@ -281,7 +281,7 @@ Deno.test("parseConfig() keeps -scrub-int between 100ms and 12h", () => {
   ok(refusalOf("-scrub-int 0s").includes("a duration of at least 100ms"));
 });
 
-Deno.test("parseConfig() has nobody to join for a node that expects itself alone", () => {
+Deno.test("parseConfig() drops the join list of a one-node cluster that lists only itself", () => {
   const join = (flags: string): readonly string[] =>
     configOf(`-raft-addr a:1 ${flags} data`).cluster.join;
   deepStrictEqual(join("-bootstrap-expect 1 -join a:1"), []);
@@ -289,7 +289,7 @@ Deno.test("parseConfig() has nobody to join for a node that expects itself alone
   deepStrictEqual(join("-bootstrap-expect 2 -join a:1"), ["a:1"]);
 });
 
-Deno.test("parseConfig() answers -version and -help before it asks for a data directory", () => {
+Deno.test("parseConfig() handles -version and -help without a data directory", () => {
   strictEqual(parse("-version").kind, "version");
   strictEqual(parse("-h").kind, "help");
   ok(serveHelp().split("\n").every((line) => line.length <= 100));

@@ -1,13 +1,13 @@
 /**
- * Flags that are taken and change nothing, since scripts for rqlite have them: their loss is a notice in the log. One whose
- * loss would be dangerous (a password is not asked for, a backup is not made) has no place here.
+ * Flags that are accepted but ignored, because scripts written for rqlite pass them. Setting one
+ * logs a notice. A flag that would be dangerous to ignore (authentication, backups) must never be
+ * listed here.
  */
 import type { FlagValues } from "./flag_parser.ts";
 import type { SERVE_FLAGS } from "./serve_flags.ts";
 
 type Values = FlagValues<typeof SERVE_FLAGS>;
 
-/** Given and not empty: say that nothing comes of it. */
 const WITHOUT_EFFECT = [
   "raft-election-timeout",
   "raft-leader-lease-timeout",
@@ -18,14 +18,14 @@ const WITHOUT_EFFECT = [
   "trace-profile",
 ] as const;
 
-/** Sentences for the log about flags that were given and change nothing. */
+/** Returns a log notice for each ignored flag that was set to a non-empty value. */
 export function findWithoutEffect(values: Values, given: ReadonlySet<string>): readonly string[] {
   return WITHOUT_EFFECT
     .filter((name) => given.has(name) && isSet(values[name]))
     .map((name) => `Flag -${name} has no effect yet`);
 }
 
-/** What the help text says behind a flag. */
+/** The suffix that marks an ignored flag in the help text; "" for other flags. */
 export function availabilityNote(name: string): string {
   return WITHOUT_EFFECT.some((each) => each === name) ? " (no effect yet)" : "";
 }

@@ -1,40 +1,40 @@
 /**
- * What a flag is: a value with a type, a default and a sentence of help. A command's flags are one
- * object, name to `Flag`; parsing (flag_parser.ts) and the help text (flag_help.ts) both read it.
- * Invariant: `parse` accepts every text that the documentation shows, and nothing by accident: an
- * octal-looking number, a duration without unit, an empty number are all refused.
+ * Flag definitions: a flag has a type, a default and a help text. A command's flags form one
+ * object that maps names to `Flag`s, read by both flag_parser.ts and flag_help.ts.
+ * Invariant: `parse` accepts every documented form and nothing else. An octal-looking number, a
+ * duration without a unit and an empty number are all rejected.
  */
 import { parseDuration } from "../base/duration.ts";
 
-/** One flag of a command; `Value` is what its text means. */
+/** One flag of a command; `Value` is the type of its parsed value. */
 export interface Flag<Value> {
-  /** A `switch` needs no value and takes one only behind `=`; an `option` always takes one. */
+  /** A `switch` takes a value only after `=`; an `option` always takes one. */
   readonly kind: "switch" | "option";
-  /** Headline in the help text. */
+  /** The heading under which the help text lists the flag. */
   readonly group: string;
-  /** One line of help, without a period. */
+  /** The help text, without a final period. */
   readonly meaning: string;
-  /** What the value looks like, for the help text; "" for switches. */
+  /** Stands for the value in the help text, such as `FILE`; "" for switches. */
   readonly placeholder: string;
   readonly defaultValue: Value;
   /** The default as the help text shows it; "" when there is nothing to show. */
   readonly defaultText: string;
-  /** Other names, such as one letter. */
+  /** Alternative names, such as a single letter. */
   readonly aliases: readonly string[];
   /** Not looked up in the environment. */
   readonly commandLineOnly: boolean;
-  /** What a value must be, completing "must be ..." in messages. */
+  /** Describes valid values; completes "must be ..." in error messages. */
   readonly expected: string;
-  /** The value of a text; undefined when it is not of this type. */
+  /** Returns undefined for an invalid value. */
   readonly parse: (text: string) => Value | undefined;
 }
 
-/** Help of a flag, as the makers below take it. */
+/** Options common to all flag constructors below. */
 export interface FlagHelp {
   readonly group: string;
   readonly meaning: string;
   readonly aliases?: readonly string[];
-  /** Shown in place of the default, where that is computed. */
+  /** Shown instead of the default value, for defaults that are computed. */
   readonly defaultText?: string;
   readonly commandLineOnly?: boolean;
 }
@@ -51,7 +51,7 @@ const SIZE_UNITS: ReadonlyMap<string, number> = new Map([
   ["TiB", 2 ** 40],
 ]);
 
-/** Off unless given, or on unless given as `=false`. Takes Go's words for true and false. */
+/** A boolean flag, false by default unless `on` is set. Accepts Go's spellings of booleans. */
 export function switchFlag(help: FlagHelp & { readonly on?: boolean }): Flag<boolean> {
   const defaultValue = help.on ?? false;
   return {
@@ -64,7 +64,7 @@ export function switchFlag(help: FlagHelp & { readonly on?: boolean }): Flag<boo
   };
 }
 
-/** Any text; "" unless given. */
+/** A string flag; the default is `initial`, or "". */
 export function textFlag(
   help: FlagHelp & { readonly placeholder: string; readonly initial?: string },
 ): Flag<string> {
@@ -74,12 +74,12 @@ export function textFlag(
     kind: "option",
     placeholder: help.placeholder,
     defaultValue,
-    expected: "a text",
+    expected: "a string",
     parse: (text) => text,
   };
 }
 
-/** Texts with commas between them; none unless given. Blanks around a text do not count. */
+/** A comma-separated list, empty by default. Items are trimmed, and empty items are dropped. */
 export function listFlag(
   help: FlagHelp & { readonly placeholder: string },
 ): Flag<readonly string[]> {
@@ -88,12 +88,12 @@ export function listFlag(
     kind: "option",
     placeholder: help.placeholder,
     defaultValue: [],
-    expected: "a list with commas",
+    expected: "a comma-separated list",
     parse: (text) => text.split(",").map((part) => part.trim()).filter((part) => part !== ""),
   };
 }
 
-/** One of `choices`, in their own spelling whatever the case of the text. */
+/** One of `choices`, matched case-insensitively and returned as spelled in `choices`. */
 export function choiceFlag<Choice extends string>(
   help: FlagHelp & { readonly choices: readonly Choice[]; readonly initial: Choice },
 ): Flag<Choice> {
@@ -108,7 +108,7 @@ export function choiceFlag<Choice extends string>(
   };
 }
 
-/** A whole number `[min, max]`; decimal, no sign. */
+/** An unsigned decimal integer in `[min, max]`. */
 export function countFlag(
   help: FlagHelp & { readonly initial: number; readonly min?: number; readonly max?: number },
 ): Flag<number> {
@@ -126,7 +126,7 @@ export function countFlag(
   };
 }
 
-/** Bytes `[min, max]`: a whole number, as it is or with B, KiB, MiB, GiB, TiB. */
+/** A byte count in `[min, max]`: an integer with an optional unit (B, KiB, MiB, GiB, TiB). */
 export function sizeFlag(
   help: FlagHelp & { readonly initial: number; readonly min?: number; readonly max?: number },
 ): Flag<number> {
@@ -149,7 +149,7 @@ export function sizeFlag(
   };
 }
 
-/** A duration in Go's syntax, in milliseconds, not below `minMs` (0 unless told). */
+/** A duration in Go's syntax, parsed to milliseconds; at least `minMs` (default 0). */
 export function durationFlag(
   help: FlagHelp & { readonly initial: string; readonly minMs?: number },
 ): Flag<number> {
@@ -183,7 +183,7 @@ function common(
   };
 }
 
-/** In the largest unit that needs no fraction. */
+/** Formats a size in the largest unit that divides it evenly. */
 function sizeText(bytes: number): string {
   if (bytes === 0) return "0";
   const units = [...SIZE_UNITS].reverse();

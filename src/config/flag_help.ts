@@ -1,13 +1,13 @@
 /**
- * The help text of a table of flags: groups in the order in which they first appear, one flag a
- * line, the meaning folded into its own column so that it reads well at 100 columns.
+ * Formats the help text of a flag table. Groups are listed in order of first appearance, and each
+ * flag's description is wrapped in a second column to fit 100 characters.
  */
 import type { FlagTable } from "./flag_parser.ts";
 
 const MEANING_COLUMN = 40;
 const LINE_LENGTH_MAX = 100;
 
-/** Lines for all flags of `table`, each ending in a newline; `noteOf` says what stands behind the meaning of one. */
+/** Returns newline-terminated help lines. `noteOf` supplies a suffix for a flag's description. */
 export function formatFlags(table: FlagTable, noteOf?: (name: string) => string): string {
   const groups = new Map<string, string[]>();
   for (const [name, flag] of Object.entries(table)) {
@@ -25,7 +25,7 @@ export function formatFlags(table: FlagTable, noteOf?: (name: string) => string)
   return [...groups].map(([group, lines]) => `${group}:\n${lines.join("\n")}\n`).join("\n");
 }
 
-/** `left` and the folded `right`; a long `left` has its line for itself. */
+/** Lays out `left` beside the wrapped `right`. A long `left` gets a line of its own. */
 function twoColumns(left: string, right: string): string[] {
   const folded = fold(right, LINE_LENGTH_MAX - MEANING_COLUMN);
   const indent = " ".repeat(MEANING_COLUMN);

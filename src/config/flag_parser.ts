@@ -1,45 +1,44 @@
 /**
- * Reads a command line and the environment into the values of a table of flags, as Go's `flag`
- * package reads rqlited's: one dash or two, `-name value` or `-name=value`, a switch takes a value
- * only behind `=`, the first word that is no flag ends the flags, `--` ends them too.
- * A flag is also `PREFIX_NAME` in the environment (`DUST_HTTP_ADDR`); the command line wins.
+ * Parses a command line and the environment against a flag table, with the syntax of Go's `flag`
+ * package, which rqlited uses: one dash or two, `-name value` or `-name=value`, and a switch takes
+ * a value only after `=`. Flag parsing stops at the first non-flag argument or at `--`. Each flag
+ * can also be set as `PREFIX_NAME` in the environment (`DUST_HTTP_ADDR`); the command line wins.
  *
- * Why not `npm:commander`: it has no single-dash long flags, refuses `--fk=true` for a switch, lets
- * an optional value swallow the data directory, and takes `DUST_FK=false` for true. The step that
- * would hide this from it must know each flag's type, and is then the parser.
+ * `npm:commander` does not fit: it has no single-dash long flags, rejects `--fk=true` for a switch,
+ * lets an optional value consume the data directory, and reads `DUST_FK=false` as true. An adapter
+ * that hid these differences would need each flag's type, and so would be a full parser itself.
  */
 import type { Flag } from "./flag.ts";
 
 /** A command's flags by name, without dashes. */
 export type FlagTable = { readonly [name: string]: Flag<unknown> };
 
-/** The values of a table, by the same names. */
+/** The parsed values of a table, by flag name. */
 export type FlagValues<Table extends FlagTable> = {
   readonly [Name in keyof Table]: Table[Name] extends Flag<infer Value> ? Value : never;
 };
 
-/** What is read; nothing is taken from the process itself. */
+/** The parser's whole input; it reads nothing from the process. */
 export interface FlagSource {
   readonly argv: readonly string[];
   readonly environment: Readonly<Record<string, string>>;
-  /** Such as `DUST`; undefined: the environment is not looked at. */
+  /** Such as `DUST`. If undefined, the environment is ignored. */
   readonly environmentPrefix: string | undefined;
 }
 
-/** `wrong` says in one sentence what; `help` was asked for with -h, -help or --help. */
+/** `wrong` carries a one-sentence error; `help` means that -h, -help or --help was passed. */
 export type FlagOutcome<Table extends FlagTable> =
   | {
     readonly kind: "values";
     readonly values: FlagValues<Table>;
-    /** Names that were given, on the command line or in the environment. */
+    /** Names of the flags that were set, on the command line or in the environment. */
     readonly given: ReadonlySet<string>;
-    /** The words behind the flags. */
+    /** The arguments after the flags. */
     readonly operands: readonly string[];
   }
   | { readonly kind: "help" }
   | { readonly kind: "wrong"; readonly message: string };
 
-/** Reads `source` against `table`. @see the header */
 export function parseFlags<Table extends FlagTable>(
   table: Table,
   source: FlagSource,
@@ -50,14 +49,14 @@ export function parseFlags<Table extends FlagTable>(
   if (wrong !== undefined) return { kind: "wrong", message: wrong.message };
   return {
     kind: "values",
-    // The loop over the table's own names is what the mapped type says; the compiler cannot see it.
+    // The values were built from the table's own names, which the compiler cannot see.
     values: reader.values() as FlagValues<Table>,
     given: reader.given,
     operands: reader.operands,
   };
 }
 
-/** The variable of a flag: `http-addr` under `DUST` is `DUST_HTTP_ADDR`. */
+/** A flag's environment variable: `http-addr` with prefix `DUST` is `DUST_HTTP_ADDR`. */
 export function environmentName(prefix: string, flagName: string): string {
   return `${prefix}_${flagName.toUpperCase().replaceAll("-", "_")}`;
 }
@@ -68,7 +67,7 @@ interface Wrong {
 
 class FlagReader {
   readonly #table: FlagTable;
-  /** Every name and alias, to the name. */
+  /** Maps every name and alias to the flag's name. */
   readonly #names = new Map<string, string>();
   readonly #values = new Map<string, unknown>();
   readonly given = new Set<string>();
@@ -86,7 +85,7 @@ class FlagReader {
     return Object.fromEntries(this.#values);
   }
 
-  /** An empty variable counts as unset: an EnvironmentFile has no other way to say so. */
+  /** An empty variable counts as unset: a systemd EnvironmentFile has no other way to unset it. */
   readEnvironment(source: FlagSource): Wrong | undefined {
     const { environment, environmentPrefix } = source;
     if (environmentPrefix === undefined) return undefined;
@@ -118,12 +117,14 @@ class FlagReader {
     return undefined;
   }
 
-  /** @returns how many words it took. */
+  /** @returns the number of arguments consumed. */
   #readFlag(word: string, next: string | undefined): number | Wrong | "help" {
     const body = word.slice(word.startsWith("--") ? 2 : 1);
     const equals = body.indexOf("=");
     const spelling = equals < 0 ? body : body.slice(0, equals);
-    if (spelling === "" || spelling.startsWith("-")) return { message: `Not a flag: ${word}` };
+    if (spelling === "" || spelling.startsWith("-")) {
+      return { message: `Invalid flag syntax: ${word}` };
+    }
     const name = this.#names.get(spelling);
     const flag = name === undefined ? undefined : this.#table[name];
     if (name === undefined || flag === undefined) {

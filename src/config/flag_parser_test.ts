@@ -1,5 +1,5 @@
 /**
- * The command line's grammar: Go's, as rqlited's users know it, and the environment beside it.
+ * Tests the command-line syntax (Go's, as in rqlited) and flags set through the environment.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import {
@@ -34,7 +34,7 @@ function parse(
   return parseFlags(TABLE, { argv, environment, environmentPrefix: "DUST" });
 }
 
-/** The values that differ from the defaults, and the operands; or what is wrong. */
+/** The flags that were set and the operands, or the error message. */
 function summary(argv: readonly string[], environment: Record<string, string> = {}): unknown {
   const outcome = parse(argv, environment);
   if (outcome.kind === "help") return "help";
@@ -53,7 +53,7 @@ Deno.test("parseFlags() takes one dash or two, a space or an equals sign", () =>
   deepStrictEqual(summary(["-H", "here", "--host=there"]), [{ host: "there" }]);
 });
 
-Deno.test("parseFlags() gives a switch a value only behind an equals sign", () => {
+Deno.test("parseFlags() gives a switch a value only after an equals sign", () => {
   deepStrictEqual(summary(["-fk", "false"]), [{ fk: true }, "false"]);
   for (const no of ["0", "f", "F", "false", "FALSE", "False"]) {
     deepStrictEqual(summary([`-step-down=${no}`]), [{ "step-down": false }]);
@@ -65,7 +65,7 @@ Deno.test("parseFlags() gives a switch a value only behind an equals sign", () =
   strictEqual(summary(["-fk="]), 'Flag -fk must be true or false, not ""');
 });
 
-Deno.test("parseFlags() stops at the first word that is no flag, and at --", () => {
+Deno.test("parseFlags() stops at the first non-flag argument, and at --", () => {
   deepStrictEqual(summary(["-fk", "data", "-snap", "1"]), [{ fk: true }, "data", "-snap", "1"]);
   deepStrictEqual(summary(["-fk", "--", "-snap"]), [{ fk: true }, "-snap"]);
   deepStrictEqual(summary(["-"]), [{}, "-"]);
@@ -75,8 +75,8 @@ Deno.test("parseFlags() stops at the first word that is no flag, and at --", () 
 Deno.test("parseFlags() says what is wrong in one sentence", () => {
   strictEqual(summary(["-nope"]), "Unknown flag: -nope");
   strictEqual(summary(["--nope=1"]), "Unknown flag: -nope");
-  strictEqual(summary(["---fk"]), "Not a flag: ---fk");
-  strictEqual(summary(["-=1"]), "Not a flag: -=1");
+  strictEqual(summary(["---fk"]), "Invalid flag syntax: ---fk");
+  strictEqual(summary(["-=1"]), "Invalid flag syntax: -=1");
   strictEqual(summary(["-node-id"]), "Flag -node-id needs a value");
   strictEqual(
     summary(["-snap", "9001"]),
@@ -89,7 +89,7 @@ Deno.test("parseFlags() says what is wrong in one sentence", () => {
   strictEqual(summary(["-level", "LOUD"]), 'Flag -level must be one of WARN, INFO, not "LOUD"');
 });
 
-Deno.test("parseFlags() reads each type, and nothing that only looks like it", () => {
+Deno.test("parseFlags() parses each type and rejects near misses", () => {
   deepStrictEqual(
     summary(["-snap", "9000", "-wait", "5ms", "-level", "info", "-join", "a:1, b:2,"]),
     [
@@ -124,7 +124,7 @@ Deno.test("parseFlags() reads the environment, and the command line wins", () =>
   deepStrictEqual(summary([], { DUST_VERSION: "1.2.3" }), [{}]);
 });
 
-Deno.test("parseFlags() takes -h, -help and --help for a question, unless they are flags", () => {
+Deno.test("parseFlags() treats -h, -help and --help as a help request, unless they are flags", () => {
   for (const word of ["-h", "-help", "--help", "--h"]) strictEqual(summary([word, "x"]), "help");
   const table = { hot: switchFlag({ group: "A", meaning: "Hot", aliases: ["h"] }) } as const;
   const outcome = parseFlags(table, {

@@ -1,7 +1,8 @@
 /**
- * The flags of `dust serve`: rqlited's names, types and defaults, then Dust's own. A flag of a
- * feature that is not built yet is here all the same, since scripts pass it; what happens when it
- * is given stands in feature_gate.ts. Invariant: nothing here depends on the machine.
+ * The flags of `dust serve`: rqlited's flags, with the same names, types and defaults, plus Dust's
+ * own. Flags of unimplemented features are defined too, because existing scripts pass them; see
+ * feature_gate.ts. Each help text must make sense without the texts around it.
+ * Invariant: nothing here depends on the machine.
  */
 import {
   BODY_BYTES_DEFAULT,
@@ -24,9 +25,9 @@ const STORAGE = "Storage";
 const RAFT = "Raft";
 const CLUSTER = "Cluster";
 const QUEUE = "Queued writes";
-const LOG = "Log";
-const SECURITY = "TLS and access";
-const OTHER = "Backups, change feeds and telemetry";
+const LOG = "Logging";
+const SECURITY = "TLS and authentication";
+const OTHER = "Backups, change data capture and telemetry";
 
 const NODE_FLAGS = {
   "version": switchFlag({
@@ -37,101 +38,106 @@ const NODE_FLAGS = {
   "node-id": textFlag({
     group: NODE,
     placeholder: "ID",
-    meaning: "Name of this node in the cluster",
+    meaning: "Name of this node, unique within the cluster",
     defaultText: "the advertised Raft address",
   }),
   "http-addr": textFlag({
     group: HTTP,
     placeholder: "HOST:PORT",
-    meaning: "Where the HTTP API listens",
+    meaning: "Address on which the HTTP API listens",
     initial: "localhost:4001",
   }),
   "http-adv-addr": textFlag({
     group: HTTP,
     placeholder: "HOST:PORT",
-    meaning: "The HTTP address told to others",
+    meaning: "HTTP address that this node advertises to clients and other nodes",
     defaultText: "--http-addr",
   }),
   "http-allow-origin": textFlag({
     group: HTTP,
     placeholder: "ORIGIN",
-    meaning: "Access-Control-Allow-Origin for browsers",
+    meaning: "Value of the Access-Control-Allow-Origin header (CORS) in HTTP responses",
   }),
   "http-take-upgrades": switchFlag({
     group: HTTP,
-    meaning:
-      "Take requests that ask for HTTP/2 beside a body, as Java's client does without HTTPS; " +
-      "a request costs the node a little more then",
+    meaning: "Accept requests that combine a body with an HTTP/2 upgrade header, as Java's " +
+      "HTTP client sends without TLS; makes every request slightly more expensive",
   }),
   "http-max-body": sizeFlag({
     group: HTTP,
     initial: BODY_BYTES_DEFAULT,
     min: 1024,
     max: ENTRY_SIZE_BYTES_MAX,
-    meaning: "Largest request body; past it, 413",
+    meaning: "Maximum size of a request body; larger requests get status 413",
   }),
   "http-max-requests": countFlag({
     group: HTTP,
     initial: REQUESTS_IN_FLIGHT_MAX,
     min: 1,
     max: REQUESTS_IN_FLIGHT_MAX,
-    meaning: "Requests answered at once; past it, 503",
+    meaning: "Maximum number of concurrent HTTP requests; further requests get status 503",
   }),
 } as const;
 
 const STORAGE_FLAGS = {
   "on-disk": switchFlag({
     group: STORAGE,
-    meaning: "Keep the database file on disk instead of in memory: for databases larger than " +
-      "memory, and for a start that does not depend on their size",
+    meaning: "Store the database file on disk instead of in memory. Use it for databases " +
+      "larger than memory, or to make startup time independent of database size",
   }),
   "ram-dir": textFlag({
     group: STORAGE,
     placeholder: "DIR",
     initial: "/dev/shm",
-    meaning: "Where the file lives when it is kept in memory: a folder on tmpfs",
+    meaning: "Directory on tmpfs that holds the database file, unless --on-disk is set",
   }),
   "readers": countFlag({
     group: STORAGE,
     initial: 2,
     min: 1,
     max: 64,
-    meaning: "Threads for queries that take longer than a moment, started when they are needed",
+    meaning: "Number of threads for queries that are too slow for the main thread; they are " +
+      "started on demand",
   }),
   "db-max-ro-conns": countFlag({
     group: STORAGE,
     initial: 256,
-    meaning: "Read connections at most; 0 for no limit. Lowers --readers, never raises it",
+    meaning: "Upper limit on --readers; 0 for no limit",
   }),
-  "fk": switchFlag({ group: STORAGE, meaning: "Enforce foreign keys" }),
+  "fk": switchFlag({
+    group: STORAGE,
+    meaning: "Enforce foreign key constraints. The setting is fixed when the cluster is " +
+      "created",
+  }),
   "sqlite-lib": textFlag({
     group: STORAGE,
     placeholder: "FILE",
-    meaning: "The libsqlite3 to use",
-    defaultText: "the pinned one",
+    meaning: "Path of the SQLite shared library to load",
+    defaultText: "the pinned build",
   }),
   "extensions-path": listFlag({
     group: STORAGE,
     placeholder: "PATH,...",
-    meaning: "SQLite extensions: files, folders, .zip or .tar.gz",
+    meaning: "SQLite extensions to load: files, directories, or .zip or .tar.gz archives",
   }),
   "auto-vacuum-int": durationFlag({
     group: STORAGE,
     initial: "0s",
-    meaning: "Period in which the leader runs VACUUM, if a part of the file is free; 0s for none",
+    meaning: "Interval at which the leader runs VACUUM, if at least 5% of the database file is " +
+      "free space; 0s disables it",
   }),
   "auto-optimize-int": durationFlag({
     group: STORAGE,
     initial: "24h",
-    meaning: "Period in which it renews statistics for the query planner, as PRAGMA optimize " +
-      "does; 0s for none",
+    meaning: "Interval at which the leader refreshes query planner statistics, as PRAGMA " +
+      "optimize does; 0s disables it",
   }),
   "scrub-int": durationFlag({
     group: STORAGE,
     initial: "20s",
     minMs: 100,
-    meaning: "Pause between background checks of the log for corruption, capped at 12h; " +
-      "30 times as long between checks of the database",
+    meaning: "Pause between background checks of the Raft log for corruption, capped at 12h. " +
+      "The pause between checks of the database is 30 times as long",
   }),
 } as const;
 
@@ -139,72 +145,76 @@ const RAFT_FLAGS = {
   "raft-addr": textFlag({
     group: RAFT,
     placeholder: "HOST:PORT",
-    meaning: "Where other nodes connect to",
+    meaning: "Address on which this node listens for other nodes",
     initial: "localhost:4002",
   }),
   "raft-adv-addr": textFlag({
     group: RAFT,
     placeholder: "HOST:PORT",
-    meaning: "The Raft address told to others",
+    meaning: "Raft address that this node advertises to other nodes",
     defaultText: "--raft-addr",
   }),
   "raft-snap": countFlag({
     group: RAFT,
     initial: 8192,
-    meaning:
-      "Log entries since the last snapshot that trigger one; in memory, unless given, also as " +
-      "many bytes as the database has",
+    meaning: "Number of log entries since the last snapshot that triggers a new one. If this " +
+      "flag is not set, an in-memory database also waits until the log is as large as the " +
+      "database",
   }),
   "raft-snap-wal-size": sizeFlag({
     group: RAFT,
     initial: 4_194_304,
-    meaning: "Size of SQLite's WAL that triggers a snapshot; 0 for none",
+    meaning:
+      "Bytes of log entries since the last snapshot that trigger a new one; 0 disables this " +
+      "trigger. An in-memory database also waits until the log is as large as the database",
   }),
   "raft-snap-int": durationFlag({
     group: RAFT,
     initial: "10s",
     minMs: 5,
-    meaning: "How often these triggers are looked at",
+    meaning: "Interval at which the node checks whether a snapshot is due",
   }),
   "raft-heartbeat-timeout": durationFlag({
     group: RAFT,
     initial: "1s",
     minMs: 5,
-    meaning:
-      "Silence of the leader after which others may stand for election; above 1s, for slow " +
-      "networks, else 0.8s. The end of its process shows sooner",
+    meaning: "Minimum time without contact from the leader before a follower starts an " +
+      "election. Raise it for slow networks; values up to 1s mean 800ms. A leader whose process " +
+      "has exited is detected sooner",
   }),
   "raft-election-timeout": durationFlag({
     group: RAFT,
     initial: "1s",
     minMs: 5,
-    meaning: "How long a candidate waits for votes",
+    meaning: "Accepted for compatibility with rqlite; use --raft-heartbeat-timeout to tune " +
+      "elections",
   }),
   "raft-leader-lease-timeout": durationFlag({
     group: RAFT,
     initial: "0s",
-    meaning: "Silence of the majority after which a leader steps down; 0s for the built-in value",
+    meaning: "Accepted for compatibility with rqlite; a leader steps down after one election " +
+      "timeout without contact from a majority",
   }),
   "raft-commit-timeout": durationFlag({
     group: RAFT,
     initial: "50ms",
     minMs: 1,
-    meaning: "Accepted for rqlite's scripts; Dust does not wait to commit",
+    meaning: "Accepted for compatibility with rqlite and ignored: Dust commits without delay",
   }),
   "raft-apply-timeout": durationFlag({
     group: RAFT,
     initial: "10s",
     minMs: 1,
-    meaning: "How long a write waits for its turn in the log",
+    meaning: "Maximum time that a write waits to be appended to the Raft log",
   }),
   "raft-shutdown-stepdown": switchFlag({
     group: RAFT,
     on: true,
-    meaning: "A leader hands over before it shuts down",
+    meaning: "Transfer leadership before shutting down, if this node is the leader",
   }),
   "raft-remove-shutdown": switchFlag({
     group: RAFT,
-    meaning: "Stop when this node is removed from the cluster",
+    meaning: "Shut down when this node is removed from the cluster",
   }),
 } as const;
 
@@ -213,88 +223,95 @@ const CLUSTER_FLAGS = {
     group: CLUSTER,
     choices: ["serve", "stop"],
     initial: "serve",
-    meaning: "What nodes do whose data differs when nobody knows which is right",
+    meaning: "Whether to keep serving or to stop when replicas hold different data and no " +
+      "majority shows which is correct",
   }),
   "abort-entry": countFlag({
     group: CLUSTER,
     initial: 0,
-    meaning: "Abort the write at this log index, which crashes nodes, even if it was acknowledged",
+    meaning: "Log index of a write that repeatedly hangs or crashes nodes. The write is " +
+      "aborted, even if it was already acknowledged; 0 for none",
   }),
   "join": listFlag({
     group: CLUSTER,
     placeholder: "HOST:PORT,...",
-    meaning:
-      "Raft addresses of a cluster to join; a member finds the others by them when all have new ones",
+    meaning: "Raft addresses of nodes of the cluster to join. An existing member uses them to " +
+      "find the other members when all their addresses have changed",
   }),
   "join-attempts": countFlag({
     group: CLUSTER,
     initial: 5,
-    meaning: "Rounds over the addresses of --join",
+    meaning: "Number of times to try the addresses in --join",
   }),
   "join-interval": durationFlag({
     group: CLUSTER,
     initial: "3s",
-    meaning: "Pause between these rounds",
+    meaning: "Pause between attempts to join a cluster",
   }),
   "join-as": textFlag({
     group: CLUSTER,
     placeholder: "USER",
-    meaning: "User of the auth file to join as",
+    meaning: "User to authenticate as with other nodes; the --auth file must hold this user's " +
+      "password in plain text",
   }),
   "bootstrap-expect": countFlag({
     group: CLUSTER,
     initial: 0,
     max: 99,
-    meaning:
-      "Nodes that form a new cluster together; --join lists them all, or -disco-mode finds them",
+    meaning: "Number of nodes that bootstrap a new cluster together. List them all in --join, " +
+      "or find them with --disco-mode",
   }),
   "bootstrap-expect-timeout": durationFlag({
     group: CLUSTER,
     initial: "120s",
-    meaning: "How long to wait for these nodes",
+    meaning: "Maximum time to wait for the nodes of --bootstrap-expect",
   }),
   "disco-mode": textFlag({
     group: CLUSTER,
     placeholder: "MODE",
-    meaning: "How the others are found without -join: dns, dns-srv, etcd-kv or consul-kv",
+    meaning: "Discovery method for finding other nodes instead of --join: dns, dns-srv, " +
+      "etcd-kv or consul-kv",
   }),
   "disco-key": textFlag({
     group: CLUSTER,
     placeholder: "KEY",
     initial: "rqlite",
-    meaning: "Names the cluster in etcd or Consul",
+    meaning: "Key prefix that identifies the cluster in etcd or Consul",
   }),
   "disco-config": textFlag({
     group: CLUSTER,
     placeholder: "FILE",
-    meaning: 'Where to look, a file or the text itself, such as {"name": "dust-nodes"}',
+    meaning: "Settings for --disco-mode: the path of a JSON file, or the JSON itself, " +
+      'such as {"name": "dust-nodes"}',
   }),
   "raft-non-voter": switchFlag({
     group: CLUSTER,
-    meaning: "Run as a read replica: gets all data, has no vote",
+    meaning: "Run as a read replica, which receives all data but does not vote",
   }),
   "raft-cluster-remove-shutdown": switchFlag({
     group: CLUSTER,
-    meaning: "Leave the cluster on an orderly shutdown",
+    meaning: "Remove this node from the cluster on a graceful shutdown",
   }),
   "raft-reap-node-timeout": durationFlag({
     group: CLUSTER,
     initial: "0h",
-    meaning: "Remove voters unreachable for so long",
+    meaning: "Remove a voter from the cluster after it has been unreachable for this long; " +
+      "disabled unless set",
   }),
   "raft-reap-read-only-node-timeout": durationFlag({
     group: CLUSTER,
     initial: "0h",
-    meaning: "Remove read replicas unreachable for so long",
+    meaning: "Remove a read replica from the cluster after it has been unreachable for this " +
+      "long; disabled unless set",
   }),
   "cluster-connect-timeout": durationFlag({
     group: CLUSTER,
     initial: "30s",
-    meaning: "Limit for connecting to another node",
+    meaning: "Timeout of each request to another node while joining a cluster",
   }),
   "compress-snap-transport": switchFlag({
     group: CLUSTER,
-    meaning: "Compress snapshots between nodes",
+    meaning: "Compress snapshots sent between nodes",
   }),
 } as const;
 
@@ -303,20 +320,23 @@ const QUEUE_FLAGS = {
     group: QUEUE,
     initial: 1024,
     min: 1,
-    meaning: "Requests that may wait",
+    meaning: "Maximum number of requests in the write queue",
   }),
   "write-queue-batch-size": countFlag({
     group: QUEUE,
     initial: 128,
     min: 1,
-    meaning: "Requests that are written at once",
+    meaning: "Maximum number of queued requests written as one batch",
   }),
   "write-queue-timeout": durationFlag({
     group: QUEUE,
     initial: "50ms",
-    meaning: "How long a part of a batch waits for the rest",
+    meaning: "Maximum time that queued requests wait for their batch to fill",
   }),
-  "write-queue-tx": switchFlag({ group: QUEUE, meaning: "Write each batch as a transaction" }),
+  "write-queue-tx": switchFlag({
+    group: QUEUE,
+    meaning: "Run each batch of queued writes as one transaction",
+  }),
 } as const;
 
 const LOG_FLAGS = {
@@ -324,74 +344,104 @@ const LOG_FLAGS = {
     group: LOG,
     choices: ["ERROR", "WARN", "INFO", "DEBUG"],
     initial: "WARN",
-    meaning: "Least level that is logged",
+    meaning: "Minimum level of log messages, for the whole node",
   }),
   "log-format": choiceFlag({
     group: LOG,
     choices: ["text", "json"],
     initial: "text",
-    meaning: "Lines for people, or one JSON object a line",
+    meaning: "Format of log messages: plain text, or one JSON object per line",
   }),
 } as const;
 
 const SECURITY_FLAGS = {
-  "auth": file(SECURITY, "Credentials and permissions"),
-  "http-ca-cert": file(SECURITY, "CA that clients' certificates are checked with"),
-  "http-cert": file(SECURITY, "Certificate of the HTTPS API"),
-  "http-key": file(SECURITY, "Its private key"),
-  "http-verify-client": switchFlag({ group: SECURITY, meaning: "Clients need a certificate" }),
+  "auth": file(SECURITY, "JSON file of users, passwords and permissions; enables authentication"),
+  "http-ca-cert": file(SECURITY, "CA certificate for verifying the certificates of HTTPS clients"),
+  "http-cert": file(SECURITY, "Certificate of the HTTP API; enables HTTPS"),
+  "http-key": file(SECURITY, "Private key for --http-cert"),
+  "http-verify-client": switchFlag({
+    group: SECURITY,
+    meaning: "Require HTTPS clients to present a valid certificate (mutual TLS)",
+  }),
   "http-verify-common-name": textFlag({
     group: SECURITY,
     placeholder: "NAME",
-    meaning: "The common name that it must have",
+    meaning: "Common name that the certificate of an HTTPS client must have",
   }),
-  "node-ca-cert": file(SECURITY, "CA that nodes' certificates are checked with"),
-  "node-cert": file(SECURITY, "Certificate towards other nodes"),
-  "node-key": file(SECURITY, "Its private key"),
-  "node-no-verify": switchFlag({ group: SECURITY, meaning: "Accept any certificate of a node" }),
-  "node-verify-client": switchFlag({ group: SECURITY, meaning: "Nodes need a certificate" }),
+  "node-ca-cert": file(SECURITY, "CA certificate for verifying the certificates of other nodes"),
+  "node-cert": file(
+    SECURITY,
+    "Certificate that this node presents to other nodes; enables TLS between nodes",
+  ),
+  "node-key": file(SECURITY, "Private key for --node-cert"),
+  "node-no-verify": switchFlag({
+    group: SECURITY,
+    meaning: "Do not verify the certificates of nodes that this node connects to",
+  }),
+  "node-verify-client": switchFlag({
+    group: SECURITY,
+    meaning: "Require connecting nodes to present a valid certificate (mutual TLS)",
+  }),
   "node-verify-server-name": textFlag({
     group: SECURITY,
     placeholder: "NAME",
-    meaning: "Host name expected in other nodes' certificates",
+    meaning: "Host name expected in the certificates of nodes that this node connects to",
   }),
   "node-verify-common-name": textFlag({
     group: SECURITY,
     placeholder: "NAME",
-    meaning: "Common name that a connecting node must have",
+    meaning: "Common name that the certificate of a connecting node must have",
   }),
   "insecure-peers": switchFlag({
     group: SECURITY,
-    meaning: "Take part in a cluster beyond this machine without --node-verify-client",
+    meaning: "Allow a --raft-addr other than loopback without --node-verify-client. Use it " +
+      "only on a trusted network",
   }),
   "allow-unpinned-sqlite": switchFlag({
     group: SECURITY,
-    meaning: "Take part in a cluster with another build of SQLite: replicas may differ",
+    meaning: "Allow a cluster whose nodes run different builds of SQLite; replicas may diverge",
   }),
 } as const;
 
 const OTHER_FLAGS = {
-  "auto-backup": file(OTHER, "Where automatic backups go, and how often they are made"),
-  "auto-restore": file(OTHER, "Where a new cluster finds the backup that it begins with"),
+  "auto-backup": file(
+    OTHER,
+    "JSON file that sets the destination and interval of automatic backups",
+  ),
+  "auto-restore": file(
+    OTHER,
+    "JSON file that locates the backup from which a new cluster is restored",
+  ),
   "cdc-config": textFlag({
     group: OTHER,
     placeholder: "URL",
-    meaning: "Where changes of the database are sent: a URL, stdout, or a file with settings",
+    meaning: "Destination of change data capture (CDC) events: a URL, stdout, or the path of a " +
+      "JSON settings file",
   }),
   "otlp-endpoint": textFlag({
     group: OTHER,
     placeholder: "HOST:PORT",
-    meaning: "OpenTelemetry collector",
+    meaning: "Address of an OpenTelemetry collector",
   }),
-  "otlp-interval": durationFlag({ group: OTHER, initial: "30s", meaning: "Export period" }),
-  "otlp-insecure": switchFlag({ group: OTHER, meaning: "No TLS to the collector" }),
-  "otlp-no-verify": switchFlag({ group: OTHER, meaning: "Accept any certificate of it" }),
-  "otlp-ca-cert": file(OTHER, "CA of the collector"),
-  "otlp-cert": file(OTHER, "Client certificate for it"),
-  "otlp-key": file(OTHER, "Its private key"),
-  "cpu-profile": file(OTHER, "CPU profile"),
-  "mem-profile": file(OTHER, "Memory profile"),
-  "trace-profile": file(OTHER, "Execution trace"),
+  "otlp-interval": durationFlag({
+    group: OTHER,
+    initial: "30s",
+    meaning: "Interval between exports to --otlp-endpoint, which is not implemented",
+  }),
+  "otlp-insecure": switchFlag({
+    group: OTHER,
+    meaning: "Connect without TLS to --otlp-endpoint, which is not implemented",
+  }),
+  "otlp-no-verify": switchFlag({
+    group: OTHER,
+    meaning: "Do not verify the certificate of --otlp-endpoint, which is not implemented",
+  }),
+  "otlp-ca-cert": file(OTHER, "CA certificate for --otlp-endpoint, which is not implemented"),
+  "otlp-cert": file(OTHER, "Client certificate for --otlp-endpoint, which is not implemented"),
+  "otlp-key": file(OTHER, "Private key for --otlp-cert"),
+  "cpu-profile": file(OTHER, "File to write a CPU profile to"),
+  "mem-profile": file(OTHER, "File to write a memory profile to"),
+  "trace-profile": file(OTHER, "File to write an execution trace to"),
 } as const;
 
 function file(group: string, meaning: string): ReturnType<typeof textFlag> {

@@ -1,20 +1,20 @@
 /**
- * Rules that hold between the flags of `dust serve`: each is one function from the values to the
- * sentence that refuses them. All are checked before anything is opened. Types of single flags are
- * checked by their own `parse` (flag.ts).
+ * Cross-flag validation for `dust serve`. Each rule is a function that returns an error message or
+ * undefined. All rules run before anything is opened. The type of a single flag is checked by its
+ * own `parse` (flag.ts).
  */
 import { type Address, isUnspecified } from "./address.ts";
 import type { FlagValues } from "./flag_parser.ts";
 import type { SERVE_FLAGS } from "./serve_flags.ts";
 
-/** What the rules look at. */
+/** The input of every rule. */
 export interface Checked {
   readonly values: FlagValues<typeof SERVE_FLAGS>;
   readonly given: ReadonlySet<string>;
   readonly addresses: Addresses;
 }
 
-/** The four addresses of a node; advertised ones fall back to where it listens. */
+/** A node's four addresses. Advertised addresses default to the listen addresses. */
 export interface Addresses {
   readonly http: Address;
   readonly httpAdvertised: Address;
@@ -24,15 +24,14 @@ export interface Addresses {
 
 type Rule = (checked: Checked) => string | undefined;
 
-/** What -disco-mode may be. */
+/** Valid values of -disco-mode. */
 export const DISCOVERY_MODES = ["consul-kv", "etcd-kv", "dns", "dns-srv"] as const;
 
-/** One of them. */
 export type DiscoveryMode = typeof DISCOVERY_MODES[number];
 
 const DISCOVERY_KEY = /^[^/](.*[^/])?$/;
 const NODE_ID_LENGTH_MAX = 255;
-// deno-lint-ignore no-control-regex -- it is control characters that are refused.
+// deno-lint-ignore no-control-regex -- the pattern exists to reject control characters.
 const CONTROL = /[\x00-\x1f\x7f]/;
 
 const RULES: readonly Rule[] = [
@@ -51,18 +50,18 @@ const RULES: readonly Rule[] = [
   checkJoin,
   ({ values }) =>
     values["join-as"] !== "" && values.auth === ""
-      ? "Flag -join-as needs -auth, whose file has the user's password"
+      ? "Flag -join-as needs -auth, the file that contains the user's password"
       : undefined,
   checkDiscovery,
   checkReaping,
   checkTimeouts,
   ({ values }) =>
     values["raft-non-voter"] && values["cdc-config"] !== ""
-      ? "Flag -cdc-config is not for a node with -raft-non-voter"
+      ? "Flag -cdc-config cannot be used with -raft-non-voter"
       : undefined,
 ];
 
-/** The first rule that the values break, as a sentence; undefined when they keep all. */
+/** Returns the error message of the first violated rule, or undefined if all pass. */
 export function findInvalid(checked: Checked): string | undefined {
   for (const rule of RULES) {
     const sentence = rule(checked);
@@ -76,7 +75,7 @@ function checkNodeId({ values }: Checked): string | undefined {
   if (id.length > NODE_ID_LENGTH_MAX) {
     return `Node id is too long: ${id.length} characters, ${NODE_ID_LENGTH_MAX} at most`;
   }
-  if (CONTROL.test(id)) return "Node id must not hold control characters";
+  if (CONTROL.test(id)) return "Node id must not contain control characters";
   return undefined;
 }
 
@@ -90,8 +89,8 @@ function checkAddresses({ addresses }: Checked): string | undefined {
   }
   for (const [flag, address] of [["http", httpAdvertised], ["raft", raftAdvertised]] as const) {
     if (isUnspecified(address)) {
-      return `Advertised address ${address.text} cannot be connected to: ` +
-        `name a host with -${flag}-adv-addr`;
+      return `Advertised address ${address.text} is a wildcard address: ` +
+        `set a reachable host with -${flag}-adv-addr`;
     }
   }
   return undefined;
@@ -103,7 +102,7 @@ function checkPair(
   key: "http-key" | "node-key" | "otlp-key",
 ): string | undefined {
   if ((values[certificate] === "") === (values[key] === "")) return undefined;
-  return `Flags -${certificate} and -${key} go together: one of them is missing`;
+  return `Flags -${certificate} and -${key} must be set together`;
 }
 
 function checkNeeds(
@@ -114,7 +113,7 @@ function checkNeeds(
   return values[name] !== "" && !values[needed] ? `Flag -${name} needs -${needed}` : undefined;
 }
 
-/** Without a certificate there is no TLS, and what was asked for would silently not be done. */
+/** Without a certificate there is no TLS, so these flags would be silently ignored. */
 function checkPeerTls({ values }: Checked): string | undefined {
   if (values["node-cert"] !== "") return undefined;
   const flags = ["node-ca-cert", "node-verify-client", "node-verify-server-name"] as const;
@@ -127,7 +126,7 @@ function checkJoin({ values, addresses }: Checked): string | undefined {
   const join = values.join;
   const expect = values["bootstrap-expect"];
   if (values["raft-non-voter"] && expect > 0) {
-    return "Flag -bootstrap-expect is not for a node with -raft-non-voter";
+    return "Flag -bootstrap-expect cannot be used with -raft-non-voter";
   }
   for (const address of join) {
     const colon = address.lastIndexOf(":");
@@ -137,7 +136,7 @@ function checkJoin({ values, addresses }: Checked): string | undefined {
     }
   }
   if (join.length > 0 && expect === 0 && values["auto-restore"] !== "") {
-    return "Flags -join and -auto-restore exclude each other";
+    return "Flags -join and -auto-restore cannot be used together";
   }
   return undefined;
 }
@@ -149,12 +148,12 @@ function checkDiscovery({ values }: Checked): string | undefined {
     return `Unknown discovery mode ${JSON.stringify(mode)}: it must be one of ` +
       DISCOVERY_MODES.join(", ");
   }
-  if (values.join.length > 0) return "Flags -join and -disco-mode exclude each other";
+  if (values.join.length > 0) return "Flags -join and -disco-mode cannot be used together";
   const expects = values["bootstrap-expect"] > 0;
   const isDns = mode === "dns" || mode === "dns-srv";
-  if (!isDns && expects) return `Flag -bootstrap-expect is not for discovery mode ${mode}`;
+  if (!isDns && expects) return `Flag -bootstrap-expect cannot be used with discovery mode ${mode}`;
   if (!isDns && !DISCOVERY_KEY.test(values["disco-key"])) {
-    return "Flag -disco-key must name the cluster, without a slash at either end";
+    return "Flag -disco-key must not be empty, or begin or end with a slash";
   }
   if (isDns && !expects && !values["raft-non-voter"]) {
     return `Discovery mode ${mode} needs -bootstrap-expect`;
@@ -165,17 +164,20 @@ function checkDiscovery({ values }: Checked): string | undefined {
 function checkReaping({ values, given }: Checked): string | undefined {
   const names = ["raft-reap-node-timeout", "raft-reap-read-only-node-timeout"] as const;
   const zero = names.find((name) => given.has(name) && values[name] === 0);
-  return zero === undefined ? undefined : `Flag -${zero} must be more than 0`;
+  return zero === undefined ? undefined : `Flag -${zero} must be greater than 0`;
 }
 
-/** The bounds of the Raft library that rqlited uses; but nobody has to give a flag that has no effect here. */
+/**
+ * Applies the bounds of rqlited's Raft library. -raft-election-timeout is checked only when set:
+ * Dust ignores it, so users should not have to raise it along with the heartbeat timeout.
+ */
 function checkTimeouts({ values, given }: Checked): string | undefined {
   const heartbeat = values["raft-heartbeat-timeout"];
   if (given.has("raft-election-timeout") && values["raft-election-timeout"] < heartbeat) {
-    return "Flag -raft-election-timeout must not be below -raft-heartbeat-timeout";
+    return "Flag -raft-election-timeout must not be less than -raft-heartbeat-timeout";
   }
   if (values["raft-leader-lease-timeout"] > heartbeat) {
-    return "Flag -raft-leader-lease-timeout must not be above -raft-heartbeat-timeout";
+    return "Flag -raft-leader-lease-timeout must not be greater than -raft-heartbeat-timeout";
   }
   return undefined;
 }

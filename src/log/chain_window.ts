@@ -1,28 +1,27 @@
 /**
- * Entry chains (rule S3) of the newest entries, in memory: a ring of pairs of 32-bit words.
- * Invariant: contiguous, `[from, to)`. It must reach down to the commit index, because the entry behind
- * that may be replaced at any time and the new one's chain continues from there.
+ * The hash chain (S3) values of the newest entries, in a ring buffer of 32-bit word pairs.
+ * Invariant: the indexes `[from, to)` are contiguous and reach down to the commit index. The entry
+ * after the commit index may be replaced at any time, and its replacement's chain continues there.
  */
 import { assert } from "../base/assert.ts";
 import type { EntryChain } from "../base/entry_chain.ts";
 
 const CAPACITY_INITIAL = 1024;
 
-/** Chains of the indexes `[from, to)`. */
 export class ChainWindow {
   /** Two words for each slot: high, low. The slot of an index is its value modulo the capacity. */
   #words = new Uint32Array(2 * CAPACITY_INITIAL);
   #from = 0;
   #to = 0;
 
-  /** Forgets all; knows only `index` then. */
+  /** Discards all values and starts again at `index`. */
   reset(index: number, chain: EntryChain): void {
     this.#from = index;
     this.#to = index;
     this.add(index, chain);
   }
 
-  /** Adds the index behind the last one. */
+  /** Appends a value; `index` must directly follow the last one. */
   add(index: number, chain: EntryChain): void {
     assert(index === this.#to, "ChainWindow.add: not the next index");
     if (this.#to - this.#from === this.#capacity) this.#grow();
@@ -39,13 +38,13 @@ export class ChainWindow {
     return { high: this.#words[slot] as number, low: this.#words[slot + 1] as number };
   }
 
-  /** Forgets the indexes behind `index`, which must be held. */
+  /** Drops the indexes after `index`, which must be in the window. */
   truncateBehind(index: number): void {
     assert(index >= this.#from && index < this.#to, "ChainWindow.truncateBehind: not held");
     this.#to = index + 1;
   }
 
-  /** Forgets the indexes below `index`, but never the last one. */
+  /** Drops the indexes below `index`, but always keeps the last one. */
   dropBelow(index: number): void {
     this.#from = Math.max(this.#from, Math.min(index, this.#to - 1));
   }

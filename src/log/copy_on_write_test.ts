@@ -1,6 +1,6 @@
 /**
- * A full disk that copies blocks on write, as btrfs and ZFS do: there even zeros that were written before take room when
- * something is written over them.
+ * Tests a full copy-on-write file system, such as btrfs or ZFS, where even overwriting preallocated
+ * zeros needs free space.
  */
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
 import { SimFileSystem } from "../../tests/sim/sim_file_system.ts";
@@ -25,7 +25,7 @@ function optionsOf(fileSystem: SimFileSystem): LogOptions {
   return { fileSystem, directory: "/log", segmentSizeBytes: 1024 * 1024 };
 }
 
-/** With entry 1. */
+/** Creates a log that contains entry 1. */
 async function newLog(fileSystem: SimFileSystem): Promise<SegmentedLog> {
   const log = await SegmentedLog.create({ ...optionsOf(fileSystem), identity: IDENTITY });
   log.append({ entries: [entry(1, 100)], hardState: HARD_STATE });
@@ -33,12 +33,12 @@ async function newLog(fileSystem: SimFileSystem): Promise<SegmentedLog> {
   return log;
 }
 
-/** The log that the next process finds. */
+/** Opens the log as a restarted process would. */
 async function reopen(fileSystem: SimFileSystem): Promise<SegmentedLog> {
   return await SegmentedLog.open(optionsOf(fileSystem.afterProcessCrash()));
 }
 
-Deno.test("what a write without room has left is gone before anything shorter takes its place", async () => {
+Deno.test("the remains of a write that ran out of space are cleared before a shorter write", async () => {
   const fileSystem = new SimFileSystem();
   const log = await newLog(fileSystem);
   fileSystem.overwriteBytes = 3000;
@@ -53,16 +53,16 @@ Deno.test("what a write without room has left is gone before anything shorter ta
   await again.close();
 });
 
-Deno.test("what a write without room has left is gone before the next segment begins", async () => {
+Deno.test("the remains of a write that ran out of space are cleared before the next segment starts", async () => {
   const fileSystem = new SimFileSystem();
   const log = await newLog(fileSystem);
   const large = [entry(2, 200_000), entry(3, 200_000)];
-  // For the frame of the first one, and a part of the second.
+  // Enough space for the first entry's frame and part of the second.
   fileSystem.overwriteBytes = 300_000;
   throws(() => log.append({ entries: large, hardState: HARD_STATE }), DISK_FULL);
   fileSystem.overwriteBytes = 500_000;
   log.append({ entries: [...large, entry(4, 800_000)], hardState: HARD_STATE });
-  // There is none for the seal of the segment before.
+  // No space for the previous segment's seal.
   fileSystem.overwriteBytes = 0;
   await log.sync();
   const again = await reopen(fileSystem);
@@ -70,7 +70,7 @@ Deno.test("what a write without room has left is gone before the next segment be
   await again.close();
 });
 
-Deno.test("open() needs no room: what a crash has left is cleared before the first write", async () => {
+Deno.test("open() needs no free space: a torn tail is cleared before the first write", async () => {
   for (const isTorn of [false, true]) {
     const fileSystem = new SimFileSystem();
     const log = await newLog(fileSystem);

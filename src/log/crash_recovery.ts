@@ -1,20 +1,21 @@
 /**
- * Reads the log at a start and judges what it finds. A frame says up to where its file was durable
- * before it was written, so only the last group of frames, written behind the last sync, is open to
- * doubt. At the place where whole frames end:
+ * Reads and validates the log at startup. Each frame records how much of its file was durable
+ * before the frame was written, so only the frames written after the last sync can be torn. What
+ * follows a segment's last valid frame decides the outcome:
  *
- *     found there               earlier segment       last segment
- *     nothing, zeros follow     end, if the next      end
- *     nothing, more follows     segment continues     torn: keep a copy, clear
- *     a header, unwritten       the chain; else       torn: keep a copy, clear
- *       sectors in its body     missing or damaged    torn: keep a copy, clear
- *     anything else             damaged               damaged: refuse
- *     and frames behind that    -                     missing: refuse
- *       prove it was durable
+ *     after the last valid frame                     in the last segment
+ *     only zeros                                     the normal end of the log
+ *     a blank header, then more data                 torn: save a copy, then clear
+ *     a header whose body has unwritten sectors      torn: save a copy, then clear
+ *     either, but later frames prove it was durable  missing: fail
+ *     anything else                                  damaged: fail
  *
- * Refusals are LogDamageError and change nothing on disk. A gap in the sequence, a file with another
- * head, size or name than it was published with, a sealed last segment: refused as well.
- * Running it again, after a crash in the middle, gives the same log.
+ * An earlier segment may end in any way, provided that the next segment continues the checksum
+ * chain from its last valid frame. Otherwise it is reported as missing or damaged.
+ *
+ * Recovery also fails on a gap in the sequence numbers, on a file whose head, size or name differs
+ * from what was published, and on a sealed last segment. Failures are `LogDamageError`s and change
+ * no segment. Recovery is idempotent: running it again after a crash midway gives the same log.
  */
 import { assertDefined } from "../base/assert.ts";
 import { FatalError } from "../base/errors.ts";
@@ -42,21 +43,21 @@ import { parseSegmentName, Segment } from "./segment.ts";
 import { TEMPORARY_SUFFIX } from "./segment_preparer.ts";
 import { makeTailDurable, repairTornTail } from "./tail_repair.ts";
 
-/** What recovery did beside reading. For the operator. */
+/** A repair that recovery made, to be reported to the operator. */
 export type LogFinding =
-  /** A crash left unfinished work, which is removed. */
+  /** A temporary file left by a crash was removed. */
   | { readonly kind: "leftover_removed"; readonly file: string }
-  /** The last, never synced frames were torn by a crash; `[offset, offset + bytes)` was cleared. */
+  /** A crash tore the last, unsynced frames; `[offset, offset + bytes)` was cleared. */
   | {
     readonly kind: "torn_tail_cleared";
     readonly file: string;
     readonly offset: number;
     readonly bytes: number;
-    /** False when there was no room for the `.broken` copy. */
+    /** False if there was no disk space for the `.broken` copy. */
     readonly hasCopy: boolean;
   };
 
-/** The log as it was found. All of it is durable. */
+/** The recovered log. All of it is durable. */
 export interface RecoveredLog {
   readonly identity: LogIdentity;
   readonly contents: LogContents;
@@ -76,15 +77,15 @@ interface Stop {
   readonly file: string;
   readonly offset: number;
   readonly finding: Exclude<FrameFinding, GoodFrame>;
-  /** Up to here the file was durable before the last whole frame was written; 0 when it was all durable. */
+  /** The durable offset recorded in the last valid frame; 0 if the whole file was durable. */
   readonly durableOffset: number;
   readonly isSealed: boolean;
 }
 
 /**
  * Reads the log in `directory`.
- * @throws {LogDamageError} when it cannot be trusted; nothing was changed but leftovers removed.
- * @throws {FatalError} (1) when there is none, (74) when the disk refuses.
+ * @throws {LogDamageError} if the log cannot be trusted. Only temporary files have been removed.
+ * @throws {FatalError} (1) if there is no log, (74) on an I/O error.
  */
 export async function recoverLog(options: {
   readonly fileSystem: FileSystem;
@@ -94,7 +95,7 @@ export async function recoverLog(options: {
   return await recovery.run();
 }
 
-/** Names of the segments in a directory, by sequence. Other files are not looked at. */
+/** Lists the segment files in a directory, in sequence order. Other files are ignored. */
 export async function listSegments(
   fileSystem: FileSystem,
   directory: string,
@@ -107,7 +108,7 @@ export async function listSegments(
   return files.sort((left, right) => left.sequence - right.sequence);
 }
 
-/** Removes what a crash left under temporary names. Not durable before the directory is synced. */
+/** Removes temporary files left by a crash. Not durable until the directory is synced. */
 export async function removeLeftovers(
   fileSystem: FileSystem,
   directory: string,
@@ -127,9 +128,9 @@ class Recovery {
   readonly #findings: LogFinding[] = [];
   readonly #segments: Segment[] = [];
   #identity: LogIdentity | undefined;
-  /** What the records read so far amount to. */
+  /** The state built from the records read so far. */
   #contents: LogContents | undefined;
-  /** Chain of checksums behind the frames read so far; undefined before the first. */
+  /** The checksum chain after the frames read so far; undefined before the first. */
   #chain: number | undefined;
 
   constructor(fileSystem: FileSystem, directory: string) {
@@ -141,7 +142,7 @@ class Recovery {
     this.#findings.push(...await removeLeftovers(this.#fileSystem, this.#directory));
     const files = await listSegments(this.#fileSystem, this.#directory);
     this.#assertGapless(files);
-    // Names may be in the directory but not durable, if only the process had died.
+    // If only the process crashed, file names may be visible but not yet durable.
     await this.#fileSystem.syncDirectory(this.#directory);
     await this.#readAll(files);
     return {
@@ -154,19 +155,19 @@ class Recovery {
 
   #assertGapless(files: readonly SegmentFile[]): void {
     if (files.length === 0) {
-      throw new FatalError(1, `Cannot open log ${this.#directory}: it has none`);
+      throw new FatalError(1, `Cannot open log ${this.#directory}: no segment files found`);
     }
     for (const [at, file] of files.entries()) {
       const before = files[at - 1];
       if (before === undefined || file.sequence === before.sequence + 1) continue;
       if (file.sequence === before.sequence) {
-        throw this.#damage("foreign", file.name, 0, `it has the number of ${before.name}`);
+        throw this.#damage("foreign", file.name, 0, `same sequence number as ${before.name}`);
       }
-      throw this.#damage("missing", file.name, 0, `the segment before it is gone`);
+      throw this.#damage("missing", file.name, 0, `the previous segment is missing`);
     }
   }
 
-  /** Reads all segments in order, the next one from disk while the present one is checked. */
+  /** Reads all segments in order, loading the next one while the current one is checked. */
   async #readAll(files: readonly SegmentFile[]): Promise<void> {
     let stop: Stop | undefined;
     let loading: Promise<FrameWindow> | undefined;
@@ -181,7 +182,7 @@ class Recovery {
         else this.#segments.push(this.#segment(file, start.head, stop.offset, undefined));
       }
     } finally {
-      // An error above leaves the other read running; its own failure would tell nothing new.
+      // After an error, wait for the read-ahead. Its own failure would add no information.
       if (loading !== undefined) await Promise.allSettled([loading]);
     }
   }
@@ -201,7 +202,7 @@ class Recovery {
     }
   }
 
-  /** Checks a segment's first frame against its name and all that came before. */
+  /** Checks a segment's first frame against the file name and the preceding segments. */
   #readHead(
     window: FrameWindow,
     file: SegmentFile,
@@ -229,16 +230,18 @@ class Recovery {
     return { head, endOffset: frame.endOffset };
   }
 
-  /** Whose segment is it? The first one's word is taken. */
+  /** Checks that the segment belongs to this log. The first segment defines the log's identity. */
   #problemWithOwner(records: readonly LogRecord[], file: SegmentFile): string | undefined {
     const [head] = records;
     if (head?.kind !== "head") return "the first frame is not a head";
-    if (head.previous.index + 1 !== file.firstIndex) return "the file's name is not its own";
+    if (head.previous.index + 1 !== file.firstIndex) return "the file name does not match its head";
     this.#identity ??= head.identity;
     return isSameIdentity(this.#identity, head.identity) ? undefined : "it is from another log";
   }
 
-  /** Takes over the first segment's head; compares the others with what is known by then. */
+  /**
+   * Initializes the contents from the first segment's head, and checks later heads against them.
+   */
   #problemWithHead(records: readonly LogRecord[]): string | undefined {
     const [head, state, marker] = records;
     if (head?.kind !== "head" || state?.kind !== "hard_state" || marker?.kind !== "marker") {
@@ -258,7 +261,7 @@ class Recovery {
     return isSame ? undefined : "its head does not agree with the segments before it";
   }
 
-  /** Applies whole frames from `offset` on, as far as they go. */
+  /** Applies frames from `offset` up to the first one that is not valid. */
   #readFrames(window: FrameWindow, from: { readonly file: string; readonly offset: number }): Stop {
     const contents = assertDefined(this.#contents, "Recovery: no head was read");
     const { file } = from;
@@ -275,7 +278,7 @@ class Recovery {
           "damaged",
           file,
           at,
-          "the frame claims to have been durable before it was",
+          "the frame's durable offset is past its own offset",
         );
       }
       for (const record of this.#records(window, frame, { file, offset: at })) {
@@ -301,7 +304,7 @@ class Recovery {
     return decodeRecords(window.data, range, this.#place(place.file, place.offset));
   }
 
-  /** Judges the end of the last segment, clears a torn tail, and opens it for writing. */
+  /** Validates the end of the last segment, clears a torn tail, and opens the file for writing. */
   async #finish(
     window: FrameWindow,
     stop: Stop,
@@ -310,13 +313,13 @@ class Recovery {
     const { name } = last.file;
     const size = window.data.bytes.length;
     if (size < last.head.sizeBytes) {
-      throw this.#damage("missing", name, size, `the file had ${last.head.sizeBytes} bytes`);
+      throw this.#damage("missing", name, size, `truncated: expected ${last.head.sizeBytes} bytes`);
     }
     if (size > last.head.sizeBytes) {
-      throw this.#damage("damaged", name, last.head.sizeBytes, "the file has grown");
+      throw this.#damage("damaged", name, last.head.sizeBytes, "the file is larger than expected");
     }
     if (stop.isSealed) {
-      throw this.#damage("missing", name, stop.offset, "the segment that followed it is gone");
+      throw this.#damage("missing", name, stop.offset, "the next segment is missing");
     }
     const { finding, offset } = stop;
     if (finding.kind === "wrong") {
@@ -337,7 +340,7 @@ class Recovery {
     this.#segments.push(this.#segment(last.file, last.head, offset, writer, leftBytes));
   }
 
-  /** @returns false when there was no room for it: then it is done before the first write. */
+  /** @returns false if the disk was full. The tail is then cleared before the first write. */
   async #repair(
     file: string,
     range: { readonly from: number; readonly to: number },

@@ -1,23 +1,25 @@
 /**
- * What the log says when it cannot be trusted. The node must not vote or acknowledge from such a log
- * (rule D5), and nothing repairs it: it may be the only trace of acknowledged entries.
+ * The error for a log that cannot be trusted. The node must not vote or acknowledge entries with
+ * such a log: lost log (D5). It is never repaired automatically, because it may hold the only copy
+ * of acknowledged entries.
  */
 import { FatalError } from "../base/errors.ts";
 
-/** A byte in a file of the log. */
+/** A byte position in a log file. */
 export interface LogPlace {
   readonly file: string;
-  /** From the file's beginning. */
   readonly offset: number;
 }
 
 /**
- * `damaged`: bytes that were durable have changed. `missing`: records or files that were durable are
- * gone, so the node has forgotten what it promised (amnesia). `foreign`: files of another node or cluster.
+ * `damaged`: durable bytes have changed. `missing`: durable records or files are lost, so the node
+ * has forgotten votes or acknowledgments (amnesia). `foreign`: files of another node or cluster.
  */
 export type LogDamageKind = "damaged" | "missing" | "foreign";
 
-/** The log on disk is not what was made durable. Exit status 65; the message names file and offset. */
+/**
+ * The log on disk differs from what was synced. Exit status 65; the message has file and offset.
+ */
 export class LogDamageError extends FatalError {
   readonly kind: LogDamageKind;
   readonly place: LogPlace;

@@ -1,8 +1,8 @@
 /**
- * Where to begin reading for an entry: a sparse list of frames, at least one for each segment with
+ * A sparse index from log indexes to file positions. It has a position for every segment with
  * entries, one every POSITION_SPACING_BYTES, and one wherever entries were replaced.
- * Invariant: indexes and (sequence, offset) ascend strictly. From one position on, entries follow
- * each other without gaps up to the next position's index; what a segment holds beyond is stale.
+ * Invariant: indexes and (sequence, offset) are strictly increasing. From a position, entries are
+ * consecutive up to the next position's index. Any further entries in between are stale.
  */
 import { assert } from "../base/assert.ts";
 import { POSITION_SPACING_BYTES } from "./limits.ts";
@@ -10,19 +10,18 @@ import { POSITION_SPACING_BYTES } from "./limits.ts";
 /** A frame whose first entry is `index`. */
 export interface EntryPosition {
   readonly index: number;
-  /** The segment's number. */
+  /** The segment's sequence number. */
   readonly sequence: number;
   /** The frame's offset in the segment's file. */
   readonly offset: number;
 }
 
-/** The sparse list; see the file's header. */
 export class EntryPositions {
   #positions: EntryPosition[] = [];
-  /** True when the next entry does not continue the frame before it. */
+  /** True if the next entry does not continue the previous frame and so needs its own position. */
   #isBroken = true;
 
-  /** Notes that a frame begins with this entry; most frames are not kept. */
+  /** Offers the position of an entry. Most positions are not stored. */
   add(position: EntryPosition): void {
     const last = this.#positions.at(-1);
     if (last !== undefined) {
@@ -35,26 +34,27 @@ export class EntryPositions {
     this.#isBroken = false;
   }
 
-  /** Forgets the entries behind `index`. */
+  /** Drops the positions of entries after `index`. */
   truncateBehind(index: number): void {
     while ((this.#positions.at(-1)?.index ?? 0) > index) this.#positions.pop();
     this.#isBroken = true;
   }
 
-  /** Forgets all. */
   clear(): void {
     this.#positions = [];
     this.#isBroken = true;
   }
 
-  /** Forgets the segments before `sequence`. */
+  /** Drops the positions in segments before `sequence`. */
   dropBefore(sequence: number): void {
     const kept = this.#positions.findIndex((position) => position.sequence >= sequence);
     this.#positions.splice(0, kept < 0 ? this.#positions.length : kept);
     if (this.#positions.length === 0) this.#isBroken = true;
   }
 
-  /** The position to read `index` from and the one after it; undefined when the index is below all. */
+  /**
+   * The position to read `index` from, and the next one. Undefined if `index` precedes them all.
+   */
   find(
     index: number,
   ): { readonly at: EntryPosition; readonly next: EntryPosition | undefined } | undefined {

@@ -1,8 +1,8 @@
 /**
- * Reads entries back from the segment files, checksums checked again. One read at a time: the handles
- * allow no more, and purging waits its turn here, so that no file goes under a read.
- * An `await` is a gap: appends may replace entries meanwhile. The bytes of replaced entries stay in the
- * file, so a read begins again when it notices, and never mixes two histories.
+ * Reads entries from the segment files and verifies their checksums again. Reads run one at a time,
+ * as the file handles require. Purges use the same queue, so no file is deleted during a read.
+ * Appends may replace entries while a read awaits I/O, and the replaced bytes stay in the file. A
+ * read that detects this restarts, so it never mixes entries of two histories.
  */
 import { assertDefined } from "../base/assert.ts";
 import type { EntryChain } from "../base/entry_chain.ts";
@@ -15,18 +15,17 @@ import type { LogContents } from "./log_contents.ts";
 import { decodeRecords, type EntryRecord } from "./format/record.ts";
 import type { SegmentFiles } from "./segment_files.ts";
 
-/** Which entries, `[from, to)`, and how many bytes of payload. */
+/** The entries `[from, to)`, with a limit on their total payload size. */
 export interface EntryRange {
   readonly from: LogIndex;
   readonly to: LogIndex;
   readonly sizeBytesMax: number;
 }
 
-/** See the file's header. */
 export class EntryReader {
   readonly #contents: LogContents;
   readonly #files: SegmentFiles;
-  /** Settles when the last of the queued tasks has. */
+  /** Settles when the last queued task has settled. */
   #tail: Promise<unknown> = Promise.resolve();
 
   constructor(options: { readonly contents: LogContents; readonly files: SegmentFiles }) {
@@ -42,9 +41,10 @@ export class EntryReader {
   }
 
   /**
-   * Entries `[from, to)` in order, at least the first, then within `sizeBytesMax`; fewer when the rest
-   * was discarded meanwhile, none when `from` was. Payloads are views that nobody else holds.
-   * @throws {LogDamageError} when the disk returns something else than was written.
+   * Returns the entries `[from, to)` in order, up to `sizeBytesMax` but at least one. Entries that
+   * were discarded meanwhile are omitted, so the result is empty if `from` was. Payloads are views
+   * of buffers that only the caller holds.
+   * @throws {LogDamageError} if the data on disk differs from what was written.
    */
   async read(range: EntryRange): Promise<readonly LogEntry[]> {
     return await this.alone(async () => {
@@ -56,7 +56,7 @@ export class EntryReader {
     });
   }
 
-  /** The chain stored beside an entry; undefined when there is no such entry. @throws {LogDamageError} */
+  /** The hash chain value stored with an entry, if the entry exists. @throws {LogDamageError} */
   async chain(index: LogIndex): Promise<EntryChain | undefined> {
     return await this.alone(async () => {
       const found = this.#find(index);

@@ -1,6 +1,6 @@
 /**
- * Entries that are written in pieces: on the disk they are what one write would have left, and a full
- * disk or a crash in their midst leaves nothing of them.
+ * Tests entries that are written in chunks: the bytes on disk equal those of a single write, and a
+ * full disk or a crash midway leaves no trace.
  */
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { LARGE_PIECE_BYTES } from "../base/limits.ts";
@@ -18,10 +18,10 @@ const IDENTITY = {
 const SEGMENT_SIZE_BYTES = 8192;
 const LARGE_BYTES = 2 * LARGE_PIECE_BYTES + 12_345;
 
-/** Random to the eye, and the same each time. */
+/** Looks random, but is deterministic. */
 const NOISE = Uint8Array.from({ length: LARGE_BYTES }, (_, at) => Math.imul(at, 0x9e3779b1) >>> 24);
 const ZEROS = new Uint8Array(LARGE_BYTES);
-/** Blank in one sector in the midst of the second piece. */
+/** Has an all-zero sector in the middle of the second chunk. */
 const HOLED = NOISE.slice().fill(0, LARGE_PIECE_BYTES + 5000, LARGE_PIECE_BYTES + 8000);
 
 function state(values: { readonly commit?: number; readonly term?: number } = {}): HardState {
@@ -75,7 +75,7 @@ async function assertHolds(log: SegmentedLog, entries: readonly LogEntry[]): Pro
   }
 }
 
-Deno.test("appendLarge() leaves what append() leaves, with others having their turn", async () => {
+Deno.test("appendLarge() writes the same bytes as append(), and yields to the event loop", async () => {
   for (const large of [NOISE, ZEROS, HOLED]) {
     const entries = [entry(2), entry(3, large), entry(4), entry(5, large.subarray(1)), entry(6)];
     const [inPieces, atOnce] = [await newLog(), await newLog()];
@@ -85,7 +85,10 @@ Deno.test("appendLarge() leaves what append() leaves, with others having their t
     }
     const appended = inPieces.log.appendLarge({ entries, hardState: state({ commit: 1 }) });
     strictEqual(inPieces.log.lastIndex, 1, "nothing is there before all is");
-    throws(() => inPieces.log.append({ entries: [entry(2)], hardState: state() }), /rule D6/);
+    throws(
+      () => inPieces.log.append({ entries: [entry(2)], hardState: state() }),
+      /in flight \(D6\)/,
+    );
     await appended;
     ok(inPieces.pauses() >= 6, `${inPieces.pauses()} pauses`);
     atOnce.log.append({ entries, hardState: state({ commit: 1 }) });
@@ -119,7 +122,7 @@ Deno.test("appendLarge() replaces entries of another leader (Raft figure 7)", as
   await again.close();
 });
 
-Deno.test("appendLarge() that finds no room leaves nothing, and the log goes on", async () => {
+Deno.test("appendLarge() on a full disk leaves no trace, and the log stays usable", async () => {
   const { log, fileSystem, reopened } = await newLog();
   log.append({ entries: [entry(1)], hardState: state() });
   await log.sync();
@@ -137,7 +140,7 @@ Deno.test("appendLarge() that finds no room leaves nothing, and the log goes on"
   await again.close();
 });
 
-Deno.test("appendLarge() that a crash cuts short leaves nothing", async () => {
+Deno.test("appendLarge() interrupted by a crash leaves no trace", async () => {
   const { log, reopened } = await newLog();
   log.append({ entries: [entry(1)], hardState: state() });
   await log.sync();

@@ -1,30 +1,32 @@
 /**
- * Bounds and sizes of the log. All are bytes unless the name says otherwise.
+ * Limits and sizes of the log, in bytes unless the name says otherwise.
  */
 
-/** A segment file. Large enough that rotation (four syncs) is rare, small enough to be filled with zeros unnoticed. */
+/** Large enough that rotation (four syncs) is rare, and small enough to zero-fill unnoticed. */
 export const SEGMENT_SIZE_BYTES = 16 * 1024 * 1024;
 
-/** A segment that somebody waits for (the first one, or when none is prepared): ready in milliseconds. */
+/**
+ * For a segment that a write waits for (the first, or none is preallocated): takes milliseconds.
+ */
 export const SEGMENT_SIZE_BYTES_URGENT = 1024 * 1024;
 
-/** Past this a file is no segment of ours: read whole at start, it would take the memory. */
+/** A larger file is not a valid segment. Recovery reads files whole and would run out of memory. */
 export const SEGMENT_SIZE_BYTES_MAX = 1024 * 1024 * 1024;
 
-/** Zeros written at once while the next segment is prepared, so that appends' syncs get their turn. */
+/** Zeros written per step of preallocation, so that the syncs of appends are not held up. */
 export const PREPARE_PIECE_BYTES = 256 * 1024;
 
-/** A frame's body: what must be read and checked to get at one entry. A larger entry has a frame to itself. */
+/** Bounds what must be read and checked to get one entry. A larger entry gets its own frame. */
 export const FRAME_BODY_BYTES_MAX = 256 * 1024;
 
-/** At most so far apart are the places in a segment from which reading may start. */
+/** The spacing of the indexed positions in a segment at which a read can start. */
 export const POSITION_SPACING_BYTES = 64 * 1024;
 
-/** Room at a segment's end for votes and markers when the disk is full: entries leave it alone. */
+/** Reserved at a segment's end for votes and snapshot records on a full disk; not for entries. */
 export const RESERVE_BYTES = 128 * 1024;
 
-/** A configuration in a marker. With its marker it fits into the reserve. */
+/** The largest configuration in a snapshot record, such that the record fits in the reserve. */
 export const CONFIGURATION_BYTES_MAX = 64 * 1024;
 
-/** Entry chains kept in memory for entries at or below the commit index; those above it are all kept. */
+/** Hash chain values kept in memory at or below the commit index. All above it are kept. */
 export const CHAINS_KEPT_COUNT = 4096;

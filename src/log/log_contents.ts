@@ -1,9 +1,13 @@
 /**
- * What the log holds, as its records say it: the first and last entry, terms, chains, positions, hard
- * state, marker. Both ways in use it: an append applies the records it wrote, recovery those it read.
- * Invariant: applying the same records gives the same contents. Recovery asks `problemWith` before
- * each record, since what a disk returns is not trusted; `apply` asserts.
- * Bounded: no payloads; terms as runs, chains down to the commit index, positions one per 64 KiB.
+ * The in-memory state of the log, built from its records: first and last entry, terms, hash chain
+ * values, file positions, hard state and the latest snapshot record. Appends apply the records that
+ * they write, and recovery applies the records that it reads.
+ *
+ * Invariant: the same records always give the same contents. Data from disk is not trusted, so
+ * recovery calls `problemWith` before each record; `apply` only asserts.
+ *
+ * Memory is bounded: there are no payloads, terms are stored as runs, chain values reach back to
+ * around the commit index, and there is one position per 64 KiB.
  */
 import { assert, assertDefined, unreachable } from "../base/assert.ts";
 import { type EntryChain, isSameEntryChain, nextEntryChain } from "../base/entry_chain.ts";
@@ -15,13 +19,12 @@ import { CHAINS_KEPT_COUNT } from "./limits.ts";
 import type { EntryRecord, LogPoint, LogRecord, MarkerRecord } from "./format/record.ts";
 import { TermRuns } from "./term_runs.ts";
 
-/** The frame that a record came from or went to. */
+/** The location of the frame that holds a record. */
 export interface FramePlace {
   readonly sequence: number;
   readonly offset: number;
 }
 
-/** The log's contents in memory; see the file's header. */
 export class LogContents {
   readonly positions = new EntryPositions();
   readonly #terms = new TermRuns();
@@ -33,7 +36,7 @@ export class LogContents {
   #marker: MarkerRecord;
   #replacedCount = 0;
 
-  /** No entries, but a beginning: the log goes on behind `base`. */
+  /** Starts with no entries; the first entry will follow `base`. */
   constructor(options: {
     readonly base: LogPoint;
     readonly hardState: HardState;
@@ -64,39 +67,41 @@ export class LogContents {
     return this.#marker;
   }
 
-  /** Grows whenever entries are discarded at the end, so that a reader notices. */
+  /** Incremented whenever the log is truncated, so that a concurrent read can detect it. */
   get replacedCount(): number {
     return this.#replacedCount;
   }
 
-  /** The term at an index in [base, last], or at the marker's. */
+  /** The term at an index in [base, last], or at the snapshot's index. */
   term(index: LogIndex): Term | undefined {
     if (index === this.#marker.point.index) return this.#marker.point.term;
     if (index < this.#base.index || index > this.#last.index) return undefined;
     return this.#terms.find(index);
   }
 
-  /** The chain at an index, where memory has it. Older ones stand beside their entries on disk. */
+  /**
+   * The hash chain value at an index, if in memory. Older values are on disk with their entries.
+   */
   chain(index: LogIndex): EntryChain | undefined {
     if (index === this.#marker.point.index) return this.#marker.point.chain;
     if (index === this.#base.index) return this.#base.chain;
     return this.#chains.find(index);
   }
 
-  /** The point at an index from the commit index on, which may become the last one. */
+  /** The point at an index at or after the commit index, to which the log may be truncated. */
   pointAt(index: LogIndex): LogPoint {
     const term = assertDefined(this.#terms.find(index), "LogContents.pointAt: term unknown");
     const chain = assertDefined(this.#chains.find(index), "LogContents.pointAt: chain unknown");
     return { index, term, chain };
   }
 
-  /** Whether entry and marker at `point` agree, so that the entries behind it stay valid. */
+  /** Whether the log has `point`'s index with the same term, so that later entries stay valid. */
   holds(point: LogPoint): boolean {
     if (point.index < this.#base.index || point.index > this.#last.index) return false;
     return this.#terms.find(point.index) === point.term;
   }
 
-  /** Why `record` cannot come next; undefined when it can. For records that were read. */
+  /** Validates a record read from disk. Returns why it cannot come next, or undefined if it can. */
   problemWith(record: LogRecord): string | undefined {
     switch (record.kind) {
       case "entry":
@@ -115,7 +120,7 @@ export class LogContents {
     }
   }
 
-  /** Takes over a record that was written to, or read from, the frame at `place`. */
+  /** Applies a record that was written to, or read from, the frame at `place`. */
   apply(record: LogRecord, place: FramePlace): void {
     switch (record.kind) {
       case "entry":
@@ -147,7 +152,7 @@ export class LogContents {
     }
   }
 
-  /** Forgets the entries at or below `point`, whose segments are gone. */
+  /** Drops the entries at or below `point`, whose segments are being purged. */
   dropUpTo(point: LogPoint, firstSequence: number): void {
     this.positions.dropBefore(firstSequence);
     if (point.index <= this.#base.index) return;
@@ -159,7 +164,7 @@ export class LogContents {
 
   #truncateBehind(point: LogPoint): void {
     if (point.index < this.#base.index) {
-      // The first segment replaced entries of a segment that is purged since.
+      // The first segment replaced entries of a segment that has since been purged.
       this.#restart(point);
       return;
     }
@@ -182,7 +187,7 @@ export class LogContents {
   #problemWithEntry(record: EntryRecord): string | undefined {
     const { index, term, chain } = record.point;
     if (index !== this.#last.index + 1) return `entry ${index} follows entry ${this.#last.index}`;
-    if (term < this.#last.term) return `the term of entry ${index} goes back`;
+    if (term < this.#last.term) return `the term of entry ${index} decreases`;
     const expected = nextEntryChain(this.#last.chain, { index, term, payload: record.payload });
     if (!isSameEntryChain(chain, expected)) return `the entry chain breaks at entry ${index}`;
     return undefined;
@@ -190,11 +195,11 @@ export class LogContents {
 
   #problemWithHardState(next: HardState): string | undefined {
     const { term, vote, commit } = this.#hardState;
-    if (next.term < term) return `the term goes back from ${term} to ${next.term}`;
+    if (next.term < term) return `the term decreases from ${term} to ${next.term}`;
     if (next.term === term && vote !== 0 && next.vote !== vote) {
       return `the vote in term ${term} changes`;
     }
-    if (next.commit < commit) return `the commit index goes back from ${commit} to ${next.commit}`;
+    if (next.commit < commit) return `the commit index decreases from ${commit} to ${next.commit}`;
     if (next.commit > this.#last.index) {
       return `commit index ${next.commit} is past entry ${this.#last.index}`;
     }
@@ -203,24 +208,26 @@ export class LogContents {
 
   #problemWithTruncate(point: LogPoint): string | undefined {
     if (point.index < this.#hardState.commit) {
-      return `committed entries behind ${point.index} are discarded`;
+      return `committed entries after ${point.index} are discarded`;
     }
-    if (point.index > this.#last.index) return `entries behind ${point.index} do not exist`;
+    if (point.index > this.#last.index) return `entries after ${point.index} do not exist`;
     if (point.index < this.#base.index) return undefined;
     const chain = this.#chains.find(point.index);
     const isSame = this.#terms.find(point.index) === point.term && chain !== undefined &&
       isSameEntryChain(chain, point.chain);
-    return isSame ? undefined : `entry ${point.index} is another one`;
+    return isSame ? undefined : `entry ${point.index} does not match the truncation record`;
   }
 
   #problemWithMarker(record: MarkerRecord): string | undefined {
     const { index, term } = record.point;
     if (record.isReset) {
       if (index >= this.#hardState.commit) return undefined;
-      return `the marker at ${index} discards committed entries`;
+      return `the snapshot record at ${index} discards committed entries`;
     }
-    if (index > this.#last.index) return `the marker at ${index} is past the last entry`;
+    if (index > this.#last.index) return `the snapshot record at ${index} is past the last entry`;
     if (index < this.#base.index) return undefined;
-    return this.#terms.find(index) === term ? undefined : `the marker at ${index} has another term`;
+    return this.#terms.find(index) === term
+      ? undefined
+      : `the snapshot record at ${index} has another term`;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * What recovery refuses although the checksums are right: records that our own code never writes in
- * this order. Each case is one that the log could have written if a rule were broken.
+ * Tests records that recovery rejects despite valid checksums, because Dust never writes them in
+ * this order. Each case is what the log would contain if a bug violated an invariant.
  */
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
 import { nextEntryChain, startEntryChain } from "../base/entry_chain.ts";
@@ -65,7 +65,7 @@ Deno.test("problemWith() refuses entries with a gap, an older term, a broken ent
   strictEqual(made.problemWith(good), undefined);
   strictEqual(made.problemWith(entryAfter(good.point, 2)), "entry 7 follows entry 5");
   strictEqual(made.problemWith(entryAfter(points[3] ?? START, 2)), "entry 4 follows entry 5");
-  strictEqual(made.problemWith(entryAfter(last, 1)), "the term of entry 6 goes back");
+  strictEqual(made.problemWith(entryAfter(last, 1)), "the term of entry 6 decreases");
   strictEqual(
     made.problemWith({ ...good, payload: Uint8Array.of(1) }),
     "the entry chain breaks at entry 6",
@@ -78,10 +78,10 @@ Deno.test("problemWith() refuses a hard state that forgets a term, a vote or a c
   const cases: readonly (readonly [LogRecord, string | undefined])[] = [
     [hardState(2, 2, 3), undefined],
     [hardState(3, 0, 5), undefined],
-    [hardState(1, 2, 3), "the term goes back from 2 to 1"],
+    [hardState(1, 2, 3), "the term decreases from 2 to 1"],
     [hardState(2, 1, 3), "the vote in term 2 changes"],
     [hardState(2, 0, 3), "the vote in term 2 changes"],
-    [hardState(2, 2, 2), "the commit index goes back from 3 to 2"],
+    [hardState(2, 2, 2), "the commit index decreases from 3 to 2"],
     [hardState(2, 2, 6), "commit index 6 is past entry 5"],
   ];
   for (const [record, problem] of cases) strictEqual(made.problemWith(record), problem);
@@ -93,41 +93,41 @@ Deno.test("problemWith() refuses truncations of committed, unknown or other entr
   strictEqual(made.problemWith({ kind: "truncate", point: three }), undefined);
   strictEqual(
     made.problemWith({ kind: "truncate", point: two }),
-    "committed entries behind 2 are discarded",
+    "committed entries after 2 are discarded",
   );
   strictEqual(
     made.problemWith({ kind: "truncate", point: { ...four, term: term(1) } }),
-    "entry 4 is another one",
+    "entry 4 does not match the truncation record",
   );
   strictEqual(
     made.problemWith({ kind: "truncate", point: { ...four, chain: three.chain } }),
-    "entry 4 is another one",
+    "entry 4 does not match the truncation record",
   );
   const far = { ...four, index: logIndex(9) };
-  strictEqual(made.problemWith({ kind: "truncate", point: far }), "entries behind 9 do not exist");
+  strictEqual(made.problemWith({ kind: "truncate", point: far }), "entries after 9 do not exist");
   strictEqual(made.problemWith({ kind: "sealed" }), "a sealed record inside a segment");
 });
 
-Deno.test("problemWith() refuses markers that the log does not hold, or that discard commits", () => {
+Deno.test("problemWith() refuses snapshot records that do not match the log, or discard commits", () => {
   const { contents: made, points } = contents();
   const [, , two = START, three = START] = points;
   strictEqual(made.problemWith(marker(three)), undefined);
   strictEqual(
     made.problemWith(marker({ ...three, index: logIndex(6) })),
-    "the marker at 6 is past the last entry",
+    "the snapshot record at 6 is past the last entry",
   );
   strictEqual(
     made.problemWith(marker({ ...three, term: term(2) })),
-    "the marker at 3 has another term",
+    "the snapshot record at 3 has another term",
   );
   strictEqual(made.problemWith(reset({ ...three, index: logIndex(6) })), undefined);
   strictEqual(
     made.problemWith(reset(two)),
-    "the marker at 2 discards committed entries",
+    "the snapshot record at 2 discards committed entries",
   );
 });
 
-Deno.test("chains are kept from the commit index on, whatever their number", () => {
+Deno.test("all hash chain values from the commit index on are kept, however many", () => {
   const { contents: made, points } = contents();
   let last = points.at(-1) ?? START;
   const count = 3 * CHAINS_KEPT_COUNT;

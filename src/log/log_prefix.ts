@@ -1,7 +1,8 @@
 /**
- * What a damaged log holds before the damage, for a node that has nobody to take the rest from. Found by
- * reading the log as a start does, each time with all that follows the damage out of sight, until it is whole: behind
- * a segment that goes, the end of the one before it goes, too. Nothing is changed; the prefix can be copied.
+ * Finds the valid prefix of a damaged log, for a node that has no peer to restore it from. Recovery
+ * runs repeatedly on an overlay that hides everything from the damage on, until it succeeds. Hiding
+ * a segment also requires hiding the seal at the end of the previous one. The files on disk are not
+ * changed; the prefix can be copied to another directory.
  */
 import { FatalError } from "../base/errors.ts";
 import { type FileSystem, joinPath } from "../os/files/file_system.ts";
@@ -10,7 +11,7 @@ import { LogDamageError, type LogPlace } from "./damage.ts";
 import { listSegments } from "./crash_recovery.ts";
 import { SegmentedLog } from "./segmented_log.ts";
 
-/** A damage, the end of the segment before it, and one more for what nobody thought of. */
+/** Enough cuts for the damage and the end of the previous segment, with a margin. */
 const CUTS_MAX = 4;
 
 interface Place {
@@ -18,19 +19,23 @@ interface Place {
   readonly directory: string;
 }
 
-/** What is left of a log. */
+/** The valid prefix of a log. */
 export interface LogPrefix {
-  /** The first damage; undefined when the log is whole. */
+  /** The first damage found; undefined if the log is intact. */
   readonly damage: LogDamageError | undefined;
-  /** To be read and closed; undefined when not even the first segment's head is whole. */
+  /** Read-only; the caller closes it. Undefined if even the first segment's head is invalid. */
   readonly log: SegmentedLog | undefined;
-  /** Copies what is left, durably, into a directory that exists and holds no log. @throws {OperatingError} `disk_full`. */
+  /**
+   * Durably copies the prefix into an existing directory that holds no log.
+   * @throws {OperatingError} `disk_full`.
+   */
   readonly copyTo: (directory: string) => Promise<void>;
 }
 
 /**
  * Reads the log in `directory`.
- * @throws {LogDamageError} when it is another node's, or no prefix of it is whole. @throws {FatalError}
+ * @throws {LogDamageError} if the log is another node's or has no valid prefix.
+ * @throws {FatalError}
  */
 export async function readLogPrefix({ fileSystem, directory }: Place): Promise<LogPrefix> {
   const shown = new UntouchedFileSystem(fileSystem);
@@ -41,9 +46,9 @@ export async function readLogPrefix({ fileSystem, directory }: Place): Promise<L
     const isThere = await shown.exists(directory) &&
       await SegmentedLog.exists({ fileSystem: shown, directory });
     if (!isThere) {
-      // Somebody may have taken it for text that nobody needs.
+      // An operator may have deleted `log/`, mistaking it for disposable text logs.
       const place = { file: directory, offset: 0 };
-      damage ??= new LogDamageError("missing", place, "no segment is there");
+      damage ??= new LogDamageError("missing", place, "no segment files found");
       return { damage, log: undefined, copyTo };
     }
     try {
@@ -57,14 +62,14 @@ export async function readLogPrefix({ fileSystem, directory }: Place): Promise<L
   }
 }
 
-/** Everything from `place` on is as if it had never been written. */
+/** Erases everything from the given position on, as if it had never been written. */
 async function hideFrom(
   { file, offset }: LogPlace,
   { fileSystem, directory }: Place,
 ): Promise<void> {
   const segments = await listSegments(fileSystem, directory);
   const at = segments.findIndex(({ name }) => name === file || joinPath(directory, name) === file);
-  if (at < 0) throw new FatalError(65, `Cannot cut log ${directory}: ${file} is none of its files`);
+  if (at < 0) throw new FatalError(65, `Cannot truncate log ${directory}: no segment ${file}`);
   for (const { name } of segments.slice(offset === 0 ? at : at + 1)) {
     await fileSystem.remove(joinPath(directory, name));
   }

@@ -7,7 +7,7 @@ import { SegmentedLog } from "./segmented_log.ts";
 
 const DIRECTORY = "/log";
 const COUNT = 60;
-/** Bytes from one damage to the next. */
+/** The distance between the offsets that the test corrupts. */
 const STEP_BYTES = 397;
 
 const HARD_STATE = { term: term(1), vote: nodeId(0), commit: logIndex(0) };
@@ -17,7 +17,7 @@ function entry(index: number): LogEntry {
   return { index: logIndex(index), term: term(1), kind: "normal", payload };
 }
 
-/** A log of several segments, each entry synced by itself. @returns its files, oldest first. */
+/** Writes several segments, syncing each entry separately. @returns the files, oldest first. */
 async function fill(fileSystem: SimFileSystem): Promise<readonly string[]> {
   const options = { fileSystem, directory: DIRECTORY, segmentSizeBytes: 8192 };
   const identity = {
@@ -51,7 +51,7 @@ function flip(fileSystem: SimFileSystem, path: string, offset: number): () => vo
   };
 }
 
-/** What a copy of the prefix holds, which takes further entries. @returns its last index. */
+/** Checks a copy of the prefix and that it accepts further entries. @returns its last index. */
 async function copyAndGoOn(fileSystem: SimFileSystem, directory: string): Promise<number> {
   const log = await SegmentedLog.open({ fileSystem, directory });
   const { lastIndex } = log;
@@ -64,7 +64,7 @@ async function copyAndGoOn(fileSystem: SimFileSystem, directory: string): Promis
   return lastIndex;
 }
 
-Deno.test("readLogPrefix() keeps all that is before a changed byte, wherever that is, and changes nothing (D2)", async () => {
+Deno.test("readLogPrefix() keeps everything before a corrupt byte at any offset, and changes no file (D2)", async () => {
   const fileSystem = new SimFileSystem();
   const paths = await fill(fileSystem);
   ok(paths.length >= 3, `${paths.length} segments`);

@@ -1,6 +1,6 @@
 /**
- * The three bounded structures behind LogContents, each against a naive twin: random additions,
- * truncations and droppings, and after each all questions.
+ * Compares the three bounded structures of LogContents with naive models. After each random append,
+ * truncation or drop, every lookup must agree.
  */
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
@@ -52,7 +52,7 @@ Deno.test("TermRuns refuses terms and indexes that go back", () => {
   throws(() => runs.add(logIndex(5), term(1)), { name: "AssertionError" });
 });
 
-Deno.test("ChainWindow holds the same chains as a plain list, also when its ring grows and turns", () => {
+Deno.test("ChainWindow holds the same chains as a plain list, also when its ring grows and wraps", () => {
   fc.assert(fc.property(ACTIONS, (actions) => {
     const window = new ChainWindow();
     const chainOf = (index: number, round: number): { high: number; low: number } => ({

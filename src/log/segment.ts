@@ -1,9 +1,12 @@
 /**
- * One segment file of the log: `SEQUENCE-FIRST.log`, both 16 hex digits, FIRST being the index behind
- * the point that its head names. Frames back to back (format/frame.ts), then zeros up to a fixed size.
- * Life: written under a temporary name (pending), synced, renamed (published), sealed when the next
- * one is published, purged. So a file that has its final name has lost something if its head is bad,
- * if its size is not the one its head states, or if it is sealed and nothing follows.
+ * One segment file, named `SEQUENCE-FIRST.log` with two 16-digit hex numbers. FIRST is the index
+ * after the point in its head record. The file holds consecutive frames (format/frame.ts), followed
+ * by zeros up to a fixed size.
+ *
+ * Lifecycle: written under a temporary name (pending), synced, renamed (published), sealed once the
+ * next segment is published, and finally purged. A file with its final name has therefore lost data
+ * if its head is invalid, its size differs from that in its head, or it is sealed but is the last.
+ *
  * Invariant: `[0, durableOffset)` survives a crash; `[endOffset, sizeBytes)` is zero.
  */
 import { assert, assertDefined } from "../base/assert.ts";
@@ -15,12 +18,11 @@ import type { LogPoint } from "./format/record.ts";
 
 const NAME_PATTERN = /^([0-9a-f]{16})-([0-9a-f]{16})\.log$/;
 
-/** The name of a segment's file. */
 function segmentName(segment: { sequence: number; firstIndex: number }): string {
   return `${hex16(segment.sequence)}-${hex16(segment.firstIndex)}.log`;
 }
 
-/** What a name of `segmentName` says, or undefined for other files, which are none of the log's. */
+/** Parses a segment file name. Returns undefined for any other name. */
 export function parseSegmentName(
   name: string,
 ): { readonly sequence: number; readonly firstIndex: number } | undefined {
@@ -33,7 +35,7 @@ function hex16(value: number): string {
   return value.toString(16).padStart(16, "0");
 }
 
-/** A segment and its open handles; see the file's header. */
+/** A segment file and its open handles. */
 export class Segment {
   readonly sequence: number;
   /** The point before its first entry. */
@@ -45,16 +47,16 @@ export class Segment {
   #name: string;
   /** Absent once the next segment is published. */
   #writer: File | undefined;
-  /** Opened with the writer, so that it can be read while a sync runs and while its name changes. */
+  /** Opened along with the writer, so that reads work during a sync or a rename. */
   #reader: File | undefined;
   #endOffset: number;
   #durableOffset: number;
-  /** Chain of checksums behind the last frame. Meaningless for segments that were not written to. */
+  /** The checksum chain after the last frame. Meaningful only if the segment was written to. */
   #chain: number;
-  /** Bytes behind the last frame that may not be zero: a write has left them for which there was no room. */
+  /** Bytes after the last frame that may be nonzero, left by a write that ran out of disk space. */
   #leftBytes: number;
 
-  /** Takes over `writer`. `durableOffset` is 0 while pending. */
+  /** Takes ownership of `writer`. `durableOffset` is 0 while the segment is pending. */
   constructor(options: {
     readonly fileSystem: FileSystem;
     readonly directory: string;
@@ -66,7 +68,7 @@ export class Segment {
     readonly durableOffset: number;
     readonly chain: number;
     readonly writer: File | undefined;
-    /** Bytes behind `endOffset` that are to be cleared before anything is written; none when left out. */
+    /** Bytes after `endOffset` that must be zeroed before the next write. Default: 0. */
     readonly leftBytes?: number;
   }) {
     this.sequence = options.sequence;
@@ -93,7 +95,7 @@ export class Segment {
     return joinPath(this.#directory, this.#name);
   }
 
-  /** Where the next frame goes. */
+  /** The offset of the next frame. */
   get endOffset(): number {
     return this.#endOffset;
   }
@@ -102,7 +104,7 @@ export class Segment {
     return this.#durableOffset;
   }
 
-  /** Chain of checksums behind the last frame written. */
+  /** The checksum chain after the last frame written. */
   get chain(): number {
     return this.#chain;
   }
@@ -123,7 +125,7 @@ export class Segment {
     try {
       writer.writeSync(bytes, this.#endOffset);
     } catch (error) {
-      // Filled with zeros before, this space can only run out where blocks are copied on write.
+      // The file is preallocated, so only a copy-on-write file system can run out of space here.
       if (error instanceof OperatingError) {
         this.#leftBytes = bytes.length;
         this.clear();
@@ -135,8 +137,9 @@ export class Segment {
   }
 
   /**
-   * Removes what a write without room has left: the next frames might end before it, or it be read in front of the next
-   * segment. That takes room, too. @throws {OperatingError} `disk_full`: call it again. @throws {FatalError}
+   * Zeroes the remains of a write that ran out of space. Otherwise they could follow shorter
+   * frames, or be read as entries that precede the next segment. Zeroing needs disk space too.
+   * @throws {OperatingError} `disk_full`: call it again later. @throws {FatalError}
    */
   clear(): void {
     if (this.#leftBytes === 0) return;
@@ -145,7 +148,7 @@ export class Segment {
     this.#leftBytes = 0;
   }
 
-  /** Makes what was written durable. @throws {FatalError} never to be tried again. */
+  /** Makes written data durable. @throws {FatalError} which must never be retried. */
   async syncData(options?: SyncOptions): Promise<void> {
     const end = this.#endOffset;
     await assertDefined(this.#writer, "Segment.syncData: sealed").syncData(options);
@@ -165,19 +168,22 @@ export class Segment {
     this.#durableOffset = end;
   }
 
-  /** Ends writing: the next segment is published. */
+  /** Called once the next segment is published. */
   closeWriter(): void {
     this.#writer?.close();
     this.#writer = undefined;
   }
 
-  /** From now on the file is opened for each read. Never called while one is running. */
+  /** From now on, each read opens the file. Must not be called during a read. */
   closeReader(): void {
     this.#reader?.close();
     this.#reader = undefined;
   }
 
-  /** Reads `[from, to)` of the file, fewer bytes if it is shorter. One call at a time. @throws {FatalError} */
+  /**
+   * Reads `[from, to)`, or less if the file is shorter. One call at a time.
+   * @throws {FatalError}
+   */
   async read(range: { readonly from: number; readonly to: number }): Promise<FrameWindow> {
     const file = this.#reader ?? this.#fileSystem.openSync(this.path, "read");
     try {

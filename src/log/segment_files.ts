@@ -1,9 +1,9 @@
 /**
- * The row of segment files: which one is written to, when the next begins, publishing and purging.
- * Published segments are gapless in sequence, and stay so at every instant: names are added at the
- * front and removed at the back one at a time, each durable before the next. Pending ones follow,
- * with content that nobody was promised yet.
- * Not here: what the records say; this file only sees their sizes.
+ * Manages the segment files: which one is written to, rotation, publishing and purging.
+ * Invariant: published segments have consecutive sequence numbers at every instant. Files are added
+ * at the new end and removed at the old end one at a time, each change durable before the next.
+ * Pending segments follow the published ones and hold only unacknowledged data.
+ * This module sees only the sizes of records, not their meaning.
  */
 import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
@@ -22,28 +22,27 @@ import { Segment } from "./segment.ts";
 import { SegmentPreparer, TEMPORARY_SUFFIX } from "./segment_preparer.ts";
 import { BROKEN_SUFFIX } from "./tail_repair.ts";
 
-/** The seal, with the gap that may come before it. */
+/** The size of the seal frame, including the padding that may precede it. */
 const SEAL_BYTES = 112;
 const BLOCK_BYTES = 4096;
 
-/** Records to write together, and what a new segment needs to begin with. */
+/** Records to write together, plus what is needed to start a new segment for them. */
 export interface RecordBatch {
   readonly records: readonly LogRecord[];
-  /** Votes and markers may use the reserve; entries may not. */
+  /** Votes and snapshot records may use the reserve; entries may not. */
   readonly mayUseReserve: boolean;
   /** The log's last point before the batch. */
   readonly previous: LogPoint;
-  /** A head's records for a file of this size. Their own size must not depend on it. */
+  /** Builds the first records of a segment of this size. Their own size must not depend on it. */
   readonly headRecords: (sizeBytes: number) => readonly LogRecord[];
 }
 
-/** Where a batch went. */
+/** Where a batch was written. */
 export interface WrittenBatch {
   readonly sequence: number;
   readonly plan: FramePlan;
 }
 
-/** See the file's header. */
 export class SegmentFiles {
   readonly #fileSystem: FileSystem;
   readonly #directory: string;
@@ -53,10 +52,10 @@ export class SegmentFiles {
   readonly #writer = new FrameWriter();
   #published: Segment[];
   #pending: Segment[] = [];
-  /** Nothing more goes into the current segment. */
+  /** The next batch starts a new segment. */
   #isCut = false;
 
-  /** Takes over `segments`, oldest first; none in a new log. */
+  /** Takes ownership of `segments`, oldest first. A new log has none. */
   constructor(options: {
     readonly fileSystem: FileSystem;
     readonly directory: string;
@@ -85,7 +84,7 @@ export class SegmentFiles {
     return bytes;
   }
 
-  /** Bytes of frames with entries that surely find room, however full the disk is. */
+  /** Preallocated bytes available for frames of entries, even if the disk is full. */
   get roomBytes(): number {
     const current = this.#current;
     const here = current === undefined ? 0 : current.sizeBytes - current.endOffset;
@@ -93,7 +92,7 @@ export class SegmentFiles {
       Math.max(0, this.#preparer.readyBytes - this.#keptBytes);
   }
 
-  /** Bytes that may still be written beside the segments. */
+  /** Free space on the file system that holds the log. */
   async freeBytes(): Promise<number> {
     return await this.#fileSystem.freeBytes(this.#directory);
   }
@@ -105,22 +104,27 @@ export class SegmentFiles {
       this.#pending[sequence - first - this.#published.length];
   }
 
-  /** Starts preparing the next file. */
+  /** Starts preallocating the next segment file. */
   prepare(): void {
     this.#preparer.start();
   }
 
-  /** @throws {FatalError} when the background has found the disk unusable. */
+  /** @throws {FatalError} if background preallocation hit a disk error. */
   assertHealthy(): void {
     this.#preparer.assertHealthy();
   }
 
-  /** The next batch begins a segment, so that the one before can be purged; not on a full disk. */
+  /**
+   * Starts a new segment with the next batch, so the current one can be purged. Needs disk space.
+   */
   cut(): void {
     this.#isCut = true;
   }
 
-  /** Writes a batch into the page cache. @throws {OperatingError} `disk_full`: nothing has changed. @throws {FatalError} */
+  /**
+   * Writes a batch to the page cache.
+   * @throws {OperatingError} `disk_full`: nothing has changed. @throws {FatalError}
+   */
   write(batch: RecordBatch): WrittenBatch {
     const current = this.#current;
     if (current === undefined) return this.#writeToNext(batch, { sequence: 1, chain: 0 });
@@ -133,7 +137,7 @@ export class SegmentFiles {
         return this.#writeToNext(batch, { sequence: sequence + 1, chain });
       } catch (error) {
         if (isFull || !(error instanceof OperatingError)) throw error;
-        // A full disk has no room for the cut, which may come again; this one has.
+        // No space for a new segment, but the current one has some. A later cut can try again.
         this.#isCut = false;
       }
     }
@@ -142,8 +146,8 @@ export class SegmentFiles {
   }
 
   /**
-   * As `write`, but in pieces, with others having their turn in between, and into a segment of its own:
-   * what is unfinished when the process ends has no name that counts. Nothing else may be written meanwhile.
+   * Like `write`, but writes in chunks, yielding between them, and into a new segment. If the
+   * process dies midway, only a temporary file is left. No other write may run concurrently.
    */
   async writeLarge(batch: RecordBatch): Promise<WrittenBatch> {
     const current = this.#current;
@@ -197,7 +201,7 @@ export class SegmentFiles {
       return replaced;
     }
     for (let next = this.#pending[0]; next !== undefined; next = this.#pending[0]) {
-      // The order on disk: an entry is durable only if all before it are.
+      // Sync in log order: an entry is durable only if all earlier ones are.
       if (current?.isDirty) await current.syncData();
       await next.publish();
       this.#pending.shift();
@@ -213,7 +217,10 @@ export class SegmentFiles {
     return replaced;
   }
 
-  /** Deletes the segments before `sequence`, oldest first, each durably gone before the next. @throws {FatalError} */
+  /**
+   * Durably deletes the segments before `sequence`, one by one, oldest first.
+   * @throws {FatalError}
+   */
   async removeBefore(sequence: number): Promise<void> {
     for (let oldest = this.#published[0]; oldest !== undefined; oldest = this.#published[0]) {
       if (oldest.sequence >= sequence) return;
@@ -226,7 +233,7 @@ export class SegmentFiles {
     }
   }
 
-  /** Closes all handles; what is pending is lost, as in a crash. */
+  /** Closes all handles. Pending segments are lost, as in a crash. */
   async close(): Promise<void> {
     await this.#preparer.close();
     for (const segment of [...this.#published, ...this.#pending]) {
@@ -239,12 +246,12 @@ export class SegmentFiles {
     return this.#pending.at(-1) ?? this.#published.at(-1);
   }
 
-  /** What entries leave free at the end of a segment. */
+  /** Bytes at the end of a segment that entries must leave free. */
   get #keptBytes(): number {
     return SEAL_BYTES + this.#reserveBytes;
   }
 
-  /** Begins a segment, pending, with the batch in it. */
+  /** Starts a pending segment that contains the batch. */
   #writeToNext(
     batch: RecordBatch,
     before: { readonly sequence: number; readonly chain: number },
@@ -311,20 +318,22 @@ export class SegmentFiles {
     if (error instanceof OperatingError) this.#fileSystem.removeSync(file.path);
   }
 
-  /** A size that somebody can wait for: no zeros but these are written before the batch is durable. */
+  /** Keeps an on-demand segment small, since it must be zero-filled before the batch is durable. */
   #urgentSize(needed: number): number {
     const usual = Math.min(SEGMENT_SIZE_BYTES_URGENT, this.#segmentSizeBytes);
     return Math.max(usual, Math.ceil(needed / BLOCK_BYTES) * BLOCK_BYTES);
   }
 
-  /** Says in a segment that the next one exists, so that its loss is noticed. */
+  /**
+   * Records in a segment that the next one exists, so that recovery detects the next one's loss.
+   */
   async #seal(segment: Segment): Promise<void> {
     const { sequence, chain, durableOffset } = segment;
     const plan = planFrames([[{ kind: "sealed" }]], segment.endOffset);
     try {
       segment.write(this.#writer.encode(plan, { sequence, chain, durableOffset }));
     } catch (error) {
-      // Only where blocks are copied on write. The segment is whole without it.
+      // Disk full, only possible with copy-on-write. The segment is valid without a seal.
       if (error instanceof OperatingError) return;
       throw error;
     }

@@ -1,29 +1,30 @@
 /**
- * Keeps the next segment's file ready: full of zeros and synced, so that appends change neither size
- * nor blocks and fdatasync is enough, and so that a full disk shows here and not in the middle of a
- * record. Works in the background in small pieces, each synced, so that appends get their turn.
- * Invariant: at most one file is prepared or in preparation. A full disk is not an error here: nothing
- * is prepared then, and who needs a segment makes a small one or learns that there is no room.
+ * Preallocates the next segment file by zero-filling and syncing it. Appends then change neither
+ * the file's size nor its blocks, so fdatasync suffices, and a full disk shows up here rather than
+ * in the middle of a record. The file is written in the background in small chunks, each synced, so
+ * that appends are not held up.
+ *
+ * Invariant: at most one file is ready or in progress. A full disk is not an error here: nothing is
+ * preallocated, and a write that needs a segment creates a small one or fails with `disk_full`.
  */
 import { runInBackground } from "../base/background.ts";
 import { OperatingError } from "../base/errors.ts";
 import { type File, type FileSystem, joinPath } from "../os/files/file_system.ts";
 import { PREPARE_PIECE_BYTES } from "./limits.ts";
 
-/** Temporary files of the log; found at a start, they are removed. */
+/** The suffix of the log's temporary files, which are removed at startup. */
 export const TEMPORARY_SUFFIX = ".tmp";
-/** A file is prepared only where so many would fit. */
+/** A file is preallocated only if the free space is at least this many times its size. */
 const FREE_FACTOR = 2;
 const PREPARED_NAME = `prepared${TEMPORARY_SUFFIX}`;
 
-/** A file of zeros under a temporary name. Who takes it owns it. */
+/** A zero-filled file under a temporary name, owned by the caller of `take`. */
 export interface PreparedFile {
   readonly name: string;
   readonly file: File;
   readonly sizeBytes: number;
 }
 
-/** Prepares one file after the other; see the file's header. */
 export class SegmentPreparer {
   readonly #fileSystem: FileSystem;
   readonly #directory: string;
@@ -48,7 +49,9 @@ export class SegmentPreparer {
     return this.#ready?.sizeBytes ?? 0;
   }
 
-  /** Starts preparing unless a file is ready or on its way. The name must be free of a file taken earlier. */
+  /**
+   * Starts preallocating unless a file is ready or in progress. A taken file must be renamed first.
+   */
   start(): void {
     if (this.#isClosed || this.#ready !== undefined || this.#running !== undefined) return;
     this.#running = this.#prepare();
@@ -57,7 +60,7 @@ export class SegmentPreparer {
     });
   }
 
-  /** Hands over the file if it has at least `bytes`. @throws {FatalError} when preparing failed. */
+  /** Returns the file if it has at least `bytes`. @throws {FatalError} if preallocation failed. */
   take(bytes: number): PreparedFile | undefined {
     this.assertHealthy();
     const ready = this.#ready;
@@ -66,18 +69,18 @@ export class SegmentPreparer {
     return ready;
   }
 
-  /** @throws {FatalError} when preparing failed: the disk cannot be trusted. */
+  /** @throws {FatalError} if preallocation failed: the disk cannot be trusted. */
   assertHealthy(): void {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  /** Resolves when nothing is in preparation. */
+  /** Resolves when no preallocation is in progress. */
   async settled(): Promise<void> {
-    // A failure is kept in #failure; here only the end of the work matters.
+    // Failures are recorded in #failure; this only waits for completion.
     if (this.#running !== undefined) await Promise.allSettled([this.#running]);
   }
 
-  /** Stops and removes what nobody took. */
+  /** Stops preallocating and removes the unused file. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.settled();
@@ -97,9 +100,12 @@ export class SegmentPreparer {
     }
   }
 
-  /** Returns undefined when there is little room, or it was closed meanwhile. @throws {OperatingError} `disk_full`, nothing is left. */
+  /**
+   * Returns undefined if free space is low. Stops filling the file early after `close`.
+   * @throws {OperatingError} `disk_full`, after removing the partial file.
+   */
   async #prepareFile(): Promise<PreparedFile | undefined> {
-    // On a small disk others would meet a full one while this grows, only for it to be given up.
+    // On a nearly full disk, this file would make other writes fail, only to be discarded itself.
     const freeBytes = await this.#fileSystem.freeBytes(this.#directory);
     if (freeBytes < FREE_FACTOR * this.#sizeBytes) return undefined;
     const path = joinPath(this.#directory, PREPARED_NAME);

@@ -1,12 +1,15 @@
 /**
- * The write-ahead log: numbered segment files in one directory (segment.ts), each a run of frames
- * (format/frame.ts) that hold records (format/record.ts). An append goes as a whole into one segment, in one write;
- * when it does not fit, into the next, which stays pending under a temporary name until `sync`.
- * Invariants: nothing is written while a sync is in flight (rule D6), nothing at or below the commit
- * index is ever replaced, and after a failure of the disk other than "full" all work is refused: the
- * node must stop and read the log again.
- * Not here: files and rotation (segment_files.ts), what a crash leaves (crash_recovery.ts), reading back
- * (entry_reader.ts), what is in memory (log_contents.ts).
+ * The Raft write-ahead log: numbered segment files in one directory (segment.ts). A segment is a
+ * sequence of frames (format/frame.ts), and a frame holds records (format/record.ts). Each append
+ * goes into one segment in a single write. If it does not fit, it goes into a new segment, which
+ * stays pending under a temporary name until `sync`.
+ *
+ * Invariants: no write during a sync (D6); no entry at or below the commit index is ever replaced;
+ * and after any disk error other than "disk full" all further writes fail, so that the node must
+ * stop and recover the log from disk.
+ *
+ * See segment_files.ts for rotation, crash_recovery.ts for startup, entry_reader.ts for reads and
+ * log_contents.ts for the in-memory state.
  */
 import { assert } from "../base/assert.ts";
 import {
@@ -38,27 +41,26 @@ import {
 import { listSegments, type LogFinding, recoverLog, removeLeftovers } from "./crash_recovery.ts";
 import { type RecordBatch, SegmentFiles, type WrittenBatch } from "./segment_files.ts";
 
-/** Where a log lives. */
 export interface LogOptions {
   readonly fileSystem: FileSystem;
-  /** A directory for the log alone. */
+  /** A directory used only by the log. */
   readonly directory: string;
-  /** Default SEGMENT_SIZE_BYTES. From 4 KiB; a multiple of 512. */
+  /** Default: SEGMENT_SIZE_BYTES. At least 4 KiB, and a multiple of 512. */
   readonly segmentSizeBytes?: number;
-  /** Lets others have their turn while a large entry is written. Default: none, they wait. */
+  /** Yields to the event loop while a large entry is processed. By default, it does not yield. */
   readonly pause?: () => Promise<void>;
 }
 
-/** What a new log begins with. */
+/** The initial contents of a new log. */
 export interface NewLogOptions extends LogOptions {
   readonly identity: LogIdentity;
-  /** The state it continues; default: nothing, at index 0, generation 0. */
+  /** The snapshot that the log continues from. Default: an empty one at index 0, generation 0. */
   readonly marker?: LogMarker;
-  /** Default: term, commit and no vote as the marker implies. */
+  /** Default: the snapshot's term, its index as the commit index, and no vote. */
   readonly hardState?: HardState;
 }
 
-/** The log on files; see the file's header and LogPort. */
+/** The file-based implementation of `LogPort`. */
 export class SegmentedLog implements LogPort, VerifiableLog {
   readonly identity: LogIdentity;
   /** What recovery did at `open`; empty after `create`. */
@@ -67,12 +69,12 @@ export class SegmentedLog implements LogPort, VerifiableLog {
   readonly #files: SegmentFiles;
   readonly #reader: EntryReader;
   readonly #pause: () => Promise<void>;
-  /** What `hardState.commit` was at the last sync: only entries up to it may be purged. */
+  /** The commit index at the last sync. Only entries up to it may be purged. */
   #durableCommit: LogIndex;
-  /** A sync or a large write is in flight (rule D6). */
+  /** A sync or a large write is in flight; no write during a sync (D6). */
   #isBusy = false;
   #isClosed = false;
-  /** Set by the first failure that only a restart can mend; thrown again by every later call. */
+  /** The first failure that needs a restart. Every later write or sync throws it again. */
   #failure: unknown;
 
   /** Use `create` or `open`. */
@@ -98,8 +100,8 @@ export class SegmentedLog implements LogPort, VerifiableLog {
   }
 
   /**
-   * Makes an empty log, durable on return, and its directory if need be.
-   * @throws {FatalError} (1) when there is one already. @throws {OperatingError} `disk_full`.
+   * Creates an empty log, and its directory if needed. The log is durable on return.
+   * @throws {FatalError} (1) if a log already exists. @throws {OperatingError} `disk_full`.
    */
   static async create(options: NewLogOptions): Promise<SegmentedLog> {
     const { fileSystem, directory, identity } = options;
@@ -107,7 +109,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     assert(identity.incarnation.length === ID_BYTES, "SegmentedLog.create: incarnation");
     await fileSystem.makeDirectory(directory);
     if (await SegmentedLog.exists(options)) {
-      throw new FatalError(1, `Cannot create log ${directory}: it exists already`);
+      throw new FatalError(1, `Cannot create log ${directory}: it already exists`);
     }
     await removeLeftovers(fileSystem, directory);
     const contents = initialContents(options);
@@ -119,9 +121,10 @@ export class SegmentedLog implements LogPort, VerifiableLog {
   }
 
   /**
-   * Reads the log in `directory`, after a crash too.
-   * @throws {LogDamageError} (65) when it is not what was made durable: the node must not vote (D5).
-   * @throws {FatalError} (1) when there is none, (74) when the disk refuses.
+   * Opens the log in `directory`, recovering from a crash if necessary.
+   * @throws {LogDamageError} (65) if durable data is corrupt or missing. The node must then not
+   *   vote: lost log (D5).
+   * @throws {FatalError} (1) if there is no log, (74) on an I/O error.
    */
   static async open(options: LogOptions): Promise<SegmentedLog> {
     const log = await SegmentedLog.look(options);
@@ -130,8 +133,8 @@ export class SegmentedLog implements LogPort, VerifiableLog {
   }
 
   /**
-   * As `open`, but nothing is prepared, and nothing may be appended: for a file system that nothing is written
-   * to (os/files/overlay_file_system.ts). @throws as `open` does.
+   * Like `open`, but does not preallocate a segment, and the caller must not append. For use on a
+   * file system that discards writes (os/files/overlay_file_system.ts). @throws as `open` does.
    */
   static async look(options: LogOptions): Promise<SegmentedLog> {
     const recovered = await recoverLog(options);
@@ -158,12 +161,15 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     return { index: point.index, term: point.term, entryChain, configuration, generation };
   }
 
-  /** Bytes written into all segment files; what is only prepared does not count. */
+  /** Bytes written to all segment files, excluding preallocated space. */
   get sizeBytes(): number {
     return this.#files.usedBytes;
   }
 
-  /** Bytes that entries surely find room for, however full the disk is: overhead is 32 an entry, 96 a frame. */
+  /**
+   * Preallocated bytes available for entries even if the disk is full. The overhead is 32 bytes per
+   * entry and 96 per frame.
+   */
   get roomBytes(): number {
     return this.#files.roomBytes;
   }
@@ -237,13 +243,13 @@ export class SegmentedLog implements LogPort, VerifiableLog {
       const last = (await this.read(range)).at(-1);
       return { to: last === undefined ? range.from : logIndex(last.index + 1), damage: undefined };
     } catch (error) {
-      // Reading has changed nothing: what is not damaged can be written and read as before.
+      // A failed read changes nothing: the undamaged part of the log remains usable.
       if (!(error instanceof FatalError)) throw error;
       return { to: range.from, damage: error.message };
     }
   }
 
-  /** The next write begins a segment, if there is room: what is written so far can be purged as a whole. */
+  /** Starts a new segment at the next write, space permitting, so the current one can be purged. */
   cut(): void {
     this.#files.cut();
   }
@@ -269,9 +275,9 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     assert(!this.#isClosed, "SegmentedLog: closed");
     try {
       await this.#reader.alone(async () => {
-        // Or the log might begin behind the commit index that a crash leaves.
+        // Otherwise, after a crash, the log could start past the recovered commit index.
         const indexMax = Math.min(index, this.#durableCommit);
-        // The log must begin where a segment's head tells of an entry that was not replaced since.
+        // The first remaining segment's head must name an entry that has not been replaced.
         const first = this.#files.published.findLast(({ previous }) =>
           previous.index <= indexMax && this.#contents.holds(previous)
         );
@@ -291,7 +297,9 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     return chain === undefined ? undefined : entryChainText(chain);
   }
 
-  /** Releases all files. What was not synced may be lost, as in a crash. Not during a sync. */
+  /**
+   * Closes all files. Unsynced data may be lost, as in a crash. Must not be called during a sync.
+   */
   async close(): Promise<void> {
     assert(!this.#isBusy, "SegmentedLog.close: a sync or a large write is in flight");
     if (this.#isClosed) return;
@@ -302,13 +310,13 @@ export class SegmentedLog implements LogPort, VerifiableLog {
   #assertUsable(): void {
     if (this.#failure !== undefined) throw this.#failure;
     assert(!this.#isClosed, "SegmentedLog: closed");
-    assert(!this.#isBusy, "SegmentedLog: a sync or a large write is in flight (rule D6)");
+    assert(!this.#isBusy, "SegmentedLog: a sync or a large write is in flight (D6)");
     this.#files.assertHealthy();
   }
 
   /**
-   * The records of an append: a truncation if it replaces entries, then the entries with their chains, which
-   * are reckoned here unless they are given.
+   * Builds the records of an append: a truncation if it replaces entries, then the entries with
+   * their hash chain values, which are computed here unless `chains` has them.
    */
   #entryRecords(entries: readonly LogEntry[], chains: readonly EntryChain[] = []): LogRecord[] {
     const first = entries[0];
@@ -356,14 +364,17 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     assert(next.commit <= last, "SegmentedLog: the commit index is past the last entry");
   }
 
-  /** A marker within the log must agree with it, or one of the two is another history. @throws {FatalError} */
+  /**
+   * A snapshot within the log must have the log's hash chain value at its index. Otherwise the two
+   * belong to different histories. @throws {FatalError}
+   */
   async #assertChain(point: LogPoint): Promise<void> {
     const known = await this.entryChain(point.index);
     if (known === undefined || isSameEntryChain(parseEntryChain(known), point.chain)) return;
     throw new FatalError(
       65,
-      `Cannot save marker ${point.index}: its entry chain is ${entryChainText(point.chain)}, ` +
-        `the log's is ${known}`,
+      `Cannot record snapshot at index ${point.index}: its entry chain is ` +
+        `${entryChainText(point.chain)}, but the log has ${known}`,
     );
   }
 
@@ -406,7 +417,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     runInBackground(closing, (error) => this.#fail(error));
   }
 
-  /** Remembers a failure, so that nothing is tried again on a disk that has failed once. */
+  /** Records a failure, so that nothing is retried on a disk that has failed once. */
   #fail(error: unknown): unknown {
     const failure = error instanceof OperatingError
       ? new FatalError(74, error.message, { cause: error })

@@ -103,7 +103,7 @@ Deno.test("create() makes an empty log, once; open() needs one", async () => {
   await fixture.log.close();
 });
 
-Deno.test("create() may continue a state: its marker is where the log begins", async () => {
+Deno.test("create() can start the log at a snapshot", async () => {
   const { options } = await newLog();
   const marker = markerAt(70, { term: 4, entryChain: "00000000000000ab" });
   const other = { ...options, directory: "/other" };
@@ -119,7 +119,7 @@ Deno.test("create() may continue a state: its marker is where the log begins", a
   await log.close();
 });
 
-Deno.test("append() is there at once, and after sync() for good", async () => {
+Deno.test("append() is visible immediately, and durable after sync()", async () => {
   const fixture = await newLog();
   fixture.log.append({ entries: entries(1, 5), hardState: state({ vote: 2 }) });
   strictEqual(fixture.log.lastIndex, 4);
@@ -131,7 +131,7 @@ Deno.test("append() is there at once, and after sync() for good", async () => {
   await fixture.log.close();
 });
 
-Deno.test("append() while a sync is in flight is a bug (rule D6)", async () => {
+Deno.test("append() while a sync is in flight is a bug (D6)", async () => {
   const { log } = await newLog();
   log.append({ entries: entries(1, 3), hardState: state() });
   const syncing = log.sync();
@@ -146,7 +146,7 @@ Deno.test("append() while a sync is in flight is a bug (rule D6)", async () => {
   await log.close();
 });
 
-Deno.test("append() refuses what Raft never asks for, and nothing has changed then", async () => {
+Deno.test("append() rejects input that Raft never produces, and changes nothing", async () => {
   const { log } = await newLog();
   log.append({
     entries: entries(1, 5, { term: 2 }),
@@ -169,7 +169,7 @@ Deno.test("append() refuses what Raft never asks for, and nothing has changed th
   await log.close();
 });
 
-Deno.test("append() at an index discards what was behind it (Raft figure 7), across segments too", async () => {
+Deno.test("append() at an existing index discards later entries (Raft figure 7), across segments too", async () => {
   const fixture = await newLog();
   for (let index = 1; index <= 200; index += 10) {
     const commit = Math.min(15, index - 1);
@@ -196,7 +196,7 @@ Deno.test("append() at an index discards what was behind it (Raft figure 7), acr
   await fixture.log.close();
 });
 
-Deno.test("a new segment repeats hard state, marker and point, so that older ones may go", async () => {
+Deno.test("a new segment repeats the hard state, snapshot record and last point, so older ones can be purged", async () => {
   const fixture = await newLog();
   const { log } = fixture;
   log.append({ entries: entries(1, 11), hardState: state({ vote: 3, commit: 10 }) });
@@ -230,7 +230,7 @@ Deno.test("a new segment repeats hard state, marker and point, so that older one
   await fixture.log.close();
 });
 
-Deno.test("purge() deletes a segment when its successor begins right behind the index, not before", async () => {
+Deno.test("purge() deletes a segment only once the index covers all its entries", async () => {
   const fixture = await newLog();
   const { log } = fixture;
   let index = 1;
@@ -255,7 +255,7 @@ Deno.test("purge() deletes a segment when its successor begins right behind the 
   await log.close();
 });
 
-Deno.test("purge() waits for the commit index to be durable, or a crash would begin behind it", async () => {
+Deno.test("purge() waits for a durable commit index, so that a crash cannot leave a log that starts past it", async () => {
   const fixture = await newLog();
   const { log } = fixture;
   for (let index = 1; index <= 200; index += 1) {
@@ -271,7 +271,7 @@ Deno.test("purge() waits for the commit index to be durable, or a crash would be
   await log.close();
 });
 
-Deno.test("saveMarker() within the log keeps the entries behind it", async () => {
+Deno.test("saveMarker() within the log keeps the entries after it", async () => {
   const fixture = await newLog();
   fixture.log.append({ entries: entries(1, 9), hardState: state({ commit: 6 }) });
   const entryChain = await fixture.log.entryChain(logIndex(5)) ?? "";
@@ -284,7 +284,7 @@ Deno.test("saveMarker() within the log keeps the entries behind it", async () =>
   await fixture.log.close();
 });
 
-Deno.test("saveMarker() past the log, or of another term, starts it anew behind the marker (rule S2)", async () => {
+Deno.test("saveMarker() past the log, or with another term, resets the log to the snapshot (S2)", async () => {
   for (const index of [8, 5]) {
     const fixture = await newLog();
     fixture.log.append({ entries: entries(1, 7), hardState: state({ commit: 4 }) });
@@ -305,7 +305,7 @@ Deno.test("saveMarker() past the log, or of another term, starts it anew behind 
   }
 });
 
-Deno.test("saveMarker() refuses a marker of another history, and to discard what is committed", async () => {
+Deno.test("saveMarker() rejects a snapshot of another history, or one that discards committed entries", async () => {
   const { log } = await newLog();
   log.append({ entries: entries(1, 7), hardState: state({ commit: 4 }) });
   const wrong = markerAt(5, { entryChain: "0123456789abcdef" });
@@ -344,7 +344,7 @@ Deno.test("an entry larger than a segment gets one of its own", async () => {
   await fixture.log.close();
 });
 
-Deno.test("a batch of several frames that is torn keeps whole frames, and not the hard state behind", async () => {
+Deno.test("a torn batch of several frames keeps its complete frames, but not the hard state after them", async () => {
   const fixture = await newLog(8 * FRAME_BODY_BYTES_MAX);
   fixture.log.append({ entries: [entry(1)], hardState: state() });
   await fixture.log.sync();
@@ -427,7 +427,7 @@ Deno.test("purge() does not let the log begin at an entry that was replaced sinc
     index += 1;
   }
   const third = parseInt((await fixture.names())[2]?.slice(17, 33) ?? "", 16);
-  // The third segment's head tells of entry third - 1 in term 1; it gets another one here.
+  // The third segment's head names entry third - 1 in term 1, which is replaced here.
   const replacement = entries(third - 3, third + 3, { term: 2 });
   log.append({ entries: replacement, hardState: state({ term: 2, commit: third + 2 }) });
   await log.sync();
@@ -469,7 +469,7 @@ Deno.test("appends do not wait for the next segment to be prepared", async () =>
   deepStrictEqual(await readAll(log), entries(1, 301));
 });
 
-Deno.test("a full disk is told before anything is written; votes go on; room that returns is used", async () => {
+Deno.test("a full disk is reported before anything is written; votes still succeed; freed space is used", async () => {
   const { log, fileSystem } = await newLog();
   await log.sync();
   fileSystem.capacityBytes = 3 * SEGMENT_SIZE_BYTES;
@@ -525,7 +525,7 @@ Deno.test("close() leaves no temporary files, and a second call does nothing", a
   assertBug(() => fixture.log.append({ entries: [], hardState: state() }));
 });
 
-Deno.test("verify() finds a damaged entry, and the log goes on until that is purged", async () => {
+Deno.test("verify() finds a damaged entry, and the log stays usable until it is purged", async () => {
   const { log, fileSystem, names, reopen } = await newLog();
   for (let from = 1; from < 200; from += 20) {
     const to = Math.min(200, from + 20);
@@ -552,7 +552,7 @@ Deno.test("verify() finds a damaged entry, and the log goes on until that is pur
   await reopen();
 });
 
-Deno.test("cut() lets the segment that is written to be purged, too, and a crash at any moment leaves a log", async () => {
+Deno.test("cut() lets the active segment be purged, and a crash at any point leaves a valid log", async () => {
   const { log, fileSystem, names, reopen } = await newLog();
   log.append({ entries: entries(1, 20), hardState: state({ commit: 19 }) });
   await log.sync();
@@ -571,10 +571,10 @@ Deno.test("cut() lets the segment that is written to be purged, too, and a crash
   strictEqual(log.lastIndex, 19);
 });
 
-Deno.test("cut() holds up neither votes nor entries on a full disk: what there is room for goes on (D9)", async () => {
+Deno.test("cut() on a full disk blocks neither votes nor entries that still fit (D9)", async () => {
   const { log, fileSystem, reopen } = await newLog();
   fileSystem.capacityBytes = 0;
-  // Nothing gets prepared.
+  // No segment is preallocated.
   while ((await fileSystem.listFiles(DIRECTORY)).length > 1);
   log.cut();
   log.append({ entries: entries(1, 5), hardState: state() });

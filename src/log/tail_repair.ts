@@ -1,31 +1,34 @@
 /**
- * The one repair of the log: what a crash left of the last, never synced group of frames is kept in
- * `NAME.broken` and then overwritten with zeros, so that later frames do not run into it.
- * Only recovery calls this, and only for a tail that has the shape of a tear (crash_recovery.ts decides).
- * Here too: making durable what is whole.
- * Idempotent: a crash in the middle leaves a tail that is judged and repaired in the same way.
+ * Repairs a torn tail, the only repair made to the log. The remains of the last, unsynced frames
+ * are saved in `NAME.broken` and then zeroed, so that they cannot be mistaken for part of later
+ * frames. Only crash_recovery.ts calls this, after it has classified the tail as torn. This module
+ * also makes the intact part of the tail durable.
+ * Idempotent: a crash during the repair leaves a tail that is classified and repaired the same way.
  */
 import { FatalError, OperatingError } from "../base/errors.ts";
 import { type File, type FileSystem, joinPath } from "../os/files/file_system.ts";
 import { ByteView } from "./format/byte_view.ts";
 import { TEMPORARY_SUFFIX } from "./segment_preparer.ts";
 
-/** Added to a segment's name, for the copy made before a repair. */
+/** Appended to a segment's name for the copy made before a repair. */
 export const BROKEN_SUFFIX = ".broken";
 
-/** Which bytes of which file to clear. */
+/** The byte range to clear, and its file. */
 export interface TornTail {
   readonly fileSystem: FileSystem;
   readonly directory: string;
   /** The segment's name. */
   readonly name: string;
-  /** End of the last whole frame. */
+  /** The end of the last valid frame. */
   readonly from: number;
   /** End of the last byte that is not zero. */
   readonly to: number;
 }
 
-/** What there was room for: the repair is done without a copy, too. Where blocks are copied on write, it takes room itself. */
+/**
+ * Which steps had enough disk space. The repair goes ahead without a copy. On a copy-on-write file
+ * system, clearing the tail needs space too.
+ */
 export interface TailRepair {
   readonly hasCopy: boolean;
   readonly isCleared: boolean;
@@ -33,7 +36,7 @@ export interface TailRepair {
 
 /**
  * Copies the file's content up to `to`, then clears `[from, to)` and syncs.
- * @throws {FatalError} when the disk refuses, or does not return the zeros.
+ * @throws {FatalError} on an I/O error, or if the zeros cannot be read back.
  */
 export async function repairTornTail(tail: TornTail): Promise<TailRepair> {
   const hasCopy = await maybeCopy(tail);
@@ -46,7 +49,7 @@ export async function repairTornTail(tail: TornTail): Promise<TailRepair> {
     if (count !== check.bytes.length || !check.isZero(0, count)) {
       throw new FatalError(
         74,
-        `Cannot repair ${file.path}: offset ${tail.from} does not stay zero`,
+        `Cannot repair ${file.path}: the zeros written at offset ${tail.from} did not read back`,
       );
     }
   } catch (error) {
@@ -59,10 +62,10 @@ export async function repairTornTail(tail: TornTail): Promise<TailRepair> {
 }
 
 /**
- * Makes `[from, to)` durable, which a dead process had written and perhaps not synced. Writes the same
- * bytes again first: after a sync that failed, the page cache shows them although the disk never got
- * them, and counts them as clean, so that a sync alone would save nothing. Where there is no room for that, as blocks are
- * copied on write, it has to do: most often no sync has failed. @throws {FatalError}
+ * Makes `[from, to)` durable, which a crashed process wrote but may not have synced. The bytes are
+ * rewritten first: after a failed fsync the page cache still has them but marks them clean, so a
+ * sync alone would write nothing. If a full copy-on-write file system has no space for the rewrite,
+ * the sync alone must do; usually no fsync has failed. @throws {FatalError}
  */
 export async function makeTailDurable(
   file: File,

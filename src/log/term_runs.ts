@@ -1,7 +1,7 @@
 /**
- * The term of every entry held, as runs of equal terms: memory grows with elections, not with entries.
- * Invariant: runs ascend strictly in first index and in term; the first run begins at the point before
- * the log, so that the term there is known too.
+ * Run-length encodes the terms of the log's entries, so memory grows with elections, not entries.
+ * Invariant: runs are strictly increasing in first index and in term. The first run starts at the
+ * point before the first entry, so that its term is known too.
  */
 import { assert, assertDefined } from "../base/assert.ts";
 import type { LogIndex, Term } from "../base/ids.ts";
@@ -11,16 +11,16 @@ interface TermRun {
   readonly term: Term;
 }
 
-/** Terms of the indexes from the start on; the caller knows which is the last. */
+/** Does not track the last index; the caller does. */
 export class TermRuns {
   #runs: TermRun[] = [];
 
-  /** Forgets all; knows only `index` then. */
+  /** Discards all runs and starts again at `index`. */
   reset(index: LogIndex, term: Term): void {
     this.#runs = [{ firstIndex: index, term }];
   }
 
-  /** Adds the entry behind the last one. */
+  /** Records the term of a newly appended entry. */
   add(index: LogIndex, term: Term): void {
     const last = assertDefined(this.#runs.at(-1), "TermRuns.add: not reset yet");
     assert(index > last.firstIndex, "TermRuns.add: index goes back");
@@ -28,12 +28,12 @@ export class TermRuns {
     if (term > last.term) this.#runs.push({ firstIndex: index, term });
   }
 
-  /** Forgets the entries behind `index`, which stays. */
+  /** Drops the entries after `index`. */
   truncateBehind(index: LogIndex): void {
     while (this.#runs.length > 1 && (this.#runs.at(-1)?.firstIndex ?? 0) > index) this.#runs.pop();
   }
 
-  /** Forgets what is below `index`, where a run begins then. */
+  /** Drops the entries below `index`, so that the first run starts at `index`. */
   dropBelow(index: LogIndex): void {
     const term = this.find(index);
     if (term === undefined) return;
@@ -41,7 +41,7 @@ export class TermRuns {
     this.#runs.splice(0, kept < 0 ? this.#runs.length : kept, { firstIndex: index, term });
   }
 
-  /** The term at `index`, at most the last one; undefined below the start. */
+  /** The term at `index`, which must not be past the last entry. Undefined before the first run. */
   find(index: LogIndex): Term | undefined {
     let low = 0;
     let high = this.#runs.length;

@@ -1,20 +1,20 @@
 /**
- * A client's body to the payload of a log entry, in one step: what the node does with each write, on
- * the main thread for small bodies and on another for large ones. Time and seed stay zero: the leader
- * stamps them when it proposes (`stampCommand`).
+ * Converts the body of a write request to a log entry payload. The node does this on the main
+ * thread for small bodies and on a worker for large ones. Time and seed are left at zero; the
+ * leader sets them when it proposes (`stampCommand`).
  */
 import type { Replay } from "../command.ts";
 import { CommandEncoder } from "../command_encoder.ts";
 import type { RequestBody } from "../request.ts";
 import { parseStatements } from "./statement_parser.ts";
 
-/** One for the thread: it shares buffers between small commands. */
+/** One encoder per thread, so that small commands share buffers. */
 const ENCODER = new CommandEncoder();
 
 /**
- * The encoded `ExecuteCommand`, or undefined when there is nothing to run: statements that are the
- * empty string are skipped without a result. The bytes are the caller's, a view of a shared buffer:
- * never transfer them.
+ * Returns the encoded `ExecuteCommand`, or undefined if there is nothing to run. Statements that
+ * are the empty string are skipped and have no result. The caller owns the bytes but must never
+ * transfer them, because they may be a view of a shared buffer.
  * @throws {OperatingError} as `parseStatements` and `CommandEncoder.encode` do.
  */
 export function encodeExecuteBody(options: {

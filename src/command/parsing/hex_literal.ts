@@ -1,11 +1,12 @@
 /**
- * Text parameters that are spelled like SQL's hex literals become BLOBs: trimmed of white space, `x'<hex>'` or
- * `X'<hex>'` with an even number of digits, zero allowed. Whatever fails the pattern stays text.
+ * Converts text parameters that look like SQL hex literals to BLOBs. After trimming white space,
+ * the text must be `x'<hex>'` or `X'<hex>'` with an even number of digits, possibly zero. Any other
+ * text stays text.
  */
 
 const APOSTROPHE = 0x27;
 
-/** The bytes that `text` spells, or undefined when it is ordinary text. */
+/** Returns the bytes of a hex literal, or undefined for ordinary text. */
 export function blobFromText(text: string): Uint8Array | undefined {
   if (!maybeHexLiteral(text)) return undefined;
   const literal = text.trim();
@@ -21,7 +22,7 @@ export function blobFromText(text: string): Uint8Array | undefined {
   }
 }
 
-/** Cheap, since it runs for every text: the ends are an x and an apostrophe, or something to trim. */
+/** A cheap pre-check, run on every text: it starts with x and ends with ', or may need trimming. */
 function maybeHexLiteral(text: string): boolean {
   const last = text.charCodeAt(text.length - 1);
   if (last !== APOSTROPHE && !isMaybeBlank(last)) return false;

@@ -1,6 +1,6 @@
 /**
- * Statements as libSQL's protocol Hrana has them (/v2/pipeline): an array of objects with SQL and typed values. The
- * types are the client's word: text that looks like a number, or like a blob, stays text.
+ * Parses statements in libSQL's Hrana protocol (/v2/pipeline): an array of objects with SQL and
+ * typed values. The client's types are final: text that looks like a number or a blob stays text.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement } from "../command.ts";
@@ -9,13 +9,13 @@ import { type NamedValue, Real, type Value } from "../value.ts";
 
 const INTEGER = /^-?\d{1,19}$/;
 
-/** What may stand before a name, and need not. */
+/** The optional prefix of a parameter name. */
 const PREFIX = /^[:@$]/;
 
-/** An object or array of JSON whose members are not checked yet. */
+/** A JSON object or array whose members have not been validated. */
 type Unchecked = { readonly [name: string]: unknown };
 
-/** Reads `[{sql, args, named_args}]`. @throws {OperatingError} `bad_request`; `too_large` past a limit. */
+/** Parses `[{sql, args, named_args}]`. @throws {OperatingError} `bad_request` or `too_large`. */
 export function parseHranaStatements(text: string): Statement[] {
   const statements = listOf(parse(text), "the list of statements");
   if (statements.length > STATEMENTS_MAX) throw tooMany(`${STATEMENTS_MAX} statements`);
@@ -24,11 +24,11 @@ export function parseHranaStatements(text: string): Statement[] {
     const { sql, args, named_args: namedArgs }: Unchecked = Object(each);
     const positional = listOf(args ?? [], "args");
     const named = listOf(namedArgs ?? [], "named_args").map((one): Unchecked => Object(one));
-    // Before any of it takes memory.
+    // Check the limit before decoding the values, which allocates memory.
     for (const value of positional) count += weightOf(value);
     for (const { value } of named) count += weightOf(value);
     if (count > PARAMETERS_MAX) {
-      throw tooMany(`${PARAMETERS_MAX} parameters, of which a blob counts for ${BLOB_PARAMETERS}`);
+      throw tooMany(`${PARAMETERS_MAX} parameters (a blob counts as ${BLOB_PARAMETERS})`);
     }
     return readStatement({ sql, positional, named });
   });
@@ -45,7 +45,7 @@ function readStatement({ sql, positional, named }: {
   readonly named: readonly Unchecked[];
 }): Statement {
   if (typeof sql !== "string") throw refusal("a statement needs sql");
-  if (sql.includes("\0")) throw refusal("SQL has a NUL character in it");
+  if (sql.includes("\0")) throw refusal("SQL must not contain a NUL character");
   return {
     sql: sql.toWellFormed(),
     positional: positional.map(readValue),
@@ -70,7 +70,7 @@ function readValue(each: unknown): Value {
       throw refusal("a float needs a number");
     case "text":
       if (typeof value === "string") return value.toWellFormed();
-      throw refusal("a text needs a string");
+      throw refusal("a text value needs a string");
     case "blob":
       return readBlob(base64);
     default:
@@ -78,17 +78,17 @@ function readValue(each: unknown): Value {
   }
 }
 
-/** A string, since JSON's numbers are often read as doubles. */
+/** Integers are sent as strings, because JSON numbers are often parsed as doubles. */
 function readInteger(value: unknown): Value {
   const exact = typeof value === "string" && INTEGER.test(value) ? BigInt(value) : undefined;
   if (exact === undefined || BigInt.asIntN(64, exact) !== exact) {
-    throw refusal("an integer needs a string with 64 bits at most");
+    throw refusal("an integer needs a string of digits that fits in 64 bits");
   }
   const double = Number(exact);
   return Number.isSafeInteger(double) ? double : exact;
 }
 
-/** With padding or without. */
+/** Padding is optional. */
 function readBlob(base64: unknown): Uint8Array {
   try {
     if (typeof base64 === "string") return Uint8Array.fromBase64(base64);
@@ -102,7 +102,7 @@ function parse(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    if (error instanceof SyntaxError) throw refusal("it is no JSON");
+    if (error instanceof SyntaxError) throw refusal("it is not valid JSON");
     throw error;
   }
 }
@@ -113,9 +113,9 @@ function listOf(value: unknown, what: string): readonly unknown[] {
 }
 
 function refusal(reason: string): OperatingError {
-  return new OperatingError("bad_request", `Cannot take request: ${reason}`);
+  return new OperatingError("bad_request", `Invalid request: ${reason}`);
 }
 
 function tooMany(what: string): OperatingError {
-  return new OperatingError("too_large", `Cannot take request: over ${what}`);
+  return new OperatingError("too_large", `Request too large: over ${what}`);
 }

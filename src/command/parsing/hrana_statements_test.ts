@@ -3,7 +3,7 @@ import { BLOB_PARAMETERS, PARAMETERS_MAX } from "../limits.ts";
 import { parseHranaStatements } from "./hrana_statements.ts";
 import { Real } from "../value.ts";
 
-Deno.test("parseHranaStatements() takes values for what the client says they are", () => {
+Deno.test("parseHranaStatements() keeps the value types that the client declares", () => {
   const args = [
     { type: "null" },
     { type: "integer", value: "1" },
@@ -31,10 +31,10 @@ Deno.test("parseHranaStatements() takes values for what the client says they are
   ]);
 });
 
-Deno.test("parseHranaStatements() refuses what is no statement, in one sentence", () => {
+Deno.test("parseHranaStatements() rejects malformed statements with a one-sentence error", () => {
   const value = (each: unknown): string => JSON.stringify([{ sql: "A", args: [each] }]);
   const cases: readonly (readonly [string, RegExp])[] = [
-    ["{", /it is no JSON/],
+    ["{", /it is not valid JSON/],
     ["{}", /must be an array/],
     ["[null]", /a statement needs sql/],
     ['[{"sql":"a\\u0000"}]', /NUL/],
@@ -52,8 +52,8 @@ Deno.test("parseHranaStatements() refuses what is no statement, in one sentence"
   }
 });
 
-Deno.test("parseHranaStatements() refuses too many blobs before it makes any", () => {
+Deno.test("parseHranaStatements() rejects too many blobs before allocating any", () => {
   const blobs = '{"type":"blob"},'.repeat(PARAMETERS_MAX / BLOB_PARAMETERS);
   const text = `[{"sql":"A","args":[${blobs}{"type":"null"}]}]`;
-  throws(() => parseHranaStatements(text), { code: "too_large", message: /counts for 8/ });
+  throws(() => parseHranaStatements(text), { code: "too_large", message: /counts as 8/ });
 });

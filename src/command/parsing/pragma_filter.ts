@@ -1,14 +1,14 @@
 /**
- * Pragmas that fail the whole request before anything runs: they would change how the server itself
- * keeps the file. Only the first statement of a string is looked at, as the wire has it, but behind
- * comments too and in the parenthesised form; the authorizer refuses the rest, statement by
- * statement.
+ * Detects pragmas that would change how the server manages the database file. They fail the whole
+ * request before anything runs. As in rqlite, only the first statement of a string is checked, but
+ * also after comments and in the parenthesized form. The authorizer rejects the remaining cases,
+ * statement by statement.
  */
 
 const DISALLOWED =
   /pragma\s+(?:\w+\s*\.\s*)?(?:wal_checkpoint\b|(?:journal_mode|wal_autocheckpoint|synchronous|query_only)\s*[=(])/iy;
 
-/** Whether `sql` begins with a pragma that no client may use. Linear in the length of what it skips. */
+/** Whether `sql` begins with a disallowed pragma. Linear in the length of the skipped prefix. */
 export function findDisallowedPragma(sql: string): boolean {
   const at = skipBlankAndComments(sql);
   const first = sql.charCodeAt(at);
@@ -17,7 +17,7 @@ export function findDisallowedPragma(sql: string): boolean {
   return DISALLOWED.test(sql);
 }
 
-/** Where the first token begins. By hand: as one regular expression it would backtrack without bound. */
+/** Finds the first token. A regular expression for this would backtrack without bound. */
 function skipBlankAndComments(sql: string): number {
   let at = 0;
   while (at < sql.length) {

@@ -38,7 +38,7 @@ Deno.test("findDisallowedPragma() lets everything else pass", () => {
   ) ok(!findDisallowedPragma(sql), sql);
 });
 
-Deno.test("findDisallowedPragma() is linear in comments that lead nowhere", () => {
+Deno.test("findDisallowedPragma() takes linear time on comments without a pragma after them", () => {
   const started = performance.now();
   ok(!findDisallowedPragma(`${"/* x */ ".repeat(100_000)}SELECT`));
   ok(!findDisallowedPragma(`PRAGMA ${"x".repeat(1_000_000)}`));

@@ -1,14 +1,14 @@
 /**
- * Request bodies to statements: an array of SQL strings and of [SQL, parameters...]. The texts of the refusals
- * are those of rqlite, word for word.
+ * Parses a request body into statements. The body is an array of SQL strings and of
+ * [SQL, parameters...] arrays. The lower-case error texts are rqlite's, word for word.
  *
- * A scanner of our own rather than JSON.parse: a number's type lies in how it was written (`1` is an
- * INTEGER, `1.0` a REAL, and 2^53+1 must stay exact), and JSON.parse forgets that unless it is given
- * a reviver, which makes it seven times slower. Nothing here recurses, since the deepest legal body
- * is four brackets deep.
+ * This uses a custom scanner rather than JSON.parse, because a number's type depends on how it is
+ * written (`1` is an INTEGER, `1.0` a REAL, and 2^53+1 must stay exact). JSON.parse loses that
+ * unless it is given a reviver, which makes it seven times slower. The scanner does not recurse,
+ * since a valid body nests at most four levels deep.
  *
- * Text that JSON spells with a lone surrogate (`"\ud800"`) gets U+FFFD in its place, as Go has it.
- * Not here: binding, hence names and counts of placeholders; what statements may do (state_machine/sql/sql_policy.ts).
+ * A lone surrogate in JSON (`"\ud800"`) becomes U+FFFD, as in Go. Placeholder names and counts are
+ * checked later, at binding. See state_machine/sql/sql_policy.ts for which statements are allowed.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement } from "../command.ts";
@@ -25,13 +25,13 @@ import { findDisallowedPragma } from "./pragma_filter.ts";
 import { decodeBody, type RequestBody } from "../request.ts";
 import { type NamedValue, Real, type Value } from "../value.ts";
 
-/** Strings up to here are scanned by character; longer ones are searched. */
+/** Strings up to this length are scanned character by character; longer ones use indexOf. */
 const SHORT_STRING_LENGTH = 256;
 
-/** Strings from here on are not given to JSON.parse, which copies, when they need no decoding. */
+/** Strings of at least this length bypass JSON.parse, which copies, if they need no decoding. */
 const HUGE_STRING_LENGTH = 1_048_576;
 
-/** What a byte array gets to begin with; then twice as much. */
+/** The initial capacity of a byte array, which doubles as needed. */
 const BYTE_ARRAY_LENGTH = 64;
 
 /** A backslash or a control character. */
@@ -57,10 +57,10 @@ const NO_VALUES: readonly Value[] = [];
 const NO_NAMED: readonly NamedValue[] = [];
 
 /**
- * Reads the statements of a request, in order; empty statements are kept. A body of kind `sql` is
- * one statement. Names may repeat, within one object too: the last one counts.
- * @throws {OperatingError} `bad_request` with the wire's text; `too_large` past a limit;
- *   `internal` with `disallowed pragma`, which the wire wants as an error of the request.
+ * Parses the statements of a request, in order, keeping empty ones. A body of kind `sql` is one
+ * statement. Parameter names may repeat, even within one object; the last value wins.
+ * @throws {OperatingError} `bad_request` with rqlite's text; `too_large` if a limit is exceeded;
+ *   `internal` with `disallowed pragma`, which rqlite reports as an error of the whole request.
  */
 export function parseStatements(body: RequestBody): readonly Statement[] {
   const text = decodeBody(body.text);
@@ -80,7 +80,7 @@ function readBody(kind: RequestBody["kind"], text: string): readonly Statement[]
   return [{ sql: checkSql(text), positional: NO_VALUES, named: NO_NAMED }];
 }
 
-/** Reads one body from its start to its end. Invariant: all text before `#at` has been accepted. */
+/** Scans one body from start to end. Invariant: all text before `#at` has been accepted. */
 class StatementScanner {
   readonly #text: string;
   #at = 0;
@@ -105,7 +105,7 @@ class StatementScanner {
       if (statements.length === STATEMENTS_MAX) {
         throw new OperatingError(
           "too_large",
-          `Cannot take request: over ${STATEMENTS_MAX} statements`,
+          `Request too large: over ${STATEMENTS_MAX} statements`,
         );
       }
       statements.push(this.#statement());
@@ -155,7 +155,7 @@ class StatementScanner {
     } while (this.#hasNext(CLOSE_BRACE));
   }
 
-  /** Behind an element: true at a comma, false at `close`; both are consumed. */
+  /** After an element, consumes a comma (returns true) or `close` (returns false). */
   #hasNext(close: number): boolean {
     const next = this.#skipBlank();
     this.#at++;
@@ -169,7 +169,7 @@ class StatementScanner {
     if (this.#parameterCount <= PARAMETERS_MAX) return;
     throw new OperatingError(
       "too_large",
-      `Cannot take request: over ${PARAMETERS_MAX} parameters, of which a blob counts for ${BLOB_PARAMETERS}`,
+      `Request too large: over ${PARAMETERS_MAX} parameters (a blob counts as ${BLOB_PARAMETERS})`,
     );
   }
 
@@ -200,7 +200,7 @@ class StatementScanner {
       this.#at++;
       return new Uint8Array(0);
     }
-    // Not an array of numbers, which takes eight bytes for each.
+    // An array of numbers would take eight bytes per element.
     let bytes = new Uint8Array(BYTE_ARRAY_LENGTH);
     let count = 0;
     do {
@@ -221,7 +221,7 @@ class StatementScanner {
     return bytes.slice(0, count);
   }
 
-  /** How Go, hence the wire, names the type of the value that begins with `first`. */
+  /** Go's name for the type of the value that starts with `first`, as in rqlite's errors. */
   #goType(first: number): string {
     if (first === QUOTE) return "string";
     if (first === OPEN_BRACKET) return "[]interface {}";
@@ -231,7 +231,7 @@ class StatementScanner {
     throw invalidJson();
   }
 
-  /** JSON's grammar: an integer without superfluous zeros, then maybe a fraction and an exponent. */
+  /** JSON's grammar: an integer without leading zeros, then an optional fraction and exponent. */
   #number(): number | bigint | Real {
     const text = this.#text;
     const from = this.#at;
@@ -274,7 +274,7 @@ class StatementScanner {
     if (this.#at === from) throw invalidJson();
   }
 
-  /** Sixteen digits and more: exact within 64 bits, a REAL beyond. */
+  /** An integer of 16 or more digits is exact if it fits in 64 bits, and otherwise a REAL. */
   #wideInteger(
     options: { readonly from: number; readonly digitCount: number },
   ): Value & (number | bigint | Real) {
@@ -305,15 +305,15 @@ class StatementScanner {
         this.#at = at + 1;
         return text.substring(from, at);
       }
-      // Past the end the code is NaN, which the last comparison turns into an end of the loop too.
+      // Past the end of the text, code is NaN, and the negated comparison ends the loop too.
       if (code === BACKSLASH || !(code >= 0x20)) break;
     }
     return this.#longString(from);
   }
 
   /**
-   * Finds the quote that no backslash escapes, and lets JSON.parse judge and decode what is between.
-   * A huge string that is text as it stands becomes a view of the body instead: slower, but no copy.
+   * Finds the closing quote, and lets JSON.parse validate and decode the string. A huge string
+   * that needs no decoding becomes a view of the body instead, which is slower but avoids a copy.
    */
   #longString(from: number): string {
     const text = this.#text;
@@ -352,7 +352,7 @@ class StatementScanner {
     if (!Number.isNaN(this.#skipBlank())) throw invalidJson();
   }
 
-  /** For a body whose JSON is fine so far: if it turns out to be broken further on, that comes first. */
+  /** The error for a body that is valid JSON so far. A syntax error further on takes precedence. */
   #refusal(message: string): OperatingError {
     if (this.#text.length <= REFUSED_BODY_CHECK_LENGTH_MAX && !isJson(this.#text)) {
       return invalidJson();
@@ -385,10 +385,10 @@ function isJson(text: string): boolean {
   }
 }
 
-/** SQLite would stop reading at a NUL and run half of what was sent (faults S11). */
+/** SQLite stops reading at a NUL, and would silently run only part of the SQL. */
 function checkSql(sql: string): string {
   if (sql.includes("\0")) {
-    throw new OperatingError("bad_request", "Cannot take SQL with a NUL character in it");
+    throw new OperatingError("bad_request", "SQL must not contain a NUL character");
   }
   return sql;
 }

@@ -108,7 +108,7 @@ Deno.test("parseStatements() turns hex literals and byte arrays into BLOBs, and 
   for (const [json, value] of cases) deepStrictEqual(parseValue(json), value, json);
 });
 
-Deno.test("parseStatements() refuses with the wire's texts", () => {
+Deno.test("parseStatements() rejects with rqlite's error texts", () => {
   for (
     const text of ["", "  ", "[", '["a"', '["a', '["a\\"', "nope", '["a",]', "[,]", '["a"]["b"]']
       .concat(
@@ -165,7 +165,7 @@ Deno.test("parseStatements() does not read a large refused body to its end", () 
   refused(`[1,"x"`, "invalid JSON body");
 });
 
-Deno.test("parseStatements() refuses disallowed pragmas, after bodies that are unusable", () => {
+Deno.test("parseStatements() rejects disallowed pragmas, but reports a malformed body first", () => {
   refused('["SELECT 1","PRAGMA journal_mode=DELETE"]', "disallowed pragma", "internal");
   refused('["PRAGMA journal_mode=DELETE",1]', "invalid request");
   throws(
@@ -175,16 +175,16 @@ Deno.test("parseStatements() refuses disallowed pragmas, after bodies that are u
 });
 
 Deno.test("parseStatements() refuses NUL in SQL and keeps it in values", () => {
-  refused('["SELECT 1\\u0000; DROP"]', "Cannot take SQL with a NUL character in it");
+  refused('["SELECT 1\\u0000; DROP"]', "SQL must not contain a NUL character");
   throws(() => parseStatements({ kind: "sql", text: "a\0" }), OperatingError);
   strictEqual(parseValue('"a\\u0000b"'), "a\0b");
 });
 
-Deno.test("parseStatements() puts U+FFFD for lone surrogates", () => {
+Deno.test("parseStatements() replaces lone surrogates with U+FFFD", () => {
   strictEqual(parseValue('"a\\ud800b\\ud83d\\ude00"'), "a\ufffdb\u{1f600}");
 });
 
-Deno.test("parseStatements() judges huge strings as it does short ones", () => {
+Deno.test("parseStatements() validates huge strings like short ones", () => {
   const huge = "x[]\u00e9\u{1f600} ~".repeat(200_000);
   strictEqual(parseValue(`"${huge}"`), huge);
   strictEqual(parseValue(`"${huge}\\n"`), `${huge}\n`);
@@ -195,10 +195,10 @@ Deno.test("parseStatements() judges huge strings as it does short ones", () => {
 
 Deno.test("parseStatements() bounds statements and parameters", () => {
   const over = `[${'"",'.repeat(STATEMENTS_MAX)}""]`;
-  refused(over, `Cannot take request: over ${STATEMENTS_MAX} statements`, "too_large");
+  refused(over, `Request too large: over ${STATEMENTS_MAX} statements`, "too_large");
   strictEqual(parse(`[${'"",'.repeat(STATEMENTS_MAX - 1)}""]`).length, STATEMENTS_MAX);
   const tooMany =
-    `Cannot take request: over ${PARAMETERS_MAX} parameters, of which a blob counts for ${BLOB_PARAMETERS}`;
+    `Request too large: over ${PARAMETERS_MAX} parameters (a blob counts as ${BLOB_PARAMETERS})`;
   const half = `["q"${",0".repeat(PARAMETERS_MAX / 2)}]`;
   strictEqual(parse(`[${half},${half}]`).length, 2);
   refused(

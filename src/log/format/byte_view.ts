@@ -1,6 +1,6 @@
 /**
- * Bytes with the two kinds of number that the log's files hold: unsigned 32-bit and safe integers in
- * 8 bytes, both little-endian. No bit operators on the latter: they end at 32 bits, offsets do not.
+ * Reads and writes the two number types of the log format: unsigned 32-bit integers and 8-byte safe
+ * integers, both little-endian. The latter avoid bitwise operators, which truncate to 32 bits.
  */
 import { assert } from "../../base/assert.ts";
 
@@ -8,7 +8,7 @@ const LITTLE_ENDIAN = true;
 const TWO_32 = 0x1_0000_0000;
 const HIGH_WORD_MAX = 0x1f_ffff;
 
-/** A view of bytes that belong to whoever made it. Places outside are a RangeError: callers check first. */
+/** Wraps the caller's bytes without copying. Out-of-range access throws; callers check first. */
 export class ByteView {
   readonly bytes: Uint8Array;
   readonly #view: DataView;
@@ -28,7 +28,7 @@ export class ByteView {
     this.#view.setUint32(at, value, LITTLE_ENDIAN);
   }
 
-  /** The number that `setU53` wrote. A larger one, which it never writes, comes out as the largest safe integer. */
+  /** Reads what `setU53` wrote. Larger values, which it never writes, become MAX_SAFE_INTEGER. */
   u53(at: number): number {
     const high = this.u32(at + 4);
     return high > HIGH_WORD_MAX ? Number.MAX_SAFE_INTEGER : high * TWO_32 + this.u32(at);
@@ -37,7 +37,7 @@ export class ByteView {
   /** Writes a safe integer of at least 0. */
   setU53(at: number, value: number): void {
     assert(Number.isSafeInteger(value) && value >= 0, "setU53: not a safe integer of at least 0");
-    // Not by a remainder, which takes three times as long for numbers of this size.
+    // Avoids the % operator, which is three times slower for numbers of this size.
     const high = Math.floor(value / TWO_32);
     this.setU32(at, value - high * TWO_32);
     this.setU32(at + 4, high);

@@ -1,5 +1,5 @@
 /**
- * Frames: what is written and checked as a whole in a segment file. Format 1, little-endian:
+ * A frame is the unit that is written and checksummed in a segment file. Format 1, little-endian:
  *
  *      0  magic u32                          24  segment sequence u32
  *      4  CRC-32C of bytes 8 to 47, u32      28  mask salt u32, 0 = body is plain
@@ -8,13 +8,16 @@
  *     16  body bytes u32                         here before this frame was written
  *     20  zero u32                           48  body, then zeros up to a multiple of 8
  *
- * Chain after = CRC-32C of bytes 16 to the end of the padded body, continued from chain before, which
- * is the chain after the frame before it, across segments. A frame starts at a multiple of 8 and its
- * header never crosses a 512-byte sector: when one would, it starts at the next sector instead.
- * Unwritten space is zero. In every sector that a frame touches, its part has at least two bits set:
- * a body for which that does not hold is stored under a mask. So a sector part that is all zero was
- * never written (torn), which no payload of zeros and no single flipped bit can look like.
- * Not here: what bodies say (record.ts), what follows from a bad frame (crash_recovery.ts).
+ * "Chain after" is the CRC-32C from byte 16 to the end of the padded body, seeded with "chain
+ * before", which is the previous frame's "chain after", even across segments. A frame starts at a
+ * multiple of 8. Its header never crosses a 512-byte sector boundary; if it would, the frame starts
+ * at the next sector instead.
+ *
+ * Torn write detection: unwritten space is zero, and a frame has at least two bits set in every
+ * sector that it touches. A body that would violate this is XORed with a mask. An all-zero part of
+ * a frame was therefore never written; neither a payload of zeros nor one flipped bit can mimic it.
+ *
+ * See record.ts for the body, and crash_recovery.ts for how invalid frames are handled.
  */
 import { assert } from "../../base/assert.ts";
 import { crc32c } from "../../base/crc32c.ts";
@@ -22,32 +25,32 @@ import type { ByteView } from "./byte_view.ts";
 
 /** Bytes before a frame's body. */
 export const FRAME_HEADER_BYTES = 48;
-/** What a disk writes whole or not at all. */
+/** The unit that a disk writes atomically. */
 export const SECTOR_BYTES = 512;
 
 const MAGIC = 0x314c4644;
-/** Masks that are tried; every second one helps, whatever the body. */
+/** The number of masks to try. For any body, about every second mask works. */
 export const SALT_MAX = 0xffff;
 
-/** Where a frame stands in the log, and what precedes it. */
+/** A frame's position in the log, and the checksum chain that it continues. */
 export interface FrameContext {
-  /** Number of the segment, from 1. */
+  /** The segment's sequence number, starting at 1. */
   readonly sequence: number;
   /** Offset of the frame in its file. */
   readonly offset: number;
   readonly durableOffset: number;
-  /** Chain after the frame before it. */
+  /** The previous frame's "chain after". */
   readonly chain: number;
 }
 
-/** Bytes of a file that are in memory: `data.bytes[0]` is at `offset` in the segment `sequence`. */
+/** Part of segment `sequence`, loaded into memory. `data.bytes[0]` is at file offset `offset`. */
 export interface FrameWindow {
   readonly data: ByteView;
   readonly offset: number;
   readonly sequence: number;
 }
 
-/** A frame that is whole. Its body is `[bodyAt, bodyAt + bodyBytes)` of the window, unmasked. */
+/** A valid frame. Its body is `[bodyAt, bodyAt + bodyBytes)` of the window, unmasked. */
 export interface GoodFrame {
   readonly kind: "good";
   readonly bodyAt: number;
@@ -55,13 +58,13 @@ export interface GoodFrame {
   readonly chainBefore: number;
   readonly chainAfter: number;
   readonly durableOffset: number;
-  /** Offset in the file behind the frame. */
+  /** The file offset just past the frame. */
   readonly endOffset: number;
 }
 
 /**
- * What stands at a place where a frame may start. `blank`: nothing was written there. `torn`: a true
- * header, but sectors of the body were never written. `wrong`: neither, so bytes have changed.
+ * The result of reading a frame. `blank`: nothing was written there. `torn`: the header is valid,
+ * but some sectors of the body were never written. `wrong`: the bytes are corrupt.
  */
 export type FrameFinding =
   | GoodFrame
@@ -69,7 +72,7 @@ export type FrameFinding =
   | { readonly kind: "torn" }
   | { readonly kind: "wrong"; readonly reason: string };
 
-/** The first offset at or behind `offset`, a multiple of 8, at which a frame may start. */
+/** The first offset at which a frame may start, at or after `offset` (a multiple of 8). */
 export function frameStart(offset: number): number {
   assert(offset % 8 === 0, "frameStart: not a multiple of 8");
   const inSector = offset % SECTOR_BYTES;
@@ -82,8 +85,8 @@ export function frameBytes(bodyBytes: number): number {
 }
 
 /**
- * Completes a frame whose body stands at `bytes[at + 48, ...)`, zeros behind it: masks the body if it
- * must be, and writes the header. Returns the chain after it.
+ * Completes a frame whose zero-padded body is already at `bytes[at + 48]`: masks the body if
+ * necessary and writes the header. Returns the checksum chain after the frame.
  */
 export function sealFrame(
   window: FrameWindow,
@@ -101,7 +104,7 @@ export function sealFrame(
   return chain;
 }
 
-/** Writes a header but for its checksums, which `sealHeader` adds when all of the frame is known. */
+/** Writes a header except for its checksums, which `sealHeader` adds once the body is complete. */
 export function writeHeader(
   data: ByteView,
   header: {
@@ -132,8 +135,8 @@ export function sealHeader(
 }
 
 /**
- * Reads the frame at `window.data.bytes[at]`. A masked body is unmasked in place, so each frame of a
- * window is read at most once. `chain`: what must precede it, or undefined to take its word.
+ * Reads the frame at `window.data.bytes[at]`. A masked body is unmasked in place, so each frame of
+ * a window may be read only once. `chain` is the expected "chain before"; undefined accepts any.
  */
 export function readFrame(
   window: FrameWindow,
@@ -151,7 +154,7 @@ export function readFrame(
   const durableOffset = data.u53(at + 40);
   const end = at + frameBytes(bodyBytes);
   if (options.chain !== undefined && chainBefore !== options.chain) {
-    return { kind: "wrong", reason: "the frame does not continue the one before it" };
+    return { kind: "wrong", reason: "the frame does not continue the checksum chain" };
   }
   if (end > data.bytes.length) return { kind: "wrong", reason: "the file ends inside the frame" };
   if (crc32c(data.bytes, chainBefore, at + 16, end) !== chainAfter) {
@@ -168,7 +171,7 @@ export function readFrame(
   return { kind: "good", bodyAt, bodyBytes, chainBefore, chainAfter, durableOffset, endOffset };
 }
 
-/** Whether a header of this segment, written for this very place, stands at `window.data.bytes[at]`. */
+/** Whether `window.data.bytes[at]` holds a valid header written for this segment and offset. */
 function isFrameHeader(window: FrameWindow, at: number): boolean {
   const { data } = window;
   return at + FRAME_HEADER_BYTES <= data.bytes.length && data.u32(at) === MAGIC &&
@@ -178,8 +181,8 @@ function isFrameHeader(window: FrameWindow, at: number): boolean {
 }
 
 /**
- * Whether a frame at or behind `offset` proves that the file was durable past it. Frames that state 0
- * were written before their file got its name, hence are durable themselves.
+ * Whether a frame at or after `offset` proves that the file was durable past `offset`. A frame with
+ * durable offset 0 was written before its file was published, and so was itself durable.
  */
 export function isProvenDurable(window: FrameWindow, offset: number): boolean {
   const { data } = window;
@@ -191,7 +194,7 @@ export function isProvenDurable(window: FrameWindow, offset: number): boolean {
   return false;
 }
 
-/** Calls `visit` with each part `[from, to)` of `bytes[at, end)` that lies in one sector, until it returns true. */
+/** Whether `visit` returns true for any single-sector part `[from, to)` of `bytes[at, end)`. */
 function anySectorPart(
   range: { readonly at: number; readonly end: number; readonly offset: number },
   visit: (from: number, to: number) => boolean,
@@ -213,7 +216,7 @@ function hasBlankSector(
   return anySectorPart(range, (from, to) => data.isZero(from, to));
 }
 
-/** Returns the salt of the mask, 0 when none is needed: the usual case, one look at each sector. */
+/** Returns the mask's salt, or 0 if no mask is needed: the usual case, one check per sector. */
 function maskIfNearlyBlank(
   window: FrameWindow,
   range: {
@@ -224,7 +227,7 @@ function maskIfNearlyBlank(
   },
 ): number {
   const { data } = window;
-  // The header is full of bits, though not written yet.
+  // Skip the header's sector: the header is not written yet, but will have enough bits set.
   const parts = { ...range, headerAt: range.at };
   if (!hasNearlyBlankSector(data, parts)) return 0;
   const body = { from: range.at + FRAME_HEADER_BYTES, to: range.end };
@@ -237,7 +240,9 @@ function maskIfNearlyBlank(
   throw noMask();
 }
 
-/** Whether a part of `bytes[at, end)` in one sector has less than two bits set, but for one that begins with a header. */
+/**
+ * Whether any single-sector part of `bytes[at, end)`, except the header's, has under two bits set.
+ */
 export function hasNearlyBlankSector(
   data: ByteView,
   range: {
@@ -261,19 +266,19 @@ export function hasNearlyBlankSector(
   });
 }
 
-/** The error of a body that no salt up to SALT_MAX helps, which cannot be. */
+/** The error for a body that no salt up to SALT_MAX can mask. In practice it never occurs. */
 export function noMask(): RangeError {
   return new RangeError("No mask for a frame's body");
 }
 
-/** What the mask of a salt begins with. `chain` is the one before the frame. */
+/** The seed of the mask for `salt`. `chain` is the frame's "chain before". */
 export function firstMaskWord(salt: number, chain: number): number {
   return (Math.imul(salt, 0x9e3779b1) ^ chain) | 1;
 }
 
 /**
- * Exclusive-ors the words of `[from, to)` with the sequence that follows `word`; twice is none.
- * @returns the last word, from which the sequence goes on.
+ * XORs the words of `[from, to)` with the xorshift sequence after `word`. Masking twice undoes it.
+ * @returns the last word of the sequence, from which a later call can continue.
  */
 export function applyMask(
   data: ByteView,

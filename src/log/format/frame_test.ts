@@ -12,7 +12,7 @@ import {
 const GIB = 1024 ** 3;
 const CHAIN = 0xfedcba98;
 
-/** A window with one sealed frame at `offset`, and `after` zero bytes behind it. */
+/** A window with one sealed frame at `offset`, followed by `after` zero bytes. */
 function windowWith(
   body: Uint8Array,
   options: { readonly offset?: number; readonly durableOffset?: number; readonly after?: number } =
@@ -47,7 +47,7 @@ Deno.test("readFrame() returns what sealFrame() wrote, past 2 and 4 GiB too", ()
   }
 });
 
-Deno.test("readFrame() refuses a frame that was written for another place", () => {
+Deno.test("readFrame() refuses a frame that was written for another position", () => {
   const body = new Uint8Array(40).fill(5);
   const { window } = windowWith(body, { offset: 4 * GIB + 64 });
   for (const other of [{ offset: 64 }, { offset: 8 * GIB + 64 }, { sequence: 8 }]) {
@@ -71,7 +71,7 @@ Deno.test("frameStart() keeps headers within a sector", () => {
   throws(() => windowWith(new Uint8Array(8), { offset: 472 }), { name: "AssertionError" });
 });
 
-Deno.test("readFrame() tells blank, torn and wrong", () => {
+Deno.test("readFrame() distinguishes blank, torn and corrupt frames", () => {
   const body = Uint8Array.from({ length: 2000 }, (_, at) => (at * 7 + 1) & 0xff);
   const { window } = windowWith(body, { after: 512 });
   const { bytes } = window.data;
@@ -92,13 +92,13 @@ Deno.test("readFrame() tells blank, torn and wrong", () => {
   strictEqual(readFrame(window, { at: bytes.length - 40, chain: CHAIN }).kind, "blank");
 });
 
-Deno.test("readFrame() refuses a true header whose body passes the end of the file", () => {
+Deno.test("readFrame() refuses a valid header whose body extends past the end of the file", () => {
   const { window } = windowWith(new Uint8Array(2000).fill(3));
   const data = new ByteView(window.data.bytes.subarray(0, 1024));
   strictEqual(readFrame({ ...window, data }, { at: 0, chain: CHAIN }).kind, "wrong");
 });
 
-Deno.test("sealFrame() leaves no sector without bits, whatever the body, and readFrame() restores it", () => {
+Deno.test("sealFrame() leaves no blank sector for any body, and readFrame() restores the body", () => {
   const bodies = [
     new Uint8Array(5000),
     new Uint8Array(5000).fill(1, 600, 601),
@@ -120,7 +120,7 @@ Deno.test("sealFrame() leaves no sector without bits, whatever the body, and rea
   }
 });
 
-Deno.test("isProvenDurable() believes headers behind a place, and only true ones", () => {
+Deno.test("isProvenDurable() trusts only valid headers after the offset", () => {
   const { window } = windowWith(new Uint8Array(40).fill(3), {
     offset: 4 * GIB,
     durableOffset: 4 * GIB - 64,

@@ -1,7 +1,7 @@
 /**
- * Turns records into frames, ready to be written at one place of a segment in a single call.
- * Invariant: the bytes depend only on records and place; gaps and padding are zero although the
- * buffer is used again and again. Not here: choosing the place (segmented_log.ts).
+ * Encodes records as frames, ready to be written to a segment in a single call.
+ * Invariant: the bytes depend only on the records and their position. Gaps and padding are zero
+ * even though the buffer is reused. segment_files.ts chooses the position.
  */
 import { assert } from "../../base/assert.ts";
 import { ByteView } from "./byte_view.ts";
@@ -15,10 +15,10 @@ import {
 import { FRAME_BODY_BYTES_MAX } from "../limits.ts";
 import { encodeRecord, type LogRecord, recordBytes } from "./record.ts";
 
-/** The buffer kept between calls; larger batches get one of their own. */
+/** The size of the reused buffer. Larger batches get their own. */
 const SCRATCH_BYTES = 1024 * 1024;
 
-/** One frame to be: its records and its place. */
+/** A frame that is yet to be encoded: its records and its position. */
 export interface PlannedFrame {
   readonly records: readonly LogRecord[];
   readonly bodyBytes: number;
@@ -26,7 +26,7 @@ export interface PlannedFrame {
   readonly offset: number;
 }
 
-/** Frames in order, from `startOffset` (where a gap may come first) to `endOffset` of a file. */
+/** Consecutive frames that fill `[startOffset, endOffset)` of a file, possibly after a gap. */
 export interface FramePlan {
   readonly frames: readonly PlannedFrame[];
   readonly startOffset: number;
@@ -34,8 +34,8 @@ export interface FramePlan {
 }
 
 /**
- * Divides records into frames that start at `startOffset` or just behind. Each group begins a frame of
- * its own; a frame's body passes FRAME_BODY_BYTES_MAX only for a single record.
+ * Splits records into frames, starting at or just after `startOffset`. Each group starts a new
+ * frame. A frame's body exceeds FRAME_BODY_BYTES_MAX only if it is a single record.
  */
 export function planFrames(
   groups: readonly (readonly LogRecord[])[],
@@ -66,12 +66,13 @@ export function planFrames(
   return { frames, startOffset, endOffset };
 }
 
-/** Encodes planned frames. Holds the buffer that is used again. */
+/** Encodes planned frames into a reused buffer. */
 export class FrameWriter {
   readonly #scratch = new ByteView(new Uint8Array(SCRATCH_BYTES));
 
   /**
-   * The bytes of `[plan.startOffset, plan.endOffset)`, valid until the next call, and the chain behind them.
+   * Returns the bytes of `[plan.startOffset, plan.endOffset)`, valid until the next call, and the
+   * checksum chain after them.
    */
   encode(
     plan: FramePlan,

@@ -1,8 +1,8 @@
 /**
- * Writes a frame that is too large to be built and written at once: in pieces, with the caller's thread
- * free for others while each is written, and without a second copy of the whole.
- * Invariant: the bytes are those that `FrameWriter` would have written; the header comes last, so that an
- * unfinished frame is none. Only for files that nobody reads yet: a pending segment.
+ * Writes a frame that is too large to build and write at once. It is written in chunks, so the
+ * event loop keeps running and no second copy of the entry is needed.
+ * Invariant: the bytes are the same as `FrameWriter` would produce. The header is written last, so
+ * an unfinished frame is never valid. Use only on a pending segment, which has no readers yet.
  */
 import { assert, assertDefined } from "../../base/assert.ts";
 import { crc32c } from "../../base/crc32c.ts";
@@ -25,13 +25,13 @@ import {
 import type { PlannedFrame } from "./frame_writer.ts";
 import { encodeFixedPart, type EntryRecord, recordBytes } from "./record.ts";
 
-/** Whether a frame is to be written in pieces: its one record is a large entry. */
+/** Whether a frame holds a single large entry and should be written in chunks. */
 export function isLargeFrame(frame: PlannedFrame): boolean {
   const [record] = frame.records;
   return record?.kind === "entry" && record.payload.length >= LARGE_ENTRY_BYTES;
 }
 
-/** Writes a planned frame of one entry. @returns the chain after it. @throws {OperatingError} `disk_full`. */
+/** Returns the checksum chain after the frame. @throws {OperatingError} `disk_full`. */
 export async function writeLargeFrame(
   file: File,
   frame: PlannedFrame,
@@ -80,7 +80,7 @@ class LargeFrame {
     let word = firstMaskWord(salt, context.chain);
     for (let from = 0; from < this.#size;) {
       const offset = context.offset + from;
-      // Pieces end where sectors do, so that each part of a sector is looked at as a whole.
+      // Chunks end at sector boundaries, so that each sector is checked as a whole.
       const size = Math.min(LARGE_PIECE_BYTES - offset % SECTOR_BYTES, this.#size - from);
       this.#fill(from, size);
       const bodyAt = from === 0 ? FRAME_HEADER_BYTES : 0;
@@ -98,7 +98,7 @@ class LargeFrame {
     return chain;
   }
 
-  /** Bytes `[from, from + size)` of the frame without mask; what is the header's is left as it is. */
+  /** Fills the buffer with the frame's unmasked bytes `[from, from + size)`, except the header. */
   #fill(from: number, size: number): void {
     const { bytes } = this.#piece;
     const { payload } = this.#record;

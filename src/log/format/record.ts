@@ -1,19 +1,19 @@
 /**
- * Records: what a frame's body says, back to back. Format 1, little-endian. All begin with
- * kind u8 | detail u8 | zero u16 | bytes of the variable part u32; "point" is index u64, term u64,
- * entry chain high u32, low u32 (rule S3). Numbers of 8 bytes are safe integers.
+ * A frame's body is a sequence of records. Format 1, little-endian. Every record starts with
+ * kind u8 | detail u8 | zero u16 | size of the variable part u32. A "point" is index u64, term u64,
+ * and the entry's hash chain (S3) value: high u32, low u32. All u64 values are safe integers.
  *
  *     1 entry       detail: 0 normal, 1 conf_change | point of the entry | payload
  *     2 hard state  term, vote, commit, each u64
- *     3 truncate    point of the entry that is the last one from now on
- *     4 marker      detail: 1 = all entries are gone, the log goes on behind it | point |
+ *     3 truncate    point of the new last entry
+ *     4 marker      (snapshot record) detail: 1 = discard all entries and continue here | point |
  *                   generation u64 | configuration
  *     5 head        detail: format version | cluster id 16 bytes | incarnation 16 bytes |
  *                   node id u64 | size of the file u64 | point before the segment
- *     6 sealed      nothing: the next segment exists
+ *     6 sealed      no fields; records that the next segment exists
  *
- * A segment's first frame is head, hard state, marker; 6 is the last of a segment. Not here: whether a
- * record fits to the ones before it (log_contents.ts).
+ * A segment's first frame holds a head, a hard state and a snapshot record. `sealed` is the last
+ * record of a segment. log_contents.ts checks that a record is consistent with earlier ones.
  */
 import { unreachable } from "../../base/assert.ts";
 import type { EntryChain } from "../../base/entry_chain.ts";
@@ -27,49 +27,47 @@ export const FORMAT_VERSION = 1;
 /** Bytes of cluster ids and incarnations. */
 export const ID_BYTES = 16;
 
-/** An entry's place in a history: equal points mean equal logs up to them. */
+/** Identifies an entry and its history: logs with an equal point are equal up to that point. */
 export interface LogPoint {
   readonly index: LogIndex;
   readonly term: Term;
   readonly chain: EntryChain;
 }
 
-/** Whose log it is. Every segment repeats it. */
+/** Identifies the log's owner. Every segment repeats it. */
 export interface LogIdentity {
   /** 16 bytes. */
   readonly clusterId: Uint8Array;
-  /** The engine's number of the node (rule M1). */
+  /** The unique node id (M1) used by the Raft core. */
   readonly nodeId: number;
-  /** 16 random bytes, born with the data directory. */
+  /** 16 random bytes, generated when the data directory is created. */
   readonly incarnation: Uint8Array;
 }
 
-/** An entry, its chain value and its bytes. */
 export type EntryRecord = {
   readonly kind: "entry";
   readonly point: LogPoint;
   readonly entryKind: EntryKind;
-  /** Decoded, it is a view of the bytes that were read. */
+  /** In a decoded record, a view of the buffer that was read. */
   readonly payload: Uint8Array;
 };
-/** Where a state and the log meet (rule S2). */
+/** A snapshot record, which ties a database generation to the log: atomic snapshot install (S2). */
 export type MarkerRecord = {
   readonly kind: "marker";
-  /** True when all entries were discarded and the log goes on behind the marker. */
+  /** True if all entries were discarded and the log continues after `point`. */
   readonly isReset: boolean;
   readonly point: LogPoint;
   readonly generation: number;
   readonly configuration: Uint8Array;
 };
-/** What a segment says of itself and of the point before it. */
+/** The first record of a segment: its owner, its size, and the point before its first entry. */
 export type HeadRecord = {
   readonly kind: "head";
   readonly identity: LogIdentity;
-  /** The file's size from its birth on: a shorter one has lost something. */
+  /** The file's size, fixed at creation. A shorter file has lost data. */
   readonly sizeBytes: number;
   readonly previous: LogPoint;
 };
-/** One record; see the file's header. */
 export type LogRecord =
   | EntryRecord
   | MarkerRecord
@@ -104,7 +102,7 @@ function variablePart(record: LogRecord): Uint8Array {
   return record.kind === "marker" ? record.configuration : NOTHING;
 }
 
-/** Writes a record at `bytes[at]`; returns the place behind it. */
+/** Writes a record at `bytes[at]`; returns the offset after it. */
 export function encodeRecord(data: ByteView, at: number, record: LogRecord): number {
   const variable = variablePart(record);
   const variableAt = encodeFixedPart(data, at, record);
@@ -112,7 +110,7 @@ export function encodeRecord(data: ByteView, at: number, record: LogRecord): num
   return variableAt + variable.length;
 }
 
-/** Writes what comes before a record's variable part; returns the place behind it. */
+/** Writes a record up to its variable part; returns the offset of that part. */
 export function encodeFixedPart(data: ByteView, at: number, record: LogRecord): number {
   data.setU32(at, KIND_BYTES[record.kind] | detailOf(record) << 8);
   data.setU32(at + 4, variablePart(record).length);
@@ -153,8 +151,8 @@ function detailOf(record: LogRecord): number {
 }
 
 /**
- * The records in `[from, to)`; payloads and configurations are views.
- * @throws {LogDamageError} for what this version never wrote, although its checksum matched.
+ * Decodes the records in `[from, to)`. Payloads are views of `data`; configurations are copies.
+ * @throws {LogDamageError} for data that passed its checksum but that this version never writes.
  */
 export function decodeRecords(
   data: ByteView,
@@ -169,7 +167,7 @@ export function decodeRecords(
     const variableAt = at + FIXED_BYTES[kind];
     const end = variableAt + data.u32(at + 4);
     if (end > range.to) {
-      throw new LogDamageError("damaged", place, "a record passes its frame's end");
+      throw new LogDamageError("damaged", place, "a record extends past the end of its frame");
     }
     const record = decodeRecord(data, { kind, at, variableAt, end });
     if (typeof record === "string") throw new LogDamageError("damaged", place, record);
@@ -224,11 +222,11 @@ function decodeRecord(
         isReset: detail === 1,
         point: readPoint(data, fixedAt),
         generation: data.u53(fixedAt + POINT_BYTES),
-        // Kept for long: a view would hold the whole segment in memory.
+        // Copied because it is long-lived: a view would keep the whole segment in memory.
         configuration: data.bytes.slice(range.variableAt, range.end),
       };
     case "head":
-      if (detail !== FORMAT_VERSION) return `format version ${detail}, this is ${FORMAT_VERSION}`;
+      if (detail !== FORMAT_VERSION) return `unsupported format version ${detail}`;
       return decodeHead(data, fixedAt);
     case "sealed":
       return { kind: "sealed" };

@@ -60,7 +60,7 @@ Deno.test("decodeRecords() returns what encodeRecord() wrote, every kind, back t
   deepStrictEqual(decodeRecords(data, { from: 0, to: data.bytes.length }, PLACE), RECORDS);
 });
 
-Deno.test("the format is frozen: an entry and a hard state, byte by byte", () => {
+Deno.test("the format is stable: an entry and a hard state, byte by byte", () => {
   const data = encodeAll([
     {
       kind: "entry",
@@ -79,7 +79,7 @@ Deno.test("the format is frozen: an entry and a hard state, byte by byte", () =>
   );
 });
 
-Deno.test("decodeRecords() refuses unknown kinds, cut records and other format versions", () => {
+Deno.test("decodeRecords() refuses unknown kinds, truncated records and other format versions", () => {
   const refused = (change: (bytes: Uint8Array) => void, records: readonly LogRecord[]): void => {
     const data = encodeAll(records);
     change(data.bytes);
