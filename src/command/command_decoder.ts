@@ -4,7 +4,7 @@
  */
 import { unreachable } from "../base/assert.ts";
 import type { Command, DigestVerdictCommand, MemberDigest, Statement } from "./command.ts";
-import { FLAG, KIND, TAG, VERDICT } from "./command_format.ts";
+import { DECISION, FLAG, KIND, TAG } from "./command_format.ts";
 import { CommandReader, undecodable } from "./command_reader.ts";
 import type { RetryName } from "./deduplication.ts";
 import { type NamedValue, Real, type Value } from "./value.ts";
@@ -25,8 +25,8 @@ export function decodeCommand(payload: Uint8Array): Command {
     case KIND.verdict:
       return {
         kind: "verdict",
-        index: reader.verdictIndex,
-        verdict: reader.verdict === VERDICT.run ? "run" : "void",
+        index: reader.targetIndex,
+        verdict: reader.verdict === DECISION.run ? "run" : "void",
         reason: decodeText(reader),
       };
     case KIND.openSession:
@@ -39,7 +39,7 @@ export function decodeCommand(payload: Uint8Array): Command {
     case KIND.compare:
       return { kind: "compare" };
     case KIND.digestVerdict:
-      return decodeDigestVerdict(reader);
+      return decodeCheckResult(reader);
     case KIND.setTime:
       return { kind: "set_time", nowMs: reader.nowMs };
     case KIND.raiseLevel:
@@ -53,19 +53,19 @@ export function decodeCommand(payload: Uint8Array): Command {
   }
 }
 
-function decodeDigestVerdict(reader: CommandReader): DigestVerdictCommand {
+function decodeCheckResult(reader: CommandReader): DigestVerdictCommand {
   const digests: MemberDigest[] = [];
   while (reader.nextDigest()) {
     digests.push({ nodeId: reader.memberId, digest: decodeText(reader) });
   }
-  return { kind: "digest_verdict", index: reader.verdictIndex, digests };
+  return { kind: "digest_verdict", index: reader.targetIndex, digests };
 }
 
 function decodeExecute(reader: CommandReader): Command {
   const { nowMs, elapsedMs, lastWriteIndexMax, timeoutMs, flags } = reader;
   const { replay } = reader;
   const seed = reader.seed();
-  const retry = decodeRetryName(reader);
+  const retry = decodeDedupId(reader);
   const statements: Statement[] = [];
   while (reader.nextStatement()) statements.push(decodeStatement(reader));
   return {
@@ -85,7 +85,7 @@ function decodeExecute(reader: CommandReader): Command {
   };
 }
 
-function decodeRetryName(reader: CommandReader): RetryName | undefined {
+function decodeDedupId(reader: CommandReader): RetryName | undefined {
   const { bytes, flags, retryFormat: format } = reader;
   if ((flags & FLAG.key) !== 0) {
     const user = decodeText({ bytes, from: reader.userFrom, to: reader.userTo });

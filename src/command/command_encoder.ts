@@ -20,6 +20,7 @@ import type {
 } from "./command.ts";
 import {
   APPLY_VERSION,
+  DECISION,
   ELAPSED_MS_MAX,
   FLAG,
   FORMAT_VERSION,
@@ -31,10 +32,9 @@ import {
   REPLAY_BYTES,
   STATEMENT_BYTES_MIN,
   TAG,
-  VERDICT,
 } from "./command_format.ts";
 import { ENCODER_SHARED_BYTES_MAX, ENCODER_SLAB_BYTES } from "./limits.ts";
-import { encodeRetryName, KEY_BYTES_MIN, retryFlag, SESSION_BYTES } from "./deduplication.ts";
+import { dedupFlag, encodeDedupId, KEY_BYTES_MIN, SESSION_BYTES } from "./deduplication.ts";
 import { Real, type Value } from "./value.ts";
 
 /** Up to this length, a loop over the characters is faster than calling TextEncoder. */
@@ -164,7 +164,7 @@ export class CommandEncoder {
     if (options.transaction) flags |= FLAG.transaction;
     if (options.rows) flags |= FLAG.rows;
     if (precondition !== undefined) flags |= FLAG.lastWriteIndexMax;
-    if (retry !== undefined) flags |= retryFlag(retry);
+    if (retry !== undefined) flags |= dedupFlag(retry);
     if (options.replay !== undefined) flags |= FLAG.replay;
     const from = this.#at;
     this.#header({ kind: KIND.execute, flags });
@@ -173,7 +173,7 @@ export class CommandEncoder {
     this.#view.setUint32(from + OFFSET.timeoutMs, options.timeoutMs, LITTLE_ENDIAN);
     this.#view.setUint32(from + OFFSET.statementCount, statements.length, LITTLE_ENDIAN);
     if (precondition !== undefined) this.#uint64(precondition);
-    if (retry !== undefined) this.#raw(encodeRetryName(retry));
+    if (retry !== undefined) this.#raw(encodeDedupId(retry));
     if (options.replay !== undefined) this.#replay(options.replay);
     for (const statement of statements) this.#statement(statement);
   }
@@ -199,7 +199,7 @@ export class CommandEncoder {
   #verdict(command: VerdictCommand): void {
     this.#header({ kind: KIND.verdict, flags: 0 });
     this.#uint64(command.index);
-    this.#byte(VERDICT[command.verdict]);
+    this.#byte(command.verdict === "run" ? DECISION.run : DECISION.abort);
     this.#text(command.reason);
   }
 

@@ -73,7 +73,7 @@ export const FLAGS_KNOWN = FLAG.transaction | FLAG.rows | FLAG.lastWriteIndexMax
 export const TAG = { null: 0, int32: 1, int64: 2, real: 3, text: 4, blob: 5 } as const;
 
 /** The byte that encodes a run/abort decision. */
-export const VERDICT = { run: 1, void: 2 } as const;
+export const DECISION = { run: 1, abort: 2 } as const;
 
 /** Byte offsets of the header fields. */
 export const OFFSET = {

@@ -13,6 +13,7 @@ import { OperatingError } from "../base/errors.ts";
 import type { Replay } from "./command.ts";
 import {
   APPLY_VERSION,
+  DECISION,
   FLAG,
   FLAGS_KNOWN,
   FORMAT_VERSION,
@@ -23,7 +24,6 @@ import {
   OFFSET,
   STATEMENT_BYTES_MIN,
   TAG,
-  VERDICT,
 } from "./command_format.ts";
 
 const TWO_TO_32 = 2 ** 32;
@@ -86,10 +86,10 @@ export class CommandReader {
   featureLevel = 0;
   /** keep_changes: the index up to which change events were delivered. */
   deliveredIndex = 0;
-  /** Decision: the entry's index, and one of `VERDICT`. The reason is the bytes `[from, to)`. */
-  verdictIndex = 0;
+  /** Decision: the entry's index, and one of `DECISION`. The reason is the bytes `[from, to)`. */
+  targetIndex = 0;
   verdict = 0;
-  /** Check result for `verdictIndex`: the current member. Its digest is the bytes `[from, to)`. */
+  /** Check result for `targetIndex`: the current member. Its digest is the bytes `[from, to)`. */
   memberId = 0;
 
   /** Statement: its SQL is the bytes `[sqlFrom, sqlTo)`; how many values it has. */
@@ -156,30 +156,30 @@ export class CommandReader {
       case KIND.execute:
         return this.#openExecute(from);
       case KIND.barrier:
-        return this.#expectPlainHead();
+        return this.#expectNoFlags();
       case KIND.verdict:
-        return this.#openVerdict();
+        return this.#openDecision();
       case KIND.openSession:
-        return this.#openOpening();
+        return this.#openSessionCommand();
       case KIND.compare:
-        this.#expectPlainHead();
+        this.#expectNoFlags();
         return this.#expectEnd();
       case KIND.digestVerdict:
-        return this.#openDigestVerdict();
+        return this.#openCheckResult();
       case KIND.setTime:
-        this.#expectPlainHead();
+        this.#expectNoFlags();
         this.#readTime(from);
         return this.#expectEnd();
       case KIND.raiseLevel:
-        this.#expectPlainHead();
+        this.#expectNoFlags();
         this.featureLevel = this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
         return this.#expectEnd();
       case KIND.keepChanges:
-        this.#expectPlainHead();
+        this.#expectNoFlags();
         this.deliveredIndex = this.#safe(this.#take(8));
         return this.#expectEnd();
       case KIND.useExtensions:
-        this.#expectPlainHead();
+        this.#expectNoFlags();
         this.#takeRange();
         return this.#expectEnd();
       default:
@@ -198,7 +198,7 @@ export class CommandReader {
     if ((this.flags & FLAG.lastWriteIndexMax) !== 0) {
       this.lastWriteIndexMax = this.#safe(this.#take(8));
     }
-    if ((this.flags & (FLAG.key | FLAG.session)) !== 0) this.#openName();
+    if ((this.flags & (FLAG.key | FLAG.session)) !== 0) this.#openDedupId();
     this.replay = (this.flags & FLAG.replay) === 0 ? undefined : this.#takeReplay();
     this.bodyFrom = this.#at;
     this.bodyTo = this.#to;
@@ -221,7 +221,7 @@ export class CommandReader {
       this.#view.getUint16(from + OFFSET.nowMs + 4, LITTLE_ENDIAN) * TWO_TO_32;
   }
 
-  #openName(): void {
+  #openDedupId(): void {
     this.retryFormat = this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
     if ((this.flags & FLAG.session) === 0) {
       this.#takeRange();
@@ -242,17 +242,17 @@ export class CommandReader {
     }
   }
 
-  #openOpening(): void {
-    this.#expectPlainHead();
+  #openSessionCommand(): void {
+    this.#expectNoFlags();
     this.sessionNodeId = this.#safe(this.#take(8));
     this.nonceFrom = this.#take(8);
     this.seenIndex = this.#safe(this.#take(8));
     this.#expectEnd();
   }
 
-  #openDigestVerdict(): void {
-    this.#expectPlainHead();
-    this.verdictIndex = this.#safe(this.#take(8));
+  #openCheckResult(): void {
+    this.#expectNoFlags();
+    this.targetIndex = this.#safe(this.#take(8));
     this.#digestsLeft = this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
     if (this.#digestsLeft === 0) this.#expectEnd();
   }
@@ -267,18 +267,18 @@ export class CommandReader {
     return true;
   }
 
-  #openVerdict(): void {
-    this.#expectPlainHead();
-    this.verdictIndex = this.#safe(this.#take(8));
+  #openDecision(): void {
+    this.#expectNoFlags();
+    this.targetIndex = this.#safe(this.#take(8));
     this.verdict = this.#view.getUint8(this.#take(1));
-    if (this.verdict !== VERDICT.run && this.verdict !== VERDICT.void) {
+    if (this.verdict !== DECISION.run && this.verdict !== DECISION.abort) {
       throw undecodable(`verdict ${this.verdict} is not known`);
     }
     this.#takeRange();
     this.#expectEnd();
   }
 
-  #expectPlainHead(): void {
+  #expectNoFlags(): void {
     if (this.flags !== 0) throw undecodable(`flags ${this.flags} are not known`);
     if (this.kind === KIND.barrier) this.#expectEnd();
   }

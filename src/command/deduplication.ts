@@ -70,11 +70,11 @@ export function checkIdempotencyKey(key: string): void {
 }
 
 /** The header flag for this kind of id. */
-export function retryFlag(name: RetryName): number {
+export function dedupFlag(name: RetryName): number {
   return name.kind === "key" ? FLAG.key : FLAG.session;
 }
 
-export function encodeRetryName(name: RetryName): Uint8Array<ArrayBuffer> {
+export function encodeDedupId(name: RetryName): Uint8Array<ArrayBuffer> {
   if (name.kind === "session") return encodeSession(name);
   const user = UTF8.encode(name.user);
   const key = UTF8.encode(name.key);
@@ -90,7 +90,7 @@ export function encodeRetryName(name: RetryName): Uint8Array<ArrayBuffer> {
 
 function encodeSession(name: ForwardingSession): Uint8Array<ArrayBuffer> {
   const { nodeId, sequence, lowestOutstanding } = name;
-  assert(lowestOutstanding <= sequence, "encodeRetryName: lowest outstanding is past the sequence");
+  assert(lowestOutstanding <= sequence, "encodeDedupId: lowest outstanding is past the sequence");
   const bytes = new Uint8Array(SESSION_BYTES);
   const view = new DataView(bytes.buffer);
   view.setUint32(0, name.format, LITTLE_ENDIAN);
@@ -110,7 +110,7 @@ export function attachRetryName(payload: Uint8Array, name: RetryName): Uint8Arra
   const flags = payload[OFFSET.flags] ?? 0;
   assert(payload[OFFSET.formatVersion] === FORMAT_VERSION, "attachRetryName: another format");
   assert((flags & (FLAG.key | FLAG.session)) === 0, "attachRetryName: already has an id");
-  const section = encodeRetryName(name);
+  const section = encodeDedupId(name);
   const size = payload.length + section.length;
   if (size > ENTRY_SIZE_BYTES_MAX) {
     throw new OperatingError(
@@ -123,6 +123,6 @@ export function attachRetryName(payload: Uint8Array, name: RetryName): Uint8Arra
   bytes.set(payload.subarray(0, at));
   bytes.set(section, at);
   bytes.set(payload.subarray(at), at + section.length);
-  bytes[OFFSET.flags] = flags | retryFlag(name);
+  bytes[OFFSET.flags] = flags | dedupFlag(name);
   return bytes;
 }

@@ -4,11 +4,16 @@
  * milliseconds and all sizes in bytes.
  */
 import { type Address, parseAddress } from "./address.ts";
-import { availabilityNote, findWithoutEffect } from "./feature_gate.ts";
+import { ignoredFlagNote, ignoredFlagNotices } from "./feature_gate.ts";
 import { formatFlags } from "./flag_help.ts";
 import { environmentName, type FlagOutcome, type FlagValues, parseFlags } from "./flag_parser.ts";
 import { SERVE_FLAGS } from "./serve_flags.ts";
-import { type Addresses, DISCOVERY_MODES, type DiscoveryMode, findInvalid } from "./validation.ts";
+import {
+  type Addresses,
+  DISCOVERY_MODES,
+  type DiscoveryMode,
+  firstValidationError,
+} from "./validation.ts";
 
 /** A node's complete configuration. Deeply frozen. */
 export interface Config {
@@ -192,7 +197,7 @@ except --version can also be set as an environment variable, such as DUST_HTTP_A
 as DUST_DATA_DIR; the command line takes precedence. Durations are written like 500ms, 10s or 1m30s,
 and sizes like 1048576 or 1MiB.
 
-${formatFlags(SERVE_FLAGS, availabilityNote)}`;
+${formatFlags(SERVE_FLAGS, ignoredFlagNote)}`;
 }
 
 function checkValues(
@@ -210,7 +215,7 @@ function checkValues(
   }
   const addresses = parseAddresses(values);
   if (typeof addresses === "string") return refused(addresses);
-  const problem = findInvalid({ values, given, addresses });
+  const problem = firstValidationError({ values, given, addresses });
   if (problem !== undefined) return refused(problem);
   return {
     kind: "run",
@@ -219,7 +224,7 @@ function checkValues(
       ...(operand === undefined
         ? [`Data directory is ${dataDirectory}, from ${DATA_DIRECTORY_VARIABLE}`]
         : []),
-      ...findWithoutEffect(values, given),
+      ...ignoredFlagNotices(values, given),
       ...unknownVariables(source.environment),
     ],
   };
@@ -294,7 +299,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
     writeQueue: {
       capacity: values["write-queue-capacity"],
       batchSize: values["write-queue-batch-size"],
-      timeoutMs: waitOf(values["write-queue-timeout"]),
+      timeoutMs: clampToTimerMax(values["write-queue-timeout"]),
       transaction: values["write-queue-tx"],
     },
     upkeep: { vacuumMs: values["auto-vacuum-int"], optimizeMs: values["auto-optimize-int"] },
@@ -311,7 +316,7 @@ const WAIT_MS_MAX = 2 ** 30;
 /** The state scrubber waits 30 intervals on one timer, which must stay below 2^31 ms. */
 const SCRUB_INTERVAL_MS_MAX = 12 * 60 * 60 * 1000;
 
-function waitOf(durationMs: number): number {
+function clampToTimerMax(durationMs: number): number {
   return Math.min(durationMs, WAIT_MS_MAX);
 }
 
@@ -326,12 +331,12 @@ function buildRaft({ values, given, addresses }: Parts): Config["raft"] {
     snapshotEntries: Math.max(1, values["raft-snap"]),
     areSnapshotEntriesGiven: given.has("raft-snap"),
     snapshotWalBytes: values["raft-snap-wal-size"],
-    snapshotIntervalMs: waitOf(values["raft-snap-int"]),
+    snapshotIntervalMs: clampToTimerMax(values["raft-snap-int"]),
     // rqlite's default is longer than ours.
     electionTimeoutMs: values["raft-heartbeat-timeout"] > RQLITE_HEARTBEAT_MS
       ? values["raft-heartbeat-timeout"]
       : ELECTION_TIMEOUT_MS,
-    applyTimeoutMs: waitOf(values["raft-apply-timeout"]),
+    applyTimeoutMs: clampToTimerMax(values["raft-apply-timeout"]),
     stepsDownOnShutdown: values["raft-shutdown-stepdown"],
     leavesOnShutdown: values["raft-cluster-remove-shutdown"],
     stopsWhenRemoved: values["raft-remove-shutdown"],
@@ -349,7 +354,7 @@ function buildCluster(values: Values, { raftAdvertised }: Addresses): Config["cl
       ? undefined
       : { mode, key: values["disco-key"], settings: values["disco-config"] },
     joinAttempts: Math.max(1, values["join-attempts"]),
-    joinIntervalMs: waitOf(values["join-interval"]),
+    joinIntervalMs: clampToTimerMax(values["join-interval"]),
     joinAs: values["join-as"] || undefined,
     bootstrapExpect: values["bootstrap-expect"],
     bootstrapTimeoutMs: values["bootstrap-expect-timeout"],
@@ -358,7 +363,7 @@ function buildCluster(values: Values, { raftAdvertised }: Addresses): Config["cl
       voters: values["raft-reap-node-timeout"],
       readOnly: values["raft-reap-read-only-node-timeout"],
     },
-    connectTimeoutMs: waitOf(values["cluster-connect-timeout"]),
+    connectTimeoutMs: clampToTimerMax(values["cluster-connect-timeout"]),
     tls: values["node-cert"] === "" ? undefined : {
       certificatePath: values["node-cert"],
       keyPath: values["node-key"],

@@ -8,7 +8,7 @@ import type { SERVE_FLAGS } from "./serve_flags.ts";
 
 type Values = FlagValues<typeof SERVE_FLAGS>;
 
-const WITHOUT_EFFECT = [
+const IGNORED_FLAGS = [
   "raft-election-timeout",
   "raft-leader-lease-timeout",
   "compress-snap-transport",
@@ -19,15 +19,15 @@ const WITHOUT_EFFECT = [
 ] as const;
 
 /** Returns a log notice for each ignored flag that was set to a non-empty value. */
-export function findWithoutEffect(values: Values, given: ReadonlySet<string>): readonly string[] {
-  return WITHOUT_EFFECT
+export function ignoredFlagNotices(values: Values, given: ReadonlySet<string>): readonly string[] {
+  return IGNORED_FLAGS
     .filter((name) => given.has(name) && isSet(values[name]))
     .map((name) => `Flag -${name} has no effect yet`);
 }
 
 /** The suffix that marks an ignored flag in the help text; "" for other flags. */
-export function availabilityNote(name: string): string {
-  return WITHOUT_EFFECT.some((each) => each === name) ? " (no effect yet)" : "";
+export function ignoredFlagNote(name: string): string {
+  return IGNORED_FLAGS.some((each) => each === name) ? " (no effect yet)" : "";
 }
 
 function isSet(value: string | number | boolean | readonly string[]): boolean {

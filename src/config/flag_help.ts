@@ -4,7 +4,7 @@
  */
 import type { FlagTable } from "./flag_parser.ts";
 
-const MEANING_COLUMN = 40;
+const DESCRIPTION_COLUMN = 40;
 const LINE_LENGTH_MAX = 100;
 
 /** Returns newline-terminated help lines. `noteOf` supplies a suffix for a flag's description. */
@@ -27,15 +27,15 @@ export function formatFlags(table: FlagTable, noteOf?: (name: string) => string)
 
 /** Lays out `left` beside the wrapped `right`. A long `left` gets a line of its own. */
 function twoColumns(left: string, right: string): string[] {
-  const folded = fold(right, LINE_LENGTH_MAX - MEANING_COLUMN);
-  const indent = " ".repeat(MEANING_COLUMN);
-  const fits = left.length < MEANING_COLUMN - 1;
-  const first = fits ? [left.padEnd(MEANING_COLUMN) + (folded[0] ?? "")] : [left];
-  const rest = fits ? folded.slice(1) : folded;
+  const wrapped = wrap(right, LINE_LENGTH_MAX - DESCRIPTION_COLUMN);
+  const indent = " ".repeat(DESCRIPTION_COLUMN);
+  const fits = left.length < DESCRIPTION_COLUMN - 1;
+  const first = fits ? [left.padEnd(DESCRIPTION_COLUMN) + (wrapped[0] ?? "")] : [left];
+  const rest = fits ? wrapped.slice(1) : wrapped;
   return [...first, ...rest.map((line) => indent + line)];
 }
 
-function fold(text: string, lengthMax: number): string[] {
+function wrap(text: string, lengthMax: number): string[] {
   const lines: string[] = [];
   let line = "";
   for (const word of text.split(" ")) {

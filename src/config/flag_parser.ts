@@ -44,9 +44,9 @@ export function parseFlags<Table extends FlagTable>(
   source: FlagSource,
 ): FlagOutcome<Table> {
   const reader = new FlagReader(table);
-  const wrong = reader.readEnvironment(source) ?? reader.readArguments(source.argv);
-  if (wrong === "help") return { kind: "help" };
-  if (wrong !== undefined) return { kind: "wrong", message: wrong.message };
+  const error = reader.readEnvironment(source) ?? reader.readArguments(source.argv);
+  if (error === "help") return { kind: "help" };
+  if (error !== undefined) return { kind: "wrong", message: error.message };
   return {
     kind: "values",
     // The values were built from the table's own names, which the compiler cannot see.
@@ -61,7 +61,7 @@ export function environmentName(prefix: string, flagName: string): string {
   return `${prefix}_${flagName.toUpperCase().replaceAll("-", "_")}`;
 }
 
-interface Wrong {
+interface ParseError {
   readonly message: string;
 }
 
@@ -86,7 +86,7 @@ class FlagReader {
   }
 
   /** An empty variable counts as unset: a systemd EnvironmentFile has no other way to unset it. */
-  readEnvironment(source: FlagSource): Wrong | undefined {
+  readEnvironment(source: FlagSource): ParseError | undefined {
     const { environment, environmentPrefix } = source;
     if (environmentPrefix === undefined) return undefined;
     for (const [name, flag] of Object.entries(this.#table)) {
@@ -94,13 +94,13 @@ class FlagReader {
       const variable = environmentName(environmentPrefix, name);
       const text = environment[variable] ?? "";
       if (text === "") continue;
-      const wrong = this.#set(name, { text, shownName: variable });
-      if (wrong !== undefined) return wrong;
+      const error = this.#set(name, { text, shownName: variable });
+      if (error !== undefined) return error;
     }
     return undefined;
   }
 
-  readArguments(argv: readonly string[]): Wrong | "help" | undefined {
+  readArguments(argv: readonly string[]): ParseError | "help" | undefined {
     let at = 0;
     while (at < argv.length) {
       const word = argv[at] ?? "";
@@ -118,7 +118,7 @@ class FlagReader {
   }
 
   /** @returns the number of arguments consumed. */
-  #readFlag(word: string, next: string | undefined): number | Wrong | "help" {
+  #readFlag(word: string, next: string | undefined): number | ParseError | "help" {
     const body = word.slice(word.startsWith("--") ? 2 : 1);
     const equals = body.indexOf("=");
     const spelling = equals < 0 ? body : body.slice(0, equals);
@@ -141,7 +141,7 @@ class FlagReader {
   #set(
     name: string,
     input: { readonly text: string; readonly shownName: string },
-  ): Wrong | undefined {
+  ): ParseError | undefined {
     const flag = this.#table[name];
     const value = flag?.parse(input.text);
     if (flag === undefined || value === undefined) {

@@ -8,7 +8,7 @@ import type { FlagValues } from "./flag_parser.ts";
 import type { SERVE_FLAGS } from "./serve_flags.ts";
 
 /** The input of every rule. */
-export interface Checked {
+export interface RuleInput {
   readonly values: FlagValues<typeof SERVE_FLAGS>;
   readonly given: ReadonlySet<string>;
   readonly addresses: Addresses;
@@ -22,7 +22,7 @@ export interface Addresses {
   readonly raftAdvertised: Address;
 }
 
-type Rule = (checked: Checked) => string | undefined;
+type Rule = (input: RuleInput) => string | undefined;
 
 /** Valid values of -disco-mode. */
 export const DISCOVERY_MODES = ["consul-kv", "etcd-kv", "dns", "dns-srv"] as const;
@@ -37,15 +37,15 @@ const CONTROL = /[\x00-\x1f\x7f]/;
 const RULES: readonly Rule[] = [
   checkNodeId,
   checkAddresses,
-  (checked) => checkPair(checked, "http-cert", "http-key"),
-  (checked) => checkPair(checked, "node-cert", "node-key"),
-  (checked) => checkPair(checked, "otlp-cert", "otlp-key"),
-  (checked) => checkNeeds(checked, "http-verify-common-name", "http-verify-client"),
+  (input) => checkPair(input, "http-cert", "http-key"),
+  (input) => checkPair(input, "node-cert", "node-key"),
+  (input) => checkPair(input, "otlp-cert", "otlp-key"),
+  (input) => checkNeeds(input, "http-verify-common-name", "http-verify-client"),
   ({ values }) =>
     values["http-verify-client"] && values["http-cert"] === ""
       ? "Flag -http-verify-client needs -http-cert"
       : undefined,
-  (checked) => checkNeeds(checked, "node-verify-common-name", "node-verify-client"),
+  (input) => checkNeeds(input, "node-verify-common-name", "node-verify-client"),
   checkPeerTls,
   checkJoin,
   ({ values }) =>
@@ -62,15 +62,15 @@ const RULES: readonly Rule[] = [
 ];
 
 /** Returns the error message of the first violated rule, or undefined if all pass. */
-export function findInvalid(checked: Checked): string | undefined {
+export function firstValidationError(input: RuleInput): string | undefined {
   for (const rule of RULES) {
-    const sentence = rule(checked);
-    if (sentence !== undefined) return sentence;
+    const message = rule(input);
+    if (message !== undefined) return message;
   }
   return undefined;
 }
 
-function checkNodeId({ values }: Checked): string | undefined {
+function checkNodeId({ values }: RuleInput): string | undefined {
   const id = values["node-id"];
   if (id.length > NODE_ID_LENGTH_MAX) {
     return `Node id is too long: ${id.length} characters, ${NODE_ID_LENGTH_MAX} at most`;
@@ -79,7 +79,7 @@ function checkNodeId({ values }: Checked): string | undefined {
   return undefined;
 }
 
-function checkAddresses({ addresses }: Checked): string | undefined {
+function checkAddresses({ addresses }: RuleInput): string | undefined {
   const { http, httpAdvertised, raft, raftAdvertised } = addresses;
   if (http.text === raft.text) {
     return `HTTP and Raft addresses must differ: both are ${http.text}`;
@@ -97,7 +97,7 @@ function checkAddresses({ addresses }: Checked): string | undefined {
 }
 
 function checkPair(
-  { values }: Checked,
+  { values }: RuleInput,
   certificate: "http-cert" | "node-cert" | "otlp-cert",
   key: "http-key" | "node-key" | "otlp-key",
 ): string | undefined {
@@ -106,7 +106,7 @@ function checkPair(
 }
 
 function checkNeeds(
-  { values }: Checked,
+  { values }: RuleInput,
   name: "http-verify-common-name" | "node-verify-common-name",
   needed: "http-verify-client" | "node-verify-client",
 ): string | undefined {
@@ -114,7 +114,7 @@ function checkNeeds(
 }
 
 /** Without a certificate there is no TLS, so these flags would be silently ignored. */
-function checkPeerTls({ values }: Checked): string | undefined {
+function checkPeerTls({ values }: RuleInput): string | undefined {
   if (values["node-cert"] !== "") return undefined;
   const flags = ["node-ca-cert", "node-verify-client", "node-verify-server-name"] as const;
   const flag = flags.find((name) => Boolean(values[name]));
@@ -122,7 +122,7 @@ function checkPeerTls({ values }: Checked): string | undefined {
 }
 
 /** Join addresses are split at the last colon only, as rqlited does: `http://nonsense` passes. */
-function checkJoin({ values, addresses }: Checked): string | undefined {
+function checkJoin({ values, addresses }: RuleInput): string | undefined {
   const join = values.join;
   const expect = values["bootstrap-expect"];
   if (values["raft-non-voter"] && expect > 0) {
@@ -141,7 +141,7 @@ function checkJoin({ values, addresses }: Checked): string | undefined {
   return undefined;
 }
 
-function checkDiscovery({ values }: Checked): string | undefined {
+function checkDiscovery({ values }: RuleInput): string | undefined {
   const mode = values["disco-mode"];
   if (mode === "") return undefined;
   if (!DISCOVERY_MODES.some((each) => each === mode)) {
@@ -161,7 +161,7 @@ function checkDiscovery({ values }: Checked): string | undefined {
   return undefined;
 }
 
-function checkReaping({ values, given }: Checked): string | undefined {
+function checkReaping({ values, given }: RuleInput): string | undefined {
   const names = ["raft-reap-node-timeout", "raft-reap-read-only-node-timeout"] as const;
   const zero = names.find((name) => given.has(name) && values[name] === 0);
   return zero === undefined ? undefined : `Flag -${zero} must be greater than 0`;
@@ -171,7 +171,7 @@ function checkReaping({ values, given }: Checked): string | undefined {
  * Applies the bounds of rqlited's Raft library. -raft-election-timeout is checked only when set:
  * Dust ignores it, so users should not have to raise it along with the heartbeat timeout.
  */
-function checkTimeouts({ values, given }: Checked): string | undefined {
+function checkTimeouts({ values, given }: RuleInput): string | undefined {
   const heartbeat = values["raft-heartbeat-timeout"];
   if (given.has("raft-election-timeout") && values["raft-election-timeout"] < heartbeat) {
     return "Flag -raft-election-timeout must not be less than -raft-heartbeat-timeout";

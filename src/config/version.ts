@@ -7,7 +7,7 @@
 export const DUST_VERSION = "0.1.0";
 
 /** Shown beside Dust's version. Comes from `Deno.build`, `Deno.version` and the SQLite library. */
-export interface RuntimeFacts {
+export interface RuntimeInfo {
   readonly os: string;
   readonly arch: string;
   readonly deno: string;
@@ -16,7 +16,7 @@ export interface RuntimeFacts {
 }
 
 /** Follows rqlited's format: `dust 0.1.0 linux x86_64 deno2.9.6 sqlite3.53.2 (v8 15.0)`. */
-export function versionLine(facts: RuntimeFacts): string {
+export function versionLine(facts: RuntimeInfo): string {
   const { os, arch, deno, sqlite, v8 } = facts;
   return `dust ${DUST_VERSION} ${os} ${arch} deno${deno} sqlite${sqlite} (v8 ${v8})`;
 }

@@ -39,8 +39,8 @@ export class ChainWindow {
   }
 
   /** Drops the indexes after `index`, which must be in the window. */
-  truncateBehind(index: number): void {
-    assert(index >= this.#from && index < this.#to, "ChainWindow.truncateBehind: not held");
+  truncateAfter(index: number): void {
+    assert(index >= this.#from && index < this.#to, "ChainWindow.truncateAfter: not held");
     this.#to = index + 1;
   }
 

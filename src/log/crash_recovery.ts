@@ -336,8 +336,8 @@ class Recovery {
     const writer = this.#fileSystem.openSync(joinPath(this.#directory, name), "write");
     const range = { from: stop.durableOffset === 0 ? offset : stop.durableOffset, to: offset };
     await makeTailDurable(writer, range);
-    const leftBytes = isCleared ? 0 : usedEnd - offset;
-    this.#segments.push(this.#segment(last.file, last.head, offset, writer, leftBytes));
+    const residueBytes = isCleared ? 0 : usedEnd - offset;
+    this.#segments.push(this.#segment(last.file, last.head, offset, writer, residueBytes));
   }
 
   /** @returns false if the disk was full. The tail is then cleared before the first write. */
@@ -361,7 +361,7 @@ class Recovery {
     head: HeadRecord,
     endOffset: number,
     writer: File | undefined,
-    leftBytes = 0,
+    residueBytes = 0,
   ): Segment {
     return new Segment({
       fileSystem: this.#fileSystem,
@@ -374,7 +374,7 @@ class Recovery {
       durableOffset: endOffset,
       chain: assertDefined(this.#chain, "Recovery: no chain"),
       writer,
-      leftBytes,
+      residueBytes,
     });
   }
 

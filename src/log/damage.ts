@@ -6,7 +6,7 @@
 import { FatalError } from "../base/errors.ts";
 
 /** A byte position in a log file. */
-export interface LogPlace {
+export interface LogPosition {
   readonly file: string;
   readonly offset: number;
 }
@@ -22,9 +22,9 @@ export type LogDamageKind = "damaged" | "missing" | "foreign";
  */
 export class LogDamageError extends FatalError {
   readonly kind: LogDamageKind;
-  readonly place: LogPlace;
+  readonly place: LogPosition;
 
-  constructor(kind: LogDamageKind, place: LogPlace, reason: string) {
+  constructor(kind: LogDamageKind, place: LogPosition, reason: string) {
     super(65, `Cannot use log file ${place.file} at offset ${place.offset}: ${reason}`);
     this.kind = kind;
     this.place = place;

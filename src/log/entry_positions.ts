@@ -19,7 +19,7 @@ export interface EntryPosition {
 export class EntryPositions {
   #positions: EntryPosition[] = [];
   /** True if the next entry does not continue the previous frame and so needs its own position. */
-  #isBroken = true;
+  #needsPosition = true;
 
   /** Offers the position of an entry. Most positions are not stored. */
   add(position: EntryPosition): void {
@@ -28,28 +28,28 @@ export class EntryPositions {
       assert(position.index > last.index, "EntryPositions.add: index goes back");
       const isNear = last.sequence === position.sequence &&
         position.offset - last.offset < POSITION_SPACING_BYTES;
-      if (isNear && !this.#isBroken) return;
+      if (isNear && !this.#needsPosition) return;
     }
     this.#positions.push(position);
-    this.#isBroken = false;
+    this.#needsPosition = false;
   }
 
   /** Drops the positions of entries after `index`. */
-  truncateBehind(index: number): void {
+  truncateAfter(index: number): void {
     while ((this.#positions.at(-1)?.index ?? 0) > index) this.#positions.pop();
-    this.#isBroken = true;
+    this.#needsPosition = true;
   }
 
   clear(): void {
     this.#positions = [];
-    this.#isBroken = true;
+    this.#needsPosition = true;
   }
 
   /** Drops the positions in segments before `sequence`. */
   dropBefore(sequence: number): void {
     const kept = this.#positions.findIndex((position) => position.sequence >= sequence);
     this.#positions.splice(0, kept < 0 ? this.#positions.length : kept);
-    if (this.#positions.length === 0) this.#isBroken = true;
+    if (this.#positions.length === 0) this.#needsPosition = true;
   }
 
   /**

@@ -34,7 +34,7 @@ export class EntryReader {
   }
 
   /** Runs `task` while no read is running. */
-  async alone<T>(task: () => Promise<T>): Promise<T> {
+  async exclusively<T>(task: () => Promise<T>): Promise<T> {
     const result = this.#tail.then(task);
     this.#tail = Promise.allSettled([result]);
     return await result;
@@ -47,7 +47,7 @@ export class EntryReader {
    * @throws {LogDamageError} if the data on disk differs from what was written.
    */
   async read(range: EntryRange): Promise<readonly LogEntry[]> {
-    return await this.alone(async () => {
+    return await this.exclusively(async () => {
       for (;;) {
         const { replacedCount } = this.#contents;
         const entries = await this.#read(range);
@@ -58,7 +58,7 @@ export class EntryReader {
 
   /** The hash chain value stored with an entry, if the entry exists. @throws {LogDamageError} */
   async chain(index: LogIndex): Promise<EntryChain | undefined> {
-    return await this.alone(async () => {
+    return await this.exclusively(async () => {
       const found = this.#find(index);
       if (found === undefined) return undefined;
       const records = await this.#entriesFrom(found);

@@ -14,7 +14,7 @@ export const SEGMENT_SIZE_BYTES_URGENT = 1024 * 1024;
 export const SEGMENT_SIZE_BYTES_MAX = 1024 * 1024 * 1024;
 
 /** Zeros written per step of preallocation, so that the syncs of appends are not held up. */
-export const PREPARE_PIECE_BYTES = 256 * 1024;
+export const PREPARE_CHUNK_BYTES = 256 * 1024;
 
 /** Bounds what must be read and checked to get one entry. A larger entry gets its own frame. */
 export const FRAME_BODY_BYTES_MAX = 256 * 1024;

@@ -16,11 +16,11 @@ import type { HardState } from "../node/ports.ts";
 import { ChainWindow } from "./chain_window.ts";
 import { EntryPositions } from "./entry_positions.ts";
 import { CHAINS_KEPT_COUNT } from "./limits.ts";
-import type { EntryRecord, LogPoint, LogRecord, MarkerRecord } from "./format/record.ts";
+import type { EntryRecord, LogPoint, LogRecord, SnapshotRecord } from "./format/record.ts";
 import { TermRuns } from "./term_runs.ts";
 
 /** The location of the frame that holds a record. */
-export interface FramePlace {
+export interface FramePosition {
   readonly sequence: number;
   readonly offset: number;
 }
@@ -33,14 +33,14 @@ export class LogContents {
   #base: LogPoint;
   #last: LogPoint;
   #hardState: HardState;
-  #marker: MarkerRecord;
+  #marker: SnapshotRecord;
   #replacedCount = 0;
 
   /** Starts with no entries; the first entry will follow `base`. */
   constructor(options: {
     readonly base: LogPoint;
     readonly hardState: HardState;
-    readonly marker: MarkerRecord;
+    readonly marker: SnapshotRecord;
   }) {
     this.#base = options.base;
     this.#last = options.base;
@@ -63,7 +63,7 @@ export class LogContents {
     return this.#hardState;
   }
 
-  get marker(): MarkerRecord {
+  get marker(): SnapshotRecord {
     return this.#marker;
   }
 
@@ -111,7 +111,7 @@ export class LogContents {
       case "truncate":
         return this.#problemWithTruncate(record.point);
       case "marker":
-        return this.#problemWithMarker(record);
+        return this.#problemWithSnapshotRecord(record);
       case "head":
       case "sealed":
         return `a ${record.kind} record inside a segment`;
@@ -121,7 +121,7 @@ export class LogContents {
   }
 
   /** Applies a record that was written to, or read from, the frame at `place`. */
-  apply(record: LogRecord, place: FramePlace): void {
+  apply(record: LogRecord, place: FramePosition): void {
     switch (record.kind) {
       case "entry":
         assert(
@@ -138,7 +138,7 @@ export class LogContents {
         this.#chains.dropBelow(record.hardState.commit - CHAINS_KEPT_COUNT);
         return;
       case "truncate":
-        this.#truncateBehind(record.point);
+        this.#truncateAfter(record.point);
         return;
       case "marker":
         this.#marker = record;
@@ -162,15 +162,15 @@ export class LogContents {
     this.#base = point;
   }
 
-  #truncateBehind(point: LogPoint): void {
+  #truncateAfter(point: LogPoint): void {
     if (point.index < this.#base.index) {
       // The first segment replaced entries of a segment that has since been purged.
       this.#restart(point);
       return;
     }
-    this.#terms.truncateBehind(point.index);
-    this.#chains.truncateBehind(point.index);
-    this.positions.truncateBehind(point.index);
+    this.#terms.truncateAfter(point.index);
+    this.#chains.truncateAfter(point.index);
+    this.positions.truncateAfter(point.index);
     this.#last = point;
     this.#replacedCount += 1;
   }
@@ -218,7 +218,7 @@ export class LogContents {
     return isSame ? undefined : `entry ${point.index} does not match the truncation record`;
   }
 
-  #problemWithMarker(record: MarkerRecord): string | undefined {
+  #problemWithSnapshotRecord(record: SnapshotRecord): string | undefined {
     const { index, term } = record.point;
     if (record.isReset) {
       if (index >= this.#hardState.commit) return undefined;

@@ -7,7 +7,7 @@ import { nextEntryChain, startEntryChain } from "../base/entry_chain.ts";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import { CHAINS_KEPT_COUNT } from "./limits.ts";
 import { LogContents } from "./log_contents.ts";
-import type { EntryRecord, LogPoint, LogRecord, MarkerRecord } from "./format/record.ts";
+import type { EntryRecord, LogPoint, LogRecord, SnapshotRecord } from "./format/record.ts";
 
 const PLACE = { sequence: 1, offset: 0 };
 const START: LogPoint = {
@@ -32,11 +32,11 @@ function hardState(at: number, vote: number, commit: number): LogRecord {
   return { kind: "hard_state", hardState: state };
 }
 
-function marker(point: LogPoint): MarkerRecord {
+function marker(point: LogPoint): SnapshotRecord {
   return { kind: "marker", isReset: false, point, generation: 1, configuration: new Uint8Array(0) };
 }
 
-function reset(point: LogPoint): MarkerRecord {
+function reset(point: LogPoint): SnapshotRecord {
   return { ...marker(point), isReset: true };
 }
 

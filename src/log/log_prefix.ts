@@ -7,14 +7,14 @@
 import { FatalError } from "../base/errors.ts";
 import { type FileSystem, joinPath } from "../os/files/file_system.ts";
 import { UntouchedFileSystem } from "../os/files/overlay_file_system.ts";
-import { LogDamageError, type LogPlace } from "./damage.ts";
+import { LogDamageError, type LogPosition } from "./damage.ts";
 import { listSegments } from "./crash_recovery.ts";
 import { SegmentedLog } from "./segmented_log.ts";
 
 /** Enough cuts for the damage and the end of the previous segment, with a margin. */
 const CUTS_MAX = 4;
 
-interface Place {
+interface LogDirectory {
   readonly fileSystem: FileSystem;
   readonly directory: string;
 }
@@ -37,35 +37,35 @@ export interface LogPrefix {
  * @throws {LogDamageError} if the log is another node's or has no valid prefix.
  * @throws {FatalError}
  */
-export async function readLogPrefix({ fileSystem, directory }: Place): Promise<LogPrefix> {
-  const shown = new UntouchedFileSystem(fileSystem);
+export async function readLogPrefix({ fileSystem, directory }: LogDirectory): Promise<LogPrefix> {
+  const overlay = new UntouchedFileSystem(fileSystem);
   const copyTo = (to: string): Promise<void> =>
-    copySegments({ fileSystem: shown, directory }, { fileSystem, directory: to });
+    copySegments({ fileSystem: overlay, directory }, { fileSystem, directory: to });
   let damage: LogDamageError | undefined;
   for (let cuts = 0;; cuts++) {
-    const isThere = await shown.exists(directory) &&
-      await SegmentedLog.exists({ fileSystem: shown, directory });
-    if (!isThere) {
+    const hasSegments = await overlay.exists(directory) &&
+      await SegmentedLog.exists({ fileSystem: overlay, directory });
+    if (!hasSegments) {
       // An operator may have deleted `log/`, mistaking it for disposable text logs.
       const place = { file: directory, offset: 0 };
       damage ??= new LogDamageError("missing", place, "no segment files found");
       return { damage, log: undefined, copyTo };
     }
     try {
-      return { damage, log: await SegmentedLog.look({ fileSystem: shown, directory }), copyTo };
+      return { damage, log: await SegmentedLog.look({ fileSystem: overlay, directory }), copyTo };
     } catch (error) {
       if (!(error instanceof LogDamageError) || error.kind === "foreign") throw error;
       if (cuts === CUTS_MAX) throw error;
       damage ??= error;
-      await hideFrom(error.place, { fileSystem: shown, directory });
+      await hideFrom(error.place, { fileSystem: overlay, directory });
     }
   }
 }
 
 /** Erases everything from the given position on, as if it had never been written. */
 async function hideFrom(
-  { file, offset }: LogPlace,
-  { fileSystem, directory }: Place,
+  { file, offset }: LogPosition,
+  { fileSystem, directory }: LogDirectory,
 ): Promise<void> {
   const segments = await listSegments(fileSystem, directory);
   const at = segments.findIndex(({ name }) => name === file || joinPath(directory, name) === file);
@@ -82,7 +82,7 @@ async function hideFrom(
   }
 }
 
-async function copySegments(from: Place, to: Place): Promise<void> {
+async function copySegments(from: LogDirectory, to: LogDirectory): Promise<void> {
   for (const { name } of await listSegments(from.fileSystem, from.directory)) {
     const source = from.fileSystem.openSync(joinPath(from.directory, name), "read");
     const target = to.fileSystem.createSync(joinPath(to.directory, name));

@@ -52,7 +52,7 @@ function flip(fileSystem: SimFileSystem, path: string, offset: number): () => vo
 }
 
 /** Checks a copy of the prefix and that it accepts further entries. @returns its last index. */
-async function copyAndGoOn(fileSystem: SimFileSystem, directory: string): Promise<number> {
+async function copyAndAppend(fileSystem: SimFileSystem, directory: string): Promise<number> {
   const log = await SegmentedLog.open({ fileSystem, directory });
   const { lastIndex } = log;
   const range = { from: logIndex(1), to: logIndex(lastIndex + 1), sizeBytesMax: 1e9 };
@@ -86,7 +86,7 @@ Deno.test("readLogPrefix() keeps everything before a corrupt byte at any offset,
         const copy = `/copy-${found.length}`;
         await fileSystem.makeDirectory(copy);
         await prefix.copyTo(copy);
-        found.push(await copyAndGoOn(fileSystem, copy));
+        found.push(await copyAndAppend(fileSystem, copy));
         strictEqual(found.at(-1), prefix.log.lastIndex);
       }
       await prefix.log?.close();

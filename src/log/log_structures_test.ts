@@ -30,7 +30,7 @@ Deno.test("TermRuns knows the same terms as a plain list", () => {
         }
       } else if (kind === "truncate") {
         terms = terms.slice(0, 1 + by % terms.length);
-        runs.truncateBehind(logIndex(first + terms.length - 1));
+        runs.truncateAfter(logIndex(first + terms.length - 1));
       } else {
         const count = by % terms.length;
         terms = terms.slice(count);
@@ -71,7 +71,7 @@ Deno.test("ChainWindow holds the same chains as a plain list, also when its ring
         }
       } else if (kind === "truncate") {
         chains = chains.slice(0, 1 + (by * 17) % chains.length);
-        window.truncateBehind(first + chains.length - 1);
+        window.truncateAfter(first + chains.length - 1);
       } else {
         const count = (by * 19) % chains.length;
         chains = chains.slice(count);
@@ -111,7 +111,7 @@ Deno.test("EntryPositions: replaced entries and new segments get positions of th
   for (let index = 1; index <= 10; index++) {
     positions.add({ index, sequence: 1, offset: index * 8 });
   }
-  positions.truncateBehind(logIndex(6));
+  positions.truncateAfter(logIndex(6));
   positions.add({ index: 7, sequence: 1, offset: 200 });
   positions.add({ index: 8, sequence: 2, offset: 8 });
   deepStrictEqual(positions.find(6), {

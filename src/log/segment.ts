@@ -54,7 +54,7 @@ export class Segment {
   /** The checksum chain after the last frame. Meaningful only if the segment was written to. */
   #chain: number;
   /** Bytes after the last frame that may be nonzero, left by a write that ran out of disk space. */
-  #leftBytes: number;
+  #residueBytes: number;
 
   /** Takes ownership of `writer`. `durableOffset` is 0 while the segment is pending. */
   constructor(options: {
@@ -69,7 +69,7 @@ export class Segment {
     readonly chain: number;
     readonly writer: File | undefined;
     /** Bytes after `endOffset` that must be zeroed before the next write. Default: 0. */
-    readonly leftBytes?: number;
+    readonly residueBytes?: number;
   }) {
     this.sequence = options.sequence;
     this.previous = options.previous;
@@ -80,7 +80,7 @@ export class Segment {
     this.#endOffset = options.endOffset;
     this.#durableOffset = options.durableOffset;
     this.#chain = options.chain;
-    this.#leftBytes = options.leftBytes ?? 0;
+    this.#residueBytes = options.residueBytes ?? 0;
     this.#writer = options.writer;
     if (options.writer !== undefined) {
       this.#reader = options.fileSystem.openSync(options.writer.path, "read");
@@ -127,7 +127,7 @@ export class Segment {
     } catch (error) {
       // The file is preallocated, so only a copy-on-write file system can run out of space here.
       if (error instanceof OperatingError) {
-        this.#leftBytes = bytes.length;
+        this.#residueBytes = bytes.length;
         this.clear();
       }
       throw error;
@@ -142,10 +142,10 @@ export class Segment {
    * @throws {OperatingError} `disk_full`: call it again later. @throws {FatalError}
    */
   clear(): void {
-    if (this.#leftBytes === 0) return;
+    if (this.#residueBytes === 0) return;
     const writer = assertDefined(this.#writer, "Segment.clear: sealed");
-    writer.writeSync(new Uint8Array(this.#leftBytes), this.#endOffset);
-    this.#leftBytes = 0;
+    writer.writeSync(new Uint8Array(this.#residueBytes), this.#endOffset);
+    this.#residueBytes = 0;
   }
 
   /** Makes written data durable. @throws {FatalError} which must never be retried. */

@@ -85,11 +85,11 @@ export class SegmentFiles {
   }
 
   /** Preallocated bytes available for frames of entries, even if the disk is full. */
-  get roomBytes(): number {
+  get preallocatedBytes(): number {
     const current = this.#current;
     const here = current === undefined ? 0 : current.sizeBytes - current.endOffset;
-    return Math.max(0, here - this.#keptBytes) +
-      Math.max(0, this.#preparer.readyBytes - this.#keptBytes);
+    return Math.max(0, here - this.#reservedTailBytes) +
+      Math.max(0, this.#preparer.readyBytes - this.#reservedTailBytes);
   }
 
   /** Free space on the file system that holds the log. */
@@ -130,7 +130,7 @@ export class SegmentFiles {
     if (current === undefined) return this.#writeToNext(batch, { sequence: 1, chain: 0 });
     const { sequence, chain, durableOffset } = current;
     const plan = planFrames([batch.records], current.endOffset);
-    const kept = batch.mayUseReserve ? SEAL_BYTES : this.#keptBytes;
+    const kept = batch.mayUseReserve ? SEAL_BYTES : this.#reservedTailBytes;
     const isFull = plan.endOffset + kept > current.sizeBytes;
     if (this.#isCut || isFull) {
       try {
@@ -154,7 +154,8 @@ export class SegmentFiles {
     assert(current !== undefined, "SegmentFiles.writeLarge: an empty log");
     current.clear();
     const sequence = current.sequence + 1;
-    const needed = planFrames([batch.headRecords(0), batch.records], 0).endOffset + this.#keptBytes;
+    const needed = planFrames([batch.headRecords(0), batch.records], 0).endOffset +
+      this.#reservedTailBytes;
     const sizeBytes = this.#urgentSize(needed);
     const plan = planFrames([batch.headRecords(sizeBytes), batch.records], 0);
     const name = `${sequence}${TEMPORARY_SUFFIX}`;
@@ -169,7 +170,7 @@ export class SegmentFiles {
       }
       await file.write(new Uint8Array(sizeBytes - plan.endOffset), plan.endOffset);
     } catch (error) {
-      this.#giveUp(file, error);
+      this.#abandon(file, error);
       throw error;
     }
     this.#addPending({ batch, sequence, sizeBytes, name, chain, plan, file });
@@ -247,7 +248,7 @@ export class SegmentFiles {
   }
 
   /** Bytes at the end of a segment that entries must leave free. */
-  get #keptBytes(): number {
+  get #reservedTailBytes(): number {
     return SEAL_BYTES + this.#reserveBytes;
   }
 
@@ -259,7 +260,7 @@ export class SegmentFiles {
     const { sequence, chain } = before;
     this.#current?.clear();
     const needed = planFrames([batch.headRecords(0), batch.records], 0).endOffset +
-      this.#keptBytes;
+      this.#reservedTailBytes;
     const prepared = this.#preparer.take(needed);
     const sizeBytes = prepared?.sizeBytes ?? this.#urgentSize(needed);
     const plan = planFrames([batch.headRecords(sizeBytes), batch.records], 0);
@@ -308,12 +309,12 @@ export class SegmentFiles {
     try {
       write();
     } catch (error) {
-      this.#giveUp(file, error);
+      this.#abandon(file, error);
       throw error;
     }
   }
 
-  #giveUp(file: File, error: unknown): void {
+  #abandon(file: File, error: unknown): void {
     file.close();
     if (error instanceof OperatingError) this.#fileSystem.removeSync(file.path);
   }

@@ -10,7 +10,7 @@
 import { runInBackground } from "../base/background.ts";
 import { OperatingError } from "../base/errors.ts";
 import { type File, type FileSystem, joinPath } from "../os/files/file_system.ts";
-import { PREPARE_PIECE_BYTES } from "./limits.ts";
+import { PREPARE_CHUNK_BYTES } from "./limits.ts";
 
 /** The suffix of the log's temporary files, which are removed at startup. */
 export const TEMPORARY_SUFFIX = ".tmp";
@@ -111,7 +111,7 @@ export class SegmentPreparer {
     const path = joinPath(this.#directory, PREPARED_NAME);
     const file = this.#fileSystem.createSync(path);
     try {
-      const piece = new Uint8Array(Math.min(PREPARE_PIECE_BYTES, this.#sizeBytes));
+      const piece = new Uint8Array(Math.min(PREPARE_CHUNK_BYTES, this.#sizeBytes));
       for (let at = 0; at < this.#sizeBytes && !this.#isClosed; at += piece.length) {
         await file.write(piece.subarray(0, Math.min(piece.length, this.#sizeBytes - at)), at);
         await file.syncData();

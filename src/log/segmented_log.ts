@@ -36,7 +36,7 @@ import {
   type LogIdentity,
   type LogPoint,
   type LogRecord,
-  type MarkerRecord,
+  type SnapshotRecord,
 } from "./format/record.ts";
 import { listSegments, type LogFinding, recoverLog, removeLeftovers } from "./crash_recovery.ts";
 import { type RecordBatch, SegmentFiles, type WrittenBatch } from "./segment_files.ts";
@@ -170,8 +170,8 @@ export class SegmentedLog implements LogPort, VerifiableLog {
    * Preallocated bytes available for entries even if the disk is full. The overhead is 32 bytes per
    * entry and 96 per frame.
    */
-  get roomBytes(): number {
-    return this.#files.roomBytes;
+  get preallocatedBytes(): number {
+    return this.#files.preallocatedBytes;
   }
 
   freeBytes(): Promise<number> {
@@ -259,7 +259,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
   ): Promise<void> {
     this.#assertUsable();
     const { marker, hardState } = options;
-    const record = markerRecord(marker, { isReset: !this.#contents.holds(pointOf(marker)) });
+    const record = snapshotRecord(marker, { isReset: !this.#contents.holds(pointOf(marker)) });
     if (record.isReset) {
       const { commit } = this.#contents.hardState;
       assert(marker.index >= commit, "SegmentedLog.saveMarker: would discard committed entries");
@@ -274,7 +274,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     assert(index <= this.#contents.hardState.commit, "SegmentedLog.purge: not committed");
     assert(!this.#isClosed, "SegmentedLog: closed");
     try {
-      await this.#reader.alone(async () => {
+      await this.#reader.exclusively(async () => {
         // Otherwise, after a crash, the log could start past the recovered commit index.
         const indexMax = Math.min(index, this.#durableCommit);
         // The first remaining segment's head must name an entry that has not been replaced.
@@ -304,7 +304,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     assert(!this.#isBusy, "SegmentedLog.close: a sync or a large write is in flight");
     if (this.#isClosed) return;
     this.#isClosed = true;
-    await this.#reader.alone(() => this.#files.close());
+    await this.#reader.exclusively(() => this.#files.close());
   }
 
   #assertUsable(): void {
@@ -410,7 +410,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
   }
 
   #closeReaders(segments: readonly { closeReader(): void }[]): void {
-    const closing = this.#reader.alone(() => {
+    const closing = this.#reader.exclusively(() => {
       for (const segment of segments) segment.closeReader();
       return Promise.resolve();
     });
@@ -447,7 +447,7 @@ function initialContents(options: NewLogOptions): LogContents {
   return new LogContents({
     base: pointOf(marker),
     hardState,
-    marker: markerRecord(marker, { isReset: false }),
+    marker: snapshotRecord(marker, { isReset: false }),
   });
 }
 
@@ -455,7 +455,7 @@ function pointOf(marker: LogMarker): LogPoint {
   return { index: marker.index, term: marker.term, chain: parseEntryChain(marker.entryChain) };
 }
 
-function markerRecord(marker: LogMarker, options: { readonly isReset: boolean }): MarkerRecord {
+function snapshotRecord(marker: LogMarker, options: { readonly isReset: boolean }): SnapshotRecord {
   const { configuration, generation } = marker;
   assert(configuration.length <= CONFIGURATION_BYTES_MAX, "SegmentedLog: configuration too large");
   const { isReset } = options;

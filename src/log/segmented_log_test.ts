@@ -484,7 +484,7 @@ Deno.test("a full disk is reported before anything is written; votes still succe
     error instanceof OperatingError && error.code === "disk_full";
   await rejects(fill(), isDiskFull);
   ok(index > 80, `full at entry ${index} already`);
-  ok(log.roomBytes < 200);
+  ok(log.preallocatedBytes < 200);
   strictEqual(log.lastIndex, index - 1);
   const votes = { term: 2, commit: index - 1 };
   for (let vote = 1; vote <= 3; vote++) {

@@ -29,7 +29,7 @@ export class TermRuns {
   }
 
   /** Drops the entries after `index`. */
-  truncateBehind(index: LogIndex): void {
+  truncateAfter(index: LogIndex): void {
     while (this.#runs.length > 1 && (this.#runs.at(-1)?.firstIndex ?? 0) > index) this.#runs.pop();
   }
 

@@ -44,8 +44,8 @@ function readStatement({ sql, positional, named }: {
   readonly positional: readonly unknown[];
   readonly named: readonly Unchecked[];
 }): Statement {
-  if (typeof sql !== "string") throw refusal("a statement needs sql");
-  if (sql.includes("\0")) throw refusal("SQL must not contain a NUL character");
+  if (typeof sql !== "string") throw badRequest("a statement needs sql");
+  if (sql.includes("\0")) throw badRequest("SQL must not contain a NUL character");
   return {
     sql: sql.toWellFormed(),
     positional: positional.map(readValue),
@@ -54,7 +54,7 @@ function readStatement({ sql, positional, named }: {
 }
 
 function readNamed({ name, value }: Unchecked): NamedValue {
-  if (typeof name !== "string") throw refusal("a named value needs a name");
+  if (typeof name !== "string") throw badRequest("a named value needs a name");
   return { name: name.replace(PREFIX, ""), value: readValue(value) };
 }
 
@@ -67,14 +67,14 @@ function readValue(each: unknown): Value {
       return readInteger(value);
     case "float":
       if (typeof value === "number" && Number.isFinite(value)) return new Real(value);
-      throw refusal("a float needs a number");
+      throw badRequest("a float needs a number");
     case "text":
       if (typeof value === "string") return value.toWellFormed();
-      throw refusal("a text value needs a string");
+      throw badRequest("a text value needs a string");
     case "blob":
       return readBlob(base64);
     default:
-      throw refusal("the type of a value must be null, integer, float, text or blob");
+      throw badRequest("the type of a value must be null, integer, float, text or blob");
   }
 }
 
@@ -82,7 +82,7 @@ function readValue(each: unknown): Value {
 function readInteger(value: unknown): Value {
   const exact = typeof value === "string" && INTEGER.test(value) ? BigInt(value) : undefined;
   if (exact === undefined || BigInt.asIntN(64, exact) !== exact) {
-    throw refusal("an integer needs a string of digits that fits in 64 bits");
+    throw badRequest("an integer needs a string of digits that fits in 64 bits");
   }
   const double = Number(exact);
   return Number.isSafeInteger(double) ? double : exact;
@@ -95,24 +95,24 @@ function readBlob(base64: unknown): Uint8Array {
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
   }
-  throw refusal("a blob needs base64");
+  throw badRequest("a blob needs base64");
 }
 
 function parse(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    if (error instanceof SyntaxError) throw refusal("it is not valid JSON");
+    if (error instanceof SyntaxError) throw badRequest("it is not valid JSON");
     throw error;
   }
 }
 
 function listOf(value: unknown, what: string): readonly unknown[] {
   if (Array.isArray(value)) return value;
-  throw refusal(`${what} must be an array`);
+  throw badRequest(`${what} must be an array`);
 }
 
-function refusal(reason: string): OperatingError {
+function badRequest(reason: string): OperatingError {
   return new OperatingError("bad_request", `Invalid request: ${reason}`);
 }
 

@@ -93,7 +93,7 @@ class StatementScanner {
   scan(): Statement[] {
     const first = this.#skipBlank();
     if (Number.isNaN(first)) throw invalidJson();
-    if (first !== OPEN_BRACKET) throw this.#refusal("invalid request");
+    if (first !== OPEN_BRACKET) throw this.#badRequest("invalid request");
     this.#at++;
     if (this.#skipBlank() === CLOSE_BRACKET) {
       this.#at++;
@@ -119,9 +119,9 @@ class StatementScanner {
     if (first === QUOTE) {
       return { sql: checkSql(this.#string()), positional: NO_VALUES, named: NO_NAMED };
     }
-    if (first !== OPEN_BRACKET) throw this.#refusal("invalid request");
+    if (first !== OPEN_BRACKET) throw this.#badRequest("invalid request");
     this.#at++;
-    if (this.#skipBlank() !== QUOTE) throw this.#refusal("invalid request");
+    if (this.#skipBlank() !== QUOTE) throw this.#badRequest("invalid request");
     const sql = checkSql(this.#string());
     let positional = NO_VALUES;
     let named = NO_NAMED;
@@ -186,7 +186,7 @@ class StatementScanner {
       this.#count(BLOB_PARAMETERS - 1);
       return this.#byteArray();
     }
-    if (first === OPEN_BRACE) throw this.#refusal("unsupported type map[string]interface {}");
+    if (first === OPEN_BRACE) throw this.#badRequest("unsupported type map[string]interface {}");
     if (isNumberStart(first)) return this.#number();
     if (this.#skipWord("null")) return null;
     if (this.#skipWord("true")) return 1;
@@ -205,11 +205,11 @@ class StatementScanner {
     let count = 0;
     do {
       const first = this.#skipBlank();
-      if (!isNumberStart(first)) throw this.#refusal(`unsupported type ${this.#goType(first)}`);
+      if (!isNumberStart(first)) throw this.#badRequest(`unsupported type ${this.#goType(first)}`);
       const from = this.#at;
       const byte = this.#number();
       if (typeof byte !== "number" || byte < 0 || byte > 255) {
-        throw this.#refusal(`unsupported type ${this.#quote(from)}`);
+        throw this.#badRequest(`unsupported type ${this.#quote(from)}`);
       }
       if (count === bytes.length) {
         const shorter = bytes;
@@ -287,7 +287,7 @@ class StatementScanner {
 
   #real(from: number): Real {
     const value = Number(this.#text.substring(from, this.#at));
-    if (!Number.isFinite(value)) throw this.#refusal(`invalid number ${this.#quote(from)}`);
+    if (!Number.isFinite(value)) throw this.#badRequest(`invalid number ${this.#quote(from)}`);
     return new Real(value);
   }
 
@@ -353,7 +353,7 @@ class StatementScanner {
   }
 
   /** The error for a body that is valid JSON so far. A syntax error further on takes precedence. */
-  #refusal(message: string): OperatingError {
+  #badRequest(message: string): OperatingError {
     if (this.#text.length <= REFUSED_BODY_CHECK_LENGTH_MAX && !isJson(this.#text)) {
       return invalidJson();
     }

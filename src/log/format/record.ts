@@ -20,7 +20,7 @@ import type { EntryChain } from "../../base/entry_chain.ts";
 import { type LogIndex, logIndex, nodeId, type Term, term } from "../../base/ids.ts";
 import type { EntryKind, HardState } from "../../node/ports.ts";
 import type { ByteView } from "./byte_view.ts";
-import { LogDamageError, type LogPlace } from "../damage.ts";
+import { LogDamageError, type LogPosition } from "../damage.ts";
 
 /** The version that is written, and the only one that is read. */
 export const FORMAT_VERSION = 1;
@@ -52,7 +52,7 @@ export type EntryRecord = {
   readonly payload: Uint8Array;
 };
 /** A snapshot record, which ties a database generation to the log: atomic snapshot install (S2). */
-export type MarkerRecord = {
+export type SnapshotRecord = {
   readonly kind: "marker";
   /** True if all entries were discarded and the log continues after `point`. */
   readonly isReset: boolean;
@@ -70,7 +70,7 @@ export type HeadRecord = {
 };
 export type LogRecord =
   | EntryRecord
-  | MarkerRecord
+  | SnapshotRecord
   | HeadRecord
   | { readonly kind: "hard_state"; readonly hardState: HardState }
   | { readonly kind: "truncate"; readonly point: LogPoint }
@@ -157,7 +157,7 @@ function detailOf(record: LogRecord): number {
 export function decodeRecords(
   data: ByteView,
   range: { readonly from: number; readonly to: number },
-  place: LogPlace,
+  place: LogPosition,
 ): readonly LogRecord[] {
   const records: LogRecord[] = [];
   let at = range.from;
