@@ -1,8 +1,9 @@
 /**
- * The one way to let a promise run without awaiting it: its failure has an owner. Tidy forbids others.
+ * The only allowed way to run a promise without awaiting it, so that every rejection has a handler.
+ * The tidy test forbids floating promises.
  */
 
-/** Lets `task` run on its own; a rejection goes to `onError`, which must not throw. */
+/** Runs `task` in the background. A rejection is passed to `onError`, which must not throw. */
 export function runInBackground(
   task: Promise<unknown>,
   onError: (error: unknown) => void,

@@ -1,16 +1,19 @@
 /**
- * CRC-32C (Castagnoli), as iSCSI, ext4 and etcd's log use it: reflected polynomial 0x82F63B78.
- * Eight tables ("slicing by 8"), so that a megabyte costs about a millisecond in V8.
- * Chained: `crc32c(b, crc32c(a))` equals `crc32c` of a followed by b.
+ * CRC-32C (Castagnoli), as used by iSCSI, ext4 and etcd's log: reflected polynomial 0x82F63B78.
+ * Uses eight tables ("slicing by 8"), so a megabyte takes about a millisecond in V8. Checksums can
+ * be chained: `crc32c(b, crc32c(a))` equals `crc32c` of a followed by b.
  */
 
 const LITTLE_ENDIAN = true;
 const SLICES = 8;
 
-/** From here on bytes are read by words: a view of them costs as much as it saves on so many. */
+/**
+ * Inputs of at least this size are read word by word. At this size, creating the `DataView` costs
+ * as much as it saves.
+ */
 const WORDWISE_BYTES_MIN = 128;
 
-/** 256 numbers for each slice: what a byte adds that has so many others behind it. */
+/** 256 values per slice. Slice n holds the contribution of a byte that n more bytes follow. */
 const TABLE = makeTable();
 
 function makeTable(): Int32Array {
@@ -38,7 +41,10 @@ export function crc32c(bytes: Uint8Array, seed = 0, from = 0, to = bytes.length)
   return ~crc >>> 0;
 }
 
-/** A function of its own: V8 optimizes a long loop while it runs, and began anew each time at the code behind it. */
+/**
+ * A separate function because V8 optimizes a long loop while it runs, and deoptimized each time it
+ * reached the code after the loop.
+ */
 function addWords(before: number, words: DataView): number {
   const { byteLength } = words;
   let crc = before;

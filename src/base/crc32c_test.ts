@@ -8,7 +8,7 @@ Deno.test("crc32c() gives the check values of RFC 3720 B.4", () => {
   strictEqual(crc32c(Uint8Array.from({ length: 32 }, (_, i) => i)), 0x46dd794e);
 });
 
-Deno.test("crc32c() of two parts in a row is that of the whole, at every cut and offset", () => {
+Deno.test("crc32c() chained over two parts equals that of the whole, at every split and offset", () => {
   const bytes = Uint8Array.from({ length: 404 }, (_, i) => (i * 73 + 11) & 0xff).subarray(3);
   // Byte by byte, as for the check values above.
   const whole = bytes.reduce((crc, _, at) => crc32c(bytes, crc, at, at + 1), 0);

@@ -1,7 +1,7 @@
 /**
- * Durations as Go writes them: flags and query parameters take them, answers show them. Signed
- * decimal numbers, each with a unit, one after the other: `1m30s`, `1.5h`. Inside Dust a duration is
- * a number of milliseconds.
+ * Durations in Go's syntax, used in flags, query parameters and responses: an optional sign and a
+ * sequence of decimal numbers, each with a unit, such as `1m30s` or `1.5h`. Internally a duration
+ * is a number of milliseconds.
  */
 
 const UNIT_MS: ReadonlyMap<string, number> = new Map([
@@ -15,13 +15,18 @@ const UNIT_MS: ReadonlyMap<string, number> = new Map([
   ["h", 3_600_000],
 ]);
 
-/** Digits stand on one side of a point that is there: else a long number without unit would be split in ever so many ways. */
+/**
+ * Fraction digits match only after a decimal point. Otherwise a long number without a unit would
+ * cause excessive backtracking.
+ */
 const PART = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)/y;
 
-/** Go's limit: an int64 of nanoseconds, some 292 years. */
+/** Go's limit: an int64 of nanoseconds, about 292 years. */
 const DURATION_MS_MAX = 2 ** 63 / 1e6;
 
-/** Milliseconds, maybe negative or with a fraction; undefined when `text` is no duration. */
+/**
+ * Returns milliseconds, possibly negative or fractional, or undefined if `text` is not a duration.
+ */
 export function parseDuration(text: string): number | undefined {
   const signed = text.startsWith("-") || text.startsWith("+");
   const body = signed ? text.slice(1) : text;
@@ -39,7 +44,7 @@ export function parseDuration(text: string): number | undefined {
   return text.startsWith("-") && sumMs !== 0 ? -sumMs : sumMs;
 }
 
-/** As Go prints it: `0s`, `21.5µs`, `1ms`, `1m0.5s`, `2h0m0s`. Finer than a nanosecond is rounded. */
+/** Formats as Go does: `0s`, `21.5µs`, `1ms`, `1m0.5s`, `2h0m0s`. Rounds to whole nanoseconds. */
 export function formatDuration(durationMs: number): string {
   const nanoseconds = Math.round(Math.abs(durationMs) * 1e6);
   const sign = durationMs < 0 && nanoseconds > 0 ? "-" : "";

@@ -1,7 +1,7 @@
 import { ok, strictEqual } from "node:assert/strict";
 import { formatDuration, parseDuration } from "./duration.ts";
 
-Deno.test("parseDuration() takes Go's syntax", () => {
+Deno.test("parseDuration() accepts Go's syntax", () => {
   const cases: [string, number][] = [
     ["0", 0],
     ["-0", 0],
@@ -21,7 +21,7 @@ Deno.test("parseDuration() takes Go's syntax", () => {
   for (const [text, ms] of cases) strictEqual(parseDuration(text), ms, text);
 });
 
-Deno.test("parseDuration() refuses everything else", () => {
+Deno.test("parseDuration() rejects everything else", () => {
   for (const text of ["", "10", "1d", "10 s", " 1s", "s", "-", "+-1s", ".s", "1e3s", "1s ", "00"]) {
     strictEqual(parseDuration(text), undefined, text);
   }
@@ -29,13 +29,13 @@ Deno.test("parseDuration() refuses everything else", () => {
   strictEqual(parseDuration("2562048h"), undefined);
 });
 
-Deno.test("parseDuration() takes no longer than its text: anybody may send one", () => {
+Deno.test("parseDuration() runs in linear time, because any client can send a duration", () => {
   const startedMs = performance.now();
   for (const text of ["1", ".1", "1."]) strictEqual(parseDuration(text.repeat(60_000)), undefined);
   ok(performance.now() - startedMs < 2_000);
 });
 
-Deno.test("formatDuration() writes as Go does", () => {
+Deno.test("formatDuration() matches Go's output", () => {
   const cases: [number, string][] = [
     [0, "0s"],
     [1e-6, "1ns"],

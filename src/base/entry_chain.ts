@@ -1,20 +1,24 @@
 /**
- * The entry chain (rule S3): a 64-bit value over (cluster id, all terms, indexes and payloads up to an
- * entry). Log and state keep it; equal chains at an index mean one history. It finds divergence, it is
- * no defence against someone who wants a collision.
- * Value at 0 = start(cluster id); value at i = mix(value at i-1; index, term, length, payload words).
- * Every step is a permutation of the 64-bit state for a given word pair, so that histories which
- * differ in one place stay different. Frozen: the values are on disks.
+ * The entry chain, one of the two hash chains (S3): a 64-bit running hash of the cluster id and of
+ * all terms, indexes and payloads up to an entry. Both the log and the database store it; equal
+ * values at an index mean equal histories. It detects divergence but is not cryptographic: it does
+ * not resist deliberate collisions.
+ *
+ * Value at 0 = start(cluster id).
+ * Value at i = mix(value at i-1; index, term, length, payload words).
+ *
+ * For a given word pair every step is a permutation of the 64-bit state, so histories that differ
+ * in one place stay different. The algorithm must never change: its values are stored on disk.
  */
 import { assert } from "./assert.ts";
 
-/** A value of the chain: two unsigned 32-bit halves, since bigints are too slow for each entry. */
+/** A chain value as two unsigned 32-bit halves, because bigints are too slow to use per entry. */
 export interface EntryChain {
   readonly high: number;
   readonly low: number;
 }
 
-/** What the chain covers of an entry. */
+/** The fields of an entry that the chain covers. */
 export interface ChainedEntry {
   /** Safe integers. */
   readonly index: number;
@@ -35,11 +39,14 @@ export function startEntryChain(clusterId: Uint8Array): EntryChain {
   });
 }
 
-/** The two halves of a value in work. Nobody else runs between `begin` and `end`, or they are put back. */
+/**
+ * The hash state being computed. Code that yields between `begin` and `end` must save and restore
+ * it.
+ */
 let high = 0;
 let low = 0;
 
-/** The chain at `entry`, given the one at the entry before it. */
+/** Returns the chain value at `entry`, given the value at the previous entry. */
 export function nextEntryChain(previous: EntryChain, entry: ChainedEntry): EntryChain {
   const { payload } = entry;
   begin(previous, entry);
@@ -47,7 +54,7 @@ export function nextEntryChain(previous: EntryChain, entry: ChainedEntry): Entry
   return end(payload);
 }
 
-/** As `nextEntryChain`, with a `pause` behind each piece of `pieceBytes`, a multiple of 8. */
+/** Like `nextEntryChain`, but calls `pause` after every `pieceBytes` bytes (a multiple of 8). */
 export async function nextEntryChainInPieces(
   previous: EntryChain,
   entry: ChainedEntry,
@@ -71,14 +78,14 @@ function begin(previous: EntryChain, { index, term, payload }: ChainedEntry): vo
   let b = Math.imul(previous.low ^ term, 0x85ebca77);
   a = ((a << 15 | a >>> 17) + b) | 0;
   b = (b << 13 | b >>> 19) ^ a;
-  // A round of their own for the high halves and the length: payload bytes must not cancel them.
+  // The high halves and the length get their own round, so that payload bytes cannot cancel them.
   a = Math.imul(a ^ (index / TWO_32) << 16 ^ (term / TWO_32), 0x9e3779b1);
   b = Math.imul(b ^ payload.length, 0x85ebca77);
   high = ((a << 15 | a >>> 17) + b) | 0;
   low = (b << 13 | b >>> 19) ^ high;
 }
 
-/** Takes in the whole words of `payload[from, to)`. */
+/** Mixes in the complete 8-byte words of `payload[from, to)`. */
 function mixWords(
   payload: Uint8Array,
   { from, to }: { readonly from: number; readonly to: number },
@@ -98,7 +105,9 @@ function mixWords(
   low = b;
 }
 
-/** The last 0 to 7 bytes, as if zeros followed; the length tells them from real zeros. */
+/**
+ * Mixes in the last 0 to 7 bytes, zero-padded. The length distinguishes padding from real zeros.
+ */
 function end(payload: Uint8Array): EntryChain {
   let at = payload.length - payload.length % 8;
   for (let shift = 0; at < payload.length; at += 1, shift += 8) {
@@ -121,7 +130,6 @@ function finish(highWord: number, lowWord: number): EntryChain {
   return { high: (a ^ a >>> 16) >>> 0, low: (b ^ b >>> 15) >>> 0 };
 }
 
-/** Whether two values are the same. */
 export function isSameEntryChain(left: EntryChain, right: EntryChain): boolean {
   return left.high === right.high && left.low === right.low;
 }
@@ -131,7 +139,10 @@ export function entryChainText(chain: EntryChain): string {
   return chain.high.toString(16).padStart(8, "0") + chain.low.toString(16).padStart(8, "0");
 }
 
-/** The value that `entryChainText` wrote. @throws {AssertionError} for other text: check foreign input first. */
+/**
+ * Parses the output of `entryChainText`.
+ * @throws {AssertionError} for any other text, so validate external input first.
+ */
 export function parseEntryChain(text: string): EntryChain {
   assert(TEXT_PATTERN.test(text), "parseEntryChain: not 16 lower-case hex digits");
   return { high: parseInt(text.slice(0, 8), 16), low: parseInt(text.slice(8), 16) };

@@ -16,7 +16,7 @@ function text(bytes: readonly number[], index = 1, term = 1, from: EntryChain = 
   return entryChainText(nextEntryChain(from, { index, term, payload: Uint8Array.from(bytes) }));
 }
 
-Deno.test("nextEntryChain() never changes: its values are on disks", () => {
+Deno.test("nextEntryChain() never changes, because its values are stored on disk", () => {
   strictEqual(entryChainText(START), "c51ac21ebec31a51");
   strictEqual(text([]), "73c0caf4e3c40c20");
   strictEqual(
@@ -84,7 +84,7 @@ Deno.test("nextEntryChain() flips about half of the bits, of each half, for one 
   ok(lowFlips > 15 && lowFlips < 17, `low: ${lowFlips}`);
 });
 
-Deno.test("parseEntryChain() reads what entryChainText() wrote, and nothing else", () => {
+Deno.test("parseEntryChain() parses the output of entryChainText() and rejects other text", () => {
   const chain = { high: 0x0000000f, low: 0xffffffff };
   strictEqual(entryChainText(chain), "0000000fffffffff");
   deepStrictEqual(parseEntryChain("0000000fffffffff"), chain);
@@ -100,7 +100,7 @@ function bitCount(word: number): number {
   return count;
 }
 
-Deno.test("nextEntryChainInPieces() is nextEntryChain(), also when others reckon in between", async () => {
+Deno.test("nextEntryChainInPieces() equals nextEntryChain(), even when interleaved with other calls", async () => {
   for (const length of [0, 1, 8, 63, 64, 65, 200]) {
     const payload = Uint8Array.from({ length }, (_, at) => at * 37 + length);
     const entry = { index: 2 ** 33 + length, term: 7, payload };

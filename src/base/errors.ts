@@ -1,29 +1,33 @@
 /**
- * The kinds of failure that are not bugs: an `OperatingError` is expected and has a code that the
- * HTTP layer maps to a status; a `FatalError` means that the node cannot go on and must stop.
- * Bugs are `AssertionError` (assert.ts). Messages: capital, no period, the action, then the state.
+ * Failures that are not bugs. An `OperatingError` is expected and has a code that the HTTP layer
+ * maps to a status. A `FatalError` means that the node cannot continue and must stop. Bugs are
+ * `AssertionError` (assert.ts). A message starts with a capital letter, has no final period, and
+ * names the failed action before the cause.
  */
 
-/** Every way in which a request can fail without a bug. Closed: a new code needs its HTTP status. */
+/**
+ * Every way a request can fail without a bug. Codes are sent between nodes, so they must not be
+ * renamed. A new code needs an HTTP status.
+ */
 export type ErrorCode =
-  | "bad_request" // The input is unusable; nothing happened.
-  | "too_large" // The input passes a limit; nothing happened.
-  | "not_leader" // Not this node; nothing happened.
-  | "not_ready" // This node cannot serve yet; nothing happened.
-  | "overloaded" // A bounded queue is full; nothing happened.
-  | "disk_full" // No room for new writes; nothing happened.
-  | "timeout" // A wait ended before the work did; reads only, or before a proposal.
-  | "canceled" // The client went away.
-  | "stale_read" // The freshness that was asked for is not there.
-  | "outcome_unknown" // A write that may still commit.
+  | "bad_request" // The input is invalid; no effect.
+  | "too_large" // The input exceeds a limit; no effect.
+  | "not_leader" // This node is not the leader; no effect.
+  | "not_ready" // This node cannot serve yet; no effect.
+  | "overloaded" // A bounded queue is full; no effect.
+  | "disk_full" // No free space for new writes; no effect.
+  | "timeout" // The deadline passed, during a read or before a write was proposed.
+  | "canceled" // The client disconnected.
+  | "stale_read" // The requested freshness cannot be met.
+  | "outcome_unknown" // The write may still commit.
   | "unauthorized"
-  | "conflict" // Another state was expected.
-  | "key_reused" // The idempotency key belongs to another request; nothing happened.
-  | "keys_full" // No idempotency key can be taken until older ones expire; nothing happened.
-  | "session_refused" // A forwarded write came too late to be told from its repetition; nothing happened.
-  | "quarantined" // This node's state is known to differ from the others': it answers no reads (rule V2).
-  | "index_not_reached" // This node had not applied the index that a read asked for in time.
-  | "internal"; // A statement or a result that cannot be answered; see the message.
+  | "conflict" // The current state is not the expected one.
+  | "key_reused" // The idempotency key belongs to another request; no effect.
+  | "keys_full" // No new idempotency key is accepted until older ones expire; no effect.
+  | "session_refused" // A forwarded write arrived too late to be deduplicated; no effect.
+  | "quarantined" // This replica has diverged and is in quarantine (V2); it serves no reads.
+  | "index_not_reached" // This node did not apply the index that a read required in time.
+  | "internal"; // A statement or its result cannot be returned; see the message.
 
 /** An expected failure, shown to the caller. @see ErrorCode */
 export class OperatingError extends Error {
@@ -35,25 +39,26 @@ export class OperatingError extends Error {
   }
 }
 
-/** Whether `error` is an expected failure of this kind. */
+/** Whether `error` is an `OperatingError` with this code. */
 export function isCode(error: unknown, code: ErrorCode): error is OperatingError {
   return error instanceof OperatingError && error.code === code;
 }
 
-/** What a node that does not lead says, and one that knows no leader. */
+/** The error of a node that is not the leader, or that knows no leader. */
 export function notLeader(options?: ErrorOptions): OperatingError {
   return new OperatingError("not_leader", "leader not found", options);
 }
 
 /**
- * The node cannot go on: a failed fsync, a damaged log, a state file that disagrees. It stops voting
- * and exits with `exitStatus`; the message is for the operator and names file and offset where known.
+ * An error after which the node cannot continue: a failed fsync, a corrupt log, a database file
+ * that does not match the log. The node stops voting and exits with `exitStatus`. The message is
+ * for the operator and names the file and offset where known.
  */
 export class FatalError extends Error {
   override readonly name = "FatalError";
-  /** 1 configuration or data directory, 74 I/O error (EX_IOERR), 65 damaged data (EX_DATAERR). */
+  /** 1: configuration or data directory. 74: I/O error (EX_IOERR). 65: corruption (EX_DATAERR). */
   readonly exitStatus: 1 | 65 | 74;
-  /** Whether it is the state's file that cannot be used any more: the next start must not go on with it. */
+  /** Whether the database file is unusable, so that the next start must not reuse it. */
   readonly isStateDamaged: boolean;
   constructor(
     exitStatus: 1 | 65 | 74,
@@ -66,29 +71,29 @@ export class FatalError extends Error {
   }
 }
 
-/** What the system says when the disk has failed (EIO); the runtime gives the error no code. */
+/** Matches EIO in an error message, because Deno gives this error no code. */
 const DISK_FAILED = /\(os error 5\)/;
 
-/** Whether the system says that the disk has failed. */
+/** Whether `error` is an I/O error (EIO) from the operating system. */
 export function isDiskFailure(error: unknown): error is Error {
   return error instanceof Error && DISK_FAILED.test(error.message);
 }
 
-/** ENOSPC, and EDQUOT on Linux and on macOS: what the runtime does not name either. */
-const NO_ROOM_NUMBERS: ReadonlySet<number> = new Set([28, 122, 69]);
-const SYSTEM_NUMBER = /\(os error (\d+)\)/;
+/** ENOSPC, and EDQUOT on Linux and on macOS. Deno has no error class for these either. */
+const NO_SPACE_ERRNOS: ReadonlySet<number> = new Set([28, 122, 69]);
+const ERRNO_PATTERN = /\(os error (\d+)\)/;
 
-/** Whether the system says that there is no room, on the disk or in the user's quota. */
+/** Whether `error` reports a full disk or an exhausted disk quota. */
 export function isNoRoom(error: unknown): error is Error {
   if (!(error instanceof Error)) return false;
-  const told = SYSTEM_NUMBER.exec(error.message)?.[1] ??
+  const errno = ERRNO_PATTERN.exec(error.message)?.[1] ??
     ("errno" in error ? error.errno : undefined);
-  return told !== undefined && isNoRoomNumber(Math.abs(Number(told)));
+  return errno !== undefined && isNoRoomNumber(Math.abs(Number(errno)));
 }
 
-/** As `isNoRoom`, for the system's number alone. */
-export function isNoRoomNumber(systemNumber: number): boolean {
-  return NO_ROOM_NUMBERS.has(systemNumber);
+/** Like `isNoRoom`, for a bare errno value. */
+export function isNoRoomNumber(errno: number): boolean {
+  return NO_SPACE_ERRNOS.has(errno);
 }
 
 /** The message of anything that was thrown. */

@@ -1,11 +1,11 @@
 import { ok } from "node:assert/strict";
 import { isNoRoom } from "./errors.ts";
 
-Deno.test("isNoRoom() knows a full disk and a quota that is used up, as the runtime has them", () => {
+Deno.test("isNoRoom() recognizes Deno's errors for a full disk and an exhausted quota", () => {
   ok(
     isNoRoom(Object.assign(new Error("No space left on device (os error 28)"), { code: "ENOSPC" })),
   );
-  // These have no name of their own.
+  // Deno has no error class for these.
   ok(isNoRoom(new Error("Disk quota exceeded (os error 122): open '/data/log'")));
   const ofNode = { code: "UNKNOWN", errno: -122 };
   ok(isNoRoom(Object.assign(new Error("UNKNOWN: unknown error, mkdir '/data/2'"), ofNode)));

@@ -1,10 +1,12 @@
 /**
- * A map for requests, calls and entries in flight, by number. A `Map` is slow here, where items come and go thousands
- * of times a second: V8 replaces its table now and then, and the old table refers to the new one. Once a table has
- * become old to the garbage collector, minor collections free none of its successors, nor their items, and the heap
- * grows until the next major one. That cost point reads a quarter more CPU time.
+ * An integer-keyed map for in-flight requests, calls and entries. A `Map` is slow when items are
+ * added and removed thousands of times per second: V8 periodically replaces its hash table, and the
+ * old table points to the new one. Once a table is promoted to the old generation, minor garbage
+ * collections free neither its successors nor their items, and the heap grows until the next major
+ * collection. That cost point reads 25% more CPU time.
  *
- * An open hash table with linear probing, whose entries also form a list. A removed entry refers to no other.
+ * This is an open-addressing hash table with linear probing, whose entries also form a doubly
+ * linked list. A removed entry holds no reference to other entries.
  */
 import { assert } from "./assert.ts";
 
@@ -17,9 +19,9 @@ interface Entry<Item> {
   after: Entry<Item> | undefined;
 }
 
-/** Items by whole numbers from 0 on, in the order in which they came. */
+/** Maps non-negative integers to items, in insertion order. */
 export class InFlightMap<Item> {
-  #places: (Entry<Item> | undefined)[] = new Array<undefined>(CAPACITY_MIN).fill(undefined);
+  #slots: (Entry<Item> | undefined)[] = new Array<undefined>(CAPACITY_MIN).fill(undefined);
   #size = 0;
   #oldest: Entry<Item> | undefined;
   #newest: Entry<Item> | undefined;
@@ -28,47 +30,47 @@ export class InFlightMap<Item> {
     return this.#size;
   }
 
-  /** The item that has been here the longest. */
+  /** The first item in insertion order. */
   get oldest(): { readonly number: number; readonly item: Item } | undefined {
     return this.#oldest;
   }
 
-  /** The item that came last. */
+  /** The last item in insertion order. */
   get newest(): { readonly number: number; readonly item: Item } | undefined {
     return this.#newest;
   }
 
   has(number: number): boolean {
-    return this.#places[this.#placeOf(number)] !== undefined;
+    return this.#slots[this.#slotOf(number)] !== undefined;
   }
 
   get(number: number): Item | undefined {
-    return this.#places[this.#placeOf(number)]?.item;
+    return this.#slots[this.#slotOf(number)]?.item;
   }
 
   /** Adds an item, or replaces the one with the same number. */
   set(number: number, item: Item): void {
-    assert(Number.isSafeInteger(number) && number >= 0, "InFlightMap.set: no whole number");
-    // Half of the places stay free, so that the next free one is near.
-    if (this.#size * 2 >= this.#places.length) this.#grow();
-    const at = this.#placeOf(number);
-    const present = this.#places[at];
+    assert(Number.isSafeInteger(number) && number >= 0, "InFlightMap.set: invalid key");
+    // Keep half of the slots free, so that probe sequences stay short.
+    if (this.#size * 2 >= this.#slots.length) this.#grow();
+    const at = this.#slotOf(number);
+    const present = this.#slots[at];
     if (present !== undefined) {
       present.item = item;
       return;
     }
     const entry = { number, item, before: this.#newest, after: undefined };
-    this.#places[at] = entry;
+    this.#slots[at] = entry;
     if (this.#newest === undefined) this.#oldest = entry;
     else this.#newest.after = entry;
     this.#newest = entry;
     this.#size += 1;
   }
 
-  /** @returns whether there was one. */
+  /** @returns whether the item existed. */
   delete(number: number): boolean {
-    const at = this.#placeOf(number);
-    const entry = this.#places[at];
+    const at = this.#slotOf(number);
+    const entry = this.#slots[at];
     if (entry === undefined) return false;
     const { before, after } = entry;
     if (before === undefined) this.#oldest = after;
@@ -81,40 +83,43 @@ export class InFlightMap<Item> {
     return true;
   }
 
-  /** All there are now. */
+  /** A copy of all items, oldest first. */
   items(): Item[] {
     const items: Item[] = [];
     for (let entry = this.#oldest; entry !== undefined; entry = entry.after) items.push(entry.item);
     return items;
   }
 
-  /** Where the item with this number is, or would be. */
-  #placeOf(number: number): number {
-    const last = this.#places.length - 1;
+  /** The slot that holds this key, or the free slot where it would be inserted. */
+  #slotOf(number: number): number {
+    const last = this.#slots.length - 1;
     for (let at = number & last;; at = (at + 1) & last) {
-      const entry = this.#places[at];
+      const entry = this.#slots[at];
       if (entry === undefined || entry.number === number) return at;
     }
   }
 
-  /** Moves entries behind the gap into it that could not be found any more (Knuth, volume 3, 6.4, algorithm R). */
+  /**
+   * Frees a slot, shifting back later entries that the gap would make unreachable (Knuth, volume 3,
+   * 6.4, algorithm R).
+   */
   #free(gap: number): void {
-    const last = this.#places.length - 1;
+    const last = this.#slots.length - 1;
     let free = gap;
     for (let at = (free + 1) & last;; at = (at + 1) & last) {
-      const entry = this.#places[at];
+      const entry = this.#slots[at];
       if (entry === undefined) break;
       if (((at - entry.number) & last) < ((at - free) & last)) continue;
-      this.#places[free] = entry;
+      this.#slots[free] = entry;
       free = at;
     }
-    this.#places[free] = undefined;
+    this.#slots[free] = undefined;
   }
 
   #grow(): void {
-    this.#places = new Array<undefined>(this.#places.length * 2).fill(undefined);
+    this.#slots = new Array<undefined>(this.#slots.length * 2).fill(undefined);
     for (let entry = this.#oldest; entry !== undefined; entry = entry.after) {
-      this.#places[this.#placeOf(entry.number)] = entry;
+      this.#slots[this.#slotOf(entry.number)] = entry;
     }
   }
 }

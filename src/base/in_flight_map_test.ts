@@ -2,8 +2,8 @@ import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
 import { InFlightMap } from "./in_flight_map.ts";
 
-Deno.test("InFlightMap holds what a Map would, whatever comes and goes", () => {
-  // Numbers that want the same place, also over the end of the table, and such that no small integer holds.
+Deno.test("InFlightMap matches a Map under any sequence of inserts and deletes", () => {
+  // Keys that collide, also across the end of the table, and keys too large for a small integer.
   const number = fc.oneof(
     fc.nat(200),
     fc.nat(40).map((at) => at * 64 + 62),
@@ -30,9 +30,9 @@ Deno.test("InFlightMap holds what a Map would, whatever comes and goes", () => {
   }));
 });
 
-Deno.test("InFlightMap.set() takes no number that it could not find again", () => {
+Deno.test("InFlightMap.set() rejects keys that it could not look up", () => {
   const map = new InFlightMap<string>();
   for (const number of [-1, 0.5, NaN, 2 ** 53]) {
-    throws(() => map.set(number, ""), /no whole number/);
+    throws(() => map.set(number, ""), /invalid key/);
   }
 });

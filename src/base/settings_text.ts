@@ -1,18 +1,21 @@
 /**
- * Settings in JSON, as rqlite's files have them: `$NAME` and `${NAME}` in a string stand for variables of the
- * environment, so that the text need not hold secrets.
+ * Parses JSON settings in rqlite's format. `$NAME` and `${NAME}` in a string expand to environment
+ * variables, so that the file does not have to contain secrets.
  */
 import { FatalError } from "./errors.ts";
 
-/** An object of JSON whose members are not checked yet. */
+/** A JSON object whose fields have not been validated. */
 export type Members = { readonly [name: string]: unknown };
 
-/** Why settings cannot be used. */
+/** Thrown for invalid settings; the message gives the reason. */
 export class UnusableSettings extends Error {}
 
 const VARIABLE = /\$(?:\{(\w+)\}|(\w+))/g;
 
-/** @returns undefined for what is no JSON. Why is not said: the parser's own words may quote a secret. */
+/**
+ * @returns undefined for invalid JSON. The parser's error is withheld because it may quote a
+ * secret.
+ */
 export function parseSettingsText(
   text: string,
   environment: Readonly<Record<string, string>>,
@@ -28,7 +31,10 @@ export function parseSettingsText(
   }
 }
 
-/** What `parse` makes of settings. @throws {FatalError} (1) that names `subject`, and the member which cannot be used. */
+/**
+ * Returns the result of `parse`.
+ * @throws {FatalError} (exit status 1) naming `subject` and the invalid field.
+ */
 export function useSettings<Settings>(subject: string, parse: () => Settings): Settings {
   try {
     return parse();
@@ -38,20 +44,20 @@ export function useSettings<Settings>(subject: string, parse: () => Settings): S
   }
 }
 
-/** @throws {UnusableSettings} as the functions below. */
+/** @throws {UnusableSettings} if the value has the wrong type, as do the functions below. */
 export function membersOf(value: unknown, name: string): Members {
   if (typeof value === "object" && value !== null && !Array.isArray(value)) return { ...value };
   throw new UnusableSettings(`${name} must be a JSON object`);
 }
 
-/** "" when it is missing. */
+/** Reads a string field; "" if it is missing. */
 export function textOf(members: Members, name: string): string {
   const value = members[name] ?? "";
   if (typeof value !== "string") throw new UnusableSettings(`${name} must be a string`);
   return value;
 }
 
-/** False when it is missing. */
+/** Reads a boolean field; false if it is missing. */
 export function isOn(members: Members, name: string): boolean {
   const value = members[name] ?? false;
   if (typeof value !== "boolean") throw new UnusableSettings(`${name} must be true or false`);
