@@ -1,65 +1,82 @@
 /**
- * The engine's settings, checked once. Ticks are the only notion of time; the driver decides how long
- * one is. `productionConfig` is what Dust runs with (rules E1, D1, N1); the other values exist for the
- * scenario files, which fix the behaviour of a plainer engine.
+ * Settings of the Raft core, validated once. Time is measured only in ticks; the driver decides how
+ * long a tick is. Dust runs with `productionConfig`, which follows the rules for timers (E1), apply
+ * after fsync (D1) and peer connections (N1). Other values exist for the scenario files (etcd's
+ * test data), which pin the behavior of a simpler configuration.
  */
 import { assert } from "../base/assert.ts";
 import type { NodeId } from "../base/ids.ts";
 import { NOBODY } from "./types.ts";
 
-/** All settings of one engine; none can be changed later. */
+/** The settings of one Raft node. They cannot be changed after construction. */
 export interface RaftConfig {
   readonly id: NodeId;
-  /** Election timeouts are drawn from `[electionTicks, electionTicksMax]`; leases last `electionTicks`. */
+  /**
+   * Election timeouts are drawn from `[electionTicks, electionTicksMax]`. A leader lease lasts
+   * `electionTicks`.
+   */
   readonly electionTicks: number;
   readonly electionTicksMax: number;
-  /** A leader's heartbeats; below `electionTicks`. */
+  /** The heartbeat interval; less than `electionTicks`. */
   readonly heartbeatTicks: number;
-  /** Whether an election is preceded by the question whether it would succeed (Raft thesis 9.6). */
+  /**
+   * Whether a node first checks that it could win before starting an election (Raft thesis 9.6).
+   */
   readonly preVote: boolean;
-  /** Ticks after which a pre-candidate asks again; 0 waits for the election timeout (rule E1). */
+  /** Ticks after which a pre-candidate retries; 0 waits for the election timeout (timers, E1). */
   readonly preVoteRetryTicks: number;
-  /** Whether a leader without a quorum of recent contacts steps down, and votes respect leases. */
+  /** Whether a leader steps down without recent contact from a quorum, and voters honor leases. */
   readonly checkQuorum: boolean;
-  /** Ticks between two such checks. */
+  /** Ticks between two quorum checks. */
   readonly checkQuorumTicks: number;
-  /** `asynchronous`: `appended` and `applied` acknowledge. `synchronous`: `advance` does. */
+  /**
+   * How the driver acknowledges: with `appended` and `applied`, or (synchronous) with `advance`.
+   */
   readonly storageWrites: "asynchronous" | "synchronous";
-  /** Bytes of entries in one append; a larger single entry still goes alone. */
+  /** Maximum bytes of entries in one append. A larger entry is sent alone. */
   readonly appendSizeBytesMax: number;
-  /** Appends under way to one peer; at least 1. */
+  /** Maximum in-flight appends per peer; at least 1. */
   readonly inflightAppendsMax: number;
-  /** Bytes of entries under way to one peer; the last append may pass it. */
+  /** Maximum in-flight bytes per peer. The last append may exceed it. */
   readonly inflightBytesMax: number;
-  /** What an entry counts there beside its payload: small ones take up more memory than they hold. */
+  /**
+   * Bytes added per entry when counting in-flight bytes, because a small entry uses more memory
+   * than its payload.
+   */
   readonly entryOverheadBytes: number;
-  /** Payload bytes proposed and not yet applied; more is refused. Empty entries never are. */
+  /**
+   * Maximum payload bytes proposed but not yet applied. Further proposals are rejected, except for
+   * empty entries.
+   */
   readonly uncommittedBytesMax: number;
-  /** Bytes of entries handed out for apply and not yet acknowledged; at least one entry. */
+  /** Maximum bytes being applied and not yet acknowledged. One entry is always allowed. */
   readonly applySizeBytesMax: number;
   /** Whether appends wait for the next Ready, so that proposals in between share one message. */
   readonly batchAppends: boolean;
   /**
-   * Whether vote requests leave before the candidate's term, vote and log are durable, as the scenario
-   * files have it. UNSAFE in asynchronous mode: see election/election.ts.
+   * Whether vote requests are sent before the candidate's term, vote and log are durable, as the
+   * scenario files expect. UNSAFE in asynchronous mode: see election/election.ts.
    */
   readonly areVoteRequestsImmediate: boolean;
-  /** Whether votes tell the commit index, so that it spreads without a leader. */
+  /** Whether vote messages carry the commit index, so that it propagates without a leader. */
   readonly commitInVotes: boolean;
-  /** Whether a follower passes proposals to the leader. Dust forwards above the engine. */
+  /** Whether a follower forwards proposals to the leader. Dust forwards outside the Raft core. */
   readonly forwardProposals: boolean;
-  /** Whether a leader that is removed or demoted steps down at once. */
+  /** Whether a leader that is removed or demoted steps down immediately. */
   readonly stepDownOnRemoval: boolean;
-  /** Whether the leader refuses configuration changes that are not possible now. */
+  /** Whether the leader rejects configuration changes that are currently invalid. */
   readonly validateConfChanges: boolean;
   /**
-   * Whether `forgetLeader` is refused, as an engine with lease reads must. Dust has no lease reads (rule
-   * E3), because they are weaker: a paused process or a drifting clock makes them stale.
+   * Whether `forgetLeader` is refused, which lease-based reads would require. Dust has no lease
+   * reads (E3), because a paused process or a drifting clock makes them stale.
    */
   readonly refuseForgetLeader: boolean;
 }
 
-/** What Dust runs with: tick 50 ms, heartbeat 100 ms, election 800 to 1,550 ms unless told otherwise (rule E1). */
+/**
+ * Dust's production settings. The default timers (E1) are a 50 ms tick, a 100 ms heartbeat and an
+ * election timeout of 800 to 1,550 ms.
+ */
 export function productionConfig(id: NodeId, electionTicks = 16): RaftConfig {
   return {
     id,
@@ -91,11 +108,11 @@ export function productionConfig(id: NodeId, electionTicks = 16): RaftConfig {
 export function assertConfig(config: RaftConfig): void {
   assert(config.id !== NOBODY, "assertConfig: a node needs an id above 0");
   assert(config.heartbeatTicks > 0, "assertConfig: heartbeatTicks must be positive");
-  assert(config.electionTicks > config.heartbeatTicks, "assertConfig: elections outrun heartbeats");
+  assert(config.electionTicks > config.heartbeatTicks, "assertConfig: electionTicks too low");
   assert(config.electionTicksMax >= config.electionTicks, "assertConfig: electionTicksMax too low");
   assert(config.preVoteRetryTicks >= 0, "assertConfig: preVoteRetryTicks is negative");
   assert(config.checkQuorumTicks > 0, "assertConfig: checkQuorumTicks must be positive");
-  assert(config.inflightAppendsMax > 0, "assertConfig: no append could ever be sent");
+  assert(config.inflightAppendsMax > 0, "assertConfig: inflightAppendsMax must be positive");
   assert(config.inflightBytesMax > 0, "assertConfig: inflightBytesMax must be positive");
   assert(config.entryOverheadBytes >= 0, "assertConfig: entryOverheadBytes is negative");
   assert(config.applySizeBytesMax > 0, "assertConfig: applySizeBytesMax must be positive");

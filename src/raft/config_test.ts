@@ -2,7 +2,7 @@ import { deepStrictEqual } from "node:assert/strict";
 import { nodeId } from "../base/ids.ts";
 import { assertConfig, productionConfig } from "./config.ts";
 
-Deno.test("productionConfig() has leaders wait for their followers as long as those wait for them (E1)", () => {
+Deno.test("productionConfig() uses the election timeout as the check-quorum interval (E1)", () => {
   for (const ticks of [undefined, 100]) {
     const config = productionConfig(nodeId(1), ticks);
     assertConfig(config);

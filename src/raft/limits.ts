@@ -1,12 +1,12 @@
 /**
- * Bounds inside the engine. What the driver may set is in config.ts.
+ * Fixed limits of the Raft core. Configurable settings are in config.ts.
  */
 
-/** How far a message's term may be ahead: as many elections as take years. */
+/** How far a message's term may be ahead of the local term. This many elections take years. */
 export const TERM_LEAD_MAX = 2 ** 32;
 
-/** Reads that wait for confirmation, here or at the leader; more are refused. */
+/** Maximum reads awaiting confirmation, locally or at the leader. Further reads are rejected. */
 export const READS_PENDING_MAX = 65_536;
 
-/** Bytes of entries looked through at a time for configuration changes that are not applied yet. */
+/** Bytes of entries read per page when scanning for unapplied configuration changes. */
 export const CONF_CHANGE_SCAN_BYTES = 1024 * 1024;

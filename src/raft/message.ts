@@ -1,10 +1,11 @@
 /**
- * The messages between nodes, one type each, told apart by `kind`. They are immutable: a message that
- * has been queued is never changed, so that nodes in one process may share it.
+ * The Raft messages, discriminated by `kind`. A queued message is never modified, so nodes in the
+ * same process may share it.
  *
- * `term` is the sender's, with two exceptions: a pre-vote asks (and is granted) for the next term, and
- * what a follower passes on for its client (`propose`, `read_index`) belongs to no term and has 0.
- * Order and delivery are not assumed: any message may be lost, repeated or overtaken.
+ * `term` is the sender's term, with two exceptions. A pre-vote is requested and granted for the
+ * next term. A request that a follower forwards for a client (`propose`, `read_index`) has term 0.
+ *
+ * Any message may be lost, duplicated or reordered.
  */
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
 import type { Entry, ProposedEntry, SnapshotMetadata } from "./types.ts";
@@ -21,21 +22,29 @@ export interface AppendMessage extends Envelope {
   /** The entry before the first of `entries`. */
   readonly prevIndex: LogIndex;
   readonly prevTerm: Term;
-  /** Contiguous from `prevIndex + 1`. Where `payload` is absent, the driver fetches it before it sends. */
+  /**
+   * Contiguous from `prevIndex + 1`. Where `payload` is absent, the driver fetches it before it
+   * sends.
+   */
   readonly entries: readonly Entry[];
   readonly commit: LogIndex;
 }
 
-/** The answer to an append or a snapshot, and to a leader of an older term (then `index` is 0). */
+/**
+ * The response to an append or a snapshot. Also sent, with `index` 0, to a leader of an older term.
+ */
 export interface AppendResponse extends Envelope {
   readonly kind: "append_response";
-  /** Accepted: the last entry known to match the leader's. Rejected: the `prevIndex` that was not found. */
+  /**
+   * Accepted: the last entry known to match the leader's. Rejected: the `prevIndex` that was not
+   * found.
+   */
   readonly index: LogIndex;
-  /** Where to try next: the follower's best guess and the term of its entry there, 0 if unknown. */
+  /** Where to retry: the follower's best guess and the term of its entry there, 0 if unknown. */
   readonly rejection: { readonly hintIndex: LogIndex; readonly hintTerm: Term } | undefined;
 }
 
-/** An election for the term, or the question whether one would succeed (Raft thesis 9.6). */
+/** Distinguishes a real election from a pre-vote (Raft thesis 9.6). */
 export type Ballot = "vote" | "pre_vote";
 
 /** RequestVote (Raft figure 2). */
@@ -44,41 +53,44 @@ export interface VoteRequest extends Envelope {
   readonly ballot: Ballot;
   readonly lastIndex: LogIndex;
   readonly lastTerm: Term;
-  /** The leader itself asked for this election (Raft thesis 3.10): leases do not hold against it. */
+  /** Set for a leadership transfer (Raft thesis 3.10), which overrides leader leases. */
   readonly isTransfer: boolean;
-  /** The sender's commit index and the term of the entry there; 0 when it does not tell. */
+  /** The sender's commit index and the term of that entry; 0 if not included. */
   readonly commit: LogIndex;
   readonly commitTerm: Term;
 }
 
-/** The answer to a `vote_request`. */
 export interface VoteResponse extends Envelope {
   readonly kind: "vote_response";
   readonly ballot: Ballot;
   readonly isGranted: boolean;
-  /** As in the request. Only refusals tell. */
+  /** As in the request. Only rejections include it. */
   readonly commit: LogIndex;
   readonly commitTerm: Term;
-  /** As in a heartbeat's answer. */
+  /** As in `HeartbeatResponse`. */
   readonly wallMs?: number;
 }
 
-/** Keeps followers from campaigning, and confirms the leader for reads. */
+/** Keeps followers from campaigning, and confirms leadership for ReadIndex. */
 export interface HeartbeatMessage extends Envelope {
   readonly kind: "heartbeat";
-  /** At most what the receiver is known to hold. */
+  /** The commit index, capped at the receiver's match index. */
   readonly commit: LogIndex;
-  /** The leader's running number of read confirmations in this term; 0 when no read waits. */
+  /** The leader's ReadIndex round number in this term; 0 if no read is pending. */
   readonly readRound: number;
-  /** How far entries may be committed, also where the receiver holds less: added and read by the driver. */
+  /**
+   * How far entries may be committed, not capped at the match index. Set and read by the driver.
+   */
   readonly leaderCommit?: LogIndex;
 }
 
-/** The answer to a `heartbeat`. */
 export interface HeartbeatResponse extends Envelope {
   readonly kind: "heartbeat_response";
   readonly readRound: number;
-  /** The sender's wall clock, milliseconds since 1970: added and read by the driver (rule T1). */
+  /**
+   * The sender's wall clock in Unix milliseconds, for replicated time (T1). Set and read by the
+   * driver.
+   */
   readonly wallMs?: number;
 }
 
@@ -88,13 +100,18 @@ export interface SnapshotMessage extends Envelope {
   readonly snapshot: SnapshotMetadata;
 }
 
-/** A follower asks for a snapshot to rebuild itself; `indexMin` is the end of its log, which must not be lost. */
+/**
+ * A follower requests a snapshot to rebuild itself. `indexMin` is its last log index: the snapshot
+ * must cover it, so that no entry is lost.
+ */
 export interface SnapshotRequest extends Envelope {
   readonly kind: "snapshot_request";
   readonly indexMin: LogIndex;
 }
 
-/** A follower passes a proposal on. Off in production: forwarding happens above the engine. */
+/**
+ * A proposal forwarded by a follower. Unused in production: Dust forwards outside the Raft core.
+ */
 export interface ProposeMessage extends Envelope {
   readonly kind: "propose";
   readonly entries: readonly ProposedEntry[];
@@ -103,29 +120,30 @@ export interface ProposeMessage extends Envelope {
 /** A follower asks for a read index on behalf of a client. */
 export interface ReadIndexRequest extends Envelope {
   readonly kind: "read_index";
-  /** Chosen by the sender's engine, from a random start, so that a restart cannot repeat it. */
+  /**
+   * Chosen by the sender, counting from a random start, so that ids do not repeat after a restart.
+   */
   readonly requestId: number;
 }
 
-/** The answer to a `read_index`. */
 export interface ReadIndexResponse extends Envelope {
   readonly kind: "read_index_response";
   readonly requestId: number;
   readonly index: LogIndex;
 }
 
-/** The leader tells its chosen successor to campaign now (Raft thesis 3.10). */
+/** The leader tells the transferee to campaign immediately (Raft thesis 3.10). */
 export interface TimeoutNowMessage extends Envelope {
   readonly kind: "timeout_now";
 }
 
-/** A follower asks the leader to hand over to `transferee`. */
+/** A follower asks the leader to transfer leadership to `transferee`. */
 export interface TransferLeaderMessage extends Envelope {
   readonly kind: "transfer_leader";
   readonly transferee: NodeId;
 }
 
-/** Everything that engines say to each other. */
+/** Any message between Raft nodes. */
 export type Message =
   | AppendMessage
   | AppendResponse
@@ -141,12 +159,15 @@ export type Message =
   | TimeoutNowMessage
   | TransferLeaderMessage;
 
-/** Whether it is one that only a leader sends, and from `leader`. */
+/** Whether the message comes from `leader` and is of a kind that only leaders send. */
 export function isWordOf(leader: NodeId, { kind, from }: Message): boolean {
   return from === leader && (kind === "append" || kind === "heartbeat" || kind === "snapshot");
 }
 
-/** Whether it is an answer that a leader has from a majority of the voters before it proposes anything. */
+/**
+ * Whether the message kind carries a wall clock. A leader has received such responses from a
+ * majority of the voters before it proposes anything.
+ */
 export function tellsTime(message: Message): message is HeartbeatResponse | VoteResponse {
   return message.kind === "heartbeat_response" || message.kind === "vote_response";
 }

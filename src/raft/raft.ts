@@ -1,10 +1,13 @@
 /**
- * One Raft node's rules as a stepped value: the face to its driver. No I/O, no clock, no chance of its
- * own: the same calls in the same order give the same outputs. Single-threaded; no call throws for what
- * peers send, except FatalError when this node turns out to have lost what it promised, and
- * AssertionError for bugs. After either the object must not be used again.
+ * The public interface of the Raft core: one node as a deterministic state machine, like etcd's
+ * RawNode. It does no I/O and has no clock or randomness of its own, so the same calls in the same
+ * order produce the same output. It is single-threaded.
  *
- * ready.ts says what the driver does, and in which order; this file only leads to the rules.
+ * No message from a peer makes a call throw, with two exceptions: FatalError when this node finds
+ * that it lost acknowledged state, and AssertionError for bugs. After either, the object must not
+ * be used again.
+ *
+ * ready.ts describes what the driver must do and in which order. This file only delegates.
  */
 import { assert, assertDefined } from "../base/assert.ts";
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
@@ -19,7 +22,7 @@ import { propose, proposeConfChange, type ProposeOutcome } from "./replication/p
 import { RaftLog } from "./log/raft_log.ts";
 import { readIndex, type ReadOutcome } from "./read/read_index.ts";
 import type { AppendAcknowledgement, Ready, StorageAppend, StorageApply } from "./ready.ts";
-import { ReadyMaker } from "./ready_maker.ts";
+import { ReadyBuilder } from "./ready_maker.ts";
 import { entriesFetched, tellCommit } from "./replication/replication.ts";
 import { becomeFollower } from "./roles.ts";
 import { reportSnapshot, requestSnapshot, type SnapshotReport } from "./replication/snapshot.ts";
@@ -40,28 +43,29 @@ import {
 } from "./types.ts";
 import { reportUnreachable } from "./replication/unreachable.ts";
 
-/** What a node starts from. */
 export interface RaftOptions {
   readonly config: RaftConfig;
   readonly storage: LogStorage;
   /** As stored; `EMPTY_HARD_STATE` for a node that has never run. */
   readonly hardState: HardState;
-  /** The last entry whose effects are in the state. */
+  /** The last entry applied to the state machine. */
   readonly applied: LogIndex;
-  /** The configuration in force at `applied`. Changes behind it are applied again as entries are. */
+  /**
+   * The configuration at `applied`. Later changes take effect again as their entries are applied.
+   */
   readonly configuration: ConfState;
-  /** Numbers in [0, 1), like `Math.random`; the only source of chance. */
+  /** Returns numbers in [0, 1), like `Math.random`. The only source of randomness. */
   readonly random: () => number;
   readonly trace: TraceSink | undefined;
 }
 
-/** See the file's header. */
+/** One Raft node, stepped by its driver. */
 export class Raft {
   readonly #state: RaftState;
-  readonly #maker: ReadyMaker;
+  readonly #builder: ReadyBuilder;
   #outstanding: Ready | undefined;
 
-  /** @throws {FatalError} when log, vote record and state do not fit together. */
+  /** @throws {FatalError} if the log, the hard state and the applied index are inconsistent. */
   constructor(options: RaftOptions) {
     const { config, storage, hardState, applied, configuration, trace } = options;
     assertConfig(config);
@@ -75,9 +79,9 @@ export class Raft {
     });
     const { random } = options;
     this.#state = new RaftState({ config, log, hardState, configuration, random, trace });
-    switchConfiguration(this.#state, { configuration, renewed: [] });
+    switchConfiguration(this.#state, { configuration, resetIds: [] });
     becomeFollower(this.#state, { term: hardState.term, leader: NOBODY });
-    this.#maker = new ReadyMaker(this.#state);
+    this.#builder = new ReadyBuilder(this.#state);
     trace?.({
       kind: "started",
       configuration,
@@ -96,7 +100,7 @@ export class Raft {
     return this.#state.role;
   }
 
-  /** The known leader of the present term, or 0. */
+  /** The known leader of the current term, or 0. */
   get leader(): NodeId {
     return this.#state.leader;
   }
@@ -105,131 +109,142 @@ export class Raft {
     return this.#state.term;
   }
 
-  /** What a durable log must hold in the end; a Ready tells when it changed. */
+  /** The current hard state, which may not be durable yet. A Ready reports changes to it. */
   get hardState(): HardState {
     return this.#state.hardState;
   }
 
-  /** The configuration in force here. */
+  /** This node's active configuration. */
   get configuration(): ConfState {
     return this.#state.members.configuration;
   }
 
-  /** A copy of all that matters to operators. */
+  /** Returns a copy of the node's status for operators. */
   status(): RaftStatus {
     return statusOf(this.#state);
   }
 
-  /** The inside, for `assertRaft` and tests: to be looked at, not changed. */
+  /** The internal state, for `assertRaft` and tests. Callers must not modify it. */
   get state(): RaftState {
     return this.#state;
   }
 
-  /** One tick has passed. At most one in a turn of the driver, after all received messages (rule E1). */
+  /**
+   * Advances the clock by one tick. Call at most once per iteration of the driver's loop, after
+   * stepping all received messages (timers, E1).
+   */
   tick(): void {
     tick(this.#state);
   }
 
-  /** Starts an election now, if this node may. */
+  /** Starts an election now, if this node is eligible. */
   campaign(): void {
     campaign(this.#state, "election");
   }
 
-  /** Whether this node should leave it to others to lead, as long as one of them can (rule V2). */
+  /** Sets whether this node delays campaigning so that others lead if they can (quarantine, V2). */
   setReluctant(options: { readonly isReluctant: boolean }): void {
     this.#state.isReluctant = options.isReluctant;
   }
 
-  /** Proposes entries as one batch: all or none. The index is that of the first. */
+  /** Proposes entries as one atomic batch. The returned index is that of the first entry. */
   propose(entries: readonly ProposedEntry[]): ProposeOutcome {
     assert(entries.length > 0, "Raft.propose: no entries");
     return propose(this.#state, entries);
   }
 
-  /** Proposes a configuration change. Only one can be on its way. */
+  /** Proposes a configuration change. Only one can be pending at a time. */
   proposeConfChange(change: ConfChange): ProposeOutcome {
     return proposeConfChange(this.#state, change);
   }
 
   /**
-   * A committed change is being applied: call it in log order, before `applied` for its entry.
-   * @returns the configuration behind that entry, to be stored with the state.
+   * Applies a committed configuration change. Call in log order, before `applied` for its entry.
+   * @returns the resulting configuration, to be stored with the state machine.
    */
   applyConfChange(change: ConfChange): ConfState {
     return applyConfChange(this.#state, change);
   }
 
-  /** A message has arrived, or a response to itself may now be delivered. */
+  /** Processes a message from a peer, or a self-addressed response that is now durable. */
   step(message: Message): StepOutcome {
-    assert(message.to === this.#state.id, "Raft.step: a message for somebody else");
+    assert(message.to === this.#state.id, "Raft.step: message addressed to another node");
     return step(this.#state, message);
   }
 
-  /** Asks for an index at which a read is linearizable. The answer comes in a Ready. */
+  /** Requests an index at which a read is linearizable. The result arrives in a Ready. */
   readIndex(context: ReadContext): ReadOutcome {
     return readIndex(this.#state, context);
   }
 
-  /** Hands leadership over to `to`, a voter. Proposals are refused until that is done or given up. */
+  /**
+   * Transfers leadership to the voter `to`. Proposals are rejected until the transfer completes or
+   * is aborted.
+   */
   transferLeadership(to: NodeId): TransferOutcome {
     return transferLeadership(this.#state, to);
   }
 
   /**
-   * Forgets who leads, on evidence that the leader is dead (rule E2): term and vote stay. A message from
-   * the leader of this term restores it. @returns whether there was a leader to forget.
+   * Forgets the leader, for dead-leader detection (E2). Term and vote are unchanged, and a message
+   * from this term's leader restores it.
+   * @returns whether there was a leader to forget.
    */
   forgetLeader(): boolean {
     return forgetLeader(this.#state);
   }
 
-  /** A message to `peer` was lost for certain: what was sent optimistically is sent again. */
+  /** Reports that a message to `peer` was lost, so that pipelined entries are sent again. */
   reportUnreachable(peer: NodeId): void {
     reportUnreachable(this.#state, peer);
   }
 
-  /** What became of a snapshot sent to `peer`. Without a report the peer is sent nothing more. */
+  /** Reports the outcome of a snapshot sent to `peer`. Replication to it is paused until then. */
   reportSnapshot(report: { readonly peer: NodeId; readonly outcome: SnapshotReport }): void {
     reportSnapshot(this.#state, report);
   }
 
-  /** Asks the leader for a snapshot, to rebuild this follower. Forgotten when the term changes. */
+  /** Asks the leader for a snapshot to rebuild this follower. A term change cancels the request. */
   requestSnapshot(): boolean {
     return requestSnapshot(this.#state);
   }
 
-  /** Storage has fetched entries that were `unavailable`. */
+  /** Reports that storage has fetched entries that were `unavailable`. */
   entriesFetched(): void {
     entriesFetched(this.#state);
   }
 
   /**
-   * Whether followers have not been told of the newest commit index, which waits for entries to go along with.
-   * Heartbeats tell it, too; a driver that wants it known earlier calls `tellCommit` after a while.
+   * Whether the latest commit index has not been sent to followers because it is waiting to be
+   * piggybacked on new entries. Heartbeats carry it too; a driver that wants it sent sooner calls
+   * `tellCommit` after a delay.
    */
   get hasUntoldCommit(): boolean {
-    return this.#state.untoldCommit === "waits";
+    return this.#state.unsentCommit === "waits";
   }
 
-  /** Tells the commit index to all who have not heard of it, with the next Ready. */
+  /** Sends the commit index, in the next Ready, to all followers that lack it. */
   tellCommit(): void {
     tellCommit(this.#state);
   }
 
   /** Whether there is anything for the driver to do. */
   hasReady(): boolean {
-    return this.#maker.hasWork;
+    return this.#builder.hasWork;
   }
 
-  /** Takes what there is to do; may be empty. In synchronous mode `advance` must come in between. */
+  /**
+   * Returns the pending work, which may be empty. In synchronous mode, call `advance` before the
+   * next call.
+   */
   ready(): Ready {
     assert(this.#outstanding === undefined, "Raft.ready: the last Ready was not advanced");
-    const ready = this.#maker.take();
+    const ready = this.#builder.take();
     if (this.#state.config.storageWrites === "synchronous") this.#outstanding = ready;
     return ready;
   }
 
-  /** Synchronous mode: the last Ready has been carried out. */
+  /** Synchronous mode: reports that the last Ready has been processed. */
   advance(): void {
     const { append, apply } = assertDefined(this.#outstanding, "Raft.advance: no Ready was taken");
     this.#outstanding = undefined;
@@ -239,7 +254,8 @@ export class Raft {
   }
 
   /**
-   * Asynchronous mode: `append` and all before it are durable. @returns the messages that may leave now.
+   * Asynchronous mode: reports that `append` and all earlier appends are durable.
+   * @returns the messages that may now be sent.
    */
   appended(append: StorageAppend): readonly Message[] {
     this.#stepOwn(append);
@@ -247,12 +263,14 @@ export class Raft {
     return append.responses.filter((message) => message.to !== this.#state.id);
   }
 
-  /** The part of `appended` that concerns the log; for drivers that deliver responses themselves. */
+  /**
+   * The part of `appended` that concerns the log; for drivers that deliver responses themselves.
+   */
   acknowledgeAppend(acknowledgement: AppendAcknowledgement): void {
     handleAppendAcknowledgement(this.#state, acknowledgement);
   }
 
-  /** Asynchronous mode: the entries are applied. */
+  /** Asynchronous mode: reports that the entries have been applied. */
   applied(apply: StorageApply): void {
     handleApplied(this.#state, apply.entries);
   }

@@ -1,6 +1,7 @@
 /**
- * The Raft paper (Ongaro and Ousterhout, extended version) and thesis, section by section: each test
- * quotes the rule it holds the engine to. Details and limits are tested beside the files.
+ * Tests the Raft core against the Raft paper (Ongaro and Ousterhout, extended version) and thesis,
+ * section by section. Each test names the rule that it checks. Details and limits are tested next
+ * to the source files.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { nodeId, term } from "../base/ids.ts";
@@ -93,7 +94,7 @@ Deno.test("5.2: a candidate wins with votes from a majority, its own included, a
   }
 });
 
-Deno.test("5.2: repeated answers of one voter count once", () => {
+Deno.test("5.2: duplicate responses from one voter count once", () => {
   const node = new TestNode({ id: 1, voters: [1, 2, 3, 4, 5] });
   node.raft.campaign();
   node.drain();
@@ -101,7 +102,7 @@ Deno.test("5.2: repeated answers of one voter count once", () => {
   strictEqual(node.raft.role, "candidate");
 });
 
-Deno.test("5.2: a candidate recognises a leader of its own term and returns to follower", () => {
+Deno.test("5.2: a candidate recognizes a leader of its own term and returns to follower", () => {
   for (const message of [heartbeat(1), append(1, [0, 0], [1])]) {
     const node = new TestNode({ id: 1, voters: [1, 2, 3] });
     node.raft.campaign();
@@ -112,13 +113,13 @@ Deno.test("5.2: a candidate recognises a leader of its own term and returns to f
   }
 });
 
-Deno.test("5.2: a leader announces itself at once and by heartbeats", () => {
+Deno.test("5.2: a leader announces itself immediately and then by heartbeats", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   deepStrictEqual([2, 3].map((id) => cluster.raft(id).leader), [1, 1]);
 });
 
-Deno.test("5.3: a leader appends, replicates, commits with a majority, applies, and tells the followers", () => {
+Deno.test("5.3: a leader appends, replicates, commits with a majority, applies, and notifies the followers", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   cluster.isolate(3);
@@ -208,7 +209,7 @@ Deno.test("5.4.2: entries of earlier terms are not committed by counting (figure
   strictEqual(node.raft.hardState.commit, 3);
 });
 
-Deno.test("5.5: repeated requests do no harm", () => {
+Deno.test("5.5: duplicate requests are harmless", () => {
   const node = new TestNode({ id: 1, voters: [1, 2, 3] });
   const message = append(1, [0, 0], [1, 1]);
   const [first] = node.step(message);
@@ -242,7 +243,7 @@ Deno.test("6, last part: servers ignore vote requests while they believe a leade
   deepStrictEqual([1, 2].map((id) => cluster.raft(id).term), [1, 1]);
 });
 
-Deno.test("7: a snapshot takes the place of a discarded log", () => {
+Deno.test("7: a snapshot replaces a discarded log", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   cluster.isolate(3);
@@ -263,7 +264,7 @@ Deno.test("8: a leader begins its term with an empty entry", () => {
   deepStrictEqual([first?.term, first?.size, second?.term, second?.size], [1, 0, 2, 0]);
 });
 
-Deno.test("thesis 3.10: a leader hands over to a named server at once", () => {
+Deno.test("thesis 3.10: a leader transfers leadership to a named server immediately", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   cluster.raft(1).transferLeadership(nodeId(3));

@@ -1,9 +1,9 @@
 /**
- * Turns what the rules have queued into the next Ready, and remembers what was handed out.
+ * Builds the next Ready from the queued work, and tracks what the driver has already received.
  *
- * A storage append is made when there is something to write or something waits for what was written
- * before. Whenever anything is unstable, every append attests to the whole log: acknowledgements may have
- * been discarded after a change of term, and the next one must make up for them.
+ * A Ready includes a storage append when there is something to write, or when a message is waiting
+ * for earlier writes. While any entry is unstable, every append acknowledges the whole log: earlier
+ * acknowledgements may have been discarded after a term change, and the next one must cover them.
  */
 import { assert } from "../base/assert.ts";
 import type { AppendAcknowledgement, Ready, StorageAppend } from "./ready.ts";
@@ -17,20 +17,20 @@ import {
   type SoftState,
 } from "./types.ts";
 
-/** See the file's header. One for each engine. */
-export class ReadyMaker {
+/** One per Raft node. */
+export class ReadyBuilder {
   readonly #state: RaftState;
   #softState: SoftState;
   #hardState: HardState;
 
-  /** What holds at the start needs no handing out. */
+  /** The initial soft and hard state are not reported in a Ready. */
   constructor(state: RaftState) {
     this.#state = state;
     this.#softState = { leader: state.leader, role: state.role };
     this.#hardState = state.hardState;
   }
 
-  /** Whether `take` would give anything. */
+  /** Whether `take` would return any work. */
   get hasWork(): boolean {
     const { log, messages, waiting, reads, areAppendsDue } = this.#state;
     return messages.length > 0 || waiting.length > 0 || areAppendsDue || reads.hasOutcomes ||
@@ -39,7 +39,7 @@ export class ReadyMaker {
       this.#changedSoftState() !== undefined;
   }
 
-  /** Hands out all there is to do. From here on the engine treats it as under way. */
+  /** Returns all pending work and marks it as in progress. */
   take(): Ready {
     const state = this.#state;
     sendDueAppends(state);
@@ -75,7 +75,7 @@ export class ReadyMaker {
     const { term, vote, log } = this.#state;
     const old = this.#hardState;
     if (term === old.term && vote === old.vote && log.commit === old.commit) return undefined;
-    assert(term >= old.term && log.commit >= old.commit, "ReadyMaker: the hard state moved back");
+    assert(term >= old.term && log.commit >= old.commit, "ReadyBuilder: the hard state regressed");
     return { term, vote, commit: log.commit };
   }
 
@@ -91,17 +91,18 @@ export class ReadyMaker {
       hardState,
       entries,
       snapshot,
-      mustSync: entries.length > 0 || snapshot !== undefined || this.#isBinding(hardState),
+      mustSync: entries.length > 0 || snapshot !== undefined || this.#needsSync(hardState),
       responses: waiting,
       acknowledgement: this.#makeAcknowledgement(snapshot),
     };
   }
 
   /**
-   * A forgotten term or vote could be used twice. A forgotten commit index is learned again, but not
-   * that of a change: who was removed may be gone, and without its vote the rest would never learn.
+   * Whether a hard state change needs an fsync. A lost term or vote could be used twice. A lost
+   * commit index can be learned again, unless it commits a configuration change: the removed member
+   * may be gone, and without its vote the remaining members would never learn it.
    */
-  #isBinding(hardState: HardState | undefined): boolean {
+  #needsSync(hardState: HardState | undefined): boolean {
     if (hardState === undefined) return false;
     const { term, vote, commit } = this.#hardState;
     if (hardState.term !== term || hardState.vote !== vote) return true;

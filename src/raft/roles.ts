@@ -1,12 +1,13 @@
 /**
- * Changes of role (Raft figure 4), except becoming leader, which also appends an entry (election/election.ts).
+ * Role transitions (Raft figure 4). Becoming leader also appends an entry, and is in
+ * election/election.ts.
  */
 import { assert } from "../base/assert.ts";
 import { type NodeId, type Term, term as toTerm } from "../base/ids.ts";
 import type { RaftState } from "./state.ts";
 import { NOBODY } from "./types.ts";
 
-/** Follows `leader`, or nobody yet, in `term`. */
+/** Becomes a follower in `term`. `leader` is `NOBODY` if it is not known yet. */
 export function becomeFollower(
   state: RaftState,
   options: { readonly term: Term; readonly leader: NodeId },
@@ -17,7 +18,7 @@ export function becomeFollower(
   state.trace?.({ kind: "role_changed", role: "follower", term: state.term });
 }
 
-/** Stands for election in the next term, with its own vote. */
+/** Becomes a candidate in the next term and votes for itself. */
 export function becomeCandidate(state: RaftState): void {
   assert(state.role !== "leader", "becomeCandidate: a leader does not campaign");
   state.reset(toTerm(state.term + 1));
@@ -26,7 +27,7 @@ export function becomeCandidate(state: RaftState): void {
   state.trace?.({ kind: "role_changed", role: "candidate", term: state.term });
 }
 
-/** Asks whether an election would succeed; term and vote stay (Raft thesis 9.6). */
+/** Becomes a pre-candidate, leaving term and vote unchanged (Raft thesis 9.6). */
 export function becomePreCandidate(state: RaftState): void {
   assert(state.role !== "leader", "becomePreCandidate: a leader does not campaign");
   state.role = "pre_candidate";

@@ -1,11 +1,13 @@
 /**
- * All that one engine knows, and the few primitives that every rule uses: sending, drawing a timeout,
- * starting a term afresh. The rules themselves are functions over this state, one file for each kind of
- * message or concern; step.ts is where they meet, raft.ts is the face to the driver.
+ * The complete state of one Raft node, and the primitives that all handlers share: queueing
+ * messages, choosing an election timeout, and resetting for a new term. The handlers are functions
+ * over this state, with one file per message kind or concern. step.ts dispatches to them, and
+ * raft.ts is the driver's interface.
  *
- * Two queues leave the engine. `messages` may go at once. `waiting` rests on what this node holds (a vote,
- * a log) and goes only when everything the node decided so far is durable: append and vote answers,
- * refusals and those to itself included, and vote requests. A leader counts its own log in no other way.
+ * There are two outgoing queues. `messages` may be sent immediately. `waiting` holds messages that
+ * depend on this node's vote or log, and is sent only when all earlier state changes are durable.
+ * It holds vote requests and all append and vote responses, including rejections and self-addressed
+ * ones. A leader counts its own log toward a quorum only through this queue.
  */
 import { assert } from "../base/assert.ts";
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
@@ -17,13 +19,13 @@ import { ReadQueue } from "./read/read_queue.ts";
 import type { TraceSink } from "./trace.ts";
 import { type ConfState, type HardState, NO_INDEX, NOBODY, type Role } from "./types.ts";
 
-/** What waits for durability. */
+/** A message that is sent only after earlier state changes are durable. */
 export type WaitingMessage = AppendResponse | VoteResponse | VoteRequest;
 
-/** What may leave at once: everything else, and questions that bind nobody. */
+/** A message that may be sent immediately: any other kind, and non-binding pre-vote requests. */
 export type ImmediateMessage = Exclude<Message, AppendResponse | VoteResponse>;
 
-/** See the file's header. Mutated by the rules only. */
+/** Modified only by the handlers in this module. */
 export class RaftState {
   readonly config: RaftConfig;
   readonly id: NodeId;
@@ -34,37 +36,45 @@ export class RaftState {
   readonly #random: () => number;
 
   term: Term;
-  /** Whom this node voted for in `term`. */
+  /** The node that this node voted for in `term`. */
   vote: NodeId;
   role: Role = "follower";
   /** The leader of `term` as far as known; this node's own id while it leads. */
   leader: NodeId = NOBODY;
-  /** Answers in the present (pre-)election. */
+  /** The votes received in the current (pre-)election. */
   votes = new Map<NodeId, boolean>();
 
-  /** Ticks since the last sign of the leader; for a leader, since it last looked at its transfer. */
+  /**
+   * Ticks since the last message from the leader. On a leader, ticks toward the transfer timeout.
+   */
   electionElapsed = 0;
   heartbeatElapsed = 0;
   quorumElapsed = 0;
-  /** The drawn timeout, in ticks. */
+  /** The randomized election timeout, in ticks. */
   electionTimeout = 0;
 
-  /** To whom this leader is handing over, or nobody. */
+  /** The target of the leadership transfer in progress, or `NOBODY`. */
   transferee: NodeId = NOBODY;
-  /** No new configuration change before this index is applied; a leader's upper bound for the last one. */
+  /**
+   * An upper bound on the index of the last configuration change. The leader accepts no new change
+   * until it is applied.
+   */
   pendingConfIndex: LogIndex = NO_INDEX;
-  /** Payload bytes this leader took in and has not seen applied. */
+  /** Payload bytes that this leader has accepted and that are not yet applied. */
   uncommittedBytes = 0;
-  /** The configuration that belongs to the applied state; a pending snapshot's is ahead of it. */
+  /** The configuration at the applied index. A pending snapshot's configuration is ahead of it. */
   appliedConfiguration: ConfState;
-  /** Whether this node would rather not lead: it waits longer than others before it campaigns (rule V2). */
+  /** Whether this node waits longer than others before it campaigns (quarantine, V2). */
   isReluctant = false;
-  /** Whether this follower asked for a snapshot that has not come yet. */
+  /** Whether this follower requested a snapshot that has not arrived yet. */
   wantsSnapshot = false;
   /** With batched appends: some `Progress.appendDue` is set. */
   areAppendsDue = false;
-  /** With batched appends: whether a commit index `waits` for entries to go along with, or is `due` without. */
-  untoldCommit: "none" | "waits" | "due" = "none";
+  /**
+   * With batched appends: whether an unsent commit index `waits` to be piggybacked on entries, or
+   * is `due` to be sent alone.
+   */
+  unsentCommit: "none" | "waits" | "due" = "none";
 
   messages: Message[] = [];
   waiting: WaitingMessage[] = [];
@@ -89,25 +99,25 @@ export class RaftState {
     this.appliedConfiguration = options.configuration;
   }
 
-  /** What must be durable now. */
+  /** The state that must be persisted. */
   get hardState(): HardState {
     return { term: this.term, vote: this.vote, commit: this.log.commit };
   }
 
-  /** Queues a message that promises nothing. */
+  /** Queues a message that does not depend on durable state. */
   send(message: ImmediateMessage): void {
     assert(message.to !== this.id, "RaftState.send: a message to itself must wait");
-    assert(message.to !== NOBODY, "RaftState.send: a message to nobody");
+    assert(message.to !== NOBODY, "RaftState.send: no recipient");
     this.messages.push(message);
   }
 
   /** Queues a message that must wait for durability. */
   sendWhenDurable(message: WaitingMessage): void {
-    assert(message.to !== NOBODY, "RaftState.sendWhenDurable: a message to nobody");
+    assert(message.to !== NOBODY, "RaftState.sendWhenDurable: no recipient");
     this.waiting.push(message);
   }
 
-  /** Answers an append or a snapshot: the log matches the leader's up to `index`. */
+  /** Acknowledges an append or a snapshot: the log matches the leader's up to `index`. */
   acceptAppend(options: { readonly to: NodeId; readonly index: LogIndex }): void {
     const { to, index } = options;
     this.sendWhenDurable({
@@ -120,16 +130,19 @@ export class RaftState {
     });
   }
 
-  /** Another leader, or none: reads passed on to the previous one are given up. */
+  /** Sets or clears the leader, dropping reads that were forwarded to the previous one. */
   setLeader(leader: NodeId): void {
     if (leader === this.leader) return;
     this.leader = leader;
     this.reads.dropForwarded();
   }
 
-  /** Begins `term`, or the same one in another role. The vote stays while the term does. */
+  /**
+   * Resets the state for a new term, or for a new role in the same term. The vote is kept if the
+   * term is unchanged.
+   */
   reset(term: Term): void {
-    assert(term >= this.term, "RaftState.reset: the term moves back");
+    assert(term >= this.term, "RaftState.reset: the term decreased");
     if (term !== this.term) {
       this.term = term;
       this.vote = NOBODY;
@@ -146,11 +159,14 @@ export class RaftState {
     this.uncommittedBytes = 0;
     this.wantsSnapshot = false;
     this.areAppendsDue = false;
-    this.untoldCommit = "none";
+    this.unsentCommit = "none";
     this.reads.reset();
   }
 
-  /** In `[electionTicks, electionTicksMax]`, so that ties are rare (Raft section 5.2). */
+  /**
+   * Randomized in `[electionTicks, electionTicksMax]`, so that split votes are rare (Raft section
+   * 5.2).
+   */
   #drawElectionTimeout(): number {
     const { electionTicks, electionTicksMax } = this.config;
     const random = this.#random();

@@ -1,5 +1,5 @@
 /**
- * The engine's state for operators and tests: a copy, taken when asked.
+ * A point-in-time copy of a Raft node's status, for operators and tests.
  */
 import type { LogIndex, NodeId } from "../base/ids.ts";
 import type { ProgressState } from "./replication/progress.ts";
@@ -10,38 +10,36 @@ import type { ConfState, HardState, SoftState } from "./types.ts";
 export interface MemberStatus {
   readonly id: NodeId;
   readonly state: ProgressState;
-  /** The last entry known to be durable there. */
+  /** The last entry known to be durable on the member. */
   readonly match: LogIndex;
   readonly next: LogIndex;
   readonly isLearner: boolean;
   readonly isPaused: boolean;
   /** Whether it was heard from since the last quorum check. */
   readonly isActive: boolean;
-  /** 0 unless a snapshot is under way. */
+  /** 0 unless a snapshot is in flight. */
   readonly pendingSnapshot: LogIndex;
   readonly inflightAppends: number;
   readonly inflightBytes: number;
 }
 
-/** One engine as a whole. */
 export interface RaftStatus extends SoftState, HardState {
   readonly id: NodeId;
   readonly firstIndex: LogIndex;
   readonly lastIndex: LogIndex;
-  /** Everything below is durable here. */
+  /** All entries up to this index are durable locally. */
   readonly stableIndex: LogIndex;
   readonly applied: LogIndex;
   readonly configuration: ConfState;
-  /** To whom leadership is being handed over, or 0. */
+  /** The target of the leadership transfer in progress, or 0. */
   readonly transferee: NodeId;
   readonly uncommittedBytes: number;
-  /** Whether this follower waits for a snapshot that it asked for. */
+  /** Whether this follower is waiting for a snapshot that it requested. */
   readonly wantsSnapshot: boolean;
   /** Ascending ids; empty unless this node leads. */
   readonly members: readonly MemberStatus[];
 }
 
-/** Copies what matters out of the engine. */
 export function statusOf(state: RaftState): RaftStatus {
   const { log } = state;
   return {

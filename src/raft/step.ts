@@ -1,6 +1,6 @@
 /**
- * Where every message enters: first the rule of terms (Raft section 5.1), which is the same for all,
- * then the rule for its kind, each in a file of its own.
+ * The entry point for every message. It applies the term rules that all messages share (Raft
+ * section 5.1), then dispatches to the handler for the message's kind.
  */
 import { unreachable } from "../base/assert.ts";
 import { handleAppend } from "./replication/append.ts";
@@ -18,29 +18,29 @@ import { NO_INDEX, NO_TERM, NOBODY } from "./types.ts";
 import {
   handleVoteRequest,
   handleVoteResponse,
-  ignoresByLease,
+  isBlockedByLease,
   rejectVote,
 } from "./election/vote.ts";
 
 /**
- * What became of a message. `peer_not_found`: an answer from somebody who is not a member.
- * `proposal_dropped`: a proposal passed on was refused. `malformed`: it contradicts itself.
+ * The result of stepping a message. `peer_not_found`: a response from a non-member.
+ * `proposal_dropped`: a forwarded proposal was rejected. `malformed`: the message is inconsistent.
  */
 export type StepOutcome = "stepped" | "peer_not_found" | "proposal_dropped" | "malformed";
 
-/** Takes a message from a peer, or a response of this node to itself that had to wait. */
+/** Validates and processes a message from a peer, or a deferred self-addressed response. */
 export function step(state: RaftState, message: Message): StepOutcome {
   if (isResponse(message) && !state.members.has(message.from)) return "peer_not_found";
   if (!isPossibleTerm(state, message) || !isWellFormed(message)) return "malformed";
   return stepUnchecked(state, message);
 }
 
-/** As `step`, for the engine's own messages. */
+/** Like `step`, but without validation, for the node's own messages. */
 export function stepUnchecked(state: RaftState, message: Message): StepOutcome {
   if (message.term !== NO_TERM) {
-    if (message.term > state.term && !meetHigherTerm(state, message)) return "stepped";
+    if (message.term > state.term && !handleHigherTerm(state, message)) return "stepped";
     if (message.term < state.term) {
-      meetLowerTerm(state, message);
+      handleLowerTerm(state, message);
       return "stepped";
     }
   }
@@ -60,15 +60,19 @@ function isResponse(message: Message): boolean {
 }
 
 /**
- * Whether the message can be of its term. Without one it would pass for one of the present term, and a term near the
- * largest number would end all elections for ever: it is durable, and everybody takes it over.
+ * Whether the message's term is plausible. A message without a term would be treated as current. A
+ * term near the largest integer would prevent all future elections, because every node adopts and
+ * persists it.
  */
 function isPossibleTerm(state: RaftState, { kind, term }: Message): boolean {
   if (term === NO_TERM) return kind === "propose" || kind === "read_index";
   return term - state.term <= TERM_LEAD_MAX;
 }
 
-/** Peers are trusted, not believed: entries must be contiguous, and terms ascend up to the sender's. */
+/**
+ * Sanity check, even for trusted peers: entries must be contiguous, and their terms must not
+ * decrease or exceed the sender's.
+ */
 function isWellFormed(message: Message): boolean {
   if (message.kind !== "append") return true;
   let { prevIndex: index, prevTerm: term } = message;
@@ -81,13 +85,13 @@ function isWellFormed(message: Message): boolean {
 }
 
 /** @returns whether the message is to be handled. */
-function meetHigherTerm(state: RaftState, message: Message): boolean {
+function handleHigherTerm(state: RaftState, message: Message): boolean {
   if (message.kind === "vote_request") {
-    if (ignoresByLease(state, message)) return false;
-    // A pre-vote is only a question: nobody's term changes by it.
+    if (isBlockedByLease(state, message)) return false;
+    // A pre-vote never changes the receiver's term.
     if (message.ballot === "pre_vote") return true;
   }
-  // Granted for the term that was asked for; that election starts when a quorum has granted.
+  // A granted pre-vote carries the proposed term, which starts only once a quorum has granted it.
   if (message.kind === "vote_response" && message.ballot === "pre_vote" && message.isGranted) {
     return true;
   }
@@ -97,14 +101,15 @@ function meetHigherTerm(state: RaftState, message: Message): boolean {
   return true;
 }
 
-function meetLowerTerm(state: RaftState, message: Message): void {
+function handleLowerTerm(state: RaftState, message: Message): void {
   const keepsTerms = state.config.checkQuorum || state.config.preVote;
   if (keepsTerms && (message.kind === "heartbeat" || message.kind === "append")) {
-    // Silence would shut this node out for ever: it may not join the sender's lower term, and leases and
-    // pre-votes keep its own campaigns from succeeding. So the sender must come to the higher term.
+    // Ignoring this would exclude the node forever: it cannot return to the sender's lower term,
+    // and leases and pre-votes keep its own campaigns from succeeding. The response forces the
+    // sender up to the higher term.
     state.acceptAppend({ to: message.from, index: NO_INDEX });
   } else if (message.kind === "vote_request" && message.ballot === "pre_vote") {
-    // Silence would let two nodes wait for each other for ever.
+    // Ignoring this could deadlock two nodes that wait for each other.
     rejectVote(state, message);
   } else {
     state.trace?.({ kind: "lower_term_ignored", message, term: state.term });
@@ -157,9 +162,13 @@ function dispatch(state: RaftState, message: Message): StepOutcome {
   }
 }
 
-/** Whoever sends these leads the term: campaigns in it are over (Raft section 5.2). */
+/**
+ * Handles a message that only the term's leader sends. It ends any campaign in that term (Raft
+ * section 5.2).
+ */
 function stepFromLeader(state: RaftState, message: FromLeader): StepOutcome {
-  // Two leaders in one term would be the end of all promises; a leader's own never come back.
+  // Two leaders in one term would violate Election Safety, and a leader never receives its own
+  // messages.
   if (state.role === "leader") return "malformed";
   if (state.role !== "follower") {
     becomeFollower(state, { term: message.term, leader: message.from });

@@ -28,7 +28,7 @@ function follower(config: object = {}): TestNode {
   });
 }
 
-Deno.test("step() refuses answers from who is no member", () => {
+Deno.test("step() rejects responses from non-members", () => {
   const node = follower();
   const stranger: Message = {
     kind: "append_response",
@@ -42,7 +42,7 @@ Deno.test("step() refuses answers from who is no member", () => {
   strictEqual(node.raft.term, 5);
 });
 
-Deno.test("step() calls an append malformed whose entries have gaps or terms that fall or run ahead", () => {
+Deno.test("step() rejects an append as malformed if its entries have gaps, or decreasing or future terms", () => {
   const node = follower();
   const lists = [
     [entry(2, 1)],
@@ -55,7 +55,7 @@ Deno.test("step() calls an append malformed whose entries have gaps or terms tha
   deepStrictEqual(node.drain(), []);
 });
 
-Deno.test("step() takes no message without a term for one of its own, and no term that no election can reach", () => {
+Deno.test("step() rejects a message with a missing term, or a term that no election can reach", () => {
   const ends = { from: nodeId(2), to: nodeId(1) };
   const beat = { kind: "heartbeat", ...ends, commit: at(0), readRound: 0 } as const;
   const vote = {
@@ -75,7 +75,7 @@ Deno.test("step() takes no message without a term for one of its own, and no ter
   }
 });
 
-Deno.test("a leader believes no answer to what it never sent", () => {
+Deno.test("a leader ignores responses to messages that it never sent", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   const leader = cluster.raft(1);
@@ -92,7 +92,7 @@ Deno.test("a leader believes no answer to what it never sent", () => {
   deepStrictEqual(cluster.node(1).reads, []);
 });
 
-Deno.test("step() accepts an append of what is here already without shortening the log", () => {
+Deno.test("step() accepts an append of entries that are already present without truncating the log", () => {
   const node = follower();
   const message = append({
     prevIndex: at(1),
@@ -104,7 +104,7 @@ Deno.test("step() accepts an append of what is here already without shortening t
   ok(answer?.kind === "append_response" && answer.rejection === undefined);
   strictEqual(answer.index, 2);
   strictEqual(node.raft.status().lastIndex, 3);
-  // Only what this message verified is committed: entry 3 may be another one than the leader's.
+  // Only what this message verified is committed: entry 3 may differ from the leader's.
   strictEqual(node.raft.hardState.commit, 2);
 });
 
@@ -114,7 +114,7 @@ Deno.test("step() commits no further than the message verified, even an empty on
   strictEqual(node.raft.hardState.commit, 2);
 });
 
-Deno.test("step() of an append behind the commit index answers with the commit index", () => {
+Deno.test("step() responds to an append below the commit index with the commit index", () => {
   const node = follower();
   const [answer] = node.step(append({ entries: [entry(1, 1)] }));
   ok(answer?.kind === "append_response");
@@ -142,7 +142,7 @@ Deno.test("step() stops the node when a committed entry would be overwritten", (
     }), FatalError);
 });
 
-Deno.test("step() of a lower term is answered with the own term where terms are kept, else ignored", () => {
+Deno.test("step() responds to a lower term with the local term under check-quorum or pre-vote, else ignores it", () => {
   const beat: Message = {
     kind: "heartbeat",
     from: nodeId(2),
@@ -161,7 +161,7 @@ Deno.test("step() of a lower term is answered with the own term where terms are 
   deepStrictEqual(follower().step(beat), []);
 });
 
-Deno.test("a node stuck at a higher term frees itself and the leader (check-quorum)", () => {
+Deno.test("a node isolated at a higher term forces the leader up to that term and rejoins (check-quorum)", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3], config: { checkQuorum: true } });
   cluster.elect(1);
   cluster.isolate(3);
@@ -176,7 +176,7 @@ Deno.test("a node stuck at a higher term frees itself and the leader (check-quor
   strictEqual(cluster.raft(3).leader, 1);
 });
 
-Deno.test("step() with doubled and reordered messages ends in the same log", () => {
+Deno.test("step() with duplicated and reordered messages produces the same log", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   for (let i = 0; i < 5; i++) cluster.raft(1).propose([normal(i)]);
@@ -201,7 +201,7 @@ Deno.test("step() passes payloads through untouched, whatever bytes they hold", 
   strictEqual(cluster.node(2).applied.at(-1)?.payload, payload);
 });
 
-Deno.test("step() of a second leader's append in the own term does not depose this leader", () => {
+Deno.test("step() of a second leader's append in the same term does not depose this leader", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   strictEqual(cluster.raft(1).step(append({ term: term(1) })), "malformed");

@@ -1,26 +1,32 @@
 /**
- * Facts that the engine reports as they happen, for logs, metrics and the scenario files. Nothing is
- * formatted here and nothing is built when no sink is given: call `trace?.({...})`. testing/trace_text.ts words them.
+ * Trace events that the Raft core emits for logs, metrics and the scenario files. Emit them with
+ * `trace?.({...})`, so that nothing is allocated when there is no sink. testing/trace_text.ts
+ * formats them.
  */
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
 import type { ConfChange } from "./membership/conf_change.ts";
 import type { Ballot, Message } from "./message.ts";
 import type { ConfState, Role } from "./types.ts";
 
-/** Receives facts in the order in which they happen. Must not call the engine. */
+/** Receives events in the order in which they occur. Must not call into the Raft core. */
 export type TraceSink = (event: TraceEvent) => void;
 
-/** A place in the log. */
+/** The index and term that identify a log entry. */
 export interface LogPosition {
   readonly index: LogIndex;
   readonly term: Term;
 }
 
-/** Every fact there is; `kind` tells them apart. */
-export type TraceEvent = LifeEvent | ElectionEvent | LogEvent | ReplicationEvent | TransferEvent;
+/** Any trace event, discriminated by `kind`. */
+export type TraceEvent =
+  | LifecycleEvent
+  | ElectionEvent
+  | LogEvent
+  | ReplicationEvent
+  | TransferEvent;
 
-/** Start, roles, terms, membership. */
-export type LifeEvent =
+/** Events about startup, roles, terms and membership. */
+export type LifecycleEvent =
   | {
     readonly kind: "started";
     readonly configuration: ConfState;
@@ -53,11 +59,11 @@ export type LifeEvent =
     readonly kind: "proposal_dropped";
     readonly reason: "no_leader" | "not_leader" | "transferring" | "uncommitted_limit";
     readonly term: Term;
-    /** The leader or the transferee that stands in the way, or 0. */
+    /** The leader or transferee that caused the drop, or 0. */
     readonly peer: NodeId;
   };
 
-/** What became of a (pre-)vote request. `ignored`: the lease of the present leader holds. */
+/** The outcome of a (pre-)vote request. `ignored`: the current leader's lease is still valid. */
 export type VoteDecision =
   | { readonly kind: "cast" | "rejected" }
   | { readonly kind: "ignored"; readonly leaseTicksLeft: number };
@@ -96,7 +102,7 @@ export type ElectionEvent =
     readonly candidate: NodeId;
     readonly candidateLast: LogPosition;
     readonly decision: VoteDecision;
-    /** This node's own, before it decided. */
+    /** This node's last entry and vote, before the decision. */
     readonly last: LogPosition;
     readonly vote: NodeId;
     readonly term: Term;
@@ -146,7 +152,7 @@ export type LogEvent =
   }
   | { readonly kind: "snapshot_refused"; readonly configuration: ConfState };
 
-/** What leader and follower say to each other about the log. `progress` is text. */
+/** Events about log replication between leader and follower. `progress` is preformatted text. */
 export type ReplicationEvent =
   | {
     readonly kind: "append_rejected";

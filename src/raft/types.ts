@@ -1,14 +1,15 @@
 /**
- * The values that the engine and its driver exchange: entries, states, configurations, reads.
- * All are plain and immutable; whoever receives one may keep it. Messages between nodes are in
- * message.ts, what one step of the engine asks for is in ready.ts.
+ * The values that the Raft core and its driver exchange: entries, hard and soft state,
+ * configurations and reads. All are plain immutable data that the receiver may keep. Messages
+ * between nodes are in message.ts, and the driver's work is in ready.ts.
  *
- * The engine handles (index, term, kind, size) of an entry and never looks into a normal payload
- * (rule N2): bytes pass through as a reference and may be absent once the entry is in storage.
+ * Payloads stay outside the core (N2): it uses only an entry's index, term, kind and size, and
+ * never reads a normal payload. Payloads pass through by reference and may be absent once the entry
+ * is in storage.
  */
 import { type LogIndex, logIndex, type NodeId, nodeId, type Term, term } from "../base/ids.ts";
 
-/** No node: no vote given, no leader known. */
+/** The id that means "no node": no vote cast, or no leader known. */
 export const NOBODY: NodeId = nodeId(0);
 
 /** Before the first entry; also "no index" where a field says so. */
@@ -17,15 +18,18 @@ export const NO_INDEX: LogIndex = logIndex(0);
 /** Before the first election; also "no term" where a field says so. */
 export const NO_TERM: Term = term(0);
 
-/** `normal`: the driver's bytes, or empty for a leader's no-op. `conf_change`: see membership/conf_change.ts. */
+/**
+ * `normal`: the driver's bytes, or empty for a leader's no-op. `conf_change`: see
+ * membership/conf_change.ts.
+ */
 export type EntryKind = "normal" | "conf_change";
 
-/** What a caller proposes; the leader gives it its place. */
+/** An entry as proposed, before the leader assigns its index and term. */
 export interface ProposedEntry {
   readonly kind: EntryKind;
   /** Bytes of the payload, known even where `payload` is absent. 0 for a no-op. */
   readonly size: number;
-  /** Never copied, modified or (for `normal`) read by the engine. */
+  /** The Raft core never copies or modifies it, and never reads a `normal` one. */
   readonly payload: Uint8Array | undefined;
 }
 
@@ -35,28 +39,30 @@ export interface Entry extends ProposedEntry {
   readonly term: Term;
 }
 
-/** What must survive a crash beside the entries (Raft figure 2), with the commit index (rule D2). */
+/** The persistent state besides the entries (Raft figure 2), plus the durable commit index (D2). */
 export interface HardState {
   readonly term: Term;
-  /** Whom this node voted for in `term`; 0 is nobody. */
+  /** The node that this node voted for in `term`; 0 for none. */
   readonly vote: NodeId;
   readonly commit: LogIndex;
 }
 
-/** The vote record of a node that has never run. */
+/** The hard state of a node that has never run. */
 export const EMPTY_HARD_STATE: HardState = { term: NO_TERM, vote: NOBODY, commit: NO_INDEX };
 
-/** The parts a node can play in a term. A pre-candidate asks whether an election would succeed. */
+/** A node's role in a term. A pre-candidate is checking whether it could win an election. */
 export type Role = "follower" | "pre_candidate" | "candidate" | "leader";
 
-/** What is interesting to know and may be forgotten. */
+/** Volatile state that is useful to the driver and need not be persisted. */
 export interface SoftState {
   /** 0 while no leader is known. */
   readonly leader: NodeId;
   readonly role: Role;
 }
 
-/** A configuration as it is stored and sent. Ids ascending, each once, none 0. */
+/**
+ * A configuration as it is stored and sent. Each list is sorted, with no duplicates and no id 0.
+ */
 export interface ConfState {
   readonly voters: readonly NodeId[];
   /** The old voters while the configuration is joint (Raft section 6), otherwise empty. */
@@ -64,20 +70,20 @@ export interface ConfState {
   readonly learners: readonly NodeId[];
   /** Old voters that become learners when the joint configuration is left. */
   readonly learnersNext: readonly NodeId[];
-  /** Whether the leader leaves the joint configuration by itself. */
+  /** Whether the leader leaves the joint configuration automatically. */
   readonly autoLeave: boolean;
 }
 
-/** What the engine knows of a snapshot; the content is the driver's. */
+/** The Raft core's view of a snapshot. The driver manages the data. */
 export interface SnapshotMetadata {
   /** The last entry that the snapshot replaces, at least 1. */
   readonly index: LogIndex;
   readonly term: Term;
-  /** The configuration in force at `index`. */
+  /** The configuration at `index`. */
   readonly configuration: ConfState;
 }
 
-/** The caller's own mark on a read. Never leaves the node and is only compared by the caller. */
+/** A caller-chosen id for a read. It never leaves the node, and only the caller compares it. */
 export type ReadContext = number;
 
 /** A read may run once `index` is applied here (Raft thesis 6.4). */

@@ -1,16 +1,18 @@
 /**
- * Elections (Raft section 5.2): when a node may campaign, how it asks, and how it counts. Answering
- * others is in vote.ts.
+ * Leader election (Raft section 5.2): when a node may campaign, and how it requests and counts
+ * votes. vote.ts handles other nodes' requests.
  *
- * A request for votes waits until the candidate's term, vote and log are durable. It would otherwise be
- * answered on the strength of a log that a crash then shortens, or make a leader of a node that forgets
- * its term: back again it stands in the same term, and votes given to the first attempt elect the second,
- * which lacks committed entries or writes other entries in the same term. Found by
- * tests/raft_chaos/raft_chaos_test.ts. Pre-votes bind nobody and do not wait.
+ * A vote request is not sent until the candidate's term, vote and log are durable. Otherwise a vote
+ * could be granted for a log that a crash then shortens, or elect a node that forgets its term.
+ * After restarting, that node campaigns in the same term, and votes for the first attempt elect the
+ * second, which lacks committed entries or writes different entries in the same term.
+ * tests/raft_chaos/raft_chaos_test.ts found this. Pre-votes are not binding and are sent
+ * immediately.
  *
- * One gate for every cause of a campaign, transfers included: no campaign without a vote of its own in
- * the configuration, while a snapshot waits to be installed, or while a configuration change is committed
- * and not applied here (rule D2): votes would be counted under a configuration that others have left.
+ * Every campaign, including a leadership transfer, passes the same check. A node does not campaign
+ * unless it is a voter, while a snapshot is waiting to be installed, or while a committed
+ * configuration change is not yet applied locally (durable commit index, D2). It would count votes
+ * under a configuration that other nodes have already left.
  */
 import { assert } from "../../base/assert.ts";
 import { type LogIndex, type NodeId, type Term, term as toTerm } from "../../base/ids.ts";
@@ -22,10 +24,10 @@ import { becomeCandidate, becomeFollower, becomePreCandidate } from "../roles.ts
 import type { RaftState } from "../state.ts";
 import { NO_INDEX, NO_TERM, NOBODY } from "../types.ts";
 
-/** Why a node campaigns: time or the driver says so, or the leader hands over. */
+/** Why a node campaigns: an election timeout or the driver's request, or a leadership transfer. */
 export type CampaignCause = "election" | "transfer";
 
-/** Starts an election if this node may. With pre-vote, first asks whether one would succeed. */
+/** Starts an election if this node is eligible. With pre-vote, first checks that it could win. */
 export function campaign(state: RaftState, cause: CampaignCause): void {
   const { term } = state;
   if (state.role === "leader") {
@@ -45,7 +47,7 @@ export function campaign(state: RaftState, cause: CampaignCause): void {
   else startElection(state, cause);
 }
 
-/** Whether this node has a vote and a log to stand with. */
+/** Whether this node can become leader: it is a voter and has no pending snapshot. */
 export function isPromotable(state: RaftState): boolean {
   const { members, id } = state;
   return members.has(id) && !members.isLearner(id) && state.log.unstable.snapshot === undefined;
@@ -67,7 +69,7 @@ function requestVotes(
 ): void {
   const { ballot, term, cause } = election;
   const last = state.log.last();
-  const told = commitToTell(state);
+  const commitFields = commitToTell(state);
   for (const to of state.members.voters) {
     if (to === state.id) {
       voteForSelf(state, { ballot, term });
@@ -83,14 +85,14 @@ function requestVotes(
       lastIndex: last.index,
       lastTerm: last.term,
       isTransfer: cause === "transfer",
-      ...told,
+      ...commitFields,
     } as const;
     if (ballot === "pre_vote" || state.config.areVoteRequestsImmediate) state.send(request);
     else state.sendWhenDurable(request);
   }
 }
 
-/** Its own vote counts when it is durable, like everybody's. */
+/** The candidate's own vote counts only once it is durable, like any other vote. */
 function voteForSelf(
   state: RaftState,
   vote: { readonly ballot: Ballot; readonly term: Term },
@@ -107,7 +109,7 @@ function voteForSelf(
   });
 }
 
-/** The commit index for a vote message, if votes tell it. */
+/** The commit index to put in a vote message; zero unless `commitInVotes` is set. */
 export function commitToTell(
   state: RaftState,
 ): { readonly commit: LogIndex; readonly commitTerm: Term } {
@@ -116,7 +118,7 @@ export function commitToTell(
   return { commit, commitTerm: state.log.termOrZero(commit) };
 }
 
-/** Counts one answer in the present (pre-)election, and acts when it is decided. */
+/** Records one vote in the current (pre-)election, and changes role once the result is known. */
 export function countVote(
   state: RaftState,
   vote: { readonly from: NodeId; readonly isGranted: boolean },
@@ -133,7 +135,7 @@ export function countVote(
   if (state.trace !== undefined) state.trace({ kind: "votes_counted", ballot, ...tally(state) });
   const result = jointVote(state.members.configuration, (id) => votes.get(id));
   if (result === "lost") {
-    // A refusal in a pre-election names the voter's own term, so the term here may stand.
+    // A rejected pre-vote carries the voter's term, not the proposed one, so keep the current term.
     becomeFollower(state, { term: state.term, leader: NOBODY });
   } else if (result === "won") {
     if (ballot === "pre_vote") startElection(state, "election");
@@ -149,7 +151,7 @@ function tally(state: RaftState): { readonly granted: number; readonly rejected:
   return { granted, rejected };
 }
 
-/** Leads the term it stood for, beginning with an empty entry to learn what is committed (section 8). */
+/** Becomes leader and appends an empty entry to learn the commit index (Raft section 8). */
 function becomeLeader(state: RaftState): void {
   assert(state.role === "candidate", "becomeLeader: only candidates become leaders");
   state.reset(state.term);
@@ -159,7 +161,7 @@ function becomeLeader(state: RaftState): void {
   assert(own !== undefined, "becomeLeader: not a member");
   own.becomeReplicate();
   own.isActive = true;
-  // Changes may be anywhere in the log that came from earlier leaders; one bound is enough.
+  // Any entry from an earlier leader may be a configuration change; an upper bound is enough.
   state.pendingConfIndex = state.log.lastIndex;
   appendEmptyEntry(state);
   state.trace?.({ kind: "role_changed", role: "leader", term: state.term });

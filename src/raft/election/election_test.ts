@@ -33,7 +33,7 @@ function withUnappliedChange(config: object = {}): TestNode {
 }
 
 for (const cause of ["election", "timer", "transfer"] as const) {
-  Deno.test(`campaign() is blocked by an unapplied configuration change: ${cause} (rule D2)`, () => {
+  Deno.test(`campaign() is blocked by an unapplied configuration change: ${cause} (D2)`, () => {
     const node = withUnappliedChange({ electionTicks: 5, electionTicksMax: 5 });
     const start = (): void => {
       if (cause === "election") node.raft.campaign();
@@ -53,7 +53,7 @@ for (const cause of ["election", "timer", "transfer"] as const) {
   });
 }
 
-Deno.test("campaign() after a restart waits until changes up to the stored commit are applied (rule D2)", () => {
+Deno.test("campaign() after a restart waits until changes up to the stored commit index are applied (D2)", () => {
   const node = new TestNode({ id: 1, voters: [1] });
   node.storage.append([entry(1, 1), changeEntry(2, 1, "v2")]);
   const again = new TestNode({
@@ -66,7 +66,7 @@ Deno.test("campaign() after a restart waits until changes up to the stored commi
   strictEqual(again.traced("election_refused").at(-1)?.reason, "unapplied_conf_change");
 });
 
-Deno.test("campaign() is for voters: not learners, strangers, or with a snapshot to install", () => {
+Deno.test("campaign() is refused on learners, non-members, and nodes with a pending snapshot", () => {
   const learner = { ...votersOnly([2]), learners: [nodeId(1)] };
   for (const configuration of [learner, votersOnly([2, 3])]) {
     const node = new TestNode({ id: 1, configuration });
@@ -85,8 +85,8 @@ Deno.test("campaign() is for voters: not learners, strangers, or with a snapshot
 });
 
 Deno.test("campaign() sends no vote request before term, vote and log are durable", () => {
-  // Otherwise a candidate that crashes stands again in the same term with a shorter log, and is elected
-  // by votes for the first attempt.
+  // Otherwise a candidate that crashes campaigns again in the same term with a shorter log, and is
+  // elected by votes for the first attempt.
   const node = new TestNode({ id: 1, voters: [1, 2, 3] });
   node.raft.campaign();
   const ready = node.raft.ready();
@@ -97,7 +97,7 @@ Deno.test("campaign() sends no vote request before term, vote and log are durabl
   deepStrictEqual(sent.map((message) => message.kind), ["vote_request", "vote_request"]);
 });
 
-Deno.test("a pre-candidate keeps term and vote, and asks every preVoteRetryTicks (rule E1)", () => {
+Deno.test("a pre-candidate keeps its term and vote, and retries every preVoteRetryTicks (E1)", () => {
   const config = { preVote: true, preVoteRetryTicks: 4, electionTicks: 16, electionTicksMax: 31 };
   const node = new TestNode({ id: 1, voters: [1, 2, 3], config, hardState: { term: term(7) } });
   node.tick(16);
@@ -124,7 +124,7 @@ Deno.test("without preVoteRetryTicks a pre-candidate waits for its election time
   strictEqual(node.drain().length, 2);
 });
 
-Deno.test("a node that was cut off does not depose a healthy leader when it comes back (pre-vote)", () => {
+Deno.test("a partitioned node does not depose a healthy leader when it rejoins (pre-vote)", () => {
   const cluster = new TestCluster({
     voters: [1, 2, 3],
     config: { preVote: true, checkQuorum: true },
@@ -143,7 +143,8 @@ Deno.test("a node that was cut off does not depose a healthy leader when it come
 });
 
 Deno.test("a leader that lost and regained its network is elected again with one node down", () => {
-  // hashicorp/raft 605: followers refused their former leader's pre-vote because a leader was known: it.
+  // hashicorp/raft 605: followers rejected their former leader's pre-vote because they still
+  // considered it the leader.
   const cluster = new TestCluster({
     voters: [1, 2, 3],
     config: { preVote: true, checkQuorum: true },
@@ -161,7 +162,7 @@ Deno.test("a leader that lost and regained its network is elected again with one
   strictEqual(cluster.raft(1).role, "leader");
 });
 
-Deno.test("election timeouts are drawn from all of [electionTicks, electionTicksMax], anew for each term", () => {
+Deno.test("election timeouts cover all of [electionTicks, electionTicksMax], and are redrawn for each term", () => {
   const drawn = new Set<number>();
   let calls = 0;
   const node = new TestNode({

@@ -1,7 +1,8 @@
 /**
- * A follower forgets its leader, because something outside the engine knows that it is dead (rule E2):
- * votes are granted at once instead of after an election timeout. Nothing durable changes, and the log
- * check and the one vote per term hold as always; false alarms cost an election at most.
+ * Makes a follower forget its leader when dead-leader detection (E2), outside the Raft core, has
+ * evidence that the leader is dead. The follower then grants votes immediately instead of after an
+ * election timeout. No durable state changes, and the log check and the one-vote-per-term rule
+ * still apply, so a false positive costs at most one election.
  */
 import type { RaftState } from "../state.ts";
 import { NOBODY } from "../types.ts";

@@ -1,18 +1,19 @@
 /**
- * Time: what happens when nothing happens. One tick is as long as the driver makes it (rule E1).
+ * The logical clock, which drives election timeouts, heartbeats and quorum checks. The driver sets
+ * the length of a tick (timers, E1).
  */
 import { campaign, isPromotable } from "./election.ts";
 import { proposeAutoLeave } from "../replication/proposal.ts";
 import { broadcastHeartbeat } from "../replication/replication.ts";
 import { becomeFollower } from "../roles.ts";
-import { releaseHeldBack } from "../replication/snapshot.ts";
+import { releaseWithheldEntries } from "../replication/snapshot.ts";
 import type { RaftState } from "../state.ts";
 import { NOBODY } from "../types.ts";
 
-/** Who would rather not lead leaves so many election timeouts to the others (rule V2). */
-const RELUCTANT_TIMEOUTS = 3;
+/** A node in quarantine (V2) waits this many election timeouts, so that others campaign first. */
+const AVOID_LEADERSHIP_TIMEOUTS = 3;
 
-/** One tick has passed. */
+/** Advances the logical clock by one tick. */
 export function tick(state: RaftState): void {
   if (state.role === "leader") tickLeader(state);
   else tickElection(state);
@@ -21,13 +22,13 @@ export function tick(state: RaftState): void {
 function tickElection(state: RaftState): void {
   state.electionElapsed++;
   state.reads.tick(state.config.electionTicks);
-  const patience = state.isReluctant ? RELUCTANT_TIMEOUTS : 1;
-  if (state.electionElapsed < patience * ticksToCampaign(state) || !isPromotable(state)) return;
+  const timeouts = state.isReluctant ? AVOID_LEADERSHIP_TIMEOUTS : 1;
+  if (state.electionElapsed < timeouts * ticksToCampaign(state) || !isPromotable(state)) return;
   state.electionElapsed = 0;
   campaign(state, "election");
 }
 
-/** A pre-candidate disturbs nobody and may ask again soon. */
+/** A pre-vote does not disrupt the cluster, so a pre-candidate may retry sooner. */
 function ticksToCampaign(state: RaftState): number {
   const { preVoteRetryTicks } = state.config;
   const isRetry = state.role === "pre_candidate" && preVoteRetryTicks > 0;
@@ -46,19 +47,23 @@ function tickLeader(state: RaftState): void {
   }
   if (state.electionElapsed >= config.electionTicks) {
     state.electionElapsed = 0;
-    // The successor had its time; proposals are taken again (Raft thesis 3.10), this node's own among them.
+    // The transfer timed out: accept proposals again (Raft thesis 3.10), including the automatic
+    // proposal to leave a joint configuration.
     if (state.transferee !== NOBODY) {
       state.transferee = NOBODY;
       proposeAutoLeave(state);
     }
-    releaseHeldBack(state);
+    releaseWithheldEntries(state);
   }
   if (state.heartbeatElapsed < config.heartbeatTicks) return;
   state.heartbeatElapsed = 0;
   broadcastHeartbeat(state);
 }
 
-/** A leader that a quorum has not answered since the last check cannot commit: clients must know (thesis 6.2). */
+/**
+ * Steps down if no quorum has responded since the last check. Such a leader cannot commit, and
+ * clients must find out (Raft thesis 6.2).
+ */
 function checkQuorum(state: RaftState): void {
   const { members, id, term } = state;
   const own = members.progress(id);

@@ -13,7 +13,7 @@ Deno.test("tick() of a leader sends heartbeats every heartbeatTicks", () => {
   deepStrictEqual(counts, [0, 0, 2, 0, 0, 2, 0]);
 });
 
-Deno.test("tick() of a follower campaigns after the drawn timeout, and not while the leader is heard", () => {
+Deno.test("tick() of a follower campaigns after the randomized timeout, but not while it hears from the leader", () => {
   const config = { electionTicks: 10, electionTicksMax: 10 };
   const node = new TestNode({ id: 1, voters: [1, 2, 3], config });
   node.tick(9);
@@ -32,7 +32,7 @@ Deno.test("tick() of a follower campaigns after the drawn timeout, and not while
   strictEqual(node.raft.role, "candidate");
 });
 
-Deno.test("tick() of a node that would rather not lead leaves three timeouts to the others (V2)", () => {
+Deno.test("tick() of a node that avoids leadership waits three election timeouts before campaigning (V2)", () => {
   const config = { electionTicks: 10, electionTicksMax: 10 };
   const node = new TestNode({ id: 1, voters: [1, 2, 3], config });
   node.raft.setReluctant({ isReluctant: true });
@@ -61,7 +61,7 @@ Deno.test("tick() with check-quorum: a leader without a quorum steps down within
   strictEqual(cluster.raft(1).hardState.vote, 1);
 });
 
-Deno.test("tick() with check-quorum keeps a leader that half of the others still answer", () => {
+Deno.test("tick() with check-quorum keeps a leader while half of the other voters respond", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3], config: { checkQuorum: true } });
   cluster.elect(1);
   cluster.isolate(3);
@@ -69,7 +69,7 @@ Deno.test("tick() with check-quorum keeps a leader that half of the others still
   strictEqual(cluster.raft(1).role, "leader");
 });
 
-Deno.test("a single voter with check-quorum leads on, also with a dead learner", () => {
+Deno.test("a single voter with check-quorum stays leader, even with a dead learner", () => {
   const node = new TestNode({ id: 1, voters: [1], config: { checkQuorum: true } });
   node.raft.campaign();
   node.drain();

@@ -1,7 +1,8 @@
 /**
- * Handing leadership over (Raft thesis 3.10): the leader stops taking proposals, brings its successor up
- * to date, and tells it to campaign at once. It gives up after an election timeout (tick.ts), or when the
- * successor is removed or demoted (membership/membership.ts). Leases do not hold against such an election.
+ * Leadership transfer (Raft thesis 3.10). The leader stops accepting proposals, brings the
+ * transferee's log up to date, and sends it TimeoutNow so that it campaigns immediately. The
+ * transfer is aborted after an election timeout (tick.ts), or when the transferee is removed or
+ * demoted (membership/membership.ts). Leader leases do not block this election.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { campaign } from "./election.ts";
@@ -10,10 +11,10 @@ import { maybeSendAppend } from "../replication/replication.ts";
 import type { RaftState } from "../state.ts";
 import { NOBODY } from "../types.ts";
 
-/** What a request for a transfer came to. `asked`: this node passed it on to the leader. */
+/** The result of a transfer request. `asked`: this node forwarded the request to the leader. */
 export type TransferOutcome = "started" | "asked" | "already_leader" | "no_leader" | "not_a_voter";
 
-/** Hands over to `to`. A transfer to somebody else that is under way is given up. */
+/** Transfers leadership to `to`, aborting any transfer in progress to another node. */
 export function transferLeadership(state: RaftState, to: NodeId): TransferOutcome {
   if (state.role === "leader") return startTransfer(state, to);
   if (state.role !== "follower" || state.leader === NOBODY) return "no_leader";
@@ -22,7 +23,7 @@ export function transferLeadership(state: RaftState, to: NodeId): TransferOutcom
   return "asked";
 }
 
-/** A member asks the leader. */
+/** Handles a transfer request from another member. */
 export function handleTransferLeader(state: RaftState, message: TransferLeaderMessage): void {
   if (state.role === "leader") startTransfer(state, message.transferee);
   else if (state.role === "follower" && state.leader !== NOBODY) {
@@ -52,12 +53,12 @@ function startTransfer(state: RaftState, to: NodeId): TransferOutcome {
   if (progress.match === state.log.lastIndex) {
     sendTimeoutNow(state, { to, isImmediate: true });
   } else {
-    maybeSendAppend(state, { to, wish: "always" });
+    maybeSendAppend(state, { to, mode: "always" });
   }
   return "started";
 }
 
-/** The successor has everything: it may campaign. */
+/** Tells the transferee, whose log is up to date, to campaign. */
 export function sendTimeoutNow(
   state: RaftState,
   options: { readonly to: NodeId; readonly isImmediate: boolean },
@@ -66,7 +67,7 @@ export function sendTimeoutNow(
   state.trace?.({ kind: "timeout_now_sent", ...options });
 }
 
-/** This node is the successor. Whoever campaigns already needs no telling. */
+/** Starts an election on the transferee. Ignored if the node is already campaigning. */
 export function handleTimeoutNow(state: RaftState, message: TimeoutNowMessage): void {
   if (state.role !== "follower") return;
   state.trace?.({ kind: "timeout_now_received", from: message.from, term: state.term });

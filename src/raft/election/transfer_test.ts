@@ -9,7 +9,7 @@ function cluster(config: object = {}): TestCluster {
   return made;
 }
 
-Deno.test("transferLeadership() goes through although check-quorum leases hold, and skips pre-vote", () => {
+Deno.test("transferLeadership() succeeds despite check-quorum leases, and skips pre-vote", () => {
   const made = cluster({ checkQuorum: true, preVote: true });
   made.heartbeat(1);
   strictEqual(made.raft(1).transferLeadership(nodeId(2)), "started");
@@ -19,7 +19,7 @@ Deno.test("transferLeadership() goes through although check-quorum leases hold, 
   deepStrictEqual([made.raft(1).leader, made.raft(3).leader], [2, 2]);
 });
 
-Deno.test("transferLeadership() brings the successor up to date first", () => {
+Deno.test("transferLeadership() brings the transferee up to date first", () => {
   const made = cluster();
   made.isolate(2);
   made.raft(1).propose([normal(1)]);
@@ -32,7 +32,7 @@ Deno.test("transferLeadership() brings the successor up to date first", () => {
   strictEqual(made.raft(2).status().lastIndex, 3);
 });
 
-Deno.test("transferLeadership() is given up after one election timeout; proposals are taken again", () => {
+Deno.test("transferLeadership() is aborted after one election timeout, and proposals are accepted again", () => {
   const made = cluster({ electionTicks: 5, electionTicksMax: 9 });
   made.isolate(3);
   made.raft(1).transferLeadership(nodeId(3));
@@ -42,7 +42,7 @@ Deno.test("transferLeadership() is given up after one election timeout; proposal
   strictEqual(made.raft(1).propose([normal(1)]).kind, "taken");
 });
 
-Deno.test("transferLeadership() does not put off the end of a leader that nobody answers", () => {
+Deno.test("transferLeadership() does not delay the step-down of a leader that has lost its quorum", () => {
   const made = cluster({ checkQuorum: true, checkQuorumTicks: 10 });
   made.isolate(1);
   for (const successor of [2, 3, 2, 3]) {
@@ -52,7 +52,7 @@ Deno.test("transferLeadership() does not put off the end of a leader that nobody
   strictEqual(made.raft(1).role, "follower");
 });
 
-Deno.test("transferLeadership() is aborted when the successor is removed or demoted", () => {
+Deno.test("transferLeadership() is aborted when the transferee is removed or demoted", () => {
   for (const tokens of ["r3", "l3"]) {
     const made = cluster();
     made.raft(1).proposeConfChange(change(tokens));
@@ -65,7 +65,7 @@ Deno.test("transferLeadership() is aborted when the successor is removed or demo
   }
 });
 
-Deno.test("transferLeadership() refuses learners and strangers, replaces an earlier successor", () => {
+Deno.test("transferLeadership() rejects learners and non-members, and replaces an earlier transferee", () => {
   const made = cluster();
   made.isolate(2);
   made.isolate(3);
@@ -79,7 +79,7 @@ Deno.test("transferLeadership() refuses learners and strangers, replaces an earl
   strictEqual(raft.status().transferee, 0);
 });
 
-Deno.test("transferLeadership() on a follower asks the leader; without one nothing can be done", () => {
+Deno.test("transferLeadership() on a follower is forwarded to the leader, and fails without one", () => {
   const made = cluster();
   strictEqual(made.raft(2).transferLeadership(nodeId(3)), "asked");
   made.settle();
@@ -88,7 +88,7 @@ Deno.test("transferLeadership() on a follower asks the leader; without one nothi
   strictEqual(made.raft(2).transferLeadership(nodeId(1)), "no_leader");
 });
 
-Deno.test("forgetLeader() leaves term and vote; the leader's next message restores it", () => {
+Deno.test("forgetLeader() keeps term and vote, and the leader's next message restores the leader", () => {
   const made = cluster();
   const before = made.raft(2).hardState;
   ok(made.raft(2).forgetLeader());
@@ -100,7 +100,7 @@ Deno.test("forgetLeader() leaves term and vote; the leader's next message restor
   strictEqual(made.raft(2).leader, 1);
 });
 
-Deno.test("forgetLeader() lets followers elect at once despite leases (rule E2)", () => {
+Deno.test("forgetLeader() lets followers elect a leader immediately despite leases (E2)", () => {
   const made = cluster({ checkQuorum: true, preVote: true });
   made.isolate(1);
   made.raft(2).campaign();
@@ -112,7 +112,7 @@ Deno.test("forgetLeader() lets followers elect at once despite leases (rule E2)"
   strictEqual(made.raft(2).role, "leader");
 });
 
-Deno.test("forgetLeader() is refused where lease reads would rest on the leader", () => {
+Deno.test("forgetLeader() is refused when configured for lease reads", () => {
   const made = cluster({ refuseForgetLeader: true });
   ok(!made.raft(2).forgetLeader());
   strictEqual(made.raft(2).leader, 1);

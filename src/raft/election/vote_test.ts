@@ -50,25 +50,25 @@ function answer(node: TestNode, ask: Ask): VoteResponse | undefined {
   return found?.kind === "vote_response" ? found : undefined;
 }
 
-function verdict(response: VoteResponse | undefined): "granted" | "refused" | "ignored" {
+function outcome(response: VoteResponse | undefined): "granted" | "refused" | "ignored" {
   if (response === undefined) return "ignored";
   return response.isGranted ? "granted" : "refused";
 }
 
-Deno.test("a vote is refused in a term whose leader is known, although none was given", () => {
+Deno.test("a vote is refused in a term whose leader is known, even if no vote was cast", () => {
   const node = following();
-  strictEqual(verdict(answer(node, { term: 5 })), "refused");
+  strictEqual(outcome(answer(node, { term: 5 })), "refused");
   strictEqual(node.raft.hardState.vote, 0);
   node.raft.forgetLeader();
-  strictEqual(verdict(answer(node, { term: 5 })), "granted");
+  strictEqual(outcome(answer(node, { term: 5 })), "granted");
 });
 
-Deno.test("a vote is given once in a term, to the same candidate as often as it asks", () => {
+Deno.test("a vote is granted to one candidate per term, as often as that candidate asks", () => {
   const node = new TestNode({ id: 1, voters: [1, 2, 3] });
-  strictEqual(verdict(answer(node, { from: 2, term: 1 })), "granted");
-  strictEqual(verdict(answer(node, { from: 3, term: 1 })), "refused");
-  strictEqual(verdict(answer(node, { from: 2, term: 1 })), "granted");
-  strictEqual(verdict(answer(node, { from: 3, term: 2 })), "granted");
+  strictEqual(outcome(answer(node, { from: 2, term: 1 })), "granted");
+  strictEqual(outcome(answer(node, { from: 3, term: 1 })), "refused");
+  strictEqual(outcome(answer(node, { from: 2, term: 1 })), "granted");
+  strictEqual(outcome(answer(node, { from: 3, term: 2 })), "granted");
 });
 
 Deno.test("a vote is remembered across a restart", () => {
@@ -76,11 +76,11 @@ Deno.test("a vote is remembered across a restart", () => {
   answer(node, { from: 2, term: 1 });
   const { hardState } = node.storage;
   const again = new TestNode({ id: 1, voters: [1, 2, 3], hardState }, node.storage);
-  strictEqual(verdict(answer(again, { from: 3, term: 1 })), "refused");
-  strictEqual(verdict(answer(again, { from: 2, term: 1 })), "granted");
+  strictEqual(outcome(answer(again, { from: 3, term: 1 })), "refused");
+  strictEqual(outcome(answer(again, { from: 2, term: 1 })), "granted");
 });
 
-Deno.test("a vote leaves only after it is durable", () => {
+Deno.test("a vote is sent only after it is durable", () => {
   const node = new TestNode({ id: 1, voters: [1, 2, 3] });
   node.raft.step(request({ term: 1 }));
   const ready = node.raft.ready();
@@ -90,13 +90,13 @@ Deno.test("a vote leaves only after it is durable", () => {
   strictEqual(ready.append.responses.length, 1);
 });
 
-Deno.test("a vote in the present term must be synced although the term did not change", () => {
+Deno.test("a vote in the current term must be synced even though the term did not change", () => {
   const node = new TestNode({ id: 1, voters: [1, 2, 3], hardState: { term: term(1) } });
   node.raft.step(request({ term: 1 }));
   ok(node.raft.ready().append?.mustSync === true);
 });
 
-Deno.test("a vote needs a log at least as complete: later term first, then length (Raft 5.4.1)", () => {
+Deno.test("a vote requires a log at least as up-to-date: last term first, then length (Raft 5.4.1)", () => {
   const asks = [[3, 1], [2, 2], [3, 2], [9, 1], [1, 3]] as const;
   const granted = asks.map((last) => {
     const node = new TestNode({
@@ -110,7 +110,7 @@ Deno.test("a vote needs a log at least as complete: later term first, then lengt
   deepStrictEqual(granted, [false, false, true, false, true]);
 });
 
-Deno.test("a pre-vote changes neither term nor vote nor timer, and is granted in the term asked for", () => {
+Deno.test("a pre-vote changes neither term nor vote nor timer, and is granted in the proposed term", () => {
   const node = new TestNode({
     id: 1,
     voters: [1, 2, 3],
@@ -118,20 +118,20 @@ Deno.test("a pre-vote changes neither term nor vote nor timer, and is granted in
   });
   node.tick(3);
   const response = answer(node, { term: 6, ballot: "pre_vote" });
-  strictEqual(verdict(response), "granted");
+  strictEqual(outcome(response), "granted");
   strictEqual(response?.term, 6);
   deepStrictEqual(node.raft.hardState, { term: 5, vote: 3, commit: 0 });
   strictEqual(node.raft.state.electionElapsed, 3);
 });
 
-Deno.test("a pre-vote of a lower term is refused in the own term, not ignored", () => {
+Deno.test("a pre-vote with a lower term is rejected with the local term, not ignored", () => {
   const node = new TestNode({ id: 1, voters: [1, 2, 3], hardState: { term: term(5) } });
   const response = answer(node, { term: 4, ballot: "pre_vote" });
-  strictEqual(verdict(response), "refused");
+  strictEqual(outcome(response), "refused");
   strictEqual(response?.term, 5);
 });
 
-Deno.test("with check-quorum a request is ignored while the leader's lease holds, then not any more", () => {
+Deno.test("with check-quorum a vote request is ignored until the leader's lease expires", () => {
   const node = following({
     checkQuorum: true,
     electionTicks: 10,
@@ -144,23 +144,23 @@ Deno.test("with check-quorum a request is ignored while the leader's lease holds
   node.tick(9);
   strictEqual(answer(node, { term: 6, ballot: "pre_vote" }), undefined);
   node.tick(1);
-  strictEqual(verdict(answer(node, { term: 6, ballot: "pre_vote" })), "granted");
-  strictEqual(verdict(answer(node, { term: 6 })), "granted");
+  strictEqual(outcome(answer(node, { term: 6, ballot: "pre_vote" })), "granted");
+  strictEqual(outcome(answer(node, { term: 6 })), "granted");
 });
 
-Deno.test("a lease does not hold against an election that the leader ordered, nor against the leader itself", () => {
+Deno.test("a lease blocks neither a leadership transfer nor a request from the leader itself", () => {
   const config = { checkQuorum: true };
-  strictEqual(verdict(answer(following(config), { term: 6, isTransfer: true })), "granted");
-  strictEqual(verdict(answer(following(config), { from: 3, term: 6 })), "granted");
+  strictEqual(outcome(answer(following(config), { term: 6, isTransfer: true })), "granted");
+  strictEqual(outcome(answer(following(config), { from: 3, term: 6 })), "granted");
 });
 
-Deno.test("a learner votes when asked: it may have been promoted without knowing", () => {
+Deno.test("a learner votes when asked, because it may have been promoted without knowing", () => {
   const configuration = { ...votersOnly([2, 3]), learners: [nodeId(1)] };
   const node = new TestNode({ id: 1, configuration });
-  strictEqual(verdict(answer(node, { term: 1 })), "granted");
+  strictEqual(outcome(answer(node, { term: 1 })), "granted");
 });
 
-Deno.test("vote messages spread the commit index, but only where the very entry is there", () => {
+Deno.test("vote messages propagate the commit index, but only if the receiver has that entry", () => {
   const config = { commitInVotes: true };
   const make = (): TestNode =>
     new TestNode({
@@ -181,9 +181,10 @@ Deno.test("vote messages spread the commit index, but only where the very entry 
   strictEqual(shorter.raft.hardState.commit, 0);
 });
 
-Deno.test("a refused candidate learns of the change that lets it lead (etcd 12359)", () => {
-  // Entry 2 makes node 2 a learner. Node 2 applied it and holds more log than node 1, so that it refuses
-  // its vote and may not campaign itself; node 1 holds the entry and does not know it is committed.
+Deno.test("a rejected candidate learns of the committed change that lets it lead (etcd 12359)", () => {
+  // Entry 2 demotes node 2 to learner. Node 2 has applied it and has a longer log than node 1, so
+  // it rejects the vote and cannot campaign itself. Node 1 has the entry but does not know that it
+  // is committed.
   const payload = encodeConfChange(change("l2"));
   const demotion = { ...entry(2, 1), kind: "conf_change", size: payload.length, payload } as const;
   const node = new TestNode({

@@ -1,7 +1,8 @@
 /**
- * The durable log as the engine sees it: one small synchronous interface, implemented by the driver.
- * It shows what has been appended and acknowledged; entries not yet acknowledged live in the engine.
- * Answers come from memory: the driver keeps (index, term, kind, size) and leaves payloads on disk.
+ * The Raft core's view of the durable log: a small synchronous interface that the driver
+ * implements. It exposes entries that were appended and acknowledged; unacknowledged entries live
+ * in the unstable log. Calls are served from memory: the driver keeps (index, term, kind, size)
+ * there and leaves payloads on disk.
  */
 import type { LogIndex, Term } from "../../base/ids.ts";
 import type { Entry, SnapshotMetadata } from "../types.ts";
@@ -10,36 +11,36 @@ import type { Entry, SnapshotMetadata } from "../types.ts";
 export interface EntriesRange {
   readonly from: LogIndex;
   readonly to: LogIndex;
-  /** By `entrySizeBytes`; at least one entry comes, whatever its size. */
+  /** Measured by `entrySizeBytes`. At least one entry is returned, whatever its size. */
   readonly sizeBytesMax: number;
 }
 
 /**
- * `compacted`: `from` is before the first entry; the peer needs a snapshot. `unavailable`: not in memory
- * just now; the driver fetches and then calls `raft.entriesFetched()`.
+ * `compacted`: `from` is before the first entry, so the peer needs a snapshot. `unavailable`: the
+ * entries are not in memory; the driver fetches them and then calls `raft.entriesFetched()`.
  */
 export type EntriesAnswer = readonly Entry[] | "compacted" | "unavailable";
 
-/** See the file's header. Nothing here may throw for a range within the log. */
+/** Read access to the durable log. No method may throw for a range within the log. */
 export interface LogStorage {
   /** The first entry held, at least 1; `lastIndex + 1` when none is. */
   readonly firstIndex: LogIndex;
-  /** The last entry held, or the index of the snapshot below the log. */
+  /** The last entry held, or the snapshot's index if the log is empty. */
   readonly lastIndex: LogIndex;
   /** The term of any index in `[firstIndex - 1, lastIndex]`; undefined outside. */
   term(index: LogIndex): Term | undefined;
   entries(range: EntriesRange): EntriesAnswer;
   /**
-   * A snapshot at or past `indexMin` to be sent to a peer, or undefined when there is none yet; the
-   * driver then makes one, and the engine asks again with the peer's next sign of life.
+   * Returns a snapshot at or after `indexMin` to send to a peer, or undefined if there is none yet.
+   * The driver then creates one, and the Raft core asks again when the peer next responds.
    */
   snapshot(options: { readonly indexMin: LogIndex }): SnapshotMetadata | undefined;
 }
 
-/** Bytes that an entry counts for besides its payload, so that many empty ones are bounded too. */
+/** Bytes counted per entry besides its payload, so that limits also bound empty entries. */
 const ENTRY_OVERHEAD_BYTES = 24;
 
-/** What an entry counts for against limits on messages and apply batches. */
+/** The size of an entry for the limits on messages and apply batches. */
 export function entrySizeBytes(entry: Entry): number {
   return entry.size + ENTRY_OVERHEAD_BYTES;
 }

@@ -1,10 +1,15 @@
 /**
- * The log as one sequence: storage up to the unstable part, then that; with the marks on it.
+ * The Raft log as one sequence, made of stable storage followed by the unstable log, and its
+ * indexes:
  *
  *   first ... applied <= applying <= commit <= last
- * `commit`: agreed by a quorum. `applying`: handed out for apply. `applied`: acknowledged as applied.
- * Invariant (rule D1): in asynchronous mode nothing is handed out for apply before storage acknowledged
- * it, so that the state is never ahead of the durable log. Committed entries never change.
+ *
+ * `commit` is the last committed entry, `applying` the last one passed to the state machine, and
+ * `applied` the last one that the state machine has acknowledged.
+ *
+ * Invariants: committed entries never change. Apply after fsync (D1): in asynchronous mode no entry
+ * is passed to the state machine before storage has acknowledged it, so the state machine is never
+ * ahead of the durable log.
  */
 import { assert, assertDefined } from "../../base/assert.ts";
 import { FatalError } from "../../base/errors.ts";
@@ -21,20 +26,18 @@ import { type Entry, NO_TERM, type SnapshotMetadata } from "../types.ts";
 import { UnappliedChanges } from "../membership/unapplied_changes.ts";
 import { UnstableLog } from "./unstable_log.ts";
 
-/** What a log starts from. */
 export interface RaftLogOptions {
   readonly storage: LogStorage;
   readonly trace: TraceSink | undefined;
-  /** Bytes handed out for apply and not acknowledged; see `RaftConfig.applySizeBytesMax`. */
+  /** See `RaftConfig.applySizeBytesMax`. */
   readonly applySizeBytesMax: number;
-  /** Synchronous mode writes before it applies, in one turn. */
+  /** True in synchronous mode, where the driver writes a Ready's entries before it applies any. */
   readonly mayApplyUnstable: boolean;
-  /** The last entry that the state has, and what the vote record says is committed. */
+  /** The state machine's applied index, and the commit index from the stored hard state. */
   readonly applied: LogIndex;
   readonly commit: LogIndex;
 }
 
-/** See the file's header. */
 export class RaftLog {
   readonly unstable: UnstableLog;
   readonly #changes: UnappliedChanges;
@@ -49,7 +52,7 @@ export class RaftLog {
   #isApplyPaused = false;
   #isApplyFetching = false;
 
-  /** @throws {FatalError} when the state, the vote record and the log do not fit together. */
+  /** @throws {FatalError} if the applied index, the hard state and the log are inconsistent. */
   constructor(options: RaftLogOptions) {
     const { storage, applied } = options;
     this.#storage = storage;
@@ -83,7 +86,7 @@ export class RaftLog {
     return this.#applied;
   }
 
-  /** The first entry that could be read. */
+  /** The index of the first readable entry. */
   get firstIndex(): LogIndex {
     const { snapshot } = this.unstable;
     return snapshot === undefined ? this.#storage.firstIndex : logIndex(snapshot.index + 1);
@@ -98,7 +101,7 @@ export class RaftLog {
     return logIndex(this.unstable.offset - 1);
   }
 
-  /** The last entry, or the place before the first one. */
+  /** The position of the last entry, or the position before the first entry if the log is empty. */
   last(): LogPosition {
     const index = this.lastIndex;
     return { index, term: assertDefined(this.term(index), "RaftLog.last: its term is unknown") };
@@ -119,19 +122,21 @@ export class RaftLog {
     return this.term(index) ?? NO_TERM;
   }
 
-  /** Whether the log has this very entry (Raft figure 3, log matching). */
+  /** Whether the log has an entry with this index and term (Raft figure 3, Log Matching). */
   matches(position: LogPosition): boolean {
     return this.term(position.index) === position.term;
   }
 
-  /** Whether a candidate's log is at least as complete as this one (Raft section 5.4.1). */
+  /** Whether a candidate's log is at least as up-to-date as this one (Raft section 5.4.1). */
   isUpToDate(candidateLast: LogPosition): boolean {
     const own = this.last();
     return candidateLast.term > own.term ||
       (candidateLast.term === own.term && candidateLast.index >= own.index);
   }
 
-  /** Entries `[from, to)` within the log, not empty: at least one, then as many as `sizeBytesMax` allows. */
+  /**
+   * Returns entries of the non-empty range `[from, to)`: at least one, then up to `sizeBytesMax`.
+   */
   entries(range: EntriesRange): EntriesAnswer {
     const { from, to, sizeBytesMax } = range;
     assert(from < to && to <= this.lastIndex + 1, "RaftLog.entries: not within the log");
@@ -141,7 +146,7 @@ export class RaftLog {
     const storedTo = logIndex(Math.min(to, offset));
     const stored = this.#storage.entries({ from, to: storedTo, sizeBytesMax });
     if (typeof stored === "string") return stored;
-    assert(stored[0]?.index === from, "RaftLog.entries: storage gave other entries");
+    assert(stored[0]?.index === from, "RaftLog.entries: storage returned the wrong entries");
     if (to <= offset || stored.length < storedTo - from) return stored;
     const rest = this.unstable.slice({ from: offset, to, sizeBytesMax });
     return limitEntries([...stored, ...rest], sizeBytesMax);
@@ -152,7 +157,7 @@ export class RaftLog {
     return this.unstable.snapshot ?? this.#storage.snapshot(options);
   }
 
-  /** A leader's own entries, behind the last one. */
+  /** Appends entries, replacing any uncommitted entries at or after the first one's index. */
   append(entries: readonly Entry[]): void {
     const first = assertDefined(entries[0], "RaftLog.append: no entries");
     assert(first.index > this.#commit, "RaftLog.append: would overwrite a committed entry");
@@ -161,10 +166,11 @@ export class RaftLog {
   }
 
   /**
-   * A leader's entries behind `prev` (Raft figure 2, AppendEntries 2 to 5). Entries that are here already
-   * stay, with all behind them: the message may be an old one. Commits no further than what it verified.
-   * @returns the last index verified, or undefined when `prev` is not here.
-   * @throws {FatalError} when a committed entry would change.
+   * Appends the leader's entries after `prev` (Raft figure 2, AppendEntries steps 2 to 5). Entries
+   * that are already present are kept, along with those after them, because the message may be
+   * stale. The commit index advances no further than the message verified.
+   * @returns the last verified index, or undefined if the log does not contain `prev`.
+   * @throws {FatalError} if a committed entry would be overwritten.
    */
   maybeAppend(
     append: {
@@ -187,7 +193,7 @@ export class RaftLog {
     if (index <= this.#commit) {
       throw new FatalError(
         65,
-        `Cannot append entry ${index} of term ${term}: another one is committed up to ${this.#commit}`,
+        `Cannot append entry ${index} of term ${term}: it conflicts with a committed entry (commit index ${this.#commit})`,
       );
     }
     if (index <= this.lastIndex) {
@@ -202,8 +208,9 @@ export class RaftLog {
   }
 
   /**
-   * The largest index at or below `index` whose term is not above `term`: everything behind it cannot
-   * match a log that has `term` there. The term is 0 where it is not known any more.
+   * Finds the largest index at or below `position.index` whose term is at most `position.term`. No
+   * later entry can match a log that has that term at that index. The returned term is 0 if it is
+   * no longer known.
    */
   findConflictByTerm(position: LogPosition): LogPosition {
     for (let index = position.index; index > 0; index = logIndex(index - 1)) {
@@ -215,8 +222,8 @@ export class RaftLog {
   }
 
   /**
-   * Raises the commit index. Stale targets are ignored, since messages arrive in any order.
-   * @throws {FatalError} when the log ends before `target`: this node has lost entries that it acknowledged.
+   * Raises the commit index. Stale targets are ignored, because messages arrive in any order.
+   * @throws {FatalError} if the log ends before `target`: this node lost acknowledged entries.
    */
   commitTo(target: LogIndex): void {
     if (target <= this.#commit) return;
@@ -224,20 +231,20 @@ export class RaftLog {
       throw new FatalError(
         65,
         `Cannot commit entry ${target}: the log ends at ${this.lastIndex}, so durable entries are missing; ` +
-          "empty the data directory, and let this node -join the others, which have everything",
+          "empty the data directory and restart this node with -join; the other nodes have all entries",
       );
     }
     this.#commit = target;
   }
 
-  /** A leader commits by counting, but only an entry of its own term (Raft section 5.4.2). */
+  /** Commits by counting replicas, but only an entry of the leader's term (Raft section 5.4.2). */
   maybeCommit(position: LogPosition): boolean {
     if (position.index <= this.#commit || !this.matches(position)) return false;
     this.commitTo(position.index);
     return true;
   }
 
-  /** A snapshot takes the place of the log. */
+  /** Replaces the log with a snapshot. */
   restore(snapshot: SnapshotMetadata): void {
     assert(
       snapshot.index >= this.#commit,
@@ -258,9 +265,12 @@ export class RaftLog {
     this.#changes.restored();
   }
 
-  /** Whether a configuration change is committed and not applied; what cannot be read counts as one. */
+  /**
+   * Whether a configuration change is committed but not applied. Also true if the entries cannot be
+   * read right now.
+   */
   hasUnappliedChange(): boolean {
-    return this.#changes.mayBeUpTo(this.#commit, (range) => this.entries(range));
+    return this.#changes.mayExistUpTo(this.#commit, (range) => this.entries(range));
   }
 
   /** The last index that may be applied now. */
@@ -269,32 +279,34 @@ export class RaftLog {
     return logIndex(Math.min(this.#commit, this.unstable.offset - 1));
   }
 
-  /** Whether `nextToApply` would give entries, unless storage has to fetch them. */
+  /** Whether `nextToApply` would return entries, unless storage has to fetch them. */
   get hasNextToApply(): boolean {
     return !this.#isApplyPaused && !this.#isApplyFetching &&
       this.unstable.snapshot === undefined && this.#applying < this.#applicable();
   }
 
-  /** Entries to hand out for apply, none while a snapshot is pending or too many are under way. */
+  /**
+   * The next entries to apply. Empty while a snapshot is pending or too many bytes are in flight.
+   */
   nextToApply(): readonly Entry[] {
     if (!this.hasNextToApply) return [];
-    const answer = this.entries({
+    const result = this.entries({
       from: logIndex(this.#applying + 1),
       to: logIndex(this.#applicable() + 1),
       sizeBytesMax: this.#applySizeBytesMax - this.#applyingSizeBytes,
     });
-    assert(answer !== "compacted", "RaftLog.nextToApply: unapplied entries were compacted");
-    if (answer !== "unavailable") return answer;
+    assert(result !== "compacted", "RaftLog.nextToApply: unapplied entries were compacted");
+    if (result !== "unavailable") return result;
     this.#isApplyFetching = true;
     return [];
   }
 
-  /** Storage has fetched what it lacked. */
+  /** Resumes apply after storage has fetched the unavailable entries. */
   entriesFetched(): void {
     this.#isApplyFetching = false;
   }
 
-  /** These entries have been handed out. */
+  /** Records that these entries were passed to the state machine. */
   acceptApplying(entries: readonly Entry[]): void {
     const last = assertDefined(entries.at(-1), "RaftLog.acceptApplying: no entries").index;
     assert(last <= this.#commit, "RaftLog.acceptApplying: not committed");
@@ -304,19 +316,22 @@ export class RaftLog {
       (last < this.#applicable() && !this.#fitsNextToApply());
   }
 
-  /** Storage may have given fewer entries than there is room for; then more may follow at once. */
+  /**
+   * Whether the next entry fits the limit. Storage may have returned fewer entries than fit; more
+   * can then follow immediately.
+   */
   #fitsNextToApply(): boolean {
     const from = logIndex(this.#applying + 1);
-    const answer = this.entries({ from, to: logIndex(from + 1), sizeBytesMax: 0 });
-    if (typeof answer === "string") return true;
-    return this.#applyingSizeBytes + sizeOf(answer) <= this.#applySizeBytesMax;
+    const result = this.entries({ from, to: logIndex(from + 1), sizeBytesMax: 0 });
+    if (typeof result === "string") return true;
+    return this.#applyingSizeBytes + sizeOf(result) <= this.#applySizeBytesMax;
   }
 
-  /** Entries up to `index`, counting `sizeBytes`, have been applied. */
+  /** Advances the applied index to `index`, and stops counting `entries` as in flight. */
   appliedTo(options: { readonly index: LogIndex; readonly entries: readonly Entry[] }): void {
     const { index, entries } = options;
     assert(index <= this.#commit, "RaftLog.appliedTo: not committed");
-    assert(index >= this.#applied, "RaftLog.appliedTo: moves back");
+    assert(index >= this.#applied, "RaftLog.appliedTo: the applied index decreased");
     this.#applied = index;
     this.#changes.applied(index);
     this.#applying = logIndex(Math.max(this.#applying, index));

@@ -27,19 +27,19 @@ function make(
   });
 }
 
-Deno.test("RaftLog starts at the larger of stored commit index and applied index (rule D2)", () => {
+Deno.test("RaftLog starts at the larger of the stored commit index and the applied index (D2)", () => {
   strictEqual(make(storageWith([1, 1, 1]), { applied: 2, commit: 1 }).commit, 2);
   strictEqual(make(storageWith([1, 1, 1]), { applied: 1, commit: 3 }).commit, 3);
 });
 
-Deno.test("RaftLog refuses to start with entries missing between state, commit index and log (rule D4)", () => {
+Deno.test("RaftLog refuses to start if the log does not cover the applied and commit indexes (D4)", () => {
   throws(() => make(storageWith([1, 1]), { applied: 3 }), FatalError);
   throws(() => make(storageWith([1, 1]), { commit: 3 }), FatalError);
   throws(() => make(storageWith([1, 1, 1], 2), { applied: 1 }), FatalError);
   strictEqual(make(storageWith([1, 1, 1], 2), { applied: 2 }).firstIndex, 3);
 });
 
-Deno.test("RaftLog.term() knows the place before the first entry and nothing outside", () => {
+Deno.test("RaftLog.term() knows the position before the first entry, and nothing outside the log", () => {
   const log = make(storageWith([1, 2, 3], 2), { applied: 2 });
   deepStrictEqual([1, 2, 3, 4].map((index) => log.term(at(index))), [undefined, 2, 3, undefined]);
 });
@@ -57,7 +57,7 @@ Deno.test("RaftLog.entries() crosses from storage into the unstable part", () =>
   strictEqual(compacted.entries({ from: at(2), to: at(4), sizeBytesMax: 9 }), "compacted");
 });
 
-Deno.test("RaftLog prefers unstable entries over what storage still holds at their place", () => {
+Deno.test("RaftLog prefers unstable entries over stored entries at the same index", () => {
   const log = make(storageWith([1, 1, 1]));
   log.append([entry(2, 2)]);
   strictEqual(log.lastIndex, 2);
@@ -75,7 +75,7 @@ Deno.test("RaftLog.findConflictByTerm() skips whole terms downwards", () => {
   deepStrictEqual(find(6, 0), { index: 0, term: 0 });
 });
 
-Deno.test("RaftLog hands nothing out for apply while a snapshot is pending", () => {
+Deno.test("RaftLog returns no entries to apply while a snapshot is pending", () => {
   const log = make(storageWith([1, 1, 1]), { commit: 2 });
   ok(log.hasNextToApply);
   log.restore({ index: at(9), term: term(2), configuration: votersOnly([1]) });
@@ -83,7 +83,7 @@ Deno.test("RaftLog hands nothing out for apply while a snapshot is pending", () 
   deepStrictEqual(log.nextToApply(), []);
 });
 
-Deno.test("RaftLog.acceptApplying() goes on at once when storage merely gave fewer entries than fit", () => {
+Deno.test("RaftLog.acceptApplying() does not pause when storage merely returned fewer entries than fit", () => {
   const storage = storageWith([1, 1, 1, 1]);
   const log = make(storage, { commit: 4 });
   const two = log.nextToApply().slice(0, 2);
@@ -92,9 +92,9 @@ Deno.test("RaftLog.acceptApplying() goes on at once when storage merely gave few
   deepStrictEqual(log.nextToApply().map((one) => one.index), [3, 4]);
 });
 
-Deno.test("RaftLog.appliedTo() never moves back and never passes the commit index", () => {
+Deno.test("RaftLog.appliedTo() never decreases the applied index or exceeds the commit index", () => {
   const log = make(storageWith([1, 1, 1]), { commit: 2 });
   log.appliedTo({ index: at(2), entries: [] });
-  throws(() => log.appliedTo({ index: at(1), entries: [] }), /moves back/);
+  throws(() => log.appliedTo({ index: at(1), entries: [] }), /applied index decreased/);
   throws(() => log.appliedTo({ index: at(3), entries: [] }), /not committed/);
 });

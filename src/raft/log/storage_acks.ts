@@ -1,10 +1,12 @@
 /**
- * Storage's acknowledgements (asynchronous mode, and the second half of a turn in synchronous mode).
+ * Handles acknowledgements from storage and the state machine (in asynchronous mode, and from
+ * `advance` in synchronous mode).
  *
- * An append's acknowledgement may be late: in between the log may have been overwritten by another
- * leader and back again, and look the same. It therefore counts only in the term in which it was issued,
- * and only if the entry it names is still there; every later append attests to the whole log again. A
- * snapshot's acknowledgement counts in any term.
+ * An append's acknowledgement may arrive late. In the meantime other leaders may have overwritten
+ * the log and then restored it, so that it looks the same (the ABA problem). An acknowledgement
+ * therefore counts only in the term in which it was issued, and only if the entry it names is still
+ * present. Every later append acknowledges the whole log again. A snapshot's acknowledgement counts
+ * in any term.
  */
 import type { LogIndex } from "../../base/ids.ts";
 import { proposeAutoLeave, releaseUncommitted } from "../replication/proposal.ts";
@@ -47,7 +49,7 @@ function appliedTo(
   state: RaftState,
   applied: { readonly index: LogIndex; readonly entries: readonly Entry[] },
 ): void {
-  // A snapshot may have overtaken entries that were still being applied.
+  // A snapshot may have been installed while older entries were still being applied.
   const index = applied.index > state.log.applied ? applied.index : state.log.applied;
   state.log.appliedTo({ index, entries: applied.entries });
   proposeAutoLeave(state);

@@ -6,7 +6,7 @@ import { votersOnly } from "../membership/configuration.ts";
 import { at, entry, normal, TestNode } from "../testing/test_cluster.ts";
 import { assertDefined } from "../../base/assert.ts";
 
-/** An append from `from` in `ofTerm`, behind the entry (1, 1). */
+/** An append from `from` in `ofTerm`, following the entry (1, 1). */
 function append(from: number, ofTerm: number, indexes: readonly number[], commit = 0): Message {
   return {
     kind: "append",
@@ -28,8 +28,8 @@ function takeAppend(node: TestNode): StorageAppend {
   return assertDefined(node.raft.ready().append, "no append");
 }
 
-Deno.test("acknowledgeAppend() of an older term marks nothing stable, even where the log looks the same", () => {
-  // The ABA problem: (2, term 2) is overwritten in term 3, and by a leader of term 4 put back as it was.
+Deno.test("acknowledgeAppend() of an older term marks nothing stable, even if the log looks the same", () => {
+  // The ABA problem: (2, term 2) is overwritten in term 3, then restored by the leader of term 4.
   const node = follower();
   node.raft.step(append(2, 2, [2]));
   const first = takeAppend(node);
@@ -39,7 +39,7 @@ Deno.test("acknowledgeAppend() of an older term marks nothing stable, even where
   ok(back.kind === "append");
   node.raft.step({ ...back, entries: [entry(2, 2)] });
   const third = takeAppend(node);
-  // What is durable at this moment is the entry of term 3 at best.
+  // At this point, at most the entry of term 3 is durable.
   node.raft.appended(first);
   node.raft.appended(second);
   strictEqual(node.raft.status().stableIndex, 1);
@@ -48,7 +48,7 @@ Deno.test("acknowledgeAppend() of an older term marks nothing stable, even where
   strictEqual(node.raft.status().stableIndex, 2);
 });
 
-Deno.test("acknowledgeAppend() in the same term marks nothing stable that is another entry by now", () => {
+Deno.test("acknowledgeAppend() in the same term does not mark a replaced entry as stable", () => {
   const node = follower();
   node.raft.step(append(2, 2, [2, 3]));
   const first = takeAppend(node);
@@ -58,11 +58,11 @@ Deno.test("acknowledgeAppend() in the same term marks nothing stable that is ano
   strictEqual(node.traced("acknowledgement_mismatched").length, 1);
 });
 
-Deno.test("ready() attests to the whole log while anything is unstable, so that lost answers are made up", () => {
+Deno.test("ready() acknowledges the whole log while anything is unstable, to cover discarded acknowledgements", () => {
   const node = follower();
   node.raft.step(append(2, 2, [2]));
   const lost = takeAppend(node);
-  // The term moves on before the answer: it will be ignored.
+  // The term advances before the acknowledgement, which will therefore be ignored.
   node.raft.step({ ...heartbeat(2, 3) });
   const next = takeAppend(node);
   strictEqual(next.entries.length, 0);
@@ -89,12 +89,12 @@ function heartbeat(from: number, ofTerm: number, commit = 0): Message {
   };
 }
 
-Deno.test("ready() hands nothing out for apply before it is durable here (rule D1)", () => {
+Deno.test("ready() returns no entry to apply before it is durable locally (D1)", () => {
   const node = follower();
   node.raft.step(append(2, 2, [2, 3], 3));
   const ready = node.raft.ready();
   strictEqual(ready.append?.hardState?.commit, 3);
-  // Entry 1 was in storage from the start; 2 and 3 are committed but only on their way to the disk.
+  // Entry 1 was in storage from the start; 2 and 3 are committed but still being written.
   deepStrictEqual(ready.apply?.entries.map((one) => one.index), [1]);
   ok(!node.raft.hasReady());
   const durable = assertDefined(ready.append, "no append");
@@ -103,7 +103,7 @@ Deno.test("ready() hands nothing out for apply before it is durable here (rule D
   deepStrictEqual(node.raft.ready().apply?.entries.map((one) => one.index), [2, 3]);
 });
 
-Deno.test("ready() of a leader hands out what a quorum of others holds only when it is durable here", () => {
+Deno.test("ready() on a leader applies an entry committed by followers only once it is durable locally", () => {
   const node = new TestNode({ id: 1, voters: [1, 2, 3] });
   node.raft.campaign();
   node.drain();
@@ -143,7 +143,7 @@ function accepted(from: number, ofTerm: number, index: number): Message {
   };
 }
 
-Deno.test("ready() bounds what is handed out for apply and not acknowledged", () => {
+Deno.test("ready() limits the unacknowledged bytes being applied", () => {
   const node = new TestNode({
     id: 1,
     voters: [1],
@@ -158,7 +158,7 @@ Deno.test("ready() bounds what is handed out for apply and not acknowledged", ()
   deepStrictEqual(node.raft.ready().apply?.entries.map((one) => one.index), [3, 4]);
 });
 
-Deno.test("ready() hands out one entry larger than the limit on its own", () => {
+Deno.test("ready() returns an entry larger than the limit on its own", () => {
   const node = new TestNode({
     id: 1,
     voters: [1],
@@ -170,7 +170,7 @@ Deno.test("ready() hands out one entry larger than the limit on its own", () => 
   ok(!node.raft.hasReady());
 });
 
-Deno.test("appended() gives back the messages for others, in order, and delivers its own", () => {
+Deno.test("appended() returns messages for other nodes in order, and steps self-addressed ones", () => {
   const node = follower();
   node.raft.step(append(2, 2, [2]));
   node.raft.step(append(2, 2, []));
@@ -191,7 +191,7 @@ Deno.test("a snapshot's acknowledgement counts in any term", () => {
   strictEqual(node.raft.status().applied, 9);
 });
 
-Deno.test("two snapshots in short order: the first acknowledgement does not release the second", () => {
+Deno.test("with two snapshots in quick succession, the first acknowledgement does not release the second", () => {
   const node = follower();
   const configuration = votersOnly([1, 2, 3]);
   const send = (index: number): Ready => {

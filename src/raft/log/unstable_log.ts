@@ -1,10 +1,12 @@
 /**
- * The end of the log that storage has not acknowledged yet: a snapshot to be installed, or entries from
- * `offset` on, of which those before `offsetInProgress` are being written.
+ * The unstable log: the part of the log that storage has not yet acknowledged. It holds a snapshot
+ * to install, or entries from `offset` on, of which those before `offsetInProgress` are being
+ * written.
  *
- * Invariants: entries are contiguous from `offset`; offset <= offsetInProgress <= offset + count; below
- * `offset` storage (or the snapshot) is what counts. An acknowledgement only counts when it names an
- * entry that is still here in the same term: the log may have been overwritten, even twice, meanwhile.
+ * Invariants: entries are contiguous from `offset`; offset <= offsetInProgress <= offset + count;
+ * below `offset`, storage (or the snapshot) is authoritative. An acknowledgement counts only if it
+ * names an entry that is still present with the same term, because the log may have been
+ * overwritten in the meantime, even twice.
  */
 import { assert } from "../../base/assert.ts";
 import { type LogIndex, logIndex, type Term } from "../../base/ids.ts";
@@ -12,7 +14,6 @@ import { type EntriesRange, entrySizeBytes } from "./log_storage.ts";
 import type { LogPosition, TraceSink } from "../trace.ts";
 import type { Entry, SnapshotMetadata } from "../types.ts";
 
-/** See the file's header. */
 export class UnstableLog {
   #entries: Entry[] = [];
   #offset: LogIndex;
@@ -21,7 +22,7 @@ export class UnstableLog {
   #isSnapshotInProgress = false;
   readonly #trace: TraceSink | undefined;
 
-  /** Starts empty, behind the last entry of storage. */
+  /** Starts empty, after the last entry in storage. */
   constructor(options: { readonly lastIndex: LogIndex; readonly trace: TraceSink | undefined }) {
     this.#offset = logIndex(options.lastIndex + 1);
     this.#offsetInProgress = this.#offset;
@@ -33,12 +34,12 @@ export class UnstableLog {
     return this.#offset;
   }
 
-  /** The first index that has not been handed out for writing. */
+  /** The first index that has not been passed to storage. */
   get offsetInProgress(): LogIndex {
     return this.#offsetInProgress;
   }
 
-  /** Entries not acknowledged. */
+  /** Number of unacknowledged entries. */
   get count(): number {
     return this.#entries.length;
   }
@@ -48,7 +49,7 @@ export class UnstableLog {
     return logIndex(this.#offset + this.#entries.length - 1);
   }
 
-  /** The snapshot that is not installed yet, handed out or not. */
+  /** The pending snapshot, whether or not it has been passed to storage. */
   get snapshot(): SnapshotMetadata | undefined {
     return this.#snapshot;
   }
@@ -61,11 +62,14 @@ export class UnstableLog {
     return this.#entries[index - this.#offset]?.term;
   }
 
-  /** Entries `[from, to)`, all of which must be here: at least one, then while they fit. A copy. */
+  /**
+   * Returns a copy of entries `[from, to)`, which must all be unstable: at least one, then up to
+   * `sizeBytesMax`.
+   */
   slice(range: EntriesRange): Entry[] {
     const { from, to, sizeBytesMax } = range;
     assert(from >= this.#offset, "UnstableLog.slice: starts before the unstable log");
-    assert(to <= this.lastIndex + 1, "UnstableLog.slice: ends behind the log");
+    assert(to <= this.lastIndex + 1, "UnstableLog.slice: ends past the last index");
     const start = from - this.#offset;
     let end = start;
     let sizeBytes = 0;
@@ -77,28 +81,30 @@ export class UnstableLog {
     return this.#entries.slice(start, end);
   }
 
-  /** Whether there are entries that were not handed out for writing. */
+  /** Whether any entries have not been passed to storage. */
   get hasNewEntries(): boolean {
     return this.#offsetInProgress < this.#offset + this.#entries.length;
   }
 
-  /** Entries that were not handed out for writing. A copy. */
+  /** A copy of the entries that have not been passed to storage. */
   newEntries(): Entry[] {
     return this.#entries.slice(this.#offsetInProgress - this.#offset);
   }
 
-  /** The snapshot, if it was not handed out yet. */
+  /** The pending snapshot, if it has not been passed to storage. */
   newSnapshot(): SnapshotMetadata | undefined {
     return this.#isSnapshotInProgress ? undefined : this.#snapshot;
   }
 
-  /** All that is new has been handed out for writing. */
+  /** Marks all new entries and the snapshot as being written. */
   acceptInProgress(): void {
     this.#offsetInProgress = logIndex(this.#offset + this.#entries.length);
     if (this.#snapshot !== undefined) this.#isSnapshotInProgress = true;
   }
 
-  /** Storage holds everything up to this entry, if it is still the one meant. */
+  /**
+   * Marks entries up to `acknowledged` as stable, if that entry is still present with that term.
+   */
   stableTo(acknowledged: LogPosition): void {
     const { index, term } = acknowledged;
     const found = this.term(index);
@@ -119,14 +125,14 @@ export class UnstableLog {
     }
   }
 
-  /** Storage has installed the snapshot at `index`; another one may have arrived since. */
+  /** Marks the snapshot at `index` as installed. Does nothing if another one has arrived since. */
   stableSnapshotTo(index: LogIndex): void {
     if (this.#snapshot?.index !== index) return;
     this.#snapshot = undefined;
     this.#isSnapshotInProgress = false;
   }
 
-  /** A snapshot takes the place of the whole log. */
+  /** Replaces the whole log with a snapshot. */
   restore(snapshot: SnapshotMetadata): void {
     this.#offset = logIndex(snapshot.index + 1);
     this.#offsetInProgress = this.#offset;
@@ -135,7 +141,7 @@ export class UnstableLog {
     this.#isSnapshotInProgress = false;
   }
 
-  /** Adds contiguous entries; whatever is at or behind the first of them is discarded. */
+  /** Appends contiguous entries, discarding existing entries at or after the first one's index. */
   truncateAndAppend(entries: readonly Entry[]): void {
     const first = entries[0];
     assert(first !== undefined, "UnstableLog.truncateAndAppend: no entries");

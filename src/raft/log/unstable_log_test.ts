@@ -20,7 +20,7 @@ function position(
 
 const SNAPSHOT = { ...position(9, 2), configuration: votersOnly([1]) };
 
-Deno.test("UnstableLog.stableTo() drops what an acknowledgement names, in the same term only", () => {
+Deno.test("UnstableLog.stableTo() drops acknowledged entries only if the term matches", () => {
   const { log, trace } = make();
   log.truncateAndAppend([entry(5, 1), entry(6, 1), entry(7, 1)]);
   log.acceptInProgress();
@@ -38,7 +38,7 @@ Deno.test("UnstableLog.stableTo() drops what an acknowledgement names, in the sa
   ]);
 });
 
-Deno.test("UnstableLog.truncateAndAppend() hands out again whatever was overwritten", () => {
+Deno.test("UnstableLog.truncateAndAppend() has overwritten entries written again", () => {
   const { log } = make();
   log.truncateAndAppend([entry(5, 1), entry(6, 1), entry(7, 1)]);
   log.acceptInProgress();
@@ -52,7 +52,7 @@ Deno.test("UnstableLog.truncateAndAppend() hands out again whatever was overwrit
   throws(() => log.truncateAndAppend([entry(6, 3)]), /gap/);
 });
 
-Deno.test("UnstableLog never changes what it has handed out", () => {
+Deno.test("UnstableLog never modifies entries that it has returned", () => {
   const { log } = make();
   log.truncateAndAppend([entry(5, 1), entry(6, 1)]);
   const handed = log.newEntries();
@@ -62,7 +62,7 @@ Deno.test("UnstableLog never changes what it has handed out", () => {
   deepStrictEqual(handed, [entry(5, 1), entry(6, 1)]);
 });
 
-Deno.test("UnstableLog.restore() puts a snapshot in place of all entries until it is installed", () => {
+Deno.test("UnstableLog.restore() replaces all entries with a snapshot until it is installed", () => {
   const { log, trace } = make();
   log.truncateAndAppend([entry(5, 1)]);
   log.restore(SNAPSHOT);
@@ -81,7 +81,7 @@ Deno.test("UnstableLog.restore() puts a snapshot in place of all entries until i
   strictEqual(log.offset, 10);
 });
 
-Deno.test("UnstableLog.stableSnapshotTo() keeps a second snapshot that came meanwhile", () => {
+Deno.test("UnstableLog.stableSnapshotTo() keeps a second snapshot that arrived in the meantime", () => {
   const { log } = make();
   log.restore(SNAPSHOT);
   log.acceptInProgress();
@@ -91,7 +91,7 @@ Deno.test("UnstableLog.stableSnapshotTo() keeps a second snapshot that came mean
   strictEqual(log.newSnapshot(), second);
 });
 
-Deno.test("UnstableLog.slice() gives at least one entry, then while they fit", () => {
+Deno.test("UnstableLog.slice() returns at least one entry, then as many as fit", () => {
   const { log } = make();
   log.truncateAndAppend([entry(5, 1), entry(6, 1), entry(7, 1)]);
   const whole = { from: at(5), to: at(8) };

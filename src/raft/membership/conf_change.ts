@@ -1,34 +1,38 @@
 /**
- * A change of the configuration as a log entry says it, and its bytes (the payload of `conf_change`).
- * Bytes: version u8 = 1 | form u8 | transition u8 | count u16 LE | count x (type u8, node id u64 LE) |
- * context (all that is left). Frozen: they are in logs. What a change does: configuration_changer.ts.
+ * A configuration change and its encoding, the payload of a `conf_change` entry.
+ * configuration_changer.ts applies changes. The encoding is stored in logs and must never change:
+ *
+ *   version u8 = 1 | form u8 | transition u8 | count u16 LE | count x (type u8, node id u64 LE) |
+ *   context (the remaining bytes)
  */
 import { assert } from "../../base/assert.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
 
-/** `update` changes nothing in the engine; it carries a context through the log. */
+/** `update` changes nothing in the Raft core; it only carries a context through the log. */
 export type ConfChangeType = "add_voter" | "add_learner" | "remove" | "update";
 
-/** One member's change. Id 0 is ignored. Applied in order; repeating one has no effect. */
+/** A change to one member. Changes are applied in order and are idempotent. Id 0 is ignored. */
 export interface ConfChangeSingle {
   readonly type: ConfChangeType;
   readonly nodeId: NodeId;
 }
 
 /**
- * How a joint configuration is entered and left. `auto`: only if more than one member changes, and left
- * by the leader itself; `implicit`: always entered, left by the leader; `explicit`: left by an empty change.
+ * How a joint configuration is entered and left.
+ * - `auto`: entered only if more than one member changes; the leader leaves it automatically.
+ * - `implicit`: always entered; the leader leaves it automatically.
+ * - `explicit`: always entered; left when the driver proposes an empty change.
  */
 export type ConfChangeTransition = "auto" | "implicit" | "explicit";
 
-/** A change as a whole. All that concerns members happens at once when its entry is applied. */
+/** A complete change. All member changes take effect together when its entry is applied. */
 export interface ConfChange {
-  /** `single` is the older form with exactly one member; both do the same. Dust writes `joint`. */
+  /** `single` is the older form with exactly one member; both behave alike. Dust writes `joint`. */
   readonly form: "single" | "joint";
   readonly transition: ConfChangeTransition;
   /** Empty, with `auto`: leave the joint configuration. */
   readonly changes: readonly ConfChangeSingle[];
-  /** The driver's own bytes, such as names and addresses of the members. Not read by the engine. */
+  /** The driver's data, such as member names and addresses. Opaque to the Raft core. */
   readonly context: Uint8Array;
 }
 
@@ -47,12 +51,12 @@ export function isLeaveJoint(change: ConfChange): boolean {
   return change.changes.length === 0 && change.transition === "auto";
 }
 
-/** Whether `change` passes through a joint configuration, rather than changing one member at once. */
+/** Whether `change` enters a joint configuration, rather than changing one member directly. */
 export function isEnterJoint(change: ConfChange): boolean {
   return change.transition !== "auto" || change.changes.length > 1;
 }
 
-/** Whether the joint configuration that `change` enters is left by the leader itself. */
+/** Whether the leader automatically leaves the joint configuration that `change` enters. */
 export function isAutoLeave(change: ConfChange): boolean {
   return isEnterJoint(change) && change.transition !== "explicit";
 }
@@ -62,12 +66,11 @@ const LITTLE_ENDIAN = true;
 const HEAD_BYTES = 5;
 const SINGLE_BYTES = 9;
 const CHANGES_MAX = 65_535;
-// Positions are codes on disk: never reorder.
+// The array positions are the codes stored on disk: never reorder.
 const FORMS = ["joint", "single"] as const;
 const TRANSITIONS = ["auto", "implicit", "explicit"] as const;
 const TYPES = ["add_voter", "add_learner", "remove", "update"] as const;
 
-/** The bytes of a change. */
 export function encodeConfChange(change: ConfChange): Uint8Array {
   const { changes, context } = change;
   assert(changes.length <= CHANGES_MAX, "encodeConfChange: too many changes");
@@ -86,7 +89,10 @@ export function encodeConfChange(change: ConfChange): Uint8Array {
   return bytes;
 }
 
-/** The change in `bytes`, its context a view of them; undefined when they are not a change of this version. */
+/**
+ * Decodes a change, whose context is a view into `bytes`. Returns undefined if they are malformed
+ * or of another version.
+ */
 export function decodeConfChange(bytes: Uint8Array): ConfChange | undefined {
   if (bytes.length < HEAD_BYTES || bytes[0] !== VERSION) return undefined;
   const form = FORMS[bytes[1] as number];

@@ -36,7 +36,7 @@ Deno.test("decodeConfChange() reads what encodeConfChange() wrote, the context i
   }));
 });
 
-Deno.test("decodeConfChange() gives undefined for what is no change, and never throws", () => {
+Deno.test("decodeConfChange() returns undefined for invalid input, and never throws", () => {
   fc.assert(fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
     decodeConfChange(bytes);
   }));
@@ -48,7 +48,7 @@ Deno.test("decodeConfChange() gives undefined for what is no change, and never t
   strictEqual(decodeConfChange(bytes.with(13, 255)), undefined);
 });
 
-Deno.test("encodeConfChange() never changes: its bytes are in logs", () => {
+Deno.test("encodeConfChange() never changes, because its output is stored in logs", () => {
   deepStrictEqual([...encodeConfChange(LEAVE_JOINT)], [1, 0, 0, 0, 0]);
   const bytes = encodeConfChange({ ...change("r258", "explicit"), context: Uint8Array.of(7) });
   deepStrictEqual([...bytes], [1, 0, 2, 1, 0, 2, 2, 1, 0, 0, 0, 0, 0, 0, 7]);

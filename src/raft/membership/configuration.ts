@@ -1,14 +1,18 @@
 /**
- * A configuration in the form that the engine asks questions of, its text, and its bytes.
- * Bytes: version u8 = 1 | autoLeave u8 | for voters, outgoing, learners, learners-next: count u16 LE,
- * count x id u64 LE. Frozen: they are in snapshots and log markers.
- * Invariants: lists ascend without repeats; no learner is an incoming voter; learners-next are outgoing voters.
+ * Queries on a cluster configuration, its text form, and its encoding. The encoding is stored in
+ * snapshots and in the log's snapshot records and must never change:
+ *
+ *   version u8 = 1 | autoLeave u8 |
+ *   for voters, outgoing, learners, learners-next: count u16 LE, count x id u64 LE
+ *
+ * Invariants: lists are sorted and have no duplicates; no learner is an incoming voter; every
+ * member of learners-next is an outgoing voter.
  */
 import { assert } from "../../base/assert.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
 import type { ConfState } from "../types.ts";
 
-/** A configuration without anybody. */
+/** A configuration with no members. */
 export const EMPTY_CONFIGURATION: ConfState = {
   voters: [],
   votersOutgoing: [],
@@ -17,12 +21,12 @@ export const EMPTY_CONFIGURATION: ConfState = {
   autoLeave: false,
 };
 
-/** A configuration of voters alone. */
+/** Builds a configuration that has only voters. */
 export function votersOnly(ids: readonly number[]): ConfState {
   return { ...EMPTY_CONFIGURATION, voters: ascending(ids.map(nodeId)) };
 }
 
-/** Whether two majorities have to agree. */
+/** Whether the configuration is joint, so that decisions need two majorities. */
 export function isJoint(configuration: ConfState): boolean {
   return configuration.votersOutgoing.length > 0;
 }
@@ -37,13 +41,13 @@ export function allVoters(configuration: ConfState): readonly NodeId[] {
   return ascending([...configuration.voters, ...configuration.votersOutgoing]);
 }
 
-/** All who receive the log, ascending. */
+/** All members that receive the log, ascending. */
 export function allMembers(configuration: ConfState): readonly NodeId[] {
   const { voters, votersOutgoing, learners, learnersNext } = configuration;
   return ascending([...voters, ...votersOutgoing, ...learners, ...learnersNext]);
 }
 
-/** The ids in order, each once. */
+/** Sorts the ids and removes duplicates. */
 export function ascending(ids: Iterable<NodeId>): readonly NodeId[] {
   return [...new Set(ids)].sort((left, right) => left - right);
 }
@@ -63,7 +67,7 @@ export function assertConfiguration(configuration: ConfState): void {
   );
   assert(
     learnersNext.every((id) => votersOutgoing.includes(id) && !voters.includes(id)),
-    "assertConfiguration: a next learner is no outgoing voter",
+    "assertConfiguration: a member of learnersNext is not an outgoing voter",
   );
   assert(
     isJoint(configuration) || !configuration.autoLeave,
@@ -71,7 +75,7 @@ export function assertConfiguration(configuration: ConfState): void {
   );
 }
 
-/** Such as `voters=(1 2 4)&&(1 2 3) learners=(5) learners_next=(3) autoleave`; ids in hex. */
+/** Formats like `voters=(1 2 4)&&(1 2 3) learners=(5) learners_next=(3) autoleave`, ids in hex. */
 export function configurationText(configuration: ConfState): string {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = configuration;
   let text = `voters=${listText(voters)}`;
@@ -88,7 +92,6 @@ function listText(ids: readonly NodeId[]): string {
 const VERSION = 1;
 const LITTLE_ENDIAN = true;
 
-/** The bytes of a configuration. */
 export function encodeConfiguration(configuration: ConfState): Uint8Array {
   const { voters, votersOutgoing, learners, learnersNext } = configuration;
   const lists = [voters, votersOutgoing, learners, learnersNext];
@@ -108,7 +111,7 @@ export function encodeConfiguration(configuration: ConfState): Uint8Array {
   return bytes;
 }
 
-/** The configuration in `bytes`; undefined when they are not one of this version, or contradict themselves. */
+/** Decodes a configuration. Returns undefined if the bytes are malformed or of another version. */
 export function decodeConfiguration(bytes: Uint8Array): ConfState | undefined {
   if (bytes.length < 2 || bytes[0] !== VERSION || (bytes[1] as number) > 1) return undefined;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);

@@ -1,10 +1,10 @@
 /**
- * What a change does to a configuration: pure functions from one configuration to the next, or to the
- * reason why not. Single changes are applied in order and are idempotent. The leader's knowledge of
- * members follows the configuration (members.ts).
+ * Pure functions that apply a change to a configuration and return the next configuration, or the
+ * reason why the change is invalid. Single changes are applied in order and are idempotent.
+ * members.ts updates the leader's progress tracking to match.
  *
- * A voter of the outgoing half that becomes a learner waits in `learnersNext` until the joint
- * configuration is left: until then its vote counts.
+ * An outgoing voter that is demoted to learner stays in `learnersNext` until the joint
+ * configuration is left, because its vote counts until then.
  */
 import type { NodeId } from "../../base/ids.ts";
 import {
@@ -17,28 +17,28 @@ import {
 import { ascending, isJoint } from "./configuration.ts";
 import type { ConfState } from "../types.ts";
 
-/** The next configuration, and who got a new start in between: removed and added again, or new. */
+/** The result of a valid change. */
 export interface ConfigurationChanged {
   readonly kind: "changed";
   readonly configuration: ConfState;
-  /** Members that begin without a history, though they may have been members before. */
-  readonly renewed: readonly NodeId[];
+  /** Members that are new, or were removed and added again. Their progress starts from scratch. */
+  readonly resetIds: readonly NodeId[];
 }
 
-/** The next configuration, or why there is none. */
+/** The next configuration, or the reason why the change is invalid. */
 export type ChangeOutcome = ConfigurationChanged | {
   readonly kind: "impossible";
   /** In lower case, as the last part of a sentence. */
   readonly reason: string;
 };
 
-/** The configuration while single changes are applied to it. */
+/** A mutable configuration to which single changes are applied. */
 class Draft {
   readonly voters: Set<NodeId>;
   readonly outgoing: ReadonlySet<NodeId>;
   readonly learners: Set<NodeId>;
   readonly learnersNext: Set<NodeId>;
-  readonly renewed = new Set<NodeId>();
+  readonly resetIds = new Set<NodeId>();
 
   constructor(from: ConfState, outgoing: readonly NodeId[]) {
     this.voters = new Set(from.voters);
@@ -52,13 +52,13 @@ class Draft {
     if (id === 0) return;
     switch (change.type) {
       case "add_voter":
-        this.#renewUnlessMember(id);
+        this.#resetUnlessMember(id);
         this.#forget(id);
         this.voters.add(id);
         return;
       case "add_learner":
         if (this.learners.has(id)) return;
-        this.#renewUnlessMember(id);
+        this.#resetUnlessMember(id);
         this.#forget(id);
         (this.outgoing.has(id) ? this.learnersNext : this.learners).add(id);
         return;
@@ -70,9 +70,9 @@ class Draft {
     }
   }
 
-  #renewUnlessMember(id: NodeId): void {
+  #resetUnlessMember(id: NodeId): void {
     const isMember = this.voters.has(id) || this.outgoing.has(id) || this.learners.has(id);
-    if (!isMember) this.renewed.add(id);
+    if (!isMember) this.resetIds.add(id);
   }
 
   #forget(id: NodeId): void {
@@ -92,7 +92,7 @@ class Draft {
         learnersNext: ascending(this.learnersNext),
         autoLeave: options.autoLeave,
       },
-      renewed: ascending(this.renewed),
+      resetIds: ascending(this.resetIds),
     };
   }
 }
@@ -101,14 +101,14 @@ function impossible(reason: string): ChangeOutcome {
   return { kind: "impossible", reason };
 }
 
-/** What `change` makes of `current`, choosing among the three functions below by its transition. */
+/** Applies `change` to `current`, dispatching by its transition to one of the functions below. */
 export function changeConfiguration(current: ConfState, change: ConfChange): ChangeOutcome {
   if (isLeaveJoint(change)) return leaveJoint(current);
   if (!isEnterJoint(change)) return changeSimply(current, change.changes);
   return enterJoint(current, { changes: change.changes, autoLeave: isAutoLeave(change) });
 }
 
-/** Applies changes of which at most one concerns a voter, so that old and new majorities overlap. */
+/** Applies changes that affect at most one voter, so that old and new majorities overlap. */
 export function changeSimply(
   current: ConfState,
   changes: readonly ConfChangeSingle[],
@@ -137,7 +137,7 @@ export function enterJoint(
   return draft.finish({ autoLeave: options.autoLeave });
 }
 
-/** Drops the outgoing half; those who waited to become learners do. */
+/** Drops the outgoing half and turns the members of `learnersNext` into learners. */
 export function leaveJoint(current: ConfState): ChangeOutcome {
   if (!isJoint(current)) return impossible("can't leave a non-joint config");
   return {
@@ -149,6 +149,6 @@ export function leaveJoint(current: ConfState): ChangeOutcome {
       learnersNext: [],
       autoLeave: false,
     },
-    renewed: [],
+    resetIds: [],
   };
 }

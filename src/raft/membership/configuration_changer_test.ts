@@ -19,7 +19,7 @@ const single: fc.Arbitrary<ConfChangeSingle> = fc.record({
 const singles = fc.array(single, { maxLength: 5 });
 const START = votersOnly([1, 2, 3]);
 
-/** The end of a joint change, computed member by member: only the last change of each counts. */
+/** The result of a joint change, computed per member: only each member's last change counts. */
 function naiveEnd(
   start: ConfState,
   changes: readonly ConfChangeSingle[],
@@ -37,7 +37,7 @@ function naiveEnd(
   return { voters: list("voter"), learners: list("learner") };
 }
 
-Deno.test("enterJoint() then leaveJoint() end where the changes one by one would", () => {
+Deno.test("enterJoint() then leaveJoint() equals applying the changes one by one", () => {
   fc.assert(fc.property(singles, singles, (first, second) => {
     let current = START;
     for (const changes of [first, second]) {
@@ -61,7 +61,7 @@ Deno.test("enterJoint() then leaveJoint() end where the changes one by one would
   }));
 });
 
-Deno.test("changeSimply() allows exactly the ends that differ in at most one voter", () => {
+Deno.test("changeSimply() allows exactly the results that differ in at most one voter", () => {
   fc.assert(fc.property(singles, (changes) => {
     const expected = naiveEnd(START, changes);
     const outcome = changeSimply(START, changes);
@@ -74,7 +74,7 @@ Deno.test("changeSimply() allows exactly the ends that differ in at most one vot
   }));
 });
 
-Deno.test("enterJoint() is idempotent and any two majorities of the way overlap", () => {
+Deno.test("enterJoint() is idempotent, and majorities of consecutive configurations overlap", () => {
   fc.assert(fc.property(singles, (changes) => {
     const once = enterJoint(START, { changes, autoLeave: true });
     const twice = enterJoint(START, { changes: [...changes, ...changes], autoLeave: true });
@@ -84,12 +84,12 @@ Deno.test("enterJoint() is idempotent and any two majorities of the way overlap"
   }));
 });
 
-Deno.test("changeConfiguration() keeps an outgoing voter's progress, renews who left for good", () => {
+Deno.test("changeConfiguration() keeps an outgoing voter's progress, and resets that of a re-added member", () => {
   const joint = changeConfiguration(START, change("r1 v4"));
   ok(joint.kind === "changed");
-  deepStrictEqual(joint.renewed, [nodeId(4)]);
+  deepStrictEqual(joint.resetIds, [nodeId(4)]);
   ok(joint.configuration.autoLeave);
   const again = changeSimply(START, change("r1 v1").changes);
   ok(again.kind === "changed");
-  deepStrictEqual(again.renewed, [nodeId(1)]);
+  deepStrictEqual(again.resetIds, [nodeId(1)]);
 });

@@ -33,7 +33,7 @@ Deno.test("decodeConfiguration() reads what encodeConfiguration() wrote, and no 
   }));
 });
 
-Deno.test("encodeConfiguration() never changes: its bytes are on disks", () => {
+Deno.test("encodeConfiguration() never changes, because its output is stored on disk", () => {
   const value = { ...votersOnly([1, 258]), autoLeave: false };
   deepStrictEqual(
     [...encodeConfiguration(value)],
@@ -49,7 +49,7 @@ Deno.test("decodeConfiguration() refuses other versions, zero ids and ids out of
   strictEqual(decodeConfiguration(bytes.with(4, 2)), undefined);
 });
 
-Deno.test("configurationText() names ids in hex and joint halves in order", () => {
+Deno.test("configurationText() prints ids in hex and joint halves in order", () => {
   const value = {
     voters: [2, 3, 16].map(nodeId),
     votersOutgoing: [1, 2].map(nodeId),

@@ -1,7 +1,7 @@
 /**
- * The configuration in force on this node and, for a leader, its knowledge of each member.
- * Invariant: there is a `Progress` for every member of the configuration and for nobody else; loops
- * over members go in ascending order of ids, so that the same input gives the same output.
+ * Tracks this node's active configuration and, on a leader, the replication progress of each
+ * member. Invariant: there is a `Progress` for exactly the members of the configuration. Members
+ * are iterated in ascending id order, so that the output is deterministic.
  */
 import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
 import {
@@ -15,15 +15,15 @@ import { Progress, type WindowLimits } from "../replication/progress.ts";
 import { jointIndex, jointVote } from "./quorum.ts";
 import type { ConfState } from "../types.ts";
 
-/** How a configuration is taken over. */
+/** The arguments of `Members.switchTo`. */
 export interface MembersChange {
   readonly configuration: ConfState;
-  /** Members that begin anew although they may have been here before. */
-  readonly renewed: readonly NodeId[];
+  /** Members whose progress is reset, even if they were members before. */
+  readonly resetIds: readonly NodeId[];
   readonly lastIndex: LogIndex;
 }
 
-/** See the file's header. */
+/** The equivalent of etcd's ProgressTracker. */
 export class Members {
   readonly #window: WindowLimits;
   #configuration: ConfState = EMPTY_CONFIGURATION;
@@ -67,8 +67,8 @@ export class Members {
   }
 
   /**
-   * Takes a configuration over. Members that stay keep their progress; new ones start active, so that
-   * they do not count as lost before they could answer.
+   * Activates a configuration. Remaining members keep their progress. New members start as active,
+   * so that the quorum check does not count them as lost before they can respond.
    */
   switchTo(change: MembersChange): void {
     assertConfiguration(change.configuration);
@@ -78,13 +78,13 @@ export class Members {
     const next = logIndex(Math.max(change.lastIndex, 1));
     const progress = new Map<NodeId, Progress>();
     for (const id of this.#ids) {
-      const known = change.renewed.includes(id) ? undefined : this.#progress.get(id);
+      const known = change.resetIds.includes(id) ? undefined : this.#progress.get(id);
       progress.set(id, known ?? new Progress({ next, isActive: true, window: this.#window }));
     }
     this.#progress = progress;
   }
 
-  /** A new term: nothing is known of anybody, except that this node has its own log. */
+  /** Resets all progress for a new term. Only this node's own match index is known. */
   resetProgress(options: { readonly self: NodeId; readonly lastIndex: LogIndex }): void {
     const next = logIndex(options.lastIndex + 1);
     for (const id of this.#ids) {
@@ -94,7 +94,7 @@ export class Members {
     }
   }
 
-  /** The last entry that a quorum holds; infinity without voters. */
+  /** The highest index replicated on a quorum; infinity if there are no voters. */
   quorumMatch(): number {
     return jointIndex(this.#configuration, (id) => this.#progress.get(id)?.match ?? 0);
   }

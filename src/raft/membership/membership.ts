@@ -1,7 +1,8 @@
 /**
- * The configuration changes when an entry that says so is applied, not when it is appended (Raft
- * section 6 and thesis 4; this engine differs from the paper in the moment). Therefore nobody campaigns
- * while such an entry is committed and not applied (rule D2, election/election.ts).
+ * Membership changes (Raft section 6 and thesis chapter 4). Unlike in the paper, a configuration
+ * takes effect when its entry is applied, not when it is appended. A node therefore does not
+ * campaign while such an entry is committed but not applied (durable commit index, D2; see
+ * election/election.ts).
  */
 import { AssertionError } from "../../base/assert.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -15,9 +16,10 @@ import type { RaftState } from "../state.ts";
 import { type ConfState, NOBODY } from "../types.ts";
 
 /**
- * Applies a committed change. While a snapshot waits to be installed, entries from before it may still be
- * on their way to the state: their changes concern the state, but no longer this node's configuration.
- * @throws {AssertionError} when the change is impossible: proposals are checked.
+ * Applies a committed change. While a snapshot is waiting to be installed, older entries may still
+ * be reaching the state machine. Their changes update the applied configuration but not the active
+ * one.
+ * @throws {AssertionError} if the change is invalid, since proposals are validated.
  */
 export function applyConfChange(state: RaftState, change: ConfChange): ConfState {
   const outcome = changeConfiguration(state.appliedConfiguration, change);
@@ -31,10 +33,10 @@ export function applyConfChange(state: RaftState, change: ConfChange): ConfState
   return outcome.configuration;
 }
 
-/** Takes a configuration over, and what follows from it for a leader. */
+/** Activates a configuration and, on a leader, handles the consequences. */
 export function switchConfiguration(
   state: RaftState,
-  change: { readonly configuration: ConfState; readonly renewed: readonly NodeId[] },
+  change: { readonly configuration: ConfState; readonly resetIds: readonly NodeId[] },
 ): void {
   const { members } = state;
   members.switchTo({ ...change, lastIndex: state.log.lastIndex });
@@ -45,7 +47,7 @@ export function switchConfiguration(
     becomeFollower(state, { term: state.term, leader: NOBODY });
     return;
   }
-  // Fewer voters may be needed now, for entries as for reads.
+  // The quorum may be smaller now, for both commits and reads.
   if (!maybeCommit(state)) probeMembers(state);
   finishConfirmedReads(state);
   if (state.transferee !== NOBODY && !members.voters.includes(state.transferee)) {
@@ -53,9 +55,9 @@ export function switchConfiguration(
   }
 }
 
-/** New members learn at once what they lack. */
+/** Probes members immediately, so that new ones start catching up. */
 function probeMembers(state: RaftState): void {
   for (const id of state.members.ids) {
-    if (id !== state.id) requestAppend(state, { to: id, wish: "if_entries" });
+    if (id !== state.id) requestAppend(state, { to: id, mode: "if_entries" });
   }
 }

@@ -9,11 +9,11 @@ function cluster(voters: readonly number[], config: object = {}): TestCluster {
   return made;
 }
 
-Deno.test("applyConfChange() looks at the commit index again: fewer voters may be enough", () => {
+Deno.test("applyConfChange() re-evaluates the commit index, because the quorum may be smaller", () => {
   const made = cluster([1, 2]);
   made.raft(1).proposeConfChange(change("r2"));
   made.raft(1).propose([normal(1)]);
-  // Node 2 acknowledges the change and nothing behind it.
+  // Node 2 acknowledges the change and nothing after it.
   let answers = 0;
   made.settle((message) => message.kind === "append_response" && ++answers > 1);
   deepStrictEqual(made.raft(1).configuration.voters, [1]);
@@ -30,7 +30,7 @@ Deno.test("a change takes effect when it is applied, not when it is appended", (
   deepStrictEqual(made.raft(1).configuration.voters, [1, 2, 3]);
 });
 
-Deno.test("ready() has the commit index of a change synced: the vote of a removed member may be gone", () => {
+Deno.test("ready() syncs the commit index of a change, because a removed member may no longer vote", () => {
   for (const kind of ["normal", "conf_change"] as const) {
     const node = new TestNode({ id: 1, voters: [1, 2], log: [1], hardState: { term: term(1) } });
     const from = { from: nodeId(2), to: nodeId(1), term: term(1) };
@@ -69,7 +69,7 @@ Deno.test("a joint configuration needs both majorities, for commits and for elec
   strictEqual(made.raft(2).role, "candidate");
 });
 
-Deno.test("a leader that is removed steps down at once, and the others go on without it", () => {
+Deno.test("a removed leader steps down immediately, and the others continue without it", () => {
   for (const tokens of ["r1", "l1"]) {
     const made = cluster([1, 2, 3]);
     made.raft(1).proposeConfChange(change(tokens));
@@ -83,17 +83,17 @@ Deno.test("a leader that is removed steps down at once, and the others go on wit
   }
 });
 
-Deno.test("a removed leader that may stay does not count itself", () => {
+Deno.test("a removed leader that does not step down does not count itself in the quorum", () => {
   const made = cluster([1, 2, 3], { stepDownOnRemoval: false });
   made.raft(1).proposeConfChange(change("r1"));
   made.raft(1).propose([normal(1)]);
   made.settle((message) => message.from === 3 && message.kind === "append_response");
   strictEqual(made.raft(1).role, "leader");
-  // Entry 2 needed one of nodes 2 and 3 beside the leader, entry 3 needs both.
+  // Entry 2 needed one of nodes 2 and 3 besides the leader; entry 3 needs both.
   strictEqual(made.raft(1).hardState.commit, 2);
 });
 
-Deno.test("learners receive the log and do not count", () => {
+Deno.test("learners receive the log but do not count toward the quorum", () => {
   const made = cluster([1, 2, 3]);
   made.add({ id: 4, voters: [1, 2, 3] });
   made.raft(1).proposeConfChange(change("l4"));
@@ -122,7 +122,7 @@ Deno.test("a promoted learner counts even before it knows of its promotion", () 
   strictEqual(made.raft(2).role, "leader");
 });
 
-Deno.test("a new member is taken for alive until the next quorum check", () => {
+Deno.test("a new member is considered active until the next quorum check", () => {
   const made = cluster([1], { checkQuorum: true });
   made.raft(1).proposeConfChange(change("v2"));
   made.settle();
@@ -139,7 +139,7 @@ Deno.test("applyConfChange() stops the node when a committed change is impossibl
   deepStrictEqual(node.raft.configuration, votersOnly([1]));
 });
 
-Deno.test("node ids above 9 are hex in texts and plain numbers everywhere else", () => {
+Deno.test("node ids above 9 are hex in trace text and plain numbers everywhere else", () => {
   const made = new TestCluster({ voters: [10, 200, 3000] });
   made.elect(3000);
   made.raft(3000).proposeConfChange(change("v4000000000"));

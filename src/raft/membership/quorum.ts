@@ -1,13 +1,13 @@
 /**
- * Counting: what a majority, or both majorities of a joint configuration (Raft section 6), agree on.
- * Pure functions over voter lists (each id once); nothing is remembered here.
+ * Quorum arithmetic for a single majority and for the two majorities of a joint configuration (Raft
+ * section 6). These are pure functions over voter lists without duplicates.
  */
 import type { NodeId } from "../../base/ids.ts";
 
 /** `won` and `lost` are final: no further vote can change them. */
 export type VoteResult = "won" | "lost" | "pending";
 
-/** The index of an empty majority: it agrees to everything, which makes it neutral in a joint one. */
+/** The quorum index of an empty voter set. Infinity makes that set neutral in a joint quorum. */
 export const EVERYTHING = Number.POSITIVE_INFINITY;
 
 /** Votes needed among `voters`. */
@@ -16,8 +16,8 @@ export function majoritySize(voters: readonly NodeId[]): number {
 }
 
 /**
- * The largest number that a majority of `voters` has reached. `reached` gives 0 for what is not known.
- * `EVERYTHING` when there are no voters.
+ * The largest index that a majority of `voters` has reached, or `EVERYTHING` if there are no
+ * voters. `reached` returns 0 for a voter whose index is unknown.
  */
 export function majorityIndex(
   voters: readonly NodeId[],
@@ -38,7 +38,10 @@ export function majorityIndex(
   return sorted[voters.length - majoritySize(voters)] as number;
 }
 
-/** What a majority of `voters` decided; `vote` is undefined for those not heard of. No voters: won. */
+/**
+ * The result of a vote. `vote` returns undefined for a voter that has not responded. An empty voter
+ * set wins.
+ */
 export function majorityVote(
   voters: readonly NodeId[],
   vote: (voter: NodeId) => boolean | undefined,
@@ -56,20 +59,20 @@ export function majorityVote(
   return voters.length - no >= needed ? "pending" : "lost";
 }
 
-/** Two majorities; `outgoing` is empty unless the configuration is joint. */
+/** The two voter sets. `votersOutgoing` is empty unless the configuration is joint. */
 export interface JointVoters {
   readonly voters: readonly NodeId[];
   readonly votersOutgoing: readonly NodeId[];
 }
 
-/** As `majorityIndex`, agreed by both majorities. */
+/** Like `majorityIndex`, but requires both majorities. */
 export function jointIndex(joint: JointVoters, reached: (voter: NodeId) => number): number {
   const incoming = majorityIndex(joint.voters, reached);
   if (joint.votersOutgoing.length === 0) return incoming;
   return Math.min(incoming, majorityIndex(joint.votersOutgoing, reached));
 }
 
-/** As `majorityVote`, decided by both majorities. */
+/** Like `majorityVote`, but requires both majorities. */
 export function jointVote(
   joint: JointVoters,
   vote: (voter: NodeId) => boolean | undefined,

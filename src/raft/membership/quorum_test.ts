@@ -11,7 +11,7 @@ const indexes = fc.dictionary(
 );
 const votes = fc.dictionary(fc.integer({ min: 1, max: 9 }).map(String), fc.boolean());
 
-/** The definition: the largest candidate that more than half have reached. */
+/** Reference implementation: the largest index that more than half of the voters have reached. */
 function naiveIndex(voters: readonly NodeId[], reached: (id: NodeId) => number): number {
   if (voters.length === 0) return EVERYTHING;
   const candidates = [0, ...voters.map(reached)];
@@ -21,7 +21,7 @@ function naiveIndex(voters: readonly NodeId[], reached: (id: NodeId) => number):
   return Math.max(...agreed);
 }
 
-/** The definition: what every completion of the open votes, or none, would decide. */
+/** Reference implementation: the result is final only if the missing votes cannot change it. */
 function naiveVote(
   voters: readonly NodeId[],
   vote: (id: NodeId) => boolean | undefined,
@@ -75,7 +75,7 @@ Deno.test("majorityVote() and jointVote() agree with the definition", () => {
   }));
 });
 
-Deno.test("majorityIndex() is what a quorum holds, not the fastest node", () => {
+Deno.test("majorityIndex() is the index that a quorum has, not that of the fastest node", () => {
   const match: Record<number, number> = { 1: 9, 2: 5, 3: 4 };
   strictEqual(majorityIndex([1, 2, 3].map(nodeId), (id) => match[id] ?? 0), 5);
 });

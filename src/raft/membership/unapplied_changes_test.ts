@@ -12,22 +12,22 @@ function never(): EntriesAnswer {
   throw new Error("nothing to read");
 }
 
-Deno.test("UnappliedChanges notes what is appended, forgets what is applied or overwritten, reads nothing", () => {
+Deno.test("UnappliedChanges tracks appended, applied and overwritten changes without reading storage", () => {
   const changes = new UnappliedChanges({ applied: at(4), lastIndex: at(4) });
   changes.appended([entry(5, 1), changeAt(6), entry(7, 1), changeAt(8)]);
-  ok(!changes.mayBeUpTo(at(5), never));
-  ok(changes.mayBeUpTo(at(6), never));
+  ok(!changes.mayExistUpTo(at(5), never));
+  ok(changes.mayExistUpTo(at(6), never));
   changes.applied(at(6));
-  ok(!changes.mayBeUpTo(at(7), never));
-  ok(changes.mayBeUpTo(at(8), never));
+  ok(!changes.mayExistUpTo(at(7), never));
+  ok(changes.mayExistUpTo(at(8), never));
   changes.appended([entry(8, 2)]);
-  ok(!changes.mayBeUpTo(at(8), never));
+  ok(!changes.mayExistUpTo(at(8), never));
   changes.appended([changeAt(9)]);
   changes.restored();
-  ok(!changes.mayBeUpTo(at(20), never));
+  ok(!changes.mayExistUpTo(at(20), never));
 });
 
-Deno.test("UnappliedChanges reads once what storage held at the start, and no more than is committed", () => {
+Deno.test("UnappliedChanges scans the entries stored at startup once, and only up to the commit index", () => {
   const asked: number[] = [];
   let isSlow = false;
   const read = ({ from, to }: EntriesRange): EntriesAnswer => {
@@ -40,21 +40,21 @@ Deno.test("UnappliedChanges reads once what storage held at the start, and no mo
     );
   };
   const changes = new UnappliedChanges({ applied: at(2), lastIndex: at(9) });
-  ok(!changes.mayBeUpTo(at(5), read));
+  ok(!changes.mayExistUpTo(at(5), read));
   deepStrictEqual(asked, [3, 5]);
   isSlow = true;
-  ok(!changes.mayBeUpTo(at(5), read));
-  ok(changes.mayBeUpTo(at(6), read));
+  ok(!changes.mayExistUpTo(at(5), read));
+  ok(changes.mayExistUpTo(at(6), read));
   isSlow = false;
-  ok(!changes.mayBeUpTo(at(6), read));
-  ok(changes.mayBeUpTo(at(9), read));
+  ok(!changes.mayExistUpTo(at(6), read));
+  ok(changes.mayExistUpTo(at(9), read));
   deepStrictEqual(asked, [3, 5, 6, 7, 9]);
   changes.applied(at(7));
-  ok(!changes.mayBeUpTo(at(9), never));
+  ok(!changes.mayExistUpTo(at(9), never));
 });
 
-Deno.test("UnappliedChanges does not read what was overwritten since the start", () => {
+Deno.test("UnappliedChanges does not scan entries overwritten since startup", () => {
   const changes = new UnappliedChanges({ applied: at(2), lastIndex: at(9) });
   changes.appended([entry(3, 2)]);
-  ok(!changes.mayBeUpTo(at(3), never));
+  ok(!changes.mayExistUpTo(at(3), never));
 });

@@ -1,10 +1,14 @@
 /**
- * Linearizable reads without log entries (Raft thesis 6.4), for this node and for followers that ask.
+ * ReadIndex: linearizable reads without log entries (Raft thesis 6.4), for the leader and for
+ * followers.
  *
- * A leader answers with its commit index once (1) an entry of its own term is committed, for before that
- * it may not know of everything acknowledged; a single voter is no exception, since its commit index need
- * not have been durable; and (2) a quorum has answered heartbeats sent after the read came in. There are
- * no lease reads (rule E3).
+ * The leader returns its commit index once both of these hold:
+ * 1. An entry of its own term is committed. Before that, its commit index may not cover every
+ *    acknowledged write. This also applies to a single voter, whose commit index may not have been
+ *    durable.
+ * 2. A quorum has responded to heartbeats sent after the read arrived.
+ *
+ * There are no lease reads (E3).
  */
 import { assert } from "../../base/assert.ts";
 import type { LogIndex } from "../../base/ids.ts";
@@ -15,12 +19,13 @@ import type { RaftState } from "../state.ts";
 import { NO_TERM, NOBODY, type ReadContext } from "../types.ts";
 
 /**
- * `taken`: the context comes back in a Ready, as a read state or as dropped. A follower's may also be lost on
- * its way; after an election timeout without an answer it is forgotten, and nobody is told.
+ * `taken`: the context is returned in a Ready, either as a read state or as dropped. A follower's
+ * request may also be lost in transit; it is silently discarded after an election timeout without a
+ * response.
  */
 export type ReadOutcome = "taken" | "no_leader" | "overloaded";
 
-/** A read of this node's own. */
+/** Starts a local read. A follower forwards it to the leader. */
 export function readIndex(state: RaftState, context: ReadContext): ReadOutcome {
   if (state.leader === NOBODY) return "no_leader";
   if (state.reads.isFull) return "overloaded";
@@ -38,13 +43,13 @@ export function readIndex(state: RaftState, context: ReadContext): ReadOutcome {
   return "taken";
 }
 
-/** A follower asks. Whoever does not lead stays silent: the asker retries. */
+/** Handles a follower's request. A non-leader ignores it, and the requester retries. */
 export function handleReadIndexRequest(state: RaftState, message: ReadIndexRequest): void {
   if (state.role !== "leader" || state.reads.isFull) return;
   startRead(state, { kind: "remote", from: message.from, requestId: message.requestId });
 }
 
-/** The leader answers this follower. */
+/** Handles the leader's response on a follower. */
 export function handleReadIndexResponse(state: RaftState, message: ReadIndexResponse): void {
   if (state.role !== "follower" || message.from !== state.leader) return;
   state.reads.finishForwarded(message);
@@ -52,7 +57,7 @@ export function handleReadIndexResponse(state: RaftState, message: ReadIndexResp
 
 function startRead(state: RaftState, request: ReadRequest): void {
   if (!hasCommittedInOwnTerm(state)) {
-    state.reads.addEarly(request);
+    state.reads.postpone(request);
     return;
   }
   const opensRound = state.reads.add({ request, index: state.log.commit });
@@ -65,30 +70,33 @@ function hasCommittedInOwnTerm(state: RaftState): boolean {
   return state.log.termOrZero(state.log.commit) === state.term;
 }
 
-/** The leader has committed: reads that came too early begin now. */
-export function startEarlyReads(state: RaftState): void {
+/** Starts the reads that were waiting for the leader's first commit in its term. */
+export function startPostponedReads(state: RaftState): void {
   if (!hasCommittedInOwnTerm(state)) return;
-  for (const request of state.reads.takeEarly()) startRead(state, request);
+  for (const request of state.reads.takePostponed()) startRead(state, request);
 }
 
-/** Answers what a quorum has confirmed: after heartbeat answers, and when the configuration changed. */
+/**
+ * Completes the reads that a quorum has confirmed. Called after a heartbeat response or a
+ * configuration change.
+ */
 export function finishConfirmedReads(state: RaftState): void {
   if (state.role !== "leader") return;
   const confirmed = state.reads.takeConfirmed(state.members.configuration, state.id);
-  for (const { request, index } of confirmed) answerRead(state, { request, index });
+  for (const { request, index } of confirmed) completeRead(state, { request, index });
 }
 
-function answerRead(
+function completeRead(
   state: RaftState,
   read: { readonly request: ReadRequest; readonly index: LogIndex },
 ): void {
   const { request, index } = read;
-  assert(index <= state.log.commit, "answerRead: past the commit index");
+  assert(index <= state.log.commit, "completeRead: past the commit index");
   if (request.kind === "local") {
     state.reads.finishLocal({ context: request.context, index });
     return;
   }
-  // The follower reads once it has applied as much.
+  // The follower must apply up to `index` before it reads, so it needs the commit index now.
   tellCommit(state);
   state.send({
     kind: "read_index_response",

@@ -24,7 +24,7 @@ function answer(from: number, ofTerm: number, readRound: number): Message {
   };
 }
 
-Deno.test("readIndex() on a leader is answered when a quorum has confirmed it, not before", () => {
+Deno.test("readIndex() on a leader completes only after a quorum has confirmed it", () => {
   const made = cluster();
   const node = made.node(1);
   strictEqual(node.raft.readIndex(7), "taken");
@@ -35,7 +35,7 @@ Deno.test("readIndex() on a leader is answered when a quorum has confirmed it, n
   deepStrictEqual(node.reads, [{ context: 7, index: 1 }]);
 });
 
-Deno.test("readIndex() fixes the commit index at the time of the question", () => {
+Deno.test("readIndex() uses the commit index at the time of the request", () => {
   const made = cluster();
   made.raft(1).readIndex(1);
   made.raft(1).propose([normal(1)]);
@@ -83,7 +83,7 @@ Deno.test("readIndex() of a single voter waits for its own term too: its commit 
   deepStrictEqual(node.reads, [{ context: 5, index: 4 }]);
 });
 
-Deno.test("late answers to an earlier round confirm nothing asked since (etcd 20418)", () => {
+Deno.test("late responses to an earlier round do not confirm newer reads (etcd 20418)", () => {
   const made = cluster();
   const node = made.node(1);
   node.raft.readIndex(7);
@@ -98,7 +98,7 @@ Deno.test("late answers to an earlier round confirm nothing asked since (etcd 20
   strictEqual(node.reads.length, 2);
 });
 
-Deno.test("a later round confirms all before it, one answer for many reads", () => {
+Deno.test("a later round confirms all earlier ones, so one response completes many reads", () => {
   const made = cluster();
   const node = made.node(1);
   for (const context of [1, 2, 3]) {
@@ -118,7 +118,7 @@ Deno.test("reads between two Readys share one round of heartbeats", () => {
   strictEqual(node.reads.length, 100);
 });
 
-Deno.test("heartbeats repeat the round while reads wait, so that a lost one delays no longer", () => {
+Deno.test("heartbeats repeat the round while reads are pending, so a lost one delays them by one interval", () => {
   const made = cluster();
   const node = made.node(1);
   node.raft.readIndex(1);
@@ -130,7 +130,7 @@ Deno.test("heartbeats repeat the round while reads wait, so that a lost one dela
   deepStrictEqual(heartbeats(node.drain()).map((message) => message.readRound), [0, 0]);
 });
 
-Deno.test("readIndex() on a follower is answered through the leader", () => {
+Deno.test("readIndex() on a follower is forwarded to the leader", () => {
   const made = cluster();
   strictEqual(made.raft(2).readIndex(9), "taken");
   made.settle();
@@ -138,7 +138,7 @@ Deno.test("readIndex() on a follower is answered through the leader", () => {
   deepStrictEqual(made.node(1).reads, []);
 });
 
-Deno.test("a follower forgets reads that are lost while the leader stays: they fill its queue no longer than an election timeout", () => {
+Deno.test("a follower discards lost reads after an election timeout, even if the leader does not change", () => {
   const made = cluster();
   const { electionTicks, heartbeatTicks } = made.raft(2).state.config;
   for (let context = 0; context < READS_PENDING_MAX; context++) made.raft(2).readIndex(context);
@@ -151,7 +151,7 @@ Deno.test("a follower forgets reads that are lost while the leader stays: they f
     if (ticks % heartbeatTicks === 0) made.heartbeat(1);
   }
   strictEqual(made.raft(2).state.leader, 1);
-  // An answer to a forgotten one may still come, and is nobody's.
+  // A response to a discarded read may still arrive, and is ignored.
   made.node(2).step({
     kind: "read_index_response",
     from: nodeId(1),
@@ -167,7 +167,7 @@ Deno.test("a follower forgets reads that are lost while the leader stays: they f
   deepStrictEqual(made.node(2).readsDropped, []);
 });
 
-Deno.test("request ids start at random, so that an answer to a node before its restart fits nothing", () => {
+Deno.test("request ids start at a random value, so a response from before a restart matches nothing", () => {
   const ids = [0.1, 0.7].map((random) => {
     const node = new TestNode({ id: 2, voters: [1, 2, 3], random: () => random });
     node.step({ ...heartbeatFrom(1), to: nodeId(2) });
@@ -189,7 +189,7 @@ function heartbeatFrom(from: number): HeartbeatMessage {
   };
 }
 
-Deno.test("reads are given up when leader or term change, and come back as dropped", () => {
+Deno.test("reads are reported as dropped when the leader or term changes", () => {
   const made = cluster();
   made.isolate(1);
   made.raft(1).readIndex(1);
@@ -205,7 +205,7 @@ Deno.test("reads are given up when leader or term change, and come back as dropp
   deepStrictEqual([...made.node(1).reads, ...made.node(2).reads], []);
 });
 
-Deno.test("a deposed leader answers no read that it took before it heard of the next one", () => {
+Deno.test("a deposed leader completes no read that it accepted before learning of the new leader", () => {
   const made = cluster();
   made.isolate(1);
   made.raft(2).campaign();
@@ -221,7 +221,7 @@ Deno.test("a deposed leader answers no read that it took before it heard of the 
   deepStrictEqual(made.node(1).readsDropped, [3]);
 });
 
-Deno.test("pending reads are looked at again when a configuration change makes the quorum smaller", () => {
+Deno.test("pending reads are re-checked when a configuration change shrinks the quorum", () => {
   const made = new TestCluster({ voters: [1, 2] });
   made.elect(1);
   made.raft(1).proposeConfChange(change("r2"));
@@ -233,7 +233,7 @@ Deno.test("pending reads are looked at again when a configuration change makes t
   deepStrictEqual(made.node(1).reads, [{ context: 4, index: 1 }]);
 });
 
-Deno.test("learners' answers do not confirm reads", () => {
+Deno.test("responses from learners do not confirm reads", () => {
   const made = cluster();
   made.add({ id: 4, voters: [1, 2, 3] });
   made.raft(1).proposeConfChange(change("l4"));
@@ -244,7 +244,7 @@ Deno.test("learners' answers do not confirm reads", () => {
   deepStrictEqual(made.node(1).reads, []);
 });
 
-Deno.test("readIndex() is refused without a leader, and when too many wait", () => {
+Deno.test("readIndex() is refused without a leader, and when too many reads are pending", () => {
   const made = new TestCluster({ voters: [1, 2, 3] });
   strictEqual(made.raft(1).readIndex(1), "no_leader");
   made.elect(1);

@@ -1,80 +1,83 @@
 /**
- * Linearizable reads on their way (Raft thesis 6.4): bookkeeping only, read_index.ts has the rules.
+ * Bookkeeping for pending ReadIndex requests (Raft thesis 6.4). The protocol is in read_index.ts.
  *
- * A leader confirms its leadership by rounds of heartbeats, numbered by itself within its term. A read
- * gets the round that starts behind it; an answer to round r says that the sender still followed this
- * leader after every read of rounds up to r. Numbers of callers are never used for this: late answers to
- * an earlier try could confirm a later one on a deposed leader (etcd issue 20418).
+ * A leader confirms its leadership with rounds of heartbeats, which it numbers within its term. A
+ * read is assigned to the first round that starts after it arrives. A response to round r proves
+ * that the sender still followed this leader after all reads of rounds up to r arrived.
+ * Caller-supplied ids are never used for this: late responses to an earlier attempt could confirm a
+ * retry on a deposed leader (etcd issue 20418).
  */
 import type { LogIndex, NodeId } from "../../base/ids.ts";
 import { READS_PENDING_MAX } from "../limits.ts";
 import { jointIndex, type JointVoters } from "../membership/quorum.ts";
 import type { ReadContext, ReadState } from "../types.ts";
 
-/** Who asked. */
+/** The origin of a read: this node or a follower. */
 export type ReadRequest =
   | { readonly kind: "local"; readonly context: ReadContext }
   | { readonly kind: "remote"; readonly from: NodeId; readonly requestId: number };
 
-/** A read whose index is fixed and whose leader must still be confirmed. */
+/** A read that has its index and is waiting for leadership to be confirmed. */
 interface PendingRead {
   readonly request: ReadRequest;
   readonly index: LogIndex;
   readonly round: number;
 }
 
-/** A read that was passed on to the leader. */
+/** A read that was forwarded to the leader. */
 interface ForwardedRead {
   readonly context: ReadContext;
-  /** When, by the queue's own count of ticks. */
+  /** When it was forwarded, in the queue's own tick count. */
   readonly tick: number;
 }
 
-/** A read that may be answered. */
+/** A read that can be completed. */
 export interface ConfirmedRead {
   readonly request: ReadRequest;
   readonly index: LogIndex;
 }
 
-/** See the file's header. */
 export class ReadQueue {
   #round = 0;
   #isRoundOpen = false;
   #pending: PendingRead[] = [];
-  #early: ReadRequest[] = [];
+  #postponed: ReadRequest[] = [];
   #answeredRounds = new Map<NodeId, number>();
-  /** By request id, in the order in which they were passed on. */
+  /** Keyed by request id, in forwarding order. */
   #forwarded = new Map<number, ForwardedRead>();
   #ticks = 0;
   #nextRequestId: number;
   #states: ReadState[] = [];
   #dropped: ReadContext[] = [];
 
-  /** `random` in [0, 1) fixes where request ids start, so that a restarted node does not repeat them. */
+  /**
+   * `random`, in [0, 1), picks the first request id, so that a restarted node does not reuse ids.
+   */
   constructor(random: number) {
     this.#nextRequestId = 1 + Math.floor(random * 2 ** 52);
   }
 
-  /** Whether no further read can be taken. */
+  /** Whether further reads must be rejected. */
   get isFull(): boolean {
-    return this.#pending.length + this.#early.length + this.#forwarded.size >= READS_PENDING_MAX;
+    return this.#pending.length + this.#postponed.length + this.#forwarded.size >=
+      READS_PENDING_MAX;
   }
 
-  /** The round that heartbeats must ask for, 0 when no read waits. */
+  /** The round number to put in heartbeats; 0 if no read is pending. */
   get pendingRound(): number {
     return this.#pending.length === 0 ? 0 : this.#round;
   }
 
-  /** Keeps a read until an entry of the leader's term is committed. */
-  addEarly(request: ReadRequest): void {
-    this.#early.push(request);
+  /** Postpones a read until an entry of the leader's term is committed. */
+  postpone(request: ReadRequest): void {
+    this.#postponed.push(request);
   }
 
-  /** Gives the early reads back and forgets them. */
-  takeEarly(): readonly ReadRequest[] {
-    const early = this.#early;
-    this.#early = [];
-    return early;
+  /** Removes and returns the postponed reads. */
+  takePostponed(): readonly ReadRequest[] {
+    const postponed = this.#postponed;
+    this.#postponed = [];
+    return postponed;
   }
 
   /** Adds a read. @returns whether it opened a round, whose heartbeats must be sent now. */
@@ -86,20 +89,23 @@ export class ReadQueue {
     return opens;
   }
 
-  /** The heartbeats of the present round have left: the next read needs another one. */
+  /** Records that the current round's heartbeats were sent. The next read needs a new round. */
   closeRound(): void {
     this.#isRoundOpen = false;
   }
 
-  /** A peer answered a heartbeat of `round`. One that was never asked would confirm all reads to come. */
-  answered(answer: { readonly from: NodeId; readonly round: number }): void {
-    if (answer.round > this.#round) return;
-    if (answer.round > (this.#answeredRounds.get(answer.from) ?? 0)) {
-      this.#answeredRounds.set(answer.from, answer.round);
+  /**
+   * Records a peer's heartbeat response. A round that was never started is ignored, because it
+   * would confirm future reads.
+   */
+  answered(response: { readonly from: NodeId; readonly round: number }): void {
+    if (response.round > this.#round) return;
+    if (response.round > (this.#answeredRounds.get(response.from) ?? 0)) {
+      this.#answeredRounds.set(response.from, response.round);
     }
   }
 
-  /** Takes out the reads that a quorum has confirmed. The leader itself confirms everything. */
+  /** Removes and returns the reads that a quorum has confirmed. The leader confirms every round. */
   takeConfirmed(voters: JointVoters, self: NodeId): readonly ConfirmedRead[] {
     if (this.#pending.length === 0) return [];
     const confirmed = jointIndex(
@@ -110,7 +116,7 @@ export class ReadQueue {
     return this.#pending.splice(0, count < 0 ? this.#pending.length : count);
   }
 
-  /** Notes a read that was passed on to the leader. @returns its id. */
+  /** Records a read that was forwarded to the leader. @returns its request id. */
   addForwarded(context: ReadContext): number {
     const requestId = this.#nextRequestId;
     this.#nextRequestId = requestId >= Number.MAX_SAFE_INTEGER ? 1 : requestId + 1;
@@ -118,17 +124,17 @@ export class ReadQueue {
     return requestId;
   }
 
-  /** The leader answered. Answers that nobody waits for are ignored. */
-  finishForwarded(answer: { readonly requestId: number; readonly index: LogIndex }): void {
-    const read = this.#forwarded.get(answer.requestId);
+  /** Completes a forwarded read. A response with an unknown request id is ignored. */
+  finishForwarded(response: { readonly requestId: number; readonly index: LogIndex }): void {
+    const read = this.#forwarded.get(response.requestId);
     if (read === undefined) return;
-    this.#forwarded.delete(answer.requestId);
-    this.finishLocal({ context: read.context, index: answer.index });
+    this.#forwarded.delete(response.requestId);
+    this.finishLocal({ context: read.context, index: response.index });
   }
 
   /**
-   * One tick has passed. What was passed on `ticksMax` ticks ago is lost, or its answer is, and the leader may
-   * stay for good: it is forgotten, or such reads would fill the queue in the end.
+   * Advances one tick and discards reads forwarded at least `ticksMax` ticks ago. Their request or
+   * response was lost, and the leader may never change, so they would eventually fill the queue.
    */
   tick(ticksMax: number): void {
     this.#ticks++;
@@ -138,24 +144,24 @@ export class ReadQueue {
     }
   }
 
-  /** A read of this node's own may run at `state.index`. */
+  /** Reports in the next Ready that a local read may run at `state.index`. */
   finishLocal(state: ReadState): void {
     this.#states.push(state);
   }
 
-  /** Gives up all that waits: the term or the leader changed. */
+  /** Drops all pending reads after a change of term or leader. */
   reset(): void {
     for (const read of this.#pending) this.#drop(read.request);
-    for (const request of this.#early) this.#drop(request);
+    for (const request of this.#postponed) this.#drop(request);
     this.dropForwarded();
     this.#pending = [];
-    this.#early = [];
+    this.#postponed = [];
     this.#answeredRounds.clear();
     this.#round = 0;
     this.#isRoundOpen = false;
   }
 
-  /** Gives up what was passed on: the leader is another one, or none is known. */
+  /** Drops forwarded reads, because the leader changed or is unknown. */
   dropForwarded(): void {
     for (const { context } of this.#forwarded.values()) this.#dropped.push(context);
     this.#forwarded.clear();
@@ -170,7 +176,7 @@ export class ReadQueue {
     return this.#states.length > 0 || this.#dropped.length > 0;
   }
 
-  /** Hands out what was decided since the last call. */
+  /** Returns the reads completed or dropped since the last call. */
   takeOutcomes(): { readonly states: readonly ReadState[]; readonly dropped: readonly number[] } {
     const outcomes = { states: this.#states, dropped: this.#dropped };
     if (this.hasOutcomes) {

@@ -1,18 +1,18 @@
 /**
- * Appends as they arrive at a follower (Raft figure 2, AppendEntries): the log takes them, or the answer
- * says where the leader should try next.
+ * Handles AppendEntries on a follower (Raft figure 2). The follower either appends the entries or
+ * rejects them with a hint of where the leader should retry.
  */
 import { FatalError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
 import type { AppendMessage } from "../message.ts";
 import type { RaftState } from "../state.ts";
 
-/** The sender is known to lead this term. */
+/** The caller has verified that the sender is the leader of the current term. */
 export function handleAppend(state: RaftState, message: AppendMessage): void {
   const { log } = state;
   const { from: leader, prevIndex, prevTerm } = message;
   if (prevIndex < log.commit) {
-    // A late message: what it could add is committed here already, or comes again.
+    // A stale message: its entries are already committed here or will be sent again.
     assertSameHistory(state, message);
     state.acceptAppend({ to: leader, index: log.commit });
     return;
@@ -28,9 +28,10 @@ export function handleAppend(state: RaftState, message: AppendMessage): void {
 }
 
 /**
- * What is committed here is in the log of every leader (Raft section 5.4), unless a majority has forgotten it. To answer
- * such a leader would vouch for entries that are not here.
- * @throws {FatalError}
+ * Checks that the leader's entries match the locally committed ones. Every leader has all committed
+ * entries (Raft section 5.4), unless a majority has lost them. Responding to such a leader would
+ * acknowledge entries that this node does not have.
+ * @throws {FatalError} on a mismatch.
  */
 function assertSameHistory({ log }: RaftState, { entries }: AppendMessage): void {
   const other = entries.find(({ index, term }) =>
@@ -39,13 +40,16 @@ function assertSameHistory({ log }: RaftState, { entries }: AppendMessage): void
   if (other === undefined) return;
   throw new FatalError(
     65,
-    `Cannot follow: the leader has another entry ${other.index} than the one that was committed here, so the others have ` +
-      "lost what they acknowledged, as after a start on an old data directory. This one still has it: move it aside, " +
-      "keep it, and let the node -join with an empty one",
+    `Cannot follow the leader: its entry ${other.index} conflicts with the entry committed here, so the other nodes have ` +
+      "lost acknowledged writes, for example by starting from an old data directory. This node still has them: move its " +
+      "data directory aside, keep it, and restart the node with -join and an empty directory",
   );
 }
 
-/** Hints at the last place where the logs can still agree, so that the leader skips whole terms. */
+/**
+ * Rejects with a hint at the last index where the logs can match, so that the leader skips whole
+ * terms.
+ */
 function rejectAppend(state: RaftState, message: AppendMessage): void {
   const { log } = state;
   const { prevIndex, prevTerm } = message;

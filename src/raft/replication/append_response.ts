@@ -1,26 +1,27 @@
 /**
- * Answers to appends and snapshots as they arrive at the leader (Raft section 5.3), its own included.
- * Late and repeated answers never move a peer's progress back below what is known to match.
+ * Handles responses to appends and snapshots on the leader (Raft section 5.3), including the
+ * leader's responses to itself. Stale or duplicate responses never move a peer's progress below its
+ * match index.
  */
 import { assertDefined } from "../../base/assert.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { maybeCommit } from "./commit.ts";
 import type { AppendResponse } from "../message.ts";
 import type { Progress } from "./progress.ts";
-import { fillWindow, maybeSendAppend, requestAppend, textOf } from "./replication.ts";
+import { fillWindow, maybeSendAppend, memberProgressText, requestAppend } from "./replication.ts";
 import type { RaftState } from "../state.ts";
 import { sendTimeoutNow } from "../election/transfer.ts";
 
-/** One peer and what is known of it. */
 interface Peer {
   readonly id: NodeId;
   readonly progress: Progress;
 }
 
-/** One answer: what the peer has, or where it must be tried next. */
+/** Updates the sender's progress from an acknowledgement or a rejection. */
 export function handleAppendResponse(state: RaftState, message: AppendResponse): void {
   const progress = state.members.progress(message.from);
-  // Nobody has more of this term's log than its leader: such an answer would keep the peer from all that comes.
+  // No peer can be ahead of this term's leader. Accepting such an index would stop replication to
+  // that peer.
   if (progress === undefined || message.index > state.log.lastIndex) return;
   progress.isActive = true;
   const peer = { id: message.from, progress };
@@ -33,22 +34,22 @@ function handleRejected(state: RaftState, peer: Peer, message: AppendResponse): 
   const hint = { index: hintIndex, term: hintTerm };
   const from = peer.id;
   state.trace?.({ kind: "rejection_received", from, rejected: message.index, hint });
-  // The leader's log, too, may rule out places: those of terms above the follower's there.
+  // Also skip the leader's entries whose term is above the follower's term at the hint.
   const next = hintTerm > 0 ? state.log.findConflictByTerm(hint).index : hintIndex;
   if (!peer.progress.maybeDecrease({ rejected: message.index, hint: next })) return;
-  const progress = textOf(state, from);
+  const progress = memberProgressText(state, from);
   state.trace?.({ kind: "progress_decreased", peer: from, progress });
   if (peer.progress.state === "replicate") peer.progress.becomeProbe();
-  maybeSendAppend(state, { to: from, wish: "always" });
+  maybeSendAppend(state, { to: from, mode: "always" });
 }
 
 function handleAccepted(state: RaftState, peer: Peer, message: AppendResponse): void {
   const { id, progress } = peer;
-  const isNews = progress.maybeUpdate(message.index);
-  if (!isNews && !(progress.match === message.index && endsWait(progress))) return;
+  const didAdvance = progress.maybeUpdate(message.index);
+  if (!didAdvance && !(progress.match === message.index && endsWait(progress))) return;
   advanceState(state, peer, message);
   if (!maybeCommit(state) && id !== state.id && progress.canBumpCommit(state.log.commit)) {
-    requestAppend(state, { to: id, wish: "always" });
+    requestAppend(state, { to: id, mode: "always" });
   }
   if (id === state.id) return;
   fillWindow(state, id);
@@ -57,13 +58,16 @@ function handleAccepted(state: RaftState, peer: Peer, message: AppendResponse): 
   }
 }
 
-/** Whether an answer that only repeats `match` is what the leader waited for. */
+/** Whether a response that only repeats `match` ends the probe or snapshot state. */
 function endsWait(progress: Progress): boolean {
   if (progress.state === "snapshot") return progress.match >= progress.pendingSnapshot;
   return progress.state === "probe";
 }
 
-/** The answer shows that the peer's log connects to this one, wherever its snapshot came from. */
+/**
+ * Advances the progress state: the peer's log now connects to the leader's, whichever node its
+ * snapshot came from.
+ */
 function advanceState(state: RaftState, peer: Peer, message: AppendResponse): void {
   const { id, progress } = peer;
   switch (progress.state) {
@@ -72,7 +76,11 @@ function advanceState(state: RaftState, peer: Peer, message: AppendResponse): vo
       return;
     case "snapshot":
       if (progress.match + 1 < state.log.firstIndex) return;
-      state.trace?.({ kind: "progress_recovered", peer: id, progress: textOf(state, id) });
+      state.trace?.({
+        kind: "progress_recovered",
+        peer: id,
+        progress: memberProgressText(state, id),
+      });
       progress.becomeProbe();
       progress.becomeReplicate();
       return;

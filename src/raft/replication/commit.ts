@@ -1,9 +1,9 @@
 /**
- * A leader commits what a quorum holds (Raft section 5.3), but by counting only entries of its own
- * term (section 5.4.2), and tells everybody at once.
+ * The leader commits entries that a quorum has stored (Raft section 5.3) and broadcasts the new
+ * commit index. Only entries of its own term are committed by counting replicas (section 5.4.2).
  */
 import { logIndex } from "../../base/ids.ts";
-import { startEarlyReads } from "../read/read_index.ts";
+import { startPostponedReads } from "../read/read_index.ts";
 import { broadcastAppend } from "./replication.ts";
 import type { RaftState } from "../state.ts";
 
@@ -12,7 +12,7 @@ export function maybeCommit(state: RaftState): boolean {
   const index = state.members.quorumMatch();
   if (!Number.isFinite(index)) return false;
   if (!state.log.maybeCommit({ index: logIndex(index), term: state.term })) return false;
-  startEarlyReads(state);
+  startPostponedReads(state);
   broadcastAppend(state);
   return true;
 }

@@ -1,6 +1,6 @@
 /**
- * Heartbeats as they arrive, and their answers. An answer shows that the peer lives, that it still
- * follows this leader, and that it may have missed appends.
+ * Handles heartbeats and their responses. A response shows that the peer is alive and still follows
+ * this leader, and prompts the leader to resend appends that the peer may have missed.
  */
 import type { HeartbeatMessage, HeartbeatResponse } from "../message.ts";
 import { finishConfirmedReads } from "../read/read_index.ts";
@@ -8,7 +8,7 @@ import { maybeSendAppend } from "./replication.ts";
 import { sendSnapshotRequest } from "./snapshot.ts";
 import type { RaftState } from "../state.ts";
 
-/** At a follower. The answer promises nothing and does not wait for the disk. */
+/** Runs on a follower. The response acknowledges no durable state, so it does not wait for disk. */
 export function handleHeartbeat(state: RaftState, message: HeartbeatMessage): void {
   state.log.commitTo(message.commit);
   state.send({
@@ -21,7 +21,10 @@ export function handleHeartbeat(state: RaftState, message: HeartbeatMessage): vo
   sendSnapshotRequest(state);
 }
 
-/** At a leader. Even with a full window one append goes out, so that lost messages do not stop a peer. */
+/**
+ * Runs on the leader. One append is sent even if the window is full, so that lost messages cannot
+ * stall a peer.
+ */
 export function handleHeartbeatResponse(state: RaftState, message: HeartbeatResponse): void {
   const progress = state.members.progress(message.from);
   if (progress === undefined) return;
@@ -29,7 +32,7 @@ export function handleHeartbeatResponse(state: RaftState, message: HeartbeatResp
   progress.isFetching = false;
   progress.resume();
   if (progress.match < state.log.lastIndex || progress.state === "probe") {
-    maybeSendAppend(state, { to: message.from, wish: "always" });
+    maybeSendAppend(state, { to: message.from, mode: "always" });
   }
   if (message.readRound === 0) return;
   state.reads.answered({ from: message.from, round: message.readRound });

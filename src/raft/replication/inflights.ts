@@ -1,7 +1,7 @@
 /**
- * The window of appends sent to one peer and not yet acknowledged, bounded by count and by bytes.
- * A ring that grows on demand, so that thousands of idle slots cost nothing.
- * Invariant: `last` indexes ascend from the oldest append to the newest; `#count <= countMax`.
+ * The flow-control window of unacknowledged appends to one peer, bounded by count and by bytes. It
+ * is a ring buffer that grows on demand, so a large limit costs nothing while it is unused.
+ * Invariants: `last` indexes increase from the oldest append to the newest; `#count <= countMax`.
  */
 import { assert } from "../../base/assert.ts";
 import type { LogIndex } from "../../base/ids.ts";
@@ -9,7 +9,6 @@ import { NO_INDEX } from "../types.ts";
 
 const CAPACITY_MIN = 8;
 
-/** See the file's header. */
 export class Inflights {
   readonly #countMax: number;
   readonly #sizeBytesMax: number;
@@ -25,22 +24,22 @@ export class Inflights {
     this.#sizeBytesMax = options.sizeBytesMax;
   }
 
-  /** Appends under way. */
+  /** Number of in-flight appends. */
   get count(): number {
     return this.#count;
   }
 
-  /** Bytes under way. */
+  /** Total bytes in flight. */
   get sizeBytes(): number {
     return this.#sizeBytes;
   }
 
-  /** Whether nothing more may be sent. The last append may have passed the limit on bytes. */
+  /** Whether no more appends may be sent. The last append may have exceeded the byte limit. */
   get isFull(): boolean {
     return this.#count >= this.#countMax || this.#sizeBytes >= this.#sizeBytesMax;
   }
 
-  /** Notes an append that ends with entry `last`. Not while full. */
+  /** Records an append that ends with entry `last`. The window must not be full. */
   add(append: { readonly last: LogIndex; readonly sizeBytes: number }): void {
     assert(!this.isFull, "Inflights.add: the window is full");
     if (this.#count === this.#lasts.length) this.#grow();
@@ -60,7 +59,7 @@ export class Inflights {
     }
   }
 
-  /** Frees all. */
+  /** Frees all appends. */
   reset(): void {
     this.#start = 0;
     this.#count = 0;

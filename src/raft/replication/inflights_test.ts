@@ -32,7 +32,7 @@ Deno.test("Inflights behaves as a plain list with limits", () => {
   }));
 });
 
-Deno.test("Inflights.add() lets the last append pass the limit on bytes, and none after it", () => {
+Deno.test("Inflights.add() lets the last append exceed the byte limit, and allows none after it", () => {
   const inflights = new Inflights({ countMax: 9, sizeBytesMax: 10 });
   inflights.add({ last: at(1), sizeBytes: 9 });
   ok(!inflights.isFull);

@@ -1,26 +1,30 @@
 /**
- * What a leader knows of one peer's log, and how fast it may send to it.
+ * The leader's view of one peer's log, and the flow control for sending to it.
  *
- * probe      one append at a time, `next` is a guess; paused until an answer or a heartbeat response
- * replicate  `next` runs ahead of `match`, as far as the window allows
- * snapshot   a snapshot is under way; nothing else is sent
- * Invariants: match < next; `match` never moves back within a term; `sentCommit` is what the last message told.
+ * Invariants: match < next; `match` never decreases within a term; `sentCommit` is the commit index
+ * in the last message sent.
  */
 import { assert } from "../../base/assert.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import { Inflights } from "./inflights.ts";
 import { NO_INDEX } from "../types.ts";
 
-/** How a peer is sent to; see the file's header. */
+/**
+ * How the leader replicates to a peer.
+ * - `probe`: `next` is a guess. Sends one append, then pauses until an append or heartbeat
+ *   response.
+ * - `replicate`: pipelines appends. `next` runs ahead of `match` as far as the window allows.
+ * - `snapshot`: a snapshot is in flight, and no appends are sent.
+ */
 export type ProgressState = "probe" | "replicate" | "snapshot";
 
-/** The window that a new `Progress` gets. */
+/** The limits of the in-flight window of a new `Progress`. */
 export interface WindowLimits {
   readonly inflightAppendsMax: number;
   readonly inflightBytesMax: number;
 }
 
-/** See the file's header. Mutable; owned by one leader. */
+/** The replication progress of one peer. Mutable; owned by one leader. */
 export class Progress {
   readonly inflights: Inflights;
   state: ProgressState = "probe";
@@ -30,11 +34,14 @@ export class Progress {
   next: LogIndex;
   /** Whether the peer was heard from since the last quorum check. */
   isActive: boolean;
-  /** While `snapshot`: the index of the snapshot under way. Otherwise 0. */
+  /** In the `snapshot` state, the index of the in-flight snapshot. Otherwise 0. */
   pendingSnapshot: LogIndex = NO_INDEX;
-  /** The peer asked for a snapshot and gets no entries behind this index until then; 0 when it did not. */
+  /**
+   * The index at which the peer requested a snapshot, or 0. Later entries are withheld until the
+   * snapshot is sent.
+   */
   requestedSnapshot: LogIndex = NO_INDEX;
-  /** Storage could not give entries at once; they are on their way (`raft.entriesFetched`). */
+  /** Set while storage is fetching entries for this peer (see `raft.entriesFetched`). */
   isFetching = false;
   /** With batched appends: an append is due with the next Ready, `always` even without entries. */
   appendDue: "no" | "if_entries" | "always" = "no";
@@ -57,21 +64,21 @@ export class Progress {
     return this.state === "snapshot" || this.#isFlowPaused;
   }
 
-  /** Optimistic sending from the first entry that is not known to match. */
+  /** Starts pipelining appends from the first entry that is not known to match. */
   becomeReplicate(): void {
     this.#reset("replicate");
     this.next = logIndex(this.match + 1);
   }
 
-  /** One append at a time, behind the snapshot if one was under way. */
+  /** Starts probing, from after the pending snapshot if there is one. */
   becomeProbe(): void {
-    const behind = this.state === "snapshot" ? this.pendingSnapshot : NO_INDEX;
+    const snapshotIndex = this.state === "snapshot" ? this.pendingSnapshot : NO_INDEX;
     this.#reset("probe");
-    this.next = logIndex(Math.max(this.match, behind) + 1);
+    this.next = logIndex(Math.max(this.match, snapshotIndex) + 1);
     this.#limitSentCommit();
   }
 
-  /** A snapshot at `index` is under way. */
+  /** Pauses appends while the snapshot at `index` is in flight. */
   becomeSnapshot(index: LogIndex): void {
     this.#reset("snapshot");
     this.pendingSnapshot = index;
@@ -93,9 +100,9 @@ export class Progress {
     this.inflights.reset();
   }
 
-  /** Notes an append of `count` entries, perhaps none, from `next` on. */
+  /** Records a sent append of `count` entries, possibly zero, starting at `next`. */
   sentEntries(append: { readonly count: number; readonly sizeBytes: number }): void {
-    assert(this.state !== "snapshot", "Progress.sentEntries: a snapshot is under way");
+    assert(this.state !== "snapshot", "Progress.sentEntries: a snapshot is in flight");
     if (this.state === "probe") {
       if (append.count > 0) this.#isFlowPaused = true;
       return;
@@ -107,32 +114,32 @@ export class Progress {
     this.#isFlowPaused = this.inflights.isFull;
   }
 
-  /** Notes the commit index that the peer was just told. */
+  /** Records the commit index just sent to the peer. */
   sentCommitIndex(commit: LogIndex): void {
     this.#sentCommit = commit;
   }
 
-  /** Whether telling `commit` could move the peer's commit index beyond what it was told already. */
+  /** Whether sending `commit` could advance the peer's commit index beyond the last one sent. */
   canBumpCommit(commit: LogIndex): boolean {
     return commit > this.#sentCommit && this.#sentCommit < this.next - 1;
   }
 
-  /** Whether the peer was not told `commit` yet. */
+  /** Whether `commit` has not been sent to the peer yet. */
   canLearnCommit(commit: LogIndex): boolean {
     return commit > this.#sentCommit;
   }
 
-  /** Holds further appends back until the peer gives a sign of life. */
+  /** Pauses appends until the peer responds. */
   pause(): void {
     this.#isFlowPaused = true;
   }
 
-  /** The peer lives: one append may go out, even when the window is full. */
+  /** Allows one append after the peer has responded, even if the window is full. */
   resume(): void {
     this.#isFlowPaused = false;
   }
 
-  /** The peer acknowledged `index`. @returns whether that was news. */
+  /** Records that the peer acknowledged `index`. @returns whether `match` advanced. */
   maybeUpdate(index: LogIndex): boolean {
     if (index <= this.match) return false;
     this.match = index;
@@ -142,16 +149,17 @@ export class Progress {
   }
 
   /**
-   * The peer did not find `rejected`, the entry before those sent, and hints where to try next.
-   * @returns false when the rejection is a late one and says nothing about the present.
+   * Lowers `next` after a rejection. `rejected` is the `prevIndex` that the peer did not find, and
+   * `hint` is where it suggests retrying.
+   * @returns false if the rejection is stale.
    */
-  maybeDecrease(answer: { readonly rejected: LogIndex; readonly hint: LogIndex }): boolean {
+  maybeDecrease(rejection: { readonly rejected: LogIndex; readonly hint: LogIndex }): boolean {
     if (this.state === "replicate") {
-      if (answer.rejected <= this.match) return false;
+      if (rejection.rejected <= this.match) return false;
       this.next = logIndex(this.match + 1);
     } else {
-      if (this.next - 1 !== answer.rejected) return false;
-      const wanted = Math.min(answer.rejected, answer.hint + 1);
+      if (this.next - 1 !== rejection.rejected) return false;
+      const wanted = Math.min(rejection.rejected, rejection.hint + 1);
       this.next = logIndex(Math.max(wanted, this.match + 1));
       this.#isFlowPaused = false;
     }
@@ -164,7 +172,7 @@ export class Progress {
   }
 }
 
-/** Such as `StateReplicate match=11 next=15 paused inflight=3[full]`. */
+/** Formats like `StateReplicate match=11 next=15 paused inflight=3[full]`. */
 export function progressText(
   progress: Progress,
   options: { readonly isLearner: boolean },

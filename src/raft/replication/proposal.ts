@@ -1,9 +1,9 @@
 /**
- * Proposals: what a leader takes into its log, and what it refuses and why.
+ * Proposals: which entries the leader appends to its log, and which it rejects.
  *
- * A refused proposal left no trace, except that a configuration change which is not possible now is
- * replaced by an empty entry and reported as refused all the same. At most one change is on its way at a
- * time, for overlapping changes could make two disjoint majorities.
+ * A rejected proposal has no effect, except that a currently invalid configuration change is
+ * replaced by an empty entry and still reported as rejected. At most one configuration change is
+ * pending at a time, because overlapping changes could create two disjoint majorities.
  */
 import { type LogIndex, logIndex, type Term } from "../../base/ids.ts";
 import {
@@ -35,10 +35,13 @@ export type RefusalReason =
   | "joint"
   /** There is no joint configuration to leave. */
   | "not_joint"
-  /** The change contradicts the configuration, or its bytes are no change. */
+  /** The change is invalid for the current configuration, or cannot be decoded. */
   | "impossible_change";
 
-/** `taken`: in the leader's log, may still be lost. `forwarded`: handed to the leader, fate unknown. */
+/**
+ * `taken`: appended to the leader's log, but may still be lost. `forwarded`: sent to the leader,
+ * outcome unknown.
+ */
 export type ProposeOutcome =
   | { readonly kind: "taken"; readonly index: LogIndex; readonly term: Term }
   | { readonly kind: "forwarded" }
@@ -46,10 +49,10 @@ export type ProposeOutcome =
 
 const EMPTY_PAYLOAD = new Uint8Array(0);
 
-/** What a leader begins its term with, and what stands in for a refused change. */
+/** The no-op entry that starts a leader's term, and that replaces a rejected change. */
 const EMPTY_ENTRY: ProposedEntry = { kind: "normal", size: 0, payload: EMPTY_PAYLOAD };
 
-/** Proposes entries as one batch: all are taken or none. `index` is that of the first. */
+/** Proposes entries as one atomic batch. The returned `index` is that of the first entry. */
 export function propose(state: RaftState, entries: readonly ProposedEntry[]): ProposeOutcome {
   if (state.role !== "leader") return proposeElsewhere(state, entries);
   if (!state.members.has(state.id)) return { kind: "refused", reason: "not_member" };
@@ -63,13 +66,15 @@ export function propose(state: RaftState, entries: readonly ProposedEntry[]): Pr
   return { kind: "taken", index, term: state.term };
 }
 
-/** Proposes a configuration change. */
 export function proposeConfChange(state: RaftState, change: ConfChange): ProposeOutcome {
   const payload = encodeConfChange(change);
   return propose(state, [{ kind: "conf_change", size: payload.length, payload }]);
 }
 
-/** A follower passed a proposal on. Where none does, nobody has looked at its bytes: they could stop every node. */
+/**
+ * Handles a proposal forwarded by a follower. Rejected when forwarding is disabled: its payload is
+ * unvalidated and could crash every node.
+ */
 export function handlePropose(state: RaftState, message: ProposeMessage): ProposeOutcome {
   if (!state.config.forwardProposals) return refuse(state, "not_leader");
   if (state.role !== "follower" || state.leader === NOBODY) return propose(state, message.entries);
@@ -112,7 +117,7 @@ function proposeElsewhere(state: RaftState, entries: readonly ProposedEntry[]): 
 interface CheckedEntries {
   readonly entries: readonly ProposedEntry[];
   readonly reason: RefusalReason | undefined;
-  /** Where the last change will stand. */
+  /** The index that the last accepted change will have. */
   readonly pendingConfIndex: LogIndex | undefined;
 }
 
@@ -175,7 +180,7 @@ function findRefusal(
   return { reason: "impossible_change", text: outcome.reason };
 }
 
-/** @returns false when the limit on uncommitted bytes is passed; nothing was appended then. */
+/** @returns false, appending nothing, if the limit on uncommitted bytes would be exceeded. */
 function appendEntries(state: RaftState, proposed: readonly ProposedEntry[]): boolean {
   const { log, term } = state;
   const first = log.lastIndex + 1;
@@ -188,23 +193,27 @@ function appendEntries(state: RaftState, proposed: readonly ProposedEntry[]): bo
   }));
   if (!takeUncommitted(state, entries)) return false;
   log.append(entries);
-  // Its own acknowledgement waits for its disk like those of others (Raft thesis 10.2.1).
+  // The leader's own acknowledgement waits for its disk, like a follower's (Raft thesis 10.2.1).
   state.acceptAppend({ to: state.id, index: log.lastIndex });
   return true;
 }
 
-/** Configuration changes and empty entries are always taken: they are what may end an overload. */
+/**
+ * Counts entries against the limit. Configuration changes and empty entries are always accepted,
+ * because they may be needed to end an overload.
+ */
 function takeUncommitted(state: RaftState, entries: readonly Entry[]): boolean {
   const sizeBytes = payloadBytes(entries.filter((entry) => entry.kind === "normal"));
   const total = state.uncommittedBytes + sizeBytes;
   const isOver = total > state.config.uncommittedBytesMax;
-  // A batch larger than the limit passes while nothing else is under way, or it never would.
+  // A batch larger than the limit is accepted when nothing else is pending; otherwise it could
+  // never be proposed.
   if (isOver && sizeBytes > 0 && state.uncommittedBytes > 0) return false;
   state.uncommittedBytes = total;
   return true;
 }
 
-/** Entries that were applied no longer count. */
+/** Stops counting applied entries against the limit on uncommitted bytes. */
 export function releaseUncommitted(state: RaftState, entries: readonly Entry[]): void {
   const sizeBytes = payloadBytes(entries.filter((entry) => entry.kind === "normal"));
   state.uncommittedBytes = Math.max(0, state.uncommittedBytes - sizeBytes);

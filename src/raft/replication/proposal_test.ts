@@ -14,7 +14,7 @@ function reason(outcome: ProposeOutcome): string {
   return outcome.kind === "refused" ? outcome.reason : outcome.kind;
 }
 
-Deno.test("propose() takes a batch as a whole, in order, in one append to each peer", () => {
+Deno.test("propose() accepts a batch atomically and sends it in order, in one append per peer", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3], config: { batchAppends: true } });
   cluster.elect(1);
   const outcome = cluster.raft(1).propose([normal(1), normal(2), normal(3)]);
@@ -27,7 +27,7 @@ Deno.test("propose() takes a batch as a whole, in order, in one append to each p
   ]);
 });
 
-Deno.test("propose() says why it refuses: no leader, not leader, transferring", () => {
+Deno.test("propose() gives the reason for a rejection: no leader, not leader, transferring", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   strictEqual(reason(cluster.raft(1).propose([normal(1)])), "no_leader");
   cluster.raft(1).campaign();
@@ -41,7 +41,7 @@ Deno.test("propose() says why it refuses: no leader, not leader, transferring", 
   strictEqual(cluster.raft(1).status().lastIndex, last);
 });
 
-Deno.test("propose() of a removed leader that may not step down is refused", () => {
+Deno.test("propose() is rejected on a removed leader that does not step down", () => {
   const cluster = new TestCluster({ voters: [1, 2], config: { stepDownOnRemoval: false } });
   cluster.elect(1);
   cluster.raft(1).proposeConfChange(change("r1"));
@@ -50,7 +50,7 @@ Deno.test("propose() of a removed leader that may not step down is refused", () 
   strictEqual(reason(cluster.raft(1).propose([normal(1)])), "not_member");
 });
 
-Deno.test("propose() is forwarded only where that is switched on", () => {
+Deno.test("propose() is forwarded only when forwarding is enabled", () => {
   const cluster = new TestCluster({ voters: [1, 2], config: { forwardProposals: true } });
   cluster.elect(1);
   strictEqual(reason(cluster.raft(2).propose([normal(7)])), "forwarded");
@@ -58,7 +58,7 @@ Deno.test("propose() is forwarded only where that is switched on", () => {
   strictEqual(cluster.node(1).applied.at(-1)?.size, 7);
 });
 
-Deno.test("a leader takes no proposal from another node where none is forwarded", () => {
+Deno.test("a leader rejects proposals from other nodes when forwarding is disabled", () => {
   const cluster = new TestCluster({ voters: [1, 2] });
   cluster.elect(1);
   const ends = { from: nodeId(2), to: nodeId(1), term: term(0) };
@@ -67,7 +67,7 @@ Deno.test("a leader takes no proposal from another node where none is forwarded"
   strictEqual(cluster.raft(1).status().lastIndex, 1);
 });
 
-Deno.test("propose() refuses what passes the limit on uncommitted bytes, but for the first and the empty", () => {
+Deno.test("propose() enforces the limit on uncommitted bytes, except for the first proposal and empty entries", () => {
   const cluster = new TestCluster({ voters: [1, 2], config: { uncommittedBytesMax: 10 } });
   cluster.elect(1);
   cluster.isolate(2);
@@ -97,7 +97,7 @@ Deno.test("proposeConfChange() allows one change at a time and reports each refu
   strictEqual(reason(other.raft.proposeConfChange(change("r1"))), "impossible_change");
 });
 
-Deno.test("proposeConfChange() is blocked until changes of earlier terms, wherever they are, are applied", () => {
+Deno.test("proposeConfChange() is blocked until all possible changes of earlier terms are applied", () => {
   const cluster = new TestCluster({ voters: [1, 2] });
   cluster.elect(1);
   cluster.raft(1).proposeConfChange(change("v3"));
@@ -108,7 +108,7 @@ Deno.test("proposeConfChange() is blocked until changes of earlier terms, wherev
   strictEqual(reason(cluster.raft(2).proposeConfChange(change("v4"))), "change_pending");
 });
 
-Deno.test("a refused change leaves an empty entry behind, so that a batch keeps its places", () => {
+Deno.test("a rejected change is replaced by an empty entry, so that a batch keeps its indexes", () => {
   const node = single();
   node.raft.proposeConfChange(change("v2"));
   node.raft.proposeConfChange(change("v3"));
@@ -120,7 +120,7 @@ Deno.test("a refused change leaves an empty entry behind, so that a batch keeps 
   ]);
 });
 
-Deno.test("the automatic leave of a joint configuration is proposed once, also while more entries are applied", () => {
+Deno.test("the automatic leave of a joint configuration is proposed once, even while more entries are applied", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   cluster.raft(1).proposeConfChange(change("r3 v4", "implicit"));
@@ -133,7 +133,7 @@ Deno.test("the automatic leave of a joint configuration is proposed once, also w
   deepStrictEqual(cluster.raft(1).configuration.votersOutgoing, []);
 });
 
-Deno.test("the automatic leave is proposed again after a transfer held it back, and by a new leader", () => {
+Deno.test("the automatic leave is proposed again after a transfer blocked it, and by a new leader", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   cluster.raft(1).proposeConfChange(change("r3 v4", "implicit"));
@@ -145,7 +145,7 @@ Deno.test("the automatic leave is proposed again after a transfer held it back, 
   ok(!cluster.raft(2).configuration.autoLeave);
 });
 
-Deno.test("the automatic leave is proposed when a transfer that held it back is given up, without other entries", () => {
+Deno.test("the automatic leave is proposed when a blocking transfer is aborted, even without other entries", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3, 4, 5] });
   cluster.elect(1);
   cluster.isolate(2);
@@ -154,7 +154,7 @@ Deno.test("the automatic leave is proposed when a transfer that held it back is 
   cluster.settle();
   cluster.node(1).tick(9);
   cluster.settle();
-  ok(cluster.raft(1).configuration.autoLeave, "the successor still has its time");
+  ok(cluster.raft(1).configuration.autoLeave, "the transfer has not timed out yet");
   cluster.node(1).tick(1);
   cluster.settle();
   ok(!cluster.raft(1).configuration.autoLeave);

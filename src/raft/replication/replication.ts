@@ -1,9 +1,11 @@
 /**
- * A leader sends its log (Raft section 5.3): appends, snapshots for those too far behind, heartbeats.
+ * Log replication on the leader (Raft section 5.3): sends appends, heartbeats, and snapshots for
+ * peers that are too far behind.
  *
- * Every peer is sent to as far as its `Progress` allows. With batched appends nothing goes out at once:
- * the peer is marked, and the next Ready makes one append of all that came in between. A commit index by
- * itself waits longer, for entries to go along with: under one write after another that halves the messages.
+ * Each peer's `Progress` limits how much is sent to it. With batched appends nothing is sent
+ * immediately: the peer is marked, and the next Ready combines all new entries into one append. A
+ * new commit index alone waits longer, to be piggybacked on entries. For sequential writes that
+ * halves the number of messages.
  */
 import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
 import { allMembers } from "../membership/configuration.ts";
@@ -11,20 +13,23 @@ import { type Progress, progressText } from "./progress.ts";
 import type { RaftState } from "../state.ts";
 import type { Entry, SnapshotMetadata } from "../types.ts";
 
-/** Whether an append without entries is worth sending: `always` also tells a commit index, or probes. */
-export type AppendWish = "if_entries" | "always";
+/**
+ * Whether to send an append that has no entries. `always` does, to carry the commit index or to
+ * probe.
+ */
+export type AppendMode = "if_entries" | "always";
 
 /** Sends to all other members, now or with the next Ready. */
 export function broadcastAppend(state: RaftState): void {
   for (const id of state.members.ids) {
-    if (id !== state.id) requestAppend(state, { to: id, wish: "always" });
+    if (id !== state.id) requestAppend(state, { to: id, mode: "always" });
   }
 }
 
 /** Sends to one member, now or with the next Ready. */
 export function requestAppend(
   state: RaftState,
-  options: { readonly to: NodeId; readonly wish: AppendWish },
+  options: { readonly to: NodeId; readonly mode: AppendMode },
 ): void {
   if (!state.config.batchAppends) {
     maybeSendAppend(state, options);
@@ -32,53 +37,57 @@ export function requestAppend(
   }
   const progress = state.members.progress(options.to);
   if (progress === undefined) return;
-  if (options.wish === "always" || progress.appendDue === "no") progress.appendDue = options.wish;
+  if (options.mode === "always" || progress.appendDue === "no") progress.appendDue = options.mode;
   state.areAppendsDue = true;
 }
 
-/** Sends one member as much as its window takes, now or with the next Ready. */
+/** Sends one member as many appends as its window allows, now or with the next Ready. */
 export function fillWindow(state: RaftState, to: NodeId): void {
-  if (state.config.batchAppends) return requestAppend(state, { to, wish: "if_entries" });
-  while (maybeSendAppend(state, { to, wish: "if_entries" }));
+  if (state.config.batchAppends) return requestAppend(state, { to, mode: "if_entries" });
+  while (maybeSendAppend(state, { to, mode: "if_entries" }));
 }
 
-/** Makes the appends that were put off. Called once for each Ready. */
+/** Sends the deferred appends. Called once per Ready. */
 export function sendDueAppends(state: RaftState): void {
   if (!state.areAppendsDue) return;
-  // Who is removed by a change, or needed for the next one, must not learn late that it is committed.
-  const mayWait = state.untoldCommit !== "due" && !state.log.hasUnappliedChange();
+  // Do not delay the commit index of a configuration change: members that it removes, or that the
+  // next change needs, must learn it promptly.
+  const mayWait = state.unsentCommit !== "due" && !state.log.hasUnappliedChange();
   state.areAppendsDue = false;
-  state.untoldCommit = "none";
+  state.unsentCommit = "none";
   for (const id of state.members.ids) {
     const progress = state.members.progress(id);
     if (progress === undefined || progress.appendDue === "no") continue;
-    const isNews = progress.appendDue === "always" && progress.canLearnCommit(state.log.commit);
+    const hasNewCommit = progress.appendDue === "always" &&
+      progress.canLearnCommit(state.log.commit);
     progress.appendDue = "no";
-    if (maybeSendAppend(state, { to: id, wish: isNews && !mayWait ? "always" : "if_entries" })) {
-      while (maybeSendAppend(state, { to: id, wish: "if_entries" }));
-    } else if (isNews && mayWait) {
+    if (
+      maybeSendAppend(state, { to: id, mode: hasNewCommit && !mayWait ? "always" : "if_entries" })
+    ) {
+      while (maybeSendAppend(state, { to: id, mode: "if_entries" }));
+    } else if (hasNewCommit && mayWait) {
       progress.appendDue = "always";
-      state.untoldCommit = "waits";
+      state.unsentCommit = "waits";
     }
   }
 }
 
-/** The commit index has waited long enough: with the next Ready it goes to all who lack it. */
+/** Stops delaying the commit index: the next Ready sends it to all peers that lack it. */
 export function tellCommit(state: RaftState): void {
-  if (state.untoldCommit === "none") return;
-  state.untoldCommit = "due";
+  if (state.unsentCommit === "none") return;
+  state.unsentCommit = "due";
   state.areAppendsDue = true;
 }
 
 /**
- * Sends one append to a member that is not paused, or a snapshot when the log does not reach back far
- * enough. @returns whether something was sent.
+ * Sends one append to a member that is not paused, or a snapshot when the log does not reach back
+ * far enough. @returns whether something was sent.
  */
 export function maybeSendAppend(
   state: RaftState,
-  options: { readonly to: NodeId; readonly wish: AppendWish },
+  options: { readonly to: NodeId; readonly mode: AppendMode },
 ): boolean {
-  const { to, wish } = options;
+  const { to, mode } = options;
   const progress = state.members.progress(to);
   if (progress === undefined || progress.isPaused || progress.isFetching) return false;
   if (progress.requestedSnapshot > 0 && maybeSendSnapshot(state, { to, progress })) return true;
@@ -91,7 +100,7 @@ export function maybeSendAppend(
     progress.isFetching = true;
     return false;
   }
-  if (entries.length === 0 && wish === "if_entries") return false;
+  if (entries.length === 0 && mode === "if_entries") return false;
   const commit = state.log.commit;
   state.send({
     kind: "append",
@@ -116,7 +125,7 @@ function entriesToSend(
   progress: Progress,
 ): readonly Entry[] | "compacted" | "unavailable" {
   if (progress.state === "replicate" && progress.inflights.isFull) return [];
-  // A peer that asked for a snapshot takes nothing behind the index it asked for.
+  // A peer that asked for a snapshot gets no entries after the requested index.
   const last = progress.requestedSnapshot > 0
     ? Math.min(state.log.lastIndex, progress.requestedSnapshot)
     : state.log.lastIndex;
@@ -135,7 +144,10 @@ export function payloadBytes(entries: readonly Entry[]): number {
   return sizeBytes;
 }
 
-/** Sends a snapshot, unless the peer seems dead or there is none yet: asked again at its next sign of life. */
+/**
+ * Sends a snapshot, unless the peer is inactive or none is available yet. Retried when the peer
+ * next responds.
+ */
 function maybeSendSnapshot(
   state: RaftState,
   peer: { readonly to: NodeId; readonly progress: Progress },
@@ -156,15 +168,18 @@ function maybeSendSnapshot(
     snapshot,
     firstIndex: state.log.firstIndex,
     commit: state.log.commit,
-    progress: textOf(state, to),
+    progress: memberProgressText(state, to),
   });
   progress.becomeSnapshot(snapshot.index);
-  state.trace?.({ kind: "progress_paused", peer: to, progress: textOf(state, to) });
+  state.trace?.({ kind: "progress_paused", peer: to, progress: memberProgressText(state, to) });
   state.send({ kind: "snapshot", from: state.id, to, term: state.term, snapshot });
   return true;
 }
 
-/** A snapshot that connects to the log and knows the peer as a member: it would refuse any other. */
+/**
+ * Finds a snapshot that connects to the log and lists the peer as a member. The peer would reject
+ * any other.
+ */
 function findSnapshot(
   state: RaftState,
   peer: { readonly to: NodeId; readonly progress: Progress },
@@ -180,14 +195,14 @@ function findSnapshot(
   return undefined;
 }
 
-/** A member's progress for a trace. */
-export function textOf(state: RaftState, id: NodeId): string {
+/** Formats a member's progress for a trace event. */
+export function memberProgressText(state: RaftState, id: NodeId): string {
   const progress = state.members.progress(id);
   if (progress === undefined) return "unknown";
   return progressText(progress, { isLearner: state.members.isLearner(id) });
 }
 
-/** Heartbeats to all other members; they also ask to confirm the reads that wait. */
+/** Sends heartbeats to all other members. They also confirm leadership for pending reads. */
 export function broadcastHeartbeat(state: RaftState): void {
   const readRound = state.reads.pendingRound;
   for (const to of state.members.ids) {
@@ -199,12 +214,15 @@ export function broadcastHeartbeat(state: RaftState): void {
   }
 }
 
-/** No further than what the peer is known to hold: it may have lost the rest of an older term's log. */
+/**
+ * Caps the commit index at the peer's match index. Beyond that, the peer's log may be missing
+ * entries or hold entries of an older term.
+ */
 function heartbeatCommit(state: RaftState, progress: Progress): LogIndex {
   return progress.match < state.log.commit ? progress.match : state.log.commit;
 }
 
-/** Storage has fetched what it lacked: goes on where sending or applying stopped. */
+/** Resumes sending and applying after storage has fetched the unavailable entries. */
 export function entriesFetched(state: RaftState): void {
   state.log.entriesFetched();
   for (const id of state.members.ids) {
@@ -212,7 +230,7 @@ export function entriesFetched(state: RaftState): void {
     if (progress?.isFetching !== true) continue;
     progress.isFetching = false;
     if (state.role === "leader" && id !== state.id) {
-      requestAppend(state, { to: id, wish: "if_entries" });
+      requestAppend(state, { to: id, mode: "if_entries" });
     }
   }
 }

@@ -11,7 +11,7 @@ function appends(messages: readonly Message[], to?: number): readonly AppendMess
   );
 }
 
-/** A leader of three, whose peers answer by hand; entry 1 is committed everywhere. */
+/** The leader of three nodes, whose peers the test plays. Entry 1 is committed everywhere. */
 function leader(config: object = {}): TestNode {
   const cluster = new TestCluster({ voters: [1, 2, 3], config });
   cluster.elect(1);
@@ -41,7 +41,7 @@ Deno.test("appends are pipelined until the window is full by count", () => {
   deepStrictEqual(appends(accept(node, 2, 2), 2).map((append) => append.prevIndex), [3]);
 });
 
-Deno.test("appends stop when the window is full by bytes; the last may pass the limit", () => {
+Deno.test("appends stop when the window is full by bytes; the last may exceed the limit", () => {
   const node = leader({ inflightBytesMax: 10 });
   for (let i = 0; i < 4; i++) node.raft.propose([normal(6)]);
   deepStrictEqual(appends(node.drain(), 2).map((append) => append.prevIndex), [1, 2]);
@@ -49,7 +49,7 @@ Deno.test("appends stop when the window is full by bytes; the last may pass the 
   strictEqual(appends(accept(node, 2, 2), 2).length, 1);
 });
 
-Deno.test("appends stop when the window is full of entries that hold next to nothing", () => {
+Deno.test("appends stop when the window is full of nearly empty entries", () => {
   const node = leader({ inflightBytesMax: 10, entryOverheadBytes: 5 });
   for (let i = 0; i < 4; i++) node.raft.propose([normal(1)]);
   deepStrictEqual(appends(node.drain(), 2).map((append) => append.prevIndex), [1, 2]);
@@ -67,7 +67,7 @@ Deno.test("an append holds at least one entry, then as many as the limit on byte
   deepStrictEqual(after, [[10, 10], [40, 0]]);
 });
 
-Deno.test("batched appends merge what came in between two Readys, commit index included", () => {
+Deno.test("batched appends merge all entries and the commit index between two Readys", () => {
   const node = leader({ batchAppends: true });
   node.raft.propose([normal(1)]);
   node.drain();
@@ -105,7 +105,7 @@ Deno.test("with batched appends a commit index waits for entries, or for tellCom
   deepStrictEqual(told(accept(node, 3, 3)), []);
 });
 
-Deno.test("with batched appends the commit index of a change waits for nothing", () => {
+Deno.test("with batched appends the commit index of a configuration change is sent without delay", () => {
   const node = leader({ batchAppends: true });
   node.raft.proposeConfChange(change("l4"));
   node.drain();
@@ -113,7 +113,7 @@ Deno.test("with batched appends the commit index of a change waits for nothing",
   deepStrictEqual(told, [2]);
 });
 
-Deno.test("with batched appends a follower that reads learns what is committed with its answer", () => {
+Deno.test("with batched appends a follower gets the commit index along with its ReadIndex response", () => {
   const node = leader({ batchAppends: true });
   node.raft.propose([normal(1)]);
   node.drain();
@@ -127,7 +127,7 @@ Deno.test("with batched appends a follower that reads learns what is committed w
   ok(answered.some(({ kind }) => kind === "read_index_response"));
 });
 
-Deno.test("with a full window each heartbeat answer lets one empty append through", () => {
+Deno.test("with a full window each heartbeat response lets one empty append through", () => {
   const node = leader({ inflightAppendsMax: 1 });
   node.raft.propose([normal(1)]);
   node.raft.propose([normal(1)]);
@@ -136,7 +136,7 @@ Deno.test("with a full window each heartbeat answer lets one empty append throug
   deepStrictEqual(sent.map((append) => [append.prevIndex, append.entries.length]), [[2, 0]]);
 });
 
-Deno.test("commit-only appends go out when they tell something new, and not again", () => {
+Deno.test("commit-only appends are sent only when the commit index is new to the peer", () => {
   const node = leader();
   node.raft.propose([normal(1)]);
   node.drain();
@@ -159,7 +159,7 @@ Deno.test("heartbeats commit no more than the peer is known to hold", () => {
   deepStrictEqual(sent.map((message) => message.commit), [2, 1]);
 });
 
-Deno.test("late and repeated answers never move a peer back below what matches", () => {
+Deno.test("stale and duplicate responses never move a peer below its match index", () => {
   const node = leader();
   node.raft.propose([normal(1), normal(1)]);
   node.drain();
@@ -210,7 +210,7 @@ Deno.test("reportUnreachable() goes back to probing from what is known to match"
   deepStrictEqual(sent.map((append) => [append.prevIndex, append.entries.length]), [[1, 3]]);
 });
 
-/** A storage that must fetch entries before it can give them. */
+/** A storage that must fetch entries before it can return them. */
 class SlowStorage extends MemoryStorage {
   isSlow = false;
   asked = 0;
@@ -221,7 +221,7 @@ class SlowStorage extends MemoryStorage {
   }
 }
 
-Deno.test("entriesFetched() resumes sending and applying where storage said `unavailable`", () => {
+Deno.test("entriesFetched() resumes sending and applying after storage returned `unavailable`", () => {
   const storage = new SlowStorage();
   storage.append([1, 2, 3].map((index) => entry(index, 1)));
   const hardState = { term: term(1), commit: at(1) };
@@ -258,7 +258,7 @@ Deno.test("entriesFetched() resumes sending and applying where storage said `una
   deepStrictEqual(node.applied.map((one) => one.index), [2, 3, 4]);
 });
 
-Deno.test("a new member is probed at once from the end of the log, without an empty append", () => {
+Deno.test("a new member is probed immediately from the end of the log, without an empty append", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   cluster.raft(1).propose([normal(1)]);
@@ -275,7 +275,7 @@ Deno.test("a new member is probed at once from the end of the log, without an em
   ]]);
 });
 
-Deno.test("a follower vouches for nothing to a leader that lacks what was committed: a majority has forgotten it", () => {
+Deno.test("a follower acknowledges nothing to a leader that lacks committed entries, which a majority has lost", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   const node = cluster.node(2);
@@ -284,10 +284,10 @@ Deno.test("a follower vouches for nothing to a leader that lacks what was commit
   const prev = { prevIndex: at(commit - 1), prevTerm: term(0) };
   const append = { kind: "append", from: nodeId(3), to: node.id, ...prev, commit: at(0) } as const;
   const late = { ...append, from: nodeId(1), term: own, entries: [entry(commit, own)] };
-  strictEqual(node.step(late).length, 1, "a late message is nothing of that kind");
+  strictEqual(node.step(late).length, 1, "a stale message is not a conflict");
   const next = term(own + 1);
   throws(
     () => node.step({ ...append, term: next, entries: [entry(commit, next)] }),
-    { name: "FatalError", exitStatus: 65, message: /another entry 1 than/ },
+    { name: "FatalError", exitStatus: 65, message: /its entry 1 conflicts/ },
   );
 });

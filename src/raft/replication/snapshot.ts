@@ -1,18 +1,19 @@
 /**
- * Snapshots as they arrive at a follower (Raft section 7), what the transport tells the leader of those
- * it sent, and a follower's wish for one. The content travels and is installed outside the engine.
+ * Snapshots (Raft section 7): a follower's handling of InstallSnapshot, the transport's delivery
+ * reports to the leader, and snapshot requests from followers. The snapshot data is transferred and
+ * installed outside the Raft core.
  */
 import { assert } from "../../base/assert.ts";
 import { type NodeId, term as toTerm } from "../../base/ids.ts";
 import { allMembers } from "../membership/configuration.ts";
 import { switchConfiguration } from "../membership/membership.ts";
 import type { SnapshotMessage, SnapshotRequest } from "../message.ts";
-import { maybeSendAppend, requestAppend, textOf } from "./replication.ts";
+import { maybeSendAppend, memberProgressText, requestAppend } from "./replication.ts";
 import { becomeFollower } from "../roles.ts";
 import type { RaftState } from "../state.ts";
 import { NO_INDEX, NOBODY, type SnapshotMetadata } from "../types.ts";
 
-/** The sender is known to lead this term. */
+/** The caller has verified that the sender is the leader of the current term. */
 export function handleSnapshot(state: RaftState, message: SnapshotMessage): void {
   const { snapshot } = message;
   const isRestored = maybeRestore(state, snapshot);
@@ -25,14 +26,17 @@ export function handleSnapshot(state: RaftState, message: SnapshotMessage): void
   state.acceptAppend({ to: message.from, index });
 }
 
-/** Takes a snapshot in place of log and configuration, unless this node has or must have more. */
+/**
+ * Replaces the log and configuration with the snapshot, unless that is unnecessary or would lose
+ * entries.
+ */
 function maybeRestore(state: RaftState, snapshot: SnapshotMetadata): boolean {
   const { log } = state;
-  // What this node holds may have been counted already; a snapshot must not take it away.
+  // This node's entries may already have counted toward a quorum; a snapshot must not discard them.
   const isRequested = state.wantsSnapshot && snapshot.index >= log.lastIndex;
   if (snapshot.index < log.commit || (snapshot.index === log.commit && !isRequested)) return false;
   if (state.role !== "follower") {
-    // Only followers get here; whatever went wrong, a new term makes it harmless.
+    // Defensive: only followers should get here. Moving to a new term makes any error harmless.
     becomeFollower(state, { term: toTerm(state.term + 1), leader: NOBODY });
     return false;
   }
@@ -52,16 +56,16 @@ function maybeRestore(state: RaftState, snapshot: SnapshotMetadata): boolean {
   }
   log.restore(snapshot);
   state.wantsSnapshot = false;
-  switchConfiguration(state, { configuration: snapshot.configuration, renewed: [] });
+  switchConfiguration(state, { configuration: snapshot.configuration, resetIds: [] });
   state.trace?.({ kind: "restored", snapshot, commit: log.commit, last: log.last() });
   assert(log.lastIndex === snapshot.index, "maybeRestore: the log does not end at the snapshot");
   return true;
 }
 
-/** `installed` or `failed`: what became of a snapshot that this leader sent. */
+/** The outcome of a snapshot that this leader sent. */
 export type SnapshotReport = "installed" | "failed";
 
-/** The transport reports on a snapshot. Late reports are ignored. */
+/** Handles the transport's report on a sent snapshot. Stale reports are ignored. */
 export function reportSnapshot(
   state: RaftState,
   report: { readonly peer: NodeId; readonly outcome: SnapshotReport },
@@ -71,12 +75,12 @@ export function reportSnapshot(
   if (report.outcome === "failed") progress.forgetPendingSnapshot();
   progress.becomeProbe();
   const kind = report.outcome === "failed" ? "snapshot_failed" : "snapshot_succeeded";
-  state.trace?.({ kind, peer: report.peer, progress: textOf(state, report.peer) });
-  // Wait for the acknowledgement, or for a heartbeat's answer, before the next append.
+  state.trace?.({ kind, peer: report.peer, progress: memberProgressText(state, report.peer) });
+  // Wait for the acknowledgement, or for a heartbeat response, before the next append.
   progress.pause();
 }
 
-/** This follower wants to be rebuilt. @returns false when no leader is known. */
+/** Requests a snapshot to rebuild this follower. @returns false if no leader is known. */
 export function requestSnapshot(state: RaftState): boolean {
   if (state.role !== "follower" || state.leader === NOBODY) return false;
   if (state.log.unstable.snapshot !== undefined) return true;
@@ -85,7 +89,10 @@ export function requestSnapshot(state: RaftState): boolean {
   return true;
 }
 
-/** Asks, or asks again with every heartbeat, since the request or the snapshot may be lost. */
+/**
+ * Sends the pending request. Repeated on every heartbeat, because the request or the snapshot may
+ * be lost.
+ */
 export function sendSnapshotRequest(state: RaftState): void {
   if (!state.wantsSnapshot || state.leader === NOBODY) return;
   state.send({
@@ -98,22 +105,24 @@ export function sendSnapshotRequest(state: RaftState): void {
 }
 
 /**
- * What is held back for a requested snapshot goes out after an election timeout: the snapshot may wait for
- * an entry that these commit, such as a verdict (rule A4). The follower asks anew with the next heartbeat.
+ * Sends the entries withheld for a requested snapshot, after an election timeout. The snapshot may
+ * depend on an entry that can only commit once they are sent, such as the decision on a runaway
+ * write (A4). The follower repeats its request on the next heartbeat.
  */
-export function releaseHeldBack(state: RaftState): void {
+export function releaseWithheldEntries(state: RaftState): void {
   for (const id of state.members.ids) {
     const progress = state.members.progress(id);
     if (progress === undefined || progress.requestedSnapshot === NO_INDEX) continue;
     progress.requestedSnapshot = NO_INDEX;
-    requestAppend(state, { to: id, wish: "if_entries" });
+    requestAppend(state, { to: id, mode: "if_entries" });
   }
 }
 
 /**
- * A follower asks this leader, which then holds back what comes behind `indexMin`, so that a snapshot can
- * overtake the follower's log. It must be able to commit up to there without sending more: entries of
- * earlier terms are only committed by later ones (Raft section 5.4.2). Else the next request will do.
+ * Handles a follower's snapshot request. The leader withholds entries after `indexMin`, so that a
+ * snapshot can catch up with the follower's log. It must be able to commit up to that index without
+ * sending more, but entries of earlier terms are only committed through later ones (Raft section
+ * 5.4.2). If it cannot, it ignores this request and waits for the next.
  */
 export function handleSnapshotRequest(state: RaftState, message: SnapshotRequest): void {
   const { log } = state;
@@ -127,5 +136,5 @@ export function handleSnapshotRequest(state: RaftState, message: SnapshotRequest
   if (!canReach) return;
   if (progress.state === "snapshot") progress.becomeProbe();
   progress.resume();
-  maybeSendAppend(state, { to: from, wish: "if_entries" });
+  maybeSendAppend(state, { to: from, mode: "if_entries" });
 }

@@ -8,7 +8,7 @@ import { at, change, entry, normal, TestCluster, TestNode } from "../testing/tes
 
 const CONFIGURATION = votersOnly([1, 2, 3]);
 
-/** Node 1 leads; node 3 was away while the log was compacted behind what it has. */
+/** Node 1 leads; node 3 was offline while the log was compacted past its last entry. */
 function withLaggard(config: object = {}): TestCluster {
   const cluster = new TestCluster({ voters: [1, 2, 3], config });
   cluster.elect(1);
@@ -41,13 +41,13 @@ Deno.test("a peer behind the first entry gets a snapshot, then entries again", (
   strictEqual(cluster.raft(3).status().lastIndex, 7);
 });
 
-Deno.test("no snapshot is sent to a peer that was not heard from", () => {
+Deno.test("no snapshot is sent to an inactive peer", () => {
   const cluster = withLaggard({ checkQuorum: true });
   cluster.isolate(3);
   for (let i = 0; i < 21; i++) cluster.heartbeat(1);
   strictEqual(cluster.raft(1).role, "leader");
   cluster.node(1).trace.length = 0;
-  // An answer to an old probe would ask for it, had the peer been alive.
+  // If the peer were alive, a response to an old probe would trigger the snapshot.
   cluster.raft(1).state.members.progress(nodeId(3))?.becomeProbe();
   cluster.raft(1).propose([normal(1)]);
   cluster.settle();
@@ -55,7 +55,7 @@ Deno.test("no snapshot is sent to a peer that was not heard from", () => {
   ok(cluster.node(1).traced("snapshot_not_sent").length > 0);
 });
 
-Deno.test("while a snapshot is under way nothing else is sent; reports end it either way", () => {
+Deno.test("an in-flight snapshot pauses appends until it is reported as installed or failed", () => {
   for (const outcome of ["installed", "failed"] as const) {
     const cluster = withLaggard();
     cluster.node(1).tick(1);
@@ -78,14 +78,14 @@ Deno.test("while a snapshot is under way nothing else is sent; reports end it ei
   }
 });
 
-Deno.test("reportSnapshot() is ignored for peers without one, and on followers", () => {
+Deno.test("reportSnapshot() is ignored for peers with no pending snapshot, and on followers", () => {
   const cluster = withLaggard();
   cluster.raft(1).reportSnapshot({ peer: nodeId(2), outcome: "failed" });
   cluster.raft(2).reportSnapshot({ peer: nodeId(1), outcome: "failed" });
   strictEqual(member(cluster, 2).state, "replicate");
 });
 
-Deno.test("a snapshot that does not know the peer is not sent: a newer one is asked for", () => {
+Deno.test("a snapshot whose configuration lacks the peer is not sent, and a newer one is requested", () => {
   const cluster = new TestCluster({ voters: [1, 2] });
   cluster.elect(1);
   cluster.raft(1).propose([normal(1)]);
@@ -105,7 +105,7 @@ Deno.test("a snapshot that does not know the peer is not sent: a newer one is as
   strictEqual(cluster.raft(3).status().lastIndex, 3);
 });
 
-Deno.test("a snapshot replaces log and configuration; it must be synced before the answer leaves", () => {
+Deno.test("a snapshot replaces log and configuration, and must be synced before the response is sent", () => {
   const node = new TestNode({ id: 1, voters: [1], log: [1, 1], hardState: { term: term(2) } });
   node.raft.step(snapshotTo(node, 9, 2));
   const ready = node.raft.ready();
@@ -118,7 +118,7 @@ Deno.test("a snapshot replaces log and configuration; it must be synced before t
   strictEqual(node.raft.hardState.commit, 9);
 });
 
-Deno.test("a snapshot at or behind the commit index is refused: the state never goes back", () => {
+Deno.test("a snapshot at or below the commit index is ignored, so the state machine never regresses", () => {
   const node = new TestNode({
     id: 1,
     voters: [1, 2, 3],
@@ -133,7 +133,7 @@ Deno.test("a snapshot at or behind the commit index is refused: the state never 
   strictEqual(node.raft.status().lastIndex, 3);
 });
 
-Deno.test("a snapshot whose last entry is here only moves the commit index", () => {
+Deno.test("a snapshot whose last entry is already in the log only advances the commit index", () => {
   const node = new TestNode({
     id: 1,
     voters: [1, 2, 3],
@@ -154,7 +154,7 @@ Deno.test("a snapshot of a configuration without this node is refused", () => {
   strictEqual(node.traced("snapshot_refused").length, 1);
 });
 
-Deno.test("changes from before a pending snapshot concern the state, not the configuration in force", () => {
+Deno.test("changes older than a pending snapshot affect the applied configuration, not the active one", () => {
   const payload = encodeConfChange(change("v4"));
   const addition = { ...entry(1, 1), kind: "conf_change", size: payload.length, payload } as const;
   const node = new TestNode({ id: 1, voters: [1, 2, 3] });
@@ -180,7 +180,7 @@ Deno.test("changes from before a pending snapshot concern the state, not the con
   deepStrictEqual(node.raft.configuration, CONFIGURATION);
 });
 
-Deno.test("requestSnapshot() brings a snapshot at or past the follower's whole log, and loses nothing", () => {
+Deno.test("requestSnapshot() yields a snapshot that covers the follower's whole log, and loses nothing", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   cluster.raft(1).propose([normal(1), normal(1)]);
@@ -203,7 +203,7 @@ Deno.test("requestSnapshot() is repeated with heartbeats, since request or snaps
   strictEqual(cluster.node(3).traced("restored").length, 1);
 });
 
-Deno.test("requestSnapshot() holds back what is behind the request until there is a snapshot", () => {
+Deno.test("requestSnapshot() withholds entries after the requested index until there is a snapshot", () => {
   const cluster = new TestCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   const { storage } = cluster.node(1);
@@ -227,7 +227,7 @@ Deno.test("requestSnapshot() in a cluster of two cannot stall commits", () => {
   cluster.raft(2).campaign();
   cluster.settle((message) => message.kind === "append");
   strictEqual(cluster.raft(2).role, "leader");
-  // Entry 2 is of an earlier term: it is committed only by an entry behind it, which node 1 lacks.
+  // Entry 2 is of an earlier term, so only a later entry can commit it, and node 1 lacks that one.
   cluster.node(2).tick(1);
   cluster.settle((message) => message.kind === "append");
   strictEqual(cluster.raft(1).leader, 2);
@@ -237,7 +237,7 @@ Deno.test("requestSnapshot() in a cluster of two cannot stall commits", () => {
   strictEqual(cluster.node(1).traced("restored").length, 1);
 });
 
-Deno.test("requestSnapshot() cannot stall commits although the snapshot never comes, or waits for them", () => {
+Deno.test("requestSnapshot() cannot stall commits, even if the snapshot never arrives or depends on them", () => {
   const cluster = new TestCluster({ voters: [1, 2] });
   cluster.elect(1);
   const { raft, storage } = cluster.node(1);
@@ -252,7 +252,7 @@ Deno.test("requestSnapshot() cannot stall commits although the snapshot never co
   strictEqual(raft.hardState.commit, raft.status().lastIndex);
 });
 
-Deno.test("a requested snapshot that ends before the log takes nothing away that may have been counted", () => {
+Deno.test("a requested snapshot that ends before the log does not discard acknowledged entries", () => {
   const node = new TestNode({
     id: 1,
     voters: [1, 2, 3],
@@ -280,7 +280,7 @@ Deno.test("requestSnapshot() needs a leader", () => {
   ok(!node.raft.requestSnapshot());
 });
 
-Deno.test("a node that lost entries it acknowledged stops instead of answering", () => {
+Deno.test("a node that lost acknowledged entries stops instead of responding", () => {
   const node = new TestNode({ id: 1, voters: [1, 2, 3], log: [1], hardState: { term: term(1) } });
   const beat: Message = {
     kind: "heartbeat",

@@ -1,6 +1,6 @@
 /**
- * A `LogStorage` in memory, for tests, scenarios and benchmarks: what the driver's log would hold.
- * Invariant: `#entries` is contiguous behind `#dummy`, the place of the last entry that is gone.
+ * An in-memory `LogStorage` for tests, scenarios and benchmarks. Invariant: `#entries` is
+ * contiguous after `#dummy`, the position of the last compacted entry.
  */
 import { assert } from "../../base/assert.ts";
 import { type LogIndex, logIndex, type Term } from "../../base/ids.ts";
@@ -20,13 +20,12 @@ import {
   type SnapshotMetadata,
 } from "../types.ts";
 
-/** See the file's header. */
 export class MemoryStorage implements LogStorage {
   #dummy: LogPosition = { index: NO_INDEX, term: NO_TERM };
   #entries: Entry[] = [];
-  /** The vote record last written. */
+  /** The last hard state written. */
   hardState: HardState = EMPTY_HARD_STATE;
-  /** What `snapshot` gives. The owner sets it. */
+  /** The snapshot that `snapshot` returns. Set by the owner of this storage. */
   latestSnapshot: SnapshotMetadata | undefined;
 
   get firstIndex(): LogIndex {
@@ -57,12 +56,12 @@ export class MemoryStorage implements LogStorage {
       : undefined;
   }
 
-  /** All entries held. A copy. */
+  /** Returns a copy of all entries. */
   all(): readonly Entry[] {
     return [...this.#entries];
   }
 
-  /** Writes entries; what is held from the first of them on goes first. */
+  /** Appends entries, first discarding existing entries at or after the first one's index. */
   append(entries: readonly Entry[]): void {
     const first = entries[0];
     if (first === undefined) return;
@@ -72,14 +71,17 @@ export class MemoryStorage implements LogStorage {
     for (const entry of entries) this.#entries.push(entry);
   }
 
-  /** Starts anew behind a snapshot. */
+  /** Replaces the log with a snapshot. */
   installSnapshot(snapshot: SnapshotMetadata): void {
     this.#dummy = { index: snapshot.index, term: snapshot.term };
     this.#entries = [];
     this.latestSnapshot = snapshot;
   }
 
-  /** Drops entries up to `index`, which must be held. @returns false when they are gone already. */
+  /**
+   * Drops entries up to `index`, which must be in the log.
+   * @returns false if they are already compacted.
+   */
   compact(index: LogIndex): boolean {
     if (index <= this.#dummy.index) return false;
     const term = this.term(index);

@@ -1,7 +1,7 @@
 /**
- * For tests only: engines with storage in memory, wired to each other, run until nothing happens. The
- * network is perfect unless links are cut; disks are instant. Faults in every combination are the job of
- * tests/raft_chaos/raft_chaos_test.ts.
+ * A test cluster of connected Raft nodes with in-memory storage, run until no work remains. The
+ * network is reliable unless links are cut, and disk writes are instant.
+ * tests/raft_chaos/raft_chaos_test.ts covers combinations of faults.
  */
 import { assert, assertDefined } from "../../base/assert.ts";
 import { type LogIndex, logIndex, type NodeId, nodeId, term as toTerm } from "../../base/ids.ts";
@@ -23,7 +23,7 @@ import {
   type ReadState,
 } from "../types.ts";
 
-/** Settings that make single rules visible: no batching, no pre-vote, no checks unless asked for. */
+/** Settings for testing rules in isolation: no batching, pre-vote or check-quorum by default. */
 export const PLAIN: Partial<RaftConfig> = {
   electionTicks: 10,
   electionTicksMax: 19,
@@ -37,7 +37,7 @@ export const PLAIN: Partial<RaftConfig> = {
   entryOverheadBytes: 0,
 };
 
-/** What a single engine is made from; all but `id` may be left out. */
+/** The initial state of one test node. Only `id` is required. */
 export interface NodeSetup {
   readonly id: number;
   readonly voters?: readonly number[];
@@ -50,7 +50,7 @@ export interface NodeSetup {
   readonly random?: () => number;
 }
 
-/** One engine, its storage and what it has put out. */
+/** One Raft node, its storage and its recorded output. */
 export class TestNode {
   readonly id: NodeId;
   readonly raft: Raft;
@@ -75,7 +75,7 @@ export class TestNode {
     });
   }
 
-  /** Carries out all Readys. @returns what leaves the node, in order. */
+  /** Processes every Ready. @returns the outgoing messages, in order. */
   drain(): readonly Message[] {
     const messages: Message[] = [];
     while (this.raft.hasReady()) {
@@ -104,15 +104,15 @@ export class TestNode {
       this.applied.push(entry);
       let configuration = this.raft.configuration;
       if (entry.kind === "conf_change") {
-        const payload = assertDefined(entry.payload, "TestNode: a change without bytes");
-        const change = assertDefined(decodeConfChange(payload), "TestNode: no change");
+        const payload = assertDefined(entry.payload, "TestNode: conf change without a payload");
+        const change = assertDefined(decodeConfChange(payload), "TestNode: invalid conf change");
         configuration = this.raft.applyConfChange(change);
       }
       this.storage.latestSnapshot = { index: entry.index, term: entry.term, configuration };
     }
   }
 
-  /** Steps one message and carries out what follows. */
+  /** Steps one message and processes the resulting work. */
   step(message: Message): readonly Message[] {
     this.raft.step(message);
     assertRaft(this.raft);
@@ -127,7 +127,7 @@ export class TestNode {
     }
   }
 
-  /** Facts of one kind, in order. */
+  /** The trace events of one kind, in order. */
   traced<K extends TraceEvent["kind"]>(kind: K): readonly (TraceEvent & { readonly kind: K })[] {
     return this.trace.filter((event): event is TraceEvent & { readonly kind: K } =>
       event.kind === kind
@@ -135,7 +135,7 @@ export class TestNode {
   }
 }
 
-/** Several engines and the messages between them. */
+/** Several Raft nodes and the messages between them. */
 export class TestCluster {
   readonly nodes = new Map<number, TestNode>();
   /** In flight, oldest first. */
@@ -153,7 +153,6 @@ export class TestCluster {
     for (const setup of setups) this.add({ voters, config, ...setup });
   }
 
-  /** Adds a node. */
   add(setup: NodeSetup): TestNode {
     const node = new TestNode(setup);
     this.nodes.set(setup.id, node);
@@ -168,7 +167,7 @@ export class TestCluster {
     return this.node(id).raft;
   }
 
-  /** Loses everything from now on between a node and all others, both ways. */
+  /** Drops all further messages between a node and the others, in both directions. */
   isolate(id: number): void {
     for (const other of this.nodes.keys()) {
       this.cutLink({ from: id, to: other });
@@ -185,12 +184,12 @@ export class TestCluster {
     this.#cut.clear();
   }
 
-  /** Collects what nodes have to send, without delivering it. */
+  /** Collects outgoing messages without delivering them. */
   collect(): void {
     for (const node of this.nodes.values()) this.wire.push(...node.drain());
   }
 
-  /** Delivers and carries out until nothing happens. `isLost` may drop messages. */
+  /** Delivers and processes messages until none remain. `isLost` selects messages to drop. */
   settle(isLost: (message: Message) => boolean = () => false): void {
     for (let round = 0; round < 10_000; round++) {
       this.collect();
@@ -201,17 +200,17 @@ export class TestCluster {
       if (this.#cut.has(`${message.from}>${message.to}`)) continue;
       this.wire.push(...node.step(message));
     }
-    throw new Error("TestCluster.settle: never quiet");
+    throw new Error("TestCluster.settle: the cluster did not become idle");
   }
 
-  /** Elects `id` and lets everybody know. */
+  /** Elects `id` and lets the cluster settle. */
   elect(id: number): void {
     this.raft(id).campaign();
     this.settle();
     assert(this.raft(id).role === "leader", "TestCluster.elect: not elected");
   }
 
-  /** A heartbeat round of the leader `id`. */
+  /** Runs one heartbeat round on the leader `id`. */
   heartbeat(id: number): void {
     const node = this.node(id);
     node.tick(node.raft.state.config.heartbeatTicks);
@@ -219,7 +218,7 @@ export class TestCluster {
   }
 }
 
-/** An entry of the given place, its payload naming it. */
+/** Builds an entry whose payload is the text `term/index`. */
 export function entry(index: number, term: number): Entry {
   const payload = new TextEncoder().encode(`${term}/${index}`);
   return {
@@ -238,7 +237,7 @@ export function normal(size: number): ProposedEntry {
 
 const TYPES = { v: "add_voter", l: "add_learner", r: "remove", u: "update" } as const;
 
-/** A change from tokens such as `v4 r1`. */
+/** Builds a configuration change from tokens such as `v4 r1`. */
 export function change(
   tokens: string,
   transition: ConfChange["transition"] = "auto",
@@ -253,7 +252,7 @@ export function change(
   return { form: "joint", transition, changes, context: new Uint8Array(0) };
 }
 
-/** The index as the engine's type. */
+/** Shorthand for `logIndex`. */
 export function at(index: number): LogIndex {
   return logIndex(index);
 }

@@ -1,6 +1,7 @@
 /**
- * Words for the facts of trace.ts: a level and one line each, as the scenario files fix them (their
- * README, section 8). Node ids are hex here, terms and indexes decimal.
+ * Formats the trace events of trace.ts as a log level and one line each, in the exact wording that
+ * the scenario files expect (see section 8 of their README). Node ids are hexadecimal; terms and
+ * indexes are decimal.
  */
 import { unreachable } from "../../base/assert.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -13,7 +14,7 @@ import { allVoters, configurationText } from "../membership/configuration.ts";
 import type { Ballot, Message } from "../message.ts";
 import type {
   ElectionEvent,
-  LifeEvent,
+  LifecycleEvent,
   LogEvent,
   LogPosition,
   ReplicationEvent,
@@ -22,21 +23,20 @@ import type {
 } from "../trace.ts";
 import type { Role } from "../types.ts";
 
-/** How much a fact matters to an operator. */
 export type TraceLevel = "DEBUG" | "INFO" | "WARN" | "ERROR";
 
-/** One line, without a line end. */
+/** One log line, without a trailing newline. */
 export interface TraceLine {
   readonly level: TraceLevel;
   readonly text: string;
 }
 
-/** Words `event`, which happened at node `id`. */
+/** Formats `event`, which occurred on node `id`. */
 export function traceLine(id: NodeId, event: TraceEvent): TraceLine {
   return { level: levelOf(event), text: textOf(hex(id), event) };
 }
 
-/** The kind of a message in the scenario files. */
+/** The name of a message's type in the scenario files. */
 export function messageTypeName(message: Message): string {
   switch (message.kind) {
     case "vote_request":
@@ -135,7 +135,7 @@ function textOf(id: string, event: TraceEvent): string {
     case "leader_forgotten":
     case "forget_leader_refused":
     case "proposal_dropped":
-      return lifeText(id, event);
+      return lifecycleText(id, event);
     case "election_started":
     case "election_refused":
     case "vote_requested":
@@ -166,7 +166,7 @@ function textOf(id: string, event: TraceEvent): string {
   }
 }
 
-function lifeText(id: string, event: LifeEvent): string {
+function lifecycleText(id: string, event: LifecycleEvent): string {
   switch (event.kind) {
     case "started": {
       const peers = allVoters(event.configuration).map(hex).join(",");
@@ -209,7 +209,10 @@ function lifeText(id: string, event: LifeEvent): string {
   }
 }
 
-function droppedText(id: string, event: LifeEvent & { readonly kind: "proposal_dropped" }): string {
+function droppedText(
+  id: string,
+  event: LifecycleEvent & { readonly kind: "proposal_dropped" },
+): string {
   switch (event.reason) {
     case "no_leader":
       return `${id} no leader at term ${event.term}; dropping proposal`;
@@ -256,13 +259,16 @@ function electionText(id: string, event: ElectionEvent): string {
       return `${id} has received ${event.granted} ${BALLOT_NAMES[event.ballot]}Resp votes and ` +
         `${event.rejected} vote rejections`;
     case "vote_answered":
-      return answerText(id, event);
+      return voteDecisionText(id, event);
     default:
       return unreachable(event);
   }
 }
 
-function answerText(id: string, event: ElectionEvent & { readonly kind: "vote_answered" }): string {
+function voteDecisionText(
+  id: string,
+  event: ElectionEvent & { readonly kind: "vote_answered" },
+): string {
   const { decision, last, candidateLast } = event;
   const link = decision.kind === "cast" ? "for" : "from";
   const lease = decision.kind === "ignored"

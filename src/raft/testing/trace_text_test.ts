@@ -7,7 +7,7 @@ import { traceLine } from "./trace_text.ts";
 
 const PLACE = { index: at(7), term: term(2) };
 
-/** Lines that the scenario files' README fixes and few or no files show. */
+/** Lines that the scenario files' README specifies but that few or no scenario files contain. */
 const LINES: readonly (readonly [TraceEvent, string])[] = [
   [
     { kind: "acknowledgement_of_older_term", term: term(5), acknowledgedTerm: term(4) },
@@ -63,7 +63,7 @@ const LINES: readonly (readonly [TraceEvent, string])[] = [
   ],
 ];
 
-Deno.test("traceLine() words facts as the scenario files have them", () => {
+Deno.test("traceLine() formats events as the scenario files expect", () => {
   for (const [event, expected] of LINES) {
     const { level, text } = traceLine(nodeId(10), event);
     deepStrictEqual(`${level} ${text}`, expected);
