@@ -1,34 +1,36 @@
 /**
- * The leader's record of comparing the members' states, one comparison at a time: when the next is due, who has
- * reported what, when it has waited long enough (rule V1). A new leader has no reports: it compares anew. Reports may
- * come before this node has applied the entry itself, so the newest of each member is kept.
- * Not here: what the reports mean (consistency_result.ts), proposing and telling (replica_watch.ts).
+ * The leader's bookkeeping for the consistency check (V1), one check at a time: when the next is
+ * due, which digests the members have reported, and when to stop waiting. A new leader has no
+ * reports and starts a new check. A report may arrive before the leader has applied the `compare`
+ * entry itself, so the latest report of each member is kept.
+ *
+ * consistency_result.ts evaluates the reports; replica_watch.ts proposes entries and raises alarms.
  */
 import type { LogIndex, NodeId } from "../../base/ids.ts";
 import type { StateDigest } from "../ports.ts";
 
-/** The pause after a digest, as a multiple of the time that it took. */
+/** The pause after computing a digest, as a multiple of the time the computation took. */
 export const COMPARE_DURATION_FACTOR = 10;
 
-/** A difference is to be found within this time: after a slow digest the pause is shorter for that. */
-const COMPARE_FOUND_MS = 60_000;
+/** Target time for detecting divergence. The pause after a slow digest is shortened to meet it. */
+const COMPARE_DETECTION_TARGET_MS = 60_000;
 
-/** The shortest that the pause becomes by that, as the same multiple: the node has other things to do. */
+/** Lower bound of the shortened pause, as the same multiple, to leave time for other work. */
 const COMPARE_DURATION_FACTOR_MIN = 4;
 
-/** How long a leader waits for its own digest before it gives up the comparison. */
+/** How long the leader waits for its own digest before it abandons the check. */
 export const COMPARE_OWN_MS_MAX = 600_000;
 
-/** Members are waited for so many times as long as the leader's own digest took. */
+/** The leader waits for members this many times as long as its own digest took. */
 const MEMBER_DURATION_FACTOR = 2;
 
-/** How often states are compared, and how long members are waited for behind the leader. Milliseconds. */
+/** The check interval, and how long the leader waits for members after its own digest is done. */
 export interface ComparisonTimes {
   readonly intervalMs: number;
   readonly waitMs: number;
 }
 
-/** A comparison that has ended. */
+/** The reports of a finished check. */
 export interface ComparisonReports {
   readonly index: LogIndex;
   readonly reports: ReadonlyMap<NodeId, StateDigest>;
@@ -37,17 +39,20 @@ export interface ComparisonReports {
 interface Running {
   readonly index: LogIndex;
   readonly startedMs: number;
-  /** When the leader's own digest was done or given up. */
+  /** When the leader's own digest finished or was abandoned. */
   ownEndedMs: number | undefined;
 }
 
-/** From one digest to the next: what changes right behind the one is found when the next has ended. */
-function distanceMs(tookMs: number): number {
-  const urgentMs = Math.max(COMPARE_FOUND_MS - 2 * tookMs, COMPARE_DURATION_FACTOR_MIN * tookMs);
+/** The pause between two digests. Divergence right after one is detected when the next finishes. */
+function pauseMs(tookMs: number): number {
+  const urgentMs = Math.max(
+    COMPARE_DETECTION_TARGET_MS - 2 * tookMs,
+    COMPARE_DURATION_FACTOR_MIN * tookMs,
+  );
   return Math.min(COMPARE_DURATION_FACTOR * tookMs, urgentMs);
 }
 
-/** See the file's header. One per node; only the leader's counts. */
+/** Tracks the running check. One per node; only the leader's instance is used. */
 export class Comparison {
   readonly #times: ComparisonTimes;
   readonly #newest = new Map<NodeId, StateDigest>();
@@ -58,41 +63,51 @@ export class Comparison {
     this.#times = times;
   }
 
-  /** Whether the next one is to be proposed. */
+  /** Whether the next check should be proposed. */
   isDue(nowMs: number): boolean {
     return this.#running === undefined && nowMs >= this.#nextMs;
   }
 
-  /** It is being proposed; should that come to nothing, it is due again after the interval. */
+  /**
+   * Records that a check was proposed. If the proposal is lost, one is due again after the
+   * interval.
+   */
   proposed(nowMs: number): void {
     this.#nextMs = nowMs + this.#times.intervalMs;
   }
 
-  /** Its entry is applied here. One that still ran is given up. */
+  /** Starts a check whose entry was applied locally, abandoning any check still running. */
   begin(index: LogIndex, nowMs: number): void {
     this.#running = { index, startedMs: nowMs, ownEndedMs: undefined };
   }
 
-  /** The leader's own digest is done, or will not come. The next comparison keeps a distance to a slow one. */
+  /**
+   * Records that the leader's own digest finished or failed. A slow digest delays the next check.
+   */
   ownEnded(index: LogIndex, nowMs: number): void {
     if (this.#running?.index !== index || this.#running.ownEndedMs !== undefined) return;
     const tookMs = nowMs - this.#running.startedMs;
     this.#running.ownEndedMs = nowMs;
-    this.#nextMs = Math.max(this.#nextMs, nowMs + distanceMs(tookMs));
+    this.#nextMs = Math.max(this.#nextMs, nowMs + pauseMs(tookMs));
   }
 
-  /** A member's report. An older one than it has sent already is dropped. */
-  hear(from: NodeId, digest: StateDigest): void {
+  /** Records a member's report, unless the member has already sent a newer one. */
+  recordReport(from: NodeId, digest: StateDigest): void {
     const known = this.#newest.get(from);
     if (known !== undefined && known.index >= digest.index) return;
     this.#newest.set(from, digest);
   }
 
   /**
-   * Ends the comparison, if its time has come: all members have reported; or those `awaited` have, and nothing
-   * `isDisputed` that another one might settle; or those `expected` have, and what they say `isUrgent`; or it has
-   * waited long enough. Members that are not awaited had a wrong state, which may have been renewed since, or be
-   * wrong again.
+   * Finishes the check if one of these holds:
+   * - all `members` have reported;
+   * - all `awaited` (live) members have reported, and no dispute remains that another report might
+   *   settle (`isDisputed`);
+   * - all `expected` members have reported, and their reports need action now (`isUrgent`);
+   * - the deadline has passed.
+   *
+   * Members that are awaited but not expected had diverged earlier. They may have been re-seeded
+   * since, or have diverged again.
    */
   maybeEnd(
     nowMs: number,
@@ -116,7 +131,7 @@ export class Comparison {
     return { index: running.index, reports };
   }
 
-  /** This node leads no more, or anew. */
+  /** Discards the running check and all reports after a leadership change. */
   abandon(): void {
     this.#running = undefined;
     this.#nextMs = -Infinity;
@@ -126,8 +141,9 @@ export class Comparison {
   #deadlineMs({ startedMs, ownEndedMs }: Running, isUrgent: boolean): number {
     const { waitMs } = this.#times;
     if (ownEndedMs === undefined) return startedMs + COMPARE_OWN_MS_MAX;
-    // On a busier machine, or a slower disk, it takes longer than here. Who is wrong already is not left so long.
-    const patienceMs = isUrgent ? 0 : MEMBER_DURATION_FACTOR * (ownEndedMs - startedMs);
-    return ownEndedMs + Math.max(waitMs, patienceMs);
+    // A member with a busier machine or slower disk needs longer than the leader. Skip the extra
+    // wait when a replica is already known to have diverged.
+    const extraWaitMs = isUrgent ? 0 : MEMBER_DURATION_FACTOR * (ownEndedMs - startedMs);
+    return ownEndedMs + Math.max(waitMs, extraWaitMs);
   }
 }

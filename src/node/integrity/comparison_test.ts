@@ -44,25 +44,25 @@ function started(index = 10): Comparison {
   return comparison;
 }
 
-Deno.test("Comparison ends as soon as all have reported, those before the leader applied it too (V1)", () => {
+Deno.test("Comparison finishes once all members have reported, including before the leader applied the entry (V1)", () => {
   const comparison = new Comparison(TIMES);
   ok(comparison.isDue(0));
   comparison.proposed(0);
-  comparison.hear(nodeId(2), digest(10));
+  comparison.recordReport(nodeId(2), digest(10));
   comparison.begin(logIndex(10), 0);
   strictEqual(end(comparison, 1), undefined);
-  comparison.hear(nodeId(1), digest(10));
-  comparison.hear(nodeId(3), digest(10, "b"));
+  comparison.recordReport(nodeId(1), digest(10));
+  comparison.recordReport(nodeId(3), digest(10, "b"));
   strictEqual(end(comparison, 2), "10: 1a 2a 3b");
   strictEqual(end(comparison, 3), undefined, "once");
 });
 
-Deno.test("Comparison waits for members so long behind its own digest, and not for ever for that (V1)", () => {
+Deno.test("Comparison waits a bounded time for its own digest, and for members after it (V1)", () => {
   const comparison = started();
   strictEqual(end(comparison, COMPARE_OWN_MS_MAX - 1), undefined);
   strictEqual(end(comparison, COMPARE_OWN_MS_MAX), "10: ");
   const next = started();
-  next.hear(nodeId(1), digest(10));
+  next.recordReport(nodeId(1), digest(10));
   next.ownEnded(logIndex(10), 100);
   strictEqual(end(next, 399), undefined);
   strictEqual(end(next, 400), "10: 1a");
@@ -71,68 +71,68 @@ Deno.test("Comparison waits for members so long behind its own digest, and not f
   strictEqual(end(slow, 14_999), undefined, "members may be slower than the leader");
   strictEqual(end(slow, 15_000), "10: ");
   const urgent = started();
-  urgent.hear(nodeId(1), digest(10, "wrong"));
+  urgent.recordReport(nodeId(1), digest(10, "wrong"));
   urgent.ownEnded(logIndex(10), 5_000);
   strictEqual(end(urgent, 5_299), undefined);
   strictEqual(end(urgent, 5_300), "10: 1wrong");
 });
 
-Deno.test("Comparison does not wait for members that are gone, and takes what they have reported (V1)", () => {
+Deno.test("Comparison does not wait for dead members, but uses what they reported (V1)", () => {
   const alive = [1, 2].map(nodeId);
   for (const [reporting, result] of [[[1, 2], "10: 1a 2a"], [[1, 3, 2], "10: 1a 2a 3a"]] as const) {
     const comparison = started();
     for (const id of reporting) {
       strictEqual(end(comparison, 1, alive, alive), undefined);
-      comparison.hear(nodeId(id), digest(10));
+      comparison.recordReport(nodeId(id), digest(10));
     }
     strictEqual(end(comparison, 1, alive, alive), result);
   }
 });
 
-Deno.test("Comparison waits for a member that is gone where it may settle who is right (V1)", () => {
+Deno.test("Comparison waits for a dead member whose report could break a tie (V1)", () => {
   const alive = [1, 2].map(nodeId);
   for (const [returns, result] of [[true, "10: 1a 2b 3a"], [false, "10: 1a 2b"]] as const) {
     const comparison = started();
-    comparison.hear(nodeId(1), digest(10));
-    comparison.hear(nodeId(2), digest(10, "b"));
+    comparison.recordReport(nodeId(1), digest(10));
+    comparison.recordReport(nodeId(2), digest(10, "b"));
     comparison.ownEnded(logIndex(10), 0);
     strictEqual(end(comparison, 299, alive, alive), undefined);
-    if (returns) comparison.hear(nodeId(3), digest(10));
+    if (returns) comparison.recordReport(nodeId(3), digest(10));
     strictEqual(end(comparison, returns ? 299 : 300, alive, alive), result);
   }
 });
 
-Deno.test("Comparison takes no report of another entry, of nobody's, or an older one (V1)", () => {
+Deno.test("Comparison ignores reports for another entry, from non-members, and outdated ones (V1)", () => {
   const comparison = started();
-  comparison.hear(nodeId(1), digest(10));
-  comparison.hear(nodeId(1), digest(9, "old"));
-  comparison.hear(nodeId(2), digest(9));
-  comparison.hear(nodeId(9), digest(10));
+  comparison.recordReport(nodeId(1), digest(10));
+  comparison.recordReport(nodeId(1), digest(9, "old"));
+  comparison.recordReport(nodeId(2), digest(9));
+  comparison.recordReport(nodeId(9), digest(10));
   comparison.ownEnded(logIndex(10), 0);
   strictEqual(end(comparison, 300), "10: 1a");
 });
 
-Deno.test("Comparison waits for one that was wrong, unless what the others say is urgent (V1, V2)", () => {
+Deno.test("Comparison waits for a previously diverged member unless the other reports are urgent (V1, V2)", () => {
   const expected = [1, 2].map(nodeId);
   const comparison = started();
-  for (const id of expected) comparison.hear(id, digest(10));
+  for (const id of expected) comparison.recordReport(id, digest(10));
   comparison.ownEnded(logIndex(10), 0);
   strictEqual(end(comparison, 299, expected), undefined);
-  // It was renewed, and is wrong again.
-  comparison.hear(nodeId(3), digest(10, "b"));
+  // The member was re-seeded and has diverged again.
+  comparison.recordReport(nodeId(3), digest(10, "b"));
   strictEqual(end(comparison, 299, expected), "10: 1a 2a 3b");
   const silent = started();
-  for (const id of expected) silent.hear(id, digest(10));
+  for (const id of expected) silent.recordReport(id, digest(10));
   silent.ownEnded(logIndex(10), 0);
   strictEqual(end(silent, 300, expected), "10: 1a 2a");
   const urgent = started();
-  urgent.hear(nodeId(1), digest(10));
+  urgent.recordReport(nodeId(1), digest(10));
   strictEqual(end(urgent, 1, expected), undefined);
-  urgent.hear(nodeId(2), digest(10, "wrong"));
+  urgent.recordReport(nodeId(2), digest(10, "wrong"));
   strictEqual(end(urgent, 1, expected), "10: 1a 2wrong");
 });
 
-Deno.test("Comparison comes every interval, and keeps ten times its own time between two", () => {
+Deno.test("Comparison is due every interval, and pauses ten times as long as its digest took", () => {
   const comparison = started();
   ok(!comparison.isDue(5_000), "one at a time");
   comparison.ownEnded(logIndex(10), 50);
@@ -145,7 +145,7 @@ Deno.test("Comparison comes every interval, and keeps ten times its own time bet
   deepStrictEqual([slow.isDue(dueMs - 1), slow.isDue(dueMs)], [false, true]);
 });
 
-Deno.test("Comparison comes soon enough behind a long one to find what differs within a minute (V1)", () => {
+Deno.test("Comparison shortens the pause after a slow digest to detect divergence within a minute (V1)", () => {
   for (const [tookMs, dueMs] of [[8_000, 52_000], [20_000, 100_000]] as const) {
     const comparison = started();
     comparison.ownEnded(logIndex(10), tookMs);
@@ -154,9 +154,9 @@ Deno.test("Comparison comes soon enough behind a long one to find what differs w
   }
 });
 
-Deno.test("Comparison of a leader that leads no more comes to nothing, and the next begins anew (V1)", () => {
+Deno.test("Comparison is abandoned on a leadership change, and the next one starts from scratch (V1)", () => {
   const comparison = started();
-  for (const id of THREE) comparison.hear(id, digest(10));
+  for (const id of THREE) comparison.recordReport(id, digest(10));
   comparison.abandon();
   strictEqual(end(comparison, 1), undefined);
   ok(comparison.isDue(1));

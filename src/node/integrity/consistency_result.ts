@@ -1,10 +1,12 @@
 /**
- * What the digests of one comparison mean (rule V1): the same on each node that applies the verdict, since it
- * depends on nothing but the verdict and the configuration at its place in the log.
+ * Evaluates the digests of one consistency check (V1). Every node that applies the result entry
+ * reaches the same conclusion, because it depends only on that entry and on the configuration at
+ * its log position.
  *
- * A state is right when a majority of all voters, those that are silent included, holds it: of both sets of
- * voters while the configuration is joint. Whoever reported another is diverged; so the diverged are never a
- * majority, and neither are they together with those in quarantine, which report nothing.
+ * A digest is correct when a majority of all voters, counting those that did not report, has it. A
+ * joint configuration needs a majority of both voter sets. A member that reported another digest
+ * has diverged. So diverged members are never a majority, even together with quarantined members,
+ * which do not report.
  */
 import { assert } from "../../base/assert.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
@@ -13,9 +15,9 @@ import { allMembers } from "../../raft/membership/configuration.ts";
 import { jointVote } from "../../raft/membership/quorum.ts";
 import type { ConfState } from "../../raft/types.ts";
 
-/** What came of a comparison. Members are in no order. */
-export type DigestJudgement =
-  /** Nobody differs, but too few have reported to know that they are right. */
+/** The conclusion drawn from a check. Member lists are unordered. */
+export type ConsistencyResult =
+  /** All reports agree, but they are too few to form a majority. */
   | { readonly kind: "unknown" }
   /** A majority of all voters holds `digest`. */
   | {
@@ -24,34 +26,34 @@ export type DigestJudgement =
     readonly healthy: readonly NodeId[];
     readonly diverged: readonly NodeId[];
   }
-  /** States differ, and nobody knows which of them is right. */
+  /** The digests differ and none has a majority. */
   | { readonly kind: "undecided"; readonly reported: readonly NodeId[] };
 
-/** Judges what members have reported. Reports of who is no member any more do not count. */
+/** Evaluates the reported digests. Reports from removed members are ignored. */
 export function judgeDigests(
   reports: readonly MemberDigest[],
   configuration: ConfState,
-): DigestJudgement {
+): ConsistencyResult {
   const members = allMembers(configuration);
   const digests = new Map<NodeId, string>();
   for (const report of reports) {
     const id = nodeId(report.nodeId);
-    // Two reports of one member cannot both be right: the first counts, on each node alike.
+    // If a member appears twice, every node uses its first report.
     if (members.includes(id) && !digests.has(id)) digests.set(id, report.digest);
   }
   const reported = [...digests.keys()];
   const isDiffering = new Set(digests.values()).size > 1;
-  const right = [...new Set(digests.values())].find((digest) =>
+  const majorityDigest = [...new Set(digests.values())].find((digest) =>
     jointVote(configuration, (id) => digests.get(id) === digest) === "won"
   );
-  if (right === undefined) return isDiffering ? { kind: "undecided", reported } : UNKNOWN;
-  const healthy = reported.filter((id) => digests.get(id) === right);
-  const diverged = reported.filter((id) => digests.get(id) !== right);
+  if (majorityDigest === undefined) return isDiffering ? { kind: "undecided", reported } : UNKNOWN;
+  const healthy = reported.filter((id) => digests.get(id) === majorityDigest);
+  const diverged = reported.filter((id) => digests.get(id) !== majorityDigest);
   assert(
     jointVote(configuration, (id) => diverged.includes(id)) !== "won",
     "judgeDigests: a majority would go into quarantine",
   );
-  return { kind: "decided", digest: right, healthy, diverged };
+  return { kind: "decided", digest: majorityDigest, healthy, diverged };
 }
 
 const UNKNOWN = { kind: "unknown" } as const;

@@ -1,55 +1,58 @@
 /**
- * The mark of this node's own state (replica_health.ts) in a file of the data directory, `replica`: one line
- * of JSON, replaced as a whole. It is about this node alone: neither in the state nor in the log (rule S4).
+ * Stores this node's health record (replica_health.ts) in the file `replica` in the data directory:
+ * one line of JSON, replaced atomically. The record is node-local data (S4), so it is in neither
+ * the database nor the log. Its property names are the keys on disk and must not change.
  */
 import { type FileSystem, joinPath } from "../../os/files/file_system.ts";
 import { readSmallFile, replaceSmallFile, UNFINISHED_SUFFIX } from "../../os/files/small_file.ts";
-import { CLEAN_MARK, type HealthMark, type HealthStore } from "./replica_health.ts";
+import { CLEAN_RECORD, type HealthRecord, type HealthStore } from "./replica_health.ts";
 
 const NAME = "replica";
 
-/** Names that are this file's. */
+/** The file names that the health file uses in the data directory. */
 export const HEALTH_NAMES: readonly string[] = [NAME, NAME + UNFINISHED_SUFFIX];
 
-/** See the file's header. One per data directory, which is locked. */
+/** One instance per data directory, which must be locked. */
 export class HealthFile implements HealthStore {
   readonly #fileSystem: FileSystem;
   readonly #directory: string;
-  #mark: HealthMark;
+  #mark: HealthRecord;
 
   /** Use `HealthFile.open`. */
   constructor(
     options: { readonly fileSystem: FileSystem; readonly directory: string },
-    mark: HealthMark,
+    mark: HealthRecord,
   ) {
     this.#fileSystem = options.fileSystem;
     this.#directory = options.directory;
     this.#mark = mark;
   }
 
-  get mark(): HealthMark {
+  get mark(): HealthRecord {
     return this.#mark;
   }
 
-  /** Reads what there is. @throws {FatalError} when the file system refuses. */
+  /** Loads the file if it exists. @throws {FatalError} on a file system error. */
   static async open(
     options: { readonly fileSystem: FileSystem; readonly directory: string },
   ): Promise<HealthFile> {
     const { fileSystem, directory } = options;
     const text = await readSmallFile(fileSystem, joinPath(directory, NAME));
-    return new HealthFile(options, text === undefined ? CLEAN_MARK : parseMark(text));
+    return new HealthFile(options, text === undefined ? CLEAN_RECORD : parseRecord(text));
   }
 
-  async save(mark: HealthMark): Promise<void> {
+  async save(mark: HealthRecord): Promise<void> {
     const path = joinPath(this.#directory, NAME);
     await replaceSmallFile(this.#fileSystem, { path, text: `${JSON.stringify(mark)}\n` });
     this.#mark = mark;
   }
 }
 
-/** What cannot be read is not trusted: the state is renewed, which costs a copy and nothing else. */
-function parseMark(text: string): HealthMark {
-  const unknown: HealthMark = { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } };
+/**
+ * An unparsable record counts as quarantine. The node is then re-seeded, which only costs a copy.
+ */
+function parseRecord(text: string): HealthRecord {
+  const unknown: HealthRecord = { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } };
   let found: unknown;
   try {
     found = JSON.parse(text);

@@ -1,10 +1,14 @@
 /**
- * Reads the log again in the background, at a bounded rate, so that a damaged entry is found while it can be
- * mended and not when a start or a slow member needs it. What is applied is in the state as well: with a newer
- * durable state the damaged part of the log is not needed any more, by this node or by any other, which gets a
- * copy of the state instead. So no other node is asked, and a node of its own heals as well. What a slow member
- * stumbles on meanwhile is mended at once. Not here: what is not applied yet, and the state itself, which
- * replicas compare (replica_watch.ts).
+ * Re-reads the Raft log in the background at a bounded rate, so that a corrupt entry is found while
+ * it can be repaired, not when a restart or a slow follower needs it.
+ *
+ * Applied entries are also reflected in the database. Once a newer database is durable, no node
+ * needs the corrupt part of the log: a follower gets a snapshot instead. So the repair involves no
+ * other node and also works in a single-node cluster. Corruption found while serving a slow
+ * follower is repaired immediately.
+ *
+ * Unapplied entries are not scrubbed. The database itself is compared between replicas
+ * (replica_watch.ts).
  */
 import { runInBackground } from "../../base/background.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
@@ -12,58 +16,66 @@ import type { Clock, Timer } from "../../os/clock.ts";
 import type { NodeObserver } from "../node.ts";
 import { scrubMetricsText } from "../status/node_metrics.ts";
 
-/** What is read at a time. */
+/** Bytes read per step. */
 const SCRUB_SLICE_BYTES = 512 * 1024;
 
-/** Pause in between: with it 5 MB a second are read. */
+/** Pause between steps, which limits the rate to 5 MB per second. */
 export const SCRUB_SLICE_MS = 100;
 
-/** What came of reading some entries again. */
+/** The result of verifying a range of entries. */
 export interface LogCheck {
-  /** Behind the last one that was read. */
+  /** The index after the last entry read. */
   readonly to: LogIndex;
-  /** Why they cannot be used, with file and offset; undefined when they can. */
+  /** Describes the corruption, with file and offset; undefined if the entries are intact. */
   readonly damage: string | undefined;
 }
 
-/** The log as far as this needs it. */
+/** The part of the log's interface that the scrubber uses. */
 export interface VerifiableLog {
   readonly firstIndex: LogIndex;
   readonly lastIndex: LogIndex;
-  /** Reads entries `[from, to)` or the first of them, some `sizeBytesMax`. Damage is no failure of the log. */
+  /**
+   * Reads entries `[from, to)`, stopping after about `sizeBytesMax`. Corruption is returned and
+   * does not put the log in a failed state.
+   */
   verify(
     range: { readonly from: LogIndex; readonly to: LogIndex; readonly sizeBytesMax: number },
   ): Promise<LogCheck>;
-  /** What is written from now on lies in files of its own. */
+  /** Starts a new segment file for subsequent writes. */
   cut(): void;
 }
 
-/** What the scrubber needs. */
 export interface LogScrubberOptions {
   readonly log: VerifiableLog;
   readonly appliedIndex: () => LogIndex;
-  /** Makes the state durable and lets the log of it go. Again is allowed; may do nothing for now. */
+  /**
+   * Makes the database durable and compacts the log up to it. May be called repeatedly, and may do
+   * nothing for now.
+   */
   readonly heal: () => Promise<void>;
   readonly clock: Clock;
   /** Pause before each pass over the whole log. */
   readonly intervalMs: number;
-  /** Once for each damage. */
+  /** Called once for each corruption found. */
   readonly onFound: (damage: string) => void;
-  /** The whole log was read since, and is sound. */
+  /** Called when a full pass after a corruption finds the log intact. */
   readonly onHealed: () => void;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** See the file's header. One per node. */
+/** Verifies the applied part of the log in repeated passes. One per node. */
 export class LogScrubber implements NodeObserver {
   readonly #options: LogScrubberOptions;
-  /** Where this pass is; 0 before it begins. */
+  /** The next index to read in this pass; 0 before the pass starts. */
   #next: LogIndex = logIndex(0);
-  /** Where this pass ends: what comes meanwhile is the next one's, or it would never end while writes come. */
+  /**
+   * The end of this pass. Later entries are left to the next pass; otherwise a pass would never
+   * finish under constant writes.
+   */
   #end: LogIndex = logIndex(0);
   #damage: string | undefined;
-  /** What somebody else has met and told of, until it is acted upon. */
-  #told: string | undefined;
+  /** Corruption reported through `onLogDamaged` and not yet handled. */
+  #reportedDamage: string | undefined;
   #passCount = 0;
   #timer: Timer | undefined;
   #running: Promise<void> = Promise.resolve();
@@ -74,12 +86,12 @@ export class LogScrubber implements NodeObserver {
     this.#options = options;
   }
 
-  /** How often the whole log was read and found sound. */
+  /** Number of full passes that found the log intact. */
   get passCount(): number {
     return this.#passCount;
   }
 
-  /** What is wrong with the log; undefined while nothing is known. */
+  /** The known corruption in the log, if any. */
   get damage(): string | undefined {
     return this.#damage;
   }
@@ -94,33 +106,34 @@ export class LogScrubber implements NodeObserver {
     return scrubMetricsText({ isDamaged: this.#damage !== undefined, passCount: this.#passCount });
   }
 
-  /** Begins after a rest. */
+  /** Schedules the first pass after one interval. */
   start(): void {
-    this.#plan(this.#options.intervalMs);
+    this.#schedule(this.#options.intervalMs);
   }
 
   /**
-   * Somebody else met damage in applied entries. While some is being mended nothing more is begun, since the next
-   * pass finds what is left: otherwise whoever asks again and again would cause a copy of the state each time.
+   * Handles corruption that another reader found in applied entries. Ignored while a repair is in
+   * progress, because the next pass finds whatever remains. Otherwise a follower that keeps
+   * retrying would trigger a database copy each time.
    */
   onLogDamaged(damage: string): void {
     if (this.#damage !== undefined) return;
-    this.#told = damage;
-    if (!this.#isStepping) this.#plan(0);
+    this.#reportedDamage = damage;
+    if (!this.#isStepping) this.#schedule(0);
   }
 
-  /** Reads no more; what is being read or healed comes to its end first. */
+  /** Stops scrubbing, and waits for the read or repair in progress. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
     await this.#running;
   }
 
-  #plan(delayMs: number): void {
+  #schedule(delayMs: number): void {
     if (this.#isStopped) return;
     const { clock, onFatal } = this.#options;
     this.#timer?.cancel();
-    this.#timer = clock.startTimer(this.#told === undefined ? delayMs : 0, () => {
+    this.#timer = clock.startTimer(this.#reportedDamage === undefined ? delayMs : 0, () => {
       this.#isStepping = true;
       this.#running = this.#step().finally(() => {
         this.#isStepping = false;
@@ -131,19 +144,19 @@ export class LogScrubber implements NodeObserver {
 
   async #step(): Promise<void> {
     const { log, appliedIndex } = this.#options;
-    if (this.#told !== undefined) return await this.#onDamage(this.#told);
+    if (this.#reportedDamage !== undefined) return await this.#onDamage(this.#reportedDamage);
     const known = logIndex(Math.min(log.lastIndex, appliedIndex()) + 1);
     if (this.#next === 0) this.#end = known;
     const from = logIndex(Math.max(this.#next, log.firstIndex));
-    // The log may have begun anew behind a snapshot.
+    // A snapshot may have replaced the log in the meantime.
     const to = logIndex(Math.min(this.#end, known));
     if (from >= to) return this.#endPass();
     const check = await log.verify({ from, to, sizeBytesMax: SCRUB_SLICE_BYTES });
     if (check.damage !== undefined) return await this.#onDamage(check.damage);
-    // Entries went while they were read: they are another pass's.
+    // The entries were removed during the read; leave the rest to the next pass.
     if (check.to === from) return this.#endPass();
     this.#next = check.to;
-    this.#plan(SCRUB_SLICE_MS);
+    this.#schedule(SCRUB_SLICE_MS);
   }
 
   #endPass(): void {
@@ -153,16 +166,16 @@ export class LogScrubber implements NodeObserver {
       this.#damage = undefined;
       this.#options.onHealed();
     }
-    this.#plan(this.#options.intervalMs);
+    this.#schedule(this.#options.intervalMs);
   }
 
   async #onDamage(damage: string): Promise<void> {
-    this.#told = undefined;
+    this.#reportedDamage = undefined;
     if (this.#damage !== damage) this.#options.onFound(damage);
     this.#damage = damage;
     this.#options.log.cut();
     await this.#options.heal();
     this.#next = logIndex(0);
-    this.#plan(this.#options.intervalMs);
+    this.#schedule(this.#options.intervalMs);
   }
 }

@@ -6,7 +6,7 @@ import { settle } from "../testing/fakes.ts";
 
 const SCRUB_REST_MS = 7_000;
 
-/** Ten entries, three at a time; one may be damaged, and goes with all before it. */
+/** A log of ten entries, read three at a time. One may be corrupt; repair compacts up to it. */
 class Scrubbed {
   readonly clock = new FakeClock();
   readonly reads: number[] = [];
@@ -15,7 +15,7 @@ class Scrubbed {
   applied = 10;
   firstIndex: LogIndex = logIndex(1);
   lastIndex: LogIndex = logIndex(10);
-  /** Entries that are written and applied with each read. */
+  /** Number of entries written and applied during each read. */
   growth = 0;
   damaged = 0;
   mayHeal = true;
@@ -63,7 +63,7 @@ class Scrubbed {
   }
 }
 
-Deno.test("LogScrubber reads what is applied, slice by slice, then rests and begins anew", async () => {
+Deno.test("LogScrubber reads the applied entries slice by slice, then pauses and starts over", async () => {
   const parts = new Scrubbed();
   parts.applied = 8;
   await parts.pass();
@@ -76,7 +76,7 @@ Deno.test("LogScrubber reads what is applied, slice by slice, then rests and beg
   deepStrictEqual([parts.reads.length, parts.events, parts.fatal], [7, [], []]);
 });
 
-Deno.test("LogScrubber ends a pass where the log ended when it began, however many writes come (D2)", async () => {
+Deno.test("LogScrubber ends a pass at the log's end as of the start of the pass, despite new writes (D2)", async () => {
   const parts = new Scrubbed();
   parts.growth = 1;
   await parts.pass();
@@ -86,7 +86,7 @@ Deno.test("LogScrubber ends a pass where the log ended when it began, however ma
   await parts.scrubber.stop();
 });
 
-Deno.test("LogScrubber says once what is damaged, heals until it is gone, and says that (D2)", async () => {
+Deno.test("LogScrubber reports corruption once, retries the repair until it is gone, and reports success (D2)", async () => {
   const parts = new Scrubbed();
   const healing = ["cut", "heal"];
   parts.damaged = 5;
@@ -104,7 +104,7 @@ Deno.test("LogScrubber says once what is damaged, heals until it is gone, and sa
   await parts.scrubber.stop();
 });
 
-Deno.test("LogScrubber mends at once what a slow member has met, and not again until that is done (D2)", async () => {
+Deno.test("LogScrubber immediately repairs corruption hit by a slow follower, one repair at a time (D2)", async () => {
   const parts = new Scrubbed();
   parts.damaged = 5;
   parts.mayHeal = false;
@@ -115,7 +115,7 @@ Deno.test("LogScrubber mends at once what a slow member has met, and not again u
     await settle();
   }
   deepStrictEqual([parts.scrubber.damage, parts.events], ["entry 5", ["entry 5", ...healing]]);
-  // From here on as if it had been found here.
+  // From here on it is handled like corruption that the scrubber found itself.
   parts.mayHeal = true;
   await parts.pass();
   deepStrictEqual(parts.events, ["entry 5", ...healing, ...healing]);
@@ -128,7 +128,7 @@ Deno.test("LogScrubber mends at once what a slow member has met, and not again u
   deepStrictEqual([parts.events.length, parts.fatal], [6, []]);
 });
 
-Deno.test("LogScrubber that is told of damage while it reads mends it once it has read", async () => {
+Deno.test("LogScrubber repairs corruption reported during a read once the read finishes", async () => {
   const parts = new Scrubbed();
   parts.clock.advance(SCRUB_REST_MS);
   // The first slice is being read.

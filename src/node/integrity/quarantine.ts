@@ -1,15 +1,22 @@
 /**
- * A node whose state is known to be wrong (rule V2). It is the state that is out of service, not the log: the
- * node keeps voting and acknowledging. It serves no reads, sends no state, leaves leading to others and hands
- * over when it leads all the same. It asks the leader for a copy of its state and goes on with that, from
- * its own log: the copy is of an entry that this log holds, so nothing of what was counted is taken away.
+ * Quarantine (V2): what a node does when its database is known to be wrong. Only the database is
+ * out of service, not the log, so the node keeps voting and acknowledging entries. It serves no
+ * reads, sends no snapshots, lets other nodes campaign first, and transfers leadership if it is
+ * elected anyway. It re-seeds itself by fetching a copy of the leader's database and replaying its
+ * own log from there. The copy's index lies within the local log, so no acknowledged entry is
+ * discarded.
  *
- * Order of a renewal: the new state is whole and durable, then the log's marker names it (rule S2), then the
- * threads open it, then the mark goes. A crash before the marker leaves the quarantine as it was; one after it
- * leaves a node that is in quarantine with a right state, and renews it once more.
- * Where several disks are damaged nobody may be left to renew them: then an operator has to choose, and is told so.
- * Apply rests meanwhile, so that the copy is ahead of it; without a leader it goes on, since this node may be
- * the only one that can be elected, and what is committed must be applied for that (rule D2).
+ * Re-seeding is an atomic snapshot install (S2), in this order: the new database is complete and
+ * durable; the log's snapshot record names it; the threads open it; the quarantine is cleared from
+ * the health record. A crash before the snapshot record is written leaves the quarantine unchanged.
+ * A crash after it leaves a quarantined node with a correct database, which is re-seeded once more.
+ *
+ * If several disks are corrupt, no healthy replica may remain. The operator must then choose a
+ * database, and the node reports that.
+ *
+ * Apply is paused during quarantine, so that the copy is ahead of the applied index. It resumes
+ * while there is no leader: this node may be the only electable one, and it must apply committed
+ * entries before it can campaign (durable commit index, D2).
  */
 import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
@@ -21,21 +28,26 @@ import type { Node, NodeObserver } from "../node.ts";
 import type { Peers } from "../peers.ts";
 import type { LogMarker, LogPort, StateMachinePort } from "../ports.ts";
 import { QuarantineCensus } from "./quarantine_census.ts";
-import type { HealthMark, HealthStore, ReplicaHealth } from "./replica_health.ts";
+import type { HealthRecord, HealthStore, ReplicaHealth } from "./replica_health.ts";
 
-/** Pause between two steps, such as asking for a state or handing over. */
+/** Pause between two steps, such as requesting a copy or transferring leadership. */
 const QUARANTINE_STEP_MS = 500;
 
-/** How often the other voters are asked whether they are in quarantine, too. */
+/** How often the other voters are asked whether they are also in quarantine. */
 export const CENSUS_INTERVAL_MS = 5_000;
 
-/** A leader waits this long before it gives up a damaged file that can still be read: others in that state go first. */
-const LEADER_GIVES_UP_MS = 5_000;
+/**
+ * How long a leader waits before it discards a corrupt but readable database, so that followers in
+ * the same situation go first.
+ */
+const LEADER_DISCARD_DELAY_MS = 5_000;
 
-/** Three election timeouts. After this long without a leader the node applies again: it may be needed to lead (rule D2). */
+/**
+ * Three election timeouts. After this long without a leader the node resumes apply, because it may
+ * have to campaign (durable commit index, D2).
+ */
 const QUARANTINE_LEADERLESS_MS = 2_400;
 
-/** What the quarantine needs. */
 export interface QuarantineOptions {
   readonly node: Node;
   readonly health: ReplicaHealth;
@@ -44,25 +56,28 @@ export interface QuarantineOptions {
   readonly stateMachine: Pick<StateMachinePort, "applied">;
   readonly peers: Pick<Peers, "receivedState" | "stageReceived" | "activate">;
   readonly clock: Clock;
-  /** Asks the leader for its state at or past `indexMin`. @throws {OperatingError} when that cannot be. */
+  /**
+   * Requests a copy of the leader's database at or after `indexMin`.
+   * @throws {OperatingError} if the request fails.
+   */
   readonly askForState: (leader: NodeId, indexMin: LogIndex) => Promise<void>;
-  /** Asks a member whether it is in quarantine. @throws {OperatingError} when it does not answer. */
+  /** Asks a member whether it is in quarantine. @throws {OperatingError} if it does not respond. */
   readonly askWhetherOut: (member: NodeId) => Promise<boolean>;
   readonly onChanged: (change: QuarantineChange) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** What the operator is to know. */
+/** A quarantine event to report to the operator. */
 export type QuarantineChange =
   | { readonly kind: "entered"; readonly index: LogIndex }
-  /** The state is that of another node as of `index`. */
+  /** The database was replaced by another node's copy as of `index`. */
   | { readonly kind: "left"; readonly index: LogIndex }
-  /** The state is as it was, and serves again: others were removed until nobody was left to renew it. */
+  /** The unchanged database serves again: so many members were removed that none can re-seed it. */
   | { readonly kind: "given_up"; readonly index: LogIndex }
-  /** Too many others are in quarantine, and nobody is left who could renew this one's state. */
+  /** Too many other voters are in quarantine, and no healthy replica can re-seed this node. */
   | { readonly kind: "stranded"; readonly index: LogIndex };
 
-/** How far the renewal is. */
+/** The progress of re-seeding. */
 export type QuarantineStep =
   | "none"
   | "handing_over"
@@ -70,7 +85,7 @@ export type QuarantineStep =
   | "fetching"
   | "switching";
 
-/** See the file's header. One per node; idle in one that is well. */
+/** Enters quarantine and drives re-seeding. One per node; idle while the node is healthy. */
 export class Quarantine implements NodeObserver {
   readonly #options: QuarantineOptions;
   #isSaved = true;
@@ -83,7 +98,10 @@ export class Quarantine implements NodeObserver {
   #step: QuarantineStep = "none";
   #lastError: string | undefined;
 
-  /** To be made before the node starts: nothing more is applied to a state in quarantine. */
+  /**
+   * Must be constructed before the node starts, so that no entry is applied to a quarantined
+   * database.
+   */
   constructor(options: QuarantineOptions) {
     this.#options = options;
     const { health, node } = options;
@@ -99,42 +117,44 @@ export class Quarantine implements NodeObserver {
     this.#step = "waiting_for_leader";
   }
 
-  /** What is being done about it. */
+  /** The current re-seeding step. */
   get step(): QuarantineStep {
     return this.#step;
   }
 
-  /** Why the last try to renew the state came to nothing; undefined when none has. */
+  /** Why the last re-seeding attempt failed; undefined if none has failed. */
   get lastError(): string | undefined {
     return this.#lastError;
   }
 
   /**
-   * Whether a start may begin in quarantine since SQLite cannot go on with the state: not when others are, and nobody
-   * is left whose state could take its place. What can be read of this one is all that there is then.
+   * Whether a starting node may enter quarantine because SQLite cannot use its database. False if
+   * other voters are in quarantine and no healthy replica can supply a replacement: the readable
+   * part of this database is then all that is left.
    */
   async mayBegin(): Promise<boolean> {
-    await this.#census.take();
-    return !this.#census.isNobodyLeft;
+    await this.#census.poll();
+    return !this.#census.hasNoReseedSource;
   }
 
   /**
-   * Whether this node may give up a state that is damaged and still serves: one node at a time, while another one is
-   * right. Of those that find theirs damaged at once the leader asks last. Never in quarantine: the leader's state
-   * is about to replace this one, and an exit would abort that transfer at every start.
+   * Whether this node may discard a corrupt database that is still serving. Only one node at a time
+   * may do so, and only while another is healthy. If several find corruption at once, the leader
+   * asks last. Always false in quarantine: the leader's copy is about to replace this database, and
+   * exiting would abort that transfer after every restart.
    */
   async mayGiveUp(): Promise<boolean> {
     const { node, health, clock } = this.#options;
     if (health.isQuarantined) return false;
-    if (node.isLeader) await clock.sleep(LEADER_GIVES_UP_MS);
-    await this.#census.take();
-    return this.#census.isNobodyOut && !health.isQuarantined;
+    if (node.isLeader) await clock.sleep(LEADER_DISCARD_DELAY_MS);
+    await this.#census.poll();
+    return this.#census.hasFreeReseedSource && !health.isQuarantined;
   }
 
-  /** This node's state is wrong. */
+  /** Enters quarantine because this node's database is wrong. */
   begin(found: { readonly index: LogIndex; readonly verdictIndex: LogIndex }): void {
     const { health, node, onChanged, clock } = this.#options;
-    assert(!health.isQuarantined, "Quarantine.begin: twice");
+    assert(!health.isQuarantined, "Quarantine.begin: already in quarantine");
     this.#leaderSeenMs = clock.monotonicMs();
     this.#step = "waiting_for_leader";
     this.#lastError = undefined;
@@ -144,14 +164,17 @@ export class Quarantine implements NodeObserver {
     onChanged({ kind: "entered", index: found.index });
   }
 
-  /** Never a majority in quarantine: with nobody left who could be right, what this node holds is what there is. */
-  #giveUp(): void {
+  /**
+   * Leaves quarantine without re-seeding. A majority must never be in quarantine: with no healthy
+   * replica left, this database is the best available.
+   */
+  #leaveWithoutReseed(): void {
     const { health, node } = this.#options;
     this.#end({ cleanIndex: health.mark.cleanIndex, quarantine: undefined });
     this.#options.onChanged({ kind: "given_up", index: node.appliedIndex });
   }
 
-  /** The state is another node's now, by whatever way it came: what was wrong with the old one is over. */
+  /** The database was replaced by another node's copy, by any mechanism. That ends a quarantine. */
   onStateReplaced(index: LogIndex): void {
     const { health, onChanged } = this.#options;
     const mark = health.replacedAt(index);
@@ -160,7 +183,7 @@ export class Quarantine implements NodeObserver {
     onChanged({ kind: "left", index });
   }
 
-  #end(mark: HealthMark): void {
+  #end(mark: HealthRecord): void {
     const { node } = this.#options;
     this.#setMark(mark);
     this.#step = "none";
@@ -172,88 +195,92 @@ export class Quarantine implements NodeObserver {
 
   onTick(nowMs: number): void {
     const { health, node } = this.#options;
-    // A disk that was full has room again, perhaps.
+    // Retry a save that failed on a full disk.
     if (!this.#isSaved && nowMs >= this.#nextMs) this.#save();
     if (!health.isQuarantined) return;
-    if (!health.mayStayQuarantined(node.id, node.loop.configuration)) return this.#giveUp();
-    if (nowMs >= this.#nextCensusMs) this.#count(nowMs);
-    this.#restOrGoOn(nowMs);
+    if (!health.mayStayQuarantined(node.id, node.loop.configuration)) {
+      return this.#leaveWithoutReseed();
+    }
+    if (nowMs >= this.#nextCensusMs) this.#pollVoters(nowMs);
+    this.#pauseOrResumeApply(nowMs);
     if (nowMs < this.#nextMs || this.#isWorking) return;
     this.#nextMs = nowMs + QUARANTINE_STEP_MS;
-    if (node.isLeader) this.#handOver();
+    if (node.isLeader) this.#transferLeadership();
     else if (node.leaderId === NOBODY) this.#step = "waiting_for_leader";
     else {
       this.#isWorking = true;
-      const renewed = this.#renew(node.leaderId).finally(() => {
+      const reseeded = this.#reseed(node.leaderId).finally(() => {
         this.#isWorking = false;
       });
-      runInBackground(renewed, this.#options.onFatal);
+      runInBackground(reseeded, this.#options.onFatal);
     }
   }
 
-  #count(nowMs: number): void {
+  #pollVoters(nowMs: number): void {
     const { health, node, onChanged, onFatal } = this.#options;
     this.#nextCensusMs = nowMs + CENSUS_INTERVAL_MS;
-    const counted = this.#census.take().then(() => {
+    const polled = this.#census.poll().then(() => {
       const { isStranded } = this.#census;
-      const wasStranded = health.isStranded;
-      health.setStranded({ isStranded });
-      if (health.isStranded && !wasStranded) {
+      const hadNoHealthyReplica = health.isStranded;
+      health.setNoHealthyReplica({ isStranded });
+      if (health.isStranded && !hadNoHealthyReplica) {
         onChanged({ kind: "stranded", index: node.appliedIndex });
       }
     });
-    runInBackground(counted, onFatal);
+    runInBackground(polled, onFatal);
   }
 
   /**
-   * A leader goes on: what its clients wait for is answered before it has handed over. A node that may not
-   * campaign knows its leader for ever, also one that is gone: what counts is when it was heard.
+   * Pauses or resumes apply. A leader keeps applying, so that its waiting clients get responses
+   * before the leadership transfer. A node that cannot campaign never forgets its leader, even a
+   * dead one, so the decision uses the time of the last contact.
    */
-  #restOrGoOn(nowMs: number): void {
+  #pauseOrResumeApply(nowMs: number): void {
     const { node } = this.#options;
     const { applyQueue, leaderContactMs } = node.loop;
     if (node.isLeader) return applyQueue.release();
     this.#leaderSeenMs = Math.max(this.#leaderSeenMs, leaderContactMs ?? -Infinity);
-    const isAlone = nowMs - this.#leaderSeenMs > QUARANTINE_LEADERLESS_MS;
-    if (isAlone && !this.#isWorking) applyQueue.release();
-    else if (!isAlone && node.leaderId !== NOBODY) applyQueue.hold();
+    const isLeaderless = nowMs - this.#leaderSeenMs > QUARANTINE_LEADERLESS_MS;
+    if (isLeaderless && !this.#isWorking) applyQueue.release();
+    else if (!isLeaderless && node.leaderId !== NOBODY) applyQueue.hold();
   }
 
-  /** To the healthy voter that has most of the log, among those heard from. */
-  #handOver(): void {
+  /** Transfers leadership to the healthy, recently active voter with the highest match index. */
+  #transferLeadership(): void {
     const { node, health } = this.#options;
     const { loop } = node;
     this.#step = "handing_over";
     if (loop.raft.state.transferee !== NOBODY) return;
-    const able = loop.raft.status().members.filter(({ id, isActive, isLearner }) =>
+    const candidates = loop.raft.status().members.filter(({ id, isActive, isLearner }) =>
       id !== node.id && isActive && !isLearner && !health.diverged.has(id) &&
-      !this.#census.isOut(id)
+      !this.#census.isOutOfService(id)
     );
-    const [best] = able.sort((left, right) => right.match - left.match);
+    const [best] = candidates.sort((left, right) => right.match - left.match);
     if (best !== undefined) loop.transferLeadership(best.id);
   }
 
-  async #renew(leader: NodeId): Promise<void> {
+  async #reseed(leader: NodeId): Promise<void> {
     const { peers, stateMachine, askForState } = this.#options;
     const { applied } = stateMachine;
     try {
       const received = peers.receivedState(applied.index);
       if (received === undefined) {
         this.#step = "fetching";
-        // Behind the verdict: until then the leader's own state might have been the wrong one.
+        // The copy must be newer than the check result: before that, the leader's own database may
+        // have been the wrong one.
         const verdictIndex = this.#options.health.mark.quarantine?.verdictIndex ?? 0;
         return await askForState(leader, logIndex(Math.max(applied.index, verdictIndex) + 1));
       }
-      // What is not in the log yet will be in a moment.
-      if (this.#holds(received)) await this.#switchTo(received);
+      // If the copy's index is not in the local log yet, a later step retries.
+      if (this.#canReplayFrom(received)) await this.#switchTo(received);
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       this.#lastError = error.message;
     }
   }
 
-  /** Whether this node's own log goes on from `index`. */
-  #holds(index: LogIndex): boolean {
+  /** Whether `index` is committed and in the local log, so that replay can continue from it. */
+  #canReplayFrom(index: LogIndex): boolean {
     const { log, node } = this.#options;
     return index <= log.lastIndex && index >= log.firstIndex && index <= node.loop.hardState.commit;
   }
@@ -265,11 +292,12 @@ export class Quarantine implements NodeObserver {
     if (marker === undefined || !this.#options.health.isQuarantined) return;
     const chain = await log.entryChain(index);
     if (log.term(index) !== marker.term || chain !== marker.entryChain) {
-      const state = `the copy of entry ${index} is of another history than this node's log`;
-      throw new OperatingError("conflict", `Cannot renew the state: ${state}`);
+      const state = `the copy at index ${index} has a different history than this node's log`;
+      throw new OperatingError("conflict", `Cannot re-seed the database: ${state}`);
     }
     const { appendQueue } = this.#options.node.loop;
-    // A state that is wrong lets go of no log: where that has no room, nothing but this may make some.
+    // A quarantined node does not compact its log, so on a full disk only this switch can free
+    // space.
     await appendQueue.runExclusive(() => this.#switch(marker), { mayMakeRoom: true });
   }
 
@@ -277,11 +305,13 @@ export class Quarantine implements NodeObserver {
     const { peers, log, node, stateMachine } = this.#options;
     const { applyQueue } = node.loop;
     await applyQueue.drain();
-    // While it was staged the engine may have installed a newer one, or apply have gone on without a leader.
+    // During staging the Raft core may have installed a newer snapshot, or apply may have advanced
+    // while there was no leader.
     if (marker.index <= stateMachine.applied.index || marker.index <= log.marker.index) {
       return applyQueue.resumeAt(applyQueue.appliedIndex);
     }
-    // The node's own may commit entries that are not written yet.
+    // Use the log's hard state: the node's in-memory one may commit entries that are not written
+    // yet.
     const commit = logIndex(Math.max(log.hardState.commit, marker.index));
     await log.saveMarker({ marker, hardState: { ...log.hardState, commit } });
     await peers.activate(marker);
@@ -289,7 +319,7 @@ export class Quarantine implements NodeObserver {
     applyQueue.skipTo(marker.index);
   }
 
-  #setMark(mark: HealthMark): void {
+  #setMark(mark: HealthRecord): void {
     this.#options.health.setMark(mark);
     this.#isSaved = false;
     this.#save();
@@ -304,7 +334,10 @@ export class Quarantine implements NodeObserver {
     runInBackground(saved, this.#options.onFatal);
   }
 
-  /** One after the other; a full disk is tried again, and what the mark says holds meanwhile. */
+  /**
+   * Saves until the latest record is durable. On a full disk a later tick retries, and the
+   * in-memory record applies until then.
+   */
   async #saveNewest(): Promise<void> {
     const { health, store } = this.#options;
     while (!this.#isSaved) {

@@ -4,7 +4,10 @@ import { nodeId } from "../../base/ids.ts";
 import { votersOnly } from "../../raft/membership/configuration.ts";
 import { QuarantineCensus } from "./quarantine_census.ts";
 
-/** `"oor."`: of four others, two are out, one is right, one does not answer. This node is the last voter. */
+/**
+ * `"oor."`: of four other voters, two are quarantined, one is healthy and one does not respond.
+ * This node is the last voter.
+ */
 async function taken(said: string): Promise<QuarantineCensus> {
   const self = nodeId(said.length + 1);
   const census = new QuarantineCensus({
@@ -16,13 +19,13 @@ async function taken(said: string): Promise<QuarantineCensus> {
       return Promise.resolve(answer === "o");
     },
   });
-  await census.take();
+  await census.poll();
   return census;
 }
 
-Deno.test("QuarantineCensus knows when nobody is left to renew a state, and when an operator has to choose (V2)", async () => {
+Deno.test("QuarantineCensus detects when no healthy replica is left, and when the operator must choose (V2)", async () => {
   const cases: readonly (readonly [string, readonly [boolean, boolean, boolean]])[] = [
-    // Alone, or nobody answers: nothing is known of others.
+    // A single node, or no responses: nothing is known about other voters.
     ["", [false, false, false]],
     ["..", [false, false, false]],
     ["rr", [false, false, true]],
@@ -30,12 +33,12 @@ Deno.test("QuarantineCensus knows when nobody is left to renew a state, and when
     ["or", [false, false, false]],
     ["o.", [true, true, false]],
     ["oo", [true, true, false]],
-    // The three that are silent are a majority.
+    // The three that do not respond are a majority.
     ["o...", [true, false, false]],
     ["oo..", [true, true, false]],
   ];
   for (const [said, expected] of cases) {
-    const { isNobodyLeft, isStranded, isNobodyOut } = await taken(said);
-    deepStrictEqual([isNobodyLeft, isStranded, isNobodyOut], expected, said);
+    const { hasNoReseedSource, isStranded, hasFreeReseedSource } = await taken(said);
+    deepStrictEqual([hasNoReseedSource, isStranded, hasFreeReseedSource], expected, said);
   }
 });

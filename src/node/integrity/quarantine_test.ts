@@ -1,6 +1,7 @@
 /**
- * A node that follows, in memory: what a verdict makes of it, what it refuses in quarantine, how it takes over
- * another state (rules V1, V2). Whole clusters are in tests/sim (`--diverge`).
+ * Tests the consistency check (V1) and quarantine (V2) on one in-memory follower: how it reacts to
+ * a check result, what it refuses in quarantine, and how it is re-seeded. Whole clusters are tested
+ * in tests/sim (`--diverge`).
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
@@ -15,7 +16,7 @@ import type { Node } from "../node.ts";
 import type { LogEntry, LogMarker, PeersPort, StateDigest } from "../ports.ts";
 import { CENSUS_INTERVAL_MS, Quarantine } from "./quarantine.ts";
 import { readReplicaCommand } from "./replica_entries.ts";
-import { CLEAN_MARK, type HealthMark, ReplicaHealth } from "./replica_health.ts";
+import { CLEAN_RECORD, type HealthRecord, ReplicaHealth } from "./replica_health.ts";
 import { COMPARE_MISSED_MS_MAX, type ReplicaAlarm, ReplicaWatch } from "./replica_watch.ts";
 import {
   makeTestNode,
@@ -30,12 +31,12 @@ const LEADER = nodeId(1);
 const TICK_MS = 50;
 
 interface Setup {
-  readonly mark?: HealthMark;
+  readonly mark?: HealthRecord;
   readonly log?: MemoryLog;
   readonly voters?: readonly number[];
 }
 
-/** Node 3 of three; node 1 leads term 2 and is the test. */
+/** Node 3 of three. The test plays node 1, the leader of term 2. */
 class Follower {
   readonly node: Node;
   readonly log: MemoryLog;
@@ -44,20 +45,20 @@ class Follower {
   readonly quarantine: Quarantine;
   readonly watch: ReplicaWatch;
   readonly clock = new FakeClock();
-  readonly saved: HealthMark[] = [];
+  readonly saved: HealthRecord[] = [];
   readonly said: string[] = [];
   readonly sent: Message[] = [];
   readonly asked: number[] = [];
   readonly reported: number[] = [];
-  /** What has come from the leader. */
+  /** The copy received from the leader. */
   received: LogMarker | undefined;
   isDiskFull = false;
   hasDigests = true;
-  /** The others that are in quarantine, too, and those that do not answer. */
+  /** Other nodes that are in quarantine, and those that do not respond. */
   readonly out = new Set<NodeId>();
   readonly silent = new Set<NodeId>();
 
-  constructor({ mark = CLEAN_MARK, log = new MemoryLog(), voters = [1, 2, 3] }: Setup = {}) {
+  constructor({ mark = CLEAN_RECORD, log = new MemoryLog(), voters = [1, 2, 3] }: Setup = {}) {
     this.log = log;
     const stateMachine = new MemoryStateMachine(log);
     this.stateMachine = stateMachine;
@@ -132,7 +133,7 @@ class Follower {
     });
   }
 
-  #save(mark: HealthMark): Promise<void> {
+  #save(mark: HealthRecord): Promise<void> {
     if (this.isDiskFull) return Promise.reject(new OperatingError("disk_full", "full"));
     this.saved.push(mark);
     return Promise.resolve();
@@ -156,7 +157,7 @@ class Follower {
     return Promise.resolve();
   }
 
-  /** The leader sends entries behind what is here, all of them committed. */
+  /** Delivers committed entries from the leader that extend the log. */
   async give(...payloads: readonly (Uint8Array | undefined)[]): Promise<void> {
     const { lastIndex } = this.log;
     const entries = payloads.map((payload, place) => entryAt(lastIndex + 1 + place, payload));
@@ -183,7 +184,7 @@ class Follower {
     }
   }
 
-  /** Time passes, and node 1 agrees to all that this node sends it. */
+  /** Advances time while node 1 accepts every message from this node. */
   async passAndAgree(byMs: number): Promise<void> {
     for (let ms = 0; ms < byMs; ms += TICK_MS) {
       for (const message of this.sent.splice(0)) {
@@ -234,8 +235,8 @@ function isCompare(entry: LogEntry): boolean {
   return readReplicaCommand(entry)?.kind === "compare";
 }
 
-/** `"aab"`: nodes 1 and 2 reported a, node 3 b, behind entry `index`. */
-function verdict(index: number, reports: string): Uint8Array {
+/** `"aab"`: after entry `index`, nodes 1 and 2 reported digest a and node 3 reported b. */
+function checkResult(index: number, reports: string): Uint8Array {
   const digests = [...reports].map((digest, at) => ({ nodeId: at + 1, digest }));
   return encodeCommand({ kind: "digest_verdict", index, digests });
 }
@@ -246,22 +247,22 @@ function markerAt(index: number): LogMarker {
   return { index: logIndex(index), term: term(2), entryChain, configuration, generation: 2 };
 }
 
-Deno.test("A node that a majority finds different is in quarantine, durably, and keeps acknowledging (V2)", async () => {
+Deno.test("A node that differs from the majority is quarantined durably and keeps acknowledging (V2)", async () => {
   const follower = new Follower();
-  await follower.give(COMPARE, verdict(2, "aab"));
+  await follower.give(COMPARE, checkResult(2, "aab"));
   deepStrictEqual(follower.said, ["alarm diverged", "entered 2"]);
   deepStrictEqual(follower.saved, [{ cleanIndex: 0, quarantine: { index: 2, verdictIndex: 3 } }]);
   ok(!follower.node.isReady);
   await follower.pass(100);
   await follower.give(undefined, undefined);
   deepStrictEqual([follower.acknowledged, follower.node.appliedIndex], [5, 3], "apply rests");
-  ok(!await follower.node.snapshot(undefined), "it keeps the log and no state");
+  ok(!await follower.node.snapshot(undefined), "it keeps its log and takes no snapshot");
   await rejects(follower.node.write(COMPARE, 0), { code: "not_leader" });
 });
 
-Deno.test("A verdict concerns nobody who reported the right state, and nobody when it is undecided (V1)", async () => {
+Deno.test("A check result quarantines no node with the correct digest, and none when undecided (V1)", async () => {
   const follower = new Follower();
-  await follower.give(COMPARE, verdict(2, "aba"), verdict(2, "abc"), verdict(2, "ab"));
+  await follower.give(COMPARE, checkResult(2, "aba"), checkResult(2, "abc"), checkResult(2, "ab"));
   deepStrictEqual(follower.said, [
     "alarm diverged",
     "alarm undecided",
@@ -274,7 +275,7 @@ Deno.test("A verdict concerns nobody who reported the right state, and nobody wh
   ok(follower.node.isReady);
 });
 
-Deno.test("A node whose state was not compared for minutes says so, and again after as long (V1)", async () => {
+Deno.test("A node whose digests fail for minutes warns, and warns again after the same time (V1)", async () => {
   const follower = new Follower();
   follower.hasDigests = false;
   for (let at = 0; at < 5; at++) {
@@ -288,18 +289,18 @@ Deno.test("A node whose state was not compared for minutes says so, and again af
   strictEqual(follower.watch.missedCount, 0);
 });
 
-Deno.test("A verdict about a state that was replaced since does not count, nor does it twice (V2)", async () => {
+Deno.test("A check result is ignored for a database that was replaced since, and never counts twice (V2)", async () => {
   const follower = new Follower({ mark: { cleanIndex: 2, quarantine: undefined } });
-  await follower.give(COMPARE, verdict(2, "aab"));
+  await follower.give(COMPARE, checkResult(2, "aab"));
   ok(!follower.health.isQuarantined);
-  deepStrictEqual(follower.reported, [], "nothing was pinned for an entry before the state came");
-  await follower.give(COMPARE, verdict(4, "aab"));
+  deepStrictEqual(follower.reported, [], "no digest for an entry older than the installed copy");
+  await follower.give(COMPARE, checkResult(4, "aab"));
   ok(follower.health.isQuarantined);
-  await follower.give(verdict(4, "aab"));
+  await follower.give(checkResult(4, "aab"));
   strictEqual(follower.saved.length, 1);
 });
 
-Deno.test("A new leader compares anew: of what another has asked for it may have nothing to say (V1)", async () => {
+Deno.test("A new leader starts its own check, since it may have no digest for an earlier leader's (V1)", async () => {
   for (const cleanIndex of [0, 2]) {
     const follower = new Follower({ mark: { cleanIndex, quarantine: undefined } });
     follower.stateMachine.hold();
@@ -321,17 +322,17 @@ Deno.test("A node that starts in quarantine applies nothing, and reports nothing
   ok(!follower.node.isReady);
   await follower.pass(1_000);
   deepStrictEqual(follower.reported, []);
-  strictEqual(follower.asked[0], 4, "a state behind the verdict");
+  strictEqual(follower.asked[0], 4, "the copy must be newer than the check result");
 });
 
-Deno.test("A node in quarantine goes on with its leader's state, from its own log (V2, S2)", async () => {
+Deno.test("A node in quarantine re-seeds from the leader's database and replays its own log (V2, S2)", async () => {
   const follower = new Follower();
-  await follower.give(COMPARE, verdict(2, "aab"));
+  await follower.give(COMPARE, checkResult(2, "aab"));
   await follower.pass(600);
   strictEqual(follower.asked.at(-1), 4);
   follower.received = markerAt(5);
   await follower.pass(600);
-  ok(follower.health.isQuarantined, "its log does not go so far yet");
+  ok(follower.health.isQuarantined, "its log does not reach the copy yet");
   await follower.give(undefined, undefined, undefined);
   await follower.pass(600);
   deepStrictEqual(follower.log.calls, ["marker 5"]);
@@ -339,18 +340,18 @@ Deno.test("A node in quarantine goes on with its leader's state, from its own lo
   deepStrictEqual(follower.saved.at(-1), { cleanIndex: 5, quarantine: undefined });
   strictEqual(follower.node.appliedIndex, 6);
   const applied = follower.stateMachine.entries.map(({ index }) => index);
-  deepStrictEqual(applied, [2, 3, 6], "what the new state holds is not applied to it again");
+  deepStrictEqual(applied, [2, 3, 6], "entries in the copy are not applied again");
   ok(follower.node.isReady);
-  await follower.give(verdict(2, "aab"), verdict(5, "aab"));
-  ok(!follower.health.isQuarantined, "it was another state that was found wrong");
+  await follower.give(checkResult(2, "aab"), checkResult(5, "aab"));
+  ok(!follower.health.isQuarantined, "the result was about the replaced database");
 });
 
-Deno.test("A node that has renewed its state is ready once it has what was committed meanwhile (V2)", async () => {
+Deno.test("A re-seeded node is ready once it has applied what was committed in the meantime (V2)", async () => {
   const follower = new Follower();
   await follower.give(undefined);
   await follower.pass(100);
   ok(follower.node.isReady);
-  await follower.give(COMPARE, verdict(3, "aab"));
+  await follower.give(COMPARE, checkResult(3, "aab"));
   await follower.pass(100);
   await follower.give(undefined, undefined);
   follower.stateMachine.hold();
@@ -362,9 +363,9 @@ Deno.test("A node that has renewed its state is ready once it has what was commi
   deepStrictEqual([follower.node.appliedIndex, follower.node.isReady], [6, true]);
 });
 
-Deno.test("A node in quarantine takes over a state before entries for which its log has no room (V2, A3)", async () => {
+Deno.test("A node in quarantine installs a copy ahead of entries that are waiting for disk space (V2, A3)", async () => {
   const follower = new Follower();
-  await follower.give(COMPARE, verdict(2, "aab"));
+  await follower.give(COMPARE, checkResult(2, "aab"));
   await follower.pass(100);
   await follower.give(undefined, undefined);
   follower.log.isFull = true;
@@ -377,14 +378,14 @@ Deno.test("A node in quarantine takes over a state before entries for which its 
   strictEqual(follower.node.appliedIndex, 6);
 });
 
-Deno.test("A node in quarantine takes no state of another history, nor one that is not ahead (V2)", async () => {
+Deno.test("A node in quarantine rejects a copy that has a different history or is not ahead (V2)", async () => {
   const follower = new Follower();
-  await follower.give(COMPARE, verdict(2, "aab"));
+  await follower.give(COMPARE, checkResult(2, "aab"));
   await follower.pass(100);
   await follower.give(undefined, undefined);
   follower.received = { ...markerAt(5), entryChain: "0123456789abcdef" };
   await follower.pass(1_200);
-  ok(follower.quarantine.lastError?.includes("another history"));
+  ok(follower.quarantine.lastError?.includes("different history"));
   follower.received = { ...markerAt(5), term: term(1) };
   await follower.pass(1_200);
   follower.received = markerAt(3);
@@ -393,9 +394,9 @@ Deno.test("A node in quarantine takes no state of another history, nor one that 
   ok(follower.health.isQuarantined);
 });
 
-Deno.test("A node in quarantine leaves leading to others for three election timeouts, and applies then (V2, D2)", async () => {
+Deno.test("A node in quarantine does not campaign for three election timeouts, then resumes apply (V2, D2)", async () => {
   const follower = new Follower();
-  await follower.give(COMPARE, verdict(2, "aab"));
+  await follower.give(COMPARE, checkResult(2, "aab"));
   await follower.pass(100);
   await follower.give(undefined);
   follower.sent.splice(0);
@@ -411,7 +412,7 @@ Deno.test("A node in quarantine leaves leading to others for three election time
   ok(follower.health.isQuarantined);
 });
 
-Deno.test("A node in quarantine that may not campaign applies what is committed when its leader falls silent (V2, D2)", async () => {
+Deno.test("A node in quarantine that cannot campaign applies committed entries when its leader goes silent (V2, D2)", async () => {
   const mark = { cleanIndex: 0, quarantine: { index: 1, verdictIndex: 1 } };
   const follower = new Follower({ mark, voters: [1, 2] });
   await follower.give(undefined, undefined);
@@ -419,11 +420,11 @@ Deno.test("A node in quarantine that may not campaign applies what is committed 
   const rested = follower.node.appliedIndex;
   await follower.pass(3_000);
   deepStrictEqual([rested, follower.node.appliedIndex], [1, 3]);
-  strictEqual(follower.node.leaderId, LEADER, "nothing has told it that this one is gone");
+  strictEqual(follower.node.leaderId, LEADER, "it has no evidence that the leader is dead");
   ok(follower.health.isQuarantined);
 });
 
-Deno.test("A node whose others were all removed gives its quarantine up: nobody could renew it (V2)", async () => {
+Deno.test("A node leaves quarantine when all other members were removed and none can re-seed it (V2)", async () => {
   const mark = { cleanIndex: 4, quarantine: { index: 7, verdictIndex: 8 } };
   const follower = new Follower({ mark, voters: [3] });
   await follower.pass(200);
@@ -432,7 +433,7 @@ Deno.test("A node whose others were all removed gives its quarantine up: nobody 
   ok(follower.node.isReady);
 });
 
-Deno.test("A node in quarantine says when nobody is left to renew it, until somebody is (V2)", async () => {
+Deno.test("A node in quarantine reports that no healthy replica is left, until one returns (V2)", async () => {
   const follower = new Follower({
     mark: { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } },
   });
@@ -447,16 +448,16 @@ Deno.test("A node in quarantine says when nobody is left to renew it, until some
   ok(await follower.quarantine.mayBegin());
 });
 
-Deno.test("A node gives up a damaged state only while no node is in quarantine, itself included (V2)", async () => {
+Deno.test("A node discards a corrupt database only while no node is in quarantine, itself included (V2)", async () => {
   const healthy = new Follower();
   ok(await healthy.quarantine.mayGiveUp());
   healthy.out.add(nodeId(1));
   ok(!await healthy.quarantine.mayGiveUp(), "one at a time");
   const mark = { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } };
-  ok(!await new Follower({ mark }).quarantine.mayGiveUp(), "its state is being replaced");
+  ok(!await new Follower({ mark }).quarantine.mayGiveUp(), "its database is being replaced");
 });
 
-Deno.test("A leader in quarantine does not hand over to one that is in it, too (V2)", async () => {
+Deno.test("A leader in quarantine does not transfer leadership to another quarantined node (V2)", async () => {
   for (const isOut of [true, false]) {
     const mark = { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } };
     const follower = new Follower({ mark });
@@ -470,10 +471,10 @@ Deno.test("A leader in quarantine does not hand over to one that is in it, too (
   }
 });
 
-Deno.test("A quarantine that finds no room on the disk is kept in memory, and written when there is (V2, A3)", async () => {
+Deno.test("A quarantine is kept in memory while the disk is full, and saved once there is space (V2, A3)", async () => {
   const follower = new Follower();
   follower.isDiskFull = true;
-  await follower.give(COMPARE, verdict(2, "aab"));
+  await follower.give(COMPARE, checkResult(2, "aab"));
   deepStrictEqual([follower.saved, follower.health.isQuarantined], [[], true]);
   follower.isDiskFull = false;
   await follower.pass(1_200);

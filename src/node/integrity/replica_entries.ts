@@ -1,6 +1,6 @@
 /**
- * The entries of the log by which replicas compare their states (rule V1), told apart from all others by one
- * byte: every entry that is applied is looked at.
+ * Recognizes the log entries of the consistency check (V1). Every applied entry passes through
+ * here, so other entries are filtered out by one byte, without decoding.
  */
 import type { CompareCommand, DigestVerdictCommand } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
@@ -8,24 +8,24 @@ import { KIND, kindByteOf } from "../../command/command_format.ts";
 import type { LogIndex } from "../../base/ids.ts";
 import type { ApplyEntry } from "../ports.ts";
 
-/** What an entry says of replicas. */
+/** A command that starts a consistency check or records its result. */
 export type ReplicaCommand = CompareCommand | DigestVerdictCommand;
 
-/** Whoever follows what becomes of this node's state beside those of others. */
+/** Receives the events that affect this replica's consistency with the others. */
 export interface ReplicaListener {
-  /** An entry by which replicas compare their states is applied (rule V1). */
+  /** Called when an entry of the consistency check (V1) is applied. */
   onReplicaCommand?(index: LogIndex, command: ReplicaCommand): void;
-  /** The state at `index` is one that came from another node. */
+  /** Called when the database was replaced by another node's copy at `index`. */
   onStateReplaced?(index: LogIndex): void;
 }
 
-/** Tells of an entry that is applied, if it is about replicas. */
+/** Notifies the listener if an applied entry belongs to the consistency check. */
 export function tellOfReplicas(listener: ReplicaListener, entry: ApplyEntry): void {
   const command = readReplicaCommand(entry);
   if (command !== undefined) listener.onReplicaCommand?.(entry.index, command);
 }
 
-/** The command in an entry that is about replicas; undefined for all others. */
+/** Decodes a consistency check command; undefined for any other entry. */
 export function readReplicaCommand(
   { kind, payload }: Pick<ApplyEntry, "kind" | "payload">,
 ): ReplicaCommand | undefined {

@@ -1,136 +1,161 @@
 /**
- * What this node knows of its own state and of those of others by the verdicts in the log (rules V1, V2), and
- * what follows for everybody who asks: whether it may serve reads, and send its state to others.
+ * What this node knows about the health of its own and other replicas from the consistency
+ * check (V1) results in the log, and the consequences under quarantine (V2): whether it may serve
+ * reads and send snapshots.
  *
- * The mark is what of it is durable, in the data directory and never in the state (rule S4): a quarantine
- * outlives the process; `cleanIndex` is the entry up to which the state came from somebody else, so that
- * what this node once reported of its own at or before it says nothing of it any more.
+ * The durable part is the health record. As node-local data (S4) it lives in the data directory,
+ * never in the database. It makes a quarantine survive a restart. Its `cleanIndex` is the index up
+ * to which the database came from another node; digests that this node reported at or before that
+ * index no longer describe its database.
  */
 import type { LogIndex, NodeId } from "../../base/ids.ts";
 import type { ConfState } from "../../raft/types.ts";
 import { allMembers } from "../../raft/membership/configuration.ts";
-import type { DigestJudgement } from "./consistency_result.ts";
+import type { ConsistencyResult } from "./consistency_result.ts";
 
-/** The durable part. Indexes are those of the log; 0 for none. */
-export interface HealthMark {
-  /** Up to here the state was taken over from another node. */
+/**
+ * The durable health record. Indexes are log indexes, 0 for none. The property names are stored on
+ * disk (health_file.ts).
+ */
+export interface HealthRecord {
+  /** The index up to which the database was copied from another node. */
   readonly cleanIndex: number;
-  /** The state is diverged: it differed at `index`, and the verdict at `verdictIndex` said so. */
+  /** Set if the database diverged at `index`, according to the check result at `verdictIndex`. */
   readonly quarantine: { readonly index: number; readonly verdictIndex: number } | undefined;
 }
 
-/** Keeps the mark. */
+/** Persists the health record. */
 export interface HealthStore {
-  /** As it was found at the start, or saved since. */
-  readonly mark: HealthMark;
-  /** Durable when it resolves. @throws {OperatingError} `disk_full`: as it was. */
-  save(mark: HealthMark): Promise<void>;
+  /** The record loaded at startup, or the last one saved. */
+  readonly mark: HealthRecord;
+  /**
+   * The record is durable when the promise resolves.
+   * @throws {OperatingError} `disk_full`, leaving the old record in place.
+   */
+  save(mark: HealthRecord): Promise<void>;
 }
 
-/** Of a node that has nothing to remember. */
-export const CLEAN_MARK: HealthMark = { cleanIndex: 0, quarantine: undefined };
+/** The record of a node that was never quarantined or re-seeded. */
+export const CLEAN_RECORD: HealthRecord = { cleanIndex: 0, quarantine: undefined };
 
-/** See the file's header. One per node. */
+/** The in-memory health status of the replicas. One per node. */
 export class ReplicaHealth {
-  #mark: HealthMark;
+  #mark: HealthRecord;
   #isUndecided = false;
-  #isBarred = false;
+  #areSnapshotsBlocked = false;
   #isStranded = false;
   readonly #diverged = new Set<NodeId>();
 
-  constructor(mark: HealthMark = CLEAN_MARK) {
+  constructor(mark: HealthRecord = CLEAN_RECORD) {
     this.#mark = mark;
   }
 
-  get mark(): HealthMark {
+  get mark(): HealthRecord {
     return this.#mark;
   }
 
-  /** Whether this node's state is known to be wrong: it serves no reads, and does not lead for long. */
+  /**
+   * Whether this node's database is known to be wrong. It then serves no reads and leads only
+   * briefly.
+   */
   get isQuarantined(): boolean {
     return this.#mark.quarantine !== undefined;
   }
 
-  /** Whether states differ by the last verdict, and nobody knows which is right. */
+  /** Whether the last check found different digests and none had a majority. */
   get isUndecided(): boolean {
     return this.#isUndecided;
   }
 
-  /** Whether this node is in quarantine and nobody is left who could renew its state: an operator has to choose. */
+  /**
+   * Whether this node is in quarantine with no healthy replica to re-seed from, so that the
+   * operator must choose a database.
+   */
   get isStranded(): boolean {
     return this.#isStranded && this.isQuarantined;
   }
 
-  /** As the voters have said. */
-  setStranded({ isStranded }: { readonly isStranded: boolean }): void {
+  /** Records the result of polling the voters. */
+  setNoHealthyReplica({ isStranded }: { readonly isStranded: boolean }): void {
     this.#isStranded = isStranded;
   }
 
-  /** Members whose state differed when they last reported. */
+  /** Members whose last reported digest differed from the majority's. */
   get diverged(): ReadonlySet<NodeId> {
     return this.#diverged;
   }
 
-  /** Rule V2: a state that may be wrong does not spread. */
+  /** Quarantine (V2): a database that may be wrong must not spread to other nodes. */
   get maySendState(): boolean {
-    return !this.isQuarantined && !this.#isBarred;
-  }
-
-  /** Whether what others lack is to be replayed from the log rather than copied: nobody knows whose copy is right. */
-  get isLogKept(): boolean {
-    return this.#isBarred;
+    return !this.isQuarantined && !this.#areSnapshotsBlocked;
   }
 
   /**
-   * Nothing has been compared for a while, since nothing is committed: a member without which the voters are no
-   * quorum may need a copy first. The alarm stands.
+   * Whether to retain the log so that lagging members replay it instead of receiving a snapshot,
+   * because it is unknown which database is correct.
    */
-  liftBar(): void {
-    this.#isBarred = false;
+  get isLogKept(): boolean {
+    return this.#areSnapshotsBlocked;
   }
 
-  /** Takes what is to be kept; saving it is the caller's. */
-  setMark(mark: HealthMark): void {
+  /**
+   * Allows snapshots again when no check has completed for a while because nothing commits: a
+   * member that is needed for a quorum may need a snapshot first. The alarm stays raised.
+   */
+  unblockSnapshots(): void {
+    this.#areSnapshotsBlocked = false;
+  }
+
+  /** Sets the in-memory record. The caller must persist it. */
+  setMark(mark: HealthRecord): void {
     this.#mark = mark;
   }
 
-  /** A verdict of the log. */
-  judged(judgement: DigestJudgement, configuration: ConfState): void {
+  /** Records a consistency check result from the log. */
+  judged(result: ConsistencyResult, configuration: ConfState): void {
     const members = allMembers(configuration);
     for (const id of this.#diverged) if (!members.includes(id)) this.#diverged.delete(id);
-    if (judgement.kind === "unknown") return;
-    this.#isUndecided = judgement.kind === "undecided";
-    this.#isBarred = this.#isUndecided;
-    if (judgement.kind === "undecided") return;
-    for (const id of judgement.healthy) this.#diverged.delete(id);
-    for (const id of judgement.diverged) this.#diverged.add(id);
+    if (result.kind === "unknown") return;
+    this.#isUndecided = result.kind === "undecided";
+    this.#areSnapshotsBlocked = this.#isUndecided;
+    if (result.kind === "undecided") return;
+    for (const id of result.healthy) this.#diverged.delete(id);
+    for (const id of result.diverged) this.#diverged.add(id);
   }
 
-  /** Whether a verdict with this judgement would change what is known. */
-  isNews(judgement: DigestJudgement): boolean {
-    if (judgement.kind === "unknown") return false;
-    if (judgement.kind === "undecided" || judgement.diverged.length > 0) return true;
-    return this.#isUndecided || judgement.healthy.some((id) => this.#diverged.has(id));
+  /** Whether committing this result would add information. */
+  isWorthCommitting(result: ConsistencyResult): boolean {
+    if (result.kind === "unknown") return false;
+    if (result.kind === "undecided" || result.diverged.length > 0) return true;
+    return this.#isUndecided || result.healthy.some((id) => this.#diverged.has(id));
   }
 
-  /** Whether this node may go out of service: never with so many that a majority of the voters were. */
+  /**
+   * Whether this node may enter quarantine: fewer than half of the voters must be out of service
+   * afterwards.
+   */
   mayQuarantine(self: NodeId, configuration: ConfState): boolean {
-    return this.#sharesOut(self, configuration).every((share) => share < 0.5);
+    return this.#outOfServiceShares(self, configuration).every((share) => share < 0.5);
   }
 
-  /** Whether it may stay: others may have been removed until the majority is out, and nobody is left to renew it. */
+  /**
+   * Whether this node may stay in quarantine. Removing members can leave a majority out of service,
+   * with no replica to re-seed from.
+   */
   mayStayQuarantined(self: NodeId, configuration: ConfState): boolean {
-    return this.#sharesOut(self, configuration).every((share) => share <= 0.5);
+    return this.#outOfServiceShares(self, configuration).every((share) => share <= 0.5);
   }
 
-  #sharesOut(self: NodeId, { voters, votersOutgoing }: ConfState): readonly number[] {
-    const isOut = (id: NodeId): boolean => id === self || this.#diverged.has(id);
+  #outOfServiceShares(self: NodeId, { voters, votersOutgoing }: ConfState): readonly number[] {
+    const isOutOfService = (id: NodeId): boolean => id === self || this.#diverged.has(id);
     const sets = [voters, votersOutgoing].filter((set) => set.length > 0);
-    return sets.map((set) => set.filter(isOut).length / set.length);
+    return sets.map((set) => set.filter(isOutOfService).length / set.length);
   }
 
-  /** The state at `index` is another node's from now on; what is kept of it is to be saved. */
-  replacedAt(index: LogIndex): HealthMark {
+  /**
+   * Returns the record to save after the database was replaced by another node's copy at `index`.
+   */
+  replacedAt(index: LogIndex): HealthRecord {
     const cleanIndex = Math.max(this.#mark.cleanIndex, index);
     return { cleanIndex, quarantine: undefined };
   }

@@ -2,24 +2,24 @@ import { deepStrictEqual, ok } from "node:assert/strict";
 import { logIndex, nodeId } from "../../base/ids.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { votersOnly } from "../../raft/membership/configuration.ts";
-import type { DigestJudgement } from "./consistency_result.ts";
+import type { ConsistencyResult } from "./consistency_result.ts";
 import { HealthFile } from "./health_file.ts";
-import { CLEAN_MARK, type HealthMark, ReplicaHealth } from "./replica_health.ts";
+import { CLEAN_RECORD, type HealthRecord, ReplicaHealth } from "./replica_health.ts";
 
 const FIVE = votersOnly([1, 2, 3, 4, 5].map(nodeId));
 const SELF = nodeId(5);
 
-function decided(healthy: readonly number[], diverged: readonly number[]): DigestJudgement {
+function decided(healthy: readonly number[], diverged: readonly number[]): ConsistencyResult {
   const ids = { healthy: healthy.map(nodeId), diverged: diverged.map(nodeId) };
   return { kind: "decided", digest: "a", ...ids };
 }
 
-Deno.test("ReplicaHealth sends no state in quarantine, nor while nobody knows who is right (V1, V2)", () => {
+Deno.test("ReplicaHealth allows no snapshots in quarantine or while a check is undecided (V1, V2)", () => {
   const health = new ReplicaHealth();
   ok(health.maySendState);
   health.judged({ kind: "undecided", reported: [nodeId(1)] }, FIVE);
   deepStrictEqual([health.maySendState, health.isLogKept, health.isUndecided], [false, true, true]);
-  health.liftBar();
+  health.unblockSnapshots();
   deepStrictEqual([health.maySendState, health.isLogKept, health.isUndecided], [true, false, true]);
   health.judged({ kind: "undecided", reported: [nodeId(1)] }, FIVE);
   health.judged({ kind: "unknown" }, FIVE);
@@ -33,21 +33,21 @@ Deno.test("ReplicaHealth sends no state in quarantine, nor while nobody knows wh
   deepStrictEqual(health.replacedAt(logIndex(10)), { cleanIndex: 20, quarantine: undefined });
 });
 
-Deno.test("ReplicaHealth knows who is diverged until they report the right state, or are no members (V1)", () => {
+Deno.test("ReplicaHealth tracks diverged members until they report the correct digest or are removed (V1)", () => {
   const health = new ReplicaHealth();
-  ok(!health.isNews(decided([1, 2, 3, 4, 5], [])));
-  ok(!health.isNews({ kind: "unknown" }));
+  ok(!health.isWorthCommitting(decided([1, 2, 3, 4, 5], [])));
+  ok(!health.isWorthCommitting({ kind: "unknown" }));
   health.judged(decided([1, 2, 3], [4, 5]), FIVE);
   deepStrictEqual([...health.diverged], [4, 5]);
-  ok(!health.isNews(decided([1, 2, 3], [])), "they have not reported");
-  ok(health.isNews(decided([1, 2, 3, 4], [])));
+  ok(!health.isWorthCommitting(decided([1, 2, 3], [])), "they have not reported");
+  ok(health.isWorthCommitting(decided([1, 2, 3, 4], [])));
   health.judged(decided([1, 2, 3, 4], []), FIVE);
   deepStrictEqual([...health.diverged], [5]);
   health.judged(decided([1, 2, 3, 4], []), votersOnly([1, 2, 3, 4].map(nodeId)));
   deepStrictEqual([...health.diverged], []);
 });
 
-Deno.test("ReplicaHealth never lets as many go into quarantine as are half of the voters (V2)", () => {
+Deno.test("ReplicaHealth never lets half of the voters enter quarantine (V2)", () => {
   const health = new ReplicaHealth();
   ok(health.mayQuarantine(SELF, FIVE));
   health.judged(decided([1, 2, 3], [4]), FIVE);
@@ -64,17 +64,17 @@ Deno.test("ReplicaHealth never lets as many go into quarantine as are half of th
   ok(health.mayQuarantine(SELF, learner));
 });
 
-Deno.test("HealthFile keeps the mark, and takes one that it cannot read for a quarantine (V2, S4)", async () => {
+Deno.test("HealthFile persists the record, and treats an unparsable one as quarantine (V2, S4)", async () => {
   const directory = await Deno.makeTempDir({ prefix: "dust-health-" });
   const options = { fileSystem: new DenoFileSystem(), directory };
-  deepStrictEqual((await HealthFile.open(options)).mark, CLEAN_MARK);
-  const marks: HealthMark[] = [
+  deepStrictEqual((await HealthFile.open(options)).mark, CLEAN_RECORD);
+  const marks: HealthRecord[] = [
     { cleanIndex: 0, quarantine: { index: 7, verdictIndex: 9 } },
     { cleanIndex: 20, quarantine: undefined },
     { cleanIndex: 20, quarantine: { index: 30, verdictIndex: 31 } },
   ];
   const file = await HealthFile.open(options);
-  // What an unfinished save has left.
+  // A file left over from an interrupted save.
   Deno.writeTextFileSync(`${directory}/replica.new`, "{");
   for (const mark of marks) {
     await file.save(mark);

@@ -1,8 +1,9 @@
 /**
- * Whether this node's state is that of the others (rule V1): every member reports a digest of its state behind
- * each entry `compare` to the leader, which has one proposed now and then, compares, raises the alarm at once,
- * and puts what it has seen to the log as a verdict. What the verdict means each node finds out for itself.
- * Not here: what a node does whose own state is wrong (quarantine.ts).
+ * Runs the consistency check (V1), which verifies that all replicas hold the same database. The
+ * leader periodically proposes a `compare` entry. After applying it, every member reports a digest
+ * of its database to the leader. The leader compares the digests, raises an alarm immediately if
+ * they differ, and commits them to the log as the check result. Each node evaluates that result
+ * itself. quarantine.ts handles a node whose own database is wrong.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -13,80 +14,90 @@ import type { Clock } from "../../os/clock.ts";
 import { allMembers } from "../../raft/membership/configuration.ts";
 import { NOBODY } from "../../raft/types.ts";
 import { Comparison, type ComparisonReports, type ComparisonTimes } from "./comparison.ts";
-import { type DigestJudgement, judgeDigests } from "./consistency_result.ts";
+import { type ConsistencyResult, judgeDigests } from "./consistency_result.ts";
 import type { Node, NodeObserver } from "../node.ts";
 import type { StateDigest, StateMachinePort } from "../ports.ts";
 import type { ReplicaCommand } from "./replica_entries.ts";
 import type { ReplicaHealth } from "./replica_health.ts";
 
-/** How long a state may go without comparison before the operator is told, and told again. */
+/** How long digests may keep failing before the operator is warned, and between warnings. */
 export const COMPARE_MISSED_MS_MAX = 180_000;
 
-/** How often a digest is sent that does not reach the leader, and the pause in between. */
+/** Attempts to send a digest to the leader, and the pause between them. */
 const REPORT_ATTEMPTS_MAX = 5;
 const REPORT_RETRY_MS = 500;
 
-/** While nobody knows whose state is right each comparison says so again; without one for so many intervals. */
-const BAR_INTERVALS = 4;
+/**
+ * An undecided result blocks snapshots, and each check repeats it while it holds. The block is
+ * lifted after this many intervals without a result.
+ */
+const SNAPSHOT_BLOCK_INTERVALS = 4;
 
-/** What the operator is to know. `index` is the entry behind which states were compared. */
+/** An alarm for the operator. `index` is the entry after which the databases were compared. */
 export type ReplicaAlarm =
   | {
     readonly kind: "differs";
     readonly index: LogIndex;
     readonly digests: readonly MemberDigest[];
   }
-  /** Contents are equal and the results that led to them were not. */
+  /** The contents are equal, but the statement results that led to them differed. */
   | { readonly kind: "results"; readonly index: LogIndex; readonly chains: readonly MemberDigest[] }
   | { readonly kind: "diverged"; readonly index: LogIndex; readonly members: readonly NodeId[] }
   | { readonly kind: "undecided"; readonly index: LogIndex };
 
-/** What the watch is made of. */
 export interface ReplicaWatchOptions {
   readonly node: Node;
   readonly stateMachine: Pick<StateMachinePort, "comparison">;
   readonly health: ReplicaHealth;
   readonly clock: Clock;
   readonly times: ComparisonTimes;
-  /** Whether a member's process is there: one that is gone is not waited for. */
+  /** Whether a member's process is running. The leader does not wait for a dead member. */
   readonly isAlive: (member: NodeId) => boolean;
-  /** Tells the leader. @throws {OperatingError} when it does not get there. */
+  /** Sends a digest to the leader. @throws {OperatingError} if it is not delivered. */
   readonly report: (leader: NodeId, digest: StateDigest) => Promise<void>;
   readonly onAlarm: (alarm: ReplicaAlarm) => void;
-  /** For minutes no digest of this node's state was ready in time, or found room: so many in a row. */
+  /**
+   * Called when local digests have failed for minutes, for lack of time or space. `count` is the
+   * number of consecutive failures.
+   */
   readonly onMissed: (count: number) => void;
-  /** This node's state is not that of a majority, at `index`, by the verdict at `verdictIndex`. */
+  /**
+   * Called when the result at `verdictIndex` shows that this database differed from the majority's
+   * at `index`.
+   */
   readonly onDiverged: (
     found: { readonly index: LogIndex; readonly verdictIndex: LogIndex },
   ) => void;
-  /** Nobody knows whose state is right; not told of verdicts that an earlier process has seen. */
+  /** Called when no digest has a majority, except for results replayed after a restart. */
   readonly onUndecided: () => void;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** The last comparison that this node knows of. */
+/** The last consistency check that this node knows of. */
 export interface LastComparison {
   readonly index: LogIndex;
-  /** Members that reported in time; 0 where another node leads. */
+  /** Number of members that reported in time; 0 on a follower. */
   readonly reportCount: number;
   /** Milliseconds since 1970. */
   readonly wallMs: number;
 }
 
-/** See the file's header. One per node. */
+/** Takes part in consistency checks, and coordinates them while this node leads. One per node. */
 export class ReplicaWatch implements NodeObserver {
   readonly #options: ReplicaWatchOptions;
   readonly #comparison: Comparison;
-  /** What is at or before it was committed before this process began: it was acted upon. */
+  /**
+   * Entries up to this index were committed before this process started, and were already handled.
+   */
   readonly #replayedIndex: LogIndex;
   #leaderSeen: NodeId = NOBODY;
   #ownIndex = 0;
-  /** When the newest verdict was applied here. */
-  #verdictMs = -Infinity;
+  /** When the latest check result was applied locally. */
+  #lastResultMs = -Infinity;
   #last: LastComparison | undefined;
   #alarmCount = 0;
   #missedCount = 0;
-  /** Since when there was no digest, or since it was last told; undefined while they come. */
+  /** When digests began to fail, or when that was last reported; undefined while they succeed. */
   #missedMs: number | undefined;
 
   constructor(options: ReplicaWatchOptions) {
@@ -95,25 +106,25 @@ export class ReplicaWatch implements NodeObserver {
     this.#replayedIndex = options.node.loop.hardState.commit;
   }
 
-  /** The newest comparison in which this node took part. */
+  /** The latest check in which this node took part. */
   get last(): LastComparison | undefined {
     return this.#last;
   }
 
-  /** Alarms since the start. */
+  /** Number of alarms since startup. */
   get alarmCount(): number {
     return this.#alarmCount;
   }
 
-  /** Digests of this node's state in a row that came to nothing. */
+  /** Number of consecutive local digests that failed. */
   get missedCount(): number {
     return this.#missedCount;
   }
 
-  /** A member's report, to this node as the leader. */
+  /** Receives a member's digest on the leader. */
   hear(from: NodeId, digest: StateDigest): void {
     if (allMembers(this.#options.node.loop.configuration).includes(from)) {
-      this.#comparison.hear(from, digest);
+      this.#comparison.recordReport(from, digest);
     }
   }
 
@@ -126,44 +137,47 @@ export class ReplicaWatch implements NodeObserver {
 
   onTick(nowMs: number): void {
     const { node, health, times, isAlive } = this.#options;
-    if (nowMs - this.#verdictMs > BAR_INTERVALS * times.intervalMs) health.liftBar();
+    if (nowMs - this.#lastResultMs > SNAPSHOT_BLOCK_INTERVALS * times.intervalMs) {
+      health.unblockSnapshots();
+    }
     if (!node.isLeader || !node.isReady) return;
     const { configuration } = node.loop;
     const members = allMembers(configuration);
     const awaited = members.filter((id) => id === node.id || isAlive(id));
     const expected = awaited.filter((id) => !health.diverged.has(id));
-    const judge = (reports: ComparisonReports["reports"]): DigestJudgement =>
+    const evaluate = (reports: ComparisonReports["reports"]): ConsistencyResult =>
       judgeDigests(contentsOf(reports), configuration);
     const ended = this.#comparison.maybeEnd(nowMs, {
       members,
       awaited,
       expected,
       isUrgent: (reports) => {
-        const judgement = judge(reports);
-        return judgement.kind === "decided" && judgement.diverged.length > 0;
+        const result = evaluate(reports);
+        return result.kind === "decided" && result.diverged.length > 0;
       },
-      isDisputed: (reports) => judge(reports).kind === "undecided",
+      isDisputed: (reports) => evaluate(reports).kind === "undecided",
     });
-    if (ended !== undefined) this.#judge(ended);
-    if (this.#comparison.isDue(nowMs) && this.#isWorthwhile()) {
+    if (ended !== undefined) this.#evaluateReports(ended);
+    if (this.#comparison.isDue(nowMs) && this.#canCompare()) {
       this.#comparison.proposed(nowMs);
       this.#propose(encodeCommand({ kind: "compare" }));
     }
   }
 
   onReplicaCommand(index: LogIndex, command: ReplicaCommand): void {
-    if (command.kind === "digest_verdict") this.#obey(index, command);
+    if (command.kind === "digest_verdict") this.#applyResult(index, command);
     else if (index > this.#replayedIndex) this.#compare(index);
   }
 
-  #isWorthwhile(): boolean {
+  #canCompare(): boolean {
     const { node, stateMachine } = this.#options;
     return allMembers(node.loop.configuration).length > 1 && stateMachine.comparison !== undefined;
   }
 
   /**
-   * A state that is known to be wrong, or was not there when the entry came, has nothing to say: a leader with such a
-   * one would wait for itself. Of an entry that an earlier leader asked for, members have told that one.
+   * Handles a `compare` entry. A database that is quarantined, or was installed after the entry,
+   * has no digest to report; a leader with such a database would wait for itself. A leader does not
+   * collect reports for an earlier leader's entry, because members sent them to that leader.
    */
   #compare(index: LogIndex): void {
     const { node, health, clock } = this.#options;
@@ -183,10 +197,10 @@ export class ReplicaWatch implements NodeObserver {
     this.#missedCount = 0;
     this.#missedMs = undefined;
     for (let attempt = 1; attempt <= REPORT_ATTEMPTS_MAX; attempt++) {
-      // Of another state than the one there is now, or of no interest any more.
+      // Stop if the database has been replaced or a newer check has started.
       if (index <= this.#options.health.mark.cleanIndex || index !== this.#ownIndex) return;
       if (node.isLeader) return this.hear(node.id, digest);
-      if (node.leaderId !== NOBODY && await this.#isReported(digest)) {
+      if (node.leaderId !== NOBODY && await this.#tryReport(digest)) {
         this.#last = { index, reportCount: 0, wallMs: clock.wallMs() };
         return;
       }
@@ -194,7 +208,10 @@ export class ReplicaWatch implements NodeObserver {
     }
   }
 
-  /** One is nothing: a newer one came, or the state was replaced. */
+  /**
+   * Counts a failed digest. A single failure is normal: a newer check started, or the database was
+   * replaced.
+   */
   #missed(): void {
     const { stateMachine, clock } = this.#options;
     if (stateMachine.comparison === undefined) return;
@@ -206,7 +223,7 @@ export class ReplicaWatch implements NodeObserver {
     this.#options.onMissed(this.#missedCount);
   }
 
-  async #isReported(digest: StateDigest): Promise<boolean> {
+  async #tryReport(digest: StateDigest): Promise<boolean> {
     const { node, report } = this.#options;
     try {
       await report(node.leaderId, digest);
@@ -217,23 +234,26 @@ export class ReplicaWatch implements NodeObserver {
     }
   }
 
-  #judge({ index, reports }: ComparisonReports): void {
+  #evaluateReports({ index, reports }: ComparisonReports): void {
     const { node, health, clock } = this.#options;
     this.#last = { index, reportCount: reports.size, wallMs: clock.wallMs() };
     const digests = contentsOf(reports);
-    const judgement = judgeDigests(digests, node.loop.configuration);
+    const result = judgeDigests(digests, node.loop.configuration);
     const isDiffering = new Set(digests.map(({ digest }) => digest)).size > 1;
     const chains = listed(reports, ({ resultChain }) => resultChain);
     if (isDiffering) this.#alarm({ kind: "differs", index, digests });
     else if (new Set(chains.map(({ digest }) => digest)).size > 1) {
       this.#alarm({ kind: "results", index, chains });
     }
-    if (health.isNews(judgement)) {
+    if (health.isWorthCommitting(result)) {
       this.#propose(encodeCommand({ kind: "digest_verdict", index, digests }));
     }
   }
 
-  /** What comes of it shows when it is applied; what does not get into the log is found again. */
+  /**
+   * Proposes without waiting. The entry takes effect when applied; if it is lost, the next check
+   * finds the same thing.
+   */
   #propose(payload: Uint8Array): void {
     const { node, onFatal } = this.#options;
     const written = node.write(payload, 0).then(() => undefined, (error: unknown) => {
@@ -242,30 +262,30 @@ export class ReplicaWatch implements NodeObserver {
     runInBackground(written, onFatal);
   }
 
-  #obey(verdictIndex: LogIndex, command: DigestVerdictCommand): void {
+  #applyResult(verdictIndex: LogIndex, command: DigestVerdictCommand): void {
     const { node, health, clock } = this.#options;
     const { configuration } = node.loop;
-    const judgement = judgeDigests(command.digests, configuration);
-    health.judged(judgement, configuration);
-    this.#verdictMs = clock.monotonicMs();
+    const result = judgeDigests(command.digests, configuration);
+    health.judged(result, configuration);
+    this.#lastResultMs = clock.monotonicMs();
     const index = logIndex(command.index);
     const isReplayed = verdictIndex <= this.#replayedIndex;
-    if (judgement.kind === "undecided") {
+    if (result.kind === "undecided") {
       this.#alarm({ kind: "undecided", index });
       if (!isReplayed) this.#options.onUndecided();
-    } else if (judgement.kind === "decided" && judgement.diverged.length > 0) {
-      this.#alarm({ kind: "diverged", index, members: judgement.diverged });
-      this.#maybeQuarantine(judgement, { index, verdictIndex });
+    } else if (result.kind === "decided" && result.diverged.length > 0) {
+      this.#alarm({ kind: "diverged", index, members: result.diverged });
+      this.#maybeQuarantine(result, { index, verdictIndex });
     }
   }
 
   #maybeQuarantine(
-    { diverged }: Extract<DigestJudgement, { readonly kind: "decided" }>,
+    { diverged }: Extract<ConsistencyResult, { readonly kind: "decided" }>,
     found: { readonly index: LogIndex; readonly verdictIndex: LogIndex },
   ): void {
     const { node, health, onDiverged } = this.#options;
     if (!diverged.includes(node.id) || health.isQuarantined) return;
-    // The state that was compared is gone: this one came from another node since.
+    // The compared database has since been replaced by another node's copy.
     if (found.index <= health.mark.cleanIndex) return;
     if (health.mayQuarantine(node.id, node.loop.configuration)) onDiverged(found);
     else this.#alarm({ kind: "undecided", index: found.index });

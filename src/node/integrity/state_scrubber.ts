@@ -1,11 +1,13 @@
 /**
- * Has the state's file read again in the background, at a bounded rate, so that a damaged page is found before a
- * query or a start needs it. Indexes are compared with their tables, which the replicas' digests
- * leave out.
+ * Re-reads the database file in the background at a bounded rate, so that a corrupt page is found
+ * before a query or a restart needs it. The scan also compares indexes with their tables, which the
+ * replicas' digests do not cover.
  *
- * A durable copy is replaced by a new one. A live file on disk ends the node where the cluster has its content:
- * the next start takes it from the leader (rule V2). Alone, or while others renew theirs, the node tells of it and goes on: what is
- * not damaged can be read, and a REINDEX or a backup is its operator's to choose.
+ * A corrupt durable copy is replaced by a new one. A corrupt live file on disk stops the node if
+ * the cluster has the same content; the next start re-seeds it from the leader (quarantine, V2). In
+ * a single-node cluster, or while other nodes are re-seeding, the node reports the corruption and
+ * keeps running. Intact data stays readable, and the operator chooses between REINDEX and restoring
+ * a backup.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -14,35 +16,34 @@ import { scanMetricsText } from "../status/node_metrics.ts";
 import type { StateScan } from "../ports.ts";
 
 /** Pause after a scan, in scrub intervals: a scan costs far more than a pass over the log. */
-const SCAN_REST_INTERVALS = 30;
+const SCAN_PAUSE_INTERVALS = 30;
 
-/** Pause before a copy is read that has replaced a damaged one. */
-export const SCAN_AGAIN_MS = 5_000;
+/** Pause before scanning the copy that replaced a corrupt one. */
+export const RESCAN_DELAY_MS = 5_000;
 
-/** What the scrubber needs. */
 export interface StateScrubberOptions {
-  /** As `StateMachinePort.scan`. */
+  /** See `StateMachinePort.scan`. */
   readonly scan: () => Promise<StateScan | undefined>;
   /** Makes a new durable copy. May do nothing for now. */
   readonly renewCopy: () => Promise<void>;
-  /** Ends the process: the live file is worth nothing, and others have its content. */
+  /** Exits the process, because the live file is corrupt and other nodes have its content. */
   readonly giveUpState: (damage: string) => void;
-  /** Whether other nodes have the state, and can do without this one meanwhile (rule V2). */
+  /** Whether other nodes have the database and can spare this node during quarantine (V2). */
   readonly mayGiveUp: () => Promise<boolean>;
   readonly clock: Clock;
-  /** Delay before the first scan. Later scans are SCAN_REST_INTERVALS times as far apart. */
+  /** Delay before the first scan. Later scans are SCAN_PAUSE_INTERVALS times as far apart. */
   readonly intervalMs: number;
-  /** Once for each damage. */
+  /** Called once for each corruption found. */
   readonly onFound: (damage: string) => void;
-  /** The whole file was read since, and is sound. */
+  /** Called when a full scan after a corruption finds the file intact. */
   readonly onHealed: () => void;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** See the file's header. One per node. */
+/** Schedules scans of the database file and handles their results. One per node. */
 export class StateScrubber {
   readonly #options: StateScrubberOptions;
-  readonly #restMs: number;
+  readonly #pauseMs: number;
   #damage: string | undefined;
   #passCount = 0;
   #timer: Timer | undefined;
@@ -50,7 +51,7 @@ export class StateScrubber {
 
   constructor(options: StateScrubberOptions) {
     this.#options = options;
-    this.#restMs = SCAN_REST_INTERVALS * options.intervalMs;
+    this.#pauseMs = SCAN_PAUSE_INTERVALS * options.intervalMs;
   }
 
   /** For /status. */
@@ -63,18 +64,18 @@ export class StateScrubber {
     return scanMetricsText({ isDamaged: this.#damage !== undefined, passCount: this.#passCount });
   }
 
-  /** Begins after a rest. */
+  /** Schedules the first scan after one interval. */
   start(): void {
-    this.#plan(this.#options.intervalMs);
+    this.#schedule(this.#options.intervalMs);
   }
 
-  /** Begins nothing more; the state machine ends what it is reading when it is closed. */
+  /** Schedules no more scans. The state machine aborts a running scan when it closes. */
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
   }
 
-  #plan(delayMs: number): void {
+  #schedule(delayMs: number): void {
     if (this.#isStopped) return;
     this.#timer = this.#options.clock.startTimer(delayMs, () => {
       runInBackground(this.#step(), this.#options.onFatal);
@@ -85,11 +86,11 @@ export class StateScrubber {
     const scan = await this.#options.scan();
     if (this.#isStopped) return;
     if (scan?.damage !== undefined) return await this.#onDamage({ ...scan, damage: scan.damage });
-    if (scan?.isComplete === true) this.#onSound();
-    this.#plan(this.#restMs);
+    if (scan?.isComplete === true) this.#onIntact();
+    this.#schedule(this.#pauseMs);
   }
 
-  #onSound(): void {
+  #onIntact(): void {
     this.#passCount += 1;
     if (this.#damage === undefined) return;
     this.#damage = undefined;
@@ -102,14 +103,14 @@ export class StateScrubber {
     if (this.#damage !== damage) onFound(damage);
     this.#damage = damage;
     if (!scan.isCopy) {
-      return await mayGiveUp() ? giveUpState(damage) : this.#plan(this.#restMs);
+      return await mayGiveUp() ? giveUpState(damage) : this.#schedule(this.#pauseMs);
     }
     try {
       await renewCopy();
     } catch (error) {
-      // No leader, no room: another time.
+      // No leader or no free space: retry after the next scan.
       if (!(error instanceof OperatingError)) throw error;
     }
-    this.#plan(SCAN_AGAIN_MS);
+    this.#schedule(RESCAN_DELAY_MS);
   }
 }

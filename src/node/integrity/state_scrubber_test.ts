@@ -2,7 +2,7 @@ import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import type { StateScan } from "../ports.ts";
-import { SCAN_AGAIN_MS, StateScrubber } from "./state_scrubber.ts";
+import { RESCAN_DELAY_MS, StateScrubber } from "./state_scrubber.ts";
 import { settle } from "../testing/fakes.ts";
 
 const SCAN_FIRST_MS = 7_000;
@@ -11,7 +11,7 @@ const SCAN_REST_MS = 210_000;
 const SOUND: StateScan = { path: "f", isCopy: false, damage: undefined, isComplete: true };
 const DAMAGED: StateScan = { ...SOUND, damage: "page 7", isComplete: false };
 
-/** A file whose content a test chooses. */
+/** A database file whose scan results the test controls. */
 class Scrubbed {
   readonly clock = new FakeClock();
   readonly events: string[] = [];
@@ -52,7 +52,7 @@ class Scrubbed {
   }
 }
 
-Deno.test("StateScrubber reads soon after the start, rests, and counts what was read whole", async () => {
+Deno.test("StateScrubber scans soon after startup, pauses, and counts complete scans", async () => {
   const parts = new Scrubbed();
   deepStrictEqual(await parts.after(SCAN_FIRST_MS - 1), []);
   deepStrictEqual(await parts.after(1), ["scan"]);
@@ -66,20 +66,20 @@ Deno.test("StateScrubber reads soon after the start, rests, and counts what was 
   deepStrictEqual(await parts.after(SCAN_REST_MS), []);
 });
 
-Deno.test("StateScrubber replaces a damaged copy, also at a later try, and reads the new one soon", async () => {
+Deno.test("StateScrubber replaces a corrupt copy, retries on failure, and scans the new copy soon", async () => {
   const parts = new Scrubbed();
   parts.found = { ...DAMAGED, isCopy: true };
   parts.mayRenew = false;
   deepStrictEqual(await parts.after(SCAN_FIRST_MS), ["scan", "f: page 7", "renew"]);
   strictEqual(parts.scrubber.facts().damage, "f: page 7");
   parts.mayRenew = true;
-  deepStrictEqual(await parts.after(SCAN_AGAIN_MS), ["scan", "renew"]);
-  deepStrictEqual(await parts.after(SCAN_AGAIN_MS), ["scan", "healed"]);
+  deepStrictEqual(await parts.after(RESCAN_DELAY_MS), ["scan", "renew"]);
+  deepStrictEqual(await parts.after(RESCAN_DELAY_MS), ["scan", "healed"]);
   deepStrictEqual(parts.scrubber.facts(), { damage: "", passes: 1 });
   parts.scrubber.stop();
 });
 
-Deno.test("StateScrubber gives a damaged live file up where others have its content, and tells of it alone", async () => {
+Deno.test("StateScrubber discards a corrupt live file if other nodes have its content, else only reports it", async () => {
   const parts = new Scrubbed();
   parts.found = DAMAGED;
   parts.mayGiveUp = false;
