@@ -1,9 +1,9 @@
 /**
- * The thread that compares passwords with hashes of bcrypt: a question in, true or false out, in order.
+ * The worker thread that compares passwords with bcrypt hashes. It replies to each `HashCheck` with
+ * true or false, in request order.
  */
 import { compareSync } from "bcryptjs";
 
-/** One question. */
 export interface HashCheck {
   readonly hash: string;
   readonly password: string;

@@ -1,17 +1,17 @@
 /**
- * Name and password as the header `Authorization` carries them: `Basic`, then `name:password` in UTF-8 and
- * base64. libSQL's clients have a token instead, and say `Bearer`: it is the same text. Between nodes the header's
- * value travels as it came.
+ * Parses and formats the `Authorization` header: `Basic`, then `name:password` as base64 of UTF-8.
+ * libSQL clients send the same text as a `Bearer` token. Nodes forward the header value to each
+ * other unchanged.
  */
 import { OperatingError } from "../base/errors.ts";
 
-/** The name and password that a client sent, not checked yet. */
+/** The user name and password that a client sent, not yet verified. */
 export interface Credentials {
   readonly name: string;
   readonly password: string;
 }
 
-/** Longer headers are ignored: no name and password of the file are that long. */
+/** Longer headers are ignored: no name and password in the auth file can be that long. */
 const HEADER_LENGTH_MAX = 2048;
 
 const BASIC = /^(?:basic|bearer) +([a-z0-9+/]+=*) *$/i;
@@ -19,16 +19,17 @@ const ASCII = /^[ -~]*$/;
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
 
 /**
- * Reads the header's value; undefined when it names nobody: none, another scheme, no colon.
- * @throws {OperatingError} `bad_request` for two headers, which may name two users.
+ * Parses the header value. Returns undefined if it names no user: the header is missing, uses
+ * another scheme, or has no colon.
+ * @throws {OperatingError} `bad_request` if the header was sent twice, since it may name two users.
  */
 export function parseAuthorization(value: string | undefined): Credentials | undefined {
   if (value === undefined || value.length > HEADER_LENGTH_MAX) return undefined;
   const encoded = BASIC.exec(value)?.[1];
   if (encoded === undefined) {
-    // HTTP joins headers that were sent twice by a comma, which base64 does not have.
+    // HTTP joins repeated headers with a comma, which never occurs in base64.
     if (!/^basic [^,]*,/i.test(value)) return undefined;
-    throw new OperatingError("bad_request", "Cannot tell who asks: Authorization was sent twice");
+    throw new OperatingError("bad_request", "The Authorization header was sent more than once");
   }
   const text = decode(encoded);
   const colon = text?.indexOf(":") ?? -1;
@@ -36,7 +37,7 @@ export function parseAuthorization(value: string | undefined): Credentials | und
   return { name: text.slice(0, colon), password: text.slice(colon + 1) };
 }
 
-/** The header's value for `name:password`. */
+/** Returns the header value for `name:password`. */
 export function formatAuthorization(credentials: string): string {
   return `Basic ${new TextEncoder().encode(credentials).toBase64()}`;
 }
@@ -46,7 +47,7 @@ function decode(encoded: string): string | undefined {
     const text = atob(encoded);
     return ASCII.test(text) ? text : UTF8.decode(Uint8Array.fromBase64(encoded));
   } catch (error) {
-    // Neither base64 nor UTF-8: DOMException, SyntaxError or TypeError.
+    // Invalid base64 or invalid UTF-8: DOMException, SyntaxError or TypeError.
     if (error instanceof Error) return undefined;
     throw error;
   }

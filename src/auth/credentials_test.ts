@@ -1,17 +1,17 @@
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
 import { formatAuthorization, parseAuthorization } from "./credentials.ts";
 
-Deno.test("parseAuthorization() reads what formatAuthorization() writes, colons and all languages", () => {
+Deno.test("parseAuthorization() reads the output of formatAuthorization(), including colons and non-ASCII text", () => {
   const expected = { name: "żółw", password: "a:b ☃" };
   deepStrictEqual(parseAuthorization(formatAuthorization("żółw:a:b ☃")), expected);
-  // The example of RFC 7617, and its scheme in lower case.
+  // The example from RFC 7617, also with the scheme in lower case.
   const aladdin = { name: "Aladdin", password: "open sesame" };
   deepStrictEqual(parseAuthorization("Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ=="), aladdin);
   deepStrictEqual(parseAuthorization("basic QWxhZGRpbjpvcGVuIHNlc2FtZQ=="), aladdin);
   deepStrictEqual(parseAuthorization("Bearer QWxhZGRpbjpvcGVuIHNlc2FtZQ=="), aladdin);
 });
 
-Deno.test("parseAuthorization() takes nobody from what names nobody (X1)", () => {
+Deno.test("parseAuthorization() returns undefined for a header that names no user (X1)", () => {
   for (
     const value of [
       ...[undefined, "", "Basic", "Basic ", "Basic !", "Basic YQ", "Digest YTpi", "YTpi"],
@@ -21,6 +21,6 @@ Deno.test("parseAuthorization() takes nobody from what names nobody (X1)", () =>
   ) strictEqual(parseAuthorization(value), undefined, `${value?.slice(0, 50)}`);
 });
 
-Deno.test("parseAuthorization() refuses two headers, whose order nobody has promised (X1)", () => {
+Deno.test("parseAuthorization() rejects two headers, whose order is not guaranteed (X1)", () => {
   throws(() => parseAuthorization("Basic YTpi, Basic Yzpk"), { code: "bad_request" });
 });

@@ -1,34 +1,35 @@
 /**
- * Compares passwords with bcrypt hashes, one after the other on a thread of its own (bcrypt_worker.ts): each takes
- * 10 ms or more, and must not delay other requests. The same question asked again meanwhile shares the answer.
+ * Compares passwords with bcrypt hashes, one at a time, on a dedicated thread (bcrypt_worker.ts).
+ * Each comparison takes 10 ms or more and must not delay other requests. Identical concurrent
+ * checks share one result.
  */
 import { FatalError, OperatingError } from "../base/errors.ts";
 import type { HashCheck } from "./bcrypt_worker.ts";
 
-/** Checks that wait for their turn; past it, 503. */
+/** Maximum number of queued checks; further requests get status 503. */
 const CHECKS_WAITING_MAX = 64;
 
-/** Of these, checks for one client: somebody who guesses passwords must not lock out all others. */
-const CHECKS_OF_CLIENT_MAX = 16;
+/** Maximum queued checks per client, so that one password guesser cannot lock out all others. */
+const CHECKS_PER_CLIENT_MAX = 16;
 
-interface Waiting extends PromiseWithResolvers<boolean> {
+interface PendingCheck extends PromiseWithResolvers<boolean> {
   readonly client: string | undefined;
 }
 
-/** See the file's header. One per process. */
+/** The queue of bcrypt checks and its worker thread. One per process. */
 export class HashChecks {
   readonly #worker: Worker;
-  readonly #waiting = new Map<string, Waiting>();
+  readonly #waiting = new Map<string, PendingCheck>();
   #failure: FatalError | undefined;
 
-  /** Starts the thread at once: later the process may have no files left for one. */
+  /** Starts the thread immediately: later the process may be out of file descriptors. */
   constructor() {
     this.#worker = new Worker(new URL("./bcrypt_worker.ts", import.meta.url), {
       type: "module",
       name: "dust-passwords",
     });
     this.#worker.onmessage = ({ data }: MessageEvent<boolean>) => {
-      // Answers come in the order of the questions, which a map keeps.
+      // Results arrive in request order, which is also the insertion order of the map.
       const [first] = this.#waiting;
       if (first === undefined) return;
       this.#waiting.delete(first[0]);
@@ -36,44 +37,48 @@ export class HashChecks {
     };
     this.#worker.onerror = (event) => {
       event.preventDefault();
-      this.#failure = new FatalError(74, `The thread for passwords has ended: ${event.message}`);
+      this.#failure = new FatalError(74, `The password thread crashed: ${event.message}`);
       for (const { reject } of this.#waiting.values()) reject(this.#failure);
     };
   }
 
   /**
-   * Whether `hash` is that of the password. `address` is where the question comes from; undefined for another node,
-   * which asks for many clients.
-   * @throws {OperatingError} `overloaded`. @throws {FatalError}
+   * Returns whether the password matches the hash. `address` is the client's IP address, or
+   * undefined for a request forwarded by another node, which acts for many clients.
+   * @throws {OperatingError} `overloaded`.
+   * @throws {FatalError}
    */
-  async check(question: HashCheck, address: string | undefined): Promise<boolean> {
+  async check(request: HashCheck, address: string | undefined): Promise<boolean> {
     if (this.#failure !== undefined) throw this.#failure;
-    const key = `${question.hash} ${question.password}`;
+    const key = `${request.hash} ${request.password}`;
     const known = this.#waiting.get(key);
     if (known !== undefined) return await known.promise;
     const client = address === undefined ? undefined : clientAt(address);
     const ofClient = this.#waiting.values().filter((each) => each.client === client);
     if (
       this.#waiting.size >= CHECKS_WAITING_MAX ||
-      (client !== undefined && ofClient.toArray().length >= CHECKS_OF_CLIENT_MAX)
+      (client !== undefined && ofClient.toArray().length >= CHECKS_PER_CLIENT_MAX)
     ) {
-      throw new OperatingError("overloaded", "Cannot check password: too many others are waiting");
+      throw new OperatingError("overloaded", "Cannot check password: too many checks are queued");
     }
-    const answer = { ...Promise.withResolvers<boolean>(), client };
-    this.#waiting.set(key, answer);
-    this.#worker.postMessage(question);
-    return await answer.promise;
+    const result = { ...Promise.withResolvers<boolean>(), client };
+    this.#waiting.set(key, result);
+    this.#worker.postMessage(request);
+    return await result.promise;
   }
 
-  /** Ends the thread; what waits is never answered. */
+  /** Terminates the thread. Pending checks never settle. */
   close(): void {
     this.#worker.terminate();
   }
 }
 
-/** Who has an address. With IPv6 anybody has a whole network of them, which share the first four of eight groups. */
+/**
+ * Maps an IP address to the client it counts against. An IPv6 client usually controls a whole /64
+ * network, so only the first four of the eight groups are used.
+ */
 function clientAt(address: string): string {
-  // IPv4 may be written within IPv6, `::ffff:192.0.2.1`.
+  // An IPv4 address may be in IPv4-mapped form, `::ffff:192.0.2.1`.
   if (!address.includes(":") || address.includes(".")) return address;
   const [front = [], back = []] = address.split("::").map((part) => part.split(":"));
   const zeros = Array.from({ length: 8 - front.length - back.length }, () => "0");

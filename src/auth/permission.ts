@@ -1,8 +1,8 @@
 /**
- * The permissions that a user can have, by rqlite's names. http/permissions.ts says which one an endpoint needs.
+ * The permissions that a user can have, under rqlite's names. http/permissions.ts defines which
+ * ones each endpoint requires.
  */
 
-/** All names. */
 export const PERMISSIONS = [
   "all",
   "execute",
@@ -20,15 +20,16 @@ export const PERMISSIONS = [
   "join-read-replica",
 ] as const;
 
-/** One of them. */
 export type Permission = typeof PERMISSIONS[number];
 
-/** Whether a text is such a name. */
 export function isPermission(text: unknown): text is Permission {
   return PERMISSIONS.some((each) => each === text);
 }
 
-/** All permissions that `given` includes: `all` is every one, and `join-read-replica` is `join-read-only`. */
+/**
+ * Expands `given`: `all` implies every permission, and `join-read-replica` implies
+ * `join-read-only`.
+ */
 export function impliedBy(given: readonly Permission[]): ReadonlySet<Permission> {
   if (given.includes("all")) return new Set(PERMISSIONS);
   const joins = given.includes("join-read-only") || given.includes("join-read-replica");

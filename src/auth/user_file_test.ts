@@ -5,7 +5,7 @@ import { parseUsers } from "./user_file.ts";
 
 const HASH = "$2b$04$zVHmKQtGGQob.b/Nc7l9NO8UlrYcW05FiuCj/SxsFO/ZtiN9.mNzy";
 
-/** What the refusal says behind the file's name. */
+/** Returns the error message without the leading file name. */
 function refusal(text: string): string {
   let message = "";
   throws(() => parseUsers(text, "users.json"), (error) => {
@@ -19,7 +19,7 @@ function refusal(text: string): string {
   return message.slice("Cannot use users.json: ".length);
 }
 
-Deno.test("parseUsers() reads a file of rqlite's", () => {
+Deno.test("parseUsers() reads a file in rqlite's format", () => {
   const users = parseUsers(
     `[
       {"username": "bob", "password": "secret1", "perms": ["all"]},
@@ -41,35 +41,44 @@ Deno.test("parseUsers() reads a file of rqlite's", () => {
   ]);
 });
 
-Deno.test("parseUsers() names what is wrong and where, and never a password (X4, X5)", () => {
+Deno.test("parseUsers() reports each error and its position, and never a password (X4, X5)", () => {
   const entry = (members: string): string => `[{"username":"a","password":"secret",${members}}]`;
   const good = '{"username":"a","password":"secret","perms":["all"]}';
   const cases: readonly (readonly [text: string, says: string | RegExp])[] = [
     ["", "it is empty"],
     [" \n", "it is empty"],
-    ["[]", "it names no user, so nobody could do anything"],
-    ["{}", /^it is no list/],
-    ["[7]", /^entry 1: it is no/],
-    [`[${good}`, /^it is no JSON from line 1, column \d+ on$|^it ends too early$/],
-    [`[${good},`, "it ends too early"],
-    ['[{"username":"a","password":"secr', /^it is no JSON from line 1, column 34 on$/],
-    ['[\n{"username":"a","password":secret}]', "it is no JSON near line 2"],
-    [`[\n${good},\n]`, /^it is no JSON near line [23]$/],
-    ["[secret]", "it is no JSON near line 1"],
-    [`[${good},${good}]`, 'entry 2: "a" is there already'],
-    [entry('"perm":["all"]'), 'entry 1: user "a": "perms" is missing, or no list'],
-    [entry('"perms":"all"'), 'entry 1: user "a": "perms" is missing, or no list'],
-    [entry('"perms":["al"]'), /^entry 1: user "a": unknown permission "al": there are all, exec/],
+    ["[]", "it defines no users, so every request would be refused"],
+    ["{}", /^it must be a JSON array/],
+    ["[7]", /^entry 1: it must be an object/],
+    [`[${good}`, /^invalid JSON at line 1, column \d+$|^unexpected end of JSON$/],
+    [`[${good},`, "unexpected end of JSON"],
+    ['[{"username":"a","password":"secr', /^invalid JSON at line 1, column 34$/],
+    ['[\n{"username":"a","password":secret}]', "invalid JSON near line 2"],
+    [`[\n${good},\n]`, /^invalid JSON near line [23]$/],
+    ["[secret]", "invalid JSON near line 1"],
+    [`[${good},${good}]`, 'entry 2: "a" is defined twice'],
+    [entry('"perm":["all"]'), 'entry 1: user "a": "perms" is missing or not an array'],
+    [entry('"perms":"all"'), 'entry 1: user "a": "perms" is missing or not an array'],
+    [
+      entry('"perms":["al"]'),
+      /^entry 1: user "a": unknown permission "al": valid permissions are all, exec/,
+    ],
     [entry('"perms":[null]'), /^entry 1: user "a": unknown permission null/],
-    [`[${good},{"password":"secret","perms":[]}]`, 'entry 2: "username" is missing, or no text'],
-    ['[{"username":"a","perms":[]}]', 'entry 1: user "a": "password" is missing, or no text'],
+    [
+      `[${good},{"password":"secret","perms":[]}]`,
+      'entry 2: "username" is missing or not a string',
+    ],
+    ['[{"username":"a","perms":[]}]', 'entry 1: user "a": "password" is missing or not a string'],
     ['[{"username":"a","password":"","perms":[]}]', /^entry 1: user "a": "password" must have 1/],
     ['[{"username":"a:b","password":"secret","perms":[]}]', /^entry 1: "username" must have 1/],
     ['[{"username":"","password":"secret","perms":[]}]', /^entry 1: "username" must have 1/],
-    ['[{"username":"*","password":"secret","perms":[]}]', /^entry 1: user "\*": everybody has no/],
+    [
+      '[{"username":"*","password":"secret","perms":[]}]',
+      /^entry 1: user "\*": this user stands for all clients and must not have a password/,
+    ],
     [
       `[{"username":"a","password":"${HASH.replace("04", "31")}","perms":[]}]`,
-      'entry 1: user "a": the hash has cost 31, not 4 to 16',
+      'entry 1: user "a": the bcrypt cost is 31, but must be 4 to 16',
     ],
   ];
   for (const [text, says] of cases) {

@@ -1,24 +1,25 @@
 /**
- * Who may do what: the users of `--auth` (user_file.ts), asked with the `Authorization` of a request.
+ * Authentication and authorization: checks the `Authorization` header of a request against the
+ * users of `--auth` (user_file.ts).
  *
- * The time of an answer reveals nothing about names and passwords: texts are compared to their end, and if the file
- * has hashes, every refusal computes one. A password that matched its hash is remembered, one for each user, so that
- * only the first request pays for the hash.
+ * Response time reveals nothing about names or passwords: strings are compared in constant time,
+ * and if the file contains hashes, every failed authentication computes one. A password that
+ * matched its hash is cached, one per user, so that only the first request pays for bcrypt.
  */
 import { FatalError, OperatingError } from "../base/errors.ts";
 import { type Credentials, formatAuthorization, parseAuthorization } from "./credentials.ts";
 import { HashChecks } from "./hash_checks.ts";
 import type { Permission } from "./permission.ts";
-import { EVERYBODY, type User } from "./user_file.ts";
+import { ALL_USERS, type User } from "./user_file.ts";
 
-/** Where a request comes from, as the runtime says it. */
+/** The remote address of a request, in the shape that Deno provides. */
 export interface Origin {
   readonly remoteAddr: { readonly hostname: string };
 }
 
 interface Hashes {
   readonly checks: HashChecks;
-  /** Some hash of the file, computed for users who have none, so that they take as long. */
+  /** Any hash from the file. It is computed for users without a hash, to equalize timing. */
   readonly any: string;
 }
 
@@ -26,28 +27,29 @@ interface Hashes {
 export class Users {
   readonly #users: ReadonlyMap<string, User>;
   readonly #everybody: ReadonlySet<Permission>;
-  /** Passwords that are known to be right, by name. */
-  readonly #known = new Map<string, string>();
-  /** Undefined where the file has none. */
+  /** Passwords known to be correct, by user name. */
+  readonly #verifiedPasswords = new Map<string, string>();
+  /** Undefined if the file contains no hashes. */
   readonly #hashes: Hashes | undefined;
 
   constructor(users: readonly User[]) {
-    this.#everybody = users.find(({ name }) => name === EVERYBODY)?.permissions ?? new Set();
+    this.#everybody = users.find(({ name }) => name === ALL_USERS)?.permissions ?? new Set();
     this.#users = new Map(
-      users.filter(({ name }) => name !== EVERYBODY).map((user) => [user.name, user]),
+      users.filter(({ name }) => name !== ALL_USERS).map((user) => [user.name, user]),
     );
     let any: string | undefined;
     for (const { name, secret } of users) {
-      if (secret.kind === "plain") this.#known.set(name, secret.password);
+      if (secret.kind === "plain") this.#verifiedPasswords.set(name, secret.password);
       else if (secret.kind === "hash") any ??= secret.hash;
     }
     this.#hashes = any === undefined ? undefined : { checks: new HashChecks(), any };
   }
 
   /**
-   * Whether the sender of an `Authorization` may do all of `permissions`; at once unless a hash has to be computed.
-   * `origin` is undefined for what other nodes have let in.
-   * @throws {OperatingError} `bad_request` as parseAuthorization; `overloaded`.
+   * Returns whether the sender of an `Authorization` header has all of `permissions`. The result is
+   * synchronous unless a hash must be computed. `origin` is undefined for requests forwarded by
+   * another node.
+   * @throws {OperatingError} `bad_request` as in `parseAuthorization`; `overloaded`.
    */
   allows(
     authorization: string | undefined,
@@ -58,23 +60,30 @@ export class Users {
     const credentials = parseAuthorization(authorization);
     if (credentials === undefined) return false;
     const user = this.#users.get(credentials.name);
-    const mayDo = permissions.every((each) =>
+    const isPermitted = permissions.every((each) =>
       user?.permissions.has(each) === true || this.#everybody.has(each)
     );
-    const isRight = this.#isRight(credentials, origin);
-    return typeof isRight === "boolean" ? isRight && mayDo : isRight.then((is) => is && mayDo);
+    const isCorrect = this.#isCorrectPassword(credentials, origin);
+    return typeof isCorrect === "boolean"
+      ? isCorrect && isPermitted
+      : isCorrect.then((is) => is && isPermitted);
   }
 
   /**
-   * Whether an `Authorization` names nobody, or somebody with the right password. `allows` can be true with a wrong one,
-   * for what everybody may do; a user's idempotency keys need this check as well. @throws {OperatingError} as `allows`.
+   * Returns true if the header names no user, or names a user with the correct password. `allows`
+   * can return true despite a wrong password when `*` has the permission, so access to a user's
+   * idempotency keys needs this check as well.
+   * @throws {OperatingError} as `allows`.
    */
   async isHonest(authorization: string | undefined, origin?: Origin): Promise<boolean> {
     const credentials = parseAuthorization(authorization);
-    return credentials === undefined || await this.#isRight(credentials, origin);
+    return credentials === undefined || await this.#isCorrectPassword(credentials, origin);
   }
 
-  /** @throws {OperatingError} `unauthorized`, `refusal`, unless the sender may do all of it; else as `allows`. */
+  /**
+   * @throws {OperatingError} `unauthorized`, with the message `refusal`, unless the sender has all
+   * of `permissions`; otherwise as `allows`.
+   */
   async assertAllows(
     authorization: string | undefined,
     { permissions, refusal }: {
@@ -87,34 +96,34 @@ export class Users {
   }
 
   /**
-   * The `Authorization` of a user by whose name this node joins others (`--join-as`).
-   * @throws {FatalError} (1) when the file does not have the password itself.
+   * Returns the `Authorization` value with which this node joins a cluster (`--join-as`).
+   * @throws {FatalError} (1) if the file does not contain that user's plain-text password.
    */
   authorizationOf(name: string): string {
     const secret = this.#users.get(name)?.secret;
     if (secret?.kind === "plain") return formatAuthorization(`${name}:${secret.password}`);
     const reason = secret === undefined
-      ? "the file of -auth has no such user"
-      : "the file of -auth has a hash of its password, and joining needs the password itself";
+      ? "the -auth file has no such user"
+      : "the -auth file has only a hash of the password, but joining needs the plain-text password";
     throw new FatalError(1, `Cannot join as ${JSON.stringify(name)}: ${reason}`);
   }
 
-  /** Ends the thread for hashes. */
+  /** Terminates the bcrypt thread. */
   close(): void {
     this.#hashes?.checks.close();
   }
 
-  /** Whether it is that user's password. */
-  #isRight({ name, password }: Credentials, origin?: Origin): boolean | Promise<boolean> {
-    const known = this.#known.get(name);
-    const isSame = isSameText(password, known ?? "\0");
+  /** Returns whether the password is correct for the named user. */
+  #isCorrectPassword({ name, password }: Credentials, origin?: Origin): boolean | Promise<boolean> {
+    const known = this.#verifiedPasswords.get(name);
+    const isSame = constantTimeEquals(password, known ?? "\0");
     if (isSame && known !== undefined) return true;
     if (this.#hashes === undefined) return false;
     const address = origin?.remoteAddr.hostname;
-    return this.#isHashed(this.#hashes, { user: this.#users.get(name), password, address });
+    return this.#matchesHash(this.#hashes, { user: this.#users.get(name), password, address });
   }
 
-  async #isHashed(
+  async #matchesHash(
     { checks, any }: Hashes,
     { user, password, address }: {
       readonly user: User | undefined;
@@ -123,15 +132,15 @@ export class Users {
     },
   ): Promise<boolean> {
     const own = user?.secret.kind === "hash" ? user.secret.hash : undefined;
-    const isRight = await checks.check({ hash: own ?? any, password }, address);
-    if (!isRight || user === undefined || own === undefined) return false;
-    this.#known.set(user.name, password);
+    const isCorrect = await checks.check({ hash: own ?? any, password }, address);
+    if (!isCorrect || user === undefined || own === undefined) return false;
+    this.#verifiedPasswords.set(user.name, password);
     return true;
   }
 }
 
-/** Compares in a time that depends on `given` alone. */
-function isSameText(given: string, secret: string): boolean {
+/** Compares two strings in a time that depends only on `given`. */
+function constantTimeEquals(given: string, secret: string): boolean {
   let difference = given.length ^ secret.length;
   for (let at = 0; at < given.length; at++) {
     difference |= given.charCodeAt(at) ^ secret.charCodeAt(at % secret.length);

@@ -5,7 +5,7 @@ import type { Permission } from "./permission.ts";
 import { parseUsers } from "./user_file.ts";
 import { Users } from "./users.ts";
 
-/** Users whose threads end with the test. */
+/** Returns users whose bcrypt thread is terminated on disposal. */
 function open(entries: readonly unknown[]): Users & Disposable {
   const users = new Users(parseUsers(JSON.stringify(entries), "users.json"));
   return Object.assign(users, { [Symbol.dispose]: () => users.close() });
@@ -13,10 +13,10 @@ function open(entries: readonly unknown[]): Users & Disposable {
 
 const BOB = { username: "bob", password: "secret1", perms: ["all"] };
 const MARY = { username: "mary", password: "secret2", perms: ["query", "backup"] };
-const EVERYBODY = { username: "*", perms: ["status", "ready"] };
+const ALL_USERS = { username: "*", perms: ["status", "ready"] };
 
-Deno.test("Users.allows() decides as the wire contract says", () => {
-  using users = open([BOB, MARY, EVERYBODY]);
+Deno.test("Users.allows() follows the API's permission rules", () => {
+  using users = open([BOB, MARY, ALL_USERS]);
   const cases: readonly (readonly [who: string | undefined, Permission[], boolean])[] = [
     ["bob:secret1", ["execute", "query", "join"], true],
     ["mary:secret2", ["query"], true],
@@ -42,7 +42,7 @@ Deno.test("Users.allows() decides as the wire contract says", () => {
   }
 });
 
-Deno.test("Users.allows() takes bcrypt's hashes, and computes that of a right password once (X7)", async () => {
+Deno.test("Users.allows() accepts bcrypt hashes, and hashes a correct password only once (X7)", async () => {
   const hash = hashSync("secret3", 4);
   const users = [hash, hash.replace("$2b$", "$2a$"), hash.replace("$2b$", "$2y$")]
     .map((password, at) => ({ username: `u${at}`, password, perms: ["query"] }));
@@ -59,7 +59,7 @@ Deno.test("Users.allows() takes bcrypt's hashes, and computes that of a right pa
     ok(opened.allows(right, ["query"]) === true);
   }
   ok(opened.allows(formatAuthorization("mary:secret2"), ["query"]) === true);
-  // Whoever fails has waited for a hash, whether there is such a user or not (X6).
+  // A failed login always computes a hash, whether or not the user exists (X6).
   for (const who of ["mary:secret3", "nobody:secret3"]) {
     const answer = opened.allows(formatAuthorization(who), ["query"]);
     ok(answer instanceof Promise);
@@ -67,13 +67,13 @@ Deno.test("Users.allows() takes bcrypt's hashes, and computes that of a right pa
   }
 });
 
-Deno.test("Users.allows() refuses who would wait behind too many others, and not those who are known (X7)", async () => {
+Deno.test("Users.allows() rejects checks when the queue is full, but still serves cached passwords (X7)", async () => {
   const hashed = { username: "ann", password: hashSync("secret3", 4), perms: ["query"] };
   const late = { ...hashed, username: "late" };
   using users = open([hashed, late, MARY]);
   const ann = formatAuthorization("ann:secret3");
   ok(await users.allows(ann, ["query"]) === true);
-  /** Guesses from each of so many addresses. @returns how many were looked at. */
+  /** Sends wrong passwords from `addresses` addresses. @returns how many were checked. */
   const guess = async (addresses: number, network = "192.0.2."): Promise<number> => {
     const outcomes = await Promise.allSettled(Array.from({ length: 200 }, async (_, at) => {
       const origin = { remoteAddr: { hostname: `${network}${at % addresses}` } };
@@ -85,15 +85,15 @@ Deno.test("Users.allows() refuses who would wait behind too many others, and not
   };
   const fromOne = guess(1);
   ok(users.allows(ann, ["query"]) === true);
-  // Who guesses from one address keeps out nobody from another.
+  // Guessing from one address does not lock out a client at another.
   ok(await users.allows(formatAuthorization("late:secret3"), ["query"]) === true);
   strictEqual(await fromOne, 16);
   strictEqual(await guess(10), 64);
   strictEqual(await guess(10, "::ffff:192.0.2."), 64);
-  // One machine may have all addresses of such a network.
+  // One machine may own every address of an IPv6 /64 network.
   strictEqual(await guess(10, "2001:db8:0:1::"), 16);
   strictEqual(await guess(10, "2001:db8:0:1:2:3:4:"), 16);
-  // Many who ask the same are one.
+  // Identical concurrent checks count as one.
   const same = Array.from(
     { length: 200 },
     () => users.allows(formatAuthorization("a:b"), ["load"]),
@@ -101,7 +101,7 @@ Deno.test("Users.allows() refuses who would wait behind too many others, and not
   ok((await Promise.all(same)).every((isAllowed) => !isAllowed));
 });
 
-Deno.test("Users.allows() takes the passwords of many at once whom another node has let in", async () => {
+Deno.test("Users.allows() does not apply the per-client limit to forwarded requests", async () => {
   const perms = ["execute"];
   const entries = Array.from({ length: 40 }, (_, at) => {
     return { username: `u${at}`, password: hashSync(`secret${at}`, 4), perms };
@@ -113,9 +113,12 @@ Deno.test("Users.allows() takes the passwords of many at once whom another node 
   ok((await Promise.all(answers)).every((isAllowed) => isAllowed));
 });
 
-Deno.test("Users.authorizationOf() has only what the file says", () => {
+Deno.test("Users.authorizationOf() needs the user's plain-text password in the file", () => {
   using users = open([MARY, { ...BOB, password: hashSync("secret1", 4) }]);
   strictEqual(users.authorizationOf("mary"), formatAuthorization("mary:secret2"));
-  throws(() => users.authorizationOf("bob"), /Cannot join as "bob": the file of -auth has a hash/);
+  throws(
+    () => users.authorizationOf("bob"),
+    /Cannot join as "bob": the -auth file has only a hash/,
+  );
   throws(() => users.authorizationOf("eve"), /Cannot join as "eve": the file of -auth has no such/);
 });

@@ -1,25 +1,28 @@
 /**
- * Time as Dust sees it: a monotonic clock for every duration and deadline, wall time only to be shown
- * or to be proposed as an entry's time (rule T1), and timers. No safety property rests on either.
- * The simulator has a clock of its own that moves only when told to.
+ * The clock interface: a monotonic clock for all durations and deadlines, timers, and wall-clock
+ * time, which is only displayed or proposed as the time of an entry (replicated time, T1). No
+ * safety property depends on either clock. The simulator implements it with a clock that it
+ * advances explicitly.
  */
 
 /** A running timer. */
 export interface Timer {
-  /** The callback will not run any more. After it ran, and a second time, this does nothing. */
+  /** Prevents the callback from running. Does nothing if it already ran or was canceled. */
   cancel(): void;
 }
 
-/** The source of time. */
 export interface Clock {
-  /** Milliseconds since an arbitrary start, with fractions down to the microsecond; never goes back. */
+  /** Milliseconds since an arbitrary origin, with microsecond resolution. Never decreases. */
   monotonicMs(): number;
-  /** Milliseconds since 1970 UTC, whole; jumps in either direction. */
+  /** Whole milliseconds since the Unix epoch. May jump in either direction. */
   wallMs(): number;
-  /** Calls back once, not before `delayMs` (at least 0) have passed, never within this call. */
+  /** Runs `callback` once, never synchronously, after at least `delayMs` (0 or more). */
   startTimer(delayMs: number, callback: () => void): Timer;
-  /** Calls back once everything that has come to this thread is handled, and before anything new is looked for. */
+  /**
+   * Runs `callback` at the end of this event loop iteration: after all pending events have been
+   * handled, and before polling for new ones.
+   */
   atEndOfTurn(callback: () => void): Timer;
-  /** Resolves after `delayMs`. @throws the signal's reason when it aborts first. */
+  /** Resolves after `delayMs`. @throws the signal's reason if it aborts first. */
   sleep(delayMs: number, signal?: AbortSignal): Promise<void>;
 }

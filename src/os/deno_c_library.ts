@@ -1,12 +1,13 @@
 /**
- * The system's C library, for what the runtime does not offer.
+ * FFI access to the system's C library, for calls that Deno does not offer.
  */
 
 const NAMES = ["libc.so.6", "libc.so"] as const;
 
 /**
- * It is loaded already, so this opens no file. The caller closes it.
- * @returns undefined when there is none that has all of `symbols`.
+ * Opens the C library; the caller must close it. It is already loaded, so this needs no file
+ * descriptor.
+ * @returns undefined if no C library provides all of `symbols`.
  */
 export function openCLibrary<Symbols extends Deno.ForeignLibraryInterface>(
   symbols: Symbols,
@@ -15,7 +16,7 @@ export function openCLibrary<Symbols extends Deno.ForeignLibraryInterface>(
     try {
       return Deno.dlopen(name, symbols);
     } catch (error) {
-      // Another C library has another name.
+      // Try the next name: it differs between C libraries.
       if (!(error instanceof Error)) throw error;
     }
   }

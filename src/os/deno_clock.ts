@@ -1,6 +1,6 @@
 /**
- * The clock of the machine. Timers keep the process alive until they ran or were cancelled.
- * Delays past what setTimeout can hold (2^31 ms) are a bug, not cut silently.
+ * The system clock. A timer keeps the process alive until it fires or is canceled. A delay beyond
+ * the range of setTimeout (2^31 ms) fails an assertion instead of being truncated silently.
  */
 import { clearImmediate, setImmediate } from "node:timers";
 import { assert } from "../base/assert.ts";
@@ -8,7 +8,6 @@ import type { Clock, Timer } from "./clock.ts";
 
 const DELAY_MS_MAX = 0x7fff_ffff;
 
-/** The clock of this process. */
 export class DenoClock implements Clock {
   monotonicMs(): number {
     return performance.now();

@@ -1,7 +1,7 @@
 import { ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { DenoClock } from "./deno_clock.ts";
 
-Deno.test("DenoClock: monotonic time does not go back, wall time is of this century", () => {
+Deno.test("DenoClock: monotonic time never decreases, and wall time is in this century", () => {
   const clock = new DenoClock();
   let before = clock.monotonicMs();
   for (let round = 0; round < 1000; round++) {
@@ -12,7 +12,7 @@ Deno.test("DenoClock: monotonic time does not go back, wall time is of this cent
   ok(clock.wallMs() > Date.UTC(2020) && Number.isInteger(clock.wallMs()));
 });
 
-Deno.test("DenoClock.startTimer() calls back once, later, and not when cancelled", async () => {
+Deno.test("DenoClock.startTimer() fires once, asynchronously, unless canceled", async () => {
   const clock = new DenoClock();
   let calls = 0;
   clock.startTimer(0, () => calls += 1).cancel();
@@ -29,7 +29,7 @@ Deno.test("DenoClock.startTimer() calls back once, later, and not when cancelled
   throws(() => clock.startTimer(2 ** 31, () => {}), { name: "AssertionError" });
 });
 
-Deno.test("DenoClock.sleep() ends with its signal, before and during", async () => {
+Deno.test("DenoClock.sleep() rejects if its signal aborts before or during the sleep", async () => {
   const clock = new DenoClock();
   await clock.sleep(0);
   await clock.sleep(0, new AbortController().signal);
@@ -41,7 +41,7 @@ Deno.test("DenoClock.sleep() ends with its signal, before and during", async () 
   await rejects(sleeping, reason);
 });
 
-Deno.test("DenoClock.atEndOfTurn() calls back behind what is due now, unless it is cancelled", async () => {
+Deno.test("DenoClock.atEndOfTurn() runs after pending work, unless canceled", async () => {
   const clock = new DenoClock();
   let order = "";
   clock.atEndOfTurn(() => order += "cancelled ").cancel();

@@ -1,5 +1,6 @@
 /**
- * The random source of the operating system. Fit for identities, nonces and secrets.
+ * The operating system's random source. Cryptographically secure, so it is suitable for identities,
+ * nonces and secrets.
  */
 import { assert } from "../base/assert.ts";
 import type { Entropy } from "./entropy.ts";
@@ -7,7 +8,6 @@ import type { Entropy } from "./entropy.ts";
 const COUNT_MAX = 65_536;
 const WORD_VALUES = 0x1_0000_0000;
 
-/** The entropy of this process. */
 export class DenoEntropy implements Entropy {
   readonly #word = new Uint32Array(1);
 
@@ -21,7 +21,7 @@ export class DenoEntropy implements Entropy {
       Number.isInteger(limit) && limit >= 1 && limit <= WORD_VALUES,
       "DenoEntropy.below: limit out of range",
     );
-    // Words past the last whole multiple of `limit` would favour small results.
+    // Rejection sampling: words above the last multiple of `limit` would favor small results.
     const fair = WORD_VALUES - WORD_VALUES % limit;
     for (;;) {
       crypto.getRandomValues(this.#word);

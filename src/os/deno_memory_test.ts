@@ -1,7 +1,7 @@
 import { ok } from "node:assert/strict";
 import { memoryBytesMax } from "./deno_memory.ts";
 
-Deno.test("memoryBytesMax() is what this process could have, and no more than the machine has", () => {
+Deno.test("memoryBytesMax() is plausible and does not exceed the machine's memory", () => {
   const bytes = memoryBytesMax();
   ok(bytes >= Deno.memoryUsage().rss, String(bytes));
   ok(bytes <= Deno.systemMemoryInfo().total, String(bytes));

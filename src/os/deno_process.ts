@@ -1,15 +1,15 @@
 /**
- * Facts about the life of this process and of the machine that runs it.
+ * Detects machine restarts and process exit.
  */
 import { readText } from "./files/deno_plain_file.ts";
 
 const BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id";
-/** As many hexadecimal digits as a number holds exactly. */
+/** The number of hexadecimal digits that a JavaScript number represents exactly. */
 const BOOT_ID_DIGITS = 13;
 
 /**
- * A number that changes when the machine restarts, and with it the page cache. Without Linux's boot id it is the minute of the
- * boot, which may also change without a restart.
+ * Returns a number that changes when the machine restarts and thus loses its page cache. Without
+ * Linux's boot id it falls back to the minute of the boot, which may also change without a restart.
  */
 export function bootId(): number {
   const digits = readText(BOOT_ID_PATH).replaceAll("-", "").slice(0, BOOT_ID_DIGITS);
@@ -17,7 +17,7 @@ export function bootId(): number {
   return Math.round((Date.now() / 1000 - Deno.osUptime()) / 60);
 }
 
-/** Calls `listener` with the exit status when the process exits by itself; not when a signal kills it. */
+/** Calls `listener` with the exit status when the process exits, unless a signal kills it. */
 export function onProcessExit(listener: (status: number) => void): Disposable {
   const onUnload = (): void => listener(Deno.exitCode);
   addEventListener("unload", onUnload);

@@ -1,15 +1,17 @@
 /**
- * What the process tells the service manager that started it (systemd's sd_notify protocol): one datagram
- * of `NAME=value` lines for each notice, sent to the unix socket that NOTIFY_SOCKET names; `@` in front
- * stands for the zero byte of an abstract one. Without NOTIFY_SOCKET nothing happens.
- * The runtime sends unix datagrams only behind an unstable flag, so the system's C library is called.
- * A notice never blocks and never fails the node: one that cannot be sent is tried again a few times, then
- * `onFailure` is told.
+ * Notifies the service manager that started the process (systemd's sd_notify protocol). Each
+ * notification is one datagram of `NAME=value` lines, sent to the Unix socket named by
+ * NOTIFY_SOCKET; a leading `@` stands for the zero byte of an abstract socket. Without
+ * NOTIFY_SOCKET nothing is sent.
+ *
+ * Deno supports Unix datagrams only behind an unstable flag, so this module calls the C library. A
+ * notification never blocks and never stops the node: a failed one is retried a few times and then
+ * reported to `onFailure`.
  */
 import type { Clock, Timer } from "./clock.ts";
 import { openCLibrary } from "./deno_c_library.ts";
 
-/** From the C library's headers; the same for all processors that Linux runs this on. */
+/** From the C library's headers; identical on all supported Linux architectures. */
 const AF_UNIX = 1;
 const SOCK_DGRAM_CLOSED_ON_EXEC = 0x80002;
 const MSG_DONTWAIT_NO_SIGNAL = 0x4040;
@@ -23,20 +25,19 @@ const SYMBOLS = {
   close: { parameters: ["i32"], result: "i32" },
 } as const;
 
-/** How often a notice is tried, and how far apart. */
+/** Attempts per notification, and the delay between them. */
 const ATTEMPTS_MAX = 20;
 const RETRY_MS = 250;
 
-/** What a manager is reached by. */
 export interface ServiceManagerOptions {
-  /** The process's: NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID are looked at. */
+  /** The process environment. NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID are read. */
   readonly environment: Readonly<Record<string, string>>;
   readonly clock: Clock;
-  /** A notice could not be delivered; one sentence. */
+  /** Called with a short reason when a notification could not be delivered. */
   readonly onFailure: (reason: string) => void;
 }
 
-/** See the file's header. One per process. */
+/** The sd_notify client. One per process. */
 export class ServiceManager {
   readonly #options: ServiceManagerOptions;
   readonly #address: Uint8Array<ArrayBuffer> | undefined;
@@ -47,25 +48,28 @@ export class ServiceManager {
     this.#address = socketAddress(options.environment["NOTIFY_SOCKET"] ?? "");
   }
 
-  /** The node serves; `status` is one line for people. From here on the watchdog is fed, if there is one. */
+  /**
+   * Reports that the node is serving, and starts the watchdog keep-alives if the manager wants
+   * them. `status` is one human-readable line.
+   */
   ready(status: string): void {
     this.#notify(`READY=1\nSTATUS=${status}\n`);
     const periodMs = watchdogMs(this.#options.environment);
     if (this.#address !== undefined && periodMs !== undefined) this.#feedEvery(periodMs / 2);
   }
 
-  /** The process has begun to stop. */
+  /** Reports that shutdown has begun. */
   stopping(): void {
     this.#notify("STOPPING=1\nSTATUS=Stopping\n");
   }
 
-  /** Lets go of the watchdog's timer. */
+  /** Cancels the watchdog timer. */
   close(): void {
     this.#watchdog?.cancel();
     this.#watchdog = undefined;
   }
 
-  /** On the main thread's timers, so that a loop that stands still is noticed. */
+  /** Uses a main-thread timer, so that the manager notices a blocked event loop. */
   #feedEvery(periodMs: number): void {
     this.#watchdog = this.#options.clock.startTimer(periodMs, () => {
       this.#notify("WATCHDOG=1\n");
@@ -82,12 +86,12 @@ export class ServiceManager {
   }
 }
 
-/** A `sockaddr_un`; undefined for what names no socket. */
+/** Builds a `sockaddr_un`. Returns undefined if `name` is not a valid socket name. */
 function socketAddress(name: string): Uint8Array<ArrayBuffer> | undefined {
   const path = new TextEncoder().encode(name);
   const isName = name.startsWith("/") || (name.startsWith("@") && name.length > 1);
   if (Deno.build.os !== "linux" || !isName || path.length >= PATH_BYTES_MAX) return undefined;
-  // A path ends with a zero byte; an abstract name begins with one, and its length says where it ends.
+  // A path ends with a zero byte. An abstract name starts with one and is delimited by its length.
   const isAbstract = name.startsWith("@");
   const address = new Uint8Array(2 + path.length + (isAbstract ? 0 : 1));
   new Uint16Array(address.buffer, 0, 1)[0] = AF_UNIX;
@@ -96,27 +100,27 @@ function socketAddress(name: string): Uint8Array<ArrayBuffer> | undefined {
   return address;
 }
 
-/** @returns why it was not sent; undefined when it was. */
+/** @returns the reason for a failure, or undefined on success. */
 function send(address: Uint8Array<ArrayBuffer>, text: string): string | undefined {
   const library = openCLibrary(SYMBOLS);
   if (library === undefined) return "the C library cannot be loaded";
   const { socket, sendto, close } = library.symbols;
   try {
     const descriptor = socket(AF_UNIX, SOCK_DGRAM_CLOSED_ON_EXEC, 0);
-    if (descriptor < 0) return "no socket can be opened";
+    if (descriptor < 0) return "cannot open a socket";
     const bytes = new TextEncoder().encode(text);
     const length = BigInt(bytes.length);
     const sent = sendto(
       ...[descriptor, bytes, length, MSG_DONTWAIT_NO_SIGNAL, address, address.length] as const,
     );
     close(descriptor);
-    return BigInt(sent) === length ? undefined : "nobody takes it at NOTIFY_SOCKET";
+    return BigInt(sent) === length ? undefined : "cannot send to NOTIFY_SOCKET";
   } finally {
     library.close();
   }
 }
 
-/** How long the manager waits for a sign of life; undefined when it does not, or of somebody else. */
+/** Returns the watchdog timeout, or undefined if there is none or it is for another process. */
 function watchdogMs(environment: Readonly<Record<string, string>>): number | undefined {
   const microseconds = Number(environment["WATCHDOG_USEC"] ?? "");
   const isOwn = Number(environment["WATCHDOG_PID"] ?? Deno.pid) === Deno.pid;

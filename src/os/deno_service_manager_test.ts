@@ -12,7 +12,7 @@ function unexpected(reason: string): void {
 
 for (const kind of ["path", "abstract"] as const) {
   Deno.test({
-    name: `ServiceManager says when it is ready, alive and stopping, on a socket's ${kind}`,
+    name: `ServiceManager sends ready, watchdog and stopping notifications to a socket's ${kind}`,
     ignore,
     fn: async () => {
       const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
@@ -40,7 +40,7 @@ for (const kind of ["path", "abstract"] as const) {
   });
 }
 
-Deno.test("ServiceManager does nothing without a manager, and feeds no watchdog of somebody else", () => {
+Deno.test("ServiceManager does nothing without a manager, and ignores the watchdog of another process", () => {
   const clock = new FakeClock();
   for (
     const environment of [
@@ -57,7 +57,7 @@ Deno.test("ServiceManager does nothing without a manager, and feeds no watchdog 
   }
 });
 
-Deno.test("ServiceManager tells when nobody takes its notice, after it has tried for a while", () => {
+Deno.test("ServiceManager reports an undeliverable notification after retrying", () => {
   const clock = new FakeClock();
   const reasons: string[] = [];
   const environment = {
@@ -70,6 +70,6 @@ Deno.test("ServiceManager tells when nobody takes its notice, after it has tried
   clock.advance(4_000);
   deepStrictEqual(reasons, []);
   clock.advance(1_000);
-  deepStrictEqual(reasons, ["nobody takes it at NOTIFY_SOCKET"]);
+  deepStrictEqual(reasons, ["cannot send to NOTIFY_SOCKET"]);
   strictEqual(clock.timerCount, 0);
 });

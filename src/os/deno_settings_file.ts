@@ -1,9 +1,9 @@
 /**
- * Files that flags name, as text.
+ * Reads a text file that is named by a command-line flag.
  */
 import { FatalError } from "../base/errors.ts";
 
-/** @throws {FatalError} (1) when it cannot be read. */
+/** @throws {FatalError} (1) if the file cannot be read. */
 export async function readSettings(path: string, flag: string): Promise<string> {
   try {
     return await Deno.readTextFile(path);

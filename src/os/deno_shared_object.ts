@@ -1,5 +1,6 @@
 /**
- * Functions of a shared object by their addresses, which the runtime does not tell: other C code is to call them.
+ * Looks up the address of a function in a shared object, so that other C code can call it.
+ * `Deno.dlopen` does not expose these addresses.
  */
 import { openCLibrary } from "./deno_c_library.ts";
 
@@ -9,12 +10,12 @@ const SYMBOLS = {
   dlerror: { parameters: [], result: "pointer" },
 } as const;
 
-/** `RTLD_NOW`: what the file lacks is told now, not by the end of the process later. */
+/** `RTLD_NOW`: report unresolved symbols at load time instead of crashing the process later. */
 const RESOLVE_NOW = 2;
 
 /**
- * Loads a file for good and looks for the first of `names` that it has.
- * @throws {Error} with the system's reason when it cannot be loaded, or has none of them.
+ * Loads a shared object permanently and returns the address of the first of `names` it exports.
+ * @throws {Error} if it cannot be loaded (with the system's reason) or exports none of them.
  */
 export function findFunction(path: string, names: readonly string[]): Deno.PointerObject {
   const system = openCLibrary(SYMBOLS);

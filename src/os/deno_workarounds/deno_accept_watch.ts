@@ -1,8 +1,14 @@
 /**
- * Keeps a port of node:net open where the runtime does not: when the process has no file descriptors left, Deno 2.9.6
- * accepts nobody there any more, for good, and tells nobody. Members of a cluster that restart could not come back. So the
- * port is asked now and then by a connection that says nothing. Where that is not let in, all who are connected are
- * dropped, which frees descriptors, and the port is opened again.
+ * Reopens a `node:net` listener that has stopped accepting connections.
+ *
+ * Defect (Deno 2.9.6): once the process runs out of file descriptors, a `node:net` server stops
+ * accepting connections permanently and reports no error. Restarted cluster members could then
+ * never reconnect.
+ *
+ * Workaround: probe the port periodically with a connection that sends nothing. If the probe is not
+ * accepted, drop all connections, which frees descriptors, and reopen the port.
+ *
+ * Remove this file when Deno's `node:net` resumes accepting after EMFILE.
  */
 import { Server } from "node:net";
 import { assert } from "../../base/assert.ts";
@@ -10,89 +16,94 @@ import { runInBackground } from "../../base/background.ts";
 import type { Clock, Timer } from "../clock.ts";
 import { isOutOfFiles } from "./deno_out_of_files.ts";
 
-/** How often the port is looked at, and for how many steps of what length a connection may wait to be let in. */
+/** The probe interval, and the number and length of the steps that a probe waits for accept. */
 export const ACCEPT_CHECK_MS = 5_000;
 export const ACCEPT_STEPS = 20;
 export const ACCEPT_STEP_MS = 100;
 
-/** See the file's header. One per port. */
+/** Monitors one listening port. */
 export class AcceptWatch {
   readonly #options: ConstructorParameters<typeof AcceptWatch>[0];
-  readonly #place: { readonly host: string; readonly port: number };
+  readonly #address: { readonly host: string; readonly port: number };
   #acceptedCount = 0;
-  /** Whether this node reached its own port since it was last opened: a firewall may allow that to other members alone. */
+  /**
+   * Whether a probe has connected since the port was last opened. A firewall may admit only other
+   * members, in which case a failed probe proves nothing.
+   */
   #isReachable = false;
-  /** Whether there was no descriptor even to look. */
+  /** Whether the last probe failed because no file descriptor was available. */
   #isOutOfFiles = false;
   #timer: Timer | undefined;
 
-  /** `listener` is bound. */
+  /** `listener` must already be bound. */
   constructor(options: {
     readonly listener: Server;
     readonly clock: Clock;
-    /** Drops all connections that came through the port. */
+    /** Drops all connections that were accepted on the port. */
     readonly dropAll: () => void;
     readonly onBug: (error: unknown) => void;
   }) {
     this.#options = options;
-    const place = options.listener.address();
-    assert(typeof place === "object" && place !== null, "AcceptWatch: the port is not open");
-    this.#place = { host: place.address, port: place.port };
+    const address = options.listener.address();
+    assert(typeof address === "object" && address !== null, "AcceptWatch: the port is not open");
+    this.#address = { host: address.address, port: address.port };
     options.listener.on("connection", () => {
       this.#acceptedCount += 1;
     });
-    // Too few descriptors still, or the old port is not closed yet: the next look tries again.
+    // Still too few descriptors, or the old port is not closed yet. The next check retries.
     options.listener.on("error", () => undefined);
-    this.#plan();
+    this.#scheduleCheck();
   }
 
-  /** The port is about to be closed. */
+  /** Stops monitoring. Call before closing the port. */
   end(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
   }
 
-  #plan(): void {
+  #scheduleCheck(): void {
     const { clock, onBug } = this.#options;
-    this.#timer = clock.startTimer(ACCEPT_CHECK_MS, () => runInBackground(this.#look(), onBug));
+    this.#timer = clock.startTimer(ACCEPT_CHECK_MS, () => runInBackground(this.#check(), onBug));
   }
 
-  async #look(): Promise<void> {
+  async #check(): Promise<void> {
     const { listener } = this.#options;
-    const isStuck = listener.listening && !(await this.#isLetIn()) &&
+    const isHung = listener.listening && !(await this.#isAccepting()) &&
       (this.#isReachable || this.#isOutOfFiles);
     if (this.#timer === undefined) return;
-    if (isStuck || !listener.listening) this.#openAgain();
-    this.#plan();
+    if (isHung || !listener.listening) this.#reopen();
+    this.#scheduleCheck();
   }
 
-  #openAgain(): void {
+  #reopen(): void {
     const { listener, dropAll } = this.#options;
     this.#isReachable = false;
     dropAll();
-    // That of HTTP/2 would say goodbye to those who are connected (transport/grpc/close_without_goaway.ts).
+    // The HTTP/2 server's own close() would send GOAWAY to its clients (see
+    // transport/grpc/close_without_goaway.ts).
     if (listener.listening) Server.prototype.close.call(listener);
-    listener.listen(this.#place);
+    listener.listen(this.#address);
   }
 
-  async #isLetIn(): Promise<boolean> {
+  async #isAccepting(): Promise<boolean> {
     const { clock } = this.#options;
     const countBefore = this.#acceptedCount;
     this.#isOutOfFiles = false;
-    this.#knock();
-    // In steps: a pause of the whole process takes one of them, not the time of who came meanwhile.
+    this.#probe();
+    // Count steps, not elapsed time: a pause of the whole process then uses up one step rather than
+    // the entire wait.
     for (let step = 0; step < ACCEPT_STEPS && this.#acceptedCount === countBefore; step++) {
       await clock.sleep(ACCEPT_STEP_MS);
-      if (this.#isOutOfFiles) this.#knock();
+      if (this.#isOutOfFiles) this.#probe();
     }
     return this.#acceptedCount > countBefore;
   }
 
-  #knock(): void {
-    const { host: hostname, port } = this.#place;
+  #probe(): void {
+    const { host: hostname, port } = this.#address;
     const attempt = Deno.connect({ hostname, port }).then(
       (connection) => {
-        // The system has answered for the runtime.
+        // The kernel completed the TCP handshake, whether or not Deno accepts the connection.
         this.#isReachable = true;
         this.#isOutOfFiles = false;
         connection.close();

@@ -4,7 +4,10 @@ import { createServer, type Server } from "node:net";
 import { ACCEPT_CHECK_MS, ACCEPT_STEP_MS, ACCEPT_STEPS, AcceptWatch } from "./deno_accept_watch.ts";
 import { FakeClock } from "../testing/fake_clock.ts";
 
-/** How often all connections are dropped while a port lets nobody in for some seconds; `host`: where it is looked for. */
+/**
+ * Counts how often all connections are dropped while a port accepts nothing for some seconds.
+ * `host` is the address that is probed.
+ */
 async function countDrops(options: { readonly host: string }): Promise<number> {
   const listener = createServer();
   listener.listen({ host: "127.0.0.1", port: 0 });
@@ -13,14 +16,14 @@ async function countDrops(options: { readonly host: string }): Promise<number> {
   let drops = 0;
   const address = listener.address();
   const place = typeof address === "object" && address !== null ? address : undefined;
-  // As behind a firewall, this one cannot reach itself at another host's address.
+  // With another host's address the probe cannot connect, as behind a firewall.
   listener.address = () => ({
     ...place,
     family: "IPv4",
     port: place?.port ?? 0,
     address: options.host,
   });
-  // It takes connections and says nothing of them, as after it ran out of files.
+  // The port accepts TCP connections but emits no events, as after running out of descriptors.
   silence(listener);
   const watch = new AcceptWatch({
     listener,
@@ -47,7 +50,7 @@ function silence(listener: Server): void {
     event === "connection" ? false : emit(event, ...args);
 }
 
-Deno.test("AcceptWatch opens a port again where no descriptor is left to look at it: such a node was gone for good", async () => {
+Deno.test("AcceptWatch reopens a port when no file descriptor is left for the probe", async () => {
   const { connect } = Deno;
   const refuse = (): Promise<never> =>
     Promise.reject(new Error("Too many open files (os error 24)"));
@@ -59,7 +62,7 @@ Deno.test("AcceptWatch opens a port again where no descriptor is left to look at
   }
 });
 
-Deno.test("AcceptWatch opens a port again that lets nobody in, and leaves one alone that it cannot reach", async () => {
+Deno.test("AcceptWatch reopens a port that stopped accepting, and leaves an unreachable one alone", async () => {
   strictEqual(await countDrops({ host: "127.0.0.1" }), 1);
   strictEqual(await countDrops({ host: "192.0.2.1" }), 0);
 });

@@ -1,7 +1,12 @@
 /**
- * Connections that the runtime does not look after; the C library does. Whoever connects to a port with TLS and says
- * nothing stays connected when the server is aborted, and who hangs up while his request is in work may go unnoticed
- * (http/server/hangup_poller.ts). Only on Linux: elsewhere there are none.
+ * Inspects and shuts down this process's TCP connections through the C library. Linux only:
+ * elsewhere no connections are found.
+ *
+ * Defects (Deno 2.9.6):
+ * 1. A client that connects to a TLS port and sends nothing stays connected after the server is
+ * aborted. `endConnections` can be removed when aborting a server closes such connections.
+ * 2. A client that disconnects while its request is being processed may go unnoticed
+ * (http/server/hangup_poller.ts). `hungUpPorts` can be removed when Deno reports every disconnect.
  */
 import { openCLibrary } from "../deno_c_library.ts";
 
@@ -14,43 +19,47 @@ const SYMBOLS = {
 
 const SHUT_RDWR = 2;
 
-/** IPPROTO_TCP and TCP_INFO: what the system knows of a connection, its state first. */
-const OF_TCP = 6;
-const INFO = 11;
+/** IPPROTO_TCP and TCP_INFO. The first byte of `tcp_info` is the connection state. */
+const IPPROTO_TCP = 6;
+const TCP_INFO = 11;
 
-/** The other side sends nothing more. */
+/** The TCP state after the peer has closed its side. */
 const CLOSE_WAIT = 8;
 
-/** AF_INET and AF_INET6. The runtime has sockets of other families for itself, and ends when one of them does. */
+/**
+ * AF_INET and AF_INET6. Deno uses sockets of other families internally, and exits if one of them is
+ * shut down.
+ */
 const FAMILIES: ReadonlySet<number> = new Set([2, 10]);
 
-/** Length of a `sockaddr_in6`. In it, as in a `sockaddr_in`, the port is the second 16 bits, big-endian. */
+/** Size of a `sockaddr_in6`. As in `sockaddr_in`, the port is the second 16 bits, big-endian. */
 const ADDRESS_BYTES = 28;
 const PORT_OFFSET = 2;
 
 /**
- * The system gives out the lowest descriptor that is free, so behind so many that are no sockets there are no more. Fewer
- * where it is looked time and again, and one that is missed does no harm.
+ * A scan stops after this many consecutive descriptors that are not sockets: the kernel assigns the
+ * lowest free descriptor, so none are expected beyond such a gap. The periodic poll uses a smaller
+ * gap, because a missed socket is harmless there.
  */
 const GAP_MAX = 10_000;
-const LOOK_GAP_MAX = 500;
+const POLL_GAP_MAX = 500;
 
 type Calls = Deno.DynamicLibrary<typeof SYMBOLS>["symbols"];
 
-/** Ends all connections to `port` of this process, which their owners learn by the next read. */
+/** Shuts down all connections to local port `port`. Their owners notice on the next read. */
 export function endConnections(port: number): void {
   const options = { port, gapMax: GAP_MAX };
   visitConnections(options, ({ descriptor, calls }) => calls.shutdown(descriptor, SHUT_RDWR));
 }
 
-/** The ports of those who are connected to `port` of this process, and have hung up. */
+/** Returns the remote ports of the clients of local port `port` that have disconnected. */
 export function hungUpPorts(port: number): ReadonlySet<number> {
   const hungUp = new Set<number>();
-  /** Clients on different machines may have the same port. */
+  /** Ports of live connections. Clients on different machines may use the same port. */
   const others = new Set<number>();
   const state = new Uint8Array(1);
-  visitConnections({ port, gapMax: LOOK_GAP_MAX }, ({ descriptor, peerPort, calls }) => {
-    calls.getsockopt(descriptor, OF_TCP, INFO, state, Uint32Array.of(state.length));
+  visitConnections({ port, gapMax: POLL_GAP_MAX }, ({ descriptor, peerPort, calls }) => {
+    calls.getsockopt(descriptor, IPPROTO_TCP, TCP_INFO, state, Uint32Array.of(state.length));
     (state[0] === CLOSE_WAIT ? hungUp : others).add(peerPort);
   });
   return hungUp.difference(others);
@@ -71,7 +80,7 @@ function visitConnections(
   const family = new Uint16Array(address.buffer, 0, 1);
   const portOf = new DataView(address.buffer, PORT_OFFSET);
   const length = new Uint32Array(1);
-  /** Undefined for what is no such socket, 0 for one of the runtime's own. */
+  /** Returns undefined if the call fails (not a socket, or no peer), and 0 for a non-IP socket. */
   const portBy = (call: Calls["getsockname"], descriptor: number): number | undefined => {
     length[0] = ADDRESS_BYTES;
     if (call(descriptor, address, length) !== 0) return undefined;

@@ -1,9 +1,9 @@
-/** Which connections are ended, or known to have been: those to a port, and none of the runtime's own sockets. */
+/** Only connections to the given port are shut down or reported, never Deno's internal sockets. */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { endConnections, hungUpPorts } from "./deno_connections.ts";
 
 Deno.test({
-  name: "endConnections() ends those to a port, and no socket of another kind beside it",
+  name: "endConnections() shuts down the connections to a port, but no adjacent non-IP socket",
   ignore: Deno.build.os !== "linux",
   fn: async () => {
     const folder = await Deno.makeTempDir({ prefix: "dust-connections-" });
@@ -13,8 +13,8 @@ Deno.test({
     const connect = async (): Promise<void> => {
       nameless.push(await Deno.connect({ transport: "unix", path }), await local.accept());
     };
-    // They fill the gaps, so that the next ones have descriptors in a row. Of a socket without a name the system tells
-    // nothing: what it said of the one before stays.
+    // Fill the gaps, so that the next sockets get consecutive descriptors. For an unnamed socket
+    // the kernel writes no address, so the buffer still holds that of the previous socket.
     for (let count = 0; count < 10; count++) await connect();
     using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
     await connect();
@@ -31,8 +31,7 @@ Deno.test({
 });
 
 Deno.test({
-  name:
-    "hungUpPorts() names those who have hung up, whether or not all is read that they have said",
+  name: "hungUpPorts() reports disconnected clients, whether or not their data has been read",
   ignore: Deno.build.os !== "linux",
   fn: async () => {
     using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });

@@ -1,18 +1,22 @@
 /**
- * Files that are kept open so that they can be closed when a thread is to start.
+ * Reserves file descriptors for starting worker threads.
  *
- * A new thread opens a dozen files. Where the process has none left, the runtime does not fail: it ends the
- * process, or loads half of the thread's program. Connections may take all other files; these they
- * cannot take, except in the moment in which they are lent.
+ * Defect (Deno 2.9.6): a new worker opens about a dozen files. If the process is out of file
+ * descriptors, Deno does not throw: it exits, or loads only part of the worker's program.
+ *
+ * Workaround: keep files open and close them just before a worker starts. Connections can exhaust
+ * all other descriptors, but can take these only while they are lent.
+ *
+ * Remove this file when Deno reports such a failed start as an error that can be handled.
  */
 import type { Clock } from "../clock.ts";
 
-/** More than three threads open while they start. */
+/** More descriptors than three threads need while they start. */
 export const RESERVE_FILES = 48;
 const RETRY_MS = 1_000;
 const PATH = "/dev/null";
 
-/** See the file's header. One per process that starts threads while it serves. */
+/** The reserve. One per process that starts threads while serving. */
 export class FileReserve implements Disposable {
   readonly #clock: Clock;
   readonly #path: string;
@@ -20,19 +24,22 @@ export class FileReserve implements Disposable {
   #borrowers = 0;
   #isClosed = false;
 
-  /** `path`: what is opened, again and again; for tests. */
+  /** Tests set `path`, the file that is opened repeatedly. */
   constructor(clock: Clock, path = PATH) {
     this.#clock = clock;
     this.#path = path;
     this.#fill();
   }
 
-  /** Files that are held now. */
+  /** The number of descriptors currently held. */
   get size(): number {
     return this.#files.length;
   }
 
-  /** Runs `start`; until what `untilOf` makes of its result has settled, others may open the files. */
+  /**
+   * Releases the reserve and runs `start`. Refills the reserve once the promise that `untilOf`
+   * derives from the result has settled.
+   */
   lend<T>(start: () => T, untilOf: (started: T) => Promise<unknown>): T {
     this.#borrowers += 1;
     this.#release();
@@ -59,13 +66,13 @@ export class FileReserve implements Disposable {
     for (const file of this.#files.splice(0)) file.close();
   }
 
-  /** As many as there are; those that are missing, later. */
+  /** Opens as many files as possible, and retries later for the rest. */
   #fill(): void {
     if (this.#isClosed || this.#borrowers > 0) return;
     try {
       while (this.#files.length < RESERVE_FILES) this.#files.push(Deno.openSync(this.#path));
     } catch {
-      // Whatever the reason: without a reserve the process works, too.
+      // Any error is tolerable here: the process also works without a reserve.
       this.#clock.startTimer(RETRY_MS, () => this.#fill());
     }
   }

@@ -6,7 +6,7 @@ function openFiles(): number {
   return [...Deno.readDirSync("/proc/self/fd")].length;
 }
 
-Deno.test("FileReserve holds files, gives them up while they are lent, and takes them again", async () => {
+Deno.test("FileReserve holds descriptors, releases them while they are lent, and reacquires them", async () => {
   const before = openFiles();
   const reserve = new FileReserve(new FakeClock());
   const { size } = reserve;
@@ -18,7 +18,7 @@ Deno.test("FileReserve holds files, gives them up while they are lent, and takes
   strictEqual(openFiles(), before);
   first.resolve();
   await first.promise;
-  strictEqual(openFiles(), before, "somebody still has them");
+  strictEqual(openFiles(), before, "the descriptors are still lent");
   second.reject(new Error("The thread did not start"));
   await Promise.allSettled([second.promise]);
   strictEqual(openFiles(), before + size);
@@ -26,7 +26,7 @@ Deno.test("FileReserve holds files, gives them up while they are lent, and takes
   strictEqual(openFiles(), before);
 });
 
-Deno.test("FileReserve takes later what it cannot have now", async () => {
+Deno.test("FileReserve retries later if it cannot open its files", async () => {
   const path = await Deno.makeTempFile();
   await Deno.remove(path);
   const clock = new FakeClock();
@@ -40,7 +40,7 @@ Deno.test("FileReserve takes later what it cannot have now", async () => {
   await Deno.remove(path);
 });
 
-Deno.test("FileReserve takes its files back from a borrower that throws", () => {
+Deno.test("FileReserve reacquires its descriptors if the borrower throws", () => {
   using reserve = new FileReserve(new FakeClock());
   const { size } = reserve;
   const fail = (): never => {

@@ -1,25 +1,32 @@
 /**
- * The runtime resumes TLS sessions without a look at the client's certificate, for as long as the process runs and
- * whatever it is told (Deno 2.9.6). So whoever was let in once would get in for good, also when the authority that
- * vouched for him is one no longer. For ports that clients need a certificate for.
+ * Re-verifies the client certificate of resumed TLS sessions, on ports that require one.
+ *
+ * Defect (Deno 2.9.6): Deno resumes TLS sessions without checking the client certificate, for the
+ * lifetime of the process and regardless of options. A client that was accepted once would keep its
+ * access even after its CA is no longer trusted.
+ *
+ * Remove this file when Deno can disable resumption or invalidates sessions on a CA change.
  */
 import { type KeyObject, X509Certificate } from "node:crypto";
 import type { TLSSocket } from "node:tls";
 
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----/gs;
 
-/** See the file's header. One per port. */
+/** Tracks the trusted CAs of one port. */
 export class ResumedSessions {
   #authorities: string;
-  /** Their keys, once they have changed. */
+  /** Public keys of the CAs. Undefined until the CAs change for the first time. */
   #keys: readonly KeyObject[] | undefined;
 
-  /** @param authorities PEM; empty for those that the runtime trusts. */
+  /** @param authorities CA certificates in PEM; empty for Deno's default trust store. */
   constructor(authorities: string) {
     this.#authorities = authorities;
   }
 
-  /** Others vouch for clients from now on. @throws {Error} when they cannot be read; then nothing has changed. */
+  /**
+   * Replaces the trusted CAs.
+   * @throws {Error} if they cannot be parsed; the previous CAs then stay in effect.
+   */
   renew(authorities: string): void {
     if (authorities === this.#authorities) return;
     this.#keys = (authorities.match(PEM_CERTIFICATE) ?? [])
@@ -28,8 +35,8 @@ export class ResumedSessions {
   }
 
   /**
-   * Whether a client may stay. Behind a change one that resumes a session must have its certificate from an authority
-   * directly; others have to begin a new session.
+   * Returns whether a client may stay connected. After a CA change, a resumed session is accepted
+   * only if a trusted CA signed its certificate directly. Other clients must start a new session.
    */
   isWelcome(socket: TLSSocket): boolean {
     if (this.#keys === undefined || !socket.isSessionReused()) return true;

@@ -1,26 +1,29 @@
 /**
- * Files that are kept open for the log, which needs another one now and then: connections may have taken all that the
- * process can have, and without it the node would end. What the log closes is taken back at once, before a connection
- * has its turn. For threads there is deno_file_reserve.ts.
+ * Reserves file descriptors for the Raft log, which occasionally opens a new file and stops the
+ * node if it cannot. A descriptor that the log closes is reserved again synchronously, before a
+ * connection can take it. deno_file_reserve.ts does the same for threads.
+ *
+ * Limitation (Deno 2.9.6): Deno's servers accept connections until the process is out of file
+ * descriptors. Remove this file when accepted connections can be capped below that limit.
  */
 import { isOutOfFiles } from "./deno_out_of_files.ts";
 
-/** More than a new segment needs before the one before it is closed. */
+/** More descriptors than a new segment needs before the previous one is closed. */
 const FILES = 8;
 const PATH = "/dev/null";
 
-/** See the file's header. None are kept before `fill`. */
+/** The spare descriptors. None are held until `fill` is called. */
 export class SpareFiles {
   readonly #files: Deno.FsFile[] = [];
   #isKept = false;
 
-  /** Keeps as many as there are, from now on. */
+  /** Starts holding spare descriptors, as many of them as are available. */
   fill(): void {
     this.#isKept = true;
     this.refill();
   }
 
-  /** After a file was closed. */
+  /** Replenishes the spares. Call after closing a file. */
   refill(): void {
     try {
       while (this.#isKept && this.#files.length < FILES) this.#files.push(Deno.openSync(PATH));
@@ -29,7 +32,7 @@ export class SpareFiles {
     }
   }
 
-  /** Opens a file, in place of a spare one where there is no other way. @throws {Error} of the system. */
+  /** Opens a file, giving up a spare if no descriptor is free. @throws {Error} from the OS. */
   open(path: string, options: Deno.OpenOptions): Deno.FsFile {
     for (;;) {
       try {
@@ -42,7 +45,7 @@ export class SpareFiles {
     }
   }
 
-  /** Keeps none any more. */
+  /** Closes all spares and stops replenishing them. */
   release(): void {
     this.#isKept = false;
     for (const file of this.#files.splice(0)) file.close();

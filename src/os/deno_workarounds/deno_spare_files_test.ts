@@ -5,7 +5,7 @@ function openFiles(): number {
   return [...Deno.readDirSync("/proc/self/fd")].length;
 }
 
-Deno.test("SpareFiles keeps none before it is told to, and none when it is released", () => {
+Deno.test("SpareFiles holds no descriptors before fill() or after release()", () => {
   const before = openFiles();
   const spares = new SpareFiles();
   spares.refill();

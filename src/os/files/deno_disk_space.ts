@@ -1,31 +1,34 @@
 /**
- * Sizes of files, the room that is left for them, and files that hold room. For threads that load as little as they can:
- * Node's file system, which has the same, costs each of them 2 MB. No file of SQLite's is opened (rule S1).
+ * File sizes, free disk space, and ballast files that reserve space. Avoids `node:fs`, which offers
+ * the same but costs 2 MB in every thread that loads it. Never opens a SQLite file (SQLite owns its
+ * files, S1).
  */
 import { openCLibrary } from "../deno_c_library.ts";
 
 const SYMBOLS = { statvfs: { parameters: ["buffer", "buffer"], result: "i32" } } as const;
 
-/** `struct statvfs` on 64-bit Linux: so many words, and which of them are counts. All are in fragments. */
+/**
+ * `struct statvfs` on 64-bit Linux: its size in words, and the positions of the fields used. Counts
+ * are in fragments.
+ */
 const WORDS = 14;
 const FRAGMENT_BYTES = 1;
 const TOTAL = 2;
 const AVAILABLE = 4;
 
-/** What a file system has. */
 export interface FileSystemSpace {
   /** Bytes that may still be written. */
   readonly freeBytes: number;
-  /** 0 where it does not say. */
+  /** 0 if the file system does not report it. */
   readonly totalBytes: number;
 }
 
 const ZEROS_BYTES = 1024 * 1024;
 
 const library = Deno.build.os === "linux" ? openCLibrary(SYMBOLS) : undefined;
-const facts = new BigUint64Array(WORDS);
+const stats = new BigUint64Array(WORDS);
 
-/** Size of a file in bytes, 0 when there is none. */
+/** Returns the size of a file in bytes, or 0 if it does not exist. */
 export function fileBytes(path: string): number {
   try {
     return Deno.statSync(path).size;
@@ -35,20 +38,23 @@ export function fileBytes(path: string): number {
   }
 }
 
-/** Asks the file system that holds a folder. @throws {Error} of the system; ENOENT when there is no such folder. */
+/**
+ * Returns the free and total space of the file system that contains `folder`.
+ * @throws {Error} from the OS; ENOENT if the folder does not exist.
+ */
 export function spaceOf(folder: string): FileSystemSpace {
   if (library === undefined) return spaceByNode(folder);
-  const code = library.symbols.statvfs(new TextEncoder().encode(`${folder}\0`), facts);
+  const code = library.symbols.statvfs(new TextEncoder().encode(`${folder}\0`), stats);
   if (code !== 0) {
-    // Says why.
+    // Throws the specific error, if there is one.
     Deno.statSync(folder);
     throw new Error(`Cannot read the free space of ${folder}`);
   }
-  const bytes = (word: number): number => Number(facts[word]) * Number(facts[FRAGMENT_BYTES]);
+  const bytes = (word: number): number => Number(stats[word]) * Number(stats[FRAGMENT_BYTES]);
   return { freeBytes: bytes(AVAILABLE), totalBytes: bytes(TOTAL) };
 }
 
-/** Bytes that may still be written to the file system that holds a folder. */
+/** Returns the bytes that may still be written to the file system that contains `folder`. */
 export function freeBytesOf(folder: string): number {
   return spaceOf(folder).freeBytes;
 }
@@ -58,7 +64,10 @@ function spaceByNode(folder: string): FileSystemSpace {
   return { freeBytes: bavail * bsize, totalBytes: blocks * bsize };
 }
 
-/** Has a file take so much room, whatever it was. @throws {Error} of the system; a part of it may be there then. */
+/**
+ * Overwrites a file with zeros to reserve `sizeBytes` of disk space.
+ * @throws {Error} from the OS; the file may then be partly written.
+ */
 export function holdRoom(path: string, sizeBytes: number): void {
   using file = Deno.openSync(path, { write: true, create: true, truncate: true, mode: 0o600 });
   const zeros = new Uint8Array(ZEROS_BYTES);

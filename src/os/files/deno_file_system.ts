@@ -1,7 +1,7 @@
 /**
- * The file system of the machine, through Deno. Positional reads and writes are a seek and a transfer
- * on a handle that nobody else uses (hence one operation at a time, asserted here); both together
- * cost about 2 µs when the page cache answers. No memory of its own, no retries.
+ * The real file system, through Deno's API. A positional read or write is a seek followed by a
+ * transfer on an unshared handle, hence the assertion of one operation at a time. The two calls
+ * cost about 2 µs on a page cache hit. There is no buffering and there are no retries.
  */
 import { statfs } from "node:fs/promises";
 import { assert } from "../../base/assert.ts";
@@ -17,15 +17,15 @@ import {
   type SyncOptions,
 } from "./file_system.ts";
 import { SpareFiles } from "../deno_workarounds/deno_spare_files.ts";
-import { SyncPace } from "./inline_sync_policy.ts";
+import { InlineSyncPolicy } from "./inline_sync_policy.ts";
 
-/** The file whose lock stands for its directory. It stays when the lock is released. */
+/** The file that is locked on behalf of its directory. It remains after the lock is released. */
 const LOCK_FILE_NAME = "LOCK";
 const EXCLUSIVE = true;
-/** Of folders that are made: what a database holds is nobody else's to read. */
+/** Mode of new directories: other users must not read the database. */
 const PRIVATE_MODE = 0o700;
 
-/** The file system of this process. Any number may exist; one that holds a lock keeps spare files. */
+/** Any number of instances may exist. One that holds a directory lock keeps spare descriptors. */
 export class DenoFileSystem implements FileSystem {
   readonly #spares = new SpareFiles();
 
@@ -34,7 +34,7 @@ export class DenoFileSystem implements FileSystem {
   }
 
   createSync(path: string): File {
-    // What clients have written, in the log or in a backup, is nobody else's on this machine.
+    // The log and backups contain client data, which other users must not read.
     return this.#open("create", path, { read: true, write: true, createNew: true, mode: 0o600 });
   }
 
@@ -60,7 +60,8 @@ export class DenoFileSystem implements FileSystem {
   }
 
   async makeDirectory(path: string): Promise<void> {
-    // The parents of what is new; and of the last part always: a crash may have come before its sync.
+    // Sync the parent of every new directory. Always sync the parent of the last component: an
+    // earlier process may have crashed between creating and syncing it.
     const unsynced = new Set([parentPath(path)]);
     for (const part of pathsDownTo(path)) {
       if (!await this.exists(part)) unsynced.add(parentPath(part));
@@ -98,8 +99,8 @@ export class DenoFileSystem implements FileSystem {
   }
 
   async freeBytes(path: string): Promise<number> {
-    const facts = await attemptAsync("read free space of", path, () => statfs(path));
-    return facts.blocks === 0 ? Infinity : facts.bavail * facts.bsize;
+    const stats = await attemptAsync("read free space of", path, () => statfs(path));
+    return stats.blocks === 0 ? Infinity : stats.bavail * stats.bsize;
   }
 
   async lockDirectory(path: string): Promise<DirectoryLock> {
@@ -107,7 +108,7 @@ export class DenoFileSystem implements FileSystem {
     const file = await attemptAsync(
       "lock",
       lockPath,
-      // Whoever may read it can lock it, and keep the node from starting.
+      // Any user who can read the file could lock it and keep the node from starting.
       () => Deno.open(lockPath, { write: true, create: true, mode: 0o600 }),
     );
     const taken = attempt("lock", lockPath, () => file.tryLockSync(EXCLUSIVE));
@@ -139,10 +140,10 @@ class DenoDirectoryLock implements DirectoryLock {
 class DenoFile implements File {
   readonly path: string;
   readonly #file: Deno.FsFile;
-  /** True while a promise of this file is pending: the position of the handle belongs to it. */
+  /** True while an asynchronous operation is pending and owns the file position. */
   #isBusy = false;
   #isClosed = false;
-  readonly #pace = new SyncPace();
+  readonly #syncPolicy = new InlineSyncPolicy();
   readonly #onClosed: () => void;
 
   constructor(path: string, file: Deno.FsFile, onClosed: () => void) {
@@ -171,7 +172,7 @@ class DenoFile implements File {
   }
 
   async read(into: Uint8Array, position: number): Promise<number> {
-    return await this.#alone(() =>
+    return await this.#exclusively(() =>
       attemptAsync("read", this.path, async () => {
         this.#file.seekSync(position, Deno.SeekMode.Start);
         let done = 0;
@@ -195,7 +196,7 @@ class DenoFile implements File {
   }
 
   async write(bytes: Uint8Array, position: number): Promise<void> {
-    await this.#alone(() =>
+    await this.#exclusively(() =>
       attemptAsync("write", this.path, async () => {
         this.#file.seekSync(position, Deno.SeekMode.Start);
         let done = 0;
@@ -205,19 +206,19 @@ class DenoFile implements File {
   }
 
   async syncData(options: SyncOptions = { mayBlock: false }): Promise<void> {
-    const isHere = options.mayBlock && this.#pace.isQuick;
+    const isInline = options.mayBlock && this.#syncPolicy.isDiskFast;
     const startedMs = performance.now();
-    await this.#alone(() =>
+    await this.#exclusively(() =>
       attemptFatal("fdatasync", this.path, async () => {
-        if (isHere) this.#file.syncDataSync();
+        if (isInline) this.#file.syncDataSync();
         else await this.#file.syncData();
       })
     );
-    this.#pace.took(performance.now() - startedMs);
+    this.#syncPolicy.recordSync(performance.now() - startedMs);
   }
 
   async sync(): Promise<void> {
-    await this.#alone(() => attemptFatal("fsync", this.path, () => this.#file.sync()));
+    await this.#exclusively(() => attemptFatal("fsync", this.path, () => this.#file.sync()));
   }
 
   truncateSync(sizeBytes: number): void {
@@ -238,7 +239,7 @@ class DenoFile implements File {
     assert(!this.#isClosed, "DenoFile: the file is closed");
   }
 
-  async #alone<T>(work: () => Promise<T>): Promise<T> {
+  async #exclusively<T>(work: () => Promise<T>): Promise<T> {
     this.#assertFree();
     this.#isBusy = true;
     try {
@@ -264,7 +265,7 @@ async function syncParent(path: string, spares: SpareFiles): Promise<void> {
     try {
       await syncDirectory(path, spares);
     } catch (error) {
-      // A directory above ours that only root may list, like /root's: there is no way to sync it.
+      // An ancestor directory that only root may list, such as /root, cannot be synced.
       if (!(error instanceof Deno.errors.PermissionDenied)) throw error;
     }
   });
@@ -290,7 +291,10 @@ async function attemptAsync<T>(
   }
 }
 
-/** As `attemptAsync`, where lack of room is fatal, too: syncs, renames and removals must not half happen. */
+/**
+ * Like `attemptAsync`, but a full disk is fatal too: syncs, renames and removals must not be left
+ * half done.
+ */
 async function attemptFatal(
   operation: string,
   path: string,
@@ -311,7 +315,7 @@ function fileError(operation: string, path: string, error: unknown): Error {
 
 function fatalError(operation: string, path: string, error: unknown): FatalError {
   const isForbidden = error instanceof Deno.errors.PermissionDenied;
-  const remedy = isForbidden ? "; it has to belong to the user that runs the node" : "";
+  const remedy = isForbidden ? "; it must be owned by the user that runs the node" : "";
   const message = `Cannot ${operation} ${path}: ${messageOf(error)}${remedy}`;
   return new FatalError(74, message, { cause: error });
 }

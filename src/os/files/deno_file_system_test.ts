@@ -3,7 +3,7 @@ import { FatalError, OperatingError } from "../../base/errors.ts";
 import { DenoFileSystem } from "./deno_file_system.ts";
 import { joinPath, parentPath, pathsDownTo } from "./file_system.ts";
 
-Deno.test("DenoFileSystem tells a full disk from every other error of a write", async () => {
+Deno.test("DenoFileSystem distinguishes a full disk from other write errors", async () => {
   const file = new DenoFileSystem().openSync("/dev/full", "write");
   throws(
     () => file.writeSync(Uint8Array.of(1), 0),
@@ -16,7 +16,7 @@ Deno.test("DenoFileSystem tells a full disk from every other error of a write", 
   file.close();
 });
 
-Deno.test("DenoFileSystem names operation and path of a failure, which is fatal", () => {
+Deno.test("DenoFileSystem throws a fatal error that names the operation and the path", () => {
   throws(
     () => new DenoFileSystem().openSync("/nowhere/at/all", "read"),
     (error) =>
@@ -25,11 +25,11 @@ Deno.test("DenoFileSystem names operation and path of a failure, which is fatal"
   );
 });
 
-Deno.test("DenoFileSystem says whose a file has to be that this user may not use", () => {
-  // Not even root may.
+Deno.test("DenoFileSystem explains the required ownership when permission is denied", () => {
+  // Not even root may write this file.
   throws(() => new DenoFileSystem().openSync("/proc/sys/kernel/ostype", "write"), {
     name: "FatalError",
-    message: /^Cannot open .*ermission denied.*; it has to belong to the user that runs the node$/,
+    message: /^Cannot open .*ermission denied.*; it must be owned by the user that runs the node$/,
   });
 });
 
@@ -46,7 +46,7 @@ Deno.test("DenoFileSystem makes a failed sync fatal, whatever the reason", async
   await Deno.remove(directory, { recursive: true });
 });
 
-Deno.test("DenoFileSystem.lockDirectory() holds against another process and ends with it", async () => {
+Deno.test("DenoFileSystem.lockDirectory() excludes other processes, and is released when its process exits", async () => {
   const directory = await Deno.makeTempDir({ prefix: "dust-files-" });
   const module = new URL("./deno_file_system.ts", import.meta.url).href;
   const script = `const { DenoFileSystem } = await import(${JSON.stringify(module)});
@@ -69,12 +69,12 @@ Deno.test("DenoFileSystem.lockDirectory() holds against another process and ends
   await reader.cancel();
   const lock = await new DenoFileSystem().lockDirectory(directory);
   lock.release();
-  // Another user of the machine needs no more than to read it to hold it.
+  // Read permission would be enough for another user to take the lock.
   strictEqual((Deno.statSync(`${directory}/LOCK`).mode ?? 0) & 0o777, 0o600);
   await Deno.remove(directory, { recursive: true });
 });
 
-Deno.test("DenoFileSystem.makeDirectory() makes what nobody else can look into", async () => {
+Deno.test("DenoFileSystem.makeDirectory() creates directories that only the owner can access", async () => {
   const parent = await Deno.makeTempDir({ prefix: "dust-files-" });
   await new DenoFileSystem().makeDirectory(`${parent}/data/log`);
   for (const name of ["data", "data/log"]) {
@@ -83,7 +83,7 @@ Deno.test("DenoFileSystem.makeDirectory() makes what nobody else can look into",
   await Deno.remove(parent, { recursive: true });
 });
 
-Deno.test("joinPath() and parentPath() undo each other", () => {
+Deno.test("joinPath() and parentPath() are inverses", () => {
   strictEqual(joinPath("/a", "b"), "/a/b");
   strictEqual(joinPath("/", "b"), "/b");
   strictEqual(parentPath("/a/b"), "/a");

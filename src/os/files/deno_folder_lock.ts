@@ -1,27 +1,28 @@
 /**
- * Holds on folders: one process at a time has a folder for itself.
+ * Exclusive locks on folders, between processes.
  *
- * A hold is a lock (flock) on the folder itself, so nothing needs to be written into it, and the
- * kernel ends it with the process, whatever kills it and whichever container it runs in. A hold that is
- * given is one on the folder that has the name at that moment, not on one that was removed meanwhile.
+ * The lock is a flock on the folder itself, so nothing is written into the folder, and the kernel
+ * releases it when the process ends, however it is killed and in whichever container it runs. A
+ * granted lock is on the folder that currently has the path, never on one that was removed in the
+ * meantime.
  */
 
 const EXCLUSIVE = true;
 
-/** A hold that was given. */
+/** A lock that was acquired. */
 export interface FolderHold {
-  /** Gives it back; a second call does nothing. */
+  /** Releases the lock. A second call does nothing. */
   release(): void;
 }
 
-/** A hold; or why there is none: nobody has that folder, or somebody else holds it. */
-export type FolderHoldOutcome =
+/** The lock, or why it was not acquired: the folder is missing, or is already locked. */
+export type FolderLockOutcome =
   | { readonly kind: "held"; readonly hold: FolderHold }
   | { readonly kind: "missing" }
   | { readonly kind: "busy" };
 
-/** Takes a hold without waiting. @throws errors of the system other than that there is no such folder. */
-export function tryHoldFolder(path: string): FolderHoldOutcome {
+/** Tries to lock a folder without blocking. @throws any OS error other than a missing folder. */
+export function tryHoldFolder(path: string): FolderLockOutcome {
   const folder = unlessMissing(() => Deno.openSync(path, { read: true }));
   if (folder === undefined) return { kind: "missing" };
   let isKept = false;
@@ -31,13 +32,13 @@ export function tryHoldFolder(path: string): FolderHoldOutcome {
     const named = unlessMissing(() => Deno.lstatSync(path));
     if (named?.ino !== locked.ino || named.dev !== locked.dev) return { kind: "missing" };
     isKept = true;
-    return { kind: "held", hold: new DenoFolderHold(folder) };
+    return { kind: "held", hold: new DenoFolderLock(folder) };
   } finally {
     if (!isKept) folder.close();
   }
 }
 
-class DenoFolderHold implements FolderHold {
+class DenoFolderLock implements FolderHold {
   #folder: Deno.FsFile | undefined;
 
   constructor(folder: Deno.FsFile) {

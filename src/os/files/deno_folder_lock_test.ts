@@ -1,7 +1,7 @@
 import { ok, strictEqual } from "node:assert/strict";
-import { type FolderHold, type FolderHoldOutcome, tryHoldFolder } from "./deno_folder_lock.ts";
+import { type FolderHold, type FolderLockOutcome, tryHoldFolder } from "./deno_folder_lock.ts";
 
-function held(outcome: FolderHoldOutcome): FolderHold {
+function held(outcome: FolderLockOutcome): FolderHold {
   ok(outcome.kind === "held", outcome.kind);
   return outcome.hold;
 }
@@ -16,7 +16,7 @@ async function withFolder(work: (path: string) => void): Promise<void> {
   }
 }
 
-Deno.test("tryHoldFolder() gives one hold at a time", async () => {
+Deno.test("tryHoldFolder() grants one lock at a time", async () => {
   await withFolder((path) => {
     const alone = held(tryHoldFolder(path));
     strictEqual(tryHoldFolder(path).kind, "busy");
@@ -28,20 +28,20 @@ Deno.test("tryHoldFolder() gives one hold at a time", async () => {
   });
 });
 
-Deno.test("tryHoldFolder() holds the folder that has the name, not the one that had it", async () => {
+Deno.test("tryHoldFolder() locks the folder currently at the path, not an earlier one", async () => {
   await withFolder((path) => {
     const old = held(tryHoldFolder(path));
     Deno.removeSync(path);
     strictEqual(tryHoldFolder(path).kind, "missing");
     Deno.mkdirSync(path);
-    const anew = held(tryHoldFolder(path));
+    const relocked = held(tryHoldFolder(path));
     old.release();
     strictEqual(tryHoldFolder(path).kind, "busy");
-    anew.release();
+    relocked.release();
   });
 });
 
-Deno.test("tryHoldFolder() does not go through a link", async () => {
+Deno.test("tryHoldFolder() does not follow a symbolic link", async () => {
   await withFolder((path) => {
     Deno.symlinkSync(path, `${path}-link`);
     strictEqual(tryHoldFolder(`${path}-link`).kind, "missing");

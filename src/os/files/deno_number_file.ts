@@ -1,11 +1,12 @@
 /**
- * A small file of 64-bit numbers that is overwritten in place and never synced. A write survives the death of the process, but
- * not a restart of the machine. Each thread opens the file for itself and writes its own slots.
+ * A small file of 64-bit numbers that is overwritten in place and never synced. A write survives a
+ * process crash, but not a machine restart. Each thread opens the file separately and writes only
+ * its own slots.
  */
 import { isNoRoom } from "../../base/errors.ts";
 import { removeFile } from "./deno_plain_file.ts";
 
-/** Readers never see outdated numbers: when the disk is too full for a write, the file is removed. */
+/** Readers never see stale numbers: if the disk is too full for a write, the file is removed. */
 export class NumberFile implements Disposable {
   readonly #path: string;
   #file: Deno.FsFile | undefined;
@@ -21,7 +22,7 @@ export class NumberFile implements Disposable {
     }
   }
 
-  /** The first `count` numbers; undefined when the file has fewer. */
+  /** Returns the first `count` numbers, or undefined if the file has fewer. */
   read(count: number): Float64Array | undefined {
     const numbers = new Float64Array(count);
     this.#file?.seekSync(0, Deno.SeekMode.Start);

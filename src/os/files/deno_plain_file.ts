@@ -1,8 +1,9 @@
 /**
- * Single files, read and removed at once. For threads that load as little as they can, as deno_disk_space.ts is.
+ * Synchronous reading and removal of single files. Like deno_disk_space.ts, it has minimal imports
+ * to keep worker threads small.
  */
 
-/** Empty when there is no such file, or none for this user. */
+/** Returns an empty string if the file does not exist or this user may not read it. */
 export function readText(path: string): string {
   try {
     return Deno.readTextFileSync(path);
@@ -14,7 +15,7 @@ export function readText(path: string): string {
   }
 }
 
-/** Removes a file; one that is gone is fine. */
+/** Removes a file. A missing file is not an error. */
 export function removeFile(path: string): void {
   try {
     Deno.removeSync(path);

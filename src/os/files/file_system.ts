@@ -1,99 +1,133 @@
 /**
- * What Dust asks of a file system. `DenoFileSystem` is the real one, `tests/sim/sim_file_system.ts`
- * one whose power can be cut at every operation; one contract suite runs against both.
- * Errors: no room (ENOSPC, EDQUOT) is an OperatingError `disk_full`, whatever else the operating
- * system refuses is a FatalError (74) that names operation and path. A failed sync is always fatal:
- * the kernel may have dropped the data already, so a second try could succeed and still have lost it.
- * Durability: content is durable after `syncData` or `sync` of the file, a name after `syncDirectory`.
+ * The file system interface. `DenoFileSystem` is the real implementation, and
+ * `tests/sim/sim_file_system.ts` can simulate a power loss at any operation. One contract test
+ * suite runs against both.
+ *
+ * Errors: a full disk (ENOSPC, EDQUOT) is an OperatingError `disk_full`. Any other OS error is a
+ * FatalError (74) that names the operation and the path. A failed sync is always fatal: the kernel
+ * may already have dropped the data, so a retry could succeed although the data is lost.
+ *
+ * Durability: file content is durable after `syncData` or `sync`, and a directory entry after
+ * `syncDirectory`.
  */
 
 /** How a file is opened: for reading only, or for reading and writing in place. */
 export type FileAccess = "read" | "write";
 
-/** How a sync may go about it. */
 export interface SyncOptions {
-  /** The caller has nothing else to do: a disk that is known to be quick may be waited for on its thread. */
+  /** The caller is otherwise idle, so the sync may block its thread if the disk has been fast. */
   readonly mayBlock: boolean;
 }
 
 /**
- * An open file. Positions and sizes are bytes and may pass 4 GiB.
- * One operation at a time: while a promise of this file is pending, every other call is a bug
- * (AssertionError). Who reads while a sync runs opens the file a second time.
+ * An open file. Positions and sizes are in bytes and may exceed 4 GiB.
+ *
+ * Only one operation may run at a time: any call while a promise of this file is pending throws an
+ * AssertionError. To read during a sync, open the file a second time.
  */
 export interface File {
   readonly path: string;
   /** Current size in bytes. @throws {FatalError} */
   sizeSync(): number;
-  /** Fills `into` from `position` on; returns the bytes read, fewer only at the end of the file. @throws {FatalError} */
+  /**
+   * Reads into `into`, starting at `position`. Returns the number of bytes read, which is short
+   * only at the end of the file.
+   * @throws {FatalError}
+   */
   readSync(into: Uint8Array, position: number): number;
-  /** As `readSync`, off the caller's thread. `into` must not be touched until it resolves. */
+  /** Asynchronous `readSync`. `into` must not be touched until the promise resolves. */
   read(into: Uint8Array, position: number): Promise<number>;
   /**
-   * Writes all of `bytes` at `position`, into the page cache; beyond the end the file grows.
+   * Writes all of `bytes` to the page cache at `position`, extending the file if necessary.
    * @throws {OperatingError} `disk_full`: any part of `bytes` may have been written.
    * @throws {FatalError}
    */
   writeSync(bytes: Uint8Array, position: number): void;
-  /** As `writeSync`, off the caller's thread. `bytes` must not be touched until it resolves. */
+  /** Asynchronous `writeSync`. `bytes` must not be touched until the promise resolves. */
   write(bytes: Uint8Array, position: number): Promise<void>;
-  /** Makes the content durable, and the size where reading needs it (fdatasync). @throws {FatalError} */
+  /**
+   * Makes the content durable, and the size if needed to read it (fdatasync).
+   * @throws {FatalError}
+   */
   syncData(options?: SyncOptions): Promise<void>;
   /** Makes content and all attributes durable (fsync). @throws {FatalError} */
   sync(): Promise<void>;
-  /** Cuts or extends with zeros; not durable before `sync`. @throws {OperatingError} `disk_full`. @throws {FatalError} */
+  /**
+   * Truncates the file or extends it with zeros. Not durable until `sync`.
+   * @throws {OperatingError} `disk_full`.
+   * @throws {FatalError}
+   */
   truncateSync(sizeBytes: number): void;
-  /** Releases the handle; must not be called while an operation is pending. A second call does nothing. */
+  /** Closes the handle. No operation may be pending. A second call does nothing. */
   close(): void;
 }
 
-/** Holds a directory for one process. Also released by the end of the process, however it comes. */
+/** An exclusive lock on a directory. It is also released when the process ends for any reason. */
 export interface DirectoryLock {
   release(): void;
 }
 
-/** Paths are taken as they are. Names within one directory only: nothing here walks. */
+/** Paths are used as given, without normalization. No operation traverses a directory tree. */
 export interface FileSystem {
-  /** Opens an existing file. @throws {FatalError} also when it does not exist. */
+  /** Opens an existing file. @throws {FatalError} also if it does not exist. */
   openSync(path: string, access: FileAccess): File;
-  /** Creates an empty file for writing. @throws {OperatingError} `disk_full`. @throws {FatalError} also when it exists. */
+  /**
+   * Creates an empty file for writing.
+   * @throws {OperatingError} `disk_full`.
+   * @throws {FatalError} also if it already exists.
+   */
   createSync(path: string): File;
-  /** Deletes a file. @throws {FatalError} also when it does not exist. */
+  /** Deletes a file. @throws {FatalError} also if it does not exist. */
   removeSync(path: string): void;
-  /** As `removeSync`, off the caller's thread: freeing a large file takes time. */
+  /** Asynchronous `removeSync`: freeing a large file takes time. */
   remove(path: string): Promise<void>;
-  /** Gives a file another name and replaces what had it, in one step. @throws {FatalError} */
+  /** Renames a file, atomically replacing any file at `to`. @throws {FatalError} */
   rename(from: string, to: string): Promise<void>;
   /**
-   * Makes a directory and its parents, their names durable on return; one that exists is fine, its name
-   * is made durable all the same. @throws {OperatingError} `disk_full`. @throws {FatalError}
+   * Creates a directory and its parents, and makes their directory entries durable. If the
+   * directory already exists, its entry is still made durable.
+   * @throws {OperatingError} `disk_full`.
+   * @throws {FatalError}
    */
   makeDirectory(path: string): Promise<void>;
-  /** Names of the files (not directories) in a directory, in code unit order. @throws {FatalError} */
+  /**
+   * Lists the files (not subdirectories) of a directory, in code unit order.
+   * @throws {FatalError}
+   */
   listFiles(path: string): Promise<readonly string[]>;
-  /** Whether a file or directory has this name. @throws {FatalError} when that cannot be told. */
+  /**
+   * Returns whether a file or directory exists.
+   * @throws {FatalError} if that cannot be determined.
+   */
   exists(path: string): Promise<boolean>;
   /** Makes all creations, renames and removals in a directory durable. @throws {FatalError} */
   syncDirectory(path: string): Promise<void>;
-  /** Bytes that may still be written on the file system that holds `path`; Infinity where it does not say. @throws {FatalError} */
+  /**
+   * Returns the bytes that may still be written to the file system that contains `path`, or
+   * Infinity if it does not report them.
+   * @throws {FatalError}
+   */
   freeBytes(path: string): Promise<number>;
-  /** Takes the lock of a data directory, for life. @throws {FatalError} (1) when another process holds it. */
+  /**
+   * Locks a data directory until the lock is released or the process ends.
+   * @throws {FatalError} (1) if another process holds the lock.
+   */
   lockDirectory(path: string): Promise<DirectoryLock>;
 }
 
-/** `name` inside `directory`. */
+/** Returns the path of `name` inside `directory`. */
 export function joinPath(directory: string, name: string): string {
   return directory.endsWith("/") ? directory + name : `${directory}/${name}`;
 }
 
-/** The directories that lead to `path` and `path` itself, outermost first; the root is left out. */
+/** Returns the ancestors of `path` and `path` itself, outermost first, without the root. */
 export function pathsDownTo(path: string): readonly string[] {
   const parts = path.split("/").filter((part) => part.length > 0);
   const root = path.startsWith("/") ? "/" : "";
   return parts.map((_, at) => root + parts.slice(0, at + 1).join("/"));
 }
 
-/** The directory that holds `path`; `.` for a bare name. */
+/** Returns the directory that contains `path`; `.` for a bare name. */
 export function parentPath(path: string): string {
   const at = path.replace(/\/+$/, "").lastIndexOf("/");
   if (at < 0) return ".";

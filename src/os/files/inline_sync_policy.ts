@@ -1,29 +1,30 @@
 /**
- * Whether a sync may be carried out on the caller's thread: that spares two switches of threads, a
- * third of what a sync costs on a fast disk, but while it lasts nobody else has a turn.
+ * Decides whether a sync may run inline, on the caller's thread. That saves two thread switches, a
+ * third of the cost of a sync on a fast disk, but blocks the event loop while it lasts.
  *
- * So only while the disk is quick: one slow sync, and the next SYNCS_WATCHED are done elsewhere, until
- * all of a row of them have been quick. A file that was just opened is watched first, too.
+ * Inline syncs are therefore used only while the disk is fast. After one slow sync, syncs run on
+ * another thread until FAST_SYNCS_REQUIRED in a row have been fast. A newly opened file starts in
+ * that state too.
  */
 
-/** Above this a sync is slow. */
+/** A sync that takes longer than this is slow. */
 const SLOW_MS = 2;
 
-/** Quick syncs in a row after which the disk counts as quick. */
-const SYNCS_WATCHED = 64;
+/** Consecutive fast syncs after which the disk counts as fast. */
+const FAST_SYNCS_REQUIRED = 64;
 
-/** What is known of a disk by the syncs of one file. */
-export class SyncPace {
-  #watchedLeft = SYNCS_WATCHED;
+/** Tracks the sync latency of one file. */
+export class InlineSyncPolicy {
+  #fastSyncsLeft = FAST_SYNCS_REQUIRED;
 
-  /** True while the disk is quick. */
-  get isQuick(): boolean {
-    return this.#watchedLeft === 0;
+  /** True while the disk counts as fast. */
+  get isDiskFast(): boolean {
+    return this.#fastSyncsLeft === 0;
   }
 
-  /** A sync has taken so long, waiting for the caller's turn included. */
-  took(durationMs: number): void {
-    if (durationMs > SLOW_MS) this.#watchedLeft = SYNCS_WATCHED;
-    else if (this.#watchedLeft > 0) this.#watchedLeft -= 1;
+  /** Records the duration of a sync, including the wait for the caller's event loop. */
+  recordSync(durationMs: number): void {
+    if (durationMs > SLOW_MS) this.#fastSyncsLeft = FAST_SYNCS_REQUIRED;
+    else if (this.#fastSyncsLeft > 0) this.#fastSyncsLeft -= 1;
   }
 }

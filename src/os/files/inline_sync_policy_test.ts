@@ -1,24 +1,24 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { SyncPace } from "./inline_sync_policy.ts";
+import { InlineSyncPolicy } from "./inline_sync_policy.ts";
 
-function watched(pace: SyncPace, count: number): SyncPace {
-  for (let at = 0; at < count; at++) pace.took(0.2);
-  return pace;
+function watched(policy: InlineSyncPolicy, count: number): InlineSyncPolicy {
+  for (let at = 0; at < count; at++) policy.recordSync(0.2);
+  return policy;
 }
 
-Deno.test("SyncPace.isQuick takes 64 quick syncs in a row, at first and after each slow one", () => {
-  const pace = new SyncPace();
-  const seen = [pace.isQuick];
-  seen.push(watched(pace, 63).isQuick, watched(pace, 1).isQuick);
-  pace.took(2);
-  seen.push(pace.isQuick);
-  pace.took(2.1);
-  seen.push(pace.isQuick, watched(pace, 63).isQuick);
+Deno.test("InlineSyncPolicy.isDiskFast requires 64 consecutive fast syncs, initially and after each slow one", () => {
+  const policy = new InlineSyncPolicy();
+  const seen = [policy.isDiskFast];
+  seen.push(watched(policy, 63).isDiskFast, watched(policy, 1).isDiskFast);
+  policy.recordSync(2);
+  seen.push(policy.isDiskFast);
+  policy.recordSync(2.1);
+  seen.push(policy.isDiskFast, watched(policy, 63).isDiskFast);
   deepStrictEqual(seen, [false, false, true, true, false, false]);
 });
 
-Deno.test("SyncPace.took() of a slow sync begins the row anew", () => {
-  const pace = watched(new SyncPace(), 63);
-  pace.took(30);
-  deepStrictEqual([watched(pace, 63).isQuick, watched(pace, 1).isQuick], [false, true]);
+Deno.test("InlineSyncPolicy.recordSync() restarts the count after a slow sync", () => {
+  const policy = watched(new InlineSyncPolicy(), 63);
+  policy.recordSync(30);
+  deepStrictEqual([watched(policy, 63).isDiskFast, watched(policy, 1).isDiskFast], [false, true]);
 });

@@ -1,8 +1,9 @@
 /**
- * A file system that shows another one and leaves it as it is, so that what a start does to a directory can be
- * tried out: bytes written in place are remembered and read back, removals hide, syncs do nothing.
- * Invariant: nothing is ever passed on but opening for reading, listing and looking.
- * New files are refused as on a full disk, since nobody would ever read them.
+ * An in-memory overlay on another file system, for a dry run of what startup does to a directory.
+ * In-place writes are kept in memory and visible to reads, removals only hide files, and syncs do
+ * nothing. Creating a file fails as on a full disk, since nothing would ever read it.
+ *
+ * Invariant: the underlying file system is only read, listed and queried, never modified.
  */
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import {
@@ -13,22 +14,22 @@ import {
   joinPath,
 } from "./file_system.ts";
 
-/** Bytes written at a position, in the order of writing. */
+/** One in-memory write. Patches are applied in the order in which they were written. */
 interface Patch {
   readonly position: number;
   readonly bytes: Uint8Array;
 }
 
-/** See the file's header. Holds in memory what was written, so it is for small repairs. */
+/** Keeps all written bytes in memory, so it is suitable only for small repairs. */
 export class UntouchedFileSystem implements FileSystem {
-  readonly #shown: FileSystem;
+  readonly #base: FileSystem;
   readonly #onRead: (bytes: number) => void;
   readonly #patches = new Map<string, Patch[]>();
   readonly #removed = new Set<string>();
 
-  /** `onRead` hears of every read, with its bytes: how a long look tells that it goes on. */
-  constructor(shown: FileSystem, onRead: (bytes: number) => void = () => {}) {
-    this.#shown = shown;
+  /** `onRead` is called with the size of every read, so that a long check can report progress. */
+  constructor(base: FileSystem, onRead: (bytes: number) => void = () => {}) {
+    this.#base = base;
     this.#onRead = onRead;
   }
 
@@ -36,12 +37,12 @@ export class UntouchedFileSystem implements FileSystem {
     if (this.#removed.has(path)) throw new FatalError(74, `Cannot open ${path}: it was removed`);
     const patches = this.#patches.get(path) ?? [];
     this.#patches.set(path, patches);
-    const file = this.#shown.openSync(path, "read");
-    return new UntouchedFile({ file, patches, onRead: this.#onRead });
+    const file = this.#base.openSync(path, "read");
+    return new OverlayFile({ file, patches, onRead: this.#onRead });
   }
 
   createSync(path: string): File {
-    throw new OperatingError("disk_full", `Cannot create ${path}: nothing is written here`);
+    throw new OperatingError("disk_full", `Cannot create ${path}: this is a read-only dry run`);
   }
 
   removeSync(path: string): void {
@@ -55,7 +56,7 @@ export class UntouchedFileSystem implements FileSystem {
 
   rename(from: string, to: string): Promise<void> {
     return Promise.reject(
-      new FatalError(74, `Cannot rename ${from} to ${to}: nothing is written here`),
+      new FatalError(74, `Cannot rename ${from} to ${to}: this is a read-only dry run`),
     );
   }
 
@@ -64,12 +65,12 @@ export class UntouchedFileSystem implements FileSystem {
   }
 
   async listFiles(path: string): Promise<readonly string[]> {
-    const names = await this.#shown.listFiles(path);
+    const names = await this.#base.listFiles(path);
     return names.filter((name) => !this.#removed.has(joinPath(path, name)));
   }
 
   async exists(path: string): Promise<boolean> {
-    return !this.#removed.has(path) && await this.#shown.exists(path);
+    return !this.#removed.has(path) && await this.#base.exists(path);
   }
 
   syncDirectory(_path: string): Promise<void> {
@@ -77,16 +78,16 @@ export class UntouchedFileSystem implements FileSystem {
   }
 
   async freeBytes(path: string): Promise<number> {
-    return await this.#shown.freeBytes(path);
+    return await this.#base.freeBytes(path);
   }
 
-  /** Not here: taking the lock may make its file. */
+  /** Unsupported: taking the lock may create the lock file. */
   lockDirectory(path: string): Promise<DirectoryLock> {
-    return Promise.reject(new FatalError(74, `Cannot lock ${path}: nothing is written here`));
+    return Promise.reject(new FatalError(74, `Cannot lock ${path}: this is a read-only dry run`));
   }
 }
 
-class UntouchedFile implements File {
+class OverlayFile implements File {
   readonly path: string;
   readonly #file: File;
   readonly #patches: Patch[];
@@ -121,7 +122,10 @@ class UntouchedFile implements File {
 
   writeSync(bytes: Uint8Array, position: number): void {
     if (position + bytes.length > this.#file.sizeSync()) {
-      throw new OperatingError("disk_full", `Cannot extend ${this.path}: nothing is written here`);
+      throw new OperatingError(
+        "disk_full",
+        `Cannot extend ${this.path}: this is a read-only dry run`,
+      );
     }
     this.#patches.push({ position, bytes: bytes.slice() });
   }
@@ -140,14 +144,17 @@ class UntouchedFile implements File {
   }
 
   truncateSync(_sizeBytes: number): void {
-    throw new OperatingError("disk_full", `Cannot resize ${this.path}: nothing is written here`);
+    throw new OperatingError(
+      "disk_full",
+      `Cannot resize ${this.path}: this is a read-only dry run`,
+    );
   }
 
   close(): void {
     this.#file.close();
   }
 
-  /** @returns the bytes that were read. */
+  /** Applies the patches to the bytes just read. @returns the number of bytes read. */
   #patched(into: Uint8Array, position: number): number {
     for (const { position: at, bytes } of this.#patches) {
       const from = Math.max(at, position);

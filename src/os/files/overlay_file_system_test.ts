@@ -1,12 +1,12 @@
 /**
- * What is written through it is seen by whoever reads through it, and by nobody else.
+ * Changes made through the overlay are visible only through the overlay.
  */
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { DenoFileSystem } from "./deno_file_system.ts";
 import { UntouchedFileSystem } from "./overlay_file_system.ts";
 
-Deno.test("UntouchedFileSystem shows what was written, removed and synced, and changes nothing", async () => {
+Deno.test("UntouchedFileSystem shows writes and removals without changing the underlying files", async () => {
   const folder = await Deno.makeTempDir();
   try {
     const path = `${folder}/a`;

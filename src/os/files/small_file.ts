@@ -1,15 +1,17 @@
 /**
- * Small files that are replaced as a whole: whatever ends the process or the machine, and whenever, the file holds the
- * old content or the new one.
+ * Atomic replacement of small files: after a crash or power loss at any point, the file contains
+ * either the old or the new content.
  */
 import { type FileSystem, parentPath } from "./file_system.ts";
 
-/** Ends the name under which the new content is written. A crash may leave such a file; the next replacement removes it. */
+/** Suffix of the temporary file. A crash may leave one behind; the next replacement removes it. */
 export const UNFINISHED_SUFFIX = ".new";
 
 /**
- * Durable when it resolves. One at a time for each path; the directory exists.
- * @throws {OperatingError} `disk_full`: the file is as it was. @throws {FatalError}
+ * Replaces a file atomically; the new content is durable when the promise resolves. The directory
+ * must exist, and calls for the same path must not overlap.
+ * @throws {OperatingError} `disk_full`: the file is unchanged.
+ * @throws {FatalError}
  */
 export function replaceSmallFile(
   fileSystem: FileSystem,
@@ -18,7 +20,7 @@ export function replaceSmallFile(
   return replaceFile(fileSystem, { path, bytes: new TextEncoder().encode(text) });
 }
 
-/** As `replaceSmallFile`, for any content. */
+/** Like `replaceSmallFile`, for binary content. */
 export async function replaceFile(
   fileSystem: FileSystem,
   { path, bytes }: { readonly path: string; readonly bytes: Uint8Array },
@@ -28,7 +30,7 @@ export async function replaceFile(
   const file = fileSystem.createSync(unfinished);
   try {
     file.writeSync(bytes, 0);
-    // Before the rename: else the name could survive a power cut, and the content not.
+    // Sync before the rename, or a power loss could keep the new name but lose the content.
     await file.sync();
   } finally {
     file.close();
@@ -37,7 +39,7 @@ export async function replaceFile(
   await fileSystem.syncDirectory(parentPath(path));
 }
 
-/** @returns undefined when there is no such file. @throws {FatalError} */
+/** @returns undefined if the file does not exist. @throws {FatalError} */
 export async function readSmallFile(
   fileSystem: FileSystem,
   path: string,

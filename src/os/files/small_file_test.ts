@@ -13,14 +13,14 @@ async function diskWithOld(): Promise<SimFileSystem> {
   return disk;
 }
 
-Deno.test("replaceSmallFile() leaves the old text or the new one, wherever the power is cut", async () => {
+Deno.test("replaceSmallFile() leaves the old or the new content after a power loss at any point", async () => {
   const whole = await diskWithOld();
   const from = whole.operationCount;
   await replaceSmallFile(whole, { path: PATH, text: NEW });
   const to = whole.operationCount;
   ok(to > from);
   for (let crashAt = from + 1; crashAt <= to; crashAt++) {
-    // What was not durable is lost, or is there, each by itself.
+    // Each unsynced change is independently lost or kept.
     for (let seed = 0; seed < 16; seed++) {
       const disk = await diskWithOld();
       disk.onOperation = ({ number }) => number === crashAt ? "crash" : undefined;
@@ -34,14 +34,14 @@ Deno.test("replaceSmallFile() leaves the old text or the new one, wherever the p
       after.onOperation = () => undefined;
       const text = await readSmallFile(after, PATH);
       ok(text === OLD || text === NEW, `${text} after operation ${crashAt}, seed ${seed}`);
-      // What the crash has left is in nobody's way.
+      // Leftovers from the crash do not block the next replacement.
       await replaceSmallFile(after, { path: PATH, text: NEW });
       strictEqual(await readSmallFile(after.afterPowerCut(() => 0), PATH), NEW);
     }
   }
 });
 
-Deno.test("replaceSmallFile() without room leaves the file as it was", async () => {
+Deno.test("replaceSmallFile() leaves the file unchanged if the disk is full", async () => {
   const disk = await diskWithOld();
   disk.onOperation = ({ kind }) => kind === "write" ? "ENOSPC" : undefined;
   await rejects(replaceSmallFile(disk, { path: PATH, text: NEW }), OperatingError);

@@ -1,5 +1,5 @@
 /**
- * A clock for tests: time moves only when the test says so, and timers fire in order.
+ * A clock for tests: time moves only when the test advances it, and timers fire in order.
  */
 import type { Clock, Timer } from "../clock.ts";
 
@@ -8,7 +8,7 @@ interface Pending {
   readonly callback: () => void;
 }
 
-/** Starts at zero on both clocks. */
+/** Both the monotonic clock and the wall clock start at zero. */
 export class FakeClock implements Clock {
   #nowMs = 0;
   #pending: Pending[] = [];
@@ -21,7 +21,7 @@ export class FakeClock implements Clock {
     return this.#nowMs;
   }
 
-  /** How many timers are armed. */
+  /** The number of pending timers. */
   get timerCount(): number {
     return this.#pending.length;
   }
@@ -36,7 +36,7 @@ export class FakeClock implements Clock {
     };
   }
 
-  /** A turn is what the test does before it awaits anything. */
+  /** Here the turn ends at the test's next `await`. */
   atEndOfTurn(callback: () => void): Timer {
     let isCanceled = false;
     queueMicrotask(() => {
@@ -55,12 +55,12 @@ export class FakeClock implements Clock {
     return promise;
   }
 
-  /** Lets time pass while the process stands still: what becomes due fires with the next `advance`. */
+  /** Simulates a paused process: time passes, but due timers fire only on the next `advance`. */
   standStill(durationMs: number): void {
     this.#nowMs += durationMs;
   }
 
-  /** Lets time pass, and fires what becomes due on the way. */
+  /** Advances time and fires the timers that become due. */
   advance(byMs: number): void {
     const untilMs = this.#nowMs + byMs;
     for (;;) {
