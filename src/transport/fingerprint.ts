@@ -1,20 +1,22 @@
 /**
- * The line of text by which a node says how it computes, and which lines fit (rule Q16):
- * `SQLite 3.53.2 (...), V8 15.0; rules 0123456789ab`. What stands before the semicolon the operator can
- * let differ (`--allow-unpinned-sqlite`); Dust's own rules and limits behind it never, since entries then
- * have other results on other members.
+ * The build fingerprint (Q16): a line of text that identifies how a node evaluates SQL, such as
+ * `SQLite 3.53.2 (...), V8 15.0; rules 0123456789ab`.
+ *
+ * The operator can allow the part before the semicolon to differ (`--allow-unpinned-sqlite`). The
+ * part after it, a digest of Dust's own rules and limits, must always match, because otherwise the
+ * same entry would have different results on different members.
  */
 
 const RULES = "; rules ";
 
-/** The line for an engine, in words, and the digest of what Dust adds to it. */
+/** Builds a fingerprint from a description of SQLite and V8 and the digest of Dust's rules. */
 export function makeFingerprint(
   parts: { readonly engine: string; readonly rules: string },
 ): string {
   return `${parts.engine}${RULES}${parts.rules}`;
 }
 
-/** Whether nodes with these two lines may work on one log. */
+/** Returns whether nodes with these two fingerprints may belong to the same cluster. */
 export function isFittingFingerprint(
   theirs: string,
   options: { readonly ours: string; readonly allowsOtherSqlite: boolean },
@@ -23,10 +25,10 @@ export function isFittingFingerprint(
   return theirs === ours || (allowsOtherSqlite && rulesOf(theirs) === rulesOf(ours));
 }
 
-/** What to do about lines that do not fit. */
+/** Returns advice for the operator on two incompatible fingerprints. */
 export function fingerprintRemedy(theirs: string, ours: string): string {
   return rulesOf(theirs) === rulesOf(ours)
-    ? "run the same build, or all with --allow-unpinned-sqlite"
+    ? "run the same build, or start all nodes with --allow-unpinned-sqlite"
     : "run the same build of Dust on all nodes";
 }
 

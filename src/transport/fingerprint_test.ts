@@ -5,13 +5,13 @@ const OURS = makeFingerprint({ engine: "SQLite 3 (pinned a), V8 15", rules: "0a1
 const OTHER_ENGINE = makeFingerprint({ engine: "SQLite 3 (system), V8 15", rules: "0a1b" });
 const OTHER_RULES = makeFingerprint({ engine: "SQLite 3 (pinned a), V8 15", rules: "ffff" });
 
-Deno.test("isFittingFingerprint() lets the engine differ when told, other limits never (Q16, S30)", () => {
+Deno.test("isFittingFingerprint() can allow a different SQLite build, but never different rules (Q16, S30)", () => {
   for (const allowsOtherSqlite of [false, true]) {
     const options = { ours: OURS, allowsOtherSqlite };
     ok(isFittingFingerprint(OURS, options));
     strictEqual(isFittingFingerprint(OTHER_ENGINE, options), allowsOtherSqlite);
     ok(!isFittingFingerprint(OTHER_RULES, options));
-    // Of a build that does not say.
+    // A fingerprint without a rules digest.
     ok(!isFittingFingerprint("SQLite 3 (pinned a), V8 15", options));
   }
 });

@@ -1,6 +1,6 @@
 /**
- * The generated code is that of proto/: whoever changes one without the other hears of it here, without a
- * compiler on the machine.
+ * Checks that the generated code matches proto/. It detects a change to only one of them without
+ * needing a protobuf compiler.
  */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -9,13 +9,13 @@ import { DIGESTS } from "./generated/descriptor.ts";
 const PROJECT = new URL("../../", import.meta.url);
 
 for (const [path, digest] of Object.entries(DIGESTS)) {
-  Deno.test(`generated code: ${path} is as it was when \`deno task proto\` ran`, () => {
+  Deno.test(`generated code: ${path} is unchanged since \`deno task proto\` ran`, () => {
     const text = Deno.readTextFileSync(new URL(path, PROJECT));
     strictEqual(createHash("sha256").update(text).digest("hex"), digest);
   });
 }
 
-Deno.test("generated code: nothing in proto/ is left out", () => {
+Deno.test("generated code: covers every file in proto/", () => {
   const found = [...Deno.readDirSync(new URL("proto/", PROJECT))].map(({ name }) =>
     `proto/${name}`
   );

@@ -1,7 +1,8 @@
 /**
- * The handshake: what each side says first on a stream, and whether the other can go on with it. Checked on
- * both sides, so that nothing crosses between clusters, to the successor of whoever was meant, or between
- * builds that compute different states (rule Q16).
+ * The handshake: the hello message that each side sends first on a stream, and its validation. Both
+ * sides validate it, so that no data crosses between clusters, reaches a node that has replaced the
+ * intended recipient, or passes between builds that would compute different states (build
+ * fingerprint, Q16).
  */
 import { nodeId } from "../base/ids.ts";
 import { isSameIdentity } from "../command/member_table.ts";
@@ -9,24 +10,27 @@ import { fingerprintRemedy, isFittingFingerprint } from "./fingerprint.ts";
 import { type Hello, Lane } from "./generated/dust.ts";
 import type { LocalIdentity, Peer, RemoteIdentity } from "./peer_identity.ts";
 
-/** Raised only when old and new cannot talk at all; what they may say is the feature level's (rule F1). */
+/**
+ * Incremented only if old and new versions cannot communicate at all. Feature levels (F1) govern
+ * what they may send.
+ */
 const PROTOCOL = 1;
 
-/** Which of the two streams to a peer (rule N1). */
-export type LaneName = "control" | "bulk";
+/** One of the two streams to a peer (separate control and bulk connections, N1). */
+export type StreamName = "control" | "bulk";
 
 const NO_BYTES = new Uint8Array(0);
-const LANES: Readonly<Record<LaneName, Lane>> = {
+const LANES: Readonly<Record<StreamName, Lane>> = {
   control: Lane.LANE_CONTROL,
   bulk: Lane.LANE_BULK,
 };
 
-/** What this node says first. `to` is whom it means, undefined for whoever is there. */
+/** Builds this node's hello. `to` is the intended recipient, or undefined for any node. */
 export function makeHello(
   identity: LocalIdentity,
   { to, lane }: {
     readonly to?: Pick<Peer, "nodeId" | "incarnation"> | undefined;
-    readonly lane?: LaneName | undefined;
+    readonly lane?: StreamName | undefined;
   },
 ): Hello {
   return {
@@ -50,13 +54,13 @@ export function makeHello(
   };
 }
 
-/** The lane that a hello opens; undefined when it names none. */
-export function laneOf(hello: Hello): LaneName | undefined {
+/** Returns the stream that a hello opens, or undefined if it names none. */
+export function streamNameOf(hello: Hello): StreamName | undefined {
   if (hello.lane === Lane.LANE_CONTROL) return "control";
   return hello.lane === Lane.LANE_BULK ? "bulk" : undefined;
 }
 
-/** What a hello says of its sender. Its byte strings are copies. */
+/** Returns the identity of a hello's sender. Byte strings are copied. */
 export function identityOf(hello: Hello): RemoteIdentity {
   return {
     clusterId: hello.clusterId.length === 0 ? undefined : hello.clusterId.slice(),
@@ -75,8 +79,9 @@ export function identityOf(hello: Hello): RemoteIdentity {
 }
 
 /**
- * Why this node cannot exchange the engine's messages or snapshots with the sender of `hello`; undefined
- * when it can. `expected` is the member that the sender has to be, undefined when it is not known here.
+ * Returns why this node cannot exchange Raft messages or snapshots with the sender of `hello`, or
+ * undefined if it can. `expected` is the member that the sender must be, or undefined if this node
+ * does not know it.
  */
 export function refusalOf(
   hello: Hello,
@@ -87,30 +92,30 @@ export function refusalOf(
 ): string | undefined {
   const who = `${local.name} (node ${local.nodeId})`;
   if (hello.protocol !== PROTOCOL) {
-    return `${who} speaks protocol ${PROTOCOL}, not ${hello.protocol}: run versions that fit`;
+    return `${who} speaks protocol ${PROTOCOL}, not ${hello.protocol}: run compatible versions`;
   }
   if (local.clusterId === undefined || !isSameIdentity(hello.clusterId, local.clusterId)) {
     return `${who} belongs to cluster ${clusterName(local.clusterId)}, not to ` +
       `${clusterName(hello.clusterId)}: check addresses and data directories`;
   }
-  const isForAnybody = hello.toNodeId === 0;
-  if (!isForAnybody && hello.toNodeId !== local.nodeId) {
-    return `${who} is at the address that node ${hello.toNodeId} had: that one was replaced, or has moved`;
+  const isForAnyNode = hello.toNodeId === 0;
+  if (!isForAnyNode && hello.toNodeId !== local.nodeId) {
+    return `${who} is at the former address of node ${hello.toNodeId}, which was replaced or has moved`;
   }
-  if (!isForAnybody && !isSameIdentity(hello.toIncarnation, local.incarnation)) {
-    return `${who} is not of the incarnation that is known: its data directory was replaced; ` +
-      `remove the member and let this one join`;
+  if (!isForAnyNode && !isSameIdentity(hello.toIncarnation, local.incarnation)) {
+    return `${who} has a different incarnation than expected: its data directory was replaced; ` +
+      `remove the member and let this node join again`;
   }
   const isExpected = expected === undefined || (hello.nodeId === expected.nodeId &&
     isSameIdentity(hello.incarnation, expected.incarnation));
   if (!isExpected) {
-    return `Node ${hello.nodeId} (${hello.name}) is known to ${who} with another incarnation or number: ` +
-      `its data directory was replaced; remove the member and let it join anew`;
+    return `Node ${hello.nodeId} (${hello.name}) is known to ${who} under a different incarnation or id: ` +
+      `its data directory was replaced; remove the member and let it join again`;
   }
   return fingerprintRefusal(hello, local);
 }
 
-/** Why what a node computes with does not fit (rule Q16); undefined when it does. */
+/** Returns why the build fingerprints (Q16) are incompatible, or undefined if they are not. */
 function fingerprintRefusal(
   hello: Pick<Hello, "name" | "sqliteFingerprint" | "allowsOtherSqlite">,
   local: LocalIdentity,
@@ -119,14 +124,14 @@ function fingerprintRefusal(
   const { sqliteFingerprint: ours } = local;
   const allowsOtherSqlite = hello.allowsOtherSqlite && local.allowsOtherSqlite;
   if (isFittingFingerprint(theirs, { ours, allowsOtherSqlite })) return undefined;
-  return `${hello.name} computes with ${theirs}, ${local.name} with ${ours}: ` +
+  return `${hello.name} has build fingerprint ${theirs}, but ${local.name} has ${ours}: ` +
     fingerprintRemedy(theirs, ours);
 }
 
-/** Why a call cannot be answered here: it comes from another cluster; undefined when it can. */
+/** Returns why an RPC call is refused (a different protocol or cluster), or undefined. */
 export function callRefusalOf(hello: Hello, local: LocalIdentity): string | undefined {
   if (hello.protocol !== PROTOCOL) {
-    return `${local.name} speaks protocol ${PROTOCOL}, not ${hello.protocol}: run versions that fit`;
+    return `${local.name} speaks protocol ${PROTOCOL}, not ${hello.protocol}: run compatible versions`;
   }
   if (hello.clusterId.length === 0 || local.clusterId === undefined) return undefined;
   if (isSameIdentity(hello.clusterId, local.clusterId)) return undefined;

@@ -1,7 +1,7 @@
 /**
- * What anybody who reaches the peer port can send: garbage, other protocols, streams that never say who
- * they are, lengths and compressed bytes that promise too much, floods. The port goes on
- * serving its members, nothing reaches the services, and memory stays bounded.
+ * Hostile input on the peer port: garbage, other protocols, streams without a handshake, oversized
+ * lengths, compression bombs and floods. The port must keep serving its members, nothing may reach
+ * the services, and memory must stay bounded.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -44,7 +44,7 @@ interface Target extends AsyncDisposable {
   readonly port: number;
 }
 
-/** Two members that talk; number 2 is attacked. */
+/** Opens two connected members. Node 2 is the target. */
 async function open(): Promise<Target> {
   const networks = new TestNetworks();
   const [one, two] = [await networks.open(identityOf(1)), await networks.open(identityOf(2))];
@@ -54,7 +54,7 @@ async function open(): Promise<Target> {
   return { one, two, port, [Symbol.asyncDispose]: () => networks[Symbol.asyncDispose]() };
 }
 
-/** The members still talk, and nothing else was heard. */
+/** Asserts that the members still communicate and that the services received nothing else. */
 async function assertUnmoved({ one, two }: Target): Promise<void> {
   one.network.send(HEARTBEAT);
   await until(() => two.told.messages.length > 0, "a heartbeat");
@@ -63,7 +63,7 @@ async function assertUnmoved({ one, two }: Target): Promise<void> {
   deepStrictEqual(two.told.events.filter((each) => !each.startsWith("refused")), []);
 }
 
-/** Sends bytes, then reads until the other side ends the connection, or `waitMs` have passed. */
+/** Sends bytes, then reads until the server closes the connection or `waitMs` has passed. */
 async function attack(port: number, bytes: Uint8Array, waitMs = 300): Promise<void> {
   const connection = await Deno.connect({ hostname: "127.0.0.1", port });
   const timer = setTimeout(() => connection.close(), waitMs);
@@ -73,7 +73,7 @@ async function attack(port: number, bytes: Uint8Array, waitMs = 300): Promise<vo
     });
     for (const buffer = new Uint8Array(65_536); await connection.read(buffer) !== null;);
   } catch (error) {
-    // It was closed on one of the two sides.
+    // One of the two sides closed the connection.
     ok(error instanceof Error);
   }
   clearTimeout(timer);
@@ -90,7 +90,7 @@ function frame(options: {
   readonly flags?: number;
   readonly stream?: number;
   readonly content?: readonly number[];
-  /** What the frame says; its real length unless given. */
+  /** The declared length. Defaults to the real length. */
   readonly length?: number;
 }): number[] {
   const { type, flags = 0, stream = 0, content = [] } = options;
@@ -120,7 +120,9 @@ function noise(size: number, seed: number): Uint8Array {
   return bytes;
 }
 
-/** HEADERS of a new stream with an empty block, then RST_STREAM at once (CVE-2023-44487). */
+/**
+ * HEADERS of a new stream with an empty block, directly followed by RST_STREAM (CVE-2023-44487).
+ */
 function rapidReset(count: number): number[][] {
   return Array.from({ length: count }, (_, place) => {
     const stream = 2 * place + 1;
@@ -132,7 +134,7 @@ function rapidReset(count: number): number[][] {
   });
 }
 
-/** A literal of HPACK without indexing (RFC 7541, 6.2.2); `name` is of the static table, or text. */
+/** An HPACK literal without indexing (RFC 7541, 6.2.2). `name` is a static table index or text. */
 function field(name: number | string, value: string): number[] {
   const text = (from: string): number[] => [from.length, ...new TextEncoder().encode(from)];
   if (typeof name === "string") return [0, ...text(name), ...text(value)];
@@ -160,7 +162,7 @@ const LEAVE = [0, 0, 0, 0, 0, 0, 0, 0];
 
 const ATTACKS: readonly (readonly [string, Uint8Array])[] = [
   ["noise", noise(100_000, 1)],
-  ["noise behind a preface", Uint8Array.from([...PREFACE, ...noise(100_000, 2)])],
+  ["noise after a preface", Uint8Array.from([...PREFACE, ...noise(100_000, 2)])],
   ["HTTP/1.1", new TextEncoder().encode("GET / HTTP/1.1\r\nHost: a\r\n\r\n")],
   ["a TLS client hello", Uint8Array.from([22, 3, 1, 0, 200, 1, 0, 0, 196, 3, 3, ...noise(194, 3)])],
   ["a frame of 16 MiB", raw(SETTINGS, frame({ type: 0, stream: 1, length: 0xff_ffff }))],
@@ -175,9 +177,9 @@ const ATTACKS: readonly (readonly [string, Uint8Array])[] = [
       ),
     ),
   ],
-  ["settings, again and again", raw(...Array.from({ length: 20_000 }, () => SETTINGS))],
+  ["a SETTINGS flood", raw(...Array.from({ length: 20_000 }, () => SETTINGS))],
   [
-    "pings, again and again",
+    "a PING flood",
     raw(
       SETTINGS,
       ...Array.from(
@@ -188,7 +190,7 @@ const ATTACKS: readonly (readonly [string, Uint8Array])[] = [
   ],
   ["a hundred calls left open", raw(SETTINGS, ...openCalls(100))],
   [
-    "a frame that may not be, with calls open",
+    "an illegal frame, with calls open",
     raw(
       SETTINGS,
       ...openCalls(20),
@@ -196,7 +198,7 @@ const ATTACKS: readonly (readonly [string, Uint8Array])[] = [
     ),
   ],
   [
-    "a goodbye with calls open",
+    "a GOAWAY with calls open",
     raw(
       SETTINGS,
       ...openCalls(20),
@@ -207,7 +209,7 @@ const ATTACKS: readonly (readonly [string, Uint8Array])[] = [
 ];
 
 for (const [name, bytes] of ATTACKS) {
-  Deno.test(`peer port: ${name} changes nothing`, async () => {
+  Deno.test(`peer port: ${name} has no effect`, async () => {
     await using target = await open();
     const before = Deno.memoryUsage().rss;
     await Promise.all(Array.from({ length: 3 }, () => attack(target.port, bytes)));
@@ -217,7 +219,7 @@ for (const [name, bytes] of ATTACKS) {
   });
 }
 
-/** Opens a stream as any gRPC client can, sends messages, and gives the status that it ends with. */
+/** Opens a stream as a plain gRPC client, sends messages, and returns the final status. */
 async function talk(port: number, options: {
   readonly messages: readonly Uint8Array[];
   readonly channel?: grpc.ChannelOptions;
@@ -246,12 +248,12 @@ async function talk(port: number, options: {
   }
 }
 
-/** The hello of number 1, which is let in, and what else it may say. */
+/** Encodes a packet with the valid hello of node 1, plus `changes`. */
 function packet(changes: Partial<Packet>): Uint8Array {
   return encodeChecked(Packet, { ...emptyPacket(), ...changes });
 }
 
-Deno.test("peer port: a message beyond what gRPC takes is refused before it is read", async () => {
+Deno.test("peer port: a message above the gRPC size limit is refused before it is read", async () => {
   await using target = await open();
   const messages = [new Uint8Array(GRPC_MESSAGE_BYTES_MAX + 1)];
   strictEqual(await talk(target.port, { messages }), grpc.status.RESOURCE_EXHAUSTED);
@@ -266,12 +268,12 @@ Deno.test("peer port: a small message that decompresses to a large one is refuse
   const code = await talk(target.port, { messages: [zeros], channel });
   strictEqual(code, grpc.status.RESOURCE_EXHAUSTED);
   await assertUnmoved(target);
-  // The sender's own copies are in here.
+  // Subtract the sender's own copies, which are in this process too.
   const grown = Deno.memoryUsage().rss - before - 3 * zeros.length;
   ok(grown < MEMORY_BYTES_MAX, `${grown} bytes more`);
 });
 
-Deno.test("peer port: a stream whose first message is garbage, or says nothing of itself, ends", async () => {
+Deno.test("peer port: a stream is closed if its first message is garbage or has no hello", async () => {
   await using target = await open();
   const garbage = [noise(1000, 4), new Uint8Array(0), packet({}), packet({ ping: 1 })];
   for (const bytes of garbage) {
@@ -281,7 +283,7 @@ Deno.test("peer port: a stream whose first message is garbage, or says nothing o
   await assertUnmoved(target);
 });
 
-Deno.test("peer port: streams that never say who they are end with the handshake's time", async () => {
+Deno.test("peer port: streams that send no hello are closed after the handshake timeout", async () => {
   await using target = await open();
   const codes = await Promise.all(
     Array.from({ length: 50 }, () => talk(target.port, { messages: [] })),
@@ -290,7 +292,7 @@ Deno.test("peer port: streams that never say who they are end with the handshake
   await assertUnmoved(target);
 });
 
-Deno.test("peer port: a damaged hello of a member is none", async () => {
+Deno.test("peer port: a corrupt hello from a member is rejected", async () => {
   await using target = await open();
   const hello = makeHello(identityOf(1), { to: target.two.peer, lane: "control" });
   const bytes = packet({ hello });
@@ -300,14 +302,14 @@ Deno.test("peer port: a damaged hello of a member is none", async () => {
   await assertUnmoved(target);
 });
 
-Deno.test("peer port: a member's message without its payload or its file ends the stream, and is not heard", async () => {
+Deno.test("peer port: a member's message without its payload or file closes the stream and is not delivered", async () => {
   await using target = await open();
   const entry = { index: 1, term: 1, isConfChange: false, size: 3, payload: undefined };
   const place = { prevIndex: 0, prevTerm: 0, commit: 0 };
   const entries = [{ ...entry, isDetached: false }];
   const configuration = { voters: [1, 2], votersOutgoing: [], learners: [], learnersNext: [] };
   const snapshot = { index: 9, term: 1, configuration: { ...configuration, autoLeave: false } };
-  // One that has joined and is not known yet.
+  // A guest: a node that has joined but is not yet known as a member.
   const from = 100;
   const hello = makeHello(identityOf(from), { to: target.two.peer, lane: "control" });
   const kinds = [

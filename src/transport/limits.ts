@@ -1,122 +1,141 @@
 /**
- * Limits of the transport: message sizes, queues, timeouts. By default gRPC receives at most 4 MiB in one message, so
- * everything larger is sent in pieces (rule N1).
+ * Limits of the transport: message sizes, queues and timeouts. By default gRPC receives at most 4
+ * MiB per message, so anything larger is sent in pieces (bounded frames, N1).
  */
 
-/** An append with more payload bytes than this sends them behind it, in pieces. */
+/** An append with more payload bytes than this is followed by its payloads, in pieces. */
 export const DETACH_BYTES = 256 * 1024;
 
-/** Bytes of one piece of a payload, a snapshot, a request or an answer. */
+/** Size of one piece of a payload, snapshot, request or response. */
 export const PIECE_BYTES = 256 * 1024;
 
-/** Payload bytes of one append at most: the largest entry, and others beside it. */
+/** Maximum payload bytes of one append: the largest entry plus others sent with it. */
 export const DETACHED_BYTES_MAX = 160 * 1024 * 1024;
 
-/** Bytes of messages put together into one packet; a single larger one still goes alone. */
+/** Bytes of messages batched into one packet. A single larger message is sent alone. */
 export const PACKET_BYTES = 512 * 1024;
 
 /** The largest message that gRPC receives. */
 export const GRPC_MESSAGE_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Bytes written to a stream that the connection has not taken yet; the rest waits in the queue. */
+/** Bytes written to a stream but not yet accepted by the connection. The rest stays queued. */
 export const WINDOW_BYTES = 1024 * 1024;
 
-/** Messages and payload bytes that wait for one stream; more are dropped. A single larger message still goes alone. */
+/**
+ * Messages and payload bytes queued for one stream; further messages are dropped. A single message
+ * may exceed the byte limit.
+ */
 export const QUEUE_MESSAGES_MAX = 8192;
 export const CONTROL_QUEUE_BYTES_MAX = 1024 * 1024;
 export const BULK_QUEUE_BYTES_MAX = 72 * 1024 * 1024;
 
-/** What a message counts in a queue beside its payload. */
+/** Bytes that a queued message counts in addition to its payload. */
 export const MESSAGE_OVERHEAD_BYTES = 64;
 
-/** From the start of a connection to the end of its handshake. */
+/** Time from the start of a connection to the end of its handshake. */
 export const HANDSHAKE_TIMEOUT_MS = 3000;
 
-/** Between two attempts to connect: doubled each time, each drawn from the upper half. */
+/** Reconnect backoff. It doubles after each attempt; the delay is random in its upper half. */
 export const REDIAL_MS_MIN = 50;
 export const REDIAL_MS_MAX = 1000;
 
-/** The same after the peer has refused this node, which rarely changes soon. */
+/** Reconnect backoff after a refused handshake, a condition that rarely clears soon. */
 export const REFUSED_REDIAL_MS = 5000;
 
-/** How often an open stream is pinged, and how long it may be silent. */
+/** The ping interval of an open stream, and how long the stream may be silent. */
 export const PING_INTERVAL_MS = 1000;
 export const CONTROL_SILENCE_MS_MAX = 3000;
 export const BULK_SILENCE_MS_MAX = 15_000;
 
-/** Streams that one connection may have open to this node. */
+/** Concurrent streams per inbound connection. */
 export const GRPC_STREAMS_MAX = 8192;
 
 /** HTTP/2 flow control: bytes sent that the receiver has not read yet. */
 export const HTTP2_WINDOW_BYTES = 1024 * 1024;
 
-/** How often the certificate files are read again. */
+/** How often the certificate files are reloaded. */
 export const TLS_RELOAD_INTERVAL_MS = 10_000;
 
-/** Between the two refused connections that show that a process is gone (rule E2), and between rounds of them. */
+/**
+ * Dead-leader detection (E2): the delay between the two refused connections that show a process to
+ * be dead, and the delay between rounds of probes.
+ */
 export const PROBE_GAP_MS = 20;
 export const PROBE_PAUSE_MS = 50;
 
-/** Rounds after which the election timeout decides; and how long one connection may take. */
+/** Probe rounds before the election timeout is left to decide, and the timeout of one probe. */
 export const PROBE_ROUNDS_MAX = 20;
 export const PROBE_TIMEOUT_MS = 500;
 
-/** When two processes have one identity: how long the older one has to show that it is alive. */
+/** When two processes claim one identity: the time the older one has to prove it is alive. */
 export const CHALLENGE_TIMEOUT_MS = 1000;
 
-/** Nodes that may talk to this one before it knows them as members: they have just joined. */
+/** Maximum guests: nodes that have just joined and that this node does not yet know as members. */
 export const GUESTS_MAX = 64;
 
-/** Streams of Raft messages that others have open to this node. */
+/** Maximum inbound Raft streams. */
 export const INBOUND_STREAMS_MAX = 1024;
 
-/** Between two alarms about two processes with one identity. */
-export const DUPLICATE_AGAIN_MS = 5000;
+/** Minimum interval between alarms about two processes with the same identity. */
+export const DUPLICATE_ALARM_INTERVAL_MS = 5000;
 
-/** Clients that watch this node's health. */
+/** Maximum clients that watch this node's health. */
 export const HEALTH_WATCHERS_MAX = 64;
 
-/** Bytes of a snapshot that were sent and that the receiver has not written yet. */
+/** Snapshot bytes that may be sent but not yet written by the receiver. */
 export const SNAPSHOT_WINDOW_BYTES = 2 * 1024 * 1024;
 
-/** Bytes of a snapshot after which the receiver syncs what it wrote (rule N3). */
+/** The receiver syncs a snapshot file after every this many bytes (snapshot transfer, N3). */
 export const SNAPSHOT_SYNC_BYTES = 8 * 1024 * 1024;
 
-/** How long a transfer may stand still; the last bytes may have to be verified and synced. */
+/** How long a transfer may make no progress. Includes verifying and syncing the last bytes. */
 export const SNAPSHOT_SILENCE_MS_MAX = 30_000;
 
-/** How fast a receiver can at least read and check the part of a snapshot that it has, before it asks for the rest. */
+/**
+ * The assumed minimum rate at which a receiver reads and checksums its partial snapshot before it
+ * resumes a transfer.
+ */
 export const SNAPSHOT_RESUME_BYTES_PER_MS = 50_000;
 
-/** Calls of others that are being answered, and the bytes of their bodies; more are refused as busy. */
+/** Inbound calls in progress, and their total body bytes. Further calls are refused as busy. */
 export const CALLS_IN_FLIGHT_MAX = 8192;
 export const CALL_BODIES_BYTES_MAX = 256 * 1024 * 1024;
 
-/** Bytes of one request's body: an entry's, with room for what is put around it. */
+/** Maximum size of a request body: the largest entry plus its framing. */
 export const CALL_BODY_BYTES_MAX = 160 * 1024 * 1024;
 
-/** How long the next part of a request may take: a vanished host leaves its connection open, and memory reserved. */
+/**
+ * Timeout for the next part of a request. A host that vanishes leaves its connection open, and the
+ * memory for its request reserved.
+ */
 export const CALL_SILENCE_MS_MAX = 30_000;
 
-/** Connections for calls that are kept open, one for each address. */
+/** Cached connections for RPC calls, one per address. */
 export const CALL_CHANNELS_MAX = 64;
 
-/** Between attempts of a connection for calls to come up again. */
+/** Reconnect backoff of a connection for RPC calls. */
 export const CALL_RECONNECT_MS_MIN = 100;
 export const CALL_RECONNECT_MS_MAX = 1000;
 
-/** Streams by which others offer snapshots; one at a time is taken. */
+/** Inbound snapshot streams. Only one snapshot is accepted at a time. */
 export const SNAPSHOT_STREAMS_MAX = 16;
 
-/** How long a streamed answer may take, as its client may read slowly: a day. Its beginning has the call's timeout. */
+/**
+ * Maximum duration of a streamed response: one day, since the client may read slowly. The call's
+ * own timeout applies to the start of the response.
+ */
 export const STREAMED_CALL_MS_MAX = 24 * 60 * 60 * 1000;
 
 /**
- * How long a connection may take nothing of an answer, since a query waits behind it. Longer than an HTTP client may
- * pause (ANSWER_STALL_MS_MAX): the node in between passes on half a window at a time.
+ * How long a connection may accept no bytes of a response, which keeps a query waiting. It is
+ * longer than the pause allowed to an HTTP client (ANSWER_STALL_MS_MAX), because the forwarding
+ * node relays half a window at a time.
  */
-export const ANSWER_UNTAKEN_MS_MAX = 120_000;
+export const RESPONSE_STALL_MS_MAX = 120_000;
 
-/** Small calls may share a peer's lanes: so many without an answer, each way, and so large; others get a stream each. */
-export const LANE_CALLS_MAX = 64;
-export const LANE_CALL_BYTES_MAX = 256 * 1024;
+/**
+ * Small calls may share a peer's Raft streams, up to this many outstanding calls per direction and
+ * this body size. Any other call gets its own stream.
+ */
+export const STREAM_CALLS_MAX = 64;
+export const STREAM_CALL_BYTES_MAX = 256 * 1024;

@@ -1,21 +1,24 @@
 /**
- * Evidence that a peer's process has ended (rule E2): its streams ended by themselves, and two connections
- * to its address, PROBE_GAP_MS apart, were refused. Anything else, such as a timeout or an unreachable
- * host, is none, and the timers of the election decide.
- * The kernel closes a killed process's connections and its listener one after the other, so a first
- * connection that still succeeds is asked about again, PROBE_ROUNDS_MAX times.
+ * Dead-leader detection (E2): collects evidence that a peer's process has exited. The evidence is
+ * that its streams ended without this node closing them, and that two connections to its address,
+ * PROBE_GAP_MS apart, were refused. Anything else, such as a timeout or an unreachable host, is not
+ * evidence, and the election timers decide.
+ *
+ * The kernel closes the connections and the listener of a killed process one after the other, so
+ * the first probe may still connect. Probing is therefore repeated for up to PROBE_ROUNDS_MAX
+ * rounds.
  */
 import { runInBackground } from "../base/background.ts";
 import type { Clock } from "../os/clock.ts";
 import { PROBE_GAP_MS, PROBE_PAUSE_MS, PROBE_ROUNDS_MAX, PROBE_TIMEOUT_MS } from "./limits.ts";
 
-/** What a connection to an address came to. */
+/** The result of a connection attempt. */
 export type ProbeResult = "refused" | "connected" | "unknown";
 
-/** Tries a connection. Must not reject. */
+/** Attempts a connection. Must not reject. */
 export type Probe = (address: string) => Promise<ProbeResult>;
 
-/** Asks about one peer. */
+/** Probes one peer. */
 export class ProcessEvidence {
   readonly #options: {
     readonly clock: Clock;
@@ -32,23 +35,23 @@ export class ProcessEvidence {
     this.#options = options;
   }
 
-  /** Asks about the process at `address`, unless that is being done. `onGone` is called at most once. */
+  /** Starts probing `address`, unless probing is in progress. Calls `onGone` at most once. */
   begin(address: string, onGone: () => void): void {
     if (this.#round !== undefined) return;
     const controller = new AbortController();
     this.#round = controller;
-    runInBackground(this.#ask(address, { onGone, signal: controller.signal }), (error) => {
+    runInBackground(this.#runProbes(address, { onGone, signal: controller.signal }), (error) => {
       if (!controller.signal.aborted) this.#options.onBug(error);
     });
   }
 
-  /** The process is there (again), or nobody wants to know any more. */
+  /** Stops probing, because the process is alive or the result is no longer needed. */
   cancel(): void {
     this.#round?.abort();
     this.#round = undefined;
   }
 
-  async #ask(
+  async #runProbes(
     address: string,
     { onGone, signal }: { readonly onGone: () => void; readonly signal: AbortSignal },
   ): Promise<void> {
@@ -69,7 +72,7 @@ export class ProcessEvidence {
   }
 }
 
-/** Connects by TCP, since gRPC hides why a connection failed. */
+/** Probes with a plain TCP connection, because gRPC hides why a connection failed. */
 export async function probeByTcp(address: string): Promise<ProbeResult> {
   const at = address.lastIndexOf(":");
   const hostname = address.slice(0, at).replace(/^\[|\]$/g, "");

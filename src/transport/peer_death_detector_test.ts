@@ -5,7 +5,7 @@ import { PROBE_GAP_MS } from "./limits.ts";
 import { probeByTcp, type ProbeResult, ProcessEvidence } from "./peer_death_detector.ts";
 import { identityOf, introduce, TestNetworks, until, untilConnected } from "./testing/fixtures.ts";
 
-/** Evidence whose probes answer `results` in order, the last one for ever. */
+/** Returns a detector whose probes yield `results` in order, repeating the last one. */
 function asking(results: readonly ProbeResult[]): {
   readonly evidence: ProcessEvidence;
   readonly probedMs: number[];
@@ -33,7 +33,7 @@ Deno.test("ProcessEvidence needs two refusals, PROBE_GAP_MS apart", async () => 
 });
 
 for (const other of ["connected", "unknown"] as const) {
-  Deno.test(`ProcessEvidence: ${other} behind a refusal is none, and is asked about again`, async () => {
+  Deno.test(`ProcessEvidence: ${other} after a refusal is not evidence, and probing continues`, async () => {
     const { evidence, probedMs } = asking(["refused", other, other, "refused", "refused"]);
     let probesAtGone = 0;
     evidence.begin("a:1", () => probesAtGone = probedMs.length);
@@ -42,7 +42,7 @@ for (const other of ["connected", "unknown"] as const) {
   });
 }
 
-Deno.test("ProcessEvidence.cancel() ends the asking", async () => {
+Deno.test("ProcessEvidence.cancel() stops probing", async () => {
   const { evidence, probedMs } = asking(["unknown"]);
   let gone = 0;
   evidence.begin("a:1", () => gone += 1);
@@ -54,7 +54,7 @@ Deno.test("ProcessEvidence.cancel() ends the asking", async () => {
   strictEqual(gone, 0);
 });
 
-Deno.test("probeByTcp() tells a listener from none", async () => {
+Deno.test("probeByTcp() distinguishes an open port from a closed one", async () => {
   const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const address = `127.0.0.1:${listener.addr.port}`;
   strictEqual(await probeByTcp(address), "connected");
@@ -62,7 +62,7 @@ Deno.test("probeByTcp() tells a listener from none", async () => {
   strictEqual(await probeByTcp(address), "refused");
 });
 
-Deno.test("PeerNetwork: a process that ended is told of once, and so is its successor", async () => {
+Deno.test("PeerNetwork: a dead process is reported once, and so is its successor", async () => {
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
   const before = identityOf(2);
@@ -81,7 +81,7 @@ Deno.test("PeerNetwork: a process that ended is told of once, and so is its succ
   deepStrictEqual(one.told.events.filter((each) => /gone|back/.test(each)), [gone, back]);
 });
 
-Deno.test("PeerNetwork: a peer whose listener still answers is not gone", async () => {
+Deno.test("PeerNetwork: a peer whose port still accepts connections is not reported dead", async () => {
   await using networks = new TestNetworks();
   let probes = 0;
   const probe = (): Promise<ProbeResult> => {
@@ -97,7 +97,7 @@ Deno.test("PeerNetwork: a peer whose listener still answers is not gone", async 
   ok(!one.told.events.some((each) => each.startsWith("gone")));
 });
 
-Deno.test("PeerNetwork: of two processes with one identity the second is kept out, with an alarm", async () => {
+Deno.test("PeerNetwork: a second process with the same identity is refused and raises an alarm", async () => {
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
   const two = await networks.open(identityOf(2));

@@ -1,41 +1,44 @@
 /**
- * Who a node is, as it tells its peers: checked in the handshake that opens every stream, in both
- * directions, so that no entry, vote or snapshot ever crosses between clusters, between an identity and
- * its successor, or between builds that would compute different states (rule Q16).
+ * The identity that a node presents to its peers. Both sides check it in the handshake of every
+ * stream, so that no entry, vote or snapshot crosses between clusters, between a node and its
+ * replacement, or between builds that would compute different states (build fingerprint, Q16).
  */
 import type { NodeId } from "../base/ids.ts";
 
-/** What a node says of itself. Byte strings are never modified. */
+/** This node's identity. Byte strings are never modified. */
 export interface LocalIdentity {
   /** 16 bytes; undefined until this node belongs to a cluster. */
   readonly clusterId: Uint8Array | undefined;
-  /** The engine's number; 0 until this node belongs to a cluster. */
+  /** The Raft node id; 0 until this node belongs to a cluster. */
   readonly nodeId: NodeId;
-  /** 16 bytes, born with the data directory. */
+  /** 16 bytes, generated when the data directory is initialized. */
   readonly incarnation: Uint8Array;
-  /** 8 random bytes of this process. */
+  /** 8 random bytes that identify this process. */
   readonly bootNonce: Uint8Array;
-  /** `--node-id`; a label. */
+  /** The value of `--node-id`. Only a label. */
   readonly name: string;
   /** `host:port` at which peers reach this node. */
   readonly raftAddress: string;
   /** `http://host:port` for clients. */
   readonly apiUrl: string;
-  /** What decides how SQL computes: equal on all members (rule Q16), compared as text. */
+  /** The build fingerprint (Q16). Compared as text, and must match on all members. */
   readonly sqliteFingerprint: string;
-  /** Lets a peer in whose `sqliteFingerprint` differs (`--allow-unpinned-sqlite`). */
+  /** Accepts peers with a different SQLite build (`--allow-unpinned-sqlite`). */
   readonly allowsOtherSqlite: boolean;
-  /** The newest format of entries and messages that this build understands (rule F1). */
+  /** The newest format of entries and messages that this build supports (feature levels, F1). */
   readonly featureLevel: number;
-  /** For people. */
+  /** The Dust version, for display. */
   readonly version: string;
-  /** What this process can have: the leader tries no write that its members could not run (rule A4). */
+  /**
+   * The memory limit of this process. The leader does not dry-run a write that its members could
+   * not run (runaway writes, A4).
+   */
   readonly memoryBytes?: number | undefined;
-  /** The extensions of SQLite that its flags name (command/extension_list.ts); undefined for none. */
+  /** The SQLite extensions set by flags (command/extension_list.ts); undefined for none. */
   readonly extensions?: string | undefined;
 }
 
-/** A member to talk to. */
+/** A member to connect to. */
 export interface Peer {
   readonly nodeId: NodeId;
   /** 16 bytes. */
@@ -44,5 +47,5 @@ export interface Peer {
   readonly address: string;
 }
 
-/** What another node said of itself. */
+/** The identity that another node reported. */
 export type RemoteIdentity = Omit<LocalIdentity, "allowsOtherSqlite">;

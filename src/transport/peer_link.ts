@@ -1,8 +1,10 @@
 /**
- * Everything between this node and one other: the two lanes to it, the streams from it, which process of it
- * was last seen alive, and whether there is evidence that it ended (rule E2).
- * Invariant: at most one process of the peer is listened to at a time, so two with one identity are never
- * counted twice (faults M5).
+ * The state of this node's link to one peer: the two outbound streams, the inbound streams, which
+ * process of the peer was last seen alive, and any evidence that it has exited (dead-leader
+ * detection, E2).
+ *
+ * Invariant: messages are accepted from at most one process of the peer at a time, so two processes
+ * with the same identity are never counted twice (duplicate identity, fault M5).
  */
 import type { NodeId } from "../base/ids.ts";
 import { isSameIdentity } from "../command/member_table.ts";
@@ -11,18 +13,18 @@ import type { Entropy } from "../os/entropy.ts";
 import type { Message } from "../raft/message.ts";
 import type { StreamEnd, StreamEvents } from "./grpc/byte_stream.ts";
 import type { Hello, SmallCall } from "./generated/dust.ts";
-import { identityOf, type LaneName, makeHello, refusalOf } from "./handshake.ts";
+import { identityOf, makeHello, refusalOf, type StreamName } from "./handshake.ts";
 import type { InboundStream } from "./raft_stream/inbound_stream.ts";
-import { LaneCalls } from "./rpc/stream_calls.ts";
+import { StreamCalls } from "./rpc/stream_calls.ts";
 import {
   BULK_QUEUE_BYTES_MAX,
   BULK_SILENCE_MS_MAX,
   CHALLENGE_TIMEOUT_MS,
   CONTROL_QUEUE_BYTES_MAX,
   CONTROL_SILENCE_MS_MAX,
-  DUPLICATE_AGAIN_MS,
+  DUPLICATE_ALARM_INTERVAL_MS,
 } from "./limits.ts";
-import { type DialledStream, OutboundLane } from "./raft_stream/outbound_stream.ts";
+import { type DialedStream, OutboundLane } from "./raft_stream/outbound_stream.ts";
 import type { Outgoing } from "./raft_stream/outbound_queue.ts";
 import type { ForwardAnswer, ForwardRequest } from "./rpc/peer_calls.ts";
 import type { LocalIdentity, Peer, RemoteIdentity } from "./peer_identity.ts";
@@ -30,35 +32,35 @@ import type { PeerServices } from "./peer_services.ts";
 import type { PeerStatus } from "./peer_status.ts";
 import { type Probe, ProcessEvidence } from "./peer_death_detector.ts";
 
-/** What a link needs of the world. */
+/** The dependencies of a link. */
 export interface PeerLinkOptions {
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly services: PeerServices;
   readonly identity: () => LocalIdentity;
-  readonly dial: (address: string, events: StreamEvents) => DialledStream;
+  readonly dial: (address: string, events: StreamEvents) => DialedStream;
   readonly probe: Probe;
 }
 
-/** One peer. */
+/** The link to one peer. */
 export class PeerLink {
   readonly nodeId: NodeId;
   readonly incarnation: Uint8Array;
   readonly #options: PeerLinkOptions;
-  readonly #lanes: Readonly<Record<LaneName, OutboundLane>>;
+  readonly #outbound: Readonly<Record<StreamName, OutboundLane>>;
   readonly #inbound = new Set<InboundStream>();
-  /** Those that have been asked whether they are alive, and have not answered. */
+  /** Inbound streams with an unanswered liveness challenge. */
   readonly #challenged = new WeakSet<InboundStream>();
-  #duplicateToldMs = -Infinity;
+  #duplicateReportedMs = -Infinity;
   readonly #evidence: ProcessEvidence;
-  /** What the membership says; `#address` is where the peer said that it is now. */
+  /** The address in the membership. `#address` is the one that the peer last advertised. */
   #memberAddress: string;
   #address: string;
-  /** The process last seen alive, in hex. */
+  /** Boot nonce of the process last seen alive, in hex. */
   #bootNonce: string | undefined;
-  /** The process that was reported gone. */
+  /** Boot nonce of the process that was reported dead. */
   #goneNonce: string | undefined;
-  #isUnreachablePlanned = false;
+  #isUnreachableScheduled = false;
   #isClosed = false;
   #roundTripMs: number | undefined;
   #name: string | undefined;
@@ -66,7 +68,7 @@ export class PeerLink {
   #featureLevel: number | undefined;
   #memoryBytes: number | undefined;
   #extensions: string | undefined;
-  readonly #calls: LaneCalls;
+  readonly #calls: StreamCalls;
   #receivedPackets = 0;
   #receivedBytes = 0;
   #dropped = 0;
@@ -82,24 +84,24 @@ export class PeerLink {
     this.#options = options;
     const { clock, entropy, probe, services } = options;
     this.#evidence = new ProcessEvidence({ clock, probe, onBug: services.onBug });
-    this.#calls = new LaneCalls({
+    this.#calls = new StreamCalls({
       clock,
       entropy,
       services,
       send: (call) => this.#send({ kind: "call", call }),
     });
-    this.#lanes = {
-      control: this.#makeLane("control", CONTROL_QUEUE_BYTES_MAX, CONTROL_SILENCE_MS_MAX),
-      bulk: this.#makeLane("bulk", BULK_QUEUE_BYTES_MAX, BULK_SILENCE_MS_MAX),
+    this.#outbound = {
+      control: this.#makeStream("control", CONTROL_QUEUE_BYTES_MAX, CONTROL_SILENCE_MS_MAX),
+      bulk: this.#makeStream("bulk", BULK_QUEUE_BYTES_MAX, BULK_SILENCE_MS_MAX),
     };
   }
 
-  /** Where it is dialled. */
+  /** The address that is dialed. */
   get address(): string {
     return this.#address;
   }
 
-  /** What it last called itself; undefined before the first handshake. */
+  /** The name that the peer last reported; undefined before the first handshake. */
   get name(): string | undefined {
     return this.#name;
   }
@@ -108,8 +110,8 @@ export class PeerLink {
     return {
       nodeId: this.nodeId,
       address: this.#address,
-      control: this.#lanes.control.status,
-      bulk: this.#lanes.bulk.status,
+      control: this.#outbound.control.status,
+      bulk: this.#outbound.bulk.status,
       roundTripMs: this.#roundTripMs,
       version: this.#version,
       featureLevel: this.#featureLevel,
@@ -117,7 +119,7 @@ export class PeerLink {
       extensions: this.#extensions,
       sentMessages: { ...this.#sent },
       receivedMessages: { ...this.#received },
-      sentBytes: this.#lanes.control.status.sentBytes + this.#lanes.bulk.status.sentBytes,
+      sentBytes: this.#outbound.control.status.sentBytes + this.#outbound.bulk.status.sentBytes,
       receivedPackets: this.#receivedPackets,
       receivedBytes: this.#receivedBytes,
       droppedMessages: this.#dropped,
@@ -125,83 +127,92 @@ export class PeerLink {
     };
   }
 
-  /** Begins to dial. Once. */
+  /** Starts dialing. Call once. */
   start(): void {
-    this.#lanes.control.start();
-    this.#lanes.bulk.start();
+    this.#outbound.control.start();
+    this.#outbound.bulk.start();
   }
 
-  /** The membership gives an address. What the peer itself has said since stands until it gives another. */
+  /**
+   * Sets the address from the membership. An address that the peer has advertised since takes
+   * precedence until the membership's address changes.
+   */
   setMemberAddress(address: string): void {
     if (address === this.#memberAddress) return;
     this.#memberAddress = address;
     this.#moveTo(address);
   }
 
-  /** The peer has said where it is, though not on a stream of this link: all nodes may have moved at once. */
-  heardAt({ incarnation, raftAddress }: Pick<Hello, "incarnation" | "raftAddress">): void {
-    const isDown = this.#inbound.size === 0 && !this.#lanes.control.isUp && !this.#lanes.bulk.isUp;
-    const isNews = raftAddress !== "" && raftAddress !== this.#address;
-    if (isDown && isNews && isSameIdentity(incarnation, this.incarnation)) {
+  /**
+   * Learns the peer's address from outside this link's streams. This is needed when all nodes have
+   * changed addresses at once.
+   */
+  learnAddress({ incarnation, raftAddress }: Pick<Hello, "incarnation" | "raftAddress">): void {
+    const isDown = this.#inbound.size === 0 && !this.#outbound.control.isUp &&
+      !this.#outbound.bulk.isUp;
+    const isNewAddress = raftAddress !== "" && raftAddress !== this.#address;
+    if (isDown && isNewAddress && isSameIdentity(incarnation, this.incarnation)) {
       this.#moveTo(raftAddress);
     }
   }
 
-  /** Sends, or drops and reports. */
+  /** Sends a message, or drops it and reports the peer unreachable. */
   send(message: Message): void {
     if (!this.#send(message)) this.#onDropped(1);
   }
 
-  /** Asks the peer by its lanes; undefined when they are not up, or it is too much for them. */
+  /** Sends a request over the Raft streams. Returns undefined if they are down or full. */
   ask(
     request: ForwardRequest,
     options: { readonly timeoutMs: number },
   ): Promise<ForwardAnswer> | undefined {
-    const isAnswerable = this.#inbound.size >= Object.keys(this.#lanes).length;
-    return isAnswerable ? this.#calls.ask(request, options) : undefined;
+    const canReceiveResponse = this.#inbound.size >= Object.keys(this.#outbound).length;
+    return canReceiveResponse ? this.#calls.ask(request, options) : undefined;
   }
 
   #send(message: Outgoing): boolean {
-    const lane = isBulk(message) ? this.#lanes.bulk : this.#lanes.control;
-    const isTaken = lane.send(message);
-    if (isTaken) this.#sent[message.kind] = (this.#sent[message.kind] ?? 0) + 1;
-    return isTaken;
+    const lane = isBulk(message) ? this.#outbound.bulk : this.#outbound.control;
+    const isQueued = lane.send(message);
+    if (isQueued) this.#sent[message.kind] = (this.#sent[message.kind] ?? 0) + 1;
+    return isQueued;
   }
 
-  /** Called once a second. */
-  beat(): void {
-    for (const lane of Object.values(this.#lanes)) lane.beat();
+  /** Sends pings and closes silent streams. Called once a second. */
+  keepAlive(): void {
+    for (const lane of Object.values(this.#outbound)) lane.keepAlive();
     for (const stream of [...this.#inbound]) {
-      if (stream.silentMs > BULK_SILENCE_MS_MAX) stream.close("closed", "No sign of life");
+      if (stream.silentMs > BULK_SILENCE_MS_MAX) {
+        stream.close("closed", "Stream timed out: no data received");
+      }
     }
   }
 
-  /** This node stood still for a while. */
-  forgive(): void {
-    for (const lane of Object.values(this.#lanes)) lane.forgive();
-    for (const stream of this.#inbound) stream.forgive();
+  /** Resets the idle timers after this node itself was paused. */
+  resetIdleTimer(): void {
+    for (const lane of Object.values(this.#outbound)) lane.resetIdleTimer();
+    for (const stream of this.#inbound) stream.resetIdleTimer();
   }
 
   /**
-   * Takes a stream from the peer, whose hello has been judged; or says that another process with its identity
-   * is in the way, which is asked whether it is alive.
+   * Accepts an inbound stream whose hello has been validated. Returns "busy" if another process
+   * with the peer's identity is connected, and challenges that process to prove it is alive.
    */
   admit(hello: Hello, stream: InboundStream): "admitted" | "busy" {
     const from = identityOf(hello);
-    if (this.#isRivalled(from)) return "busy";
+    if (this.#hasDuplicateProcess(from)) return "busy";
     this.#inbound.add(stream);
     this.#onAlive(from);
-    for (const lane of Object.values(this.#lanes)) lane.hurry();
+    for (const lane of Object.values(this.#outbound)) lane.dialNow();
     return "admitted";
   }
 
-  /** A message of the peer. */
+  /** Handles a Raft message from the peer. */
   onMessage(message: Message): void {
     this.#received[message.kind] = (this.#received[message.kind] ?? 0) + 1;
     this.#options.services.receive(message);
   }
 
-  /** A question of the peer, or its answer to one. */
+  /** Handles a request or a response from the peer. */
   onCall(call: SmallCall, from: RemoteIdentity): void {
     this.#received.call = (this.#received.call ?? 0) + 1;
     this.#calls.take(call, from);
@@ -212,7 +223,7 @@ export class PeerLink {
     this.#receivedBytes += bytes;
   }
 
-  /** A stream from the peer ended. */
+  /** Handles the end of an inbound stream. */
   onInboundEnd(stream: InboundStream, end: StreamEnd): void {
     this.#challenged.delete(stream);
     if (!this.#inbound.delete(stream)) return;
@@ -220,16 +231,16 @@ export class PeerLink {
     if (end.kind !== "closed") this.#maybeProbe();
   }
 
-  /** The peer is none any more, or this node ends. */
+  /** Closes the link, because the peer is no longer a member or this node is shutting down. */
   close(reason: { readonly kind: "refused" | "closed"; readonly text: string }): void {
     this.#isClosed = true;
     this.#evidence.cancel();
     this.#calls.fail(reason.text);
-    for (const lane of Object.values(this.#lanes)) lane.close();
+    for (const lane of Object.values(this.#outbound)) lane.close();
     for (const stream of [...this.#inbound]) stream.close(reason.kind, reason.text);
   }
 
-  #makeLane(lane: LaneName, queueBytesMax: number, silenceMsMax: number): OutboundLane {
+  #makeStream(lane: StreamName, queueBytesMax: number, silenceMsMax: number): OutboundLane {
     const { clock, entropy, identity, dial, services } = this.#options;
     return new OutboundLane({
       clock,
@@ -238,7 +249,7 @@ export class PeerLink {
       silenceMsMax,
       dial: (events) => dial(this.#address, events),
       hello: () => makeHello(identity(), { to: this, lane }),
-      judge: (hello) => this.#judge(hello),
+      checkHello: (hello) => this.#checkHello(hello),
       onUp: () => {
         this.#lastError = undefined;
         if (lane === "bulk") this.#calls.resume();
@@ -252,11 +263,13 @@ export class PeerLink {
     });
   }
 
-  #judge(hello: Hello): string | undefined {
+  #checkHello(hello: Hello): string | undefined {
     const refusal = refusalOf(hello, { local: this.#options.identity(), expected: this });
     if (refusal !== undefined) return refusal;
     const from = identityOf(hello);
-    if (this.#isRivalled(from)) return "Another process with its identity has streams to this node";
+    if (this.#hasDuplicateProcess(from)) {
+      return "Another process with the peer's identity is connected to this node";
+    }
     this.#onAlive(from);
     return undefined;
   }
@@ -267,11 +280,11 @@ export class PeerLink {
     if (end.kind === "refused") this.#options.services.onRefused(this.nodeId, end.text);
     if (!up) return;
     this.#calls.fail(end.text);
-    this.#planUnreachable();
+    this.#scheduleUnreachable();
     if (end.kind !== "closed") this.#maybeProbe();
   }
 
-  /** A process of the peer has shown itself on a new stream. */
+  /** Records that a process of the peer has completed a handshake. */
   #onAlive(from: RemoteIdentity): void {
     const nonce = from.bootNonce.toHex();
     const { services } = this.#options;
@@ -295,45 +308,53 @@ export class PeerLink {
 
   #moveTo(address: string): void {
     this.#address = address;
-    for (const lane of Object.values(this.#lanes)) {
-      // Not within an event of the lane itself.
-      queueMicrotask(() => lane.redial(`The peer is at ${address} now`));
+    for (const lane of Object.values(this.#outbound)) {
+      // Deferred, because this may run inside one of the stream's own event handlers.
+      queueMicrotask(() => lane.redial(`The peer moved to ${address}`));
     }
   }
 
-  /** Whether streams of another process with the peer's identity are open; asks it whether it is alive. */
-  #isRivalled(from: RemoteIdentity): boolean {
-    const rivals = [...this.#inbound].filter((stream) =>
+  /**
+   * Returns whether another process with the peer's identity has open streams, and challenges that
+   * process to prove it is alive.
+   */
+  #hasDuplicateProcess(from: RemoteIdentity): boolean {
+    const duplicates = [...this.#inbound].filter((stream) =>
       stream.from !== undefined && !isSameIdentity(stream.from.bootNonce, from.bootNonce)
     );
-    for (const rival of rivals) {
-      // Asked already, by an earlier attempt of the newcomer.
-      if (this.#challenged.has(rival)) continue;
-      this.#challenged.add(rival);
+    for (const duplicate of duplicates) {
+      // Already challenged during an earlier attempt by the new process.
+      if (this.#challenged.has(duplicate)) continue;
+      this.#challenged.add(duplicate);
       const timer = this.#options.clock.startTimer(
         CHALLENGE_TIMEOUT_MS,
-        () => rival.close("closed", "Another process has this identity, and this one said nothing"),
+        () =>
+          duplicate.close(
+            "closed",
+            "Another process has this identity, and this one did not answer a ping",
+          ),
       );
-      rival.challenge(() => {
+      duplicate.challenge(() => {
         timer.cancel();
-        this.#challenged.delete(rival);
+        this.#challenged.delete(duplicate);
         this.#onDuplicate();
       });
     }
-    return rivals.length > 0;
+    return duplicates.length > 0;
   }
 
   #onDuplicate(): void {
     const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs < this.#duplicateToldMs + DUPLICATE_AGAIN_MS) return;
-    this.#duplicateToldMs = nowMs;
+    if (nowMs < this.#duplicateReportedMs + DUPLICATE_ALARM_INTERVAL_MS) return;
+    this.#duplicateReportedMs = nowMs;
     this.#options.services.onDuplicate(this.nodeId);
   }
 
-  /** The last stream of the process that was there has ended by itself: has the process? */
+  /** Starts probing the peer if all its streams have ended, to find out whether it has exited. */
   #maybeProbe(): void {
     const nonce = this.#bootNonce;
-    const isDown = this.#inbound.size === 0 && !this.#lanes.control.isUp && !this.#lanes.bulk.isUp;
+    const isDown = this.#inbound.size === 0 && !this.#outbound.control.isUp &&
+      !this.#outbound.bulk.isUp;
     if (this.#isClosed || nonce === undefined || this.#goneNonce === nonce || !isDown) return;
     this.#evidence.begin(this.#address, () => {
       const isStillDown = this.#inbound.size === 0 && this.#bootNonce === nonce;
@@ -345,21 +366,27 @@ export class PeerLink {
 
   #onDropped(count: number): void {
     this.#dropped += count;
-    this.#planUnreachable();
+    this.#scheduleUnreachable();
   }
 
-  /** Never within a call of the engine's, and once for all that is lost in a turn. */
-  #planUnreachable(): void {
-    if (this.#isUnreachablePlanned) return;
-    this.#isUnreachablePlanned = true;
+  /**
+   * Reports the peer unreachable: once for all messages lost in a turn, and never from within a
+   * call by the Raft core.
+   */
+  #scheduleUnreachable(): void {
+    if (this.#isUnreachableScheduled) return;
+    this.#isUnreachableScheduled = true;
     queueMicrotask(() => {
-      this.#isUnreachablePlanned = false;
+      this.#isUnreachableScheduled = false;
       if (!this.#isClosed) this.#options.services.onUnreachable(this.nodeId);
     });
   }
 }
 
-/** What carries payloads keeps its order; everything else must never wait behind it (rule N1). */
+/**
+ * Messages with payloads stay in order on the bulk stream. All others must never wait behind them
+ * (separate control and bulk connections, N1).
+ */
 function isBulk({ kind }: Outgoing): boolean {
   return kind === "append" || kind === "propose" || kind === "call";
 }

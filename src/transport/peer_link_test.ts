@@ -1,4 +1,4 @@
-/** One side of a link, with the other's streams played by the test. */
+/** Tests one side of a link. The test simulates the peer's streams. */
 import { deepStrictEqual } from "node:assert/strict";
 import { nodeId } from "../base/ids.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
@@ -12,8 +12,8 @@ import type { PeerServices } from "./peer_services.ts";
 import { PeerLink } from "./peer_link.ts";
 import { identityOf, idOf, recordingServices } from "./testing/fixtures.ts";
 
-Deno.test("PeerLink answers a question that came before the peer has greeted its lanes, once it has", async () => {
-  const dialled: StreamEvents[] = [];
+Deno.test("PeerLink holds the response to an early request until its outbound handshake completes", async () => {
+  const dialed: StreamEvents[] = [];
   const answered: number[] = [];
   const write = (bytes: Uint8Array): void => {
     for (const { number } of decodeChecked(Packet, bytes).calls) answered.push(number);
@@ -31,7 +31,7 @@ Deno.test("PeerLink answers a question that came before the peer has greeted its
     services: recordingServices({ messages: [], events: [] }, { answer }),
     identity: () => identityOf(1),
     dial: (_address, events) => {
-      dialled.push(events);
+      dialed.push(events);
       return { stream, disconnect: nothing };
     },
     probe: () => Promise.resolve("unknown"),
@@ -45,7 +45,7 @@ Deno.test("PeerLink answers a question that came before the peer has greeted its
   for (let turn = 0; turn < 10; turn++) await Promise.resolve();
   deepStrictEqual(answered, []);
   const hello = makeHello(identityOf(2, { memoryBytes: 7 }), {});
-  for (const { onBytes } of dialled) {
+  for (const { onBytes } of dialed) {
     onBytes(encodeChecked(Packet, { ...emptyPacket(), hello }));
   }
   for (let turn = 0; turn < 10; turn++) await Promise.resolve();

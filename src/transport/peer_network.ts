@@ -1,9 +1,10 @@
 /**
- * All traffic with other nodes: the peer port, the lanes (streams of Raft messages) to members, calls to any address.
- * Loads gRPC, so import it with `await import`, and only when there are peers.
- * Invariant: the engine's messages are exchanged only with nodes of this cluster whose identity has been
- * checked, in both directions, and only after `setPeers`.
- * Not here: what the messages mean, and who is a member (the node's).
+ * The entry point for all traffic with other nodes: the peer port, Raft streams to members, and RPC
+ * calls to any address. It loads gRPC, so import it with `await import`, and only when there are
+ * peers. Interpreting messages and deciding membership is left to the node.
+ *
+ * Invariant: Raft messages are exchanged only after `setPeers`, and only with nodes of this cluster
+ * whose identity has been checked in both directions.
  */
 import { assert } from "../base/assert.ts";
 import { type NodeId, nodeId } from "../base/ids.ts";
@@ -18,16 +19,16 @@ import type { ByteStream, Method, StreamEvents } from "./grpc/byte_stream.ts";
 import { PeerCalls } from "./rpc/call_traffic.ts";
 import type { Hello } from "./generated/dust.ts";
 import { GrpcChannel, GrpcListener } from "./grpc/grpc_endpoint.ts";
-import { identityOf, laneOf, makeHello, refusalOf } from "./handshake.ts";
+import { identityOf, makeHello, refusalOf, streamNameOf } from "./handshake.ts";
 import { type Admission, InboundStream } from "./raft_stream/inbound_stream.ts";
 import {
   GUESTS_MAX,
   HANDSHAKE_TIMEOUT_MS,
   INBOUND_STREAMS_MAX,
-  LANE_CALL_BYTES_MAX,
   PING_INTERVAL_MS,
+  STREAM_CALL_BYTES_MAX,
 } from "./limits.ts";
-import type { DialledStream } from "./raft_stream/outbound_stream.ts";
+import type { DialedStream } from "./raft_stream/outbound_stream.ts";
 import type { LocalIdentity, Peer, RemoteIdentity } from "./peer_identity.ts";
 import type { ForwardAnswer, PeerAnswers, PeerRequest } from "./rpc/peer_calls.ts";
 import { PeerLink } from "./peer_link.ts";
@@ -37,30 +38,31 @@ import type { PeerTls } from "./tls/peer_tls.ts";
 import { type Probe, probeByTcp } from "./peer_death_detector.ts";
 import { type SnapshotContent, SnapshotTraffic } from "./snapshot/snapshot_traffic.ts";
 
-/** What a network is made of. */
 export interface PeerNetworkOptions {
   readonly identity: LocalIdentity;
   readonly listen: { readonly host: string; readonly port: number };
-  /** undefined: no TLS, both ways. Its files are read again every few seconds, until `close`. */
+  /**
+   * Undefined disables TLS in both directions. The files are reloaded periodically until `close`.
+   */
   readonly tls: PeerTls | undefined;
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly logger: Logger;
   readonly services: PeerServices;
-  /** How to find out that a process is dead; by TCP unless a test has another way. */
+  /** Probes whether a process is dead. Defaults to a TCP probe; tests override it. */
   readonly probe?: Probe;
-  /** Where the content of snapshots is read; the machine's unless a test has another. */
+  /** Used to read snapshot files. Defaults to the real file system; tests override it. */
   readonly fileSystem?: FileSystem;
 }
 
 /** The members as this node knows them. */
 export interface Membership {
-  /** Without this node. */
+  /** All members except this node. */
   readonly peers: readonly Peer[];
   /**
-   * The next number that a joiner gets (command/member_table.ts). Who has it or a later one may have
-   * joined without this node knowing yet, and is let in by its cluster id; an earlier one that is no
-   * member was removed.
+   * The id that the next joining node gets (command/member_table.ts). A node with this id or a
+   * higher one may have joined without this node knowing yet, and is admitted as a guest on the
+   * strength of its cluster id. A lower id that is not a member was removed.
    */
   readonly nextNodeId: number;
 }
@@ -70,14 +72,14 @@ export class PeerNetwork {
   readonly #options: PeerNetworkOptions;
   #identity: LocalIdentity;
   #listener: GrpcListener | undefined;
-  /** Members, and guests that are not known as such yet. */
+  /** Links to members, and to guests that are not yet known as members. */
   readonly #links = new Map<NodeId, PeerLink>();
   #membership: Membership | undefined;
   readonly #inbound = new Set<InboundStream>();
   readonly #calls: PeerCalls;
   readonly #snapshots: SnapshotTraffic;
-  #beat: Timer | undefined;
-  #beatMs = 0;
+  #keepAlive: Timer | undefined;
+  #keepAliveMs = 0;
   #isClosed = false;
 
   constructor(options: PeerNetworkOptions) {
@@ -94,7 +96,7 @@ export class PeerNetwork {
       peerOf: (id) => this.#links.get(id),
       dial: (address, events) => this.#dial(address, { method: "send_snapshot", events }),
       admit: (hello) => {
-        const link = this.#judge(hello);
+        const link = this.#checkHello(hello);
         return link instanceof PeerLink
           ? { kind: "admitted", answer: makeHello(this.#identity, { to: link }) }
           : link;
@@ -103,36 +105,36 @@ export class PeerNetwork {
     });
   }
 
-  /** What this node says of itself. */
+  /** The identity that this node presents to peers. */
   get identity(): LocalIdentity {
     return this.#identity;
   }
 
-  /** The node has become a member. Once; before `setPeers`. */
+  /** Records that this node has become a member. Call once, before `setPeers`. */
   setMember(member: { readonly clusterId: Uint8Array; readonly nodeId: NodeId }): void {
-    assert(this.#identity.clusterId === undefined, "PeerNetwork.setMember: it is one already");
+    assert(this.#identity.clusterId === undefined, "PeerNetwork.setMember: already a member");
     this.#identity = { ...this.#identity, ...member };
   }
 
-  /** Opens the peer port. Calls are answered from here on. @throws {OperatingError} `conflict` */
+  /** Opens the peer port and starts serving calls. @throws {OperatingError} `conflict` */
   async listen(): Promise<{ readonly port: number }> {
     assert(this.#listener === undefined, "PeerNetwork.listen: called twice");
     const { clock, listen, tls, logger, services } = this.#options;
     const listener = new GrpcListener((method, stream) => this.#accept(method, stream));
     this.#listener = listener;
     const port = await listener.listen({ ...listen, tls, clock, onBug: services.onBug });
-    this.#beatMs = clock.monotonicMs();
-    this.#planBeat();
+    this.#keepAliveMs = clock.monotonicMs();
+    this.#scheduleKeepAlive();
     tls?.startReloading({ clock, logger, onBug: services.onBug });
     return { port };
   }
 
   /**
-   * The members changed, or their addresses did. Who is new is dialled, who left is dropped. From the first
-   * call on, messages are taken. Repeating it changes nothing.
+   * Updates the members and their addresses: dials new members and disconnects removed ones. Raft
+   * messages are accepted from the first call on. Idempotent.
    */
   setPeers(membership: Membership): void {
-    assert(this.#identity.clusterId !== undefined, "PeerNetwork.setPeers: of no cluster yet");
+    assert(this.#identity.clusterId !== undefined, "PeerNetwork.setPeers: not in a cluster yet");
     if (this.#isClosed) return;
     this.#membership = membership;
     const members = new Map(membership.peers.map((peer) => [peer.nodeId, peer]));
@@ -142,40 +144,43 @@ export class PeerNetwork {
       const isGuest = member === undefined && id >= membership.nextNodeId;
       if (isSame || isGuest) continue;
       link.close({ kind: "refused", text: this.#removedText(id) });
-      this.#snapshots.giveUp(id, "No member any more");
+      this.#snapshots.cancel(id, "No longer a member");
       this.#links.delete(id);
     }
     for (const peer of membership.peers) {
-      assert(peer.nodeId !== this.#identity.nodeId, "PeerNetwork.setPeers: its own peer");
+      assert(
+        peer.nodeId !== this.#identity.nodeId,
+        "PeerNetwork.setPeers: peers include this node",
+      );
       const link = this.#links.get(peer.nodeId);
       if (link === undefined) this.#addLink(peer);
       else link.setMemberAddress(peer.address);
     }
   }
 
-  /** A member's name and address, as it said them itself; undefined when it is no member. */
+  /** Returns the name and address that a member reported, or undefined for a non-member. */
   labelsOf(
     member: NodeId,
   ): { readonly name: string | undefined; readonly address: string } | undefined {
     return this.#links.get(member);
   }
 
-  /** A node of any cluster has said who and where it is. */
+  /** Learns the address that a node reported. Nodes of other clusters are ignored. */
   heardOf(
     identity: Pick<RemoteIdentity, "clusterId" | "nodeId" | "incarnation" | "raftAddress">,
   ): void {
     const { clusterId } = this.#identity;
     const isOurs = clusterId !== undefined && identity.clusterId !== undefined &&
       isSameIdentity(identity.clusterId, clusterId);
-    if (isOurs) this.#links.get(identity.nodeId)?.heardAt(identity);
+    if (isOurs) this.#links.get(identity.nodeId)?.learnAddress(identity);
   }
 
   /**
-   * Queues a message for `message.to`; payloads are shared, not copied. What cannot be sent now is
-   * dropped, and `onUnreachable` tells.
+   * Queues a message for `message.to`. Payloads are shared, not copied. A message that cannot be
+   * sent now is dropped and reported through `onUnreachable`.
    */
   send(message: Message): void {
-    assert(message.kind !== "snapshot", "PeerNetwork.send: a snapshot goes by sendSnapshot");
+    assert(message.kind !== "snapshot", "PeerNetwork.send: use sendSnapshot for snapshots");
     const { services } = this.#options;
     const link = this.#links.get(message.to);
     if (link !== undefined) link.send(message);
@@ -183,28 +188,29 @@ export class PeerNetwork {
   }
 
   /**
-   * Sends a snapshot with its content, which stays as it is until `onSnapshotReport` tells what became of it.
-   * Another one to the same member takes its place, and is the only one that is reported.
+   * Sends a snapshot. Its content must stay unchanged until `onSnapshotReport` reports the outcome.
+   * A later snapshot to the same member replaces this one, and only the later one is reported.
    */
   sendSnapshot(message: SnapshotMessage, content: SnapshotContent): void {
     this.#snapshots.send(message, content);
   }
 
-  /** Ends a snapshot that is on its way to a member; it is reported as failed. */
+  /** Cancels the snapshot transfer to a member and reports it as failed. */
   cancelSnapshot(to: NodeId, reason: string): void {
-    this.#snapshots.giveUp(to, reason);
+    this.#snapshots.cancel(to, reason);
   }
 
-  /** What the port's health service says (grpc.health.v1). Not serving until told. */
+  /** Sets the status of the health service (grpc.health.v1), which starts as not serving. */
   setServing(state: { readonly isServing: boolean }): void {
     this.#listener?.setServing(state);
   }
 
   /**
-   * Asks the node at `address` (`host:port`), member or not. The answer's results, where they are a stream,
-   * are read to their end or cancelled.
-   * @throws {OperatingError} `not_ready`: nothing reached it. `outcome_unknown`: something may have.
-   * `canceled` by `signal`. `conflict`: it belongs to another cluster. Else what it answered.
+   * Calls the node at `address` (`host:port`), which need not be a member. If the results are a
+   * stream, the caller must read it to the end or cancel it.
+   * @throws {OperatingError} `not_ready` if the request was not delivered; `outcome_unknown` if it
+   * may have been; `canceled` if `signal` aborted; `conflict` if the node belongs to another
+   * cluster; otherwise the error that the node returned.
    */
   call<Kind extends PeerRequest["kind"]>(
     address: string,
@@ -216,32 +222,35 @@ export class PeerNetwork {
     request: PeerRequest,
     options: { readonly timeoutMs: number; readonly signal?: AbortSignal },
   ): Promise<PeerAnswers[PeerRequest["kind"]]> {
-    return this.#askByLane(address, request, options) ??
+    return this.#callOverRaftStream(address, request, options) ??
       this.#calls.call(address, request, options);
   }
 
-  /** Small forwarded writes share the lanes of Raft messages: a stream for each would cost more than the write. */
-  #askByLane(
+  /**
+   * Sends small forwarded writes over the Raft streams, because opening a stream for each would
+   * cost more than the write.
+   */
+  #callOverRaftStream(
     address: string,
     request: PeerRequest,
     options: { readonly timeoutMs: number },
   ): Promise<ForwardAnswer> | undefined {
     const isSmall = request.kind === "forward" && request.work.kind === "executes" &&
-      request.body.length <= LANE_CALL_BYTES_MAX;
+      request.body.length <= STREAM_CALL_BYTES_MAX;
     if (!isSmall || this.#isClosed) return undefined;
     return this.#links.values().find((link) => link.address === address)?.ask(request, options);
   }
 
-  /** Figures of each peer, by number. */
+  /** Returns the statistics of each peer, sorted by node id. */
   peers(): readonly PeerStatus[] {
     return [...this.#links.values()].map((link) => link.status)
       .sort((left, right) => left.nodeId - right.nodeId);
   }
 
-  /** Ends everything. A leader steps down before. */
+  /** Closes the port and all connections. A leader must step down first. */
   close(): Promise<void> {
     this.#isClosed = true;
-    this.#beat?.cancel();
+    this.#keepAlive?.cancel();
     this.#options.tls?.close();
     for (const link of this.#links.values()) link.close({ kind: "closed", text: "Closing" });
     this.#links.clear();
@@ -267,17 +276,17 @@ export class PeerNetwork {
     return link;
   }
 
-  /** A stream with a connection of its own. */
+  /** Opens a stream on a dedicated connection. */
   #dial(
     address: string,
     { method, events }: { readonly method: Method; readonly events: StreamEvents },
-  ): DialledStream {
+  ): DialedStream {
     const channel = new GrpcChannel(address, { tls: this.#options.tls });
     return { stream: channel.open(method, events), disconnect: () => channel.close() };
   }
 
   #accept(method: Method, stream: ByteStream): StreamEvents {
-    if (this.#isClosed) return refuse(stream, "Not served");
+    if (this.#isClosed) return refuse(stream, "Node is shutting down");
     if (method === "call") return this.#calls.accept(stream);
     if (method === "send_snapshot") return this.#snapshots.accept(stream);
     if (this.#inbound.size >= INBOUND_STREAMS_MAX) return refuse(stream, "Too many streams");
@@ -302,10 +311,10 @@ export class PeerNetwork {
   }
 
   #admit(hello: Hello, stream: InboundStream): Admission {
-    if (laneOf(hello) === undefined) {
-      return { kind: "refused", text: "A stream of an unknown kind" };
+    if (streamNameOf(hello) === undefined) {
+      return { kind: "refused", text: "Unknown stream kind" };
     }
-    const link = this.#judge(hello);
+    const link = this.#checkHello(hello);
     if (!(link instanceof PeerLink)) return link;
     if (link.admit(hello, stream) === "busy") {
       return { kind: "busy", text: "Another process with this identity is connected" };
@@ -313,15 +322,15 @@ export class PeerNetwork {
     return { kind: "admitted", answer: makeHello(this.#identity, { to: link }) };
   }
 
-  /** The member, or guest, that a hello is from; or why it is not let in. */
-  #judge(hello: Hello): PeerLink | Exclude<Admission, { readonly kind: "admitted" }> {
+  /** Returns the link to the member or guest that sent `hello`, or why it is not admitted. */
+  #checkHello(hello: Hello): PeerLink | Exclude<Admission, { readonly kind: "admitted" }> {
     const membership = this.#membership;
     if (membership === undefined) return { kind: "busy", text: "Not a member yet" };
     const id = nodeId(hello.nodeId);
     const known = this.#links.get(id);
     const refusal = refusalOf(hello, { local: this.#identity, expected: known });
     if (refusal !== undefined) {
-      // It may look for somebody else, who was here before.
+      // The sender may be dialing a node that used to be at this address. Learn its address anyway.
       this.heardOf(identityOf(hello));
       this.#options.services.onRefused(id, refusal);
       return { kind: "refused", text: refusal };
@@ -330,10 +339,10 @@ export class PeerNetwork {
       return { kind: "refused", text: this.#removedText(id) };
     }
     return known ?? this.#addGuest(hello) ??
-      { kind: "busy", text: "Too many nodes that are not known here" };
+      { kind: "busy", text: "Too many connections from nodes not yet known as members" };
   }
 
-  /** A node of this cluster that joined after what is known here: it may lead it by now. */
+  /** Adds a node that joined after the membership known here. It may be the leader by now. */
   #addGuest(hello: Hello): PeerLink | undefined {
     const members = this.#membership?.peers.length ?? 0;
     if (this.#links.size >= members + GUESTS_MAX) return undefined;
@@ -346,37 +355,40 @@ export class PeerNetwork {
   }
 
   #removedText(id: NodeId): string {
-    return `Node ${id} was removed from the cluster: ${this.#identity.name} knows no such member; ` +
-      `empty its data directory and let it join anew`;
+    return `Node ${id} was removed from the cluster: ${this.#identity.name} has no such member; ` +
+      `empty its data directory and let it join again`;
   }
 
-  /** Once a second: signs of life. A beat that comes late tells of this node, not of the others. */
-  #planBeat(): void {
+  /**
+   * Schedules the keep-alive check, once a second. A late timer means that this node was paused,
+   * which says nothing about its peers.
+   */
+  #scheduleKeepAlive(): void {
     const { clock } = this.#options;
-    this.#beat = clock.startTimer(PING_INTERVAL_MS, () => {
+    this.#keepAlive = clock.startTimer(PING_INTERVAL_MS, () => {
       const nowMs = clock.monotonicMs();
-      const isLate = nowMs - this.#beatMs > 2 * PING_INTERVAL_MS;
-      this.#beatMs = nowMs;
+      const isLate = nowMs - this.#keepAliveMs > 2 * PING_INTERVAL_MS;
+      this.#keepAliveMs = nowMs;
       for (const link of this.#links.values()) {
-        if (isLate) link.forgive();
-        else link.beat();
+        if (isLate) link.resetIdleTimer();
+        else link.keepAlive();
       }
-      if (!isLate) this.#closeNameless();
-      this.#planBeat();
+      if (!isLate) this.#closeUnidentified();
+      this.#scheduleKeepAlive();
     });
   }
 
-  /** A stream that never says who it is has a handshake's time. */
-  #closeNameless(): void {
+  /** Closes inbound streams that have sent no hello within the handshake timeout. */
+  #closeUnidentified(): void {
     for (const stream of [...this.#inbound]) {
-      const isNameless = stream.from === undefined && stream.silentMs > HANDSHAKE_TIMEOUT_MS;
-      if (isNameless) stream.close("closed", "No handshake");
+      const isUnidentified = stream.from === undefined && stream.silentMs > HANDSHAKE_TIMEOUT_MS;
+      if (isUnidentified) stream.close("closed", "No handshake");
     }
   }
 }
 
-/** Ends a stream at once, and hears nothing of it. */
+/** Rejects a stream as busy and ignores its events. */
 function refuse(stream: ByteStream, text: string): StreamEvents {
   queueMicrotask(() => stream.close({ kind: "busy", text }));
-  return { onBytes: () => undefined, onHalfEnd: () => undefined, onEnd: () => undefined };
+  return { onBytes: () => undefined, onHalfClose: () => undefined, onEnd: () => undefined };
 }

@@ -41,7 +41,7 @@ async function pair(networks: TestNetworks): Promise<readonly [TestNode, TestNod
   return nodes;
 }
 
-Deno.test("PeerNetwork.send() reaches the other member, both ways, in order", async () => {
+Deno.test("PeerNetwork.send() delivers messages in order, in both directions", async () => {
   await using networks = new TestNetworks();
   const [one, two] = await pair(networks);
   const sent = Array.from({ length: 1000 }, (_, at) => heartbeat(1, 2, at));
@@ -59,7 +59,7 @@ Deno.test("PeerNetwork.send() reaches the other member, both ways, in order", as
   strictEqual(status?.receivedMessages.heartbeat, 1);
 });
 
-Deno.test("PeerNetwork.send() delivers an entry larger than gRPC takes, and small ones around it", async () => {
+Deno.test("PeerNetwork.send() delivers an entry above the gRPC size limit, and small ones around it", async () => {
   await using networks = new TestNetworks();
   const [one, two] = await pair(networks);
   const sizes = [10, 3 * GRPC_MESSAGE_BYTES_MAX + 1, 20];
@@ -86,7 +86,7 @@ Deno.test("PeerNetwork: a heartbeat overtakes entries that were sent before it",
   ok(place <= 2, `the heartbeat came as number ${place}`);
 });
 
-Deno.test("PeerNetwork.send() to nobody, and to one who is not there, says that it is unreachable", async () => {
+Deno.test("PeerNetwork.send() reports an unknown or offline member as unreachable", async () => {
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
   const absent = { nodeId: nodeId(2), incarnation: idOf(2), address: "127.0.0.1:1" };
@@ -99,10 +99,10 @@ Deno.test("PeerNetwork.send() to nobody, and to one who is not there, says that 
   strictEqual(one.network.peers()[0]?.droppedMessages, 2);
 });
 
-Deno.test("PeerNetwork takes a member's address that is none for one at which nobody is", async () => {
+Deno.test("PeerNetwork treats a malformed member address as unreachable", async () => {
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
-  // The last is a host's name, not a file's.
+  // The last one must be treated as a host name, not as a Unix socket.
   const addresses = ["", "a\nb:1", "dns://a/b:1", "unix:1"];
   const peers = addresses.map((address, at) => ({
     nodeId: nodeId(at + 2),
@@ -116,7 +116,7 @@ Deno.test("PeerNetwork takes a member's address that is none for one at which no
   deepStrictEqual(one.told.events.filter((event) => event.startsWith("bug")), []);
 });
 
-/** Opens node 1, and another node with `changes`; both take each other for members 1 and 2. */
+/** Opens node 1 and a second node with `changes`, configured as members 1 and 2 of each other. */
 async function mismatched(
   networks: TestNetworks,
   changes: Partial<LocalIdentity>,
@@ -148,12 +148,12 @@ const MISMATCHES: readonly (readonly [
   ["with another incarnation", { incarnation: idOf(9) }, /data directory was replaced/],
   ["with another SQLite", { sqliteFingerprint: "other" }, /run the same build/],
   [
-    "that allows another SQLite alone",
+    "with another SQLite that only it allows",
     { sqliteFingerprint: "other", allowsOtherSqlite: true },
     /run the same build/,
   ],
   [
-    "with other limits, whatever is allowed",
+    "with other rules, even if another SQLite is allowed",
     { sqliteFingerprint: "sqlite; rules 1", allowsOtherSqlite: true },
     /run the same build of Dust on all nodes/,
     { allowsOtherSqlite: true },
@@ -161,13 +161,13 @@ const MISMATCHES: readonly (readonly [
 ];
 
 for (const [name, changes, expected, ours] of MISMATCHES) {
-  Deno.test(`PeerNetwork refuses a node ${name}, both ways`, async () => {
+  Deno.test(`PeerNetwork refuses a node ${name}, in both directions`, async () => {
     await using networks = new TestNetworks();
     for (const event of await mismatched(networks, changes, ours)) match(event, expected);
   });
 }
 
-Deno.test("PeerNetwork says that somebody else is at a member's address, who may have replaced it", async () => {
+Deno.test("PeerNetwork reports a different node at a member's address as a possible replacement", async () => {
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
   const { peer: { address }, network } = await networks.open(identityOf(3));
@@ -175,28 +175,28 @@ Deno.test("PeerNetwork says that somebody else is at a member's address, who may
   const former = { nodeId: nodeId(2), incarnation: idOf(2), address };
   one.network.setPeers({ peers: [former], nextNodeId: 4 });
   await until(() => one.told.events.length > 0, "a refusal");
-  match(one.told.events[0] ?? "", /address that node 2 had: that one was replaced, or has moved$/);
+  match(one.told.events[0] ?? "", /former address of node 2, which was replaced or has moved$/);
 });
 
-Deno.test("PeerNetwork lets in who joined without this node knowing, and not who was removed", async () => {
+Deno.test("PeerNetwork admits a member that it does not know yet, but not a removed one", async () => {
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
   const guest = await networks.open(identityOf(5));
   const former = await networks.open(identityOf(3));
   one.network.setPeers({ peers: [], nextNodeId: 5 });
-  // As it stands in its hello, so that it can be answered.
+  // Each node needs the membership in order to dial node 1.
   for (const node of [guest, former]) node.network.setPeers({ peers: [one.peer], nextNodeId: 6 });
   await untilConnected(guest);
   guest.network.send(heartbeat(5, 1));
   await until(() => one.told.messages.length === 1, "the guest's message");
   await until(() => former.told.events.length > 0, "a refusal");
   match(former.told.events[0] ?? "", /Node 3 was removed from the cluster/);
-  // By now it is known that the guest was removed too.
+  // Node 1 now learns that the guest was removed too.
   one.network.setPeers({ peers: [], nextNodeId: 6 });
   await until(() => guest.told.events.some((event) => event.includes("was removed")), "a refusal");
 });
 
-Deno.test("PeerNetwork.setPeers() drops who left and dials again who returns", async () => {
+Deno.test("PeerNetwork.setPeers() disconnects a member that left and redials one that returns", async () => {
   await using networks = new TestNetworks();
   const [one, two] = await pair(networks);
   one.network.setPeers({ peers: [], nextNodeId: 100 });
@@ -208,7 +208,7 @@ Deno.test("PeerNetwork.setPeers() drops who left and dials again who returns", a
   await until(() => two.told.messages.length === 1, "a message");
 });
 
-Deno.test("PeerNetwork takes no messages before setPeers()", async () => {
+Deno.test("PeerNetwork accepts no messages before setPeers()", async () => {
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
   const two = await networks.open(identityOf(2));

@@ -1,79 +1,101 @@
 /**
- * What arrives from peers, and who takes it: the node's side implements this, the transport calls it, on
- * the main thread. The engine's messages come only from streams whose handshake matched (peer_identity.ts).
- * A call that throws an `OperatingError` is answered with its code and text; anything else is a bug and
- * goes to `onBug`.
+ * The callbacks through which the transport delivers peer traffic to the node, on the main thread.
+ * Raft messages come only from streams with a valid handshake (peer_identity.ts). If a call handler
+ * throws an `OperatingError`, its code and message are sent as the response. Any other error is a
+ * bug and goes to `onBug`.
  */
 import type { NodeId } from "../base/ids.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { PeerAnswers, PeerRequest } from "./rpc/peer_calls.ts";
 import type { RemoteIdentity } from "./peer_identity.ts";
 
-/** `finished`: the receiver has it, durable. `failed`: the engine has to decide anew. */
+/**
+ * `finished`: the receiver has stored the snapshot durably. `failed`: the Raft core decides whether
+ * to retry.
+ */
 export type SnapshotTransferOutcome = "finished" | "failed";
 
-/** Who calls, as it says itself; its cluster id, where it has one, is this node's. */
+/** The caller's self-reported identity. Its cluster id, if any, matches this node's. */
 export interface CallContext {
   readonly caller: RemoteIdentity;
-  /** Aborts when the caller is gone or its time is over. */
+  /** Aborts when the caller disconnects or its deadline passes. */
   readonly signal: AbortSignal;
 }
 
-/** What a sender says of a snapshot before its content. */
+/** The description of a snapshot, sent before its content. */
 export interface SnapshotOffer {
   readonly message: SnapshotMessage;
-  /** Bytes of the content. */
+  /** Size of the content. */
   readonly sizeBytes: number;
-  /** CRC-32C of the content; with the index it names the file that a transfer may go on with (rule N3). */
+  /**
+   * CRC-32C of the content. Together with the index, it identifies the partial file from which a
+   * transfer can resume (snapshot transfer, N3).
+   */
   readonly checksum: number;
-  /** The sender's own words about it, such as the entry chain at its index. */
+  /** Opaque metadata from the sender, such as the entry chain at the snapshot's index. */
   readonly note: Uint8Array;
 }
 
-/** Takes the content of one snapshot, in order and without gaps. One call at a time. */
+/** Receives the content of one snapshot, in order and without gaps. Calls never overlap. */
 export interface SnapshotSink {
-  /** Bytes that are here already from an earlier transfer of the same content; the next comes from there. */
+  /** Bytes already stored by an earlier transfer of the same content. Writing resumes here. */
   readonly resumeOffset: number;
-  /** `chunk` has been checked against its own checksum; it is the sink's. @throws {OperatingError} `disk_full` */
+  /**
+   * Writes a chunk whose checksum has been verified. The sink may keep `chunk`.
+   * @throws {OperatingError} `disk_full`
+   */
   write(chunk: Uint8Array, position: number): Promise<void>;
-  /** All is there: verifies the whole and makes it durable. @throws {OperatingError} when it is not what was offered. */
+  /**
+   * Verifies the complete content and makes it durable.
+   * @throws {OperatingError} if it does not match the offer.
+   */
   commit(): Promise<void>;
-  /** The transfer ended early; what is here may be kept for `resumeOffset`. Last call. */
+  /** Ends an incomplete transfer, possibly keeping its data for `resumeOffset`. The last call. */
   abort(): Promise<void>;
 }
 
-/** Implemented on the node's side. */
+/** Implemented by the node. */
 export interface PeerServices {
-  /** A message of a member for this node. After a snapshot's `commit`, its message. Must not throw. */
+  /**
+   * Delivers a Raft message from a member. A snapshot message is delivered after its sink's
+   * `commit`. Must not throw.
+   */
   receive(message: Message): void;
-  /** Something for this member was dropped, or its stream broke: the engine sends anew when it answers. */
+  /**
+   * A message to this member was dropped, or its stream broke. The Raft core resends once the
+   * member responds.
+   */
   onUnreachable(nodeId: NodeId): void;
-  /** What became of a snapshot that was sent. `wasTaken`: the receiver has begun it, which it does not without room. */
+  /**
+   * Reports the outcome of sending a snapshot. `wasTaken` is true if the receiver accepted the
+   * offer, which it does only if it has enough free space.
+   */
   onSnapshotReport(
     nodeId: NodeId,
     outcome: SnapshotTransferOutcome,
     options: { readonly wasTaken: boolean },
   ): void;
   /**
-   * Evidence that the process of a member has ended (rule E2): its streams ended and its address refused
-   * two connections, or another process has its identity now. `bootNonce` is the process that is gone, in hex.
+   * Reports evidence that a member's process has exited (dead-leader detection, E2): its streams
+   * ended and its address refused two connections, or another process now has its identity.
+   * `bootNonce` identifies the dead process, in hex.
    */
   onLeaderGone(nodeId: NodeId, bootNonce: string): void;
-  /** A process is there (again): the evidence, if there was any for `bootNonce`, was false or is over. */
+  /** A process of the member is reachable: any evidence against `bootNonce` no longer holds. */
   onLeaderBack(nodeId: NodeId, bootNonce: string): void;
-  /** Two processes with one identity are alive. Told again at most every few seconds. */
+  /** Two live processes have the same identity. Repeated at most every few seconds. */
   onDuplicate(nodeId: NodeId): void;
-  /** A stream with this member was refused, by it or by this node; the text says why and what to do. */
+  /** This node or the member refused a stream. `reason` gives the cause and the remedy. */
   onRefused(nodeId: NodeId, reason: string): void;
-  /** A snapshot of this member cannot be taken, such as for want of room. Comes again and again. */
+  /** A snapshot from this member was refused, for example for lack of space. Repeats on retries. */
   onSnapshotRefused(nodeId: NodeId, reason: string): void;
-  /** A snapshot is offered; undefined when it is not wanted now. Its `to` is this node. */
+  /** A snapshot is offered to this node. Returns a sink, or undefined to decline it for now. */
   receiveSnapshot(offer: SnapshotOffer): Promise<SnapshotSink | undefined>;
-  /** Answers a call. @throws {OperatingError} */
+  /** Handles an RPC call. @throws {OperatingError} */
   answer<Kind extends PeerRequest["kind"]>(
     request: Extract<PeerRequest, { readonly kind: Kind }>,
     context: CallContext,
   ): Promise<PeerAnswers[Kind]>;
-  /** An error that is nobody's answer: the process must end. */
+  /** Reports an unexpected error. The process must exit. */
   onBug(error: unknown): void;
 }

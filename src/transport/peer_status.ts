@@ -1,46 +1,45 @@
 /**
- * What the transport tells of each peer, for /status and /metrics. Plain figures, counted since the start
- * of the process; a peer that left takes its figures with it.
+ * Per-peer transport statistics for /status and /metrics. Counters start with the process, and are
+ * discarded when the peer leaves the cluster.
  */
 import type { NodeId } from "../base/ids.ts";
 import type { Outgoing } from "./raft_stream/outbound_queue.ts";
 
-/** One of the two connections to a peer (rule N1). */
+/** One of the two streams to a peer (separate control and bulk connections, N1). */
 export interface StreamStatus {
   readonly isConnected: boolean;
-  /** Messages that wait to be written. */
+  /** Messages waiting to be written. */
   readonly queuedMessages: number;
   readonly queuedBytes: number;
-  /** How often it was connected. */
+  /** The number of successful connections. */
   readonly connects: number;
-  /** Packets (proto/dust.proto) that went out, and their bytes. */
+  /** Packets (proto/dust.proto) sent, and their bytes. */
   readonly sentPackets: number;
   readonly sentBytes: number;
 }
 
-/** One peer. */
 export interface PeerStatus {
   readonly nodeId: NodeId;
   readonly address: string;
   readonly control: StreamStatus;
   readonly bulk: StreamStatus;
-  /** Of the last ping on the control stream, there and back; undefined before the first. */
+  /** Round-trip time of the last ping on the control stream; undefined before the first. */
   readonly roundTripMs: number | undefined;
-  /** The peer's build, as it said; undefined before the first handshake. */
+  /** The version that the peer reported; undefined before the first handshake. */
   readonly version: string | undefined;
-  /** The format that its build writes (rule F1), as it said; undefined before the first handshake. */
+  /** The feature level (F1) that the peer reported; undefined before the first handshake. */
   readonly featureLevel: number | undefined;
-  /** What its process can have, as it last said; undefined before it has. */
+  /** The memory limit that the peer last reported, if any. */
   readonly memoryBytes: number | undefined;
-  /** The extensions of SQLite that its flags name, as it last said; undefined before it has. */
+  /** The SQLite extensions that the peer last reported; undefined before the first handshake. */
   readonly extensions: string | undefined;
   readonly sentMessages: Readonly<Partial<Record<Outgoing["kind"], number>>>;
   readonly receivedMessages: Readonly<Partial<Record<Outgoing["kind"], number>>>;
   readonly sentBytes: number;
   readonly receivedPackets: number;
   readonly receivedBytes: number;
-  /** Messages that found no room or no connection. */
+  /** Messages dropped because the queue was full or there was no connection. */
   readonly droppedMessages: number;
-  /** Why it cannot be talked to, the last time that was so; undefined when all is well. */
+  /** The most recent connection error. Cleared when a stream connects. */
   readonly lastError: string | undefined;
 }

@@ -1,6 +1,6 @@
 /**
- * Evidence of dead processes with real ones (rule E2): killed, ended in order, stopped and continued,
- * restarted.
+ * Dead-leader detection (E2) with real processes: killed, shut down cleanly, suspended and resumed,
+ * and restarted.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../base/ids.ts";
@@ -15,9 +15,9 @@ import {
   untilConnected,
 } from "./testing/fixtures.ts";
 
-/** A leader has to be missed well before the shortest election timeout (rule E1). */
+/** A dead leader must be detected well within the shortest election timeout (Raft timers, E1). */
 const EVIDENCE_MS_MAX = 700;
-/** Read rounds of heartbeats that are sent to a process while it is stopped. */
+/** The read round of heartbeats that are sent to a process while it is suspended. */
 const WHILE_STOPPED = 1_000_000;
 
 function heartbeat(readRound: number): Message {
@@ -36,7 +36,7 @@ async function start(one: TestNode, port = 0): Promise<TalkingProcess> {
   introduce(one, two);
   await two.connect(one.peer.address);
   await untilConnected(one);
-  // The process has dialled too: its answers come over its own lane.
+  // Check that the process has dialed too: its responses arrive on its own outbound stream.
   const before = one.told.messages.length;
   await until(() => {
     one.network.send(heartbeat(1));
@@ -49,7 +49,7 @@ function evidence({ told }: TestNode): string[] {
   return told.events.filter((each) => /^(gone|back)/.test(each));
 }
 
-Deno.test("PeerNetwork: a process that is killed is known to be gone long before a timeout", async () => {
+Deno.test("PeerNetwork: a killed process is detected long before an election timeout", async () => {
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
   await using two = await start(one);
@@ -62,7 +62,7 @@ Deno.test("PeerNetwork: a process that is killed is known to be gone long before
   ok(elapsedMs < EVIDENCE_MS_MAX, `after ${elapsedMs} ms`);
 });
 
-Deno.test("PeerNetwork: a killed process that is started again is back, as another one", async () => {
+Deno.test("PeerNetwork: a killed and restarted process is reported back, with a new boot nonce", async () => {
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
   let port: number;
@@ -79,7 +79,7 @@ Deno.test("PeerNetwork: a killed process that is started again is back, as anoth
   strictEqual(evidence(one).length, 2);
 });
 
-Deno.test("PeerNetwork: a process that ends in order is known to be gone", async () => {
+Deno.test("PeerNetwork: a process that shuts down cleanly is reported dead", async () => {
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
   {
@@ -89,7 +89,7 @@ Deno.test("PeerNetwork: a process that ends in order is known to be gone", async
   match(evidence(one)[0] ?? "", /^gone 2/);
 });
 
-Deno.test("PeerNetwork: a process that is stopped is silent, not gone, and goes on where it was", async () => {
+Deno.test("PeerNetwork: a suspended process is not reported dead, and continues when resumed", async () => {
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
   await using two = await start(one);

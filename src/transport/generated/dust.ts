@@ -12,9 +12,10 @@ export const protobufPackage = "dust.v1";
 export const protobufFileName = "dust.proto";
 
 /**
- * What Dust nodes say to each other. All numbers of the Raft paper are safe integers (below 2^53).
- * Every Packet, Chunk and Part ends with a CRC-32C over all bytes of its encoding before that field, which
- * is why the checksum has the highest number: a plaintext connection checks nothing by itself.
+ * The protocol between Dust nodes. All Raft numbers are safe integers (below 2^53).
+ * Every Packet, Chunk and Part ends with a CRC-32C of all preceding bytes of its encoding, which is
+ * why the checksum has the highest field number. A plaintext connection has no adequate integrity
+ * check of its own.
  */
 
 export const Lane = { LANE_UNSPECIFIED: 0, LANE_CONTROL: 1, LANE_BULK: 2, UNRECOGNIZED: -1 } as const;
@@ -28,7 +29,7 @@ export namespace Lane {
   export type UNRECOGNIZED = typeof Lane.UNRECOGNIZED;
 }
 
-/** Who is speaking. First on every stream, in both directions. */
+/** The sender's identity. The first message on every stream, in both directions. */
 export interface Hello {
   protocol: number;
   clusterId: Uint8Array;
@@ -42,23 +43,23 @@ export interface Hello {
   allowsOtherSqlite: boolean;
   featureLevel: number;
   version: string;
-  /** Who is meant: the address may have another owner by now. 0 and empty when anybody is. */
+  /** The intended recipient, since another node may now have the address. 0 and empty for any node. */
   toNodeId: number;
   toIncarnation: Uint8Array;
   lane: Lane;
-  /** What the process can have (rule A4); 0 when it does not say. */
+  /** The memory limit of the process, used for runaway writes (A4); 0 if not reported. */
   memoryBytes: number;
-  /** The extensions of SQLite that its flags name, as the log has them. */
+  /** The SQLite extensions set by the node's flags, in the format used in the log. */
   extensions: string;
 }
 
-/** All that one turn of the sender's loop had to say, at most 4 MiB. */
+/** The messages of one turn of the sender's event loop, at most 4 MiB. */
 export interface Packet {
   hello?: Hello | undefined;
   messages: Message[];
   /** The next bytes of the payloads that the last message announced as detached. */
   payload: Uint8Array;
-  /** Asks for a pong with the same number; 0 for none. */
+  /** Requests a pong with the same number; 0 for none. */
   ping: number;
   pong: number;
   calls: SmallCall[];
@@ -66,14 +67,14 @@ export interface Packet {
 }
 
 /**
- * A request that needs no stream of its own, or a piece of its answer, which goes on the stream that leads
- * back. Where either of the two streams ends, nothing more comes of it.
+ * A request that is multiplexed on a Raft stream, or a piece of its response, which travels on the
+ * stream in the opposite direction. The call is abandoned if either stream ends.
  */
 export interface SmallCall {
-  /** Of the request, given by the asker. */
+  /** The request number, assigned by the caller. */
   number: number;
   isAnswer: boolean;
-  /** In a request, and in the first piece of an answer. */
+  /** Set in a request, and in the first piece of a response. */
   head?: Head | undefined;
   body: Uint8Array;
   isLast: boolean;
@@ -108,7 +109,7 @@ export interface Entry {
   payload?:
     | Uint8Array
     | undefined;
-  /** The payload follows in packets of its own, behind those of the entries before. */
+  /** The payload follows in separate packets, after the payloads of the preceding entries. */
   isDetached: boolean;
 }
 
@@ -150,7 +151,7 @@ export interface VoteResponse {
 export interface Heartbeat {
   commit: number;
   readRound: number;
-  /** How far entries may be committed, also where the receiver holds less; 0 for untold. */
+  /** How far the log may be committed, even if the receiver has fewer entries; 0 if not reported. */
   leaderCommit: number;
 }
 
@@ -198,7 +199,10 @@ export interface TransferLeader {
   transferee: number;
 }
 
-/** First `hello` and `offer`, then `content` in order from the offset that the answer names, then `is_last`. */
+/**
+ * A transfer sends `hello` and `offer`, then `content` in order from the offset given in the first
+ * ChunkAnswer, and ends with `is_last`.
+ */
 export interface Chunk {
   hello?: Hello | undefined;
   offer?: SnapshotOffer | undefined;
@@ -219,15 +223,18 @@ export interface ChunkAnswer {
   hello?:
     | Hello
     | undefined;
-  /** The receiver has written everything before this offset; the first answer says where to begin. */
+  /**
+   * The receiver has written everything before this offset. In the first response, the offset at
+   * which the sender must start.
+   */
   receivedOffset: number;
-  /** All is there, verified and durable. */
+  /** The snapshot is complete, verified and durable. */
   isInstalled: boolean;
-  /** It does not want this snapshot (now). */
+  /** The receiver does not want this snapshot now. */
   isDeclined: boolean;
 }
 
-/** A request or an answer: a head, then its body in pieces, then `is_last`. */
+/** Part of a request or response: a Head, then the body in pieces, ending with `is_last`. */
 export interface Part {
   hello?: Hello | undefined;
   head?: Head | undefined;
@@ -238,18 +245,18 @@ export interface Part {
 
 export interface Head {
   /**
-   * `identify`, `join`, `remove`, `pledge`, `abort_pledge`, `form`, `transfer_leader`, `set_time`, `snapshot_now`, `report_digest`,
-   * `send_state`, `entry_status`, `forward`.
+   * `identify`, `join`, `remove`, `pledge`, `abort_pledge`, `form`, `transfer_leader`, `set_time`,
+   * `snapshot_now`, `report_digest`, `send_state`, `entry_status`, `forward`.
    */
   kind: string;
-  /** The fields of the request or answer as JSON; byte strings in it are hexadecimal. */
+  /** The fields of the request or response as JSON, with byte strings in hexadecimal. */
   document: string;
-  /** An answer that is an error: a code of ErrorCode (src/base/errors.ts) and what it says. */
+  /** For an error response: an ErrorCode (src/base/errors.ts) and the message. */
   errorCode: string;
   errorText: string;
-  /** Bytes of the body; more than that is refused before it is sent. 0 when it is not known. */
+  /** The size of the body, so that an oversized one is refused up front; 0 if unknown. */
   bodyBytes: number;
-  /** How long the caller waits. */
+  /** The caller's timeout. */
   timeoutMs: number;
 }
 

@@ -12,12 +12,12 @@ export const protobufPackage = "grpc.health.v1";
 export const protobufFileName = "health.proto";
 
 /**
- * The health service that gRPC's own tools and load balancers ask (grpc.health.v1): names and numbers
- * are those of the gRPC project, the rest is nobody's.
+ * The standard health service used by gRPC tools and load balancers (grpc.health.v1). Only the
+ * names and field numbers come from the gRPC project.
  */
 
 export interface HealthCheckRequest {
-  /** Empty: the node as a whole. */
+  /** Empty for the node as a whole. */
   service: string;
 }
 
@@ -29,7 +29,7 @@ export const HealthCheckResponse_ServingStatus = {
   UNKNOWN: 0,
   SERVING: 1,
   NOT_SERVING: 2,
-  /** SERVICE_UNKNOWN - Only as an answer to Watch. */
+  /** SERVICE_UNKNOWN - Used only in responses to Watch. */
   SERVICE_UNKNOWN: 3,
   UNRECOGNIZED: -1,
 } as const;

@@ -12,8 +12,9 @@ export const protobufPackage = "grpc.reflection.v1";
 export const protobufFileName = "reflection.proto";
 
 /**
- * By which tools such as grpcurl learn what a server understands (grpc.reflection.v1): names and numbers
- * are those of the gRPC project. What Dust leaves unanswered, extensions, proto3 does not have.
+ * The reflection service through which tools such as grpcurl discover a server's API
+ * (grpc.reflection.v1). The names and field numbers come from the gRPC project. Extension requests
+ * find nothing, because proto3 has no extensions.
  */
 
 export interface ServerReflectionRequest {

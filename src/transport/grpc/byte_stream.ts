@@ -1,7 +1,9 @@
 /**
- * A stream of byte messages in both directions, as the transport's own parts see one: gRPC's underneath
- * (grpc_endpoint.ts), a pair in memory in tests. Messages arrive whole and in order, or the stream ends.
- * Invariant: `onEnd` is called exactly once, and nothing after it.
+ * The bidirectional stream of byte messages on which the rest of the transport is built. It is
+ * implemented over gRPC (grpc_endpoint.ts), and in memory for tests. Messages arrive whole and in
+ * order, or the stream ends.
+ *
+ * Invariant: `onEnd` is called exactly once, and no event follows it.
  */
 
 /** The three methods of the service `Peer` in proto/dust.proto. */
@@ -10,39 +12,41 @@ export type Method = "talk" | "send_snapshot" | "call";
 /** How a stream ended. */
 export interface StreamEnd {
   /**
-   * `done`: both sides had said all. `refused`: the other side said no, for good. `busy`: it said not now.
-   * `broken`: the connection ended or was never there. `closed`: this side ended it early.
+   * `done`: both sides finished. `refused`: the peer rejected the stream permanently. `busy`: the
+   * peer rejected it temporarily. `broken`: the connection was lost or never established. `closed`:
+   * this side closed it early.
    */
   readonly kind: "done" | "refused" | "busy" | "broken" | "closed";
-  /** For people. */
+  /** A human-readable reason. */
   readonly text: string;
 }
 
-/** What to do with what arrives. */
+/** Handlers for the events of a stream. */
 export interface StreamEvents {
-  /** One message, the receiver's to keep. */
+  /** A message arrived. The receiver may keep the bytes. */
   onBytes(bytes: Uint8Array): void;
-  /** The other side has no more to say; a stream that was opened here gets `onEnd` in its stead. */
-  onHalfEnd(): void;
-  /** It is over. */
+  /** The peer has finished sending. A stream that this node opened gets `onEnd` instead. */
+  onHalfClose(): void;
+  /** The stream has ended. */
   onEnd(end: StreamEnd): void;
 }
 
 /** One end of a stream. */
 export interface ByteStream {
   /**
-   * Sends one message. `onTaken` is called once the connection has taken it, which is how a receiver that
-   * does not read is felt; it is not called when the stream ends before. Does nothing after the end.
+   * Sends one message. `onAccepted` is called once the connection has accepted it, which provides
+   * backpressure from a receiver that does not read. It is not called if the stream ends first.
+   * Does nothing after the stream has ended.
    */
-  write(bytes: Uint8Array, onTaken: () => void): void;
-  /** This side has no more to say. On the accepting side that ends the stream. */
+  write(bytes: Uint8Array, onAccepted: () => void): void;
+  /** Finishes sending. On the accepting side this ends the stream. */
   finish(): void;
-  /** Ends the stream early; on the accepting side the other learns why. */
+  /** Ends the stream early. When the accepting side calls this, the peer receives the reason. */
   close(end: { readonly kind: "refused" | "busy" | "closed"; readonly text: string }): void;
-  /** Stops and resumes the reading of what arrives, so that the sender feels it. */
+  /** Pauses and resumes reading, to apply backpressure to the sender. */
   pause(): void;
   resume(): void;
 }
 
-/** Takes a stream that another node opened. */
+/** Accepts a stream that another node opened. */
 export type Acceptor = (method: Method, stream: ByteStream) => StreamEvents;

@@ -1,56 +1,62 @@
 /**
- * Ends gRPC connections without a GOAWAY, which gRPC would send from either side: in Deno 2.9.6 one may end
- * the whole process of whoever sends or receives it, once there have been calls over the connection
- * (denoland/deno#36788). Without one it looks like a process that ended, which peers can deal with.
+ * Closes gRPC connections without the HTTP/2 GOAWAY frame that gRPC would send from either side.
+ *
+ * Defect (Deno 2.9.6, denoland/deno#36788): once a connection has carried calls, a GOAWAY can crash
+ * the process that sends or receives it.
+ *
+ * Workaround: destroy the sockets first. To the peer this looks like a process exit, which it
+ * already handles.
+ *
+ * Remove this file when every Deno version that a cluster member may run has the fix.
  */
 import type * as Grpc from "@grpc/grpc-js";
 import type { Server as NetServer, Socket } from "node:net";
 
-/** Connections that are open, by the sockets that gRPC writes to. */
+/** The open connections, tracked by the sockets that gRPC writes to. */
 export class OpenSockets {
   readonly #sockets = new Set<Socket>();
 
-  /** One more; it is forgotten when it closes. */
+  /** Tracks a socket until it closes. */
   add(socket: Socket): void {
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
   }
 
-  /** Drops all of them. gRPC is told to end only after this. */
+  /** Destroys all sockets. Call this before shutting gRPC down. */
   destroy(): void {
     for (const socket of this.#sockets) socket.destroy();
     this.#sockets.clear();
   }
 }
 
-/** The end of a server. */
-export class QuietEnd {
+/** Shuts a gRPC server down without sending GOAWAY. */
+export class ShutdownWithoutGoaway {
   readonly #server: Grpc.Server;
   readonly #sockets = new OpenSockets();
-  /** What listens. */
+  /** The underlying listening servers. */
   readonly listeners: readonly NetServer[];
 
-  /** `server` is bound, and nobody has connected yet. */
+  /** `server` must be bound and must not have accepted a connection yet. */
   constructor(server: Grpc.Server) {
     this.#server = server;
-    // gRPC tells nobody of its connections.
+    // grpc-js has no public access to its connections.
     const { http2Servers } = server as unknown as {
       readonly http2Servers: ReadonlyMap<NetServer, unknown>;
     };
     this.listeners = [...http2Servers.keys()];
     for (const listener of this.listeners) {
       listener.on("connection", (socket: Socket) => this.#sockets.add(socket));
-      // With TLS, it is the upper socket that gRPC writes to.
+      // With TLS, gRPC writes to the TLS socket rather than the TCP socket.
       listener.on("secureConnection", (socket: Socket) => this.#sockets.add(socket));
     }
   }
 
-  /** Drops all connections; the server goes on. */
+  /** Drops all connections. The server keeps listening. */
   dropAll(): void {
     this.#sockets.destroy();
   }
 
-  /** Drops all connections, then the server. */
+  /** Drops all connections, then shuts the server down. */
   end(): void {
     this.dropAll();
     this.#server.forceShutdown();

@@ -1,7 +1,7 @@
 /**
- * The frames of HTTP/2 on the way between a channel and a listener of ours, seen by a proxy: neither side
- * ends with a GOAWAY, whichever ends first (denoland/deno#36788). That a process outlives the end of another
- * is in orderly_end_test.ts.
+ * Observes the HTTP/2 frames between a channel and a listener through a proxy: neither side sends
+ * GOAWAY, whichever closes first (denoland/deno#36788). orderly_end_test.ts checks that a process
+ * survives the shutdown of its peer.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { DenoClock } from "../../os/deno_clock.ts";
@@ -13,7 +13,7 @@ const HEADERS = 1;
 const GOAWAY = 7;
 const CALLS = 3;
 
-/** The types of the frames in `bytes`, whole ones only. */
+/** Returns the types of the complete frames in `bytes`. */
 function frameTypes(bytes: readonly number[], from: number): number[] {
   const types: number[] = [];
   for (let at = from; at + FRAME_HEAD_BYTES <= bytes.length;) {
@@ -25,7 +25,7 @@ function frameTypes(bytes: readonly number[], from: number): number[] {
   return types;
 }
 
-/** Passes bytes on and keeps them, until either side ends. */
+/** Forwards and records bytes until either side closes. */
 async function pass(from: Deno.Conn, to: Deno.Conn, kept: number[]): Promise<void> {
   const buffer = new Uint8Array(65_536);
   try {
@@ -37,18 +37,18 @@ async function pass(from: Deno.Conn, to: Deno.Conn, kept: number[]): Promise<voi
     }
     await to.closeWrite();
   } catch (error) {
-    // One of the two ended it hard.
+    // One of the two sides reset the connection.
     ok(error instanceof Error);
   }
 }
 
-/** Calls through a proxy, ends one side, and gives the types of the frames each way. */
+/** Makes calls through a proxy, closes one side, and returns the frame types in each direction. */
 async function frames(
   end: (sides: { readonly channel: GrpcChannel; readonly listener: GrpcListener }) => void,
 ): Promise<{ readonly sent: number[]; readonly answered: number[] }> {
   const listener = new GrpcListener((_method, stream) => ({
     onBytes: (bytes) => stream.write(bytes, () => undefined),
-    onHalfEnd: () => stream.finish(),
+    onHalfClose: () => stream.finish(),
     onEnd: () => undefined,
   }));
   const port = await listener.listen({
@@ -72,14 +72,14 @@ async function frames(
     await new Promise<void>((resolve) => {
       const stream = channel.open("call", {
         onBytes: () => stream.finish(),
-        onHalfEnd: () => undefined,
+        onHalfClose: () => undefined,
         onEnd: () => resolve(),
       });
       stream.write(Uint8Array.of(call), () => undefined);
     });
   }
   end({ channel, listener });
-  // What an orderly end would say comes at once.
+  // A GOAWAY would be sent immediately.
   await new DenoClock().sleep(50);
   channel.close();
   listener.close();
@@ -89,7 +89,7 @@ async function frames(
 }
 
 for (const side of ["channel", "listener"] as const) {
-  Deno.test(`a ${side} that ends after calls says no goodbye`, async () => {
+  Deno.test(`a ${side} that closes after calls sends no GOAWAY`, async () => {
     const { sent, answered } = await frames((sides) => sides[side].close());
     strictEqual(sent.filter((type) => type === HEADERS).length, CALLS);
     deepStrictEqual([sent, answered].map((types) => types.includes(GOAWAY)), [false, false]);

@@ -1,30 +1,37 @@
 /**
- * Keeps from the runtime that a client says goodbye. In Deno 2.9.6 a GOAWAY of HTTP/2 now and then ends the whole process
- * of who receives it (denoland/deno#36788), and ordinary gRPC clients send one, such as a probe behind each question. A
- * server does not need it: the client closes the connection once it has its answers.
+ * Removes HTTP/2 GOAWAY frames from client traffic before Deno sees them.
+ *
+ * Defect (Deno 2.9.6, denoland/deno#36788): a GOAWAY occasionally crashes the process that receives
+ * it. Ordinary gRPC clients send one, for example a health probe after each check. The server does
+ * not need the frame: the client closes the connection once it has its responses.
+ *
+ * Remove this file when Dust requires a Deno version that has the fix.
  */
 import { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
 
-/** What a client says first. */
+/** Size of the client's connection preface. */
 const PREFACE_BYTES = 24;
 
-/** Of a frame: 24 bits for the length of what follows, then its type, flags and stream (RFC 9113, section 4.1). */
+/**
+ * A frame header: 24 bits of payload length, then type, flags and stream id (RFC 9113, section
+ * 4.1).
+ */
 const HEAD_BYTES = 9;
 const TYPE_AT = 3;
 const GOAWAY = 7;
 
 const NOTHING = Buffer.alloc(0);
 
-/** Leaves the GOAWAY frames out of what a client sends, however it is cut. One per connection. */
-export class GoodbyeFilter {
-  /** Of the present frame, or of the preface. */
+/** Filters the bytes of one connection, however they are split into chunks. */
+export class GoawayFilter {
+  /** Bytes remaining in the current frame or in the preface. */
   #bytesLeft = PREFACE_BYTES;
-  #isGoodbye = false;
-  /** The beginning of a frame's head. */
+  #isGoaway = false;
+  /** An incomplete frame header, held back until the rest arrives. */
   #held = NOTHING;
 
-  /** What the server is to get; a view of `bytes` where it can be. */
+  /** Returns the bytes to deliver to the server, as a view of `bytes` where possible. */
   take(bytes: Buffer): Buffer {
     const all = this.#held.length === 0 ? bytes : Buffer.concat([this.#held, bytes]);
     const kept: Buffer[] = [];
@@ -34,13 +41,13 @@ export class GoodbyeFilter {
       if (this.#bytesLeft === 0) {
         if (all.length - at < HEAD_BYTES) break;
         this.#bytesLeft = HEAD_BYTES + all.readUIntBE(at, TYPE_AT);
-        this.#isGoodbye = all[at + TYPE_AT] === GOAWAY;
-        if (this.#isGoodbye) kept.push(all.subarray(from, at));
+        this.#isGoaway = all[at + TYPE_AT] === GOAWAY;
+        if (this.#isGoaway) kept.push(all.subarray(from, at));
       }
       const count = Math.min(this.#bytesLeft, all.length - at);
       this.#bytesLeft -= count;
       at += count;
-      if (this.#isGoodbye) from = at;
+      if (this.#isGoaway) from = at;
     }
     this.#held = at === all.length ? NOTHING : Buffer.from(all.subarray(at));
     const last = all.subarray(from, at);
@@ -48,9 +55,9 @@ export class GoodbyeFilter {
   }
 }
 
-/** Puts a filter before whoever reads from `socket`, from which nothing was read yet. */
-export function hideGoodbyes(socket: Socket): void {
-  const filter = new GoodbyeFilter();
+/** Installs the filter on `socket`, from which nothing may have been read yet. */
+export function installGoawayFilter(socket: Socket): void {
+  const filter = new GoawayFilter();
   const push = socket.push.bind(socket);
   socket.push = (bytes: Buffer | null): boolean => push(bytes === null ? null : filter.take(bytes));
 }

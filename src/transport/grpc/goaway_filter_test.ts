@@ -1,15 +1,15 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { GoodbyeFilter } from "./goaway_filter.ts";
+import { GoawayFilter } from "./goaway_filter.ts";
 
 const [DATA, GOAWAY] = [0, 7];
 
 function frame(type: number, length: number): Buffer {
-  // What a frame has in it may look like the head of another one.
+  // A frame's payload may look like the header of another frame.
   return Buffer.from([0, 0, length, type, 0, 0, 0, 0, 1, ...new Array(length).fill(GOAWAY)]);
 }
 
-Deno.test("GoodbyeFilter leaves out GOAWAY frames and nothing else, wherever what a client sends is cut", () => {
+Deno.test("GoawayFilter removes only GOAWAY frames, however the input is split", () => {
   const preface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
   const [first, second, third] = [frame(DATA, 20), frame(DATA, 0), frame(DATA, 200)];
   const sent = Buffer.concat([
@@ -18,7 +18,7 @@ Deno.test("GoodbyeFilter leaves out GOAWAY frames and nothing else, wherever wha
   ]);
   const expected = Buffer.concat([preface, first, second, third]);
   for (let size = 1; size <= sent.length; size++) {
-    const filter = new GoodbyeFilter();
+    const filter = new GoawayFilter();
     const taken: Buffer[] = [];
     for (let at = 0; at < sent.length; at += size) {
       taken.push(filter.take(sent.subarray(at, at + size)));

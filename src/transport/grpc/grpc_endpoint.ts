@@ -1,8 +1,11 @@
 /**
- * gRPC as byte streams: the listener, and channels to others. The only file that loads grpc-js, and itself
- * loaded only once a node has peers (`import()` in peer_network.ts): it costs 20 MB and 0.1 s.
- * Each channel has a connection of its own (`use_local_subchannel_pool`, rule N1), and reconnecting is left
- * to whoever uses it: a channel that broke is thrown away.
+ * Adapts gRPC to byte streams: the listener, and channels to other nodes. This is the only file
+ * that loads grpc-js, which costs 20 MB and 0.1 s, so it is loaded only once a node has peers
+ * (peer_network.ts is imported dynamically).
+ *
+ * Each channel has its own TCP connection (`use_local_subchannel_pool`), as required for separate
+ * control and bulk connections (N1). Reconnecting is left to the caller, which discards a broken
+ * channel.
  */
 import * as grpc from "@grpc/grpc-js";
 import { Buffer } from "node:buffer";
@@ -15,11 +18,11 @@ import {
   checkResumedSessions,
   serverCredentials,
 } from "../tls/peer_credentials.ts";
-import { hideGoodbyes } from "./goaway_filter.ts";
+import { installGoawayFilter } from "./goaway_filter.ts";
 import { HEALTH_DEFINITION, HealthService } from "./health_service.ts";
 import { REFLECTION_DEFINITION, reflectionHandlers } from "./reflection_service.ts";
 import type { PeerTls } from "../tls/peer_tls.ts";
-import { OpenSockets, QuietEnd } from "./close_without_goaway.ts";
+import { OpenSockets, ShutdownWithoutGoaway } from "./close_without_goaway.ts";
 import {
   CALL_RECONNECT_MS_MAX,
   CALL_RECONNECT_MS_MIN,
@@ -43,15 +46,15 @@ const OPTIONS: grpc.ChannelOptions = {
   "grpc.max_send_message_length": GRPC_MESSAGE_BYTES_MAX,
   "grpc-node.flow_control_window": HTTP2_WINDOW_BYTES,
   "grpc.enable_retries": 0,
-  // Only channels for calls reconnect by themselves.
+  // Only the channels for RPC calls reconnect automatically.
   "grpc.initial_reconnect_backoff_ms": CALL_RECONNECT_MS_MIN,
   "grpc.min_reconnect_backoff_ms": CALL_RECONNECT_MS_MIN,
   "grpc.max_reconnect_backoff_ms": CALL_RECONNECT_MS_MAX,
-  // Else a write counts as taken before there is a connection.
+  // Otherwise a write would count as accepted before a connection exists.
   "grpc.per_rpc_retry_buffer_size": 0,
-  // A proxy of the environment is none between peers.
+  // Ignore proxy environment variables for peer traffic.
   "grpc.enable_http_proxy": 0,
-  // Nobody else's configuration decides how peers are called.
+  // Do not let a service config from DNS change how peers are called.
   "grpc.service_config_disable_resolution": 1,
 };
 
@@ -64,14 +67,15 @@ function asBytes(buffer: Buffer): Uint8Array {
 }
 
 /**
- * An address as gRPC wants it: it takes `unix:4002` for a file, and throws at once for what can be no address at all,
- * which others may have said of themselves. Such a one is to fail as any at which nobody is.
+ * Converts an address to a gRPC target. gRPC would treat `unix:4002` as a socket file, and throws
+ * synchronously on a malformed address, which a peer may have advertised. Such an address must fail
+ * like any unreachable one.
  */
 function targetOf(address: string): string {
   return `dns:${address.replaceAll(/\s/g, "_")}`;
 }
 
-/** A connection to another node; it is made when the first stream is opened. */
+/** A connection to another node, established when the first stream is opened. */
 export class GrpcChannel {
   readonly #client: grpc.Client;
   readonly #sockets = new OpenSockets();
@@ -85,7 +89,10 @@ export class GrpcChannel {
     this.#client = new grpc.Client(targetOf(address), credentials, OPTIONS);
   }
 
-  /** Opens a stream; that it cannot be is its end. Events never come within this call. */
+  /**
+   * Opens a stream. A failure to open is reported through `onEnd`. Events are never delivered
+   * synchronously.
+   */
   open(method: Method, events: StreamEvents, deadlineMs?: number): ByteStream {
     const deadline = deadlineMs === undefined ? {} : { deadline: Date.now() + deadlineMs };
     const call = this.#client.makeBidiStreamRequest(
@@ -98,7 +105,7 @@ export class GrpcChannel {
     return new ClientStream(call, events);
   }
 
-  /** Ends the connection and all its streams. */
+  /** Closes the connection and all its streams. */
   close(): void {
     this.#sockets.destroy();
     this.#client.close();
@@ -115,19 +122,21 @@ class ClientStream implements ByteStream {
     call.on("data", (bytes: Uint8Array) => {
       if (!this.#isOver && !this.#isClosed) events.onBytes(bytes);
     });
-    // The status says all that an error says, and comes in any case.
+    // The status event always follows and carries the same information as the error.
     call.on("error", () => undefined);
     call.on("status", (status: grpc.StatusObject) => {
       if (this.#isOver) return;
       this.#isOver = true;
-      events.onEnd(this.#isClosed ? { kind: "closed", text: "Closed here" } : endOf(status));
+      events.onEnd(
+        this.#isClosed ? { kind: "closed", text: "Closed by this node" } : endOf(status),
+      );
     });
   }
 
-  write(bytes: Uint8Array, onTaken: () => void): void {
+  write(bytes: Uint8Array, onAccepted: () => void): void {
     if (this.#isOver || this.#isClosed) return;
     this.#call.write(bytes, (error: unknown) => {
-      if (!error && !this.#isOver) onTaken();
+      if (!error && !this.#isOver) onAccepted();
     });
   }
 
@@ -150,21 +159,21 @@ class ClientStream implements ByteStream {
   }
 }
 
-/** How gRPC words that there is no connection, and why. */
+/** The gRPC status text for a failed connection; captures the cause. */
 const NO_CONNECTION =
   /^No connection established\. Last error: (?:Error: )?(.*?)\. Resolution note: /s;
 
 /**
- * What it knows of one that was up, and ended before a word came: so the other side refuses a certificate in TLS 1.3, and
- * the runtime tells neither of them why.
+ * Errors of a connection that was established but closed before any data arrived. This is how a TLS
+ * 1.3 server rejects a client certificate, and Deno gives neither side the reason.
  */
-const ENDED_AT_ONCE = /^(?:write EPIPE|read ECONNRESET|Failed to connect)\b/;
+const CLOSED_IMMEDIATELY = /^(?:write EPIPE|read ECONNRESET|Failed to connect)\b/;
 
 function textOf({ details }: grpc.StatusObject): string {
   const [, reason] = NO_CONNECTION.exec(details) ?? [];
   if (reason === undefined) return details;
-  return ENDED_AT_ONCE.test(reason)
-    ? "It ended the connection at once: it may want a certificate, or not know the authority of this node's"
+  return CLOSED_IMMEDIATELY.test(reason)
+    ? "The peer closed the connection immediately: it may require a certificate, or may not trust the CA of this node's certificate"
     : `No connection: ${reason}`;
 }
 
@@ -194,7 +203,7 @@ class ServerStream implements ByteStream {
     this.#call = call;
   }
 
-  /** Separate from the constructor: whoever takes the events needs the stream first. */
+  /** Separate from the constructor, because the event handlers need the stream first. */
   attach(events: StreamEvents): void {
     const call = this.#call;
     const onEnd = (end: StreamEnd): void => {
@@ -206,27 +215,30 @@ class ServerStream implements ByteStream {
       if (!this.#isOver) events.onBytes(bytes);
     });
     call.on("end", () => {
-      if (!this.#isOver) events.onHalfEnd();
+      if (!this.#isOver) events.onHalfClose();
     });
     call.on("error", (error: Error) => onEnd({ kind: "broken", text: error.message }));
-    call.on("cancelled", () => onEnd({ kind: "broken", text: "The other side went away" }));
+    call.on(
+      "cancelled",
+      () => onEnd({ kind: "broken", text: "The peer canceled the stream or disconnected" }),
+    );
     call.on("close", () => onEnd({ kind: "broken", text: "The connection ended" }));
     this.#onEnd = onEnd;
   }
 
   #onEnd: (end: StreamEnd) => void = () => undefined;
 
-  write(bytes: Uint8Array, onTaken: () => void): void {
+  write(bytes: Uint8Array, onAccepted: () => void): void {
     if (this.#isOver) return;
     this.#call.write(bytes, (error: unknown) => {
-      if (!error && !this.#isOver) onTaken();
+      if (!error && !this.#isOver) onAccepted();
     });
   }
 
   finish(): void {
     if (this.#isOver) return;
     this.#call.end();
-    this.#onEnd({ kind: "done", text: "The other side has finished" });
+    this.#onEnd({ kind: "done", text: "The peer finished the stream" });
   }
 
   close(
@@ -251,11 +263,11 @@ class ServerStream implements ByteStream {
   }
 }
 
-/** The peer port. */
+/** The gRPC server on the peer port. */
 export class GrpcListener {
   readonly #server: grpc.Server;
   readonly #health = new HealthService();
-  #end: QuietEnd | undefined;
+  #shutdown: ShutdownWithoutGoaway | undefined;
   #watches: readonly AcceptWatch[] = [];
 
   constructor(accept: Acceptor) {
@@ -285,12 +297,15 @@ export class GrpcListener {
     this.#server.addService(REFLECTION_DEFINITION, reflectionHandlers());
   }
 
-  /** What the health service says. */
+  /** Sets the status that the health service reports. */
   setServing(state: { readonly isServing: boolean }): void {
     this.#health.setServing(state);
   }
 
-  /** Opens the port; 0 chooses one. @throws {OperatingError} `conflict` when it cannot be had. */
+  /**
+   * Opens the port; port 0 picks a free one.
+   * @throws {OperatingError} `conflict` if the port cannot be bound.
+   */
   listen(
     { host, port, tls, clock, onBug }: {
       readonly host: string;
@@ -304,11 +319,11 @@ export class GrpcListener {
     const address = `${host.includes(":") ? `[${host}]` : host}:${port}`;
     this.#server.bindAsync(address, serverCredentials(grpc, tls), (cause, bound) => {
       if (cause === null) {
-        const end = new QuietEnd(this.#server);
-        this.#end = end;
+        const end = new ShutdownWithoutGoaway(this.#server);
+        this.#shutdown = end;
         const opened = tls === undefined ? "connection" : "secureConnection";
-        // Before gRPC, which reads from it at once.
-        for (const listener of end.listeners) listener.prependListener(opened, hideGoodbyes);
+        // Must run before gRPC's listener, which starts reading from the socket immediately.
+        for (const listener of end.listeners) listener.prependListener(opened, installGoawayFilter);
         if (tls !== undefined) checkResumedSessions(end.listeners, tls);
         const dropAll = (): void => end.dropAll();
         this.#watches = end.listeners.map((listener) =>
@@ -326,10 +341,10 @@ export class GrpcListener {
     return promise;
   }
 
-  /** Closes the port and all that came through it. */
+  /** Closes the port and all connections accepted on it. */
   close(): void {
     for (const watch of this.#watches) watch.end();
-    if (this.#end === undefined) this.#server.forceShutdown();
-    else this.#end.end();
+    if (this.#shutdown === undefined) this.#server.forceShutdown();
+    else this.#shutdown.end();
   }
 }

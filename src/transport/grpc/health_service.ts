@@ -1,7 +1,8 @@
 /**
- * The health service of gRPC (grpc.health.v1) on the peer port: whether this node serves, asked once or
- * watched. Open to whoever may connect; it tells nothing else.
- * Not here: what decides it (node/status/node_report.ts); the messages (proto/health.proto).
+ * The gRPC health service (grpc.health.v1) on the peer port. A client can check or watch whether
+ * this node is serving. It is open to any client that can connect and reveals nothing else.
+ *
+ * node/status/node_report.ts decides the status; proto/health.proto defines the messages.
  */
 import type * as Grpc from "@grpc/grpc-js";
 import { Buffer } from "node:buffer";
@@ -12,7 +13,7 @@ import {
 } from "../generated/health.ts";
 import { HEALTH_WATCHERS_MAX } from "../limits.ts";
 
-/** What is asked about by name; the empty name is the node as a whole. */
+/** The known service names. The empty name stands for the node as a whole. */
 const SERVICES: ReadonlySet<string> = new Set(["", "dust.v1.Peer"]);
 
 const STATUS_NOT_FOUND = 5;
@@ -21,7 +22,7 @@ const STATUS_RESOURCE_EXHAUSTED = 8;
 type Check = Grpc.ServerUnaryCall<HealthCheckRequest, HealthCheckResponse>;
 type Watch = Grpc.ServerWritableStream<HealthCheckRequest, HealthCheckResponse>;
 
-/** How the two calls look on the wire. */
+/** Serialization shared by both methods. */
 const CODEC = {
   requestStream: false,
   requestSerialize: (request: HealthCheckRequest): Buffer =>
@@ -38,31 +39,31 @@ export const HEALTH_DEFINITION = {
   watch: { ...CODEC, path: "/grpc.health.v1.Health/Watch", responseStream: true },
 } as const satisfies Grpc.ServiceDefinition;
 
-/** Not serving, until it is told otherwise. */
+/** Reports NOT_SERVING until `setServing` changes the status. */
 export class HealthService {
   readonly #watchers = new Set<Watch>();
   #isServing = false;
 
-  /** Takes and tells the state. */
+  /** Updates the status and notifies watchers of a change. */
   setServing({ isServing }: { readonly isServing: boolean }): void {
     if (isServing === this.#isServing) return;
     this.#isServing = isServing;
     for (const call of this.#watchers) call.write({ status: this.#status(call.request.service) });
   }
 
-  /** What answers. */
+  /** The method implementations. */
   readonly handlers: Grpc.UntypedServiceImplementation = {
     check: (call: Check, answer: Grpc.sendUnaryData<HealthCheckResponse>): void => {
       const status = this.#status(call.request.service);
       if (status === Status.SERVICE_UNKNOWN) {
-        answer({ code: STATUS_NOT_FOUND, details: "Cannot tell: no service of this name" });
+        answer({ code: STATUS_NOT_FOUND, details: "Unknown service" });
         return;
       }
       answer(null, { status });
     },
     watch: (call: Watch): void => {
       if (this.#watchers.size >= HEALTH_WATCHERS_MAX) {
-        const details = `Cannot be watched: ${HEALTH_WATCHERS_MAX} watch already`;
+        const details = `Too many health watchers: the limit is ${HEALTH_WATCHERS_MAX}`;
         call.emit("error", { code: STATUS_RESOURCE_EXHAUSTED, details });
         return;
       }

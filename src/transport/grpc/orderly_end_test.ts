@@ -4,12 +4,12 @@ import { identityOf, TestNetworks } from "../testing/fixtures.ts";
 
 const CALLS = 300;
 
-Deno.test("PeerNetwork.close() leaves a process alive that has called this node (denoland/deno#36788)", async () => {
+Deno.test("PeerNetwork.close() does not crash a process that has called this node (denoland/deno#36788)", async () => {
   const ends: Deno.CommandStatus[] = [];
-  // The crash comes most of the time, not always.
+  // The crash occurs in most runs, but not in all.
   for (let round = 0; round < 3; round++) {
     await using networks = new TestNetworks();
-    // Every call is answered alike; the type of the method cannot say so.
+    // Every call gets the same response, which the method's generic type cannot express.
     const answer = (() => Promise.resolve({ kind: "done" })) as unknown as PeerServices["answer"];
     const node = await networks.open(identityOf(1), { answers: { answer } });
     const script = new URL("../testing/calling_process.ts", import.meta.url).pathname;

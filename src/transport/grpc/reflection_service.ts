@@ -1,8 +1,10 @@
 /**
- * The reflection service of gRPC, by which tools learn what the peer port understands: its services, and
- * the files that describe them, from the descriptors that were generated with the code.
- * Served as grpc.reflection.v1 and, byte for byte the same, as v1alpha, which older tools ask for. That one is not listed,
- * as it has no file: tools ask for the file of each service they are told of, and end where there is none.
+ * The gRPC reflection service, through which tools discover the services of the peer port and the
+ * files that describe them. It uses the descriptors that were generated with the code.
+ *
+ * It is served as grpc.reflection.v1 and, with identical bytes, as v1alpha for older tools. v1alpha
+ * is not listed because it has no file descriptor: tools request the file of every listed service
+ * and abort if one is missing.
  */
 import type * as Grpc from "@grpc/grpc-js";
 import { Buffer } from "node:buffer";
@@ -32,14 +34,14 @@ export const REFLECTION_DEFINITION = {
   v1alpha: { ...METHOD, path: "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo" },
 } as const satisfies Grpc.ServiceDefinition;
 
-/** What answers. */
+/** Returns the method implementations. */
 export function reflectionHandlers(): Grpc.UntypedServiceImplementation {
   const index = indexDescriptors(DESCRIPTOR_BASE64);
   const handle = (
     call: Grpc.ServerDuplexStream<ServerReflectionRequest, ServerReflectionResponse>,
   ): void => {
     call.on("data", (request: ServerReflectionRequest) => {
-      // Whoever asks faster than it reads waits: nothing piles up here.
+      // Backpressure: stop reading from a client that sends requests faster than it reads.
       if (!call.write(answerReflection(index, request))) {
         call.pause();
         call.once("drain", () => call.resume());
@@ -50,11 +52,11 @@ export function reflectionHandlers(): Grpc.UntypedServiceImplementation {
   return { v1: handle, v1alpha: handle };
 }
 
-/** The files of a descriptor set, by what is asked for. */
+/** The files of a descriptor set, indexed for each kind of lookup. */
 interface DescriptorIndex {
   readonly services: readonly string[];
   readonly byFile: ReadonlyMap<string, Uint8Array>;
-  /** Of messages, enums, services and methods, with their package. */
+  /** Keyed by the fully qualified names of messages, enums, services and methods. */
   readonly bySymbol: ReadonlyMap<string, Uint8Array>;
 }
 
@@ -93,7 +95,7 @@ function responseTo(
     case undefined:
       return errorOf(
         STATUS_UNIMPLEMENTED,
-        "Cannot answer: a question that this node does not know",
+        "Unsupported reflection request",
       );
   }
 }
@@ -143,7 +145,7 @@ function addSymbols(symbols: Map<string, Uint8Array>, options: {
   readonly file: Uint8Array;
   readonly prefix: string;
   readonly described: Uint8Array;
-  /** Numbers of the fields that hold more with names. */
+  /** Numbers of the fields that contain nested named descriptors. */
   readonly inner: readonly number[];
 }): void {
   const { file, prefix, described, inner } = options;
@@ -154,7 +156,7 @@ function addSymbols(symbols: Map<string, Uint8Array>, options: {
   }
 }
 
-/** The contents of all fields `number`, each of them bytes or a message. */
+/** Returns the contents of every field with this `number`, which must be length-delimited. */
 function fieldsOf(bytes: Uint8Array, number: number): readonly Uint8Array[] {
   const reader = new BinaryReader(bytes);
   const found: Uint8Array[] = [];

@@ -13,7 +13,7 @@ import {
 import { HEALTH_DEFINITION, HealthService } from "./health_service.ts";
 import { HEALTH_WATCHERS_MAX } from "../limits.ts";
 import { channelCredentials } from "../tls/peer_credentials.ts";
-import { OpenSockets, QuietEnd } from "./close_without_goaway.ts";
+import { OpenSockets, ShutdownWithoutGoaway } from "./close_without_goaway.ts";
 import { REFLECTION_DEFINITION, reflectionHandlers } from "./reflection_service.ts";
 
 interface Served extends Disposable {
@@ -33,7 +33,7 @@ async function serve(): Promise<Served> {
       (error, bound) => error === null ? resolve(bound) : reject(error),
     )
   );
-  const quietEnd = new QuietEnd(server);
+  const quietEnd = new ShutdownWithoutGoaway(server);
   const address = `127.0.0.1:${port}`;
   const sockets = new OpenSockets();
   const onSocket = (socket: Socket): void => sockets.add(socket);
@@ -55,7 +55,7 @@ async function serve(): Promise<Served> {
 const SERVING = Buffer.from([0x08, 1]);
 const NOT_SERVING = Buffer.from([0x08, 2]);
 
-/** The bytes of an answer, or the code of a refusal. */
+/** Returns the bytes of the response, or the status code of an error. */
 function check(client: grpc.Client, service: string): Promise<Buffer | grpc.status> {
   const { path, requestSerialize } = HEALTH_DEFINITION.check;
   return new Promise((resolve) =>
@@ -69,7 +69,7 @@ function check(client: grpc.Client, service: string): Promise<Buffer | grpc.stat
   );
 }
 
-Deno.test("HealthService answers with the node's state, in the bytes that gRPC's tools know", async () => {
+Deno.test("HealthService reports the node's status in the standard encoding", async () => {
   using served = await serve();
   deepStrictEqual(await check(served.client, ""), NOT_SERVING);
   served.health.setServing({ isServing: true });
@@ -79,7 +79,7 @@ Deno.test("HealthService answers with the node's state, in the bytes that gRPC's
 });
 
 interface Watching {
-  /** The next state, or the code of the end. */
+  /** Returns the next serving status, or the status code with which the stream ended. */
   next(): Promise<number>;
   cancel(): void;
 }
@@ -106,7 +106,7 @@ function watch(client: grpc.Client): Watching {
   };
 }
 
-Deno.test("HealthService tells watchers at once and after each change", async () => {
+Deno.test("HealthService notifies watchers immediately and after each change", async () => {
   using served = await serve();
   const watching = watch(served.client);
   strictEqual(await watching.next(), 2);
@@ -119,18 +119,18 @@ Deno.test("HealthService tells watchers at once and after each change", async ()
   strictEqual(await watching.next(), grpc.status.CANCELLED);
 });
 
-Deno.test("HealthService is watched by so many and no more, and by others when one left", async () => {
+Deno.test("HealthService limits the number of watchers, and admits another when one leaves", async () => {
   using served = await serve();
   const all = Array.from({ length: HEALTH_WATCHERS_MAX }, () => watch(served.client));
   for (const one of all) strictEqual(await one.next(), 2);
   strictEqual(await watch(served.client).next(), grpc.status.RESOURCE_EXHAUSTED);
   all[0]?.cancel();
-  // The server hears of the end on the same connection, before the next request.
+  // The cancellation reaches the server on the same connection, before the next request.
   strictEqual(await all[0]?.next(), grpc.status.CANCELLED);
   strictEqual(await watch(served.client).next(), 2);
 });
 
-/** One question, one answer. */
+/** Sends one request and returns its response. */
 function reflect(
   client: grpc.Client,
   question: ServerReflectionRequest["messageRequest"],
@@ -148,7 +148,7 @@ function reflect(
   });
 }
 
-Deno.test("reflection lists the services, each with a file, by both names of itself", async () => {
+Deno.test("reflection lists the services, each with a file, under both v1 and v1alpha", async () => {
   using served = await serve();
   for (const version of ["v1", "v1alpha"] as const) {
     const question = { $case: "listServices", value: "" } as const;
@@ -191,7 +191,7 @@ Deno.test("reflection finds the file of a service, method, message, nested enum 
   }
 });
 
-Deno.test("reflection says so when it does not know a symbol, and goes on", async () => {
+Deno.test("reflection reports an unknown symbol and keeps the stream open", async () => {
   using served = await serve();
   for (const value of ["dust.v1.Nothing", "", "toString"]) {
     const question = { $case: "fileContainingSymbol", value } as const;

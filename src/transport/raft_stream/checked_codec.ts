@@ -1,7 +1,7 @@
 /**
- * Packets, chunks and parts as bytes with a checksum: the last field of each, number 15, is a CRC-32C of
- * all bytes before it. A plaintext connection has only TCP's sum, which lets one error in some ten thousand
- * through; nothing damaged is ever looked at further.
+ * Encodes and decodes packets, chunks and parts with a checksum. The last field of each, number 15,
+ * is a CRC-32C of all preceding bytes. A plaintext connection has only the TCP checksum, which
+ * misses one error in some tens of thousands. Corrupt bytes are rejected before they are decoded.
  */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { crc32c } from "../../base/crc32c.ts";
@@ -9,11 +9,11 @@ import { LITTLE_ENDIAN } from "../../command/command_format.ts";
 import type { MessageFns } from "../generated/dust.ts";
 import { WireError } from "./message_codec.ts";
 
-/** Field 15, four bytes. */
+/** The protobuf tag of field 15, of type fixed32. */
 const CHECKSUM_TAG = 125;
 const CHECKSUM_BYTES = 5;
 
-/** Bytes of `value` with their checksum, the caller's. Its own `checksum` must be 0. */
+/** Encodes `value` with a checksum into a new buffer. `value.checksum` must be 0. */
 export function encodeChecked<T extends { readonly checksum: number }>(
   codec: MessageFns<T>,
   value: T,
@@ -28,23 +28,23 @@ export function encodeChecked<T extends { readonly checksum: number }>(
   return bytes;
 }
 
-/** The value in `bytes`; its byte strings are views of them. @throws {WireError} */
+/** Verifies and decodes `bytes`. Byte strings in the result are views. @throws {WireError} */
 export function decodeChecked<T extends { readonly checksum: number }>(
   codec: MessageFns<T>,
   bytes: Uint8Array,
 ): T {
   const at = bytes.length - CHECKSUM_BYTES;
-  if (at < 0 || bytes[at] !== CHECKSUM_TAG) throw new WireError("Bytes without a checksum");
+  if (at < 0 || bytes[at] !== CHECKSUM_TAG) throw new WireError("Message has no checksum");
   const expected = new DataView(bytes.buffer, bytes.byteOffset).getUint32(at + 1, LITTLE_ENDIAN);
-  if (crc32c(bytes, 0, 0, at) !== expected) throw new WireError("Bytes damaged on the way");
+  if (crc32c(bytes, 0, 0, at) !== expected) throw new WireError("Message checksum mismatch");
   return decodeWire(codec, bytes);
 }
 
-/** As `decodeChecked`, for what has no checksum. @throws {WireError} */
+/** Like `decodeChecked`, for messages without a checksum. @throws {WireError} */
 export function decodeWire<T>(codec: MessageFns<T>, bytes: Uint8Array): T {
   try {
     return codec.decode(new BinaryReader(bytes));
   } catch (cause) {
-    throw new WireError("Bytes that are not of the protocol", { cause });
+    throw new WireError("Malformed protobuf message", { cause });
   }
 }

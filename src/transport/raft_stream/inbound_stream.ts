@@ -1,7 +1,8 @@
 /**
- * A stream of messages that another node opened: checks its hello, then passes on every message.
- * Invariant: no message is received before the hello was answered, and none that names another sender or
- * receiver than the hello did.
+ * A Raft stream that another node opened: validates the hello, then delivers each message.
+ *
+ * Invariant: no message is delivered before the handshake completes, and none whose sender or
+ * recipient differs from the handshake's.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock } from "../../os/clock.ts";
@@ -20,20 +21,20 @@ import { emptyPacket } from "./outbound_queue.ts";
 import { DetachedPayloads, hasDetached } from "./payload_pieces.ts";
 import type { RemoteIdentity } from "../peer_identity.ts";
 
-/** What a stream needs of the world, and tells it. None of these may throw. */
+/** The dependencies and callbacks of an inbound stream. None of them may throw. */
 export interface InboundOptions {
   readonly clock: Clock;
-  /** Lets the stream in with the hello to answer with, or says why not. */
+  /** Admits the stream and returns the hello to respond with, or returns why it is refused. */
   readonly admit: (hello: Hello, stream: InboundStream) => Admission;
   readonly onMessage: (message: Message, stream: InboundStream) => void;
   readonly onCall: (call: SmallCall, from: RemoteIdentity) => void;
   readonly onReceived: (bytes: number, stream: InboundStream) => void;
-  /** Ended, after everything that came. */
+  /** Called when the stream has ended, after all its messages were delivered. */
   readonly onEnd: (end: StreamEnd, stream: InboundStream) => void;
   readonly onBug: (error: unknown) => void;
 }
 
-/** `refused` is for good, `busy` may pass. */
+/** `refused` is permanent; `busy` is temporary. */
 export type Admission =
   | { readonly kind: "admitted"; readonly answer: Hello }
   | { readonly kind: "refused" | "busy"; readonly text: string };
@@ -45,7 +46,7 @@ export class InboundStream {
   #from: RemoteIdentity | undefined;
   #self = 0;
   #detached: DetachedPayloads | undefined;
-  #heardMs: number;
+  #lastReceivedMs: number;
   #isOver = false;
   #challenge: { readonly number: number; readonly onAnswer: () => void } | undefined;
   #challenges = 0;
@@ -53,41 +54,41 @@ export class InboundStream {
   constructor(stream: ByteStream, options: InboundOptions) {
     this.#stream = stream;
     this.#options = options;
-    this.#heardMs = options.clock.monotonicMs();
+    this.#lastReceivedMs = options.clock.monotonicMs();
   }
 
-  /** Who sends; undefined until its hello was taken. */
+  /** The sender; undefined until its hello has been accepted. */
   get from(): RemoteIdentity | undefined {
     return this.#from;
   }
 
-  /** Time since the last packet. Milliseconds. */
+  /** Milliseconds since the last packet. */
   get silentMs(): number {
-    return this.#options.clock.monotonicMs() - this.#heardMs;
+    return this.#options.clock.monotonicMs() - this.#lastReceivedMs;
   }
 
   /** Resets `silentMs`: after a pause of this node itself, silence says nothing about the peer. */
-  forgive(): void {
-    this.#heardMs = this.#options.clock.monotonicMs();
+  resetIdleTimer(): void {
+    this.#lastReceivedMs = this.#options.clock.monotonicMs();
   }
 
-  /** What to do with what arrives. */
+  /** The handlers to attach to the byte stream. */
   get events(): StreamEvents {
     return {
       onBytes: (bytes) => this.#guard(() => this.#receive(bytes)),
-      onHalfEnd: () => this.#stream.finish(),
+      onHalfClose: () => this.#stream.finish(),
       onEnd: (end) => this.#end(end),
     };
   }
 
-  /** Asks the other process whether it is alive. */
+  /** Pings the peer's process to check that it is alive. Calls `onAnswer` on the pong. */
   challenge(onAnswer: () => void): void {
     this.#challenges += 1;
     this.#challenge = { number: this.#challenges, onAnswer };
     this.#write({ ...emptyPacket(), ping: this.#challenges });
   }
 
-  /** Ends the stream; the other side learns why. */
+  /** Closes the stream and sends the reason to the peer. */
   close(kind: "refused" | "busy" | "closed", text: string): void {
     this.#stream.close({ kind, text });
     this.#end({ kind: "closed", text });
@@ -96,9 +97,9 @@ export class InboundStream {
   #receive(bytes: Uint8Array): void {
     if (this.#isOver) return;
     const packet = decodeChecked(Packet, bytes);
-    this.forgive();
+    this.resetIdleTimer();
     if (this.#from === undefined) {
-      this.#greet(packet.hello);
+      this.#handleHello(packet.hello);
       return;
     }
     this.#options.onReceived(bytes.length, this);
@@ -113,8 +114,8 @@ export class InboundStream {
     for (const call of packet.calls) this.#options.onCall(call, this.#from);
   }
 
-  #greet(hello: Hello | undefined): void {
-    if (hello === undefined) throw new WireError("A stream that begins without a hello");
+  #handleHello(hello: Hello | undefined): void {
+    if (hello === undefined) throw new WireError("Stream does not start with a hello");
     const admission = this.#options.admit(hello, this);
     if (admission.kind !== "admitted") {
       this.close(admission.kind, admission.text);
@@ -126,7 +127,7 @@ export class InboundStream {
   }
 
   #take(wire: WireMessage): void {
-    if (this.#detached !== undefined) throw new WireError("A message within another's payloads");
+    if (this.#detached !== undefined) throw new WireError("Message interrupts a detached payload");
     if (hasDetached(wire)) {
       this.#detached = new DetachedPayloads(wire);
       return;
@@ -136,7 +137,7 @@ export class InboundStream {
 
   #addPayload(piece: Uint8Array): void {
     const detached = this.#detached;
-    if (detached === undefined) throw new WireError("Payload that nothing announced");
+    if (detached === undefined) throw new WireError("Received an unannounced payload");
     detached.add(piece);
     if (!detached.isComplete) return;
     this.#detached = undefined;
@@ -145,9 +146,9 @@ export class InboundStream {
 
   #deliver(message: Message): void {
     if (message.from !== this.#from?.nodeId || message.to !== this.#self) {
-      throw new WireError(`A message from ${message.from} to ${message.to} on another's stream`);
+      throw new WireError(`Message from ${message.from} to ${message.to} is on the wrong stream`);
     }
-    if (!isWhole(message)) throw new WireError(`A message without its content: ${message.kind}`);
+    if (!isWhole(message)) throw new WireError(`Message is missing its content: ${message.kind}`);
     this.#options.onMessage(message, this);
   }
 
@@ -161,7 +162,7 @@ export class InboundStream {
     this.#options.onEnd(end, this);
   }
 
-  /** What the peer sent ends its stream at worst; everything else that fails is a bug. */
+  /** Invalid input from the peer only closes the stream. Any other error is a bug. */
   #guard(action: () => void): void {
     try {
       action();
@@ -175,7 +176,10 @@ export class InboundStream {
   }
 }
 
-/** Entries come with their payloads, and snapshots not here, but with their file (snapshot/snapshot_receiver.ts). */
+/**
+ * Entries must carry their payloads. Snapshots are not valid on this stream: they arrive with their
+ * file (snapshot/snapshot_receiver.ts).
+ */
 function isWhole(message: Message): boolean {
   if (message.kind === "snapshot") return false;
   if (message.kind !== "append" && message.kind !== "propose") return true;

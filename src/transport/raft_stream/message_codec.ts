@@ -1,8 +1,10 @@
 /**
- * The engine's messages as protobuf (proto/dust.proto) and back. What is read is checked: a message
- * that cannot be the engine's is a `WireError`, which ends its stream and nothing else.
- * Payloads are never copied here: an append of up to DETACH_BYTES carries them, as views of what arrived
- * on the other side; a larger one only announces them, and they follow in pieces (payload_pieces.ts).
+ * Converts Raft messages to and from protobuf (proto/dust.proto). Input is validated: an invalid
+ * message throws a `WireError`, which closes only its stream.
+ *
+ * Payloads are never copied here. An append of up to DETACH_BYTES carries them inline, and the
+ * receiver gets views of the received bytes. A larger append only announces its payloads, which
+ * follow in pieces (payload_pieces.ts).
  */
 import { unreachable } from "../../base/assert.ts";
 import { logIndex, type NodeId, nodeId, term } from "../../base/ids.ts";
@@ -15,7 +17,10 @@ import type {
 } from "../generated/dust.ts";
 import { DETACH_BYTES } from "../limits.ts";
 
-/** What arrived is not of the protocol. The peer's bug, or damage on the way; never shown to clients. */
+/**
+ * A protocol violation, caused by a bug in the peer or by corruption in transit. Never shown to
+ * clients.
+ */
 export class WireError extends Error {
   override readonly name = "WireError";
 }
@@ -23,7 +28,7 @@ export class WireError extends Error {
 type WireKind = Exclude<WireMessage["kind"], undefined>;
 type EntryMessage = Extract<Message, { readonly kind: "append" | "propose" }>;
 
-/** Bytes of the payloads that a message carries; 0 for all without entries. */
+/** Returns the total payload bytes of a message; 0 if it has no entries. */
 export function payloadBytes(message: Message): number {
   if (message.kind !== "append" && message.kind !== "propose") return 0;
   let bytes = 0;
@@ -31,12 +36,12 @@ export function payloadBytes(message: Message): number {
   return bytes;
 }
 
-/** Whether the payloads of a message go in packets of their own, behind it. */
+/** Returns whether the payloads of a message are sent after it, in separate packets. */
 export function isDetached(message: Message): boolean {
   return payloadBytes(message) > DETACH_BYTES;
 }
 
-/** A message for the wire; its payloads are shared, or left out when it is detached. */
+/** Converts a message for sending. Payloads are shared, or omitted if they are detached. */
 export function toWire(message: Message): WireMessage {
   const { from, to, term } = message;
   return { from, to, term, kind: kindToWire(message) };
@@ -104,7 +109,8 @@ function entriesToWire(message: EntryMessage): WireEntry[] {
     index: "index" in entry ? entry.index : 0,
     term: "term" in entry ? entry.term : 0,
     isConfChange: entry.kind === "conf_change",
-    // What goes past the engine's bounds counts as nothing there (a verdict, rule A4), and has its bytes all the same.
+    // A run/abort decision (runaway writes, A4) has size 0 for the limits of the Raft core, but
+    // still has a payload.
     size: entry.payload?.length ?? entry.size,
     payload: detached ? undefined : entry.payload,
     isDetached: detached && entry.payload !== undefined,
@@ -122,12 +128,13 @@ function configurationToWire(state: ConfState): Configuration {
 }
 
 /**
- * A message from the wire. `payloads` are those of the detached entries, in order; undefined when they
- * have not been read, which leaves those entries without. @throws {WireError}
+ * Converts a received message. `payloads` are those of the detached entries, in order. If it is
+ * undefined, those entries have no payload.
+ * @throws {WireError}
  */
 export function fromWire(wire: WireMessage, payloads?: readonly Uint8Array[]): Message {
   const { kind } = wire;
-  if (kind === undefined) throw new WireError("A message of an unknown kind");
+  if (kind === undefined) throw new WireError("Unknown message kind");
   const envelope = { from: nodeId(wire.from), to: nodeId(wire.to), term: term(wire.term) };
   switch (kind.$case) {
     case "append":
@@ -168,8 +175,8 @@ export function fromWire(wire: WireMessage, payloads?: readonly Uint8Array[]): M
     }
     case "heartbeat": {
       const { commit, readRound, leaderCommit } = kind.value;
-      const told = leaderCommit === 0 ? {} : { leaderCommit: logIndex(leaderCommit) };
-      return { kind: "heartbeat", ...envelope, commit: logIndex(commit), readRound, ...told };
+      const reported = leaderCommit === 0 ? {} : { leaderCommit: logIndex(leaderCommit) };
+      return { kind: "heartbeat", ...envelope, commit: logIndex(commit), readRound, ...reported };
     }
     case "heartbeatResponse": {
       const { readRound, wallMs } = kind.value;
@@ -216,7 +223,7 @@ function entriesFromWire(
   }
   const { prevIndex, prevTerm, commit } = kind.value;
   const entries = kind.value.entries.map((wire, place): Entry => {
-    if (wire.index !== prevIndex + 1 + place) throw new WireError("Entries with a gap");
+    if (wire.index !== prevIndex + 1 + place) throw new WireError("Entry indexes have a gap");
     return { index: logIndex(wire.index), term: term(wire.term), ...proposed(wire) };
   });
   return {
@@ -233,7 +240,9 @@ function snapshotFromWire(
   wire: Extract<WireKind, { readonly $case: "snapshot" }>["value"],
 ): SnapshotMetadata {
   const { index, configuration } = wire;
-  if (configuration === undefined || index === 0) throw new WireError("A snapshot of nothing");
+  if (configuration === undefined || index === 0) {
+    throw new WireError("Snapshot has no index or no configuration");
+  }
   return {
     index: logIndex(index),
     term: term(wire.term),
@@ -249,11 +258,11 @@ function snapshotFromWire(
 
 function idsFromWire(ids: readonly number[]): readonly NodeId[] {
   const isAscending = ids.every((id, place) => id > (ids[place - 1] ?? 0));
-  if (!isAscending) throw new WireError("Members out of order");
+  if (!isAscending) throw new WireError("Member ids are out of order");
   return ids.map(nodeId);
 }
 
-/** 0 says that there is none. */
+/** On the wire, 0 means absent. */
 function wallMsToWire({ wallMs = 0 }: { readonly wallMs?: number }): number {
   return Math.max(0, wallMs);
 }

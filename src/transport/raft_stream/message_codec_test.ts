@@ -29,7 +29,7 @@ const configuration: fc.Arbitrary<ConfState> = fc.record({
 });
 const ballot = fc.constantFrom("vote" as const, "pre_vote" as const);
 
-/** One arbitrary per kind: a kind without one does not compile. */
+/** One arbitrary per message kind. A missing kind is a compile error. */
 const KINDS: {
   readonly [Kind in Message["kind"]]: fc.Arbitrary<Extract<Message, { readonly kind: Kind }>>;
 } = {
@@ -123,7 +123,7 @@ const KINDS: {
 };
 
 for (const [kind, arbitrary] of Object.entries(KINDS)) {
-  Deno.test(`toWire() and fromWire() keep every ${kind}`, () => {
+  Deno.test(`toWire() and fromWire() round-trip every ${kind}`, () => {
     fc.assert(fc.property(arbitrary as fc.Arbitrary<Message>, (message) => {
       const encoded = WireMessage.encode(toWire(message)).finish();
       // The generator's objects have no prototype.
@@ -151,7 +151,7 @@ function append(sizes: readonly number[]): Message {
   };
 }
 
-Deno.test("toWire() shares payloads up to DETACH_BYTES, and only announces more", () => {
+Deno.test("toWire() shares payloads up to DETACH_BYTES, and detaches larger ones", () => {
   const small = append([DETACH_BYTES - 5, 5]);
   const large = append([DETACH_BYTES - 5, 6]);
   strictEqual(payloadBytes(small), DETACH_BYTES);
@@ -168,7 +168,7 @@ Deno.test("toWire() shares payloads up to DETACH_BYTES, and only announces more"
   deepStrictEqual(fromWire(WireMessage.decode(encoded), found), large);
 });
 
-Deno.test("an entry that counts as nothing for the engine's bounds arrives with its bytes (A4)", () => {
+Deno.test("an entry of size 0 for the Raft core's limits still arrives with its payload (A4)", () => {
   const payload = new Uint8Array(60);
   const verdict = { index: logIndex(8), term: term(2), kind: "normal", size: 0, payload } as const;
   const ends = { from: nodeId(1), to: nodeId(2), term: term(2) };
@@ -179,7 +179,7 @@ Deno.test("an entry that counts as nothing for the engine's bounds arrives with 
   deepStrictEqual(arrived.entries, [{ ...verdict, size: 60 }]);
 });
 
-Deno.test("fromWire() refuses what cannot be a message", () => {
+Deno.test("fromWire() rejects invalid messages", () => {
   const wire = toWire(append([3, 4]));
   ok(wire.kind?.$case === "append");
   const { value } = wire.kind;
@@ -192,7 +192,7 @@ Deno.test("fromWire() refuses what cannot be a message", () => {
   throws(() => fromWire(withEntries([first, first])), WireError);
   throws(() => fromWire(withEntries([{ ...first, size: 4 }])), WireError);
   throws(() => fromWire({ ...wire, kind: undefined }), WireError);
-  const configuration = { ...NOBODY_CONFIGURED, voters: [2, 1] };
+  const configuration = { ...EMPTY_CONFIGURATION, voters: [2, 1] };
   const snapshot = (index: number): WireMessage => ({
     ...wire,
     kind: { $case: "snapshot", value: { index, term: 1, configuration } },
@@ -201,7 +201,7 @@ Deno.test("fromWire() refuses what cannot be a message", () => {
   throws(() => fromWire(snapshot(0)), WireError);
 });
 
-const NOBODY_CONFIGURED = {
+const EMPTY_CONFIGURATION = {
   voters: [],
   votersOutgoing: [],
   learners: [],

@@ -1,48 +1,49 @@
 /**
- * What waits to be sent on one stream: messages in order, bounded by count and bytes, handed out as packets
- * that hold as many as are there. The payloads of a large append follow it piece by piece, each a packet.
- * Invariant: `bytes` and `messages` count what `next` has not begun to hand out; a message that was begun
- * is finished before the next one.
+ * The send queue of one stream. It keeps messages in order, is bounded by count and bytes, and
+ * batches as many messages as fit into each packet. The payloads of a large append follow it, one
+ * piece per packet.
  *
- * Calls go first, and have room of their own: whoever waits for an answer must not wait for all that a slow peer is
- * behind, nor lose it because that fills the queue. Answers are taken in any case: a part of one is worth nothing, and
- * there are no more than the peer has asked for.
+ * Invariant: `bytes` and `messages` count only what `next` has not started to emit. A message that
+ * was started is finished before the next one.
  *
- * Appends that wait ascend: where the engine goes back and sends from an earlier entry, it sends all behind it
- * anew, and what waited of that goes. A slow peer would get everything many times, and fall behind for ever.
+ * Calls have priority and a separate quota: a caller must neither wait behind the backlog of a slow
+ * peer nor lose its response because that backlog fills the queue. Responses are always accepted,
+ * because a partial response is useless and their number is bounded by the peer's requests.
+ *
+ * Queued appends are in ascending order. When the Raft core rewinds and sends from an earlier
+ * entry, it resends everything after it, so the superseded appends are dropped. Otherwise a slow
+ * peer would receive everything many times and never catch up.
  */
 import type { LogIndex } from "../../base/ids.ts";
 import type { Message } from "../../raft/message.ts";
 import type { Message as WireMessage, Packet, SmallCall } from "../generated/dust.ts";
 import { MESSAGE_OVERHEAD_BYTES, PACKET_BYTES, QUEUE_MESSAGES_MAX } from "../limits.ts";
 import { isDetached, payloadBytes, toWire } from "./message_codec.ts";
-import { cutPayloads } from "./payload_pieces.ts";
+import { splitPayloads } from "./payload_pieces.ts";
 
 const NO_BYTES = new Uint8Array(0);
 
-/** A packet that says nothing yet. */
 export function emptyPacket(): Packet {
   const nothing = { hello: undefined, messages: [], payload: NO_BYTES, calls: [] };
   return { ...nothing, ping: 0, pong: 0, checksum: 0 };
 }
 
-/** A call between the engine's messages (rpc/stream_calls.ts). */
+/** An RPC call that is multiplexed with Raft messages (rpc/stream_calls.ts). */
 export interface CallMessage {
   readonly kind: "call";
   readonly call: SmallCall;
 }
 
-/** All that waits in a queue. */
+/** Anything that can be queued. */
 export type Outgoing = Message | CallMessage;
 
-/** One stream's queue. */
 export class OutboundQueue {
   readonly #bytesMax: number;
   #waiting: Message[] = [];
   #bytes = 0;
   #calls: CallMessage[] = [];
   #callBytes = 0;
-  /** Of the last append that was taken, whether or not it still waits; -1 for none. */
+  /** `prevIndex` of the last accepted append, whether or not it is still queued; -1 for none. */
   #lastPrevIndex = -1;
   #pieces: Iterator<Uint8Array> | undefined;
 
@@ -50,17 +51,20 @@ export class OutboundQueue {
     this.#bytesMax = bytesMax;
   }
 
-  /** Messages that wait, and calls. */
+  /** The number of queued messages and calls. */
   get messages(): number {
     return this.#waiting.length + this.#calls.length;
   }
 
-  /** What they take, payloads included. */
+  /** Their total size, including payloads. */
   get bytes(): number {
     return this.#bytes + this.#callBytes;
   }
 
-  /** Takes a message, or refuses it when there is no room; the last may pass the bound, as in the engine's window. */
+  /**
+   * Queues a message, or returns false if the queue is full. As in the Raft core's in-flight
+   * window, the last message may exceed the byte limit.
+   */
   push(message: Outgoing): boolean {
     if (message.kind === "call") return this.#pushCall(message);
     if (message.kind === "append") this.#replaceFrom(message.prevIndex);
@@ -79,7 +83,7 @@ export class OutboundQueue {
     return true;
   }
 
-  /** Forgets appends that begin where the next one does, or later. */
+  /** Drops the queued appends that start at or after `prevIndex`. */
   #replaceFrom(prevIndex: LogIndex): void {
     if (prevIndex > this.#lastPrevIndex) return;
     this.#lastPrevIndex = -1;
@@ -94,7 +98,7 @@ export class OutboundQueue {
     this.#waiting = kept;
   }
 
-  /** What to send next, or undefined when nothing waits. */
+  /** Returns the next packet to send, or undefined if the queue is empty. */
   next(): Packet | undefined {
     const calls = this.#takeCalls();
     const piece = this.#pieces?.next();
@@ -134,14 +138,14 @@ export class OutboundQueue {
       bytes += size;
       messages.push(toWire(message));
       if (isLarge) {
-        this.#pieces = cutPayloads(payloadsOf(message));
+        this.#pieces = splitPayloads(payloadsOf(message));
         break;
       }
     }
     return messages;
   }
 
-  /** Forgets everything. @returns how many messages that were, one that was begun included. */
+  /** Empties the queue. @returns the number of messages dropped, including a partly sent one. */
   clear(): number {
     const count = this.messages + (this.#pieces === undefined ? 0 : 1);
     this.#waiting = [];

@@ -20,7 +20,7 @@ function heartbeat(commit: number): Message {
 
 let appendCount = 0;
 
-/** Each begins behind the one before, as the engine sends them. */
+/** By default each append starts after the previous one, as the Raft core sends them. */
 function append(size: number, prevIndex = ++appendCount): Message {
   return {
     kind: "append",
@@ -38,7 +38,7 @@ function append(size: number, prevIndex = ++appendCount): Message {
   };
 }
 
-Deno.test("OutboundQueue puts all that waits into one packet, in order", () => {
+Deno.test("OutboundQueue batches all queued messages into one packet, in order", () => {
   const queue = new OutboundQueue(BULK_QUEUE_BYTES_MAX);
   const messages = [heartbeat(1), append(10), heartbeat(2)];
   for (const message of messages) ok(queue.push(message));
@@ -48,7 +48,7 @@ Deno.test("OutboundQueue puts all that waits into one packet, in order", () => {
   strictEqual(queue.bytes, 0);
 });
 
-Deno.test("OutboundQueue ends a packet at its size, but sends a single one that is larger", () => {
+Deno.test("OutboundQueue limits the packet size, but sends a single larger message", () => {
   const queue = new OutboundQueue(BULK_QUEUE_BYTES_MAX);
   const size = DETACH_BYTES - 1000;
   const fitting = Math.floor(PACKET_BYTES / size);
@@ -57,7 +57,7 @@ Deno.test("OutboundQueue ends a packet at its size, but sends a single one that 
   strictEqual(queue.next()?.messages.length, 1);
 });
 
-Deno.test("OutboundQueue sends the payloads of a large append behind it, before the next", () => {
+Deno.test("OutboundQueue sends the payloads of a large append before the next message", () => {
   const queue = new OutboundQueue(BULK_QUEUE_BYTES_MAX);
   const size = 2 * DETACH_BYTES + 7;
   for (const message of [heartbeat(1), append(size), heartbeat(2)]) ok(queue.push(message));
@@ -68,7 +68,7 @@ Deno.test("OutboundQueue sends the payloads of a large append behind it, before 
   strictEqual(queue.next(), undefined);
 });
 
-Deno.test("OutboundQueue refuses what passes its bytes or its count, and has room again behind it", () => {
+Deno.test("OutboundQueue refuses messages beyond its byte or count limit, and accepts more once drained", () => {
   const queue = new OutboundQueue(1000);
   ok(queue.push(append(5000)), "The first one always");
   ok(!queue.push(heartbeat(1)));
@@ -85,14 +85,14 @@ Deno.test("OutboundQueue refuses what passes its bytes or its count, and has roo
   ok(many.push(heartbeat(1)));
 });
 
-Deno.test("The bulk queue has room for all that the engine may have under way, however small its entries are", () => {
+Deno.test("The bulk queue holds the Raft core's whole in-flight window, however small the entries", () => {
   const { inflightBytesMax, inflightAppendsMax, entryOverheadBytes } = productionConfig(nodeId(1));
   ok(MESSAGE_OVERHEAD_BYTES <= entryOverheadBytes);
   ok(inflightBytesMax + inflightAppendsMax * MESSAGE_OVERHEAD_BYTES < BULK_QUEUE_BYTES_MAX);
   ok(inflightAppendsMax < QUEUE_MESSAGES_MAX);
 });
 
-Deno.test("OutboundQueue.clear() counts the message that was begun", () => {
+Deno.test("OutboundQueue.clear() counts a partly sent message", () => {
   const queue = new OutboundQueue(BULK_QUEUE_BYTES_MAX);
   ok(queue.push(append(DETACH_BYTES + 1)));
   queue.next();
@@ -100,7 +100,7 @@ Deno.test("OutboundQueue.clear() counts the message that was begun", () => {
   strictEqual(queue.next(), undefined);
 });
 
-Deno.test("OutboundQueue forgets appends that a later one replaces, and only those", () => {
+Deno.test("OutboundQueue drops only the appends that a later one supersedes", () => {
   const queue = new OutboundQueue(BULK_QUEUE_BYTES_MAX);
   const [first, second, again] = [append(10, 5), append(20, 7), append(30, 7)];
   const alive = heartbeat(1);
@@ -111,12 +111,12 @@ Deno.test("OutboundQueue forgets appends that a later one replaces, and only tho
   const packet = queue.next()?.messages.map((each) => fromWire(each));
   deepStrictEqual(packet, [first, alive, again, further]);
   strictEqual(queue.bytes, 0);
-  // What was handed out is not taken back.
+  // An append that has already left the queue is unaffected.
   ok(queue.push(first));
   deepStrictEqual(queue.next()?.messages.map((each) => fromWire(each)), [first]);
 });
 
-Deno.test("OutboundQueue holds a range once, however often it is sent again to a peer that is slow", () => {
+Deno.test("OutboundQueue holds a range of entries once, however often it is resent to a slow peer", () => {
   const queue = new OutboundQueue(BULK_QUEUE_BYTES_MAX);
   const size = 1024 * 1024;
   for (let round = 0; round < 1000; round++) {
@@ -131,7 +131,7 @@ function call(number: number, { size = 10, isAnswer = false } = {}): CallMessage
   return { kind: "call", call: { number, isAnswer, isLast: true, head: undefined, body } };
 }
 
-Deno.test("OutboundQueue lets calls pass the entries that a slow peer has not taken, and takes them when it is full", () => {
+Deno.test("OutboundQueue lets calls overtake a backlog of entries, and accepts them when it is full", () => {
   const queue = new OutboundQueue(4 * DETACH_BYTES);
   while (queue.push(append(DETACH_BYTES + 1)));
   ok(queue.push(call(1)));
@@ -142,7 +142,7 @@ Deno.test("OutboundQueue lets calls pass the entries that a slow peer has not ta
   deepStrictEqual(piece.calls.map(({ number }) => number), [2]);
 });
 
-Deno.test("OutboundQueue takes all parts of an answer, and small ones behind it, when it is full", () => {
+Deno.test("OutboundQueue accepts all pieces of a response, and later small responses, when it is full", () => {
   const queue = new OutboundQueue(2 * PACKET_BYTES);
   while (queue.push(call(1, { size: DETACH_BYTES })));
   const { messages } = queue;
@@ -153,7 +153,7 @@ Deno.test("OutboundQueue takes all parts of an answer, and small ones behind it,
   strictEqual(queue.messages, messages + 11);
 });
 
-Deno.test("OutboundQueue bounds questions too, and puts no more of them into a packet than fit", () => {
+Deno.test("OutboundQueue limits requests too, and respects the packet size for them", () => {
   const queue = new OutboundQueue(2 * PACKET_BYTES);
   let count = 0;
   while (queue.push(call(++count, { size: DETACH_BYTES - 100 })));

@@ -1,9 +1,12 @@
 /**
- * One of the two streams to a peer (rule N1), as long as the peer is a member: dialled, greeted, kept alive,
- * dialled again after a pause that grows and is drawn, so that nobody meets in step (faults N7, N14).
- * Invariant: messages are taken only while the stream is up; what a broken stream had is dropped, never
- * sent again, since the engine does that itself.
- * Not here: what a lane's end says about the peer's process (peer_death_detector.ts).
+ * One of the two outbound streams to a member (separate control and bulk connections, N1). It
+ * dials, performs the handshake and sends keep-alives. After a failure it redials with exponential
+ * backoff and jitter, so that nodes do not reconnect in lockstep (faults N7, N14).
+ *
+ * Invariant: messages are accepted only while the stream is up. When it breaks, queued messages are
+ * dropped and never resent, because the Raft core retransmits.
+ *
+ * peer_death_detector.ts decides what the end of a stream implies about the peer's process.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
@@ -22,60 +25,60 @@ import { WireError } from "./message_codec.ts";
 import { emptyPacket, OutboundQueue, type Outgoing } from "./outbound_queue.ts";
 import type { StreamStatus } from "../peer_status.ts";
 
-/** A stream that was opened, with the connection that it has for itself. */
-export interface DialledStream {
+/** An opened stream with its dedicated connection. */
+export interface DialedStream {
   readonly stream: ByteStream;
-  /** Ends the connection too. */
+  /** Closes the connection. */
   disconnect(): void;
 }
 
-/** What a lane needs of the world, and tells it. None of these may throw. */
-export interface LaneOptions {
+/** The dependencies and callbacks of an outbound stream. None of them may throw. */
+export interface OutboundStreamOptions {
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly queueBytesMax: number;
-  /** How long the peer may owe a sign of life. */
+  /** How long the peer may be silent before the stream is closed. */
   readonly silenceMsMax: number;
-  readonly dial: (events: StreamEvents) => DialledStream;
-  /** What this node says first; made anew for each attempt. */
+  readonly dial: (events: StreamEvents) => DialedStream;
+  /** Builds this node's hello. Called for each attempt. */
   readonly hello: () => Hello;
-  /** Judges the peer's hello: a text why not, or undefined when the lane may be used. */
-  readonly judge: (hello: Hello) => string | undefined;
+  /** Validates the peer's hello. Returns the reason for a refusal, or undefined to accept. */
+  readonly checkHello: (hello: Hello) => string | undefined;
   readonly onUp: () => void;
-  /** The stream or an attempt at one ended. */
+  /** The stream ended, or a connection attempt failed. */
   readonly onDown: (end: StreamEnd, was: { readonly up: boolean }) => void;
   readonly onRoundTrip: (elapsedMs: number) => void;
-  /** That many messages are lost. */
+  /** `count` queued messages were dropped. */
   readonly onDropped: (count: number) => void;
   readonly onBug: (error: unknown) => void;
 }
 
 type State =
   | { readonly kind: "waiting"; readonly timer: Timer }
-  | { readonly kind: "dialling"; readonly dialled: DialledStream; readonly timer: Timer }
-  | { readonly kind: "up"; readonly dialled: DialledStream }
+  | { readonly kind: "dialing"; readonly dialed: DialedStream; readonly timer: Timer }
+  | { readonly kind: "up"; readonly dialed: DialedStream }
   | { readonly kind: "closed" };
 
-/** One lane. */
+/** An outbound stream that reconnects until it is closed. */
 export class OutboundLane {
-  readonly #options: LaneOptions;
+  readonly #options: OutboundStreamOptions;
   readonly #queue: OutboundQueue;
   #state: State = { kind: "closed" };
-  /** Counts attempts: events of an earlier one are nobody's. */
+  /** Numbers the connection attempts, so that events of an earlier attempt are ignored. */
   #attempt = 0;
   #redialMs = REDIAL_MS_MIN;
   #connects = 0;
   #sentPackets = 0;
   #sentBytes = 0;
-  /** Bytes that the connection has not taken yet. */
+  /** Bytes that the connection has not accepted yet. */
   #inFlightBytes = 0;
-  #isFlushPlanned = false;
+  #isFlushScheduled = false;
   #ping: { readonly number: number; readonly sentMs: number } | undefined;
   #pingNumber = 0;
-  /** When the peer last showed that it takes or says something. */
+  /** When the peer last sent data or accepted a large packet. */
   #aliveMs = 0;
 
-  constructor(options: LaneOptions) {
+  constructor(options: OutboundStreamOptions) {
     this.#options = options;
     this.#queue = new OutboundQueue(options.queueBytesMax);
   }
@@ -95,42 +98,45 @@ export class OutboundLane {
     return this.#state.kind === "up";
   }
 
-  /** Begins to dial. Once. */
+  /** Starts dialing. Call once. */
   start(): void {
     this.#dial();
   }
 
-  /** Dials now if the lane is waiting to: there is reason to believe that the peer is there. */
-  hurry(): void {
+  /** Skips the remaining backoff and dials now, because the peer appears to be up. */
+  dialNow(): void {
     if (this.#state.kind !== "waiting") return;
     this.#state.timer.cancel();
     this.#redialMs = REDIAL_MS_MIN;
     this.#dial();
   }
 
-  /** Gives the present connection up and dials anew, such as to another address. */
+  /** Drops the current connection and dials again, for example after an address change. */
   redial(text: string): void {
     if (this.#state.kind === "closed") return;
-    if (this.#state.kind === "waiting") this.hurry();
+    if (this.#state.kind === "waiting") this.dialNow();
     else this.#fail({ kind: "closed", text });
   }
 
-  /** Takes a message for sending; false when there is no stream or no room, then it is dropped. */
+  /** Queues a message. Returns false and drops it if the stream is down or the queue is full. */
   send(message: Outgoing): boolean {
     if (!this.isUp || !this.#queue.push(message)) return false;
-    if (!this.#isFlushPlanned) {
-      this.#isFlushPlanned = true;
-      // What one turn of the loop has to say is one packet.
+    if (!this.#isFlushScheduled) {
+      this.#isFlushScheduled = true;
+      // Batch all messages of one event loop turn into one packet.
       queueMicrotask(() => {
-        this.#isFlushPlanned = false;
+        this.#isFlushScheduled = false;
         this.#flush();
       });
     }
     return true;
   }
 
-  /** Called once a second (PING_INTERVAL_MS): asks for a sign of life, and gives up when none came for too long. */
-  beat(): void {
+  /**
+   * Pings the peer, and closes the stream if it has been silent for too long. Called once a second
+   * (PING_INTERVAL_MS).
+   */
+  keepAlive(): void {
     if (this.#state.kind !== "up") return;
     const nowMs = this.#options.clock.monotonicMs();
     if (this.#ping === undefined) {
@@ -141,25 +147,27 @@ export class OutboundLane {
     if (nowMs - this.#aliveMs > this.#options.silenceMsMax) {
       this.#fail({
         kind: "closed",
-        text: `No sign of life for ${Math.round(nowMs - this.#aliveMs)} ms`,
+        text: `No response from the peer for ${Math.round(nowMs - this.#aliveMs)} ms`,
       });
     }
   }
 
-  /** This node stood still for a while: that the peer was silent then means nothing. */
-  forgive(): void {
+  /**
+   * Resets the idle timer: after a pause of this node itself, silence says nothing about the peer.
+   */
+  resetIdleTimer(): void {
     this.#aliveMs = this.#options.clock.monotonicMs();
   }
 
-  /** Ends the stream; nothing is dialled any more. */
+  /** Closes the stream and stops redialing. */
   close(): void {
     const state = this.#state;
     this.#attempt += 1;
     this.#state = { kind: "closed" };
-    if (state.kind === "waiting" || state.kind === "dialling") state.timer.cancel();
-    if (state.kind === "dialling" || state.kind === "up") {
-      state.dialled.stream.close({ kind: "closed", text: "Closed" });
-      state.dialled.disconnect();
+    if (state.kind === "waiting" || state.kind === "dialing") state.timer.cancel();
+    if (state.kind === "dialing" || state.kind === "up") {
+      state.dialed.stream.close({ kind: "closed", text: "Closed" });
+      state.dialed.disconnect();
     }
     this.#dropAll();
   }
@@ -171,19 +179,19 @@ export class OutboundLane {
     const ifCurrent = (action: () => void): void => {
       if (attempt === this.#attempt) this.#guard(action);
     };
-    const dialled = dial({
+    const dialed = dial({
       onBytes: (bytes) => ifCurrent(() => this.#receive(bytes)),
-      onHalfEnd: () => undefined,
+      onHalfClose: () => undefined,
       onEnd: (end) => ifCurrent(() => this.#fail(end)),
     });
     const timer = clock.startTimer(
       HANDSHAKE_TIMEOUT_MS,
-      () => ifCurrent(() => this.#fail({ kind: "closed", text: "No answer to the handshake" })),
+      () => ifCurrent(() => this.#fail({ kind: "closed", text: "Handshake timed out" })),
     );
-    this.#state = { kind: "dialling", dialled, timer };
+    this.#state = { kind: "dialing", dialed, timer };
     this.#inFlightBytes = 0;
     this.#ping = undefined;
-    dialled.stream.write(
+    dialed.stream.write(
       encodeChecked(Packet, { ...emptyPacket(), hello: hello() }),
       () => undefined,
     );
@@ -191,8 +199,8 @@ export class OutboundLane {
 
   #receive(bytes: Uint8Array): void {
     const packet = decodeChecked(Packet, bytes);
-    if (this.#state.kind === "dialling") {
-      this.#greet(packet);
+    if (this.#state.kind === "dialing") {
+      this.#handleHello(packet);
       return;
     }
     const nowMs = this.#options.clock.monotonicMs();
@@ -204,20 +212,20 @@ export class OutboundLane {
     }
   }
 
-  #greet({ hello }: Packet): void {
+  #handleHello({ hello }: Packet): void {
     const state = this.#state;
-    if (state.kind !== "dialling") return;
-    if (hello === undefined) throw new WireError("A stream that begins without a hello");
-    const refusal = this.#options.judge(hello);
+    if (state.kind !== "dialing") return;
+    if (hello === undefined) throw new WireError("Stream does not start with a hello");
+    const refusal = this.#options.checkHello(hello);
     if (refusal !== undefined) {
       this.#fail({ kind: "refused", text: refusal });
       return;
     }
     state.timer.cancel();
-    this.#state = { kind: "up", dialled: state.dialled };
+    this.#state = { kind: "up", dialed: state.dialed };
     this.#redialMs = REDIAL_MS_MIN;
     this.#connects += 1;
-    this.forgive();
+    this.resetIdleTimer();
     this.#options.onUp();
   }
 
@@ -237,22 +245,22 @@ export class OutboundLane {
     this.#inFlightBytes += bytes.length;
     this.#sentPackets += 1;
     this.#sentBytes += bytes.length;
-    state.dialled.stream.write(bytes, () => {
+    state.dialed.stream.write(bytes, () => {
       if (attempt !== this.#attempt) return;
       this.#inFlightBytes -= bytes.length;
-      // Bulk that moves is alive, even though its pongs wait behind it.
-      if (bytes.length >= WINDOW_BYTES / 8) this.forgive();
+      // Progress on bulk data shows that the peer is alive, even while pings queue behind it.
+      if (bytes.length >= WINDOW_BYTES / 8) this.resetIdleTimer();
       this.#guard(() => this.#flush());
     });
   }
 
   #fail(end: StreamEnd): void {
     const state = this.#state;
-    if (state.kind !== "dialling" && state.kind !== "up") return;
+    if (state.kind !== "dialing" && state.kind !== "up") return;
     this.#attempt += 1;
-    if (state.kind === "dialling") state.timer.cancel();
-    state.dialled.stream.close({ kind: "closed", text: end.text });
-    state.dialled.disconnect();
+    if (state.kind === "dialing") state.timer.cancel();
+    state.dialed.stream.close({ kind: "closed", text: end.text });
+    state.dialed.disconnect();
     const { clock, entropy } = this.#options;
     const baseMs = end.kind === "refused" ? REFUSED_REDIAL_MS : this.#redialMs;
     const delayMs = baseMs / 2 + entropy.below(Math.ceil(baseMs / 2) + 1);
@@ -270,7 +278,7 @@ export class OutboundLane {
     if (count > 0) this.#options.onDropped(count);
   }
 
-  /** What the peer sent ends its stream at worst; everything else that fails is a bug. */
+  /** Invalid input from the peer only closes the stream. Any other error is a bug. */
   #guard(action: () => void): void {
     try {
       action();

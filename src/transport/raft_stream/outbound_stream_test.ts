@@ -20,19 +20,19 @@ import { OutboundLane } from "./outbound_stream.ts";
 import { emptyPacket } from "./outbound_queue.ts";
 import { identityOf } from "../testing/fixtures.ts";
 
-/** One attempt to connect, seen from the other side. */
+/** One connection attempt, as seen by the peer. */
 interface Attempt {
   readonly atMs: number;
   readonly events: StreamEvents;
   readonly packets: Packet[];
-  /** What the connection has not taken. */
+  /** Callbacks of the writes that the connection has not accepted yet. */
   readonly untaken: (() => void)[];
   isClosed: boolean;
 }
 
-/** A lane whose peer is the test. */
-function openLane(): {
-  readonly lane: OutboundLane;
+/** Opens an outbound stream whose peer is simulated by the test. */
+function openStream(): {
+  readonly outbound: OutboundLane;
   readonly clock: FakeClock;
   readonly attempts: Attempt[];
   readonly ends: StreamEnd[];
@@ -44,7 +44,7 @@ function openLane(): {
   const attempts: Attempt[] = [];
   const ends: StreamEnd[] = [];
   let dropped = 0;
-  const lane = new OutboundLane({
+  const outbound = new OutboundLane({
     clock,
     entropy: { bytes: (count) => new Uint8Array(count), below: (limit) => limit - 1 },
     queueBytesMax: BULK_QUEUE_BYTES_MAX,
@@ -59,9 +59,9 @@ function openLane(): {
       };
       attempts.push(attempt);
       const stream = {
-        write: (bytes: Uint8Array, onTaken: () => void): void => {
+        write: (bytes: Uint8Array, onAccepted: () => void): void => {
           attempt.packets.push(decodeChecked(Packet, bytes));
-          attempt.untaken.push(onTaken);
+          attempt.untaken.push(onAccepted);
         },
         finish: () => undefined,
         close: (): void => void (attempt.isClosed = true),
@@ -71,7 +71,7 @@ function openLane(): {
       return { stream, disconnect: () => undefined };
     },
     hello: () => makeHello(identityOf(1), { lane: "control" }),
-    judge: () => undefined,
+    checkHello: () => undefined,
     onUp: () => undefined,
     onDown: (end) => void ends.push(end),
     onRoundTrip: () => undefined,
@@ -89,8 +89,8 @@ function openLane(): {
     const hello = makeHello(identityOf(2), {});
     last().events.onBytes(encodeChecked(Packet, { ...emptyPacket(), hello }));
   };
-  lane.start();
-  return { lane, clock, attempts, ends, last, greet, dropped: () => dropped };
+  outbound.start();
+  return { outbound, clock, attempts, ends, last, greet, dropped: () => dropped };
 }
 
 let appendCount = 0;
@@ -102,26 +102,26 @@ function append(size: number): Message {
   return {
     kind: "append",
     ...envelope,
-    // Each begins behind the one before, as the engine sends them.
+    // Each append starts after the previous one, as the Raft core sends them.
     prevIndex: logIndex(++appendCount),
     prevTerm: term(0),
     entries: [entry],
   };
 }
 
-/** Lets what was planned for this turn happen. */
+/** Lets pending microtasks run. */
 const turn = (): Promise<void> => Promise.resolve();
 
-Deno.test("OutboundLane takes no message before the handshake is over", () => {
-  const { lane, greet } = openLane();
-  ok(!lane.send(append(1)));
+Deno.test("OutboundLane accepts no message before the handshake completes", () => {
+  const { outbound, greet } = openStream();
+  ok(!outbound.send(append(1)));
   greet();
-  ok(lane.send(append(1)));
-  lane.close();
+  ok(outbound.send(append(1)));
+  outbound.close();
 });
 
-Deno.test("OutboundLane dials again after pauses that double up to REDIAL_MS_MAX", () => {
-  const { lane, clock, attempts, last } = openLane();
+Deno.test("OutboundLane redials with a backoff that doubles up to REDIAL_MS_MAX", () => {
+  const { outbound, clock, attempts, last } = openStream();
   const pausesMs: number[] = [];
   for (let count = 0; count < 7; count++) {
     const failedMs = clock.monotonicMs();
@@ -134,76 +134,76 @@ Deno.test("OutboundLane dials again after pauses that double up to REDIAL_MS_MAX
     Math.min(REDIAL_MS_MIN * each, REDIAL_MS_MAX)
   );
   deepStrictEqual(pausesMs, expected);
-  lane.close();
+  outbound.close();
   strictEqual(clock.timerCount, 0);
 });
 
-Deno.test("OutboundLane gives up a handshake that is not answered", () => {
-  const { lane, clock, ends } = openLane();
+Deno.test("OutboundLane times out an unanswered handshake", () => {
+  const { outbound, clock, ends } = openStream();
   clock.advance(HANDSHAKE_TIMEOUT_MS - 1);
   strictEqual(ends.length, 0);
   clock.advance(1);
-  deepStrictEqual(ends, [{ kind: "closed", text: "No answer to the handshake" }]);
-  lane.close();
+  deepStrictEqual(ends, [{ kind: "closed", text: "Handshake timed out" }]);
+  outbound.close();
 });
 
-Deno.test("OutboundLane finds a half-open connection by its silence, and keeps one that answers", () => {
-  const { lane, clock, ends, last, greet } = openLane();
+Deno.test("OutboundLane closes a silent half-open connection, and keeps one that responds", () => {
+  const { outbound, clock, ends, last, greet } = openStream();
   greet();
   const beats = Math.ceil(CONTROL_SILENCE_MS_MAX / PING_INTERVAL_MS) + 1;
   for (let count = 0; count < 10 * beats; count++) {
     clock.advance(PING_INTERVAL_MS);
-    lane.beat();
+    outbound.keepAlive();
     const ping = last().packets.at(-1)?.ping ?? 0;
     ok(ping > 0, "it asks");
     last().events.onBytes(encodeChecked(Packet, { ...emptyPacket(), pong: ping }));
   }
-  ok(lane.isUp);
+  ok(outbound.isUp);
   for (let count = 0; count < beats; count++) {
     clock.advance(PING_INTERVAL_MS);
-    lane.beat();
+    outbound.keepAlive();
   }
-  match(ends[0]?.text ?? "", /No sign of life for \d+ ms/);
-  ok(!lane.isUp);
-  lane.close();
+  match(ends[0]?.text ?? "", /No response from the peer for \d+ ms/);
+  ok(!outbound.isUp);
+  outbound.close();
 });
 
-Deno.test("OutboundLane.forgive(): silence while this node stood still is not the peer's", () => {
-  const { lane, clock, ends, greet } = openLane();
+Deno.test("OutboundLane.resetIdleTimer(): silence during a pause of this node is not blamed on the peer", () => {
+  const { outbound, clock, ends, greet } = openStream();
   greet();
   clock.advance(60_000);
-  lane.forgive();
-  lane.beat();
+  outbound.resetIdleTimer();
+  outbound.keepAlive();
   deepStrictEqual(ends, []);
-  ok(lane.isUp);
-  lane.close();
+  ok(outbound.isUp);
+  outbound.close();
 });
 
-Deno.test("OutboundLane has no more than a window under way with a connection that takes nothing", async () => {
-  const { lane, last, greet } = openLane();
+Deno.test("OutboundLane keeps at most one window in flight on a stalled connection", async () => {
+  const { outbound, last, greet } = openStream();
   greet();
   const size = DETACH_BYTES - 1000;
   const count = 4 * Math.ceil(WINDOW_BYTES / size);
-  for (let sent = 0; sent < count; sent++) ok(lane.send(append(size)));
+  for (let sent = 0; sent < count; sent++) ok(outbound.send(append(size)));
   await turn();
   const messages = (): number =>
     last().packets.reduce((sum, packet) => sum + packet.messages.length, 0);
   ok(messages() * size <= 2 * WINDOW_BYTES, `${messages()} of ${count} were written`);
   ok(messages() < count);
-  // The hello is one of those; the connection takes all.
+  // The pending writes include the hello. Let the connection accept all of them.
   for (;;) {
-    const onTaken = last().untaken.shift();
-    if (onTaken === undefined) break;
-    onTaken();
+    const onAccepted = last().untaken.shift();
+    if (onAccepted === undefined) break;
+    onAccepted();
   }
   strictEqual(messages(), count);
-  lane.close();
+  outbound.close();
 });
 
-Deno.test("OutboundLane drops what a broken stream had, and says how much", async () => {
-  const { lane, clock, last, greet, dropped } = openLane();
+Deno.test("OutboundLane drops the queue of a broken stream, and reports the count", async () => {
+  const { outbound, clock, last, greet, dropped } = openStream();
   greet();
-  for (let sent = 0; sent < 3; sent++) ok(lane.send(append(1)));
+  for (let sent = 0; sent < 3; sent++) ok(outbound.send(append(1)));
   last().events.onEnd({ kind: "broken", text: "Reset" });
   strictEqual(dropped(), 3);
   await turn();
@@ -211,14 +211,14 @@ Deno.test("OutboundLane drops what a broken stream had, and says how much", asyn
   greet();
   await turn();
   strictEqual(last().packets.filter((packet) => packet.messages.length > 0).length, 0);
-  lane.close();
+  outbound.close();
 });
 
-Deno.test("OutboundLane ends a stream that brings damaged bytes", () => {
-  const { lane, ends, last, greet } = openLane();
+Deno.test("OutboundLane closes a stream that delivers corrupt bytes", () => {
+  const { outbound, ends, last, greet } = openStream();
   greet();
   last().events.onBytes(new Uint8Array([1, 2, 3]));
   strictEqual(ends[0]?.kind, "broken");
   ok(last().isClosed);
-  lane.close();
+  outbound.close();
 });

@@ -1,29 +1,32 @@
 /**
- * Payloads of large appends in pieces: the sender cuts them one behind the other, the receiver fills them
- * one after the other. No piece is larger than PIECE_BYTES, so that nothing else waits long behind one,
- * and neither side ever makes one buffer of the whole.
+ * Splits the payloads of a large append into pieces and reassembles them, in order. No piece
+ * exceeds PIECE_BYTES, so other traffic never waits long behind one, and neither side allocates a
+ * single buffer for all payloads.
  */
 import type { Message as WireMessage } from "../generated/dust.ts";
 import { DETACHED_BYTES_MAX, PIECE_BYTES } from "../limits.ts";
 import { WireError } from "./message_codec.ts";
 
-/** Cuts payloads into pieces of PIECE_BYTES, the last one shorter. A piece within one payload is a view of it. */
-export function* cutPayloads(payloads: readonly Uint8Array[]): Generator<Uint8Array> {
-  let gathered: Uint8Array[] = [];
+/**
+ * Splits payloads into pieces of PIECE_BYTES; the last may be shorter. A piece that lies within one
+ * payload is a view of it.
+ */
+export function* splitPayloads(payloads: readonly Uint8Array[]): Generator<Uint8Array> {
+  let parts: Uint8Array[] = [];
   let size = 0;
   for (const payload of payloads) {
     for (let at = 0; at < payload.length;) {
       const end = Math.min(payload.length, at + PIECE_BYTES - size);
-      gathered.push(payload.subarray(at, end));
+      parts.push(payload.subarray(at, end));
       size += end - at;
       at = end;
       if (size < PIECE_BYTES) continue;
-      yield join(gathered, size);
-      gathered = [];
+      yield join(parts, size);
+      parts = [];
       size = 0;
     }
   }
-  if (size > 0) yield join(gathered, size);
+  if (size > 0) yield join(parts, size);
 }
 
 function join(parts: readonly Uint8Array[], size: number): Uint8Array {
@@ -38,7 +41,7 @@ function join(parts: readonly Uint8Array[], size: number): Uint8Array {
   return joined;
 }
 
-/** Collects the payloads that one message announced. */
+/** Reassembles the payloads that one message announced. */
 export class DetachedPayloads {
   readonly message: WireMessage;
   /** Every announced payload, filled up to `#place` and `#filled`. */
@@ -46,26 +49,28 @@ export class DetachedPayloads {
   #place = 0;
   #filled = 0;
 
-  /** @throws {WireError} when more is announced than any message may have. */
+  /** @throws {WireError} if the announced size exceeds DETACHED_BYTES_MAX. */
   constructor(message: WireMessage) {
     const sizes = announced(message);
     const total = sizes.reduce((sum, size) => sum + size, 0);
-    if (total > DETACHED_BYTES_MAX) throw new WireError(`Payloads of ${total} bytes announced`);
+    if (total > DETACHED_BYTES_MAX) {
+      throw new WireError(`Announced payloads are too large: ${total} bytes`);
+    }
     this.message = message;
     this.payloads = sizes.map((size) => new Uint8Array(size));
     this.#skipFull();
   }
 
-  /** Whether all of it is here. */
+  /** Whether all payloads have been received. */
   get isComplete(): boolean {
     return this.#place === this.payloads.length;
   }
 
-  /** Copies a piece to where it belongs. @throws {WireError} when it is more than was announced. */
+  /** Copies the next piece into place. @throws {WireError} if it exceeds the announced size. */
   add(piece: Uint8Array): void {
     for (let at = 0; at < piece.length;) {
       const payload = this.payloads[this.#place];
-      if (payload === undefined) throw new WireError("More of a payload than was announced");
+      if (payload === undefined) throw new WireError("Payload is longer than announced");
       const end = Math.min(piece.length, at + payload.length - this.#filled);
       payload.set(piece.subarray(at, end), this.#filled);
       this.#filled += end - at;
@@ -82,14 +87,14 @@ export class DetachedPayloads {
   }
 }
 
-/** Sizes of the detached payloads of a message, in order; none when it carries its own. */
+/** Returns the sizes of a message's detached payloads, in order; empty if they are inline. */
 function announced(message: WireMessage): number[] {
   const { kind } = message;
   if (kind?.$case !== "append" && kind?.$case !== "propose") return [];
   return kind.value.entries.filter((entry) => entry.isDetached).map((entry) => entry.size);
 }
 
-/** Whether pieces follow behind a message. */
+/** Returns whether payload pieces follow the message. */
 export function hasDetached(message: WireMessage): boolean {
   return announced(message).length > 0;
 }

@@ -5,7 +5,7 @@ import type { Message as WireMessage } from "../generated/dust.ts";
 import { decodeChecked, encodeChecked } from "./checked_codec.ts";
 import { DETACHED_BYTES_MAX, PIECE_BYTES } from "../limits.ts";
 import { WireError } from "./message_codec.ts";
-import { cutPayloads, DetachedPayloads } from "./payload_pieces.ts";
+import { DetachedPayloads, splitPayloads } from "./payload_pieces.ts";
 
 function announcing(sizes: readonly number[]): WireMessage {
   const entries = sizes.map((size, place) => ({
@@ -19,7 +19,7 @@ function announcing(sizes: readonly number[]): WireMessage {
   return { from: 1, to: 2, term: 1, kind: { $case: "append", value } };
 }
 
-Deno.test("DetachedPayloads are those that cutPayloads() cut", () => {
+Deno.test("DetachedPayloads reassembles the output of splitPayloads()", () => {
   const size = fc.oneof(
     fc.constantFrom(0, 1, PIECE_BYTES - 1, PIECE_BYTES, PIECE_BYTES + 1),
     fc.nat(3 * PIECE_BYTES),
@@ -28,7 +28,7 @@ Deno.test("DetachedPayloads are those that cutPayloads() cut", () => {
     fc.property(fc.array(size, { minLength: 1, maxLength: 6 }), (sizes) => {
       const payloads = sizes.map((each, place) => new Uint8Array(each).fill(place + 1));
       const found = new DetachedPayloads(announcing(sizes));
-      const pieces = [...cutPayloads(payloads)];
+      const pieces = [...splitPayloads(payloads)];
       strictEqual(found.isComplete, pieces.length === 0);
       for (const [place, piece] of pieces.entries()) {
         ok(place === pieces.length - 1 || piece.length === PIECE_BYTES);
@@ -45,13 +45,13 @@ Deno.test("DetachedPayloads are those that cutPayloads() cut", () => {
   );
 });
 
-Deno.test("DetachedPayloads take no more than was announced, and no more than may be", () => {
+Deno.test("DetachedPayloads rejects more than the announced size, and oversized announcements", () => {
   const found = new DetachedPayloads(announcing([3]));
   throws(() => found.add(new Uint8Array(4)), WireError);
   throws(() => new DetachedPayloads(announcing([DETACHED_BYTES_MAX, 1])), WireError);
 });
 
-Deno.test("decodeChecked() refuses bytes with any one bit turned over", () => {
+Deno.test("decodeChecked() detects any single flipped bit", () => {
   const packet = {
     messages: [announcing([7])],
     calls: [],

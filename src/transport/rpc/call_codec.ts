@@ -1,6 +1,7 @@
 /**
- * Encodes requests and answers between nodes: a JSON document (json_document.ts), and for forwarded work a body, bytes of
- * any size that are sent in pieces. A new kind of request needs a reader here, or it does not compile.
+ * Encodes RPC requests and responses between nodes. Each is a JSON document (json_document.ts).
+ * Forwarded work also has a body of arbitrary size, which is sent in pieces. A new kind of request
+ * does not compile until it has a reader here.
  */
 import { type ErrorCode, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
@@ -28,11 +29,11 @@ const NO_BYTES = new Uint8Array(0);
 const UTF8 = new TextEncoder();
 const identifier = bytes(16);
 const node: Reader<ReturnType<typeof nodeId>> = (value) => nodeId(count(value));
-/** A name or address that is to become a member's. */
+/** A name or address that will be stored in the membership. */
 const label: Reader<string> = (value) => {
   const found = text(value);
   if (UTF8.encode(found).length > LABEL_BYTES_MAX) {
-    throw new WireError("A name too long for a member");
+    throw new WireError("Member name or address is too long");
   }
   return found;
 };
@@ -85,7 +86,6 @@ const WORK: Readonly<Record<ForwardedWork["kind"], Reader<ForwardedWork>>> = {
   request: queryWork("request"),
 };
 
-/** Reads forwarded work. */
 const work: Reader<ForwardedWork> = (value) => {
   const { kind } = object({ kind: oneOf("execute", "executes", "query", "request") })(value);
   return WORK[kind](value);
@@ -133,7 +133,7 @@ const REQUESTS: {
   }),
   send_state: object({ kind: oneOf("send_state"), indexMin: count }),
   entry_status: object({ kind: oneOf("entry_status"), index: count }),
-  // The body comes by itself.
+  // The body is sent separately.
   forward: object({
     kind: oneOf("forward"),
     work,
@@ -145,7 +145,7 @@ const REQUESTS: {
 
 const done = object({ kind: oneOf("done") });
 
-const ANSWERS: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerAnswers[Kind]> } = {
+const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerAnswers[Kind]> } = {
   identify: object({
     kind: oneOf("identify"),
     identity,
@@ -175,7 +175,7 @@ const ANSWERS: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerAnswers[Kind
     state: oneOf("unapplied", "uncertain", "applied", "running", "blocked", "behind"),
     ledTerms: list(count),
   }),
-  // The results come by themselves.
+  // The results are sent separately.
   forward: object<ForwardAnswer>({
     kind: oneOf("forward"),
     answer: object<Answer>({
@@ -186,7 +186,7 @@ const ANSWERS: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerAnswers[Kind
   }),
 };
 
-/** A request's document and body. */
+/** Splits a request into its document and its body. */
 export function encodeRequest(
   request: PeerRequest,
 ): { readonly document: string; readonly body: Uint8Array } {
@@ -195,7 +195,7 @@ export function encodeRequest(
   return { document: writeDocument(rest), body };
 }
 
-/** The request in a document. @throws {WireError} also when its kind is unknown. */
+/** Decodes a request. @throws {WireError} if it is malformed or its kind is unknown. */
 export function decodeRequest(
   { kind, document, body }: {
     readonly kind: string;
@@ -225,8 +225,8 @@ const KINDS = [
   "forward",
 ] as const satisfies readonly PeerRequest["kind"][];
 
-/** An answer's document and body. */
-export function encodeAnswer(
+/** Splits a response into its document and its body. */
+export function encodeResponse(
   answer: PeerAnswers[PeerRequest["kind"]],
 ): { readonly document: string; readonly body: Answer["results"] } {
   if (answer.kind !== "forward") return { document: writeDocument(answer), body: "" };
@@ -234,12 +234,12 @@ export function encodeAnswer(
   return { document: writeDocument({ kind: "forward", answer: rest }), body: results };
 }
 
-/** The answer to a request of `kind`. @throws {WireError} */
-export function decodeAnswer<Kind extends PeerRequest["kind"]>(
+/** Decodes the response to a request of `kind`. @throws {WireError} */
+export function decodeResponse<Kind extends PeerRequest["kind"]>(
   kind: Kind,
   { document, body }: { readonly document: string; readonly body: Answer["results"] },
 ): PeerAnswers[Kind] {
-  const answer = readDocument<PeerAnswers[Kind]>(document, ANSWERS[kind]);
+  const answer = readDocument<PeerAnswers[Kind]>(document, RESPONSES[kind]);
   if (answer.kind !== "forward") return answer;
   return { ...answer, answer: { ...answer.answer, results: body } };
 }
@@ -269,7 +269,7 @@ function isErrorCode(code: string): code is ErrorCode {
   return Object.hasOwn(CODES, code);
 }
 
-/** The error that another node answered; a code that this build does not know is `internal`. */
+/** Decodes an error from another node. A code unknown to this build becomes `internal`. */
 export function decodeError(code: string, text: string): OperatingError {
   return new OperatingError(isErrorCode(code) ? code : "internal", text);
 }

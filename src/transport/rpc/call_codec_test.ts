@@ -16,7 +16,7 @@ const JOIN: JoinRequest = {
   credentials: undefined,
 };
 
-Deno.test("decodeRequest() takes no name or address that a member cannot have", () => {
+Deno.test("decodeRequest() rejects a member name or address that is too long", () => {
   const join = (changes: Partial<JoinRequest>): unknown =>
     decodeRequest({ kind: "join", ...encodeRequest({ ...JOIN, ...changes }) });
   // Two bytes each.
@@ -27,7 +27,7 @@ Deno.test("decodeRequest() takes no name or address that a member cannot have", 
   }
 });
 
-Deno.test("decodeRequest() takes no time that a timer would not take", () => {
+Deno.test("decodeRequest() rejects a duration outside the range of a timer", () => {
   const forward = (timeoutMs: number): unknown => {
     const request = {
       ...{ id: 1, transaction: false, format: 0, level: "none", freshnessStrict: false } as const,

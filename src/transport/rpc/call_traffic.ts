@@ -1,6 +1,7 @@
 /**
- * Calls in both directions: one connection for each address that is called, separate from those for Raft messages, so
- * that a large request never delays a heartbeat; and limits on the calls of others to this node.
+ * Manages RPC calls in both directions. Outbound calls use one connection per address, separate
+ * from the Raft connections, so that a large request never delays a heartbeat. Inbound calls are
+ * limited in number and total size.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock } from "../../os/clock.ts";
@@ -20,7 +21,7 @@ import type { LocalIdentity } from "../peer_identity.ts";
 import type { PeerServices } from "../peer_services.ts";
 import type { PeerTls } from "../tls/peer_tls.ts";
 
-/** All calls of a network. */
+/** All RPC calls of one `PeerNetwork`. */
 export class PeerCalls {
   readonly #options: {
     readonly clock: Clock;
@@ -28,7 +29,7 @@ export class PeerCalls {
     readonly tls: PeerTls | undefined;
     readonly identity: () => LocalIdentity;
   };
-  /** By address, the least recently used first. */
+  /** Keyed by address, least recently used first. */
   readonly #channels = new Map<string, GrpcChannel>();
   #inFlight = 0;
   #bodyBytes = 0;
@@ -43,13 +44,15 @@ export class PeerCalls {
     this.#options = options;
   }
 
-  /** As `PeerNetwork.call`. */
+  /** Implements `PeerNetwork.call`. */
   async call<Kind extends PeerRequest["kind"]>(
     address: string,
     request: Extract<PeerRequest, { readonly kind: Kind }>,
     { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal?: AbortSignal },
   ): Promise<PeerAnswers[Kind]> {
-    if (this.#isClosed) throw new OperatingError("not_ready", "Cannot ask other nodes: closing");
+    if (this.#isClosed) {
+      throw new OperatingError("not_ready", "Cannot call other nodes: this node is shutting down");
+    }
     const { clock, identity, services } = this.#options;
     const channel = this.#channelTo(address);
     const local = identity();
@@ -68,11 +71,11 @@ export class PeerCalls {
     return await call.answer;
   }
 
-  /** Another node calls. */
+  /** Accepts a call from another node. */
   accept(stream: ByteStream): StreamEvents {
     if (this.#inFlight >= CALLS_IN_FLIGHT_MAX) {
-      queueMicrotask(() => stream.close({ kind: "busy", text: "Too many calls at once" }));
-      return { onBytes: () => undefined, onHalfEnd: () => undefined, onEnd: () => undefined };
+      queueMicrotask(() => stream.close({ kind: "busy", text: "Too many concurrent calls" }));
+      return { onBytes: () => undefined, onHalfClose: () => undefined, onEnd: () => undefined };
     }
     this.#inFlight += 1;
     const { clock, identity, services } = this.#options;
@@ -93,7 +96,7 @@ export class PeerCalls {
     }).events;
   }
 
-  /** Ends all that are under way. */
+  /** Ends all outbound calls in flight and closes their connections. */
   close(): void {
     this.#isClosed = true;
     for (const channel of this.#channels.values()) channel.close();
@@ -116,7 +119,7 @@ export class PeerCalls {
   }
 }
 
-/** Whether the answer may be a stream. */
+/** Returns whether the response may be streamed. */
 function mayStream(request: PeerRequest): boolean {
   if (request.kind !== "forward") return false;
   return request.work.kind === "query" || request.work.kind === "request";

@@ -1,35 +1,35 @@
 /**
- * One call from another node: collects the request, has it answered, sends the answer. Nodes of another cluster are
- * refused, except for `identify`. An `OperatingError` of the services is sent as the answer; any other error is a bug.
+ * One RPC call from another node: collects the request, runs the handler and sends the response.
+ * Calls from another cluster are refused, except for `identify`. An `OperatingError` from the
+ * handler is sent as the response; any other error is a bug.
  */
 import { type ErrorCode, messageOf, OperatingError } from "../../base/errors.ts";
 import { runInBackground } from "../../base/background.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { ByteStream, StreamEvents } from "../grpc/byte_stream.ts";
-import { decodeRequest, encodeAnswer } from "./call_codec.ts";
+import { decodeRequest, encodeResponse } from "./call_codec.ts";
 import { decodeChecked } from "../raft_stream/checked_codec.ts";
 import { type Head, type Hello, Part } from "../generated/dust.ts";
 import { callRefusalOf, identityOf } from "../handshake.ts";
-import { ANSWER_UNTAKEN_MS_MAX, CALL_BODY_BYTES_MAX, CALL_SILENCE_MS_MAX } from "../limits.ts";
+import { CALL_BODY_BYTES_MAX, CALL_SILENCE_MS_MAX, RESPONSE_STALL_MS_MAX } from "../limits.ts";
 import { WireError } from "../raft_stream/message_codec.ts";
 import { emptyHead, PartWriter } from "./part_writer.ts";
 import type { PeerAnswers, PeerRequest } from "./peer_calls.ts";
 import type { LocalIdentity } from "../peer_identity.ts";
 import type { CallContext, PeerServices } from "../peer_services.ts";
 
-/** What a call needs of the world. */
+/** The dependencies and callbacks of an inbound call. */
 export interface InboundCallOptions {
   readonly clock: Clock;
   readonly local: () => LocalIdentity;
   readonly hello: () => Hello;
   readonly services: PeerServices;
-  /** Sets bytes of a body aside; false when there is no room for them now. */
+  /** Reserves memory for the request body. Returns false if that would exceed the limit. */
   readonly reserve: (bytes: number) => boolean;
-  /** It is over; `bytes` is what was set aside. */
+  /** Called when the call has ended. `bytes` is the amount that was reserved. */
   readonly onEnd: (bytes: number) => void;
 }
 
-/** One call. */
 export class InboundCall {
   readonly #options: InboundCallOptions;
   readonly #stream: ByteStream;
@@ -39,39 +39,39 @@ export class InboundCall {
   #body = new Uint8Array(0);
   #filled = 0;
   #isComplete = false;
-  /** Runs while a part of the request is waited for. */
-  #patience: Timer;
+  /** Runs while waiting for the next part of the request. */
+  #partTimer: Timer;
   #isOver = false;
 
   constructor(stream: ByteStream, options: InboundCallOptions) {
     this.#stream = stream;
     this.#options = options;
-    // A host that vanished ends no connection, and a query would be held up for as long as that lasts.
+    // A host that vanishes does not close its connection, which would block a query indefinitely.
     this.#writer = new PartWriter(
       stream,
       () =>
-        options.clock.startTimer(ANSWER_UNTAKEN_MS_MAX, () => {
-          stream.close({ kind: "closed", text: "Nobody takes the answer" });
+        options.clock.startTimer(RESPONSE_STALL_MS_MAX, () => {
+          stream.close({ kind: "closed", text: "Timed out sending the response" });
         }),
     );
-    this.#patience = this.#expectPart();
+    this.#partTimer = this.#expectPart();
   }
 
-  /** What to do with what arrives. */
+  /** The handlers to attach to the byte stream. */
   get events(): StreamEvents {
     return {
       onBytes: (bytes) => this.#receive(bytes),
-      onHalfEnd: () => undefined,
+      onHalfClose: () => undefined,
       onEnd: () => this.#end(),
     };
   }
 
   #receive(bytes: Uint8Array): void {
     if (this.#isComplete) return;
-    this.#patience.cancel();
+    this.#partTimer.cancel();
     try {
       this.#take(decodeChecked(Part, bytes));
-      if (!this.#isComplete) this.#patience = this.#expectPart();
+      if (!this.#isComplete) this.#partTimer = this.#expectPart();
     } catch (error) {
       this.#isComplete = true;
       runInBackground(this.#refuse(error), this.#options.services.onBug);
@@ -80,20 +80,22 @@ export class InboundCall {
 
   #expectPart(): Timer {
     return this.#options.clock.startTimer(CALL_SILENCE_MS_MAX, () => {
-      this.#stream.close({ kind: "closed", text: "The rest of the request does not come" });
+      this.#stream.close({ kind: "closed", text: "Timed out waiting for the rest of the request" });
     });
   }
 
   #take({ hello, head, body, isLast }: Part): void {
     if (this.#opening === undefined) {
-      if (hello === undefined || head === undefined) throw new WireError("A call without a head");
+      if (hello === undefined || head === undefined) throw new WireError("Request has no header");
       this.#open(hello, head);
     }
-    if (this.#filled + body.length > this.#body.length) throw new WireError("A body too long");
+    if (this.#filled + body.length > this.#body.length) {
+      throw new WireError("Request body is too long");
+    }
     this.#body.set(body, this.#filled);
     this.#filled += body.length;
     if (!isLast) return;
-    if (this.#filled < this.#body.length) throw new WireError("A body too short");
+    if (this.#filled < this.#body.length) throw new WireError("Request body is too short");
     this.#isComplete = true;
     runInBackground(this.#answer(), this.#options.services.onBug);
   }
@@ -103,10 +105,10 @@ export class InboundCall {
     const refusal = head.kind === "identify" ? undefined : callRefusalOf(hello, local());
     if (refusal !== undefined) throw new OperatingError("conflict", refusal);
     if (head.bodyBytes > CALL_BODY_BYTES_MAX) {
-      throw new OperatingError("too_large", `Cannot take a request of ${head.bodyBytes} bytes`);
+      throw new OperatingError("too_large", `Request of ${head.bodyBytes} bytes is too large`);
     }
     if (!reserve(head.bodyBytes)) {
-      throw new OperatingError("overloaded", "Too many large requests between nodes at once");
+      throw new OperatingError("overloaded", "Too many concurrent large requests between nodes");
     }
     this.#opening = { hello, head };
     this.#body = new Uint8Array(head.bodyBytes);
@@ -120,7 +122,7 @@ export class InboundCall {
       const request = decodeRequest({ kind, document, body: this.#body });
       const caller = identityOf(opening.hello);
       const answer = await this.#ask(request, { caller, signal: this.#gone.signal });
-      const { document: text, body } = encodeAnswer(answer);
+      const { document: text, body } = encodeResponse(answer);
       const reply = {
         hello: this.#options.hello(),
         head: { ...emptyHead(), kind, document: text },
@@ -158,7 +160,7 @@ export class InboundCall {
     if (this.#isOver) return;
     this.#isOver = true;
     this.#isComplete = true;
-    this.#patience.cancel();
+    this.#partTimer.cancel();
     this.#writer.end();
     this.#gone.abort();
     this.#options.onEnd(this.#opening?.head.bodyBytes ?? 0);

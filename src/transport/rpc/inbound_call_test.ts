@@ -5,13 +5,13 @@ import { encodeChecked } from "../raft_stream/checked_codec.ts";
 import { Part } from "../generated/dust.ts";
 import { makeHello } from "../handshake.ts";
 import { InboundCall } from "./inbound_call.ts";
-import { ANSWER_UNTAKEN_MS_MAX, CALL_SILENCE_MS_MAX, PIECE_BYTES } from "../limits.ts";
+import { CALL_SILENCE_MS_MAX, PIECE_BYTES, RESPONSE_STALL_MS_MAX } from "../limits.ts";
 import { emptyHead } from "./part_writer.ts";
 import type { PeerServices } from "../peer_services.ts";
 import { identityOf, recordingServices } from "../testing/fixtures.ts";
 
-/** A call over a connection that takes nothing, and says nothing. */
-class DeafCall {
+/** A call on a stalled connection, which neither accepts nor delivers data. */
+class StalledCall {
   readonly clock = new FakeClock();
   readonly events: string[] = [];
   readonly #call: InboundCall;
@@ -37,7 +37,7 @@ class DeafCall {
     });
   }
 
-  /** The first part of a request whose body has so many bytes. */
+  /** Delivers the first part of a request with a body of `bodyBytes`. */
   begin({ bodyBytes }: { readonly bodyBytes: number }): void {
     const { document } = encodeRequest({ kind: "identify" });
     const head = { ...emptyHead(), kind: "identify", document, bodyBytes };
@@ -45,7 +45,7 @@ class DeafCall {
     this.#receive({ hello, head, body: new Uint8Array(0), isLast: bodyBytes === 0, checksum: 0 });
   }
 
-  /** A further part of its body. */
+  /** Delivers another part of the body. */
   goOn(): void {
     const body = new Uint8Array(1);
     this.#receive({ hello: undefined, head: undefined, body, isLast: false, checksum: 0 });
@@ -60,7 +60,7 @@ async function settle(): Promise<void> {
   for (let turn = 0; turn < 100; turn++) await Promise.resolve();
 }
 
-Deno.test("InboundCall lets a query go when nobody takes its results any more, as when a host vanished", async () => {
+Deno.test("InboundCall cancels a query whose results are not being read, as when a host vanishes", async () => {
   const results = new ReadableStream<Uint8Array>({
     pull: (controller) => controller.enqueue(new Uint8Array(PIECE_BYTES)),
     cancel: () => void call.events.push("query ended"),
@@ -70,19 +70,19 @@ Deno.test("InboundCall lets a query go when nobody takes its results any more, a
       kind: "forward",
       answer: { results, raftIndex: 0 },
     })) as unknown as PeerServices["answer"];
-  const call = new DeafCall(answer);
+  const call = new StalledCall(answer);
   const { clock, events } = call;
   call.begin({ bodyBytes: 0 });
   await settle();
   deepStrictEqual(events, []);
   ok(clock.timerCount > 0, "the call is watched");
-  clock.advance(ANSWER_UNTAKEN_MS_MAX);
+  clock.advance(RESPONSE_STALL_MS_MAX);
   await settle();
   deepStrictEqual(events, ["call of 0 bytes ended", "query ended"]);
 });
 
-Deno.test("InboundCall gives back what a request has set aside whose rest does not come", () => {
-  const call = new DeafCall();
+Deno.test("InboundCall releases the memory reserved for a request that is never completed", () => {
+  const call = new StalledCall();
   const { clock, events } = call;
   call.begin({ bodyBytes: 1000 });
   clock.advance(CALL_SILENCE_MS_MAX - 1);

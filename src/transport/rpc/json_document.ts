@@ -1,17 +1,17 @@
 /**
- * Documents: requests and answers between nodes as JSON. Each field is checked when it is read, since a peer may send
- * anything. Byte strings are `{"hex": "..."}`.
- * Fields that are undefined are left out. Unknown fields of newer versions are ignored.
+ * The JSON documents of RPC requests and responses. Every field is validated when it is read, since
+ * a peer may send anything. Byte strings are encoded as `{"hex": "..."}`. Undefined fields are
+ * omitted, and unknown fields from newer versions are ignored.
  */
 import { WireError } from "../raft_stream/message_codec.ts";
 
-/** Past it a timer would end at once. */
+/** A timer with a longer delay would fire immediately. */
 const DURATION_MS_MAX = 2 ** 31 - 1;
 
-/** Reads one value. @throws {WireError} when it is not of its type. */
+/** Validates and returns one value. @throws {WireError} if it has the wrong type. */
 export type Reader<T> = (value: unknown) => T;
 
-/** The text of a document. */
+/** Serializes a document. */
 export function writeDocument(value: unknown): string {
   return JSON.stringify(
     value,
@@ -19,41 +19,43 @@ export function writeDocument(value: unknown): string {
   );
 }
 
-/** What a document says. @throws {WireError} */
+/** Parses and validates a document. @throws {WireError} */
 export function readDocument<T>(text: string, read: Reader<T>): T {
   try {
     return read(JSON.parse(text));
   } catch (cause) {
-    if (cause instanceof SyntaxError) throw new WireError("A document that is no JSON", { cause });
+    if (cause instanceof SyntaxError) {
+      throw new WireError("RPC document is not valid JSON", { cause });
+    }
     throw cause;
   }
 }
 
-/** Text of any length. */
+/** A string of any length. */
 export const text: Reader<string> = (value) => {
-  if (typeof value !== "string") throw new WireError("A document without a text where one must be");
+  if (typeof value !== "string") throw new WireError("Invalid RPC document: expected a string");
   return value;
 };
 
-/** A safe integer of at least 0. */
+/** A non-negative safe integer. */
 export const count: Reader<number> = (value) => {
   if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) {
-    throw new WireError("A document without a number where one must be");
+    throw new WireError("Invalid RPC document: expected a non-negative integer");
   }
   return value;
 };
 
-/** A time that a timer takes, in milliseconds. */
+/** A duration in milliseconds, within the range of a timer. */
 export const duration: Reader<number> = (value) => {
   if (typeof value !== "number" || value < 0 || value > DURATION_MS_MAX) {
-    throw new WireError("A document without a time where one must be");
+    throw new WireError("Invalid RPC document: expected a duration");
   }
   return value;
 };
 
-/** true or false. */
+/** A boolean. */
 export const flag: Reader<boolean> = (value) => {
-  if (typeof value !== "boolean") throw new WireError("A document without a flag");
+  if (typeof value !== "boolean") throw new WireError("Invalid RPC document: expected a boolean");
   return value;
 };
 
@@ -62,70 +64,74 @@ export function bytes(size?: number): Reader<Uint8Array> {
   return (value) => {
     const hex = text(membersOf(value).hex);
     if (hex.length % 2 !== 0 || !/^[0-9a-f]*$/.test(hex)) {
-      throw new WireError("Bytes that are none");
+      throw new WireError("Invalid RPC document: expected hexadecimal bytes");
     }
     const read = Uint8Array.fromHex(hex);
-    if (size !== undefined && read.length !== size) throw new WireError(`Not ${size} bytes`);
+    if (size !== undefined && read.length !== size) {
+      throw new WireError(`Invalid RPC document: expected ${size} bytes`);
+    }
     return read;
   };
 }
 
-/** One of some words. */
+/** One of the given strings. */
 export function oneOf<const T extends string>(...words: readonly T[]): Reader<T> {
   return (value) => {
     const word = words.find((each) => each === value);
-    if (word === undefined) throw new WireError(`A document without one of ${words.join(", ")}`);
+    if (word === undefined) {
+      throw new WireError(`Invalid RPC document: expected one of ${words.join(", ")}`);
+    }
     return word;
   };
 }
 
-/** May be absent. */
+/** A value that may be absent. */
 export function optional<T>(read: Reader<T>): Reader<T | undefined> {
   return (value) => value === undefined ? undefined : read(value);
 }
 
-/** Any number of values. */
+/** An array of any length. */
 export function list<T>(read: Reader<T>): Reader<readonly T[]> {
   return (value) => {
-    if (!Array.isArray(value)) throw new WireError("A document without a list");
+    if (!Array.isArray(value)) throw new WireError("Invalid RPC document: expected an array");
     return value.map(read);
   };
 }
 
-/** A reader for each member; that of one that may be absent may say undefined. */
+/** One reader per property. The reader of an optional property may return undefined. */
 export type Members<T> = {
   readonly [Name in keyof T]-?: Reader<
     T[Name] | (object extends Pick<T, Name> ? undefined : never)
   >;
 };
 
-/** Members by name; what is absent and may be stays absent. */
+/** An object with the given properties. Absent optional properties stay absent. */
 export function object<T>(members: Members<T>): Reader<T> {
   const readers = Object.entries<Reader<unknown>>(members);
   return (value) => {
     const found = membersOf(value);
     const read = readers.map(([name, reader]) => [name, reader(found[name])] as const)
       .filter(([, member]) => member !== undefined);
-    // Each member went through the reader that its type demands.
+    // Safe cast: each property was validated by the reader that its type requires.
     return Object.fromEntries(read) as T;
   };
 }
 
-/** One of several shapes, told apart by their `kind`. */
+/** A union that is discriminated by `kind`. */
 export function tagged<T extends { readonly kind: string }>(
   shapes: { readonly [Kind in T["kind"]]: Reader<Extract<T, { readonly kind: Kind }>> },
 ): Reader<T> {
   const readers = new Map<unknown, Reader<T>>(Object.entries<Reader<T>>(shapes));
   return (value) => {
     const reader = readers.get(membersOf(value).kind);
-    if (reader === undefined) throw new WireError("A document of an unknown kind");
+    if (reader === undefined) throw new WireError("Invalid RPC document: unknown kind");
     return reader(value);
   };
 }
 
 function membersOf(value: unknown): Readonly<Record<string, unknown>> {
   if (typeof value !== "object" || value === null) {
-    throw new WireError("A document without members");
+    throw new WireError("Invalid RPC document: expected an object");
   }
   return { ...value };
 }

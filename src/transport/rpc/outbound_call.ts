@@ -1,13 +1,15 @@
 /**
- * One call to another node: sends the request, takes the answer. What failed says whether the other side
- * may have done something: `not_ready` when nothing reached it, `outcome_unknown` when something may have
- * (the caller knows which requests may simply be repeated), else the other side's own error.
+ * One RPC call to another node: sends the request and receives the response.
+ *
+ * The error code of a failed call shows whether the peer may have acted. `not_ready` means that the
+ * request was not delivered. `outcome_unknown` means that it may have been, and the caller must
+ * decide whether a retry is safe. Any other code is the peer's own error.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { runInBackground } from "../../base/background.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { ByteStream, StreamEnd, StreamEvents } from "../grpc/byte_stream.ts";
-import { decodeAnswer, decodeError, encodeRequest } from "./call_codec.ts";
+import { decodeError, decodeResponse, encodeRequest } from "./call_codec.ts";
 import { decodeChecked } from "../raft_stream/checked_codec.ts";
 import { type Hello, Part } from "../generated/dust.ts";
 import { callRefusalOf } from "../handshake.ts";
@@ -19,7 +21,6 @@ import type { LocalIdentity } from "../peer_identity.ts";
 
 const UTF8 = new TextDecoder();
 
-/** What a call needs. */
 export interface OutboundCallOptions<Kind extends PeerRequest["kind"]> {
   readonly clock: Clock;
   readonly request: Extract<PeerRequest, { readonly kind: Kind }>;
@@ -27,30 +28,30 @@ export interface OutboundCallOptions<Kind extends PeerRequest["kind"]> {
   readonly open: (events: StreamEvents) => ByteStream;
   readonly local: LocalIdentity;
   readonly hello: Hello;
-  /** For the answer's beginning, and for each further part of it that is waited for. */
+  /** Timeout for the start of the response, and for each further part that is awaited. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
   readonly onBug: (error: unknown) => void;
 }
 
-/** One call. `answer` is all there is to it. */
+/** One call, which starts on construction. Await `answer` for its result. */
 export class OutboundCall<Kind extends PeerRequest["kind"]> {
   readonly #options: OutboundCallOptions<Kind>;
   readonly #stream: ByteStream;
   readonly #writer: PartWriter;
   readonly #answer = Promise.withResolvers<PeerAnswers[Kind]>();
-  #isAnswered = false;
+  #hasResponse = false;
   #isOver = false;
-  /** Runs while a part is waited for. */
-  #patience: Timer | undefined;
-  /** Takes what comes behind the first part. */
+  /** Runs while waiting for the next part of the response. */
+  #partTimer: Timer | undefined;
+  /** Receives the parts of a streamed response. */
   #results: ReadableStreamDefaultController<Uint8Array> | undefined;
 
   constructor(options: OutboundCallOptions<Kind>) {
     this.#options = options;
     this.#stream = options.open({
       onBytes: (bytes) => this.#receive(bytes),
-      onHalfEnd: () => undefined,
+      onHalfClose: () => undefined,
       onEnd: (end) => this.#end(end),
     });
     this.#writer = new PartWriter(this.#stream);
@@ -60,13 +61,16 @@ export class OutboundCall<Kind extends PeerRequest["kind"]> {
     else runInBackground(this.#send(), options.onBug);
   }
 
-  /** @throws {OperatingError} as the header says. */
+  /**
+   * @throws {OperatingError} `not_ready`, `outcome_unknown`, `canceled`, `conflict`, or the peer's
+   * own error.
+   */
   get answer(): Promise<PeerAnswers[Kind]> {
     return this.#answer.promise;
   }
 
   readonly #onAbort = (): void => {
-    this.#fail(new OperatingError("canceled", `Stopped asking ${this.#options.address}`));
+    this.#fail(new OperatingError("canceled", `Canceled the request to ${this.#options.address}`));
   };
 
   async #send(): Promise<void> {
@@ -86,7 +90,7 @@ export class OutboundCall<Kind extends PeerRequest["kind"]> {
     if (this.#isOver) return;
     try {
       const part = decodeChecked(Part, bytes);
-      if (this.#isAnswered) this.#continue(part);
+      if (this.#hasResponse) this.#continue(part);
       else this.#begin(part);
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
@@ -96,7 +100,7 @@ export class OutboundCall<Kind extends PeerRequest["kind"]> {
 
   #begin({ hello, head, body, isLast }: Part): void {
     const { request, local } = this.#options;
-    if (head === undefined || hello === undefined) throw new WireError("An answer without a head");
+    if (head === undefined || hello === undefined) throw new WireError("Response has no header");
     if (head.errorCode !== "") {
       this.#fail(decodeError(head.errorCode, head.errorText));
       return;
@@ -107,8 +111,8 @@ export class OutboundCall<Kind extends PeerRequest["kind"]> {
       return;
     }
     const results = isLast ? UTF8.decode(body) : this.#openResults(body);
-    const answer = decodeAnswer(request.kind, { document: head.document, body: results });
-    this.#isAnswered = true;
+    const answer = decodeResponse(request.kind, { document: head.document, body: results });
+    this.#hasResponse = true;
     this.#answer.resolve(answer);
     if (isLast) this.#finish();
   }
@@ -132,9 +136,9 @@ export class OutboundCall<Kind extends PeerRequest["kind"]> {
 
   #continue({ head, body, isLast }: Part): void {
     const results = this.#results;
-    if (results === undefined) throw new WireError("More behind an answer's end");
+    if (results === undefined) throw new WireError("Data after the end of the response");
     if (head !== undefined && head.errorCode !== "") {
-      // The other side failed in the middle: what came is not all there is.
+      // The peer failed in mid-stream, so the results received so far are incomplete.
       this.#fail(decodeError(head.errorCode, head.errorText));
       return;
     }
@@ -143,15 +147,15 @@ export class OutboundCall<Kind extends PeerRequest["kind"]> {
       results.close();
       this.#finish();
     } else if ((results.desiredSize ?? 0) <= 0) {
-      // Whoever reads has time.
-      this.#patience?.cancel();
+      // Backpressure: the consumer is slow, so suspend the timeout until it reads again.
+      this.#partTimer?.cancel();
       this.#stream.pause();
     } else this.#expectPart();
   }
 
   #expectPart(): void {
-    this.#patience?.cancel();
-    this.#patience = this.#options.clock.startTimer(this.#options.timeoutMs, () => {
+    this.#partTimer?.cancel();
+    this.#partTimer = this.#options.clock.startTimer(this.#options.timeoutMs, () => {
       this.#fail(this.#broken("timeout waiting for node to respond"));
     });
   }
@@ -163,21 +167,21 @@ export class OutboundCall<Kind extends PeerRequest["kind"]> {
 
   #broken(text: string, kind: StreamEnd["kind"] = "broken"): OperatingError {
     const { address } = this.#options;
-    const code = kind === "busy" || !this.#writer.hasTaken ? "not_ready" : "outcome_unknown";
-    return new OperatingError(code, `Cannot get an answer of ${address}: ${text}`);
+    const code = kind === "busy" || !this.#writer.hasAccepted ? "not_ready" : "outcome_unknown";
+    return new OperatingError(code, `No response from ${address}: ${text}`);
   }
 
   #fail(error: OperatingError): void {
     if (this.#isOver) return;
-    if (this.#isAnswered) this.#results?.error(error);
+    if (this.#hasResponse) this.#results?.error(error);
     else this.#answer.reject(error);
     this.#finish();
   }
 
-  /** There is nothing more to wait for. */
+  /** Releases the timer, the abort listener and the stream. */
   #finish(): void {
     this.#isOver = true;
-    this.#patience?.cancel();
+    this.#partTimer?.cancel();
     this.#options.signal?.removeEventListener("abort", this.#onAbort);
     this.#writer.end();
     this.#stream.close({ kind: "closed", text: "Done" });

@@ -1,7 +1,8 @@
 /**
- * Sends the parts of a request or an answer: a head with as much of the body as fits, the rest in pieces, with
- * no more than WINDOW_BYTES under way that the connection has not taken.
- * Invariant: exactly one part is the last one, and it is sent unless the stream ends before.
+ * Sends a request or response as parts: a header with as much of the body as fits, then the rest in
+ * pieces. It waits while WINDOW_BYTES are in flight, not yet accepted by the connection.
+ *
+ * Invariant: exactly one part is marked as the last, and it is sent unless the stream ends first.
  */
 import type { Timer } from "../../os/clock.ts";
 import type { ByteStream } from "../grpc/byte_stream.ts";
@@ -12,58 +13,60 @@ import { PIECE_BYTES, WINDOW_BYTES } from "../limits.ts";
 const NO_BYTES = new Uint8Array(0);
 const UTF8 = new TextEncoder();
 
-/** What goes in front of a body. */
+/** The fields that precede the body in the first part. */
 export interface Opening {
   readonly hello: Hello;
   readonly head: Head;
 }
 
-/** A head that says nothing. */
 export function emptyHead(): Head {
   return { kind: "", document: "", errorCode: "", errorText: "", bodyBytes: 0, timeoutMs: 0 };
 }
 
-/** Sends on one stream. */
+/** Writes parts to one stream. */
 export class PartWriter {
   readonly #stream: ByteStream;
   #inFlightBytes = 0;
-  #hasTaken = false;
+  #hasAccepted = false;
   #isOver = false;
   #wake: (() => void) | undefined;
   readonly #watch: (() => Timer) | undefined;
 
-  /** `watch` starts a timer for as long as the connection takes nothing. */
+  /** `watch` starts a timer that runs for as long as the connection accepts nothing. */
   constructor(stream: ByteStream, watch?: () => Timer) {
     this.#stream = stream;
     this.#watch = watch;
   }
 
-  /** Whether the connection took anything: if not, the other side knows of nothing. */
-  get hasTaken(): boolean {
-    return this.#hasTaken;
+  /** Whether the connection has accepted any part. If not, the peer has not seen the call. */
+  get hasAccepted(): boolean {
+    return this.#hasAccepted;
   }
 
-  /** The stream ended: whoever waits need not any more. */
+  /** Signals that the stream has ended, and wakes a blocked sender. */
   end(): void {
     this.#isOver = true;
     this.#wake?.();
   }
 
-  /** Sends all of a whole body. Resolves once it is handed over, or the stream ended. */
+  /** Sends a complete body. Resolves once all parts are written or the stream has ended. */
   async sendWhole(opening: Opening, body: Uint8Array | string): Promise<void> {
     const bytes = typeof body === "string" ? UTF8.encode(body) : body;
     let at = Math.min(PIECE_BYTES, bytes.length);
     const first = { body: bytes.subarray(0, at), isLast: at === bytes.length };
     this.#write({ ...opening, ...first });
     while (at < bytes.length && !this.#isOver) {
-      await this.#untilRoom();
+      await this.#waitForWindow();
       const end = Math.min(at + PIECE_BYTES, bytes.length);
       this.#write({ body: bytes.subarray(at, end), isLast: end === bytes.length });
       at = end;
     }
   }
 
-  /** Sends a body as it comes. It is read to its end, or cancelled when the stream ends. @throws what reading does. */
+  /**
+   * Sends a streamed body. Reads it to the end, or cancels it if the stream ends first.
+   * @throws any error from reading `body`.
+   */
   async sendStream(opening: Opening, body: ReadableStream<Uint8Array>): Promise<void> {
     this.#write({ ...opening, body: NO_BYTES, isLast: false });
     const reader = body.getReader();
@@ -74,7 +77,7 @@ export class PartWriter {
         return;
       }
       for (let at = 0; at < value.length && !this.#isOver; at += PIECE_BYTES) {
-        await this.#untilRoom();
+        await this.#waitForWindow();
         this.#write({ body: value.subarray(at, at + PIECE_BYTES), isLast: false });
       }
     }
@@ -88,13 +91,13 @@ export class PartWriter {
     const bytes = encodeChecked(Part, { hello: undefined, head: undefined, checksum: 0, ...part });
     this.#inFlightBytes += bytes.length;
     this.#stream.write(bytes, () => {
-      this.#hasTaken = true;
+      this.#hasAccepted = true;
       this.#inFlightBytes -= bytes.length;
       this.#wake?.();
     });
   }
 
-  async #untilRoom(): Promise<void> {
+  async #waitForWindow(): Promise<void> {
     while (this.#inFlightBytes >= WINDOW_BYTES && !this.#isOver) {
       const { promise, resolve } = Promise.withResolvers<void>();
       this.#wake = resolve;

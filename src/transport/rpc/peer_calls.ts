@@ -1,14 +1,14 @@
 /**
- * Requests between nodes besides Raft messages, each with one answer, by `kind`. They go to an address rather than to
- * a member, since a node that joins is not a member yet.
- * Only types are here; call_codec.ts encodes them, and server/peer_handlers.ts answers.
+ * The types of the RPC requests between nodes and of their responses, discriminated by `kind`.
+ * Requests are sent to an address rather than to a member, because a joining node is not a member
+ * yet. call_codec.ts encodes them, and server/peer_handlers.ts handles them.
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Answer, ForwardedQuery, RequestBody, ResultFormat } from "../../command/request.ts";
 import type { EntryStatus } from "../../node/ports.ts";
 import type { RemoteIdentity } from "../peer_identity.ts";
 
-/** Who is there, and who leads. Answered by any node at any time. */
+/** Asks a node for its identity and for the current leader. Any node responds at any time. */
 export interface IdentifyRequest {
   readonly kind: "identify";
 }
@@ -17,22 +17,21 @@ export interface IdentifyRequest {
 export interface IdentifyAnswer {
   readonly kind: "identify";
   readonly identity: RemoteIdentity;
-  /** Where the leader is, or undefined while none is known. */
+  /** The leader's address, or undefined while no leader is known. */
   readonly leader: LeaderAddress | undefined;
-  /** Whether its data directory holds a log already: it takes part in no forming (rule M2). */
+  /** Whether its data directory already holds a log, which excludes it from bootstrap (M2). */
   readonly hasData: boolean;
-  /** Whether its state is known to be wrong (rule V2); a build from before this was asked does not say. */
+  /** Whether the node is in quarantine (V2). Older builds omit this field. */
   readonly isQuarantined?: boolean | undefined;
 }
 
-/** Where the leader is reached. */
 export interface LeaderAddress {
   readonly nodeId: NodeId;
   readonly raftAddress: string;
   readonly apiUrl: string;
 }
 
-/** To become a member, or to change one's own name or addresses. Repeating it changes nothing. */
+/** Asks to become a member, or updates the sender's name or addresses. Idempotent. */
 export interface JoinRequest {
   readonly kind: "join";
   readonly name: string;
@@ -40,13 +39,13 @@ export interface JoinRequest {
   readonly incarnation: Uint8Array;
   readonly raftAddress: string;
   readonly apiUrl: string;
-  /** Stays a learner (`--raft-non-voter`). */
+  /** The node stays a learner (`--raft-non-voter`). */
   readonly isReadOnly: boolean;
   readonly sqliteFingerprint: string;
   readonly featureLevel: number;
-  /** Of SQLite, that its flags name (command/extension_list.ts). */
+  /** The SQLite extensions set by the node's flags (command/extension_list.ts). */
   readonly extensions: string;
-  /** The `Authorization` of the user of `--join-as`, to be judged by the leader; undefined for nobody. */
+  /** The `Authorization` value of the `--join-as` user, if any. The leader checks it. */
   readonly credentials: string | undefined;
 }
 
@@ -55,13 +54,13 @@ export interface JoinAnswer {
   readonly kind: "join";
   /** 16 bytes. */
   readonly clusterId: Uint8Array;
-  /** The joiner's number. */
+  /** The id assigned to the joining node. */
   readonly nodeId: NodeId;
-  /** How the cluster began (command/genesis.ts), to begin in the same way. */
+  /** The cluster's genesis (command/genesis.ts), from which the joining node starts too. */
   readonly genesis: Uint8Array;
 }
 
-/** To take a member out. One that is none any more is fine. */
+/** Removes a member. Succeeds if it has already been removed. */
 export interface RemoveRequest {
   readonly kind: "remove";
   /** The member's name (`--node-id`). */
@@ -69,18 +68,18 @@ export interface RemoveRequest {
   readonly credentials: string | undefined;
 }
 
-/** Whoever proposes a cluster asks each of its first members to promise itself (rule M2). */
+/** Bootstrap (M2): the proposer asks each initial member to promise to join its cluster. */
 export interface PledgeRequest {
   readonly kind: "pledge";
   /** 16 bytes, chosen by the proposer. */
   readonly clusterId: Uint8Array;
-  /** All first members, the proposer among them, in the order of their names. */
+  /** All initial members, including the proposer, sorted by name. */
   readonly members: readonly PledgedMember[];
-  /** As in JoinRequest, to be judged by whoever pledges. */
+  /** As in JoinRequest. The node that makes the promise checks it. */
   readonly credentials?: string | undefined;
 }
 
-/** A first member of a proposed cluster. */
+/** An initial member of a proposed cluster. */
 export interface PledgedMember {
   readonly name: string;
   /** 16 bytes. */
@@ -89,54 +88,57 @@ export interface PledgedMember {
   readonly apiUrl: string;
 }
 
-/** `pledged`: durable, and nobody else gets one until the proposer's abort. */
+/** `pledged`: the promise is durable, and the node makes no other until the proposer aborts. */
 export interface PledgeAnswer {
   readonly kind: "pledge";
   readonly outcome:
     | { readonly kind: "pledged" }
-    /** To another proposal. */
+    /** Already promised to another proposal. */
     | { readonly kind: "taken"; readonly clusterId: Uint8Array }
-    /** It belongs to a cluster already. */
+    /** The node already belongs to a cluster. */
     | { readonly kind: "member"; readonly clusterId: Uint8Array };
 }
 
-/** The proposer lets those go who pledged themselves to `clusterId`. */
-export interface AbortPledgeRequest {
+/** The proposer releases the nodes from their promise to `clusterId`. */
+export interface AbortBootstrapPromiseRequest {
   readonly kind: "abort_pledge";
   readonly clusterId: Uint8Array;
 }
 
-/** All have pledged: the cluster exists from here on. Repeated until each has answered. */
-export interface FormRequest {
+/** Creates the cluster once all nodes have promised. Repeated until each has responded. */
+export interface BootstrapRequest {
   readonly kind: "form";
   readonly clusterId: Uint8Array;
-  /** How the cluster begins (command/genesis.ts). */
+  /** The cluster's genesis (command/genesis.ts). */
   readonly genesis: Uint8Array;
-  /** The receiver's number in it. */
+  /** The receiver's node id in the new cluster. */
   readonly nodeId: NodeId;
 }
 
-/** The leader hands over. */
+/** Asks the leader to transfer leadership. */
 export interface TransferLeaderRequest {
   readonly kind: "transfer_leader";
-  /** undefined: whoever is most up to date. */
+  /** Undefined selects the most up-to-date member. */
   readonly to: NodeId | undefined;
   readonly credentials: string | undefined;
 }
 
-/** The leader takes the state's time to that of the voters' clocks (rule T1). */
+/** Asks the leader to reset replicated time (T1) to the time of the voters' clocks. */
 export interface SetTimeRequest {
   readonly kind: "set_time";
   readonly credentials: string | undefined;
 }
 
-/** The leader makes a snapshot and compacts its log (`POST /snapshot`). */
+/** Asks the leader to take a snapshot and compact its log (`POST /snapshot`). */
 export interface SnapshotNowRequest {
   readonly kind: "snapshot_now";
   readonly credentials: string | undefined;
 }
 
-/** A member tells the leader what its state comes to behind the entry `compare` at `index` (rule V1). */
+/**
+ * Consistency check (V1): a member reports to the leader the digest of its database after the
+ * `compare` entry at `index`.
+ */
 export interface ReportDigestRequest {
   readonly kind: "report_digest";
   readonly index: number;
@@ -145,78 +147,81 @@ export interface ReportDigestRequest {
 }
 
 /**
- * A member whose state is wrong wants the leader's, of entry `indexMin` or later (rule V2). It comes as a snapshot;
- * `not_ready` while it is being made.
+ * A member in quarantine (V2) requests the leader's database as of entry `indexMin` or later. It is
+ * delivered as a snapshot. The response is `not_ready` while the snapshot is being created.
  */
 export interface SendStateRequest {
   readonly kind: "send_state";
   readonly indexMin: number;
 }
 
-/** A member that is blocked on an entry asks where another stands with it (A4, A4b). */
+/**
+ * A member that is blocked on an entry asks another member for its progress on that entry (runaway
+ * writes, A4; crash-loop breaker, A4b).
+ */
 export interface EntryStatusRequest {
   readonly kind: "entry_status";
   readonly index: number;
 }
 
 /** @see EntryStatusRequest */
-export interface EntryStatusAnswer extends EntryStatus {
+export interface EntryStatusResponse extends EntryStatus {
   readonly kind: "entry_status";
 }
 
-/** It is done; there is nothing more to say. */
-export interface DoneAnswer {
+/** Reports success without further data. */
+export interface DoneResponse {
   readonly kind: "done";
 }
 
-/** What a client wants that only the leader can do. */
+/** A client operation that only the leader can perform. */
 export type ForwardedWork =
-  /** `body` is an encoded command, retry name included. */
+  /** `body` is an encoded command, including its deduplication id. */
   | { readonly kind: "execute"; readonly format: ResultFormat }
-  /** `body` is several of them, one after the other; the answer's results are one JSON array of outcomes. */
+  /** `body` is several concatenated commands. The results are one JSON array of outcomes. */
   | {
     readonly kind: "executes";
     readonly writes: readonly {
       readonly format: ResultFormat;
       readonly sizeBytes: number;
-      /** As in ForwardRequest, since the clients of one call may be several. */
+      /** As in ForwardRequest, but per write: one call may carry writes of several clients. */
       readonly credentials?: string | undefined;
     }[];
   }
-  /** `body` is the UTF-8 of the client's own, unparsed. */
+  /** `body` is the client's unparsed request body, in UTF-8. */
   | {
     readonly kind: "query" | "request";
     readonly bodyKind: RequestBody["kind"];
     readonly request: ForwardedQuery;
   };
 
-/** A client's request, passed on to the leader. */
+/** A client request that is forwarded to the leader. */
 export interface ForwardRequest {
   readonly kind: "forward";
   readonly work: ForwardedWork;
-  /** Not copied, not modified; any size up to an entry's. */
+  /** Neither copied nor modified. May be as large as an entry. */
   readonly body: Uint8Array;
-  /** The client's `Authorization`, as it came; undefined when it sent none. */
+  /** The client's unmodified `Authorization` header, if any. */
   readonly credentials: string | undefined;
-  /** How often it was passed on before; past a limit it is refused. */
+  /** How many times the request has been forwarded already. It is refused beyond a limit. */
   readonly hops: number;
 }
 
 /** @see ForwardRequest */
 export interface ForwardAnswer {
   readonly kind: "forward";
-  /** A large result is a stream: whoever takes it reads it to its end or cancels it. */
+  /** A large result is a stream, which the caller must read to the end or cancel. */
   readonly answer: Answer;
 }
 
-/** Everything that can be asked. */
+/** All RPC requests. */
 export type PeerRequest =
   | IdentifyRequest
   | JoinRequest
   | RemoveRequest
   | PledgeRequest
-  | AbortPledgeRequest
-  | FormRequest
+  | AbortBootstrapPromiseRequest
+  | BootstrapRequest
   | TransferLeaderRequest
   | SetTimeRequest
   | SnapshotNowRequest
@@ -225,19 +230,19 @@ export type PeerRequest =
   | EntryStatusRequest
   | ForwardRequest;
 
-/** What each request is answered with. */
+/** Maps each request kind to its response type. */
 export interface PeerAnswers {
   readonly identify: IdentifyAnswer;
   readonly join: JoinAnswer;
-  readonly remove: DoneAnswer;
+  readonly remove: DoneResponse;
   readonly pledge: PledgeAnswer;
-  readonly abort_pledge: DoneAnswer;
-  readonly form: DoneAnswer;
-  readonly transfer_leader: DoneAnswer;
-  readonly set_time: DoneAnswer;
-  readonly snapshot_now: DoneAnswer;
-  readonly report_digest: DoneAnswer;
-  readonly send_state: DoneAnswer;
-  readonly entry_status: EntryStatusAnswer;
+  readonly abort_pledge: DoneResponse;
+  readonly form: DoneResponse;
+  readonly transfer_leader: DoneResponse;
+  readonly set_time: DoneResponse;
+  readonly snapshot_now: DoneResponse;
+  readonly report_digest: DoneResponse;
+  readonly send_state: DoneResponse;
+  readonly entry_status: EntryStatusResponse;
   readonly forward: ForwardAnswer;
 }

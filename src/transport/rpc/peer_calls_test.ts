@@ -2,24 +2,24 @@ import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/st
 import { type ErrorCode, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
-import { decodeAnswer, encodeAnswer } from "./call_codec.ts";
+import { decodeResponse, encodeResponse } from "./call_codec.ts";
 import type { ForwardRequest, PeerAnswers, PeerRequest } from "./peer_calls.ts";
 import { CALL_BODY_BYTES_MAX, PIECE_BYTES } from "../limits.ts";
 import type { CallContext, PeerServices } from "../peer_services.ts";
 import { identityOf, idOf, TestNetworks, type TestNode, until } from "../testing/fixtures.ts";
 
 const WAIT = { timeoutMs: 5000 };
-/** For calls that are to run out of time, but not before they have connected and arrived. */
+/** For calls that must time out, but only after they have connected and been delivered. */
 const SOON_OVER = { timeoutMs: 2000 };
 
-/** Services that answer every call by `respond`. */
+/** Returns services that handle every call with `respond`. */
 function answering(
   respond: (
     request: PeerRequest,
     context: CallContext,
   ) => Promise<PeerAnswers[PeerRequest["kind"]]>,
 ): Pick<PeerServices, "answer"> {
-  // The test's answers fit its requests; the type of the method cannot say so for a plain function.
+  // The responses match their requests, which the type of a plain function cannot express.
   return { answer: respond as PeerServices["answer"] };
 }
 
@@ -106,7 +106,7 @@ const REQUESTS: readonly (readonly [PeerRequest, PeerAnswers[PeerRequest["kind"]
 ];
 
 for (const [request, answer] of REQUESTS) {
-  Deno.test(`PeerNetwork.call() of ${request.kind} brings request and answer as they are`, async () => {
+  Deno.test(`PeerNetwork.call() of ${request.kind} delivers request and response unchanged`, async () => {
     await using networks = new TestNetworks();
     const asked: PeerRequest[] = [];
     const [one, two] = await pair(networks, (each) => {
@@ -118,7 +118,7 @@ for (const [request, answer] of REQUESTS) {
   });
 }
 
-Deno.test("PeerNetwork.call() tells the other side who asks, and takes its errors as they are", async () => {
+Deno.test("PeerNetwork.call() passes the caller's identity, and returns the peer's errors unchanged", async () => {
   await using networks = new TestNetworks();
   const callers: string[] = [];
   const [one, two] = await pair(networks, (_, { caller }) => {
@@ -135,7 +135,7 @@ Deno.test("PeerNetwork.call() tells the other side who asks, and takes its error
   deepStrictEqual(two.told.events, []);
 });
 
-Deno.test("PeerNetwork.call() that hits a bug is answered, and the bug is told where it is", async () => {
+Deno.test("PeerNetwork.call() that hits a bug gets a response, and the peer reports the bug", async () => {
   await using networks = new TestNetworks();
   const [one, two] = await pair(networks, () => Promise.reject(new TypeError("x is undefined")));
   await rejects(
@@ -149,7 +149,7 @@ function hasCode(code: ErrorCode): (error: unknown) => boolean {
   return (error) => error instanceof OperatingError && error.code === code;
 }
 
-Deno.test("PeerNetwork.call() brings bodies and results of any size, streams piece by piece", async () => {
+Deno.test("PeerNetwork.call() carries bodies and results of any size, and streams results in pieces", async () => {
   await using networks = new TestNetworks();
   const size = 20 * PIECE_BYTES + 3;
   const [one, two] = await pair(networks, (request) => {
@@ -181,7 +181,7 @@ Deno.test("PeerNetwork.call() brings bodies and results of any size, streams pie
   strictEqual(await new Response(text.answer.results).text(), large);
 });
 
-/** A read, whose answer may be a stream. */
+/** A read, whose response may be streamed. */
 const READ: ForwardRequest = {
   kind: "forward",
   work: {
@@ -203,7 +203,7 @@ const READ: ForwardRequest = {
   hops: 0,
 };
 
-Deno.test("PeerNetwork.call(): the time limit is for what is waited for, not for all of a long answer", async () => {
+Deno.test("PeerNetwork.call(): the timeout applies to each part, not to the whole of a long response", async () => {
   await using networks = new TestNetworks();
   const clock = new DenoClock();
   const [one, two] = await pair(networks, () => {
@@ -222,7 +222,7 @@ Deno.test("PeerNetwork.call(): the time limit is for what is waited for, not for
   strictEqual((await new Response(answer.results).arrayBuffer()).byteLength, 100);
 });
 
-Deno.test("PeerNetwork.call(): an answer that stops in the middle fails when its time is over", async () => {
+Deno.test("PeerNetwork.call(): a response that stalls in mid-stream times out", async () => {
   await using networks = new TestNetworks();
   const [one, two] = await pair(networks, () => {
     const results = new ReadableStream<Uint8Array>({
@@ -234,7 +234,7 @@ Deno.test("PeerNetwork.call(): an answer that stops in the middle fails when its
   await rejects(new Response(answer.results).arrayBuffer(), hasCode("outcome_unknown"));
 });
 
-Deno.test("PeerNetwork.call(): results that fail in the middle fail for the reader, they do not end", async () => {
+Deno.test("PeerNetwork.call(): an error in mid-stream reaches the reader instead of truncating the results", async () => {
   await using networks = new TestNetworks();
   const [one, two] = await pair(networks, () => {
     let isFirst = true;
@@ -251,7 +251,7 @@ Deno.test("PeerNetwork.call(): results that fail in the middle fail for the read
   await rejects(new Response(answer.results).text(), hasCode("canceled"));
 });
 
-Deno.test("PeerNetwork.call() to nobody, or never answered: the code tells whether something may have happened", async () => {
+Deno.test("PeerNetwork.call() without a connection or response: the error code shows whether it may have run", async () => {
   await using networks = new TestNetworks();
   const signals: AbortSignal[] = [];
   const [one, two] = await pair(networks, (_, { signal }) => {
@@ -275,7 +275,7 @@ Deno.test("PeerNetwork.call() to nobody, or never answered: the code tells wheth
   await until(() => signals[1]?.aborted === true, "the other side to notice");
 });
 
-Deno.test("PeerNetwork.call() across clusters is refused, except to ask who is there", async () => {
+Deno.test("PeerNetwork.call() across clusters is refused, except for identify", async () => {
   await using networks = new TestNetworks();
   const [one, two] = await pair(networks, () => Promise.resolve({ kind: "done" }));
   const other = await networks.open(identityOf(1, { clusterId: idOf(9) }));
@@ -293,17 +293,17 @@ Deno.test("PeerNetwork.call() with a body that is too large is refused", async (
   const body = new Uint8Array(CALL_BODY_BYTES_MAX + 1);
   const error = await one.network.call(two.peer.address, forward(body), WAIT).catch((each) => each);
   ok(hasCode("too_large")(error), String(error));
-  match(error.message, /Cannot take a request of/);
+  match(error.message, /Request of \d+ bytes is too large/);
 });
 
-Deno.test("decodeAnswer() takes who a node is also of a build that does not know of quarantine (F1)", () => {
+Deno.test("decodeResponse() accepts an identify response from a build without quarantine (F1)", () => {
   const { allowsOtherSqlite: _, ...identity } = identityOf(1);
   const answer = { kind: "identify", identity, leader: undefined, hasData: true } as const;
-  const { document, body } = encodeAnswer(answer);
-  ok(decodeAnswer("identify", { document, body }).hasData);
-  const { isQuarantined } = decodeAnswer(
+  const { document, body } = encodeResponse(answer);
+  ok(decodeResponse("identify", { document, body }).hasData);
+  const { isQuarantined } = decodeResponse(
     "identify",
-    encodeAnswer({ ...answer, isQuarantined: true }),
+    encodeResponse({ ...answer, isQuarantined: true }),
   );
   ok(isQuarantined);
 });

@@ -1,9 +1,11 @@
 /**
- * Calls that travel on the lanes to and from one peer, between the engine's messages, and with them in one
- * packet: writes that are passed on to the leader, which are many and small. Questions go on this node's
- * lane, answers come back on the peer's, in pieces where they are large.
- * Invariant: a question that was taken is answered, or fails as `outcome_unknown` when a stream with the
- * peer ends or its time is over. It is never sent again here: whoever asks knows whether it may be.
+ * RPC calls that are multiplexed on the Raft streams of one peer and share packets with Raft
+ * messages. They carry writes forwarded to the leader, which are many and small. Requests go out on
+ * this node's outbound stream. Responses return on the peer's, in pieces if they are large.
+ *
+ * Invariant: an accepted request either gets a response, or fails with `outcome_unknown` when it
+ * times out or a stream with the peer ends. It is never retried here: only the caller knows whether
+ * that is safe.
  */
 import { type ErrorCode, messageOf, OperatingError } from "../../base/errors.ts";
 import { runInBackground } from "../../base/background.ts";
@@ -11,39 +13,39 @@ import { InFlightMap } from "../../base/in_flight_map.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import {
-  decodeAnswer,
   decodeError,
   decodeRequest,
-  encodeAnswer,
+  decodeResponse,
   encodeRequest,
+  encodeResponse,
 } from "./call_codec.ts";
 import type { Head, SmallCall } from "../generated/dust.ts";
-import { LANE_CALLS_MAX, PIECE_BYTES } from "../limits.ts";
+import { PIECE_BYTES, STREAM_CALLS_MAX } from "../limits.ts";
 import { WireError } from "../raft_stream/message_codec.ts";
 import { emptyHead } from "./part_writer.ts";
 import type { ForwardAnswer, ForwardRequest } from "./peer_calls.ts";
 import type { RemoteIdentity } from "../peer_identity.ts";
 import type { PeerServices } from "../peer_services.ts";
 
-/** Where the numbers of a process's questions may begin: so many places, so far apart, below 2^52. */
-const BEGINS = 2 ** 32;
-const BEGIN_STEP = 2 ** 20;
+/** The count and spacing of the possible starting points for request numbers, all below 2^52. */
+const START_COUNT = 2 ** 32;
+const START_STEP = 2 ** 20;
 
 const NO_BYTES = new Uint8Array(0);
 const DECODER = new TextDecoder();
 const ENCODER = new TextEncoder();
 
-/** Nobody stops such a call. */
+/** These calls cannot be canceled. */
 const NEVER = new AbortController().signal;
 
-/** What a question is answered with. */
+/** The response to one request. */
 interface Reply {
   readonly number: number;
   readonly head: Head;
   readonly text: string;
 }
 
-interface Question {
+interface PendingRequest {
   readonly resolve: (answer: ForwardAnswer) => void;
   readonly reject: (error: unknown) => void;
   readonly timer: Timer;
@@ -51,43 +53,43 @@ interface Question {
   readonly pieces: Uint8Array[];
 }
 
-/** See the file's header. One per peer. */
-export class LaneCalls {
+/** The multiplexed calls in both directions. One per peer. */
+export class StreamCalls {
   readonly #clock: Clock;
   readonly #services: Pick<PeerServices, "answer" | "onBug">;
   readonly #send: (call: SmallCall) => boolean;
-  readonly #asked = new InFlightMap<Question>();
+  readonly #pending = new InFlightMap<PendingRequest>();
   /**
-   * Begins where chance wants: the peer may still be at work on what an earlier process of this node has asked, and that
-   * answer comes to this one.
+   * Starts at a random value: the peer may still be working on a request from an earlier process of
+   * this node, and will send that response to this process.
    */
   #lastNumber: number;
   #answering = 0;
-  /** Answers for which there was no lane, at most LANE_CALLS_MAX, oldest first. */
+  /** Responses produced while the stream was down, oldest first. At most STREAM_CALLS_MAX. */
   readonly #unsent: Reply[] = [];
 
   constructor(options: {
     readonly clock: Clock;
     readonly entropy: Pick<Entropy, "below">;
     readonly services: Pick<PeerServices, "answer" | "onBug">;
-    /** Sends on a lane; false when there is no stream, or no room for a question. */
+    /** Queues a call. Returns false if the stream is down, or is too full for a request. */
     readonly send: (call: SmallCall) => boolean;
   }) {
     this.#clock = options.clock;
     this.#services = options.services;
     this.#send = options.send;
-    this.#lastNumber = options.entropy.below(BEGINS) * BEGIN_STEP;
+    this.#lastNumber = options.entropy.below(START_COUNT) * START_STEP;
   }
 
   /**
-   * Asks the peer; undefined when nothing was sent.
-   * @throws {OperatingError} `outcome_unknown`, or the peer's own.
+   * Sends a request to the peer. Returns undefined if nothing was sent.
+   * @throws {OperatingError} `outcome_unknown`, or the peer's own error.
    */
   ask(
     request: ForwardRequest,
     { timeoutMs }: { readonly timeoutMs: number },
   ): Promise<ForwardAnswer> | undefined {
-    if (this.#asked.size >= LANE_CALLS_MAX) return undefined;
+    if (this.#pending.size >= STREAM_CALLS_MAX) return undefined;
     const { document, body } = encodeRequest(request);
     const head = { ...emptyHead(), kind: request.kind, document, bodyBytes: body.length };
     const number = this.#lastNumber + 1;
@@ -95,72 +97,77 @@ export class LaneCalls {
     this.#lastNumber = number;
     const { promise, resolve, reject } = Promise.withResolvers<ForwardAnswer>();
     const timer = this.#clock.startTimer(timeoutMs, () => {
-      this.#asked.delete(number);
+      this.#pending.delete(number);
       reject(lost("timeout waiting for node to respond"));
     });
-    this.#asked.set(number, { resolve, reject, timer, head: undefined, pieces: [] });
+    this.#pending.set(number, { resolve, reject, timer, head: undefined, pieces: [] });
     return promise;
   }
 
-  /** A question or a piece of an answer has come. @throws {WireError} */
+  /** Handles an incoming request or a piece of a response. @throws {WireError} */
   take(call: SmallCall, caller: RemoteIdentity): void {
-    if (call.isAnswer) this.#takeAnswer(call);
+    if (call.isAnswer) this.#handleResponse(call);
     else runInBackground(this.#answer(call, caller), this.#services.onBug);
   }
 
   /**
-   * The lane for answers is up. The peer may ask as soon as it has let this node's streams in, which is before this node
-   * knows of it: what was answered by then has waited.
+   * Sends the held responses, now that the outbound stream is up. The peer may send requests as
+   * soon as it has admitted this node's streams, which is before this node sees the handshake
+   * complete.
    */
   resume(): void {
     for (const reply of this.#unsent.splice(0)) this.#reply(reply);
   }
 
-  /** A stream with the peer has ended: what was asked may have happened, and nobody will say. */
+  /** Fails all pending requests with `outcome_unknown`, because a stream with the peer ended. */
   fail(text: string): void {
     for (;;) {
-      const { oldest } = this.#asked;
+      const { oldest } = this.#pending;
       if (oldest === undefined) return;
-      this.#asked.delete(oldest.number);
+      this.#pending.delete(oldest.number);
       oldest.item.timer.cancel();
       oldest.item.reject(lost(text));
     }
   }
 
-  #takeAnswer({ number, head, body, isLast }: SmallCall): void {
-    const question = this.#asked.get(number);
-    // Its time was over.
-    if (question === undefined) return;
-    question.head ??= head;
-    question.pieces.push(body);
+  #handleResponse({ number, head, body, isLast }: SmallCall): void {
+    const pending = this.#pending.get(number);
+    // The request has timed out.
+    if (pending === undefined) return;
+    pending.head ??= head;
+    pending.pieces.push(body);
     if (!isLast) return;
-    if (question.head === undefined) throw new WireError("An answer without a head");
-    const { errorCode, errorText, document } = question.head;
-    // What cannot be read ends the stream, and with it all that is still asked.
+    if (pending.head === undefined) throw new WireError("Response has no header");
+    const { errorCode, errorText, document } = pending.head;
+    // A decoding error closes the stream, which fails all pending requests, including this one.
     const answer = errorCode === ""
-      ? decodeAnswer("forward", { document, body: textOf(question.pieces) })
+      ? decodeResponse("forward", { document, body: textOf(pending.pieces) })
       : decodeError(errorCode, errorText);
-    this.#asked.delete(number);
-    question.timer.cancel();
-    if (answer instanceof OperatingError) question.reject(answer);
-    else question.resolve(answer);
+    this.#pending.delete(number);
+    pending.timer.cancel();
+    if (answer instanceof OperatingError) pending.reject(answer);
+    else pending.resolve(answer);
   }
 
   async #answer({ number, head, body }: SmallCall, caller: RemoteIdentity): Promise<void> {
     this.#answering += 1;
     try {
-      if (this.#answering > LANE_CALLS_MAX) {
-        throw new OperatingError("overloaded", "Too many calls at once");
+      if (this.#answering > STREAM_CALLS_MAX) {
+        throw new OperatingError("overloaded", "Too many concurrent calls");
       }
       const { kind = "", document = "" } = head ?? {};
       const request = decodeRequest({ kind, document, body });
-      if (request.kind !== "forward") throw new WireError(`A call of ${kind} on a lane`);
-      const said = encodeAnswer(
+      if (request.kind !== "forward") {
+        throw new WireError(`A ${kind} request is not allowed on a Raft stream`);
+      }
+      const encoded = encodeResponse(
         await this.#services.answer<"forward">(request, { caller, signal: NEVER }),
       );
-      if (typeof said.body !== "string") throw new WireError("A call whose answer is a stream");
-      const answer = { ...emptyHead(), kind, document: said.document };
-      this.#reply({ number, head: answer, text: said.body });
+      if (typeof encoded.body !== "string") {
+        throw new WireError("A streamed response is not allowed on a Raft stream");
+      }
+      const answer = { ...emptyHead(), kind, document: encoded.document };
+      this.#reply({ number, head: answer, text: encoded.body });
     } catch (error) {
       this.#reply({ number, head: { ...emptyHead(), ...this.#errorOf(error) }, text: "" });
     } finally {
@@ -179,7 +186,7 @@ export class LaneCalls {
     return { errorCode: codeOf(), errorText };
   }
 
-  /** A lane that is up takes all of it. */
+  /** A stream that is up accepts all pieces, so a response is never queued in part. */
   #reply(reply: Reply): void {
     const { number, head, text } = reply;
     const body = text === "" ? NO_BYTES : ENCODER.encode(text);
@@ -195,13 +202,13 @@ export class LaneCalls {
   }
 
   #keep(reply: Reply): void {
-    if (this.#unsent.length >= LANE_CALLS_MAX) this.#unsent.shift();
+    if (this.#unsent.length >= STREAM_CALLS_MAX) this.#unsent.shift();
     this.#unsent.push(reply);
   }
 }
 
 function lost(text: string): OperatingError {
-  return new OperatingError("outcome_unknown", `Cannot get an answer of a node: ${text}`);
+  return new OperatingError("outcome_unknown", `No response from a node: ${text}`);
 }
 
 function textOf(pieces: readonly Uint8Array[]): string {

@@ -1,10 +1,13 @@
-/** Writes that are passed on by the lanes: over gRPC for what goes right, one side alone for what does not. */
+/**
+ * Writes forwarded over the Raft streams. Success cases run over gRPC; failure cases test one side
+ * in isolation.
+ */
 import { rejects, strictEqual, throws } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import type { SmallCall } from "../generated/dust.ts";
-import { LaneCalls } from "./stream_calls.ts";
-import { LANE_CALL_BYTES_MAX, LANE_CALLS_MAX, PIECE_BYTES } from "../limits.ts";
+import { StreamCalls } from "./stream_calls.ts";
+import { PIECE_BYTES, STREAM_CALL_BYTES_MAX, STREAM_CALLS_MAX } from "../limits.ts";
 import { emptyHead } from "./part_writer.ts";
 import type { ForwardRequest } from "./peer_calls.ts";
 import type { PeerServices } from "../peer_services.ts";
@@ -17,7 +20,7 @@ function writes(body: Uint8Array): ForwardRequest {
   return { kind: "forward", work, body, credentials: undefined, hops: 0 };
 }
 
-/** Answers each call with the size of its body, `times` written. */
+/** Responds to each call with the size of its body, repeated `times` times. */
 function sizes(times = 1): PeerServices["answer"] {
   return ((request: ForwardRequest) => {
     if (request.body.length === 0) throw new OperatingError("not_leader", "leader not found");
@@ -26,11 +29,11 @@ function sizes(times = 1): PeerServices["answer"] {
   }) as unknown as PeerServices["answer"];
 }
 
-/** One side, without the other. `chance`: what its process has drawn. */
+/** Returns one side without a peer. `random` is the random value that its process draws. */
 function alone(
   answer: PeerServices["answer"] = sizes(),
-  chance = 0,
-): { readonly calls: LaneCalls; readonly clock: FakeClock; readonly sent: SmallCall[] } {
+  random = 0,
+): { readonly calls: StreamCalls; readonly clock: FakeClock; readonly sent: SmallCall[] } {
   const clock = new FakeClock();
   const sent: SmallCall[] = [];
   const onBug = (error: unknown): void => {
@@ -38,11 +41,11 @@ function alone(
   };
   const services = { answer, onBug };
   const send = (call: SmallCall): boolean => sent.push(call) > 0;
-  const entropy = { below: () => chance };
-  return { calls: new LaneCalls({ clock, entropy, services, send }), clock, sent };
+  const entropy = { below: () => random };
+  return { calls: new StreamCalls({ clock, entropy, services, send }), clock, sent };
 }
 
-Deno.test("PeerNetwork.call() passes small writes on by the lanes, larger ones by a stream of their own", async () => {
+Deno.test("PeerNetwork.call() forwards small writes on the Raft streams, and larger ones on their own stream", async () => {
   await using networks = new TestNetworks();
   const [one, two] = [
     await networks.open(identityOf(1)),
@@ -50,7 +53,7 @@ Deno.test("PeerNetwork.call() passes small writes on by the lanes, larger ones b
   ];
   introduce(one, two);
   await Promise.all([one, two].map(untilConnected));
-  const asked = [1, 1000, LANE_CALL_BYTES_MAX, LANE_CALL_BYTES_MAX + 1].map(async (size) => {
+  const asked = [1, 1000, STREAM_CALL_BYTES_MAX, STREAM_CALL_BYTES_MAX + 1].map(async (size) => {
     const request = writes(new Uint8Array(size));
     const { answer } = await one.network.call<"forward">(two.peer.address, request, TIMEOUT);
     strictEqual(answer.results, String(size));
@@ -63,7 +66,7 @@ Deno.test("PeerNetwork.call() passes small writes on by the lanes, larger ones b
   strictEqual(one.network.peers()[0]?.receivedMessages.call, 4);
 });
 
-Deno.test("PeerNetwork.call() says that the outcome is unknown when the other process ends meanwhile", async () => {
+Deno.test("PeerNetwork.call() fails with outcome_unknown if the peer closes during the call", async () => {
   await using networks = new TestNetworks();
   const { promise: asked, resolve: onAsked } = Promise.withResolvers<void>();
   const answer = (): Promise<never> => {
@@ -83,7 +86,7 @@ Deno.test("PeerNetwork.call() says that the outcome is unknown when the other pr
   await failed;
 });
 
-Deno.test("LaneCalls puts an answer together that came in pieces, letters that were cut too", async () => {
+Deno.test("StreamCalls reassembles a response from pieces, including split characters", async () => {
   const answer = (() => {
     const results = "é".repeat(PIECE_BYTES) + "x";
     return Promise.resolve({ kind: "forward", answer: { results, raftIndex: 1 } });
@@ -92,7 +95,7 @@ Deno.test("LaneCalls puts an answer together that came in pieces, letters that w
   const asked = asker.calls.ask(writes(new Uint8Array(3)), TIMEOUT);
   const [question] = asker.sent;
   if (question === undefined) throw new Error("Nothing was sent");
-  // So that pieces end within a letter.
+  // The pieces must end in the middle of a multi-byte character.
   answerer.calls.take(question, identityOf(1));
   await Promise.resolve().then(() => undefined);
   for (let turn = 0; turn < 10; turn++) await Promise.resolve();
@@ -101,7 +104,7 @@ Deno.test("LaneCalls puts an answer together that came in pieces, letters that w
   strictEqual((await asked)?.answer.results, "é".repeat(PIECE_BYTES) + "x");
 });
 
-Deno.test("LaneCalls gives up when the time is over or a stream ends, and takes no answer then", async () => {
+Deno.test("StreamCalls fails a request on timeout or stream end, and ignores a late response", async () => {
   const { calls, clock, sent } = alone();
   const late = rejects(calls.ask(writes(new Uint8Array(1)), TIMEOUT) ?? Promise.resolve(), {
     code: "outcome_unknown",
@@ -120,7 +123,7 @@ Deno.test("LaneCalls gives up when the time is over or a stream ends, and takes 
   }
 });
 
-Deno.test("LaneCalls leaves nobody waiting for an answer that cannot be read: its stream ends", async () => {
+Deno.test("StreamCalls fails a request whose response cannot be decoded, by closing the stream", async () => {
   const { calls, clock, sent } = alone();
   let outcome = "still waiting";
   calls.ask(writes(new Uint8Array(1)), TIMEOUT)?.catch((error) => outcome = error.code);
@@ -129,22 +132,22 @@ Deno.test("LaneCalls leaves nobody waiting for an answer that cannot be read: it
   throws(() => calls.take({ number, isAnswer: true, head, body, isLast: true }, identityOf(2)), {
     name: "WireError",
   });
-  calls.fail("A document without a text where one must be");
+  calls.fail("Invalid RPC document: expected a string");
   for (let turn = 0; turn < 10; turn++) await Promise.resolve();
   strictEqual(outcome, "outcome_unknown");
   strictEqual(clock.timerCount, 0);
 });
 
-Deno.test("LaneCalls.ask() takes no more than its bound", () => {
+Deno.test("StreamCalls.ask() limits the number of outstanding requests", () => {
   const { calls, sent } = alone();
-  for (let count = 0; count <= LANE_CALLS_MAX; count++) {
+  for (let count = 0; count <= STREAM_CALLS_MAX; count++) {
     calls.ask(writes(new Uint8Array(1)), TIMEOUT)?.catch(() => undefined);
   }
-  strictEqual(sent.length, LANE_CALLS_MAX);
+  strictEqual(sent.length, STREAM_CALLS_MAX);
   calls.fail("End of the test");
 });
 
-Deno.test("LaneCalls takes no answer to what an earlier process of its node has asked", async () => {
+Deno.test("StreamCalls ignores the response to a request from an earlier process of this node", async () => {
   const [before, answerer, after] = [alone(sizes(), 1), alone(), alone(sizes(), 2)];
   before.calls.ask(writes(new Uint8Array(1)), TIMEOUT)?.catch(() => undefined);
   const asked = after.calls.ask(writes(new Uint8Array(2)), TIMEOUT);

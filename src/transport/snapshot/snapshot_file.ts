@@ -1,8 +1,12 @@
 /**
- * The file of a snapshot that is being received: `snapshot-INDEX-TERM-SIZE-CHECKSUM.part`. The name identifies the
- * content, so an interrupted transfer can go on (rule N3). Once complete and verified, the file loses `.part`.
- * Parts of other snapshots are deleted, and so is one that has no room: it would keep the disk full for the log.
- * Invariant: a file without `.part` is whole, has its checksum, and is durable.
+ * Stores an incoming snapshot as `snapshot-INDEX-TERM-SIZE-CHECKSUM.part`. The name identifies the
+ * content, so an interrupted transfer can resume (snapshot transfer, N3). Once the file is complete
+ * and verified, it is renamed to drop `.part`.
+ *
+ * Partial files of other snapshots are deleted. So is a partial file that does not fit on the disk,
+ * because it would leave no space for the log.
+ *
+ * Invariant: a file without `.part` is complete, matches its checksum, and is durable.
  */
 import { crc32c } from "../../base/crc32c.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -14,19 +18,24 @@ import { checksumOf } from "./snapshot_sender.ts";
 const PREFIX = "snapshot-";
 const PART = ".part";
 
-/** Where one comes in. */
 export interface SnapshotFileOptions {
   readonly fileSystem: FileSystem;
-  /** Exists, holds nothing else of these names, and is used by one transfer at a time. */
+  /** Must exist, contain no unrelated files with such names, and serve one transfer at a time. */
   readonly directory: string;
   readonly offer: SnapshotOffer;
   /** Called by `commit` with the complete file. */
   readonly onComplete: (path: string) => void;
-  /** Called by `abort` with the beginning of the file, if that is kept. It is the caller's until the next transfer. */
+  /**
+   * Called by `abort` with the partial file, if it is kept. The caller owns the file until the next
+   * transfer.
+   */
   readonly onCut?: (path: string) => void;
 }
 
-/** The sink of an offer: goes on with what is there of the same content. @throws {OperatingError} `disk_full` */
+/**
+ * Opens the sink for an offer, resuming from a partial file of the same content if there is one.
+ * @throws {OperatingError} `disk_full`
+ */
 export async function openSnapshotFile(options: SnapshotFileOptions): Promise<SnapshotSink> {
   const { fileSystem, directory, offer } = options;
   const name = nameOf(offer);
@@ -41,7 +50,7 @@ export async function openSnapshotFile(options: SnapshotFileOptions): Promise<Sn
   try {
     const size = file.sizeSync();
     const resumeOffset = size > offer.sizeBytes ? 0 : size;
-    assertRoom(offer.sizeBytes - resumeOffset, await fileSystem.freeBytes(directory));
+    assertFreeSpace(offer.sizeBytes - resumeOffset, await fileSystem.freeBytes(directory));
     const crc = await checksumOf(file, resumeOffset);
     return new SnapshotFile({ ...options, file, name, resumeOffset, crc });
   } catch (error) {
@@ -51,10 +60,13 @@ export async function openSnapshotFile(options: SnapshotFileOptions): Promise<Sn
   }
 }
 
-function assertRoom(neededBytes: number, freeBytes: number): void {
+function assertFreeSpace(neededBytes: number, freeBytes: number): void {
   if (freeBytes >= neededBytes) return;
-  // The same words each time: they are logged once in a while.
-  throw new OperatingError("disk_full", `No room for a snapshot: it needs ${neededBytes} bytes`);
+  // Keep the text identical across retries, because repeated log messages are rate-limited.
+  throw new OperatingError(
+    "disk_full",
+    `Not enough disk space for a snapshot: it needs ${neededBytes} bytes`,
+  );
 }
 
 function nameOf({ message, sizeBytes, checksum }: SnapshotOffer): string {
@@ -66,7 +78,7 @@ interface OpenFile extends SnapshotFileOptions {
   readonly file: File;
   readonly name: string;
   readonly resumeOffset: number;
-  /** Of what is there. */
+  /** CRC-32C of the bytes already in the file. */
   readonly crc: number;
 }
 
@@ -75,7 +87,7 @@ class SnapshotFile implements SnapshotSink {
   readonly #open: OpenFile;
   #crc: number;
   #unsynced = 0;
-  #hasRoom = true;
+  #hasSpace = true;
 
   constructor(open: OpenFile) {
     this.#open = open;
@@ -85,9 +97,9 @@ class SnapshotFile implements SnapshotSink {
 
   async write(chunk: Uint8Array, position: number): Promise<void> {
     const { file } = this.#open;
-    this.#hasRoom = false;
+    this.#hasSpace = false;
     await file.write(chunk, position);
-    this.#hasRoom = true;
+    this.#hasSpace = true;
     this.#crc = crc32c(chunk, this.#crc);
     this.#unsynced += chunk.length;
     if (this.#unsynced < SNAPSHOT_SYNC_BYTES) return;
@@ -103,9 +115,9 @@ class SnapshotFile implements SnapshotSink {
     await file.sync();
     file.close();
     if (this.#crc !== offer.checksum) {
-      // Damaged here, or never the same content: from the beginning, then.
+      // The file was corrupted locally or held different content. The next transfer starts over.
       await fileSystem.remove(part);
-      throw new OperatingError("conflict", "Cannot use a snapshot: its checksum is another");
+      throw new OperatingError("conflict", "Cannot use a snapshot: checksum mismatch");
     }
     await fileSystem.rename(part, whole);
     await fileSystem.syncDirectory(directory);
@@ -115,7 +127,7 @@ class SnapshotFile implements SnapshotSink {
   async abort(): Promise<void> {
     const { file, fileSystem, onCut } = this.#open;
     file.close();
-    if (this.#hasRoom) onCut?.(file.path);
+    if (this.#hasSpace) onCut?.(file.path);
     else await fileSystem.remove(file.path);
   }
 }

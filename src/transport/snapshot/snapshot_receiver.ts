@@ -1,9 +1,11 @@
 /**
- * Takes one snapshot from a stream: judges the sender, asks for a sink, writes chunk after chunk into it,
- * commits it, and only then hands the engine's message on.
- * Invariant: the sink gets bytes in order, without gaps, each checked against its chunk's checksum, one call
- * at a time; and `commit` or `abort` as its last.
- * Not here: where the bytes go (snapshot_file.ts), and whether one is wanted (the node's).
+ * Receives one snapshot from a stream: validates the sender, requests a sink, writes the chunks to
+ * it, commits it, and only then delivers the Raft message.
+ *
+ * Invariant: the sink receives verified chunks in order and without gaps, one call at a time, and
+ * its last call is `commit` or `abort`.
+ *
+ * snapshot_file.ts stores the bytes, and the node decides whether it wants the snapshot.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -17,40 +19,40 @@ import { PIECE_BYTES, SNAPSHOT_SILENCE_MS_MAX, SNAPSHOT_WINDOW_BYTES } from "../
 import { fromWire, WireError } from "../raft_stream/message_codec.ts";
 import type { SnapshotOffer, SnapshotSink } from "../peer_services.ts";
 
-/** What a transfer needs of the world, and tells it. */
+/** The dependencies and callbacks of a snapshot receiver. */
 export interface SnapshotReceiverOptions {
   readonly clock: Clock;
-  /** Lets the sender in, or says why not; asked once, with the message that it offers. */
+  /** Admits the sender or returns why not. Called once, with the offered message. */
   readonly admit: (hello: Hello, message: SnapshotMessage) => Admission;
   readonly receiveSnapshot: (offer: SnapshotOffer) => Promise<SnapshotSink | undefined>;
-  /** The content is here and durable. */
+  /** Called once the content is complete and durable. */
   readonly deliver: (message: SnapshotMessage) => void;
-  /** The sink cannot take it: the disk is full, or the whole is not what was offered. */
+  /** The sink failed: the disk is full, or the content does not match the offer. */
   readonly onRefused: (message: SnapshotMessage, reason: string) => void;
-  /** Over, in whatever way, and the sink let go: another one may be opened. Last call. */
+  /** The last callback, whatever the outcome. The sink is released, so another may be opened. */
   readonly onEnd: (receiver: SnapshotReceiver) => void;
   readonly onBug: (error: unknown) => void;
 }
 
-const SILENT: ChunkAnswer = {
+const EMPTY_RESPONSE: ChunkAnswer = {
   hello: undefined,
   receivedOffset: 0,
   isInstalled: false,
   isDeclined: false,
 };
 
-/** One transfer. */
+/** One inbound transfer. */
 export class SnapshotReceiver {
   readonly #stream: ByteStream;
   readonly #options: SnapshotReceiverOptions;
   #offer: SnapshotOffer | undefined;
   #sink: SnapshotSink | undefined;
-  /** Chunks that wait for the sink, at most a window of them. */
+  /** Chunks waiting for the sink; at most one window. */
   #waiting: Chunk[] = [];
   #waitingBytes = 0;
   #isWorking = false;
   #isOver = false;
-  /** What the sink has. */
+  /** Bytes written to the sink. */
   #received = 0;
   #silence: Timer | undefined;
 
@@ -60,21 +62,21 @@ export class SnapshotReceiver {
     this.#expectChunk();
   }
 
-  /** What is being received; undefined before it was offered. */
+  /** The message of the snapshot being received; undefined before the offer. */
   get message(): SnapshotMessage | undefined {
     return this.#offer?.message;
   }
 
-  /** What to do with what arrives. */
+  /** The handlers to attach to the byte stream. */
   get events(): StreamEvents {
     return {
       onBytes: (bytes) => this.#guard(() => this.#onChunk(bytes)),
-      onHalfEnd: () => undefined,
+      onHalfClose: () => undefined,
       onEnd: () => this.#end(),
     };
   }
 
-  /** Ends it early; the sender learns why. */
+  /** Ends the transfer early and sends the reason to the sender. */
   close(kind: "refused" | "busy" | "closed", text: string): void {
     if (this.#isOver) return;
     this.#stream.close({ kind, text });
@@ -85,16 +87,16 @@ export class SnapshotReceiver {
     if (this.#isOver) return;
     const chunk = decodeChecked(Chunk, bytes);
     this.#expectChunk();
-    const room = SNAPSHOT_WINDOW_BYTES + PIECE_BYTES;
-    if (this.#waitingBytes + chunk.content.length > room) {
-      throw new WireError("More of a snapshot than was asked for");
+    const bytesMax = SNAPSHOT_WINDOW_BYTES + PIECE_BYTES;
+    if (this.#waitingBytes + chunk.content.length > bytesMax) {
+      throw new WireError("Snapshot sender exceeded the flow control window");
     }
     this.#waiting.push(chunk);
     this.#waitingBytes += chunk.content.length;
     if (!this.#isWorking) runInBackground(this.#work(), this.#options.onBug);
   }
 
-  /** Deals with what waits; ends with the sink when the transfer is over. */
+  /** Processes the queued chunks, and releases the sink if the transfer has ended. */
   async #work(): Promise<void> {
     this.#isWorking = true;
     try {
@@ -110,13 +112,17 @@ export class SnapshotReceiver {
     } finally {
       this.#isWorking = false;
     }
-    if (this.#isOver) await this.#letGo();
+    if (this.#isOver) await this.#releaseSink();
   }
 
   async #begin({ hello, offer }: Chunk): Promise<void> {
-    if (hello === undefined || offer?.message === undefined) throw new WireError("No offer");
+    if (hello === undefined || offer?.message === undefined) {
+      throw new WireError("Snapshot stream does not start with an offer");
+    }
     const message = fromWire(offer.message);
-    if (message.kind !== "snapshot") throw new WireError(`A ${message.kind} as a snapshot`);
+    if (message.kind !== "snapshot") {
+      throw new WireError(`Expected a snapshot message, got ${message.kind}`);
+    }
     const admission = this.#options.admit(hello, message);
     if (admission.kind !== "admitted") return this.close(admission.kind, admission.text);
     this.#offer = {
@@ -129,30 +135,34 @@ export class SnapshotReceiver {
     this.#sink = sink;
     if (this.#isOver) return;
     if (sink === undefined) {
-      this.#answer({ ...SILENT, hello: admission.answer, isDeclined: true });
+      this.#answer({ ...EMPTY_RESPONSE, hello: admission.answer, isDeclined: true });
       this.#stream.finish();
       this.#end();
       return;
     }
     this.#received = sink.resumeOffset;
-    this.#answer({ ...SILENT, hello: admission.answer, receivedOffset: this.#received });
+    this.#answer({ ...EMPTY_RESPONSE, hello: admission.answer, receivedOffset: this.#received });
   }
 
   async #add({ offset, content, isLast }: Chunk): Promise<void> {
     const [sink, offer] = [this.#sink, this.#offer];
-    if (sink === undefined || offer === undefined) throw new WireError("Content without an offer");
+    if (sink === undefined || offer === undefined) {
+      throw new WireError("Snapshot chunk without an offer");
+    }
     if (offset !== this.#received || offset + content.length > offer.sizeBytes) {
-      throw new WireError(`Content at ${offset} instead of ${this.#received}`);
+      throw new WireError(
+        `Invalid snapshot chunk at offset ${offset}; expected offset ${this.#received}`,
+      );
     }
     if (content.length > 0) await sink.write(content, offset);
     this.#received += content.length;
-    if (!isLast) return this.#answer({ ...SILENT, receivedOffset: this.#received });
-    if (this.#received !== offer.sizeBytes) throw new WireError("The end before the end");
+    if (!isLast) return this.#answer({ ...EMPTY_RESPONSE, receivedOffset: this.#received });
+    if (this.#received !== offer.sizeBytes) throw new WireError("Snapshot is shorter than offered");
     if (this.#isOver) return;
     this.#sink = undefined;
     await sink.commit();
     this.#options.deliver(offer.message);
-    this.#answer({ ...SILENT, receivedOffset: this.#received, isInstalled: true });
+    this.#answer({ ...EMPTY_RESPONSE, receivedOffset: this.#received, isInstalled: true });
     this.#stream.finish();
     this.#end();
   }
@@ -165,9 +175,9 @@ export class SnapshotReceiver {
   #expectChunk(): void {
     this.#silence?.cancel();
     this.#silence = this.#options.clock.startTimer(SNAPSHOT_SILENCE_MS_MAX, () => {
-      // What waits is the sink's to write: the sender has no part in that.
+      // The sink is still writing, so the delay is not the sender's fault.
       if (this.#isWorking) this.#expectChunk();
-      else this.close("closed", `No content for ${SNAPSHOT_SILENCE_MS_MAX} ms`);
+      else this.close("closed", `No snapshot data for ${SNAPSHOT_SILENCE_MS_MAX} ms`);
     });
   }
 
@@ -177,11 +187,11 @@ export class SnapshotReceiver {
     this.#silence?.cancel();
     this.#waiting = [];
     this.#waitingBytes = 0;
-    if (!this.#isWorking) runInBackground(this.#letGo(), this.#options.onBug);
+    if (!this.#isWorking) runInBackground(this.#releaseSink(), this.#options.onBug);
   }
 
-  /** Once, when it is over and no call of the sink runs any more. */
-  async #letGo(): Promise<void> {
+  /** Releases the sink. Runs once, after the transfer has ended and no sink call is pending. */
+  async #releaseSink(): Promise<void> {
     const sink = this.#sink;
     this.#sink = undefined;
     await sink?.abort();
@@ -196,7 +206,9 @@ export class SnapshotReceiver {
     }
   }
 
-  /** What the peer sent, or a full disk, ends the transfer at worst; everything else that fails is a bug. */
+  /**
+   * Invalid input from the peer or a full disk only ends the transfer. Any other error is a bug.
+   */
   #refuse(error: unknown): void {
     if (error instanceof WireError) this.close("closed", error.message);
     else if (error instanceof OperatingError) {

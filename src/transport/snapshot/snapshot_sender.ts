@@ -1,9 +1,12 @@
 /**
- * Sends one snapshot to one member: an offer, then the file in chunks of PIECE_BYTES, from where the receiver
- * has it (rule N3), never more than SNAPSHOT_WINDOW_BYTES ahead of what it has written.
- * Invariant: `onEnd` is called exactly once; `finished` only when the receiver said that all is there,
- * verified and durable.
- * Not here: what to send, and when to try again (the engine's and the node's).
+ * Sends one snapshot to one member: an offer, then the file in chunks of PIECE_BYTES. It resumes at
+ * the offset that the receiver reports (snapshot transfer, N3), and stays at most
+ * SNAPSHOT_WINDOW_BYTES ahead of what the receiver has written.
+ *
+ * Invariant: `onEnd` is called exactly once, and with `finished` only if the receiver confirmed
+ * that the snapshot is complete, verified and durable.
+ *
+ * The Raft core and the node decide what to send and when to retry.
  */
 import { runInBackground } from "../../base/background.ts";
 import { crc32c } from "../../base/crc32c.ts";
@@ -20,25 +23,25 @@ import {
   SNAPSHOT_WINDOW_BYTES,
 } from "../limits.ts";
 import { toWire, WireError } from "../raft_stream/message_codec.ts";
-import type { DialledStream } from "../raft_stream/outbound_stream.ts";
+import type { DialedStream } from "../raft_stream/outbound_stream.ts";
 import type { SnapshotOffer, SnapshotTransferOutcome } from "../peer_services.ts";
 
-/** What a transfer needs of the world, and tells it. */
+/** The dependencies and callbacks of a snapshot sender. */
 export interface SnapshotSenderOptions {
   readonly clock: Clock;
   readonly offer: SnapshotOffer;
-  /** The content, `offer.sizeBytes` long; read only. Closed by this object. */
+  /** The content, `offer.sizeBytes` long. The sender only reads it, and closes it at the end. */
   readonly file: File;
-  readonly dial: (events: StreamEvents) => DialledStream;
+  readonly dial: (events: StreamEvents) => DialedStream;
   readonly hello: () => Hello;
-  /** Judges the receiver's hello: a text why not, or undefined. */
-  readonly judge: (hello: Hello) => string | undefined;
+  /** Validates the receiver's hello. Returns the reason for a refusal, or undefined to accept. */
+  readonly checkHello: (hello: Hello) => string | undefined;
   readonly onEnd: (outcome: SnapshotTransferOutcome, text: string) => void;
   readonly onBug: (error: unknown) => void;
 }
 
 const NO_BYTES = new Uint8Array(0);
-const NOTHING: Chunk = {
+const EMPTY_CHUNK: Chunk = {
   hello: undefined,
   offer: undefined,
   offset: 0,
@@ -47,7 +50,10 @@ const NOTHING: Chunk = {
   checksum: 0,
 };
 
-/** CRC-32C of a whole file, read in pieces so that others have their turn. @throws {FatalError} */
+/**
+ * Computes the CRC-32C of a file, in pieces so as not to block the event loop.
+ * @throws {FatalError}
+ */
 export async function checksumOf(file: File, sizeBytes: number): Promise<number> {
   const piece = new Uint8Array(PIECE_BYTES);
   let crc = 0;
@@ -60,37 +66,38 @@ export async function checksumOf(file: File, sizeBytes: number): Promise<number>
   return crc;
 }
 
-/** One transfer. It begins when it is made. */
+/** One outbound transfer, which starts on construction. */
 export class SnapshotSender {
   readonly #options: SnapshotSenderOptions;
-  readonly #dialled: DialledStream;
-  /** What the receiver has written; undefined before its first answer. */
+  readonly #dialed: DialedStream;
+  /** Bytes that the receiver has written; undefined before its first response. */
   #received: number | undefined;
   #isInstalled = false;
-  /** Why it is over before its end. */
+  /** The reason why the transfer failed, if it did. */
   #failure: string | undefined;
   #wake = Promise.withResolvers<void>();
   #silence: Timer | undefined;
 
   constructor(options: SnapshotSenderOptions) {
     this.#options = options;
-    this.#dialled = options.dial({
+    this.#dialed = options.dial({
       onBytes: (bytes) => this.#onAnswer(bytes),
-      onHalfEnd: () => undefined,
+      onHalfClose: () => undefined,
       onEnd: (end) => this.#onStreamEnd(end),
     });
-    // It reads all that it has already, and would do so again for the next attempt.
+    // The receiver first checksums its partial file. Allow time for that, or every retry would time
+    // out in the same way.
     const resumeMs = options.offer.sizeBytes / SNAPSHOT_RESUME_BYTES_PER_MS;
-    this.#expectAnswer(Math.max(SNAPSHOT_SILENCE_MS_MAX, Math.ceil(resumeMs)));
+    this.#expectResponse(Math.max(SNAPSHOT_SILENCE_MS_MAX, Math.ceil(resumeMs)));
     runInBackground(this.#run(), options.onBug);
   }
 
-  /** Whether the receiver has begun it. */
+  /** Whether the receiver accepted the offer. */
   get wasTaken(): boolean {
     return this.#received !== undefined;
   }
 
-  /** Ends it early. */
+  /** Ends the transfer early. */
   cancel(text: string): void {
     this.#fail(text);
   }
@@ -105,9 +112,9 @@ export class SnapshotSender {
     } finally {
       this.#silence?.cancel();
       file.close();
-      if (this.#isInstalled) this.#dialled.stream.finish();
-      else this.#dialled.stream.close({ kind: "closed", text: this.#failure ?? "Over" });
-      this.#dialled.disconnect();
+      if (this.#isInstalled) this.#dialed.stream.finish();
+      else this.#dialed.stream.close({ kind: "closed", text: this.#failure ?? "Transfer ended" });
+      this.#dialed.disconnect();
     }
     onEnd(this.#isInstalled ? "finished" : "failed", this.#failure ?? "Installed");
   }
@@ -116,7 +123,7 @@ export class SnapshotSender {
     const { offer, hello, file } = this.#options;
     const { message, sizeBytes, checksum, note } = offer;
     const wire = { message: toWire(message), sizeBytes, contentChecksum: checksum, note };
-    this.#write({ ...NOTHING, hello: hello(), offer: wire });
+    this.#write({ ...EMPTY_CHUNK, hello: hello(), offer: wire });
     await this.#until(() => this.#received !== undefined);
     let at = this.#received ?? 0;
     for (let isLast = false; !isLast && this.#failure === undefined;) {
@@ -129,20 +136,20 @@ export class SnapshotSender {
         return;
       }
       isLast = at + size === sizeBytes;
-      this.#write({ ...NOTHING, offset: at, content, isLast });
+      this.#write({ ...EMPTY_CHUNK, offset: at, content, isLast });
       at += size;
     }
     await this.#until(() => this.#isInstalled);
   }
 
-  /** Waits for an answer that makes `condition` hold, or for the end. */
+  /** Waits until a response makes `condition` true, or the transfer fails. */
   async #until(condition: () => boolean): Promise<void> {
     while (this.#failure === undefined && !condition()) await this.#wake.promise;
   }
 
   #write(chunk: Chunk): void {
     if (this.#failure !== undefined) return;
-    this.#dialled.stream.write(encodeChecked(Chunk, chunk), () => undefined);
+    this.#dialed.stream.write(encodeChecked(Chunk, chunk), () => undefined);
   }
 
   #onAnswer(bytes: Uint8Array): void {
@@ -159,23 +166,23 @@ export class SnapshotSender {
   #take({ hello, receivedOffset, isDeclined, isInstalled }: ChunkAnswer): void {
     const before = this.#received;
     if (before === undefined) {
-      const refusal = hello === undefined ? "No hello" : this.#options.judge(hello);
+      const refusal = hello === undefined ? "No hello" : this.#options.checkHello(hello);
       if (refusal !== undefined) return this.#fail(refusal);
     }
-    if (isDeclined) return this.#fail("The receiver does not want it now");
+    if (isDeclined) return this.#fail("The receiver declined the snapshot");
     if (receivedOffset < (before ?? 0) || receivedOffset > this.#options.offer.sizeBytes) {
-      throw new WireError(`An answer about ${receivedOffset}, past or before what was sent`);
+      throw new WireError(`The receiver acknowledged an invalid offset: ${receivedOffset}`);
     }
     this.#received = receivedOffset;
     this.#isInstalled = isInstalled;
-    this.#expectAnswer();
+    this.#expectResponse();
   }
 
   #onStreamEnd({ kind, text }: StreamEnd): void {
-    if (!this.#isInstalled) this.#fail(kind === "done" ? "The receiver ended it" : text);
+    if (!this.#isInstalled) this.#fail(kind === "done" ? "The receiver ended the transfer" : text);
   }
 
-  #expectAnswer(silenceMsMax = SNAPSHOT_SILENCE_MS_MAX): void {
+  #expectResponse(silenceMsMax = SNAPSHOT_SILENCE_MS_MAX): void {
     this.#silence?.cancel();
     this.#silence = this.#options.clock.startTimer(silenceMsMax, () => {
       this.#fail(`No progress for ${silenceMsMax} ms`);

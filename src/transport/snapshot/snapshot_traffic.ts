@@ -1,8 +1,11 @@
 /**
- * Snapshots in both directions: at most one to each member, each over a connection of its own, and one at
- * a time from others. A newer one, or the sender's own next try, ends the one that is on its way in; it is
- * taken when it is offered again, since what is being ended may still be writing. Not here: the transfers
- * themselves (snapshot_sender.ts, snapshot_receiver.ts).
+ * Manages snapshot transfers in both directions: at most one to each member, each on a dedicated
+ * connection, and one inbound transfer at a time. snapshot_sender.ts and snapshot_receiver.ts
+ * perform the transfers.
+ *
+ * An offer from a newer term, or a retry by the same sender, aborts the inbound transfer. That
+ * offer is itself refused as busy and accepted on its next attempt, because the aborted transfer
+ * may still be writing.
  */
 import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
@@ -15,56 +18,62 @@ import type { Hello } from "../generated/dust.ts";
 import { makeHello, refusalOf } from "../handshake.ts";
 import type { Admission } from "../raft_stream/inbound_stream.ts";
 import { REDIAL_MS_MAX, REDIAL_MS_MIN, SNAPSHOT_STREAMS_MAX } from "../limits.ts";
-import type { DialledStream } from "../raft_stream/outbound_stream.ts";
+import type { DialedStream } from "../raft_stream/outbound_stream.ts";
 import type { LocalIdentity, Peer } from "../peer_identity.ts";
 import type { PeerServices } from "../peer_services.ts";
 import { SnapshotReceiver } from "./snapshot_receiver.ts";
 import { checksumOf, SnapshotSender } from "./snapshot_sender.ts";
 
-/** What is sent with a snapshot's message. */
+/** The file that is sent with a snapshot message. */
 export interface SnapshotContent {
-  /** Stays, unchanged, until `onSnapshotReport`. */
+  /** The file must remain unchanged until `onSnapshotReport`. */
   readonly path: string;
   readonly sizeBytes: number;
-  /** Of the entry at the snapshot's index, in hex (rule S3): goes along as the offer's note. */
+  /**
+   * The entry chain at the snapshot's index, in hex (hash chains, S3). Sent as the offer's note.
+   */
   readonly entryChain: string;
 }
 
-/** What the traffic needs of the world. */
 export interface SnapshotTrafficOptions {
   readonly clock: Clock;
   readonly fileSystem: FileSystem;
   readonly services: PeerServices;
   readonly identity: () => LocalIdentity;
-  /** A member or guest as it is known now; undefined when it is none. */
+  /** Looks up a member or guest; undefined for any other id. */
   readonly peerOf: (id: NodeId) => Peer | undefined;
-  /** Lets a sender in as for a stream of messages, or says why not. */
+  /** Admits a sender by the same checks as for a Raft stream, or returns why not. */
   readonly admit: (hello: Hello) => Admission;
-  readonly dial: (address: string, events: StreamEvents) => DialledStream;
-  /** A message of a peer whose content is here. */
+  readonly dial: (address: string, events: StreamEvents) => DialedStream;
+  /** Delivers a snapshot message whose content has been stored. */
   readonly deliver: (message: SnapshotMessage) => void;
 }
 
-/** On its way out. */
+/** An outbound transfer. */
 interface Transfer {
   readonly to: NodeId;
   sender: SnapshotSender | undefined;
-  /** Runs when it has failed and that is not told yet. */
+  /** Runs while the report of a failure is being delayed. */
   pause: Timer | undefined;
 }
 
 const UTF8 = new TextEncoder();
 
-/** All snapshots of a network. */
+/** All snapshot transfers of one `PeerNetwork`. */
 export class SnapshotTraffic {
   readonly #options: SnapshotTrafficOptions;
   readonly #sending = new Map<NodeId, Transfer>();
-  /** How late the next failure is told: with the next heartbeat all would be offered again. Milliseconds. */
+  /**
+   * Backoff before the next failure is reported, in milliseconds. Without it, the Raft core would
+   * offer the snapshot again on every heartbeat.
+   */
   readonly #pausesMs = new Map<NodeId, number>();
   readonly #receivers = new Set<SnapshotReceiver>();
-  /** The one that was let in. */
+  /** The admitted inbound transfer. */
   #receiving: SnapshotReceiver | undefined;
-  /** A copy is sent to many, again and again: computed once for each object that stands for one. */
+  /**
+   * A file is sent repeatedly and to many members, so its checksum is cached per content object.
+   */
   readonly #checksums = new WeakMap<SnapshotContent, Promise<number>>();
   #isClosed = false;
   readonly #allEnded = Promise.withResolvers<void>();
@@ -73,20 +82,20 @@ export class SnapshotTraffic {
     this.#options = options;
   }
 
-  /** As `PeerNetwork.sendSnapshot`. */
+  /** Implements `PeerNetwork.sendSnapshot`. */
   send(message: SnapshotMessage, content: SnapshotContent): void {
     const transfer: Transfer = { to: message.to, sender: undefined, pause: undefined };
-    this.#drop(message.to, "Another one is sent");
+    this.#drop(message.to, "Replaced by another snapshot");
     this.#sending.set(message.to, transfer);
     const { onBug } = this.#options.services;
     runInBackground(this.#begin(transfer, { message, content }), onBug);
   }
 
-  /** Another node offers one. */
+  /** Accepts a snapshot stream from another node. */
   accept(stream: ByteStream): StreamEvents {
     if (this.#receivers.size >= SNAPSHOT_STREAMS_MAX) {
-      queueMicrotask(() => stream.close({ kind: "busy", text: "Too many snapshots at once" }));
-      return { onBytes: () => undefined, onHalfEnd: () => undefined, onEnd: () => undefined };
+      queueMicrotask(() => stream.close({ kind: "busy", text: "Too many concurrent snapshots" }));
+      return { onBytes: () => undefined, onHalfClose: () => undefined, onEnd: () => undefined };
     }
     const { clock, services, deliver } = this.#options;
     const receiver: SnapshotReceiver = new SnapshotReceiver(stream, {
@@ -106,17 +115,17 @@ export class SnapshotTraffic {
     return receiver.events;
   }
 
-  /** Ends what is being sent to a member that is not to have it any more, and reports it. */
-  giveUp(id: NodeId, text: string): void {
+  /** Cancels the transfer to a member that no longer needs it, and reports it as failed. */
+  cancel(id: NodeId, text: string): void {
     this.#pausesMs.delete(id);
     if (!this.#sending.has(id)) return;
     this.#drop(id, text);
     const { services } = this.#options;
-    // Not within the turn of the engine in which that was found.
+    // Deferred, so that the report does not reenter the Raft core.
     queueMicrotask(() => services.onSnapshotReport(id, "failed", { wasTaken: false }));
   }
 
-  /** What becomes of it is nobody's news any more. */
+  /** Cancels the transfer to a member without reporting it. */
   #drop(id: NodeId, text: string): void {
     const transfer = this.#sending.get(id);
     this.#sending.delete(id);
@@ -124,7 +133,7 @@ export class SnapshotTraffic {
     transfer?.pause?.cancel();
   }
 
-  /** Ends all that are under way; resolves when no sink is used any more. */
+  /** Ends all transfers. Resolves once every sink has been released. */
   async close(): Promise<void> {
     this.#isClosed = true;
     for (const id of [...this.#sending.keys()]) this.#drop(id, "Closing");
@@ -151,7 +160,7 @@ export class SnapshotTraffic {
       file: this.#options.fileSystem.openSync(content.path, "read"),
       dial: (events) => dial(peer.address, events),
       hello: () => makeHello(identity(), { to: peer }),
-      judge: (hello) => refusalOf(hello, { local: identity(), expected: peer }),
+      checkHello: (hello) => refusalOf(hello, { local: identity(), expected: peer }),
       onEnd: (outcome) => this.#end(transfer, outcome),
       onBug: services.onBug,
     });
@@ -161,15 +170,15 @@ export class SnapshotTraffic {
     const { to } = transfer;
     if (this.#sending.get(to) !== transfer) return;
     const { clock, services } = this.#options;
-    const tell = (): void => {
+    const report = (): void => {
       this.#sending.delete(to);
       services.onSnapshotReport(to, outcome, { wasTaken: transfer.sender?.wasTaken === true });
     };
     const pauseMs = this.#pausesMs.get(to);
     if (outcome === "finished") this.#pausesMs.delete(to);
     else this.#pausesMs.set(to, Math.min(REDIAL_MS_MAX, 2 * (pauseMs ?? REDIAL_MS_MIN / 2)));
-    if (outcome === "finished" || pauseMs === undefined) tell();
-    else transfer.pause = clock.startTimer(pauseMs, tell);
+    if (outcome === "finished" || pauseMs === undefined) report();
+    else transfer.pause = clock.startTimer(pauseMs, report);
   }
 
   #checksumOf(content: SnapshotContent): Promise<number> {
@@ -195,15 +204,15 @@ export class SnapshotTraffic {
     const admission = this.#options.admit(hello);
     if (admission.kind !== "admitted") return admission;
     if (message.from !== hello.nodeId || message.to !== admission.answer.nodeId) {
-      return { kind: "refused", text: "A snapshot from or for another node" };
+      return { kind: "refused", text: "Snapshot sender or recipient does not match the handshake" };
     }
     const current = this.#receiving;
     if (current !== undefined) {
-      assert(current.message !== undefined, "SnapshotTraffic: let in without an offer");
+      assert(current.message !== undefined, "SnapshotTraffic: admitted without an offer");
       const { from, term } = current.message;
       const isNewer = message.from === from || message.term > term;
-      if (isNewer) current.close("busy", "Another snapshot is offered");
-      return { kind: "busy", text: "Another snapshot is on its way in" };
+      if (isNewer) current.close("busy", "Superseded by another snapshot");
+      return { kind: "busy", text: "Another snapshot is being received" };
     }
     this.#receiving = receiver;
     return admission;

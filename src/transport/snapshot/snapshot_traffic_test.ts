@@ -1,6 +1,6 @@
 /**
- * Snapshots between networks, over sockets: beside the engine's messages, one at a time in each direction,
- * only from members, reported once.
+ * Snapshot transfers between networks over real sockets. They run alongside Raft messages, one at a
+ * time in each direction, are accepted only from members, and are reported once.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
@@ -52,7 +52,7 @@ class Folder implements Disposable {
   }
 }
 
-/** Services that take snapshots as files. */
+/** Returns services that store snapshots as files. */
 function receiving(folder: Folder, offers: SnapshotOffer[]): Partial<PeerServices> {
   return {
     receiveSnapshot: (offer) => {
@@ -75,7 +75,7 @@ function reports({ told }: TestNode): string[] {
   return told.events.filter((text) => text.startsWith("snapshot"));
 }
 
-Deno.test("PeerNetwork.sendSnapshot() brings content, note and message, and reports once", async () => {
+Deno.test("PeerNetwork.sendSnapshot() delivers content, note and message, and reports once", async () => {
   using folder = new Folder();
   await using networks = new TestNetworks();
   const offers: SnapshotOffer[] = [];
@@ -98,7 +98,7 @@ Deno.test("PeerNetwork.sendSnapshot() brings content, note and message, and repo
   ok(left.every((byte, at) => byte === right[at]));
 });
 
-Deno.test("PeerNetwork.sendSnapshot() to nobody, or to who does not listen, fails", async () => {
+Deno.test("PeerNetwork.sendSnapshot() to an unknown or offline member fails", async () => {
   using folder = new Folder();
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
@@ -114,21 +114,21 @@ Deno.test("PeerNetwork.sendSnapshot() to nobody, or to who does not listen, fail
   deepStrictEqual(reports(one), ["snapshot 2 failed", "snapshot 2 failed"]);
 });
 
-Deno.test("PeerNetwork tells why it cannot take a snapshot: nobody else knows why a member stays behind", async () => {
+Deno.test("PeerNetwork reports why it refuses a snapshot, which explains why the member lags", async () => {
   using folder = new Folder();
   await using networks = new TestNetworks();
   const one = await networks.open(identityOf(1));
   const receiveSnapshot = (): Promise<never> =>
-    Promise.reject(new OperatingError("disk_full", "No room for a snapshot"));
+    Promise.reject(new OperatingError("disk_full", "Not enough disk space for a snapshot"));
   const two = await networks.open(identityOf(2), { answers: { receiveSnapshot } });
   introduce(one, two);
   await Promise.all([one, two].map(untilConnected));
   one.network.sendSnapshot(snapshot({}), folder.content(10));
   await until(() => reports(one).length === 1, "a report");
-  deepStrictEqual(two.told.events, ["refused snapshot of 1: No room for a snapshot"]);
+  deepStrictEqual(two.told.events, ["refused snapshot of 1: Not enough disk space for a snapshot"]);
 });
 
-Deno.test("PeerNetwork.sendSnapshot() tells ever later that it failed: the engine would offer it again at once", async () => {
+Deno.test("PeerNetwork.sendSnapshot() delays repeated failure reports, so that the Raft core backs off", async () => {
   using folder = new Folder();
   await using networks = new TestNetworks();
   const content = folder.content(10);
@@ -150,7 +150,7 @@ Deno.test("PeerNetwork.sendSnapshot() tells ever later that it failed: the engin
   ok((failedMs[4] ?? 0) - (failedMs[0] ?? 0) >= pauses, failedMs.join(" "));
 });
 
-Deno.test("PeerNetwork takes no snapshot from a node of another cluster, nor from a stranger", async () => {
+Deno.test("PeerNetwork accepts no snapshot from another cluster or from a non-member", async () => {
   using folder = new Folder();
   await using networks = new TestNetworks();
   const offers: SnapshotOffer[] = [];
@@ -168,7 +168,7 @@ Deno.test("PeerNetwork takes no snapshot from a node of another cluster, nor fro
   deepStrictEqual([offers, two.told.messages], [[], []]);
 });
 
-/** A sink that stands still until it is let go. */
+/** Returns a sink that blocks until `go` is called. */
 function slowSink(): { readonly sink: SnapshotSink; readonly go: () => void; aborts: number } {
   const gate = Promise.withResolvers<void>();
   const state = {
@@ -187,7 +187,7 @@ function slowSink(): { readonly sink: SnapshotSink; readonly go: () => void; abo
   return state;
 }
 
-Deno.test("PeerNetwork takes one snapshot at a time; one of a newer leader ends the older's", async () => {
+Deno.test("PeerNetwork receives one snapshot at a time, and a newer leader's aborts an older leader's", async () => {
   using folder = new Folder();
   await using networks = new TestNetworks();
   const slow = slowSink();
@@ -210,11 +210,11 @@ Deno.test("PeerNetwork takes one snapshot at a time; one of a newer leader ends 
   const content = folder.content(PIECE_BYTES);
   one.network.sendSnapshot(snapshot({ term: 4 }), content);
   await until(() => sinks.length === 0, "the first is let in");
-  // An older leader's is declined and changes nothing.
+  // An older leader's snapshot is declined and has no effect.
   three.network.sendSnapshot(snapshot({ from: 3, term: 3, index: 6 }), content);
   await until(() => reports(three).length === 1, "the older is refused");
   deepStrictEqual([reports(one), slow.aborts], [[], 0]);
-  // A newer one's ends the first, and is taken once that has let its sink go.
+  // A newer leader's aborts the first, and is accepted once that has released its sink.
   three.network.sendSnapshot(snapshot({ from: 3, term: 5, index: 7 }), content);
   await until(() => reports(one).length === 1 && reports(three).length === 2, "both fail");
   slow.go();
@@ -226,7 +226,7 @@ Deno.test("PeerNetwork takes one snapshot at a time; one of a newer leader ends 
   deepStrictEqual(indexes(two), [7]);
 });
 
-Deno.test("PeerNetwork.sendSnapshot() again to one member replaces what is under way, unreported", async () => {
+Deno.test("PeerNetwork.sendSnapshot() replaces a transfer in flight to the same member without reporting it", async () => {
   using folder = new Folder();
   await using networks = new TestNetworks();
   const slow = slowSink();
@@ -252,7 +252,8 @@ Deno.test("PeerNetwork.sendSnapshot() again to one member replaces what is under
   one.network.sendSnapshot(snapshot({ index: 6 }), content);
   await until(() => reports(one).length === 1, "a report");
   if (reports(one)[0] === "snapshot 2 failed") {
-    // The first had not let go when the second came: the engine asks again.
+    // The first transfer still held its sink when the second arrived. Retry, as the Raft core
+    // would.
     one.network.sendSnapshot(snapshot({ index: 6 }), content);
     await until(() => reports(one).length === 2, "another report");
   }
@@ -260,7 +261,7 @@ Deno.test("PeerNetwork.sendSnapshot() again to one member replaces what is under
   match(String(indexes(two).at(-1)), /^6$/);
 });
 
-Deno.test("PeerNetwork.setPeers() reports what was on its way to who left: its copy must not be kept for ever (N3)", async () => {
+Deno.test("PeerNetwork.setPeers() reports the transfer to a removed member, so that its file is freed (N3)", async () => {
   using folder = new Folder();
   await using networks = new TestNetworks();
   const slow = slowSink();
@@ -281,7 +282,7 @@ Deno.test("PeerNetwork.setPeers() reports what was on its way to who left: its c
   slow.go();
 });
 
-Deno.test("PeerNetwork.close() waits until a snapshot on its way in has let its sink go", async () => {
+Deno.test("PeerNetwork.close() waits until an inbound snapshot has released its sink", async () => {
   using folder = new Folder();
   await using networks = new TestNetworks();
   const slow = slowSink();
@@ -319,7 +320,7 @@ class CountingFileSystem extends DenoFileSystem {
   }
 }
 
-Deno.test("PeerNetwork.sendSnapshot() reads a copy once for its checksum, however often it is sent", async () => {
+Deno.test("PeerNetwork.sendSnapshot() computes a file's checksum once, however often it is sent", async () => {
   using folder = new Folder();
   await using networks = new TestNetworks();
   const fileSystem = new CountingFileSystem();

@@ -1,6 +1,6 @@
 /**
- * Snapshots from file to file: whole, cut at every chunk and gone on with, damaged, declined, unfit.
- * The stream is in memory; over sockets they go in peer_network_test.ts.
+ * Snapshot transfers from file to file: complete, interrupted at every chunk and resumed,
+ * corrupted, declined, and invalid. The stream is in memory; snapshot_traffic_test.ts uses sockets.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
@@ -51,7 +51,7 @@ class Case implements AsyncDisposable {
   readonly delivered: SnapshotMessage[] = [];
   readonly completed: string[] = [];
   readonly resumed: number[] = [];
-  /** Beginnings that were kept. */
+  /** The partial files that were kept. */
   readonly cut: string[] = [];
   readonly bugs: unknown[] = [];
 
@@ -89,7 +89,7 @@ class Case implements AsyncDisposable {
     return sink;
   }
 
-  /** One transfer, to its end: what the sender was told. */
+  /** Runs one transfer to its end, and returns the outcome that the sender reported. */
   async transfer(changes: {
     readonly limit?: number;
     readonly change?: (bytes: Uint8Array, place: number) => Uint8Array;
@@ -129,14 +129,14 @@ class Case implements AsyncDisposable {
         return { stream, disconnect: () => undefined };
       },
       hello: () => makeHello(identityOf(1), { to: identityOf(2) }),
-      judge: ({ nodeId }) => nodeId === 2 ? undefined : "Somebody else",
+      checkHello: ({ nodeId }) => nodeId === 2 ? undefined : "Wrong node",
       onEnd: (outcome, text) => ended.resolve(`${outcome}: ${text}`),
       onBug: (error) => this.bugs.push(error),
     });
     changes.onStarted?.(sender);
     const outcome = await ended.promise;
     await receiverEnded.promise;
-    // The sink's last call may still be under way.
+    // The sink's last call may still be in flight.
     for (let turn = 0; turn < 5; turn++) await Promise.resolve();
     deepStrictEqual(this.bugs, []);
     return outcome;
@@ -157,14 +157,14 @@ class Case implements AsyncDisposable {
 }
 
 for (const size of [0, 1, PIECE_BYTES, PIECE_BYTES + 1, 2 * SNAPSHOT_WINDOW_BYTES, SIZE]) {
-  Deno.test(`a snapshot of ${size} bytes arrives, durable, before its message`, async () => {
+  Deno.test(`a snapshot of ${size} bytes is durable before its message is delivered`, async () => {
     await using one = new Case(size);
     strictEqual(await one.transfer(), "finished: Installed");
     one.assertWhole();
   });
 }
 
-Deno.test("a snapshot that is cut at any chunk goes on from there (N10)", async () => {
+Deno.test("a snapshot that is interrupted at any chunk resumes from there (N10)", async () => {
   for (let limit = 0; limit <= 5; limit++) {
     await using one = new Case(SIZE);
     strictEqual(await one.transfer({ limit }), "failed: Cut");
@@ -173,13 +173,13 @@ Deno.test("a snapshot that is cut at any chunk goes on from there (N10)", async 
     deepStrictEqual(one.cut, one.received.map((name) => `${one.root}/in/${name}`));
     strictEqual(await one.transfer(), "finished: Installed");
     one.assertWhole();
-    // The offer is the first message; what was written of the others is not sent again.
+    // The offer is the first message. Chunks that were written are not sent again.
     const wasResumed = (one.resumed.at(-1) ?? 0) > 0;
     strictEqual(wasResumed, limit >= 2, `cut at ${limit}: ${one.resumed}`);
   }
 });
 
-Deno.test("a snapshot that is cut again and again arrives", async () => {
+Deno.test("a snapshot that is interrupted repeatedly still arrives", async () => {
   await using one = new Case(SIZE);
   for (let round = 0; round < 4; round++) await one.transfer({ limit: 2 });
   strictEqual(await one.transfer(), "finished: Installed");
@@ -187,7 +187,7 @@ Deno.test("a snapshot that is cut again and again arrives", async () => {
   one.assertWhole();
 });
 
-Deno.test("a chunk damaged on the way ends the transfer, and is not written", async () => {
+Deno.test("a chunk corrupted in transit ends the transfer, and is not written", async () => {
   await using one = new Case(SIZE);
   const change = (bytes: Uint8Array, place: number): Uint8Array => {
     if (place !== 3) return bytes;
@@ -195,17 +195,17 @@ Deno.test("a chunk damaged on the way ends the transfer, and is not written", as
     damaged[1000] = (damaged[1000] ?? 0) ^ 1;
     return damaged;
   };
-  match(await one.transfer({ change }), /failed: .*damaged/);
+  match(await one.transfer({ change }), /failed: .*checksum mismatch/);
   deepStrictEqual(one.delivered, []);
   strictEqual(await one.transfer(), "finished: Installed");
   one.assertWhole();
 });
 
-Deno.test("a chunk that comes twice, or is left out, ends the transfer", async () => {
+Deno.test("a duplicate or missing chunk ends the transfer", async () => {
   for (const shown of [2, 4]) {
     await using one = new Case(SIZE);
     const chunks: Uint8Array[] = [];
-    // The third chunk of content is another one, whole in itself; a later one is known from a first run.
+    // Replace the third chunk with a different valid one, recorded from an earlier transfer.
     await using model = new Case(SIZE);
     const record = (bytes: Uint8Array): Uint8Array => {
       chunks.push(bytes.slice());
@@ -214,14 +214,14 @@ Deno.test("a chunk that comes twice, or is left out, ends the transfer", async (
     await model.transfer({ change: record });
     const change = (bytes: Uint8Array, place: number): Uint8Array =>
       place === 3 ? chunks[shown]?.slice() ?? bytes : bytes;
-    match(await one.transfer({ change }), /failed: .*Content at \d+ instead of/);
+    match(await one.transfer({ change }), /failed: .*chunk at offset \d+; expected offset/);
     deepStrictEqual([one.delivered, one.completed], [[], []]);
     strictEqual(await one.transfer(), "finished: Installed");
     one.assertWhole();
   }
 });
 
-Deno.test("a beginning that is not that of the content is thrown away, not installed", async () => {
+Deno.test("a partial file that does not match the content is discarded, not installed", async () => {
   await using one = new Case(SIZE);
   await one.transfer({ limit: 3 });
   const part = `${one.root}/in/${one.received[0]}`;
@@ -234,7 +234,7 @@ Deno.test("a beginning that is not that of the content is thrown away, not insta
   one.assertWhole();
 });
 
-Deno.test("a transfer of other content does not go on with what is there, and removes it", async () => {
+Deno.test("a transfer of different content removes the partial file instead of resuming from it", async () => {
   await using one = new Case(SIZE);
   await one.transfer({ limit: 3 });
   const before = one.received;
@@ -245,31 +245,31 @@ Deno.test("a transfer of other content does not go on with what is there, and re
   one.assertWhole();
 });
 
-Deno.test("a snapshot that is not wanted fails at once", async () => {
+Deno.test("a declined snapshot fails immediately", async () => {
   await using one = new Case(SIZE);
   const receiveSnapshot = (): Promise<undefined> => Promise.resolve(undefined);
-  match(await one.transfer({ receiveSnapshot }), /failed: .*not want/);
+  match(await one.transfer({ receiveSnapshot }), /failed: .*declined/);
   deepStrictEqual([one.received, one.delivered], [[], []]);
 });
 
-Deno.test("a sender that is not let in learns why, and nothing is written", async () => {
+Deno.test("a refused sender gets the reason, and nothing is written", async () => {
   await using one = new Case(SIZE);
   const admission = { kind: "refused", text: "Another cluster" } as const;
   strictEqual(await one.transfer({ admission }), "failed: Another cluster");
   deepStrictEqual(one.received, []);
 });
 
-Deno.test("a sender does not give its content to somebody else", async () => {
+Deno.test("a sender sends no content to the wrong node", async () => {
   await using one = new Case(SIZE);
   const answer = makeHello(identityOf(9), {});
   strictEqual(
     await one.transfer({ admission: { kind: "admitted", answer } }),
-    "failed: Somebody else",
+    "failed: Wrong node",
   );
   deepStrictEqual(one.delivered, []);
 });
 
-Deno.test("a receiver whose disk is full ends the transfer and says so", async () => {
+Deno.test("a receiver whose disk is full ends the transfer and reports the reason", async () => {
   await using one = new Case(SIZE);
   let aborts = 0;
   const sink: SnapshotSink = {
@@ -286,7 +286,7 @@ Deno.test("a receiver whose disk is full ends the transfer and says so", async (
   deepStrictEqual([one.delivered, aborts], [[], 1]);
 });
 
-/** A disk that says how much is free, and takes what is left. */
+/** A disk whose reported free space and actual free space are set separately. */
 class SmallDisk extends DenoFileSystem {
   readonly #room: { readonly saidBytes: number; readonly leftBytes: number };
 
@@ -310,10 +310,10 @@ class SmallDisk extends DenoFileSystem {
   }
 }
 
-Deno.test("a snapshot for which there is no room leaves the disk to others", async () => {
+Deno.test("a snapshot that does not fit leaves no partial file on the disk", async () => {
   const rooms = [
-    { saidBytes: SIZE - 1, leftBytes: SIZE, expected: /No room for a snapshot/ },
-    // Others were quicker.
+    { saidBytes: SIZE - 1, leftBytes: SIZE, expected: /Not enough disk space for a snapshot/ },
+    // Other writers used up the space first.
     { saidBytes: SIZE, leftBytes: 2 * PIECE_BYTES, expected: /Cannot write: no room/ },
   ];
   for (const { expected, ...room } of rooms) {
@@ -336,7 +336,7 @@ Deno.test("a sender is never further ahead of the sink than the window", async (
   const slow: SnapshotSink = {
     resumeOffset: 0,
     write: async (chunk) => {
-      // However busy the machine is, the sender gets as far ahead as it may.
+      // Let the sender fill its window, however busy the machine is.
       do await new DenoClock().sleep(1); while (sent < SNAPSHOT_WINDOW_BYTES);
       written += chunk.length;
     },
@@ -354,7 +354,7 @@ Deno.test("a sender is never further ahead of the sink than the window", async (
   ok(furthest <= SNAPSHOT_WINDOW_BYTES + PIECE_BYTES, `${furthest} bytes ahead`);
 });
 
-Deno.test("a transfer that stands still ends on both sides", async () => {
+Deno.test("a stalled transfer times out on both sides", async () => {
   await using one = new Case(SIZE);
   const clock = new FakeClock();
   const never = Promise.withResolvers<undefined>();
@@ -364,7 +364,7 @@ Deno.test("a transfer that stands still ends on both sides", async () => {
   match(await outcome, /failed: No progress/);
 });
 
-Deno.test("a receiver has time to read what it has of a large snapshot before it answers (N3)", async () => {
+Deno.test("a receiver has time to read a large partial file before it responds (N3)", async () => {
   await using one = new Case(SIZE);
   const clock = new FakeClock();
   const [asked, reading] = [Promise.withResolvers<void>(), Promise.withResolvers<undefined>()];
@@ -377,17 +377,17 @@ Deno.test("a receiver has time to read what it has of a large snapshot before it
   await asked.promise;
   clock.advance(2 * SNAPSHOT_SILENCE_MS_MAX);
   reading.resolve(undefined);
-  match(await outcome, /failed: .*not want/);
+  match(await outcome, /failed: .*declined/);
 });
 
-Deno.test("a file that became shorter than was offered fails the transfer", async () => {
+Deno.test("a file that is shorter than offered fails the transfer", async () => {
   await using one = new Case(SIZE);
   const offer = { ...one.offer, sizeBytes: SIZE + 1 };
   match(await one.transfer({ offer }), /failed: Cannot read .* it ends at/);
   deepStrictEqual(one.delivered, []);
 });
 
-Deno.test("a transfer that is cancelled fails, and what was written stays for the next", async () => {
+Deno.test("a canceled transfer fails, and its partial file is kept for the next one", async () => {
   await using one = new Case(SIZE);
   strictEqual(
     await one.transfer({ onStarted: (sender) => sender.cancel("No leader any more") }),

@@ -1,6 +1,7 @@
 /**
- * A process of its own for grpc/orderly_end_test.ts: calls the node at ADDRESS, tells so on its standard output,
- * waits until the node has ended, and exits with 0 if it is still alive then.
+ * A child process for grpc/orderly_end_test.ts. It calls the node at ADDRESS, reports that on
+ * standard output, waits until the node has closed, and exits with status 0 if it has survived.
+ *
  * Run: deno run -A src/transport/testing/calling_process.ts ADDRESS CALLS
  */
 import { DenoClock } from "../../os/deno_clock.ts";

@@ -1,6 +1,6 @@
 /**
- * Networks for tests: real gRPC on loopback, services that write down what they are told, and waits with a
- * deadline for what another node makes happen. Every network that was made is closed at the test's end.
+ * Test fixtures for peer networks: real gRPC on loopback, services that record their callbacks, and
+ * polling with a deadline. Every network is closed at the end of its test.
  */
 import { type NodeId, nodeId } from "../../base/ids.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
@@ -13,25 +13,25 @@ import type { PeerServices } from "../peer_services.ts";
 
 const WAIT_MS_MAX = 10_000;
 
-/** What a node's services were told, as text, with the messages apart. */
-export interface Told {
+/** What a node's services received: the Raft messages, and all other events as text. */
+export interface Recorded {
   readonly messages: Message[];
   readonly events: string[];
 }
 
-/** A network with what it was told and where it listens. */
+/** A network, its recorded events and its address. */
 export interface TestNode {
   readonly network: PeerNetwork;
-  readonly told: Told;
+  readonly told: Recorded;
   readonly peer: Peer;
 }
 
-/** 16 equal bytes. */
+/** Returns an id of 16 identical bytes. */
 export function idOf(byte: number): Uint8Array {
   return new Uint8Array(16).fill(byte);
 }
 
-/** Who node `id` of cluster 1 is; its incarnation is its number. */
+/** Returns the identity of node `id` in cluster 1. Its incarnation is derived from its id. */
 export function identityOf(id: number, changes: Partial<LocalIdentity> = {}): LocalIdentity {
   return {
     clusterId: idOf(1),
@@ -49,8 +49,11 @@ export function identityOf(id: number, changes: Partial<LocalIdentity> = {}): Lo
   };
 }
 
-/** Services that write down what they are told; `changes` do something. */
-export function recordingServices(told: Told, changes: Partial<PeerServices> = {}): PeerServices {
+/** Returns services that record every callback. `changes` overrides individual callbacks. */
+export function recordingServices(
+  told: Recorded,
+  changes: Partial<PeerServices> = {},
+): PeerServices {
   const note = (text: string): void => void told.events.push(text);
   return {
     receive: (message) => void told.messages.push(message),
@@ -62,22 +65,22 @@ export function recordingServices(told: Told, changes: Partial<PeerServices> = {
     onRefused: (id, reason) => note(`refused ${id}: ${reason}`),
     onSnapshotRefused: (id, reason) => note(`refused snapshot of ${id}: ${reason}`),
     receiveSnapshot: () => Promise.resolve(undefined),
-    answer: () => Promise.reject(new Error("Nobody answers")),
+    answer: () => Promise.reject(new Error("No call handler")),
     onBug: (error) => note(`bug ${error}`),
     ...changes,
   };
 }
 
-/** Makes networks and closes them: `await using`. */
+/** Creates networks and closes them on disposal. Declare it with `await using`. */
 export class TestNetworks {
   readonly #nodes: PeerNetwork[] = [];
 
-  /** A network that listens on a port of its own. */
+  /** Opens a network that listens on a free port. */
   async open(
     identity: LocalIdentity,
     changes: Partial<PeerNetworkOptions> & { readonly answers?: Partial<PeerServices> } = {},
   ): Promise<TestNode> {
-    const told: Told = { messages: [], events: [] };
+    const told: Recorded = { messages: [], events: [] };
     const { answers, ...options } = changes;
     const network = new PeerNetwork({
       identity,
@@ -110,7 +113,7 @@ export class TestNetworks {
   }
 }
 
-/** Lets nodes know each other as the members of one cluster. */
+/** Makes the nodes members of one cluster. */
 export function introduce(...nodes: readonly TestNode[]): void {
   for (const node of nodes) {
     const peers = nodes.filter((each) => each !== node).map((each) => each.peer);
@@ -118,21 +121,23 @@ export function introduce(...nodes: readonly TestNode[]): void {
   }
 }
 
-/** Waits until `condition` holds. @throws {Error} when it does not in time. */
+/** Waits until `condition` holds. @throws {Error} on timeout. */
 export async function until(condition: () => boolean, what: string): Promise<void> {
   const clock = new DenoClock();
   const startMs = clock.monotonicMs();
   while (!condition()) {
-    if (clock.monotonicMs() - startMs > WAIT_MS_MAX) throw new Error(`Not in time: ${what}`);
+    if (clock.monotonicMs() - startMs > WAIT_MS_MAX) {
+      throw new Error(`Timed out waiting for: ${what}`);
+    }
     await clock.sleep(2);
   }
 }
 
-/** Waits until both lanes of `node` to all its peers are up. */
+/** Waits until both streams from `node` to each of its peers are up. */
 export function untilConnected(node: TestNode): Promise<void> {
   return until(
     () =>
       node.network.peers().every(({ control, bulk }) => control.isConnected && bulk.isConnected),
-    "lanes are up",
+    "streams are up",
   );
 }

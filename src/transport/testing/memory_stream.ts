@@ -1,18 +1,18 @@
 /**
- * A stream between two ends in one process, for tests: what one writes the other gets a turn later, until
- * `limit` messages have gone one way and the stream is cut. Reading can be paused, as on a real one.
+ * An in-memory `ByteStream` for tests. Each write reaches the other end in a microtask. The stream
+ * breaks after `limit` messages from the opening side. `pause` and `resume` do nothing.
  */
 import type { ByteStream, StreamEnd, StreamEvents } from "../grpc/byte_stream.ts";
 
 const CUT: StreamEnd = { kind: "broken", text: "Cut" };
 
-/** The two ends; `accept` gets the other one. */
+/** Returns the opening end of a new stream, and passes the other end to `accept`. */
 export function openMemoryStream(options: {
   readonly events: StreamEvents;
   readonly accept: (stream: ByteStream) => StreamEvents;
-  /** Messages from the opening side after which the stream is cut; undefined: it is not. */
+  /** Messages from the opening side after which the stream breaks; undefined for no limit. */
   readonly limit?: number | undefined;
-  /** May change what goes to the accepting side. */
+  /** Lets a test alter the messages that the accepting side receives. */
   readonly change?: (bytes: Uint8Array, place: number) => Uint8Array;
 }): ByteStream {
   const state = { isOver: false, sent: 0 };
@@ -28,15 +28,15 @@ export function openMemoryStream(options: {
     });
   };
   const accepted: ByteStream = {
-    write: (bytes, onTaken) =>
+    write: (bytes, onAccepted) =>
       later(() => {
         options.events.onBytes(bytes);
-        onTaken();
+        onAccepted();
       }),
     finish: () =>
       end({
-        opened: { kind: "done", text: "The other side has finished" },
-        accepted: { kind: "done", text: "The other side has finished" },
+        opened: { kind: "done", text: "The peer finished the stream" },
+        accepted: { kind: "done", text: "The peer finished the stream" },
       }),
     close: ({ kind, text }) =>
       end({
@@ -48,16 +48,16 @@ export function openMemoryStream(options: {
   };
   const acceptedEvents = options.accept(accepted);
   return {
-    write: (bytes, onTaken) => {
+    write: (bytes, onAccepted) => {
       const place = state.sent;
       state.sent += 1;
       if (place === options.limit) return end({ opened: CUT, accepted: CUT });
       later(() => {
         acceptedEvents.onBytes(options.change?.(bytes, place) ?? bytes);
-        onTaken();
+        onAccepted();
       });
     },
-    finish: () => later(() => acceptedEvents.onHalfEnd()),
+    finish: () => later(() => acceptedEvents.onHalfClose()),
     close: ({ text }) =>
       end({ opened: { kind: "closed", text }, accepted: { kind: "broken", text } }),
     pause: () => undefined,

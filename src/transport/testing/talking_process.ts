@@ -1,7 +1,9 @@
 /**
- * A node in a process of its own, for tests and the bench: number 2 of a cluster of two. It prints its
- * address, reads number 1's from its input, answers heartbeats and appends as a follower does and calls
- * with "done", takes snapshots into FOLDER, and ends in an orderly way when its input does.
+ * Runs node 2 of a two-node cluster in a child process, for tests and the benchmark. It prints its
+ * address and reads node 1's address from standard input. It acknowledges heartbeats and appends
+ * like a follower, responds to calls with "done", stores snapshots in FOLDER, and shuts down
+ * cleanly when its input closes.
+ *
  * Run: deno run -A src/transport/testing/talking_process.ts PORT FOLDER [TLS_FOLDER]
  */
 import { logIndex, nodeId, term } from "../../base/ids.ts";
@@ -14,7 +16,7 @@ import { identityOf, TestNetworks, type TestNode } from "./fixtures.ts";
 
 const BACK = { from: nodeId(2), to: nodeId(1), term: term(1) };
 
-/** TLS with the files `cert.pem`, `key.pem` and `ca.pem` of a folder, both sides verified. */
+/** Loads mutual TLS from the files `cert.pem`, `key.pem` and `ca.pem` in a folder. */
 export async function loadTestTls(folder: string | undefined): Promise<PeerTls | undefined> {
   if (folder === undefined) return undefined;
   return await PeerTls.load({
@@ -28,17 +30,17 @@ export async function loadTestTls(folder: string | undefined): Promise<PeerTls |
   });
 }
 
-/** The other side of such a process. */
+/** The parent's handle on the child process. */
 export interface TalkingProcess extends AsyncDisposable {
   readonly child: Deno.ChildProcess;
   readonly address: string;
-  /** Makes it dial number 1. */
+  /** Makes the child dial node 1. */
   connect(address: string): Promise<void>;
 }
 
-/** Starts one. Disposed of, it has ended. */
+/** Starts the child process. Disposing of the handle waits for it to exit. */
 export async function startTalkingProcess(options: {
-  /** 0 chooses one. */
+  /** 0 picks a free port. */
   readonly port: number;
   readonly folder: string;
   readonly tlsFolder?: string | undefined;
@@ -59,7 +61,7 @@ export async function startTalkingProcess(options: {
     address,
     connect: (to) => writer.write(new TextEncoder().encode(to)),
     [Symbol.asyncDispose]: async () => {
-      // It may have been killed: then its input is broken, and its end known.
+      // If the test killed the child, the pipe is broken, which is expected.
       await writer.close().catch((error) => {
         if (!(error instanceof Deno.errors.BrokenPipe)) throw error;
       });
@@ -84,7 +86,7 @@ async function main(options: {
   readonly tlsFolder: string | undefined;
 }): Promise<void> {
   await using networks = new TestNetworks();
-  // Every call is answered alike; the type of the method cannot say so.
+  // Every call gets the same response, which the method's generic type cannot express.
   const answer = (() => Promise.resolve({ kind: "done" })) as unknown as PeerServices["answer"];
   const node: TestNode = await networks.open(identityOf(2), {
     listen: { host: "127.0.0.1", port: options.port },

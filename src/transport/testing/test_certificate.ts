@@ -1,11 +1,11 @@
 /**
- * Certificates for tests, made on the spot: X.509 v3, ECDSA on P-256 with SHA-256, any validity, any
- * names, signed by an authority of ours or by themselves. Written in DER by hand, since neither Deno nor
- * Node makes certificates and a test should not depend on a program of the machine.
+ * Generates certificates for tests: X.509 v3, ECDSA on P-256 with SHA-256, with any validity and
+ * names, self-signed or signed by a test CA. The DER is encoded here because neither Deno nor
+ * Node.js can create certificates, and tests should not depend on an installed program.
  */
 import { generateKeyPairSync, type KeyObject, randomBytes, sign } from "node:crypto";
 
-/** A certificate and its key, PEM. */
+/** A certificate and its key, in PEM. */
 export interface TestCertificate {
   readonly certificate: string;
   readonly key: string;
@@ -13,19 +13,18 @@ export interface TestCertificate {
   readonly privateKey: KeyObject;
 }
 
-/** What a certificate says. */
 export interface TestCertificateOptions {
   readonly commonName: string;
-  /** Who signs; undefined: it signs itself. */
+  /** The issuing CA; undefined for a self-signed certificate. */
   readonly authority?: TestCertificate | undefined;
-  /** Whether it may sign others. */
+  /** Whether it is a CA certificate. */
   readonly isAuthority?: boolean;
-  /** Days from now until it ends; negative for one that has ended. */
+  /** Days until it expires; negative for an expired certificate. */
   readonly days?: number;
-  /** IPv4 addresses and host names that it is for. */
+  /** Subject alternative names: IPv4 addresses and host names. */
   readonly addresses?: readonly string[];
   readonly hosts?: readonly string[];
-  /** Whether it is for servers alone, as public authorities issue them; otherwise for all. */
+  /** Restricts it to serverAuth, as public CAs do. By default it is valid for any use. */
   readonly isForServers?: boolean;
 }
 
@@ -53,7 +52,6 @@ const EXTENDED_KEY_USAGE = [0x55, 0x1d, 0x25];
 const SERVER_AUTH = [0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01];
 const ALTERNATIVE_NAMES = [0x55, 0x1d, 0x11];
 
-/** Makes one. */
 export function makeTestCertificate(options: TestCertificateOptions): TestCertificate {
   const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const signer = options.authority;

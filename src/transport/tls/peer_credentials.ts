@@ -1,9 +1,12 @@
 /**
- * TLS as gRPC takes it: credentials for the server and for each channel that always use the newest
- * certificates, at least TLS 1.2, the names of both sides checked.
- * The runtime refuses an IP address as the name that a client hello asks for, and gRPC would put the
- * address of the target there: a placeholder stands in, and the certificate is compared with the address.
- * gRPC's module is handed in, since a node alone never loads it.
+ * gRPC credentials for the peer port and for each channel. They always use the latest certificates,
+ * require TLS 1.2 or later, and check the names of both sides. The gRPC module is passed in as a
+ * parameter, because a single node never loads it.
+ *
+ * Workaround (Deno 2.9.6): Deno rejects an IP address as the TLS server name (SNI), which is what
+ * gRPC would send for such a target. A placeholder name is sent instead, and the certificate is
+ * checked against the address. The placeholder can be removed when Deno accepts an IP address
+ * there, or gRPC omits it.
  */
 import {
   checkServerIdentity,
@@ -18,10 +21,10 @@ import type { PeerTls } from "./peer_tls.ts";
 import type { TlsMaterial } from "./tls_files.ts";
 
 const VERSION_MIN = "TLSv1.2";
-/** Asked for in place of an address. */
-const NAME_OF_ADDRESS = "peer.dust.invalid";
+/** The server name (SNI) that is sent in place of an IP address. */
+const PLACEHOLDER_SERVER_NAME = "peer.dust.invalid";
 
-/** How the peer port is served. Without `tls` in the clear. */
+/** Returns the credentials of the peer port; plaintext if `tls` is undefined. */
 export function serverCredentials(
   grpc: typeof Grpc,
   tls: PeerTls | undefined,
@@ -57,7 +60,7 @@ export function serverCredentials(
   return credentials;
 }
 
-/** Ends connections that resume the session of a node for which nobody vouches any more. */
+/** Closes connections that resume the TLS session of a node whose CA is no longer trusted. */
 export function checkResumedSessions(listeners: readonly Server[], tls: PeerTls): void {
   if (!tls.settings.verifiesClients) return;
   const sessions = new ResumedSessions(tls.material.ca?.toString() ?? "");
@@ -71,7 +74,7 @@ export function checkResumedSessions(listeners: readonly Server[], tls: PeerTls)
 
 type SecureContextOptions = NonNullable<Parameters<typeof createSecureContext>[0]>;
 
-/** Refuses every call of a connection whose certificate has another common name. */
+/** Rejects every call on a connection whose client certificate has a different common name. */
 function nameCheck(grpc: typeof Grpc, commonName: string): Grpc.ServerInterceptor {
   return (_method, call) => {
     const subject = call.getAuthContext().sslPeerCertificate?.subject;
@@ -80,7 +83,7 @@ function nameCheck(grpc: typeof Grpc, commonName: string): Grpc.ServerIntercepto
       code: grpc.status.PERMISSION_DENIED,
       details: `Cannot accept this node: the common name of its certificate is ${
         JSON.stringify(subject?.CN ?? "")
-      }, wanted is ${JSON.stringify(commonName)}`,
+      }, expected ${JSON.stringify(commonName)}`,
     };
     return new grpc.ServerInterceptingCall(call, {
       start: () => call.sendStatus(refusal),
@@ -88,19 +91,19 @@ function nameCheck(grpc: typeof Grpc, commonName: string): Grpc.ServerIntercepto
   };
 }
 
-/** How `address` (`host:port`) is dialed. Without `tls` in the clear. */
+/** Returns the credentials for dialing `address` (`host:port`); plaintext without `tls`. */
 export function channelCredentials(
   grpc: typeof Grpc,
   options: {
     readonly tls: PeerTls | undefined;
     readonly address: string;
-    /** Hears of each connection that is made, of the socket that gRPC writes to. */
+    /** Called for each new connection, with the socket that gRPC writes to. */
     readonly onSocket?: (socket: Socket) => void;
   },
 ): Grpc.ChannelCredentials {
   const { tls, address, onSocket } = options;
   const expectedName = tls?.settings.serverName ?? hostOf(address);
-  const askedName = isIP(expectedName) === 0 ? expectedName : NAME_OF_ADDRESS;
+  const askedName = isIP(expectedName) === 0 ? expectedName : PLACEHOLDER_SERVER_NAME;
   class PeerChannelCredentials extends grpc.ChannelCredentials {
     override _isSecure(): boolean {
       return tls !== undefined;
@@ -116,7 +119,7 @@ export function channelCredentials(
       const named = { ...options, "grpc.ssl_target_name_override": askedName };
       return {
         connect: async (socket) => {
-          // Made now, when the socket is there: the certificates may be others than a while ago.
+          // Built for each connection, because the certificates may have been reloaded.
           const connected = await currentCredentials(grpc, { tls, expectedName })
             ._createSecureConnector(target, named, calls).connect(socket);
           onSocket?.(connected.socket);
@@ -150,7 +153,7 @@ function currentCredentials(
   });
 }
 
-/** The host of `host:port`, without the brackets of an IPv6 address. */
+/** Returns the host of `host:port`, without the brackets of an IPv6 address. */
 function hostOf(address: string): string {
   const host = address.slice(0, address.lastIndexOf(":"));
   return host.startsWith("[") && host.endsWith("]") ? host.slice(1, -1) : host;

@@ -1,6 +1,6 @@
 /**
- * Whole networks with TLS: lanes, calls and snapshots go through it, nobody gets in without, and lanes that
- * are up outlive a renewal of the certificates.
+ * Complete networks with TLS: Raft streams, calls and snapshots use it, nodes without it are
+ * refused, and open streams survive a certificate renewal.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
@@ -52,12 +52,12 @@ function heartbeat(from: number, to: number): Message {
   return { kind: "heartbeat", ...envelope, commit: logIndex(0), readRound: 0 };
 }
 
-/** Answers every call in the same way; the method's type cannot say so for a plain function. */
+/** Gives every call the same response, which the type of a plain function cannot express. */
 const ANSWERING = {
   answer: (() => Promise.resolve({ kind: "done" })) as PeerServices["answer"],
 };
 
-Deno.test("networks with mutual TLS talk, and call", async () => {
+Deno.test("networks with mutual TLS exchange messages and calls", async () => {
   using certificates = new Certificates(NODE);
   await using networks = new TestNetworks();
   const tls = await certificates.load();
@@ -73,7 +73,7 @@ Deno.test("networks with mutual TLS talk, and call", async () => {
   strictEqual(answer.kind, "done");
 });
 
-Deno.test("a network in the clear, or with another common name, gets nowhere with one that has TLS", async () => {
+Deno.test("a TLS network refuses a plaintext peer, and a peer with a different common name", async () => {
   using certificates = new Certificates(NODE);
   using others = new Certificates(makeTestCertificate({ commonName: "intruder", ...HERE }));
   await using networks = new TestNetworks();
@@ -93,7 +93,7 @@ Deno.test("a network in the clear, or with another common name, gets nowhere wit
   deepStrictEqual(one.told.messages, []);
 });
 
-Deno.test("a node with a certificate of an unknown authority is told of certificates, and one at a closed port is not", async () => {
+Deno.test("the connection error mentions certificates for an unknown CA, but not for a closed port", async () => {
   using certificates = new Certificates(NODE);
   const authority = makeTestCertificate({ commonName: "another", isAuthority: true });
   using others = new Certificates(makeTestCertificate({ commonName: "node", ...HERE, authority }));
@@ -104,12 +104,12 @@ Deno.test("a node with a certificate of an unknown authority is told of certific
     network.call(address, { kind: "identify" }, { timeoutMs: 5000 });
   await rejects(
     ask(one.peer.address),
-    /at once: it may want a certificate, or not know the authority of this node's$/,
+    /immediately: it may require a certificate, or may not trust the CA of this node's certificate$/,
   );
   await rejects(ask("127.0.0.1:1"), /: No connection: connect ECONNREFUSED 127\.0\.0\.1:1$/);
 });
 
-Deno.test("lanes outlive a renewal of the certificates, and new ones use the new", async () => {
+Deno.test("open streams survive a certificate renewal, and new streams use the new certificate", async () => {
   using certificates = new Certificates(NODE);
   await using networks = new TestNetworks();
   const settings = { clientCommonName: undefined };

@@ -1,33 +1,39 @@
 /**
- * TLS of the peer port: its files (tls_files.ts), and what it verifies.
- * Not here: gRPC's credentials (peer_credentials.ts); which nodes may be peers at all (handshake.ts).
+ * The TLS configuration of the peer port: its files (tls_files.ts) and what it verifies.
+ * peer_credentials.ts builds the gRPC credentials, and handshake.ts decides which nodes may be
+ * peers.
  */
 import { loadMaterial, TlsFiles, type TlsMaterial, type TlsPaths } from "./tls_files.ts";
 
-/** What the operator asks for. */
+/** The settings from the command-line flags. */
 export interface PeerTlsSettings extends TlsPaths {
-  /** Whether a node that is dialed must have a certificate that is vouched for; only false with `--node-no-verify`. */
+  /**
+   * Whether a dialed node must present a trusted certificate. False only with `--node-no-verify`.
+   */
   readonly verifiesServers: boolean;
-  /** Whether a node that dials in must. */
+  /** Whether a connecting node must present a trusted certificate. */
   readonly verifiesClients: boolean;
-  /** The name expected in the certificate of a node that is dialed; undefined: its host. */
+  /** The name expected in the certificate of a dialed node. Defaults to its host. */
   readonly serverName: string | undefined;
-  /** The common name expected in the certificate of a node that dials in; undefined: any. Needs `verifiesClients`. */
+  /**
+   * The common name required in the certificate of a connecting node; undefined accepts any.
+   * Requires `verifiesClients`.
+   */
   readonly clientCommonName: string | undefined;
 }
 
-/** See the file's header. */
+/** The TLS files and settings of the peer port. */
 export class PeerTls extends TlsFiles {
   readonly settings: PeerTlsSettings;
 
   /** Use `load`. */
   constructor(options: { readonly settings: PeerTlsSettings; readonly material: TlsMaterial }) {
-    const words = { name: "peer port", refusal: "other nodes refuse this one" };
+    const words = { name: "peer port", refusal: "other nodes will refuse this node" };
     super({ paths: options.settings, material: options.material, words });
     this.settings = options.settings;
   }
 
-  /** Reads the files for the first time. @throws {FatalError} (1) when they cannot be used. */
+  /** Loads the files at startup. @throws {FatalError} (1) if they cannot be used. */
   static async load(settings: PeerTlsSettings): Promise<PeerTls> {
     return new PeerTls({ settings, material: await loadMaterial(settings) });
   }

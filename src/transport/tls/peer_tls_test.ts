@@ -1,6 +1,6 @@
 /**
- * The TLS matrix of the peer port: which node reaches which over real sockets, with every
- * kind of wrong certificate; and certificates that are renewed while the port serves.
+ * The TLS matrix of the peer port: which node can reach which over real sockets, with every kind of
+ * invalid certificate. Also covers certificate renewal while the port is serving.
  */
 import { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
@@ -14,7 +14,7 @@ import { Logger } from "../../telemetry/logger.ts";
 import { TLS_RELOAD_INTERVAL_MS } from "../limits.ts";
 import { channelCredentials, checkResumedSessions, serverCredentials } from "./peer_credentials.ts";
 import { PeerTls, type PeerTlsSettings } from "./peer_tls.ts";
-import { OpenSockets, QuietEnd } from "../grpc/close_without_goaway.ts";
+import { OpenSockets, ShutdownWithoutGoaway } from "../grpc/close_without_goaway.ts";
 import { makeTestCertificate, type TestCertificate } from "../testing/test_certificate.ts";
 
 const AUTHORITY = makeTestCertificate({ commonName: "authority", isAuthority: true });
@@ -103,12 +103,12 @@ async function serve(tls: PeerTls | undefined): Promise<{ port: number } & Dispo
       (error, bound) => error === null ? resolve(bound) : reject(error),
     )
   );
-  const quietEnd = new QuietEnd(server);
+  const quietEnd = new ShutdownWithoutGoaway(server);
   if (tls !== undefined) checkResumedSessions(quietEnd.listeners, tls);
   return { port, [Symbol.dispose]: () => quietEnd.end() };
 }
 
-/** Asks a server who it takes the caller for; the error's text where there is no answer. */
+/** Returns the caller's name as the server sees it, or the error text if the call fails. */
 async function ask(address: string, tls: PeerTls | undefined): Promise<string> {
   const sockets = new OpenSockets();
   const onSocket = (socket: Socket): void => sockets.add(socket);
@@ -135,7 +135,7 @@ async function ask(address: string, tls: PeerTls | undefined): Promise<string> {
 }
 
 interface Side {
-  /** undefined: in the clear. */
+  /** Undefined for plaintext. */
   readonly kind: Kind | undefined;
   readonly settings?: Partial<PeerTlsSettings>;
 }
@@ -153,19 +153,19 @@ const UNVERIFIED = { verifiesServers: false };
 
 const CELLS: readonly Cell[] = [
   {
-    name: "in the clear, both",
+    name: "plaintext on both sides",
     server: { kind: undefined },
     client: { kind: undefined },
     expected: /^seen as undefined$/,
   },
   {
-    name: "in the clear to TLS",
+    name: "plaintext to TLS",
     server: { kind: "good" },
     client: { kind: undefined },
     expected: /UNAVAILABLE/,
   },
   {
-    name: "TLS to in the clear",
+    name: "TLS to plaintext",
     server: { kind: undefined },
     client: { kind: "good" },
     expected: /UNAVAILABLE/,
@@ -183,7 +183,7 @@ const CELLS: readonly Cell[] = [
     expected: /UNAVAILABLE.*certificate/,
   },
   {
-    name: "TLS, server of another authority",
+    name: "TLS, server from another CA",
     server: { kind: "foreign" },
     client: { kind: "good" },
     expected: /UNAVAILABLE.*certificate/,
@@ -246,7 +246,7 @@ const CELLS: readonly Cell[] = [
     name: "mutual TLS with another common name",
     server: { kind: "good", settings: NAMED },
     client: { kind: "otherName" },
-    expected: /PERMISSION_DENIED.*"intruder", wanted is "node"/,
+    expected: /PERMISSION_DENIED.*"intruder", expected "node"/,
   },
 ];
 
@@ -289,7 +289,7 @@ Deno.test("peer port: a client without a certificate is refused by mutual TLS", 
   strictEqual(code, grpc.status.UNAVAILABLE);
 });
 
-Deno.test("peer port: names are as good as addresses", async () => {
+Deno.test("peer port: host names work as well as IP addresses", async () => {
   await using files = await makeFiles(CERTIFICATES.good);
   const tls = await PeerTls.load({ ...files.settings, ...PLAIN_SETTINGS, ...MUTUAL });
   using server = await serve(tls);
@@ -307,7 +307,10 @@ Deno.test("peer port: TLS 1.0 and 1.1 are refused with an alert", async () => {
   }
 });
 
-/** The first bytes that a server answers to a client hello that knows nothing newer than TLS 1.`minor - 1`. */
+/**
+ * Returns the first bytes of the server's response to a ClientHello that offers at most TLS
+ * 1.`minor - 1`.
+ */
 async function sayHello(port: number, minor: number): Promise<Uint8Array> {
   const suites = [0xc0, 0x0a, 0xc0, 0x09, 0xc0, 0x2b, 0x00, 0x2f];
   const groups = [0x00, 0x0a, 0x00, 0x04, 0x00, 0x02, 0x00, 0x17];
@@ -331,7 +334,7 @@ async function sayHello(port: number, minor: number): Promise<Uint8Array> {
   return answer.subarray(0, size ?? 0);
 }
 
-/** The common name of the certificate that a port shows. */
+/** Returns the common name of the certificate that a port presents. */
 function presentedBy(port: number, { material }: PeerTls): Promise<string | string[] | undefined> {
   const { promise, resolve, reject } = Promise.withResolvers<string | string[] | undefined>();
   const { certificate: cert, key, ca } = material;
@@ -344,7 +347,7 @@ function presentedBy(port: number, { material }: PeerTls): Promise<string | stri
   return promise;
 }
 
-Deno.test("PeerTls.reload() takes renewed certificates while both sides go on", async () => {
+Deno.test("PeerTls.reload() loads renewed certificates while both sides keep running", async () => {
   await using files = await makeFiles(CERTIFICATES.good);
   const tls = await PeerTls.load({ ...files.settings, ...PLAIN_SETTINGS, ...MUTUAL });
   using server = await serve(tls);
@@ -356,17 +359,17 @@ Deno.test("PeerTls.reload() takes renewed certificates while both sides go on", 
   ok(await tls.reload(Date.now()));
   strictEqual(await ask(address, tls), "seen as renewed");
   strictEqual(await presentedBy(server.port, tls), "renewed");
-  // The demand for a client's certificate outlives the renewal.
+  // A client certificate is still required after the renewal.
   await using others = await makeFiles(CERTIFICATES.foreign);
   const stranger = await PeerTls.load({ ...others.settings, ...PLAIN_SETTINGS });
   ok(/UNAVAILABLE/.test(await ask(address, stranger)));
 });
 
-Deno.test("PeerTls.reload() takes other authorities, also where a session is resumed", async () => {
+Deno.test("PeerTls.reload() applies new CAs, also to resumed sessions", async () => {
   await using files = await makeFiles(CERTIFICATES.good);
   const tls = await PeerTls.load({ ...files.settings, ...PLAIN_SETTINGS, ...MUTUAL });
   using server = await serve(tls);
-  // Node's client resumes no sessions; this one does, and keeps no connection.
+  // The Node.js client never resumes sessions. This client does, and keeps no connection open.
   const { certificate: cert, key } = CERTIFICATES.good;
   const caCerts = [AUTHORITY.certificate];
   using client = Deno.createHttpClient({ caCerts, cert, key, http1: false, poolMaxIdlePerHost: 0 });
@@ -381,7 +384,7 @@ Deno.test("PeerTls.reload() takes other authorities, also where a session is res
   await rejects(reach(), TypeError);
 });
 
-Deno.test("PeerTls.reload() keeps what it has when the files do not fit", async () => {
+Deno.test("PeerTls.reload() keeps the current material if the new files are invalid", async () => {
   await using files = await makeFiles(CERTIFICATES.good);
   const tls = await PeerTls.load({ ...files.settings, ...PLAIN_SETTINGS });
   await Deno.writeTextFile(files.settings.certificatePath, CERTIFICATES.renewed.certificate);
@@ -389,26 +392,26 @@ Deno.test("PeerTls.reload() keeps what it has when the files do not fit", async 
     tls.reload(Date.now()),
     (error) =>
       error instanceof OperatingError && error.code === "conflict" &&
-      error.message.includes("not the key of"),
+      error.message.includes("does not match the certificate"),
   );
   await Deno.writeTextFile(files.settings.certificatePath, "-----BEGIN CERTIFICATE-----\nhalf");
   await rejects(tls.reload(Date.now()), OperatingError);
   await files.write(CERTIFICATES.expired);
-  await rejects(tls.reload(Date.now()), /Cannot use .*cert.pem: it has run out on .* GMT/);
+  await rejects(tls.reload(Date.now()), /Cannot use .*cert.pem: it expired on .* GMT/);
   strictEqual(tls.material.certificate.toString(), CERTIFICATES.good.certificate);
 });
 
-Deno.test("PeerTls takes no certificate for servers alone where nodes want one of each other", async () => {
+Deno.test("PeerTls rejects a server-only certificate when client certificates are required", async () => {
   await using files = await makeFiles(CERTIFICATES.forServers);
   const settings = { ...files.settings, ...PLAIN_SETTINGS };
   await rejects(
     PeerTls.load({ ...settings, ...MUTUAL }),
-    /Cannot use .*cert.pem: it is for servers alone/,
+    /Cannot use .*cert.pem: it is a server-only certificate/,
   );
   strictEqual((await PeerTls.load(settings)).settings, settings);
 });
 
-Deno.test("PeerTls.load() does not start with files that are missing or do not fit", async () => {
+Deno.test("PeerTls.load() fails if files are missing or do not match", async () => {
   await using files = await makeFiles(CERTIFICATES.good);
   const settings = { ...files.settings, ...PLAIN_SETTINGS };
   await rejects(PeerTls.load({ ...settings, keyPath: `${settings.keyPath}.no` }), FatalError);
@@ -419,7 +422,7 @@ Deno.test("PeerTls.load() does not start with files that are missing or do not f
   );
 });
 
-Deno.test("PeerTls.startReloading() tells once of a certificate that has run out, and before it does", async () => {
+Deno.test("PeerTls.startReloading() logs once before a certificate expires, and once after", async () => {
   const lines: string[] = [];
   const logger = new Logger({
     level: "INFO",
@@ -438,11 +441,11 @@ Deno.test("PeerTls.startReloading() tells once of a certificate that has run out
     }
   }
   strictEqual(lines.length, 2);
-  match(lines[0] ?? "", /WARN .* runs out soon: then other nodes refuse this one/);
-  match(lines[1] ?? "", /ERROR .* has run out: other nodes refuse this one/);
+  match(lines[0] ?? "", /WARN .* expires soon: after that, other nodes will refuse this node/);
+  match(lines[1] ?? "", /ERROR .* has expired: other nodes will refuse this node/);
 });
 
-Deno.test("PeerTls.startReloading() reads the files again and again, says so, and ends with close()", async () => {
+Deno.test("PeerTls.startReloading() reloads periodically, logs the result, and stops on close()", async () => {
   await using files = await makeFiles(CERTIFICATES.good);
   const tls = await PeerTls.load({ ...files.settings, ...PLAIN_SETTINGS });
   const clock = new FakeClock();
@@ -468,13 +471,13 @@ Deno.test("PeerTls.startReloading() reads the files again and again, says so, an
   await next;
   strictEqual(tls.material.certificate.toString(), CERTIFICATES.renewed.certificate);
   await Deno.writeTextFile(files.settings.keyPath, CERTIFICATES.good.key);
-  // The next round is planned once this one is over.
+  // The next reload is scheduled only after this one has finished.
   while (clock.timerCount === 0) await Promise.resolve();
   next = told.promise;
   clock.advance(TLS_RELOAD_INTERVAL_MS);
   await next;
-  match(lines[0] ?? "", /INFO .* read again/);
-  match(lines[1] ?? "", /WARN .* stay as they were .*not the key of/);
+  match(lines[0] ?? "", /INFO .* Reloaded the certificates/);
+  match(lines[1] ?? "", /WARN .* keeping the current ones .*does not match the certificate/);
   while (clock.timerCount === 0) await Promise.resolve();
   tls.close();
   deepStrictEqual([clock.timerCount, bugs.length, lines.length], [0, 0, 2]);

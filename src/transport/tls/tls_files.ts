@@ -1,8 +1,9 @@
 /**
- * The certificate, key and CA certificates of one port: read from files, checked to belong together, and read again
- * while the node runs. A half-written file, a key of another certificate, or an expired certificate never replaces
- * good ones. Invariant: `material` is always a certificate and its own key.
- * Not here: what a port makes of them (peer_credentials.ts, http/server/server.ts).
+ * Loads and validates the certificate, key and CA certificates of one port, and reloads them while
+ * the node runs. A partly written file, a mismatched key or an expired certificate never replaces
+ * valid material. peer_credentials.ts and http/server/server.ts use the result.
+ *
+ * Invariant: `material` always holds a certificate and its matching key.
  */
 import { Buffer } from "node:buffer";
 import { createPrivateKey, X509Certificate } from "node:crypto";
@@ -14,26 +15,29 @@ import { TLS_RELOAD_INTERVAL_MS } from "../limits.ts";
 
 const DAY_MS = 86_400_000;
 
-/** The log warns when this share of a certificate's life is left, but at most so many milliseconds before the end. */
-const LAST_SHARE = 0.1;
-const LAST_MS_MAX = 14 * DAY_MS;
+/**
+ * The expiry warning starts when this fraction of a certificate's lifetime remains, but no earlier
+ * than EXPIRY_WARNING_MS_MAX before it expires.
+ */
+const EXPIRY_WARNING_FRACTION = 0.1;
+const EXPIRY_WARNING_MS_MAX = 14 * DAY_MS;
 
-/** Identifiers in DER: the extension that lists what a certificate may be used for, and two of these uses. */
+/** DER-encoded object identifiers: the extendedKeyUsage extension and two of its values. */
 const EXTENDED_KEY_USAGE = Buffer.from("0603551d25", "hex");
 const CLIENT_AUTH = Buffer.from("06082b06010505070302", "hex");
 const ANY_USAGE = Buffer.from("0604551d2500", "hex");
 
-type Stage = "good" | "ending" | "over";
+type ExpiryStage = "valid" | "expiring" | "expired";
 
-/** Where they are. */
+/** The paths of the TLS files. */
 export interface TlsPaths {
-  /** PEM, the node's own certificate first, then those between it and the authority. */
+  /** PEM: the node's own certificate first, then any intermediate certificates. */
   readonly certificatePath: string;
   /** PEM, not encrypted. */
   readonly keyPath: string;
-  /** PEM, those who vouch for whoever connects; undefined: those that the runtime trusts. */
+  /** PEM: the trusted CA certificates. Undefined selects Deno's default trust store. */
   readonly caPath: string | undefined;
-  /** Whether others like this one want a certificate of those who connect: then it has to be one for clients, too. */
+  /** Whether peers require client certificates, so that this one must also allow clientAuth. */
   readonly verifiesClients?: boolean;
 }
 
@@ -44,60 +48,64 @@ export interface TlsMaterial {
   readonly ca: Buffer | undefined;
 }
 
-/** What the log says of a port. */
-export interface PortWords {
-  /** `peer port`. */
+/** The port-specific phrases of the log messages. */
+export interface PortPhrases {
+  /** For example `peer port`. */
   readonly name: string;
-  /** What comes of a certificate that has run out. */
+  /** The consequence of an expired certificate. */
   readonly refusal: string;
 }
 
-/** See the file's header. */
+/** The current TLS material of one port, and its periodic reloading. */
 export class TlsFiles {
   readonly #paths: TlsPaths;
-  readonly #words: PortWords;
+  readonly #words: PortPhrases;
   readonly #listeners = new Set<(material: TlsMaterial) => void>();
   #material: TlsMaterial;
   #timer: Timer | undefined;
-  /** What the log was told last of the certificate's end, and when. */
-  #told: { readonly stage: Stage; readonly wallMs: number } | undefined;
+  /** The last expiry warning that was logged, and when. */
+  #lastWarning: { readonly stage: ExpiryStage; readonly wallMs: number } | undefined;
 
   /** @param options `material` is what `loadMaterial` read from `paths`. */
   constructor(options: {
     readonly paths: TlsPaths;
     readonly material: TlsMaterial;
-    readonly words: PortWords;
+    readonly words: PortPhrases;
   }) {
     this.#paths = options.paths;
     this.#words = options.words;
     this.#material = options.material;
   }
 
-  /** What new connections use. */
+  /** The material that new connections use. */
   get material(): TlsMaterial {
     return this.#material;
   }
 
-  /** When the certificate runs out, as it says itself. */
+  /** The expiry date of the certificate. */
   get validTo(): string {
     return validToOf(this.#material);
   }
 
-  /** Calls `listener` with each new material, as long as this object lives; where it throws, the old one stays. */
+  /**
+   * Calls `listener` with each newly loaded material, for the lifetime of this object. If it
+   * throws, the previous material stays in use.
+   */
   onChange(listener: (material: TlsMaterial) => void): void {
     this.#listeners.add(listener);
   }
 
   /**
-   * Reads the files again. `wallMs` is now, in milliseconds since 1970.
-   * @returns whether there was anything new.
-   * @throws {OperatingError} `conflict` when they cannot be used: what was there stays, and they are tried again.
+   * Reloads the files. `wallMs` is the current time, in milliseconds since the Unix epoch.
+   * @returns whether the material changed.
+   * @throws {OperatingError} `conflict` if the files cannot be used. The previous material stays in
+   * use, and the next reload tries again.
    */
   async reload(wallMs: number): Promise<boolean> {
     const material = await readMaterial(this.#paths);
     if (isSameMaterial(material, this.#material)) return false;
-    if (hasRunOut(material, wallMs) && !hasRunOut(this.#material, wallMs)) {
-      const reason = `it has run out on ${validToOf(material)}`;
+    if (hasExpired(material, wallMs) && !hasExpired(this.#material, wallMs)) {
+      const reason = `it expired on ${validToOf(material)}`;
       throw new OperatingError("conflict", `Cannot use ${this.#paths.certificatePath}: ${reason}`);
     }
     for (const listener of this.#listeners) listener(material);
@@ -105,63 +113,71 @@ export class TlsFiles {
     return true;
   }
 
-  /** Reads the files again now and then, until `close`, and tells of a certificate that has run out. */
+  /** Reloads the files periodically until `close`, and logs an expired or expiring certificate. */
   startReloading(options: {
     readonly clock: Clock;
     readonly logger: Logger;
     readonly onBug: (error: unknown) => void;
   }): void {
-    this.#tellOfEnd(options);
+    this.#logExpiry(options);
     this.#timer = options.clock.startTimer(TLS_RELOAD_INTERVAL_MS, () => {
       const again = async (): Promise<void> => {
-        await this.#reloadAndTell(options);
+        await this.#reloadAndLog(options);
         if (this.#timer !== undefined) this.startReloading(options);
       };
       runInBackground(again(), options.onBug);
     });
   }
 
-  /** Reads no more. */
+  /** Stops reloading. */
   close(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
   }
 
-  /** Warns once a day: open connections go on with an expired certificate, so nobody notices until the next one. */
-  #tellOfEnd({ clock, logger }: { readonly clock: Clock; readonly logger: Logger }): void {
+  /**
+   * Logs an expired or expiring certificate once a day. Open connections keep working after expiry,
+   * so it would otherwise go unnoticed until the next connection.
+   */
+  #logExpiry({ clock, logger }: { readonly clock: Clock; readonly logger: Logger }): void {
     const wallMs = clock.wallMs();
     const stage = stageOf(this.#material, wallMs);
-    if (stage === "good") return;
-    if (stage === this.#told?.stage && wallMs - this.#told.wallMs < DAY_MS) return;
-    this.#told = { stage, wallMs };
+    if (stage === "valid") return;
+    if (stage === this.#lastWarning?.stage && wallMs - this.#lastWarning.wallMs < DAY_MS) return;
+    this.#lastWarning = { stage, wallMs };
     const { name, refusal } = this.#words;
-    const facts = { path: this.#paths.certificatePath, validTo: this.validTo };
-    if (stage === "over") {
-      logger.error(`The certificate of the ${name} has run out: ${refusal}`, facts);
-    } else logger.warn(`The certificate of the ${name} runs out soon: then ${refusal}`, facts);
+    const fields = { path: this.#paths.certificatePath, validTo: this.validTo };
+    if (stage === "expired") {
+      logger.error(`The certificate of the ${name} has expired: ${refusal}`, fields);
+    } else {logger.warn(
+        `The certificate of the ${name} expires soon: after that, ${refusal}`,
+        fields,
+      );}
   }
 
-  async #reloadAndTell(
+  async #reloadAndLog(
     { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
   ): Promise<void> {
     const { name } = this.#words;
     try {
       if (await this.reload(clock.wallMs())) {
-        logger.info(`Certificates of the ${name} were read again`);
+        logger.info(`Reloaded the certificates of the ${name}`);
       }
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
-      logger.warn(`Certificates of the ${name} stay as they were`, { error });
+      logger.warn(`Cannot reload the certificates of the ${name}; keeping the current ones`, {
+        error,
+      });
     }
   }
 }
 
-/** Reads the files for the first time. @throws {FatalError} (1) when they cannot be used. */
+/** Loads the files at startup. @throws {FatalError} (1) if they cannot be used. */
 export function loadMaterial(paths: TlsPaths): Promise<TlsMaterial> {
   return orFatal(readMaterial(paths));
 }
 
-/** Reads a file with those who vouch for others, PEM. @throws {FatalError} (1) when it cannot be used. */
+/** Loads a PEM file of CA certificates. @throws {FatalError} (1) if it cannot be used. */
 export function loadAuthorities(path: string): Promise<Buffer> {
   return orFatal(readAuthorities(path));
 }
@@ -185,14 +201,14 @@ async function readMaterial(paths: TlsPaths): Promise<TlsMaterial> {
   if (!parsed.checkPrivateKey(privateKey)) {
     throw new OperatingError(
       "conflict",
-      `Cannot use ${keyPath}: not the key of ${certificatePath}`,
+      `Cannot use ${keyPath}: it does not match the certificate ${certificatePath}`,
     );
   }
-  if (paths.verifiesClients === true && isForServersAlone(parsed)) {
+  if (paths.verifiesClients === true && isServerOnly(parsed)) {
     throw new OperatingError(
       "conflict",
-      `Cannot use ${certificatePath}: it is for servers alone, and other nodes want it of this one as their client ` +
-        "(extendedKeyUsage: serverAuth, clientAuth)",
+      `Cannot use ${certificatePath}: it is a server-only certificate, but nodes also use it as a client certificate ` +
+        "(extendedKeyUsage must include serverAuth and clientAuth)",
     );
   }
   return { certificate, key, ca };
@@ -204,8 +220,11 @@ async function readAuthorities(path: string): Promise<Buffer> {
   return ca;
 }
 
-/** By the bytes of its identifiers, as the runtime does not tell. A certificate that lists no uses is for all. */
-function isForServersAlone({ raw }: X509Certificate): boolean {
+/**
+ * Searches the DER bytes, because Deno does not expose extendedKeyUsage. A certificate without that
+ * extension is valid for any use.
+ */
+function isServerOnly({ raw }: X509Certificate): boolean {
   return raw.includes(EXTENDED_KEY_USAGE) && !raw.includes(CLIENT_AUTH) && !raw.includes(ANY_USAGE);
 }
 
@@ -218,14 +237,18 @@ async function readPem(path: string): Promise<Buffer> {
   }
 }
 
-/** Whatever the parser throws, the file is what is wrong. */
+/** Reports any error of the parser as an invalid file. */
 function parse<T>(path: string, parser: () => T): T {
   try {
     return parser();
   } catch (error) {
-    throw new OperatingError("conflict", `Cannot use ${path}: not a PEM file of this kind`, {
-      cause: error,
-    });
+    throw new OperatingError(
+      "conflict",
+      `Cannot use ${path}: not a PEM file of the expected type`,
+      {
+        cause: error,
+      },
+    );
   }
 }
 
@@ -233,16 +256,18 @@ function validToOf({ certificate }: TlsMaterial): string {
   return new X509Certificate(certificate).validTo;
 }
 
-function hasRunOut(material: TlsMaterial, wallMs: number): boolean {
+function hasExpired(material: TlsMaterial, wallMs: number): boolean {
   return Date.parse(validToOf(material)) < wallMs;
 }
 
-function stageOf({ certificate }: TlsMaterial, wallMs: number): Stage {
+function stageOf({ certificate }: TlsMaterial, wallMs: number): ExpiryStage {
   const { validFrom, validTo } = new X509Certificate(certificate);
   const endMs = Date.parse(validTo);
-  if (endMs < wallMs) return "over";
+  if (endMs < wallMs) return "expired";
   const lifeMs = endMs - Date.parse(validFrom);
-  return endMs - wallMs < Math.min(lifeMs * LAST_SHARE, LAST_MS_MAX) ? "ending" : "good";
+  return endMs - wallMs < Math.min(lifeMs * EXPIRY_WARNING_FRACTION, EXPIRY_WARNING_MS_MAX)
+    ? "expiring"
+    : "valid";
 }
 
 function isSameMaterial(left: TlsMaterial, right: TlsMaterial): boolean {
