@@ -120,5 +120,5 @@ Deno.test("Users.authorizationOf() needs the user's plain-text password in the f
     () => users.authorizationOf("bob"),
     /Cannot join as "bob": the -auth file has only a hash/,
   );
-  throws(() => users.authorizationOf("eve"), /Cannot join as "eve": the file of -auth has no such/);
+  throws(() => users.authorizationOf("eve"), /Cannot join as "eve": the -auth file has no such/);
 });
