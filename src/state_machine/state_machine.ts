@@ -30,7 +30,7 @@ import type {
   StateScan,
   UsedExtensions,
 } from "../node/ports.ts";
-import type { Clock, Timer } from "../os/clock.ts";
+import type { Timer } from "../os/clock.ts";
 import { FileReserve } from "../os/deno_workarounds/deno_file_reserve.ts";
 import { parentPath } from "../os/files/file_system.ts";
 import { hasRowDigest } from "../sqlite/row_digest.ts";
@@ -58,22 +58,8 @@ import { type AppliedReply, unpackAnswers, type WriterState } from "./writer/wri
 import type { LiveState } from "./live_state.ts";
 import { DISK_FULL_REASON, type SpeculationRequest } from "./writer/speculator.ts";
 import { Spill } from "./storage/spill.ts";
-import { startThreads, type Threads } from "./state_threads.ts";
+import { startThreads, type StateMachineOptions, type Threads } from "./state_threads.ts";
 import { startWriterWorker } from "./writer/writer_thread.ts";
-
-/** How to run it. */
-export interface StateMachineOptions {
-  readonly live: LiveState;
-  /** The state machine disposes of them when it closes. */
-  readonly crashes: CrashRecords;
-  /** The writer's thread, when it was started ahead of time (`startWriterWorker`). */
-  readonly writer?: Worker | undefined;
-  readonly readers: number;
-  readonly clock: Clock;
-  /** How the writer is watched, for tests; as limits.ts has it otherwise. */
-  readonly watchdog?: { readonly lookMs: number; readonly looksMax: number } | undefined;
-  readonly onFatal: (error: unknown) => void;
-}
 
 /** See the file's header. Made by `openStateMachine`. */
 export class StateMachine implements StateMachinePort {

@@ -3,6 +3,7 @@
  * compare and scan it. What comes of them is for the state machine to say.
  */
 import { FatalError } from "../base/errors.ts";
+import type { Clock } from "../os/clock.ts";
 import type { FileReserve } from "../os/deno_workarounds/deno_file_reserve.ts";
 import { Comparisons } from "./integrity/comparisons.ts";
 import { EntryWatch, NO_ENTRY, Watchdog } from "./runaway/watchdog.ts";
@@ -10,11 +11,25 @@ import { loadExtensionsOf, type SettledExtensions } from "./extensions/extension
 import { ReadGate } from "./reader/read_gate.ts";
 import { ReaderPool } from "./reader/reader_pool.ts";
 import { ShortReads } from "./reader/short_reads.ts";
-import type { StateMachineOptions } from "./state_machine.ts";
+import type { CrashRecords } from "./runaway/crash_records.ts";
+import type { LiveState } from "./live_state.ts";
 import { StateScans } from "./integrity/state_scans.ts";
 import { WriterMailbox } from "./writer/writer_mailbox.ts";
 import type { WriterState } from "./writer/writer_messages.ts";
 import { WriterThread } from "./writer/writer_thread.ts";
+
+export interface StateMachineOptions {
+  readonly live: LiveState;
+  /** Disposed of when the state machine closes. */
+  readonly crashes: CrashRecords;
+  /** The writer thread, if it was started in advance (`startWriterWorker`). */
+  readonly writer?: Worker | undefined;
+  readonly readers: number;
+  readonly clock: Clock;
+  /** Overrides the watchdog settings of limits.ts, for tests. */
+  readonly watchdog?: { readonly lookMs: number; readonly looksMax: number } | undefined;
+  readonly onFatal: (error: unknown) => void;
+}
 
 /** The threads of a live file, started. */
 export interface Threads {

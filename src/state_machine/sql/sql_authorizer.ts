@@ -13,11 +13,11 @@ import {
   setAuthorizer,
 } from "../../sqlite/hooks/authorizer.ts";
 import type { Connection } from "../../sqlite/connection.ts";
-import { EMPTYING_PRAGMA } from "../backup/empty_database.ts";
 import { DML_KEYWORDS } from "./sql_keyword.ts";
 import {
   actionRule,
   ALLOWED_MODULES,
+  EMPTYING_PRAGMA,
   type FunctionRule,
   functionRule,
   LOCAL_MODULES,

@@ -129,6 +129,9 @@ export const PRAGMA_RULES: ReadonlyMap<string, PragmaRules> = new Map<string, Pr
   ...words(REFUSED_PRAGMAS, { write: "refuse", read: "refuse" } as const),
 ]);
 
+/** Dust's own pragma, unknown to SQLite, which drops all user objects (backup/empty_database.ts). */
+export const EMPTYING_PRAGMA = "dust_empty";
+
 /** Modules of virtual tables that a client may create. */
 export const ALLOWED_MODULES: ReadonlySet<string> = new Set(
   "fts3 fts3tokenize fts4 fts4aux fts5 fts5vocab geopoly rtree rtree_i32".split(" "),

@@ -20,12 +20,6 @@ import {
 import type { OwnStatement } from "../sql/sql_session.ts";
 import type { WriterContext } from "../writer/writer_context.ts";
 
-/** What `createState` runs. The content is last: whoever only looks at sizes does not read it. */
-export const CHANGE_TABLE =
-  `CREATE TABLE sqlite_dust_change(raft_index INTEGER PRIMARY KEY, kind INTEGER NOT NULL,
-    time_ms INTEGER NOT NULL, size_bytes INTEGER NOT NULL, total_bytes INTEGER NOT NULL,
-    content BLOB NOT NULL)`;
-
 /** What a row stands for; on disks, so it stays. */
 export const CHANGE_KIND = {
   changes: 1,

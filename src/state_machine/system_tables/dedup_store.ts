@@ -31,20 +31,6 @@ import {
 import type { OwnStatement } from "../sql/sql_session.ts";
 import type { WriterContext } from "../writer/writer_context.ts";
 
-/** What `createState` runs. */
-export const RETRY_TABLES: readonly string[] = [
-  `CREATE TABLE sqlite_dust_key(user TEXT NOT NULL, key TEXT NOT NULL, request TEXT NOT NULL,
-    raft_index INTEGER NOT NULL, outcome INTEGER NOT NULL, answer TEXT NOT NULL,
-    PRIMARY KEY(user, key)) WITHOUT ROWID`,
-  `CREATE TABLE sqlite_dust_key_age(number INTEGER PRIMARY KEY, clock_ms INTEGER NOT NULL,
-    size_bytes INTEGER NOT NULL, total_bytes INTEGER NOT NULL, user TEXT NOT NULL, key TEXT NOT NULL)`,
-  `CREATE TABLE sqlite_dust_session(node_id INTEGER PRIMARY KEY, boot_nonce TEXT NOT NULL,
-    opened_index INTEGER NOT NULL, lowest INTEGER NOT NULL, used_index INTEGER NOT NULL)`,
-  `CREATE TABLE sqlite_dust_answer(node_id INTEGER NOT NULL, sequence INTEGER NOT NULL,
-    raft_index INTEGER NOT NULL, outcome INTEGER NOT NULL, answer TEXT NOT NULL,
-    PRIMARY KEY(node_id, sequence)) WITHOUT ROWID`,
-];
-
 /** What kind of answer was kept; on disks, so it stays. */
 const OUTCOME = { results: 1, error: 2, tooLarge: 3 } as const;
 

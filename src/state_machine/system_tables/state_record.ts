@@ -14,9 +14,8 @@ import { encodeMemberTable, type MemberTable, NO_MEMBERS } from "../../command/m
 import type { AppliedState } from "../../node/ports.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
-import { CHANGE_TABLE } from "./cdc_store.ts";
 import { createMembers, MEMBER_TABLE, MemberWriter, readMembers } from "./member_record.ts";
-import { RETRY_TABLES } from "./dedup_store.ts";
+import { CHANGE_TABLE, RETRY_TABLES } from "./table_schemas.ts";
 import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
 
 const FORMAT_VERSION = 5;

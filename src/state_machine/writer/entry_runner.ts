@@ -14,7 +14,7 @@ import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
-import { emptyDatabase, EMPTYING_PRAGMA } from "../backup/empty_database.ts";
+import { emptyDatabase } from "../backup/empty_database.ts";
 import { hranaChanges, NO_CHANGES } from "../results/hrana_result.ts";
 import { Interruption, type KnownFailure } from "./interruption.ts";
 import { bindFromCommand, bindValues, readValues } from "../sql/parameters.ts";
@@ -27,6 +27,7 @@ import {
 } from "../determinism/replicated_limits.ts";
 import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
 import { isVacuumInto } from "../sql/sql_keyword.ts";
+import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
 import type { StatementFacts } from "../sql/sql_session.ts";
 import type { EntryResult } from "../../node/ports.ts";
 import { resultMessage, type StatementRunner } from "./statement_runner.ts";
