@@ -1,11 +1,11 @@
 /**
- * What the main thread knows of the state, put together from what the writer and the copying thread say of it.
+ * Builds the main thread's view of the applied state from reports of the writer and copy threads.
  */
 import { logIndex, term } from "../base/ids.ts";
 import type { AppliedState } from "../node/ports.ts";
 import type { WriterState } from "./writer/writer_messages.ts";
 
-/** What a writer says now, with what it has said before and does not repeat. */
+/** Merges a writer report into `before`. The writer omits fields that have not changed. */
 export function movedOn(before: AppliedState, state: WriterState): AppliedState {
   return appliedState(state, {
     configuration: state.configuration ?? before.configuration,
@@ -14,7 +14,7 @@ export function movedOn(before: AppliedState, state: WriterState): AppliedState 
   });
 }
 
-/** Where a state stands, as part of the cluster that `cluster` says. */
+/** Combines a log position with the cluster's configuration, members and feature level. */
 export function appliedState(
   state: Pick<WriterState, "index" | "term" | "entryChain" | "timeMs">,
   cluster: Pick<AppliedState, "configuration" | "members" | "featureLevel">,

@@ -1,10 +1,10 @@
 /**
- * Whether an error means that there is no room.
+ * Classification of out-of-space errors.
  */
 import { isNoRoom, OperatingError } from "../base/errors.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 
-/** Whether there was no room, in SQLite's words, in the system's or in ours. */
+/** Recognizes disk-full errors from SQLite, from the operating system and from Dust itself. */
 export function isDiskFull(error: unknown): boolean {
   if (error instanceof SqliteError) return error.class === "full";
   if (error instanceof OperatingError) return error.code === "disk_full";

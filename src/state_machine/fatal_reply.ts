@@ -1,14 +1,14 @@
 /**
- * How a thread of the state machine says that it cannot go on, and the error that the main thread makes of it:
- * what is thrown in one thread cannot be caught in another.
+ * Carries a fatal error from a state machine thread to the main thread. Exceptions do not cross
+ * threads, so the error is sent as a message and rebuilt.
  */
 import { FatalError } from "../base/errors.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 
-/** An assertion or an unknown error: a bug of ours. */
+/** Exit status for a failed assertion or an unknown error, that is, a bug in Dust. */
 export const BUG_EXIT_STATUS = 70;
 
-/** The last that is heard of a thread. */
+/** The last message that a failed thread sends. */
 export interface FatalReply {
   readonly kind: "fatal";
   readonly message: string;
@@ -16,7 +16,7 @@ export interface FatalReply {
   readonly isStateDamaged: boolean;
 }
 
-/** What to say of what was caught. */
+/** Converts a caught error into a message. */
 export function fatalReply(caught: unknown): FatalReply {
   const kind = "fatal";
   const error = caught instanceof SqliteError ? sqliteFailed("go on", caught) : caught;
@@ -28,13 +28,13 @@ export function fatalReply(caught: unknown): FatalReply {
   return { kind, message, exitStatus: BUG_EXIT_STATUS, isStateDamaged: false };
 }
 
-/** The same, to be thrown on the main thread. */
+/** Rebuilds the error on the main thread. */
 export function errorOfReply({ message, exitStatus, isStateDamaged }: FatalReply): Error {
   if (exitStatus === BUG_EXIT_STATUS) return new Error(message);
   return new FatalError(exitStatus, message, { isStateDamaged });
 }
 
-/** SQLite could not do what it was asked to, and it is no statement's fault (rule A3). */
+/** Wraps a SQLite failure that is caused by the node and not by a statement (error classes, A3). */
 export function sqliteFailed(deed: "apply" | "read" | "go on", error: SqliteError): FatalError {
   const { extendedCode, message, isDamage } = error;
   const text = `Cannot ${deed}: SQLite reported ${extendedCode}: ${message}`;

@@ -1,245 +1,273 @@
 /**
- * Bounds of this room on one node: they may differ between nodes and builds, as no result depends on
- * them. Those that change what a statement computes are in determinism/replicated_limits.ts.
+ * Node-local limits of the state machine. They may differ between nodes and builds, because no
+ * replicated result depends on them. Those that do affect results are in
+ * determinism/replicated_limits.ts.
  */
 
-/** Prepared statements kept by each connection. */
+/** Prepared statements cached per connection. */
 export const STATEMENTS_CACHED_MAX = 256;
 
-/** Steps between two looks at the limits while a statement runs. */
+/** VM steps between limit checks while a statement runs. */
 export const PROGRESS_STEPS = 10_000;
 
-/** A result that is longer leaves as a stream. */
+/** Results larger than this are streamed. */
 export const STREAM_BYTES_MIN = 256 * 1024;
 
-/** Size of the pieces of a stream, about. */
+/** Approximate size of a stream chunk. */
 export const STREAM_CHUNK_BYTES = 64 * 1024;
 
-/** Pieces of that size that may be under way to a client who does not read; a larger one counts as several. */
+/**
+ * Backpressure: chunks in flight to a client that is not reading. A larger chunk counts as several.
+ */
 export const STREAM_CHUNKS_IN_FLIGHT_MAX = 8;
 
-/** So much of a piece is given to a client at a time. */
+/** The most bytes of a chunk that are passed to a client at once. */
 export const STREAM_PART_BYTES = 256 * 1024;
 
-/** Bytes of streams that readers may send ahead of slow clients, all together, to be free for the queries that wait. */
+/** Total bytes that readers may send ahead of slow clients, to become free for waiting queries. */
 export const STREAM_AHEAD_BYTES_MAX = 128 * 1024 * 1024;
 
-/** About so many of them each time that it is looked who waits. */
+/** Approximate share of that allowance granted at each check for waiting queries. */
 export const STREAM_AHEAD_AT_ONCE_BYTES = 512 * 1024;
 
-/** Bytes of streams, all together, that clients may leave untaken before other queries wait for that. */
+/** Total unread stream bytes at which other queries start to wait. */
 export const STREAM_QUEUED_BYTES_MAX = 2 * STREAM_AHEAD_BYTES_MAX;
 
-/** How long others wait for that before the stream that has the most of them is ended. */
+/** How long they wait before the stream with the most unread bytes is aborted. */
 export const STREAM_YIELD_MS = 1_000;
 
-/** A stream whose reader takes nothing for so long is ended (fault L5). */
+/** A stream is aborted if its client reads nothing for this long (fault L5). */
 export const STREAM_STALL_MS_MAX = 30_000;
 
-/** Queries that wait for a reader thread; one more is refused. */
+/** Queries that may wait for a reader thread. Further ones are rejected. */
 export const QUERIES_WAITING_MAX = 16_384;
 
-/** How long one waits for a thread unless it has a time of its own; then it is refused. */
+/** How long a query without its own timeout waits for a thread before it is rejected. */
 export const QUERY_WAIT_MS_MAX = 30_000;
 
-/** How long reads may go on that began before extensions of SQLite change: all others wait for them, and writes. */
+/**
+ * How long running reads may delay a change of SQLite extensions. Writes and new reads wait
+ * meanwhile.
+ */
 export const READS_FINISH_MS_MAX = 5_000;
 
-/** Queries and characters in one message to a reader thread; one longer query still goes alone. */
+/** Limits for one message to a reader thread. A longer query is sent on its own. */
 export const QUERY_BATCH_COUNT_MAX = 64;
 export const QUERY_BATCH_CHARACTERS_MAX = 1024 * 1024;
 
-/** Reader threads beyond the configured ones, for when all of those are held up by long queries. */
+/** Extra reader threads, started when all configured ones are busy with long queries. */
 export const READERS_EXTRA_MAX = 6;
 
 /**
- * How long a query may take on the last of those while others wait; then it begins anew on another thread. All who wait
- * together may take so long there, or a short one would come too late behind many reports.
+ * Time limit for a query on the last extra thread while others wait; the query then restarts on
+ * another thread. The second limit is shared by all waiting queries, so that a short query is not
+ * starved behind many long reports.
  */
 export const EXPRESS_MS_MAX = 500;
 export const EXPRESS_ALL_MS_MAX = 5_000;
 
-/** A query that takes a reader no longer than this costs less than its message: so many go together. */
+/**
+ * A query this fast costs less than its message, so such queries are sent in batches of this size.
+ */
 export const QUICK_QUERY_MS = 0.1;
 export const QUERIES_TOGETHER_MIN = 8;
 
-/** A reader that has been on one query for so long is held up: what waits behind it goes elsewhere. */
+/** A reader that spends this long on one query counts as blocked, and its queue is reassigned. */
 export const READER_HELD_UP_MS = 25;
 
 /**
- * The share of this process's memory that SQLite may take for one query, since all readers may need it at once, and
- * at least so much. The leader's trial of a write, of which there is one at a time, may take a larger one.
+ * Share of the process's memory that SQLite may use for one query, and the minimum in bytes. The
+ * share is small because all readers may need it at once. The leader runs only one dry run of a
+ * write at a time, which may therefore use a larger share.
  */
 export const QUERY_MEMORY_SHARE = 1 / 16;
 export const QUERY_MEMORY_BYTES_MIN = 256 * 1024 * 1024;
-/** The share that it may take for all queries together: where memory is short, each may not have the least at once. */
+/** Share for all queries together. With little memory, not all can have the minimum at once. */
 export const QUERIES_MEMORY_SHARE = 1 / 2;
 export const TRIAL_MEMORY_SHARE = 1 / 4;
 
-/** Pages that each connection caches, in KiB. */
+/** Page cache size per connection, in KiB. */
 export const WRITER_CACHE_KIB = 4 * 1024;
 export const READER_CACHE_KIB = 4 * 1024;
-/** What the writer compiles with at hand: an INSERT of a thousand rows takes most of it. */
+/** The writer's lookaside memory, used for compiling. A 1,000-row INSERT needs most of it. */
 export const WRITER_SLOT_BYTES = 512;
 export const WRITER_SLOTS = 512;
-/** A scan reads each page once, or at random in an index that no cache holds. */
+/** Small, because a scan reads each page once, or at random in an index too large for any cache. */
 export const SCAN_CACHE_KIB = 512;
 
-/** Pages written since the last checkpoint that call for the next one, between batches. */
+/** Pages written since the last checkpoint that trigger the next one, between batches. */
 export const WAL_CHECKPOINT_PAGES = 2048;
 
-/** Size of the `-wal` from which new reads wait until it has been emptied (rule D3). */
+/** WAL size at which new reads wait until the WAL is truncated (durable applied index, D3). */
 export const WAL_GATE_BYTES = 64 * 1024 * 1024;
 
 /**
- * While a digest of the whole state is taken the `-wal` may grow to this share of the room that is left: at 64 MB none
- * of a large state would ever end beside many writes (rule V1).
+ * Share of the free space that the WAL may fill during a consistency check (V1). With the usual 64
+ * MB, the digest of a large database would never finish under heavy writes.
  */
 export const DIGEST_WAL_SHARE_MAX = 1 / 4;
 
-/** How long reads may hold up that emptying before they are interrupted. */
+/** How long reads may block a WAL truncation before they are interrupted. */
 export const WAL_GATE_MS_MAX = 2_000;
 
 /**
- * Free bytes below which new writes are refused before they are proposed (rule A3), so that those under way find
- * room; on a small disk this share of it, if that is less.
+ * Free space below which new writes are rejected before they are proposed, so that writes in flight
+ * still fit (error classes, A3). On a small disk the share applies, if it is less.
  */
 export const FREE_BYTES_MIN = 32 * 1024 * 1024;
 export const FREE_SHARE_MIN = 1 / 8;
 
-/** How often the room is looked at while it is short, though no batch comes. */
+/** Poll interval for free space while it is low, even if no batch arrives. */
 export const ROOM_LOOK_MS = 300;
 
 /**
- * How often the writer is looked at, and how many looks in which it has not got on within an entry end the
- * process (rule A4b): steps that are counted take a millisecond or two between two beats.
+ * Watchdog poll interval, and polls without progress in an entry before the process exits
+ * (crash-loop breaker, A4b). Normally heartbeats are one or two milliseconds apart.
  */
 export const STUCK_LOOK_MS = 1_000;
 export const STUCK_LOOKS_MAX = 60;
 
-/** A file that is given up when there is no room left, so that DELETE and checkpoint can work (rule A3). */
+/**
+ * Size of a file that is deleted when the disk is full, so that DELETE and checkpoints can still
+ * run (error classes, A3).
+ */
 export const BALLAST_BYTES = 8 * 1024 * 1024;
 
-/** How long SQLite itself waits for a lock, and how long we do before we ask again (rule A3). */
+/** SQLite's busy timeout, and the pause before Dust retries after it (error classes, A3). */
 export const BUSY_TIMEOUT_MS = 5_000;
 export const BUSY_PAUSE_MS = 5;
 
 /**
- * For how long the main thread begins short reads in a turn: about what it has taken to receive each, within a bound. Point
- * reads never take that long, however many clients send them; to pass some on would cost more than to run them.
+ * Time budget for starting short reads on the main thread in one event loop turn: per read, about
+ * what receiving it cost, up to a maximum. Point reads never use it up, however many clients send
+ * them; dispatching them to a reader would cost more than running them.
  */
 export const SHORT_READS_MS_EACH = 0.05;
 export const SHORT_READS_MS_MAX = 10;
 
-/** How long it may be on one of them; characters of a request's body that may be one, and what SQLite may take for it. */
+/** Limits for one short read: run time, length of the request body, and SQLite memory. */
 export const SHORT_READ_MS_MAX = 1;
 export const SHORT_READ_CHARACTERS_MAX = 4096;
 export const SHORT_READ_MEMORY_BYTES = 1024 * 1024;
 
-/** What was not short after all is remembered: so many statements, for so long. */
+/** How many statements that turned out not to be short are remembered, and for how long. */
 export const LONG_READS_KNOWN_MAX = 256;
 export const LONG_READS_KNOWN_MS = 10_000;
 
 /**
- * How long it may be on reading a schema that has changed; where that takes longer, it answers nothing for a while. So many
- * looks at the time are free, enough for 300 tables: a busy machine takes ten milliseconds for anything.
+ * Time limit for reloading a changed schema on the main thread; if it is exceeded, short reads are
+ * suspended for a while. The first clock checks, enough for 300 tables, are exempt: on a busy
+ * machine anything can take ten milliseconds.
  */
 export const SHORT_READ_SCHEMA_MS_MAX = 10;
 export const SHORT_READ_SCHEMA_LOOKS = 100;
 
 /**
- * Steps between two looks at the time: some take as long as a thousand others. The first looks are free: SQLite takes one for
- * each SELECT that it compiles, and on a busy machine this thread may have had to wait by then.
+ * VM steps between clock checks in a short read; one step can cost as much as a thousand others.
+ * The first checks are exempt: SQLite triggers one for each SELECT it compiles, and on a busy
+ * machine the thread may already have been descheduled by then.
  */
 export const SHORT_READ_STEPS = 1_000;
 export const SHORT_READ_LOOKS = 4;
 
-/** How often the writer tries to empty the `-wal` behind the closed gate when it has nothing to apply. */
+/** Retry interval for WAL truncation while the read gate is closed and the writer is idle. */
 export const WAL_GATE_RETRY_MS = 20;
 
-/** How long a read waits at most while the `-wal` is emptied (rule D3). */
+/** The longest that a read waits for a WAL truncation (durable applied index, D3). */
 export const READ_GATE_MS_MAX = 3_000;
 
-/** Batches with one reader thread that are not answered yet: one runs while the next waits. */
+/** Batches in flight per reader thread: one runs while the next waits. */
 export const READER_BATCHES_IN_FLIGHT_MAX = 2;
 
-/** An extra reader thread that has had nothing to do for so long is ended. */
+/** An extra reader thread is stopped after being idle for this long. */
 export const READER_IDLE_MS_MAX = 10_000;
 
 /**
- * What a database in memory may take of what this process can have. tmpfs may be larger than that, and past it the kernel
- * ends the process, and the next one, which finds the file again.
+ * Share of the process's memory limit that an in-memory database may use. tmpfs may be larger than
+ * that limit; past it the kernel kills the process, and the next one too, which finds the same
+ * file.
  */
 export const RAM_STATE_SHARE_MAX = 3 / 4;
 
 /**
- * So much it leaves to the process and to a write of its own even where memory is small, but it takes this share of it
- * in any case.
+ * Memory reserved for the process and one write, even on a small machine. The database always gets
+ * at least the minimum share.
  */
 export const RAM_STATE_LEAVES_BYTES = 384 * 1024 * 1024;
 export const RAM_STATE_SHARE_MIN = 1 / 4;
 
-/** A live file goes to memory only when there is room for this many times its copy. */
+/** A live file is placed in memory only if this multiple of its size is free there. */
 export const RAM_GROWTH_FACTOR = 2;
 
-/** Pause before a spill, or an index rebuild for other extensions, is retried after it ran out of disk space. */
+/**
+ * Pause before retrying a spill, or an index rebuild after a change of extensions, that ran out of
+ * disk space.
+ */
 export const NO_SPACE_RETRY_MS = 5_000;
 
 /** Poll interval while a spill waits for the batches in flight. */
 export const SPILL_POLL_MS = 10;
 
-/** Folders in memory that a start looks at, whether they can be given back, and for how long. */
+/** Limits on the startup sweep for abandoned tmpfs directories: how many, and for how long. */
 export const SWEEP_FOLDERS_MAX = 1_024;
 export const SWEEP_MS_MAX = 300;
 
-/** How often, and how far apart, a start tries to take its folder in memory from one who removes it. */
+/**
+ * Attempts, and the pause between them, to lock this node's tmpfs directory at startup while
+ * another process is removing it.
+ */
 export const HOLD_ATTEMPTS_MAX = 50;
 export const HOLD_PAUSE_MS = 20;
 
 /**
- * Behind a few small batches in a row the writer waits a moment for the next to be given to it
- * (writer/writer_mailbox.ts), but its event loop has a turn now and then. Large ones go as messages: their cost
- * is small beside that of what is in them.
+ * After several consecutive small batches, the writer briefly waits for the next one in shared
+ * memory (writer/writer_mailbox.ts), but periodically returns to its event loop. Large batches are
+ * sent as messages, whose overhead is small compared with their content.
  */
 export const MAILBOX_BATCH_BYTES_MAX = 64 * 1024;
 export const SMALL_BATCHES_MIN = 4;
 export const MAILBOX_WAIT_MS = 20;
 export const GIVEN_IN_A_ROW_MAX = 256;
 
-/** Bytes of values that the digest thread takes in before it looks whether it is in somebody's way. */
+/** Bytes of values that the digest thread reads before it checks whether it blocks other work. */
 export const DIGEST_SLICE_BYTES = 4 * 1024 * 1024;
 
-/** How long it rests behind each slice, as a multiple of what the slice took. */
+/** Pause after each slice, as a multiple of the slice's duration. */
 export const DIGEST_REST_FACTOR = 0.5;
 
 /**
- * A state file is read again (integrity/state_scan_worker.ts) in slices of about so many milliseconds, between which it
- * rests, as a multiple of what the slice took: a tenth of a core. So often it is looked whether it is time,
- * in steps of SQLite's: each page is one at least. Of a table that cannot be read in so many attempts, as writers are
- * in the way, the last one takes no rest.
+ * A scrub of the database file (integrity/state_scan_worker.ts) runs in slices of about
+ * `SCAN_SLICE_MS`, and pauses for a multiple of each slice's duration, so it uses a tenth of a
+ * core. It checks the clock every `SCAN_STEPS` VM steps; each page takes at least one. If writes
+ * keep interrupting the scan of a table, the last attempt runs without pauses.
  */
 export const SCAN_SLICE_MS = 10;
 export const SCAN_REST_FACTOR = 9;
 export const SCAN_STEPS = 10;
 export const SCAN_ATTEMPTS_MAX = 4;
 
-/** Backups that are made, or sent to their clients, at once, and as many loads; one more is refused. */
+/** Backups being created or sent at once, and likewise loads. Further ones are rejected. */
 export const BACKUPS_AT_ONCE_MAX = 4;
 
-/** A backup whose client has taken nothing for so long leaves its place to one that would be refused. */
+/** A backup whose client has read nothing for this long is evicted if another needs its slot. */
 export const BACKUP_GIVES_WAY_MS = 30_000;
 
-/** What a backup leaves free on its disk, where log and database have to go on; on a small disk this share of it. */
+/**
+ * Space that a backup leaves free for the log and the database. On a small disk the share applies.
+ */
 export const BACKUP_LEAVES_BYTES = 256 * 1024 * 1024;
 export const BACKUP_LEAVES_SHARE = 1 / 8;
 
-/** Changes that are read at a time, or those of one entry if they are more. */
+/** Bytes of change events read at once. The events of one entry are never split. */
 export const CHANGES_READ_BYTES = 1024 * 1024;
 
-/** How long a dump that is run before it is loaded may take, and how much memory; so much a database file, too. */
+/**
+ * Time and memory limits for running a dump before it is loaded. The memory limit also applies to a
+ * database file.
+ */
 export const LOAD_MS_MAX = 120_000;
 export const LOAD_MEMORY_BYTES = 512 * 1024 * 1024;
 
-/** Bytes of a backup that are written, or sent, at a time; and after how many it is looked whether there is room. */
+/** Chunk size for writing or sending a backup, and bytes between checks of the free space. */
 export const BACKUP_PIECE_BYTES = 256 * 1024;
 export const BACKUP_LOOK_BYTES = 16 * 1024 * 1024;

@@ -1,5 +1,6 @@
 /**
- * The file that the threads of the state machine work on, and how another one takes its place.
+ * The live file: the database file that the state machine's threads use, and the hooks that replace
+ * it.
  */
 import type { FolderHold } from "../os/files/deno_folder_lock.ts";
 import type { Library } from "../sqlite/library.ts";
@@ -12,22 +13,28 @@ export interface LiveState {
   readonly location: LibraryLocation;
   readonly path: string;
   readonly mode: "ram" | "disk";
-  /** Whether the live file lies in memory. */
+  /** Whether the live file is on tmpfs. */
   readonly isRam: boolean;
-  /** Keeps the live file's folder in memory from being removed; released when it is closed. */
+  /** Lock that keeps the live file's tmpfs directory from being removed. Released on close. */
   readonly hold?: FolderHold | undefined;
   readonly dataDirectory: string;
-  /** The generation that the log names. */
+  /** The generation recorded in the log. */
   readonly generation: number;
-  /** RAM mode: the index that generation's copy holds. Disk mode: 0, it is synced when opened. */
+  /** RAM mode: the applied index of that generation's copy. Disk mode: 0; it is synced on open. */
   readonly durableIndex: number;
   readonly foreignKeys: boolean;
-  /** What its row says, where that was just read. */
+  /** The file's state row, if it was just read. */
   readonly record?: StateRecord | undefined;
-  /** How the cluster began (command/genesis.ts). */
+  /** The cluster's genesis record (command/genesis.ts). */
   readonly genesis?: Uint8Array | undefined;
-  /** RAM mode: puts a generation's copy in place of the live file, which nobody has open. @returns where that is now. */
+  /**
+   * RAM mode: replaces the live file, which must be closed, with a generation's copy.
+   * @returns the new location.
+   */
   readonly renew?: ((generation: number) => Promise<Partial<LiveState>>) | undefined;
-  /** With a live file in memory: copies it to the data directory, to go on there. @throws {OperatingError} `disk_full` */
+  /**
+   * For a live file in memory: copies it to the data directory, where it is used from then on.
+   * @throws {OperatingError} `disk_full`
+   */
   readonly leaveMemory?: (() => Promise<Partial<LiveState>>) | undefined;
 }

@@ -1,7 +1,7 @@
 /**
- * The replicated state as the node sees it (node/ports.ts): SQLite behind its writer and reader
- * threads, on the main thread only bookkeeping, messages and short reads (reader/short_reads.ts).
- * Not here: how the live file is found or rebuilt (storage/open_state.ts).
+ * The state machine that the node uses (node/ports.ts). SQLite runs on the writer and reader
+ * threads; the main thread only does bookkeeping, messaging and short reads
+ * (reader/short_reads.ts). storage/open_state.ts finds or rebuilds the live file.
  */
 import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
@@ -61,29 +61,32 @@ import { Spill } from "./storage/spill.ts";
 import { startThreads, type StateMachineOptions, type Threads } from "./state_threads.ts";
 import { startWriterWorker } from "./writer/writer_thread.ts";
 
-/** See the file's header. Made by `openStateMachine`. */
+/** Created by `openStateMachine`. */
 export class StateMachine implements StateMachinePort {
   readonly #options: StateMachineOptions;
   #live: LiveState;
-  /** Those on the live file; others when another file takes its place. */
+  /** Replaced whenever the live file is. */
   #threads: Threads;
-  /** The digest behind a compare entry (rule V1); absent with a library that takes none. */
+  /**
+   * The digest as of a compare entry, for the consistency check (V1). Absent if the SQLite library
+   * has no row digest.
+   */
   readonly comparison?: (index: LogIndex) => Promise<StateDigest | undefined>;
   #applied: AppliedState;
   #durableIndex: LogIndex;
-  /** The newest durable one that this state is, or has been copied to. */
+  /** The newest durable generation: the live file itself, or its latest copy. */
   #generation: number;
   #lastGeneration: number;
-  /** While another generation takes the place of this one: until it has. */
+  /** Pending while the threads restart, for example to switch to another generation. */
   #switching: Promise<void> | undefined;
-  /** The copies that are being made of the live file. */
+  /** Copies of the live file that are in progress. */
   readonly #copying = new Set<Promise<unknown>>();
   readonly #files: FileReserve;
   readonly #backups: Backups;
   readonly #blocked = new BlockedEntry();
   readonly #spill: Spill;
   #batchesInFlight = 0;
-  /** The last of the batches that others wait behind, or that wait: until it has been sent. */
+  /** Tail of the queue that keeps batches in order. Resolves once the last queued batch is sent. */
   #turn: Promise<void> | undefined;
   #hasRoom = true;
   /** Since when a change of extensions has been waiting for disk space; undefined if none is. */
@@ -118,7 +121,7 @@ export class StateMachine implements StateMachinePort {
     const files = new FileReserve(clock);
     const threads = await startThreads({ ...options, writer, files });
     const machine = new StateMachine({ ...options, files }, threads);
-    // On a full disk the node starts all the same: it can be read.
+    // The node starts even if the disk is full, so that it can serve reads.
     if (live.mode === "disk") await machine.#maybeSync();
     return machine;
   }
@@ -127,7 +130,7 @@ export class StateMachine implements StateMachinePort {
     return this.#applied;
   }
 
-  /** How the cluster began (command/genesis.ts). */
+  /** The cluster's genesis record (command/genesis.ts). */
   get genesis(): Uint8Array {
     return this.#live.genesis ?? new Uint8Array(0);
   }
@@ -144,7 +147,10 @@ export class StateMachine implements StateMachinePort {
     return this.#threads.extensions;
   }
 
-  /** False while the live file has little room left to grow and cannot spill: new writes must be refused (rule A3). */
+  /**
+   * False while the live file is low on space and cannot spill. New writes must then be rejected
+   * (error classes, A3).
+   */
   get hasRoom(): boolean {
     return this.#hasRoom || this.#spill.isDue;
   }
@@ -164,9 +170,9 @@ export class StateMachine implements StateMachinePort {
     if (parked !== undefined) this.crashes.onBlocked(parked);
     const last = entries.at(-1);
     if (isExtensionsEntry(last) && outcome.appliedIndex === last?.index) {
-      // The state may have begun to leave the memory meanwhile.
+      // A spill to disk may have started meanwhile.
       if (this.#switching !== undefined) await this.#switching;
-      // What comes behind it finds other functions. The node sends nothing more until this has ended.
+      // Later entries need the new extensions. The node sends no more until this call returns.
       this.#switching = this.#reopen();
       await this.#switching;
     }
@@ -193,7 +199,7 @@ export class StateMachine implements StateMachinePort {
     return await this.#applyAndCompare(entries, compareAt, endTurn);
   }
 
-  /** What comes meanwhile goes behind it: the writer wants no gap. */
+  /** Later batches queue behind this one, because the writer needs consecutive entries. */
   async #applyInTurn(entries: readonly ApplyEntry[], endTurn: () => void): Promise<ApplyOutcome> {
     const [first] = entries;
     const { clock } = this.#options;
@@ -205,7 +211,10 @@ export class StateMachine implements StateMachinePort {
     return this.#outcomeOf(await reply);
   }
 
-  /** Nothing goes to the writer until the digest thread reads what is there behind the entry at `compareAt`. */
+  /**
+   * Sends nothing more to the writer until the digest thread has opened a read transaction on the
+   * state as of the entry at `compareAt`.
+   */
   async #applyAndCompare(
     entries: readonly ApplyEntry[],
     compareAt: number,
@@ -235,7 +244,9 @@ export class StateMachine implements StateMachinePort {
     this.#switching = undefined;
   }
 
-  /** What follows a change of extensions waits until there is room for its indexes. Reads go on as before. */
+  /**
+   * After a change of extensions, apply waits for disk space to rebuild indexes. Reads continue.
+   */
   #stall(): ApplyOutcome {
     this.#stalledSinceMs ??= this.#options.clock.monotonicMs();
     const stop = this.#spill.outcome(this.#live, { isDiskFull: true });
@@ -325,7 +336,7 @@ export class StateMachine implements StateMachinePort {
   }
 
   async snapshot(): Promise<SnapshotOutcome> {
-    // A writer that is being replaced answers nothing more.
+    // A writer that is being replaced no longer responds.
     await this.#switching;
     const live = this.#live;
     if (live.mode === "disk") {
@@ -339,7 +350,7 @@ export class StateMachine implements StateMachinePort {
       dataDirectory: live.dataDirectory,
       generation,
     });
-    // Another generation may have come from a peer meanwhile, which is ahead of this copy.
+    // A snapshot from a peer, newer than this copy, may have been installed meanwhile.
     if (copied.index >= this.#durableIndex) {
       this.#generation = generation;
       this.#durableIndex = logIndex(copied.index);
@@ -395,7 +406,7 @@ export class StateMachine implements StateMachinePort {
     this.#durableIndex = this.#applied.index;
   }
 
-  /** Starts a spill that is due, or retries a stalled change of extensions, unless a batch is in flight. */
+  /** Starts a due spill, or retries a stalled change of extensions, unless a batch is in flight. */
   #maybeRestartWriter(): void {
     if (this.#batchesInFlight > 0 || this.#switching !== undefined || this.#isClosed) return;
     const stalledMs = this.#options.clock.monotonicMs() - (this.#stalledSinceMs ?? Infinity);
@@ -404,11 +415,14 @@ export class StateMachine implements StateMachinePort {
     }
   }
 
-  /** After a dry run has filled the live file's file system. @returns whether the file has left memory since. */
+  /**
+   * Called after a dry run has filled the live file's file system.
+   * @returns whether the file has moved to disk.
+   */
   async #maybeSpill(): Promise<boolean> {
     if (!this.#spill.request(this.#live, "full")) return false;
     while (this.#spill.isDue && !this.#isClosed) {
-      // Sleeps first, so that the apply queue has seen the outcome of every batch that has returned.
+      // Sleep first, so that the apply queue sees the outcome of every batch that has returned.
       await this.#options.clock.sleep(SPILL_POLL_MS);
       this.#maybeRestartWriter();
       await this.#switching;
@@ -446,7 +460,7 @@ export class StateMachine implements StateMachinePort {
     writer.end();
   }
 
-  /** `change` is made while nobody has the live file open. */
+  /** Restarts the threads. `change` runs in between, while the live file is closed. */
   async #goOnWith(change: () => Partial<LiveState> | Promise<Partial<LiveState>>): Promise<void> {
     await Promise.allSettled(this.#copying);
     await this.#closeThreads();
@@ -457,7 +471,7 @@ export class StateMachine implements StateMachinePort {
     this.#applied = movedOn(this.#applied, this.#threads.state);
   }
 
-  /** Copies the live file, which stays while that goes on. */
+  /** Copies the live file, which is not replaced until the copy finishes. */
   async #copy(target: CopyTarget): Promise<CopiedState> {
     await this.#switching;
     const { location: library, path: from } = this.#live;
@@ -468,7 +482,7 @@ export class StateMachine implements StateMachinePort {
     try {
       return await copy;
     } catch (error) {
-      // As if a thread of its own had met it: the next start must not go on with this file.
+      // Corruption is fatal here as in any other thread: the next start must not use this file.
       if (error instanceof FatalError && error.isStateDamaged) this.#options.onFatal(error);
       throw error;
     } finally {
@@ -489,7 +503,7 @@ export class StateMachine implements StateMachinePort {
     const place = { dataDirectory, generation };
     const path = isCopy ? generationPath(place) : live;
     const scanned = await this.#threads.scans.scan(path, isCopy ? place : undefined);
-    // What is no longer in use may be gone.
+    // A generation that is no longer current may have been deleted during the scan.
     if (scanned === undefined || generation !== this.#generation) return undefined;
     return { ...scanned, path, isCopy };
   }
@@ -502,7 +516,7 @@ export class StateMachine implements StateMachinePort {
   releaseGenerations(generation: number): Promise<void> {
     const { dataDirectory } = this.#options.live;
     const remove = (): Promise<void> => removeOlderGenerations({ dataDirectory, generation });
-    // To list a folder takes a file.
+    // Listing a directory needs a file descriptor.
     return this.#files.lend(remove, (removed) => removed);
   }
 
@@ -534,7 +548,7 @@ export class StateMachine implements StateMachinePort {
     this.crashes[Symbol.dispose]();
   }
 
-  /** Ends the threads as they are, after `onFatal`: the process is about to end too. */
+  /** Stops the threads without a clean shutdown. For use after `onFatal`, just before exit. */
   async abandon(): Promise<void> {
     this.#endWatch();
     this.#threads.scans.abandon();
@@ -546,7 +560,9 @@ export class StateMachine implements StateMachinePort {
     this.crashes[Symbol.dispose]();
   }
 
-  /** Polls while space is low: if writes are refused, no batch would report that there is space again. */
+  /**
+   * Polls while space is low: with writes rejected, no batch would report that space is free again.
+   */
   #onSpaceReport({ hasRoom }: { readonly hasRoom: boolean }): void {
     this.#hasRoom = hasRoom;
     if (hasRoom || this.#isClosed) return;

@@ -1,6 +1,7 @@
 /**
- * The whole room behind the node's port, with its threads: answers come back to those who asked, large
- * ones as streams in bounded memory; long queries end when they are told to, and hold up nobody.
+ * Tests the whole state machine, with its threads, through the node's port. Results reach the right
+ * caller, large ones stream in bounded memory, and long queries can be canceled and block no
+ * others.
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { logIndex } from "../base/ids.ts";
@@ -25,7 +26,7 @@ const ENDLESS =
 const LARGE =
   "WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n LIMIT 300000) SELECT x, 'some text' AS t FROM n";
 
-/** A started state machine, and short ways to speak to it. */
+/** A started state machine with convenience methods. */
 class MachineTest {
   readonly machine: StateMachine;
   readonly failures: unknown[];
@@ -98,7 +99,7 @@ async function withMachine(
   }
 }
 
-Deno.test("apply() and query() meet: what is applied is seen", async () => {
+Deno.test("query() sees what apply() has applied", async () => {
   await withMachine(async (test) => {
     strictEqual(test.machine.applied.index, 1);
     const outcome = await test.apply(
@@ -122,20 +123,20 @@ Deno.test("apply() and query() meet: what is applied is seen", async () => {
   });
 });
 
-Deno.test("apply() of one entry after another answers the same by mailbox and by message", async () => {
+Deno.test("apply() of consecutive entries returns the same results by mailbox and by message", async () => {
   await withMachine(async (test) => {
     await test.apply([["CREATE TABLE t(id INTEGER PRIMARY KEY, a)"]]);
     const long = "é".repeat(3000);
     for (let id = 1; id <= 40; id++) {
       const inserted = await test.apply([[["INSERT INTO t(a) VALUES(?)", long]]]);
       deepStrictEqual(inserted.results, [`[{"last_insert_id":${id},"rows_affected":1}]`]);
-      // What fits into the mailbox and what does not.
+      // Some fit into the mailbox and some do not.
       const column = id % 3 === 0 ? "a" : "id";
       const read = `SELECT ${column} AS x FROM t WHERE id=${id}`;
       const { results: [answer] } = await test.apply([[read], { rows: true }]);
       const value = column === "a" ? `"${long}"` : id;
       ok(typeof answer === "string" && answer.includes(`[[${value}]]`));
-      // Two under way at once, and something else behind them.
+      // Two batches in flight, followed by another request.
       const next = test.machine.applied.index + 1;
       const both = [next, next + 1].map((index) =>
         test.machine.apply([entry(index, ["SELECT 1"])])
@@ -147,7 +148,7 @@ Deno.test("apply() of one entry after another answers the same by mailbox and by
   });
 });
 
-Deno.test("An entry that parks behind small ones gets its verdict before it comes again (A4)", async () => {
+Deno.test("An entry that blocks after small ones gets its decision before it is sent again (A4)", async () => {
   await withMachine(async (test) => {
     await test.apply([["CREATE TABLE t(a)"]]);
     for (let round = 0; round < 5; round++) {
@@ -163,7 +164,7 @@ Deno.test("An entry that parks behind small ones gets its verdict before it come
   });
 });
 
-Deno.test("apply() keeps the order of batches although a large entry is packed in pieces", async () => {
+Deno.test("apply() keeps batches in order although a large entry is packed in chunks", async () => {
   await withMachine(async (test) => {
     await test.apply([["CREATE TABLE t(a)"]]);
     const value = "z".repeat(3 * APPLY_BATCH_BYTES_MAX);
@@ -186,7 +187,7 @@ Deno.test("apply() keeps the order of batches although a large entry is packed i
   });
 });
 
-Deno.test("A body of bytes is parsed where its bytes go, for reads and writes, by an idle reader", async () => {
+Deno.test("A raw request body is parsed by an idle reader, for reads and writes", async () => {
   await withMachine(async (test) => {
     const text = JSON.stringify([["SELECT length(?), ?", "é".repeat(100_000), "ü"]]);
     const answers = await Promise.all(
@@ -207,7 +208,7 @@ Deno.test("A body of bytes is parsed where its bytes go, for reads and writes, b
   });
 });
 
-Deno.test("Many queries at once are all answered, each with its own answer", async () => {
+Deno.test("Concurrent queries each get their own result", async () => {
   await withMachine(async (test) => {
     const answers = await Promise.all(
       Array.from({ length: 500 }, (_, at) => test.text(`SELECT ${at} AS a`)),
@@ -229,7 +230,7 @@ Deno.test("A malformed body fails its own request", async () => {
   });
 });
 
-Deno.test("query() on /db/request gives the command of a write, and answers reads", async () => {
+Deno.test("query() on /db/request returns the command for a write and the result for a read", async () => {
   await withMachine(async (test) => {
     const read = await test.machine.query(test.request("SELECT 1 AS a"), { unified: true });
     strictEqual(read.kind, "answer");
@@ -250,7 +251,7 @@ Deno.test("query() on /db/request gives the command of a write, and answers read
   });
 });
 
-Deno.test("encodeExecute() parses elsewhere what execute bodies hold", async () => {
+Deno.test("encodeExecute() parses execute bodies on another thread", async () => {
   await withMachine(async (test) => {
     const options = { transaction: false, rows: false, timeoutMs: 0 };
     const body = { kind: "json", text: '[["INSERT INTO t VALUES(?)", 1.0]]' } as const;
@@ -268,7 +269,7 @@ Deno.test("encodeExecute() parses elsewhere what execute bodies hold", async () 
   });
 });
 
-Deno.test("A large answer is a stream, whole and in order", async () => {
+Deno.test("A large result is streamed completely and in order", async () => {
   await withMachine(async (test) => {
     const outcome = await test.machine.query(test.request(LARGE), { unified: false });
     ok(outcome.kind === "answer" && typeof outcome.results !== "string");
@@ -279,7 +280,7 @@ Deno.test("A large answer is a stream, whole and in order", async () => {
   });
 });
 
-Deno.test("A statement that fails in mid-stream behind another large one is still JSON, and says so", async () => {
+Deno.test("A statement that fails mid-stream after another large one gives valid JSON with the error", async () => {
   await withMachine(async (test) => {
     const failing =
       `SELECT x, CASE x WHEN 200000 THEN abs(-9223372036854775808) END AS t FROM (${LARGE})`;
@@ -292,7 +293,7 @@ Deno.test("A statement that fails in mid-stream behind another large one is stil
   });
 });
 
-Deno.test("Names of columns that are too long for any text fail their statement only", async () => {
+Deno.test("Column names too long for a string fail only their own statement", async () => {
   await withMachine(async (test) => {
     const text = `SELECT *, *, * FROM (SELECT 1 AS "${"<".repeat(30_000_000)}")`;
     match(
@@ -300,7 +301,7 @@ Deno.test("Names of columns that are too long for any text fail their statement 
       /^\[\{"error":"result is too large/,
     );
     await test.apply([["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]]);
-    // It is run once, though it has no row to show.
+    // It runs once, although it returns no row.
     await test.apply([[
       "CREATE TRIGGER c BEFORE UPDATE ON t BEGIN INSERT INTO t VALUES(2); SELECT RAISE(IGNORE); END",
     ]]);
@@ -316,7 +317,7 @@ Deno.test("Names of columns that are too long for any text fail their statement 
   });
 });
 
-Deno.test("A stream that nobody reads waits, others go on, and its end frees the thread (L5)", async () => {
+Deno.test("An unread stream waits without blocking others, and closing it frees the thread (L5)", async () => {
   await withMachine(async (test) => {
     const outcome = await test.machine.query(test.request(LARGE), { unified: false });
     ok(outcome.kind === "answer" && typeof outcome.results !== "string");
@@ -326,17 +327,18 @@ Deno.test("A stream that nobody reads waits, others go on, and its end frees the
   });
 });
 
-Deno.test("A query ends at its deadline with the wire's error, and the thread lives on (6.10, L1)", async () => {
+Deno.test("A query stops at its deadline with the wire contract's error, and the thread survives (6.10, L1)", async () => {
   await withMachine(async (test) => {
     strictEqual(await test.text(ENDLESS, { timeoutMs: 100 }), '[{"error":"query timeout"}]');
     match(await test.text("SELECT 1 AS a"), /\[\[1\]\]/);
   });
 });
 
-Deno.test("A streamed answer that is cut off by its deadline is still JSON, and says so", async () => {
+Deno.test("A streamed result that is cut off by its deadline is valid JSON with the error", async () => {
   await withMachine(async (test) => {
     const endless = "WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n) SELECT x FROM n";
-    // Too long for the main thread: a reader's has begun by then, so the time is the answer's own.
+    // Too long for the main thread. This starts a reader, so that the deadline covers only the
+    // query.
     match(await test.text("SELECT 1 AS a".padEnd(SHORT_READ_CHARACTERS_MAX + 1)), /\[\[1\]\]/);
     const [result] = JSON.parse(await test.text(endless, { timeoutMs: 1_000 }));
     strictEqual(result.error, "query timeout");
@@ -344,7 +346,7 @@ Deno.test("A streamed answer that is cut off by its deadline is still JSON, and 
   });
 });
 
-Deno.test("A canceled query ends, running or waiting; unknown ids are ignored", async () => {
+Deno.test("A canceled query stops, whether running or waiting; unknown ids are ignored", async () => {
   await withMachine(async (test) => {
     const running = test.request(ENDLESS);
     const query = test.machine.query(running, { unified: false });
@@ -361,7 +363,7 @@ Deno.test("A canceled query ends, running or waiting; unknown ids are ignored", 
   });
 });
 
-Deno.test("Long queries hold up nobody: what waits behind them goes to other threads", async () => {
+Deno.test("Long queries block no others: queries behind them move to other threads", async () => {
   await withMachine(async (test) => {
     const long = [1, 2, 3].map(() => test.request(ENDLESS));
     const ended = long.map((request) =>
@@ -376,7 +378,7 @@ Deno.test("Long queries hold up nobody: what waits behind them goes to other thr
   });
 });
 
-Deno.test("A deadline that passes behind a long query holds when no other thread is free (6.10)", async () => {
+Deno.test("A deadline is enforced behind a long query when no other thread is free (6.10)", async () => {
   await withMachine(async (test) => {
     const long = Array.from({ length: 1 + READERS_EXTRA_MAX }, () => test.request(ENDLESS));
     const ended = long.map((request) =>
@@ -392,7 +394,7 @@ Deno.test("A deadline that passes behind a long query holds when no other thread
   });
 });
 
-Deno.test("A large write is parsed while long queries have all threads", async () => {
+Deno.test("A large write is parsed while long queries occupy all threads", async () => {
   await withMachine(async (test) => {
     const long = Array.from({ length: 2 + READERS_EXTRA_MAX }, () => test.request(ENDLESS));
     const ended = Promise.allSettled(
@@ -410,7 +412,7 @@ Deno.test("A large write is parsed while long queries have all threads", async (
   });
 });
 
-Deno.test("Large writes that wait to be parsed when the state is closed may be tried again", async () => {
+Deno.test("Large writes still waiting to be parsed when the state machine closes may be retried", async () => {
   const codes: unknown[] = [];
   await withMachine(({ machine }) => {
     for (let count = 0; count < 3; count++) {
@@ -424,11 +426,11 @@ Deno.test("Large writes that wait to be parsed when the state is closed may be t
   deepStrictEqual(codes, ["not_ready", "not_ready", "not_ready"]);
 });
 
-Deno.test("A stream goes on when the thread that was held up comes to its query too", async () => {
+Deno.test("A stream continues when the blocked thread also reaches its query", async () => {
   await withMachine(async (test) => {
     const long = test.request(ENDLESS);
     const ended = rejects(test.machine.query(long, { unified: false }), { code: "canceled" });
-    // It was given to the same thread, and is taken back: another one streams it.
+    // It is assigned to the same thread and then withdrawn, so another thread streams it.
     const outcome = await test.machine.query(test.request(LARGE), { unified: false });
     test.machine.cancelQuery(long.id);
     await ended;
@@ -438,7 +440,7 @@ Deno.test("A stream goes on when the thread that was held up comes to its query 
   });
 });
 
-Deno.test("A parked entry waits for its verdict; batches behind it come back untouched (A4)", async () => {
+Deno.test("A blocked entry waits for its decision; later batches are returned unapplied (A4)", async () => {
   await withMachine(async (test) => {
     await test.apply([["CREATE TABLE t(a)"]]);
     const [parked, behind] = test.entries(
@@ -469,7 +471,7 @@ Deno.test("A parked entry waits for its verdict; batches behind it come back unt
   });
 });
 
-Deno.test("An entry is tried with no more memory than the smallest member has: it ended that one, at each start (A4)", async () => {
+Deno.test("A dry run uses no more memory than the smallest member has (A4)", async () => {
   await withMachine(async (test) => {
     const half = ["INSERT INTO t VALUES(zeroblob(20000000))"];
     await test.apply([["CREATE TABLE t(a)"]], [half], [half]);
@@ -482,7 +484,7 @@ Deno.test("An entry is tried with no more memory than the smallest member has: i
   });
 });
 
-Deno.test("A writer that cannot go on says so, and nothing pretends that it did (Q11)", async () => {
+Deno.test("A writer that fails reports it, and no request appears to succeed (Q11)", async () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   createTestState(path);

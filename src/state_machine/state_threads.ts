@@ -1,6 +1,6 @@
 /**
- * The threads on one live file: the writer, which alone decides when they are ready, the readers, and those that
- * compare and scan it. What comes of them is for the state machine to say.
+ * Starts the threads that use one live file: the writer, the readers, and the digest and scrub
+ * threads. Startup waits only for the writer. The state machine handles their results.
  */
 import { FatalError } from "../base/errors.ts";
 import type { Clock } from "../os/clock.ts";
@@ -31,13 +31,13 @@ export interface StateMachineOptions {
   readonly onFatal: (error: unknown) => void;
 }
 
-/** The threads of a live file, started. */
+/** The running threads of a live file. */
 export interface Threads {
   readonly writer: WriterThread;
   readonly pool: ReaderPool;
-  /** On this thread, in front of the pool. */
+  /** Runs on the main thread, in front of the pool. */
   readonly shortReads: ShortReads;
-  /** Before each read of the file. */
+  /** Every read of the file must pass this gate first. */
   readonly gate: ReadGate;
   readonly comparisons: Comparisons;
   readonly scans: StateScans;
@@ -45,7 +45,7 @@ export interface Threads {
   readonly extensions: SettledExtensions;
 }
 
-/** Opens the file on new threads; none of them answers reads before the writer is there. */
+/** Opens the file on new threads. No read is served before the writer is ready. */
 export async function startThreads(
   options: StateMachineOptions & { readonly writer: Worker; readonly files: FileReserve },
 ): Promise<Threads> {
@@ -60,7 +60,7 @@ export async function startThreads(
   const scans = new StateScans({ location, gate, files, extensions: extensions.list });
   const watch = EntryWatch.allocate();
   const onStuck = (index: number): void => {
-    // Nothing of it is in the log: the next start has nothing to ask about.
+    // The statement is not in the log, so there is nothing to record for the next start.
     if (index === NO_ENTRY) {
       return onFatal(new FatalError(74, "Cannot end a statement of an interactive transaction"));
     }

@@ -1,18 +1,17 @@
 /**
- * One request to a thread of its own, and its one reply, behind which the thread has ended: for work on backups that
- * takes long.
+ * Runs one request on a dedicated thread, which exits after its reply. Used for slow backup work.
  */
 import { type ErrorCode, FatalError, messageOf, OperatingError } from "../base/errors.ts";
 import { isDiskFull } from "./disk_full.ts";
 
-/** What a thread answers that could not do it. */
+/** The reply of a thread whose job failed. */
 export interface FailedReply {
   readonly kind: "failed";
   readonly code: ErrorCode;
   readonly message: string;
 }
 
-/** In the thread: what to say of an error. */
+/** Converts an error into a reply. Called in the worker thread. */
 export function failedReply(error: unknown): FailedReply {
   const message = messageOf(error);
   if (isDiskFull(error)) return { kind: "failed", code: "disk_full", message };
@@ -20,7 +19,11 @@ export function failedReply(error: unknown): FailedReply {
   return { kind: "failed", code, message };
 }
 
-/** @throws {OperatingError} with what the thread says. @throws {FatalError} when it ends without a word. */
+/**
+ * Runs `job` on a new thread.
+ * @throws {OperatingError} if the thread reports a failure.
+ * @throws {FatalError} if it dies without replying.
+ */
 export async function askThread<Reply extends { readonly kind: string }>(
   url: URL,
   job: unknown,

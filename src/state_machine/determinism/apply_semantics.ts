@@ -1,8 +1,10 @@
 /**
- * What SQL means to this build besides SQLite itself, as one digest: the bounds of replicated_limits.ts,
- * the policy for functions, pragmas, modules and actions, the functions that are replaced, the version
- * of apply. Nodes compare it in the handshake (rule Q16): where it differs, the same entry can have
- * another result, and no flag of theirs makes that safe.
+ * A digest of everything besides SQLite itself that determines how this build applies an entry: the
+ * limits in replicated_limits.ts, the policy for functions, pragmas, modules and actions, the
+ * overridden functions, and the apply version.
+ *
+ * Nodes compare it in the handshake as part of the build fingerprint (Q16). If it differs, the same
+ * entry can give different results, so no flag overrides a mismatch.
  */
 import { createHash } from "node:crypto";
 import { APPLY_VERSION, ELAPSED_MS_MAX } from "../../command/command_format.ts";
@@ -18,15 +20,15 @@ import {
 
 const DIGEST_LENGTH = 12;
 
-/** Raised when an entry comes to something else than before, and nothing else that the digest covers shows it. */
+/** Increment when an entry's result changes in a way that no other input of the digest shows. */
 const REVISION = 4;
 
-/** All that the digest covers, by name. */
+/** The inputs of the digest. Property names are hashed too. */
 export const MEANING: Readonly<Record<string, unknown>> = {
   applyVersion: APPLY_VERSION,
   revision: REVISION,
   elapsedMsMax: ELAPSED_MS_MAX,
-  // All exports, so that a new bound cannot be forgotten.
+  // Includes every export, so that a new limit cannot be forgotten.
   limits: { ...limits },
   functions: Object.fromEntries(FUNCTION_RULES),
   pragmas: Object.fromEntries(PRAGMA_RULES),
@@ -36,7 +38,7 @@ export const MEANING: Readonly<Record<string, unknown>> = {
   replaced: [...FROZEN_NAMES].sort(),
 };
 
-/** 12 hexadecimal digits; the same for equal content, in whatever order it is written down. */
+/** Returns 12 hexadecimal digits. The order of object properties does not affect them. */
 export function meaningDigest(meaning: Readonly<Record<string, unknown>> = MEANING): string {
   const text = JSON.stringify(meaning, (_, value: unknown) => sortedByName(value));
   return createHash("sha256").update(text).digest("hex").slice(0, DIGEST_LENGTH);

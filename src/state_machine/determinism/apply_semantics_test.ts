@@ -3,7 +3,7 @@ import { MEANING, meaningDigest } from "./apply_semantics.ts";
 import * as limits from "./replicated_limits.ts";
 import { FUNCTION_RULES, PRAGMA_RULES } from "../sql/sql_policy.ts";
 
-/** As `value`, with another number, text or list at each of its leaves in turn, and the leaf's path. */
+/** Yields copies of `value`, each with one leaf changed, together with that leaf's path. */
 function* changed(value: unknown, path: string): Generator<readonly [string, unknown]> {
   if (value !== null && typeof value === "object" && !Array.isArray(value)) {
     for (const [name, part] of Object.entries(value)) {
@@ -15,7 +15,7 @@ function* changed(value: unknown, path: string): Generator<readonly [string, unk
   else yield [path, typeof value === "number" ? value + 1 : `${value}x`];
 }
 
-Deno.test("meaningDigest() differs when any limit or any line of the policy does (Q16, S30)", () => {
+Deno.test("meaningDigest() changes with any limit or policy rule (Q16, S30)", () => {
   const ours = meaningDigest();
   match(ours, /^[0-9a-f]{12}$/);
   const paths: string[] = [];
@@ -34,7 +34,7 @@ Deno.test("MEANING covers every replicated limit and the whole policy", () => {
   }
 });
 
-Deno.test("meaningDigest() does not ask in which order things are written down", () => {
+Deno.test("meaningDigest() does not depend on the order of properties", () => {
   strictEqual(
     meaningDigest({ a: 1, b: { c: 2, d: 3 } }),
     meaningDigest({ b: { d: 3, c: 2 }, a: 1 }),

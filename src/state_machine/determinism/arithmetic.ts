@@ -1,14 +1,14 @@
 /**
- * Mathematics that V8 leaves to the system's library, done here so that it does not ask the processor
- * (rule Q2): with and without fused multiply-add, `Math.pow` differs in 7 of 10,000 last bits and
- * `Math.tanh` in 20. JavaScript's own `+ - * /` are the same everywhere.
+ * Deterministic math (Q2) for the functions that V8 delegates to the system library, whose results
+ * depend on the CPU. With and without fused multiply-add, the last bit of `Math.pow` differs for 7
+ * of 10,000 inputs and that of `Math.tanh` for 20. JavaScript's `+ - * /` are the same everywhere.
  *
- * `power` computes with pairs of doubles, a sum that is exact to about 104 bits, so that results are
- * the nearest double nearly always, and whole powers that fit are exact. Frozen: what it gave is in
- * databases.
+ * `power` uses double-double arithmetic (about 104 bits), so results are almost always correctly
+ * rounded and representable integer powers are exact. The results must never change: they are
+ * stored in databases.
  */
 
-/** A number as the sum of two doubles, the second at most half a last place of the first. */
+/** A double-double: the sum of two doubles, where `low` is at most half an ulp of `high`. */
 interface Pair {
   readonly high: number;
   readonly low: number;
@@ -17,23 +17,23 @@ interface Pair {
 const SPLITTER = 2 ** 27 + 1;
 const LN2: Pair = { high: 0.6931471805599453, low: 2.3190468138462996e-17 };
 const ONE: Pair = { high: 1, low: 0 };
-/** |r| up to half of ln 2: r^n / n! is below 2^-110 from here on. */
+/** For |r| <= ln(2) / 2, r^n / n! is below 2^-110 after this many terms. */
 const EXPONENTIAL_TERMS = 27;
-/** As near to 1 the series of the logarithm takes so many terms. */
+/** Within this distance of 1, the logarithm's series needs `LOGARITHM_TERMS` terms. */
 const NEAR_ONE = 2 ** -10;
 const LOGARITHM_TERMS = 13;
-/** Results of larger exponents are infinite, of smaller ones 0. */
+/** Above this range e^x overflows to infinity; below it, it underflows to 0. */
 const EXPONENT_MAX = 710;
 const EXPONENT_MIN = -746;
-/** Exponents that all are even, and so large that every result but 1 is infinite or 0. */
+/** From here on every exponent is even, and every result other than 1 is infinite or 0. */
 const HUGE_EXPONENT = 2 ** 64;
 const NORMAL_MIN = 2 ** -1022;
-/** Below it the tangent is its argument, above it 1. */
+/** Below the minimum tanh(x) rounds to x; above the maximum it rounds to 1. */
 const TANGENT_MIN = 1e-9;
 const TANGENT_MAX = 22;
 const SQRT_2 = 1.4142135623730951;
 
-/** x to the power of y, as C has it but that 1 to any power is 1. */
+/** x to the power of y, with the special cases of C's `pow`: 1 to any power is 1. */
 export function power(x: number, y: number): number {
   if (x === 1 || y === 0) return 1;
   if (x === -1 && (y === Infinity || y === -Infinity)) return 1;
@@ -69,7 +69,7 @@ function powerOfPositive(x: number, y: number): number {
   if (exponent.high > EXPONENT_MAX) return Infinity;
   if (exponent.high < EXPONENT_MIN) return 0;
   const { mantissa, twos } = exponential(exponent);
-  // In two steps, since neither 2^1024 nor the reciprocal of the smallest number is a double.
+  // Scale in two steps: neither 2^1024 nor the reciprocal of the smallest double is representable.
   const half = Math.trunc(twos / 2);
   return (mantissa.high + mantissa.low) * powerOfTwo(half) * powerOfTwo(twos - half);
 }
@@ -105,11 +105,11 @@ function logarithm(x: number): Pair {
   return plus(timesNumber(LN2, twos), logarithmNearOne(mantissa));
 }
 
-/** The logarithm of a number between the roots of 1/2 and 2. */
+/** The logarithm of a number between sqrt(1/2) and sqrt(2). */
 function logarithmNearOne(x: number): Pair {
   const distance = x - 1;
   if (Math.abs(distance) < NEAR_ONE) return logarithmSeries(distance);
-  // One of Newton's steps doubles the digits of a first guess, whose last bit does not matter then.
+  // One Newton step doubles the precision of the guess, so the guess's last bit does not matter.
   const guess = Math.log(x);
   const nearOne = timesNumber(exponentialSeries({ high: -guess, low: 0 }), x);
   const error = plus(nearOne, { high: -1, low: 0 });
@@ -143,16 +143,19 @@ function exponentialSeries(r: Pair): Pair {
   return total;
 }
 
-// --- pairs (T. J. Dekker, "A floating-point technique for extending the available precision", 1971) ---
+// --- double-double arithmetic --------------------------------------------------------------------
 
-/** a + b, exactly. */
+/**
+ * a + b, exactly. This and the functions below follow T. J. Dekker, "A floating-point technique for
+ * extending the available precision", 1971.
+ */
 function sum(a: number, b: number): Pair {
   const high = a + b;
   const part = high - a;
   return { high, low: (a - (high - part)) + (b - part) };
 }
 
-/** a * b, exactly, where nothing overflows. */
+/** a * b, exactly, unless it overflows. */
 function product(a: number, b: number): Pair {
   const high = a * b;
   const aScaled = SPLITTER * a;
@@ -181,7 +184,7 @@ function timesNumber(a: Pair, b: number): Pair {
   return sum(high, low + a.low * b);
 }
 
-/** a / b, of small whole numbers. */
+/** a / b, for small integers. */
 function divide(a: number, b: number): Pair {
   const high = a / b;
   const { high: back, low } = product(high, b);

@@ -1,4 +1,7 @@
-/** Powers and hyperbolic tangents: exact where they can be, next to V8's elsewhere, never another. */
+/**
+ * Powers and hyperbolic tangents are exact where possible, close to V8's elsewhere, and never
+ * change.
+ */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { hyperbolicTangent, power } from "./arithmetic.ts";
@@ -7,7 +10,7 @@ const SPECIAL = [0, -0, 1, -1, 0.5, -0.5, 2, -2, 3, -3, 1e300, -1e300, 5e-324, I
 const BITS = new Float64Array(1);
 const WORD = new BigInt64Array(BITS.buffer);
 
-/** How many doubles lie between two of one sign. */
+/** The distance in ulps between two doubles of the same sign. */
 function distance(a: number, b: number): number {
   BITS[0] = a;
   const first = WORD[0] ?? 0n;
@@ -15,7 +18,7 @@ function distance(a: number, b: number): number {
   return Math.abs(Number(first - (WORD[0] ?? 0n)));
 }
 
-/** Arguments of all sizes, always the same. */
+/** Reproducible arguments of all magnitudes. */
 function* samples(count: number): Generator<readonly [x: number, y: number]> {
   let state = 1;
   const next = (): number => (state = (Math.imul(state, 1664525) + 1013904223) >>> 0) / 2 ** 32;
@@ -27,7 +30,7 @@ function* samples(count: number): Generator<readonly [x: number, y: number]> {
   }
 }
 
-Deno.test("power() is at most one double away from V8's, wherever that runs", () => {
+Deno.test("power() is within one ulp of V8's on any CPU", () => {
   for (const [x, y] of samples(20_000)) {
     ok(distance(power(x, y), Math.pow(x, y)) <= 1, `${x} ** ${y}`);
   }
@@ -57,7 +60,7 @@ Deno.test("power() is exact where the result is a double", () => {
   ]);
 });
 
-Deno.test("hyperbolicTangent() is at most two doubles away from V8's, wherever that runs", () => {
+Deno.test("hyperbolicTangent() is within two ulps of V8's on any CPU", () => {
   for (let at = -20_000; at < 20_000; at++) {
     const x = at * 0.0013 + 1e-7;
     ok(distance(hyperbolicTangent(x), Math.tanh(x)) <= 2, String(x));
@@ -66,7 +69,7 @@ Deno.test("hyperbolicTangent() is at most two doubles away from V8's, wherever t
   strictEqual(hyperbolicTangent(NaN), NaN);
 });
 
-Deno.test("power() and hyperbolicTangent() give what they gave before, bit for bit", () => {
+Deno.test("power() and hyperbolicTangent() match their recorded results bit for bit", () => {
   const results = [...samples(5000)].flatMap(([x, y]) => [power(x, y), hyperbolicTangent(x)]);
   const bytes = new Uint8Array(Float64Array.from(results).buffer);
   strictEqual(createHash("sha256").update(bytes).digest("hex").slice(0, 16), "9d9fc915e4a62a47");

@@ -1,10 +1,12 @@
 /**
- * Functions that replace SQLite's own so that every replica computes the same (rules Q2 to Q4).
+ * Overrides of SQLite's built-in functions that make every replica compute the same values
+ * (determinism rules Q2 to Q4).
  *
- * Mathematics by V8 where its `Math` is software and does not ask the processor, else by arithmetic.ts;
- * chance from the entry's seed; facts of the connection or of the build replaced by errors. A function
- * replaces the one of equal name and number of arguments; all of them must work in DEFAULT, CHECK,
- * triggers and views, hence innocuous (rule Q4).
+ * Math functions use V8's `Math` where that is CPU-independent software, and arithmetic.ts
+ * otherwise. Random values come from the entry's seed. Functions that reveal details of the
+ * connection or the build raise an error. An override replaces the built-in with the same name and
+ * argument count. All are registered as innocuous, because they must work in DEFAULT, CHECK,
+ * triggers and views (Q4).
  */
 import type { Connection } from "../../sqlite/connection.ts";
 import { SqlFunctionError } from "../../sqlite/errors.ts";
@@ -19,10 +21,10 @@ import { hyperbolicTangent, power } from "./arithmetic.ts";
 import type { RandomSource } from "./random_source.ts";
 import { FUNCTION_RULES } from "../sql/sql_policy.ts";
 
-/** Linear in the text's length: no digit may be taken by either of two parts. */
+/** Matches in linear time: no digit can be matched by two alternative parts of the pattern. */
 const NUMERIC_TEXT = /^[ \t\n\v\f\r]*[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?[ \t\n\v\f\r]*$/;
 
-/** Functions of one number. A result that is no number becomes NULL, as SQLite has it. */
+/** Functions of one argument. As in SQLite, a NaN result becomes NULL. */
 const MATHEMATICS: Readonly<Record<string, (x: number) => number>> = {
   acos: Math.acos,
   acosh: Math.acosh,
@@ -43,7 +45,7 @@ const MATHEMATICS: Readonly<Record<string, (x: number) => number>> = {
   tanh: hyperbolicTangent,
 };
 
-/** Numbers of arguments of the refused functions. */
+/** The argument counts under which each forbidden function must be overridden. */
 const REFUSED_ARGUMENT_COUNTS: Readonly<Record<string, readonly number[]>> = {
   fts3_tokenizer: [1, 2],
   fts5: [1],
@@ -55,7 +57,7 @@ const REFUSED_ARGUMENT_COUNTS: Readonly<Record<string, readonly number[]>> = {
   sqlite_version: [0],
 };
 
-/** Names of all replaced functions, for the comparison of builds (rule Q16). */
+/** Names of all overridden functions, for the build fingerprint (Q16). */
 export const FROZEN_NAMES: readonly string[] = [
   ...Object.keys(MATHEMATICS),
   ..."atan2 pow power log/2 random randomblob total_changes".split(
@@ -63,7 +65,7 @@ export const FROZEN_NAMES: readonly string[] = [
   ),
 ];
 
-/** What every connection gets, readers too. */
+/** Installs the overrides that every connection needs, readers included. */
 export function freezeArithmetic(connection: Connection): void {
   const define = definer(connection, { deterministic: true });
   for (const [name, compute] of Object.entries(MATHEMATICS)) {
@@ -76,12 +78,12 @@ export function freezeArithmetic(connection: Connection): void {
   refuse(connection, "refuse");
 }
 
-/** What the writer gets besides. */
+/** Installs the additional overrides that only the writer needs. */
 export function freezeChance(
   connection: Connection,
   options: {
     readonly random: RandomSource;
-    /** Rows changed since the entry began (rule Q6). */
+    /** Rows changed since the entry began, for entry isolation (Q6). */
     readonly totalChanges: () => number;
   },
 ): void {
@@ -120,7 +122,7 @@ function refuse(connection: Connection, rule: "refuse" | "local"): void {
   }
 }
 
-/** An argument as a number, or undefined when SQLite's functions would answer NULL to it. */
+/** Converts an argument to a number. Undefined where SQLite's functions would return NULL. */
 function number(args: FunctionArguments, index: number): number | undefined {
   switch (args.type(index)) {
     case ValueType.INTEGER:

@@ -1,6 +1,6 @@
 /**
- * The functions that replace SQLite's own: they must say what SQLite says, where that does not depend
- * on chance or on the processor, in every place where SQL may call them.
+ * The overrides must match SQLite's built-in functions, apart from randomness and CPU-dependent
+ * bits, wherever SQL can call them.
  */
 import { deepStrictEqual, notStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import type { Connection } from "../../sqlite/connection.ts";
@@ -39,7 +39,7 @@ function assertClose([left, right]: readonly [ReadValue, ReadValue], message: st
 
 const UNARY = "acos acosh asin asinh atan atanh cos cosh exp ln log log10 log2 sin sinh tan tanh";
 
-Deno.test("freezeArithmetic() keeps SQLite's mathematics up to the last bits", () => {
+Deno.test("freezeArithmetic() matches SQLite's math functions except in the last bits", () => {
   const arguments_ = [0, 0.5, 1, -1, 2, -2.5, 10, 100.25, 1e-9, 1e300, -1e300, 700];
   for (const name of UNARY.split(" ")) {
     for (const x of arguments_) {
@@ -63,7 +63,7 @@ Deno.test("freezeArithmetic() keeps SQLite's mathematics up to the last bits", (
   assertClose(both("pow(-1, -9e999)"), "pow(-1, -inf)");
 });
 
-Deno.test("Mathematics of a long text that is no number ends: it took hours, and nothing could interrupt it", () => {
+Deno.test("Math functions reject a long non-numeric text quickly, since they cannot be interrupted", () => {
   using connection = frozen();
   const digits = "replace(hex(zeroblob(1000000)), '0', '1')";
   deepStrictEqual(connection.query(`SELECT sin(${digits} || 'x'), pow(${digits} || '.x', 1)`), [
@@ -71,19 +71,19 @@ Deno.test("Mathematics of a long text that is no number ends: it took hours, and
   ]);
 });
 
-Deno.test("freezeArithmetic() gives the values of V8, whatever the processor has", () => {
+Deno.test("freezeArithmetic() returns V8's values on any CPU", () => {
   using connection = frozen();
   const [[sine, power] = []] = connection.query("SELECT sin(0.7), pow(1.1, 3.3)");
   deepStrictEqual([sine, power], [Math.sin(0.7), Math.pow(1.1, 3.3)]);
 });
 
-Deno.test("replace() takes the place of each letter of a long text: an array had no room for them, which ended the node", () => {
+Deno.test("replace() replaces every character of a long text without crashing the node", () => {
   using connection = frozen();
   const sql = "SELECT length(replace(hex(zeroblob(34000000)), '0', '1'))";
   deepStrictEqual(connection.query(sql), [[68_000_000]]);
 });
 
-Deno.test("random() and randomblob() work in DEFAULT, CHECK, triggers and views (rule Q4)", () => {
+Deno.test("random() and randomblob() work in DEFAULT, CHECK, triggers and views (Q4)", () => {
   const content = (seed: number): ReadValue[][] => {
     const random = new RandomSource();
     random.seed(seed, 1);
@@ -112,7 +112,7 @@ function bigText(_key: string, value: unknown): unknown {
   return typeof value === "bigint" ? value.toString() : value;
 }
 
-Deno.test("RandomSource never changes: what it gave is in databases", () => {
+Deno.test("RandomSource output never changes, because it is stored in databases", () => {
   const random = new RandomSource();
   random.seed(0x89abcdef, 0x01234567);
   deepStrictEqual(
@@ -121,7 +121,7 @@ Deno.test("RandomSource never changes: what it gave is in databases", () => {
   );
 });
 
-Deno.test("randomblob() takes sizes as SQLite does", () => {
+Deno.test("randomblob() interprets sizes as SQLite does", () => {
   using connection = frozen();
   deepStrictEqual(
     connection.query("SELECT length(randomblob(0)), length(randomblob(-3)), length(randomblob(7))"),
@@ -132,7 +132,7 @@ Deno.test("randomblob() takes sizes as SQLite does", () => {
   });
 });
 
-Deno.test("Functions that show local facts raise, in a DEFAULT too (rule Q3)", () => {
+Deno.test("Functions that reveal node-local details raise an error, even in a DEFAULT (Q3)", () => {
   using connection = frozen();
   connection.exec("CREATE TABLE t(a, s DEFAULT (sqlite_source_id()))");
   throws(() => connection.exec("INSERT INTO t(a) VALUES(1)"), /not authorized to use function/);
@@ -144,9 +144,9 @@ Deno.test("Functions that show local facts raise, in a DEFAULT too (rule Q3)", (
   strictEqual(connection.query("SELECT total_changes()")[0]?.[0], 42);
 });
 
-Deno.test("FROZEN_NAMES covers every function with the rule freeze, but those of the clock", () => {
+Deno.test("FROZEN_NAMES covers every function that the policy makes deterministic, except date and time", () => {
   const clock = /^(?:current_|date|datetime|julianday|strftime|time|timediff|unixepoch)/;
-  // Counters of the connection that are reset rather than replaced (rule Q6).
+  // Connection counters that are reset and not overridden (entry isolation, Q6).
   const reset = ["changes", "last_insert_rowid"];
   const missing = [...FUNCTION_RULES]
     .filter(([name, rule]) => rule === "freeze" && !clock.test(name) && !reset.includes(name))

@@ -1,34 +1,35 @@
 /**
- * Chance that every replica has alike: the numbers behind `random()` and `randomblob()` in writes,
- * drawn from the seed of the log entry (faults S1, S3). A fresh generator for each entry.
- * The algorithm is sfc32 (Doty-Humphrey); frozen, since what it gave is in databases.
+ * The deterministic generator behind `random()` and `randomblob()` in writes. It is seeded from
+ * each log entry, so all replicas draw the same values (faults S1, S3).
+ *
+ * The algorithm is sfc32 (Doty-Humphrey). It must never change: its output is stored in databases.
  */
 
 const WARM_UP_ROUNDS = 15;
 
-/** See the file's header. One per writer; `seed` it for each entry. */
+/** One per writer. Call `seed` for each entry. */
 export class RandomSource {
   #a = 0;
   #b = 0;
   #c = 0;
   #counter = 1;
-  /** The seed is only spread out once somebody draws: most entries never do. */
+  /** Warm-up is deferred until the first draw, because most entries never draw. */
   #isReady = false;
 
-  /** Starts anew with the two halves of an entry's seed, each 32 bits. */
+  /** Restarts the sequence from the two 32-bit halves of an entry's seed. */
   seed(low: number, high: number): void {
     this.#a = low | 0;
     this.#b = high | 0;
     this.#isReady = false;
   }
 
-  /** 64 bits as SQLite's `random()` shows them: never the smallest integer, so that abs() works. */
+  /** Like SQLite's `random()`, never returns the smallest 64-bit integer, so that abs() works. */
   int64(): bigint {
     const value = BigInt.asIntN(64, (BigInt(this.#next()) << 32n) | BigInt(this.#next()));
     return value < 0n ? -(value & 0x7fff_ffff_ffff_ffffn) : value;
   }
 
-  /** `size` bytes, the caller's. */
+  /** Returns a new array that the caller owns. */
   bytes(size: number): Uint8Array {
     const bytes = new Uint8Array(size);
     let at = 0;

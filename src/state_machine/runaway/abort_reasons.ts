@@ -1,6 +1,6 @@
 /**
- * What an entry is answered with that was tried and voided (rule A4). The words go into the log with the verdict, so all
- * replicas give the same.
+ * Error messages for runaway writes (A4) that are aborted after a dry run. The leader puts the text
+ * into the decision entry, so all replicas return the same one.
  */
 import type { TrialOutcome } from "../writer/vacuum.ts";
 
@@ -13,7 +13,10 @@ const REASONS: { readonly [outcome in TrialOutcome]: string } = {
   full: "statement was ended: there is no room for it on the leader's disk",
 };
 
-/** For what came of a trial; empty when the entry ended by itself. `timeoutMs`: what its client allows, 0 for any. */
+/**
+ * Returns the reason for a dry run's outcome, or "" if the entry is not to be aborted. `timeoutMs`
+ * is the client's timeout, 0 for none.
+ */
 export function voidReason(outcome: TrialOutcome, timeoutMs: number): string {
   return outcome === "endless" && timeoutMs > 0 ? TIMEOUT_REASON : REASONS[outcome];
 }

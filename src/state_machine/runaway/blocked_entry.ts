@@ -1,6 +1,7 @@
 /**
- * The main thread's record of the entry that is blocked on a run/abort decision, and of that decision until the entry is
- * applied. The writer holds both only in memory, so the writer that replaces it after a spill is told again.
+ * The main thread's record of the entry that is blocked on a run/abort decision, and of that
+ * decision until the entry is applied. The writer holds both only in memory, so they are sent again
+ * to the writer that replaces it after a spill.
  */
 import type { ApplyEntry, ApplyOutcome } from "../../node/ports.ts";
 import { packBatch } from "../writer/apply_batch.ts";
@@ -28,7 +29,7 @@ export class BlockedEntry {
       if (this.#verdict !== undefined && this.#verdict.index <= appliedIndex) this.clear();
       return;
     }
-    // A batch that was sent behind the blocked entry reports it too, but does not contain it.
+    // A batch that was sent after the blocked entry reports it too, but does not contain it.
     this.#entry = entries.find(({ index }) => index === parked.index) ?? this.#entry;
     this.#verdict = undefined;
     this.#timeoutMs = parked.timeoutMs;

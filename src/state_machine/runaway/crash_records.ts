@@ -1,9 +1,10 @@
 /**
  * This node's part of the crash-loop breaker (A4b): finds the entry that crashes it.
  *
- * After a crash, the entries that were running are suspects and run one at a time. A suspect that crashes `CRASHES_MAX`
- * processes alone, or hangs one, is poison: the node does not run it again, and waits for the cluster's decision
- * (node/runaway/crash_loop_breaker.ts). A process that exits by itself for another reason, such as SIGTERM or a failed disk, has not crashed.
+ * After a crash, the entries that were running are suspects and run one at a time. A suspect that
+ * crashes `CRASHES_MAX` processes alone, or hangs one, is poison: the node does not run it again,
+ * and waits for the cluster's decision (node/runaway/crash_loop_breaker.ts). An orderly exit for
+ * another reason, such as SIGTERM or a failed disk, does not count as a crash.
  */
 import { type LogIndex, logIndex, type Term } from "../../base/ids.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
@@ -24,7 +25,7 @@ const LOGGED_SQL_LENGTH_MAX = 500;
 
 export interface CrashRecordsOptions {
   readonly dataDirectory: string;
-  /** The last index of the log: after a restart of the machine, any entry up to it may have been applied. */
+  /** The last index of the log. After a reboot, any entry up to it may have been applied. */
   readonly lastIndex: number;
   /** The entry that the operator wants aborted (`--abort-entry`); 0 for none. */
   readonly abortIndex: number;
@@ -38,7 +39,7 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
   readonly #poison: PoisonEntries;
   readonly #exitListener: Disposable;
   #notes: ProcessNotes;
-  /** The last of the entries in which the previous process may have run out of memory; 0 for none. */
+  /** The last entry in which the previous process may have run out of memory; 0 for none. */
   readonly outOfMemoryIndex: number;
   #isEntryAtFault = false;
   /** The SQL of the poison entry that apply has stopped at. */
@@ -61,7 +62,10 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     });
   }
 
-  /** Evaluates how the previous process ended. A crash during this leads to the same result at the next start. */
+  /**
+   * Evaluates how the previous process exited. If this one crashes meanwhile, the next start
+   * reaches the same result.
+   */
   static async open(options: CrashRecordsOptions): Promise<CrashRecords> {
     const { dataDirectory, lastIndex, logger } = options;
     const file = new ProgressFile(dataDirectory, { create: true });
@@ -102,7 +106,7 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     return index === this.#options.abortIndex && this.#poison.has(index);
   }
 
-  /** Whether this node's own history allows the abort of the entry. The other voters have a say, too. */
+  /** Whether this node's history allows aborting the entry. The other voters are consulted too. */
   mayAbort(index: LogIndex): boolean {
     return this.poisonState(index) === "unapplied" || this.isAbortForced(index);
   }

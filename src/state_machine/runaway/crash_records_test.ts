@@ -43,7 +43,7 @@ class Directory extends TemporaryFolder {
     return records.poisonIndexes.map((index) => `${index} ${records.poisonState(index)}`);
   }
 
-  /** What a restart of the machine leaves of the unsynced file: older content, of another boot. */
+  /** Simulates a reboot: the unsynced file has older content from another boot. */
   reboot(): void {
     using file = new ProgressFile(this.path, { create: false });
     const notes = file.read();
@@ -73,7 +73,7 @@ Deno.test("CrashRecords narrows a batch to the entry that crashes two processes 
   deepStrictEqual(await directory.poison(), []);
 });
 
-Deno.test("CrashRecords blames no entry for crashes in different ones", async () => {
+Deno.test("CrashRecords blames no entry when crashes occur in different ones", async () => {
   using directory = await Directory.make();
   for (const index of [5, 6, 7, 8]) await directory.crashIn(index);
   deepStrictEqual(await directory.poison(), []);
@@ -103,7 +103,7 @@ Deno.test("CrashRecords allows no abort of an entry that was applied before, unl
   }
 });
 
-Deno.test("CrashRecords takes the whole log as possibly applied after a power cut", async () => {
+Deno.test("CrashRecords treats the whole log as possibly applied after a power cut", async () => {
   for (
     const [index, state] of [[LAST_INDEX, "uncertain"], [LAST_INDEX + 1, "unapplied"]] as const
   ) {
@@ -116,7 +116,7 @@ Deno.test("CrashRecords takes the whole log as possibly applied after a power cu
   }
 });
 
-Deno.test("CrashRecords takes over the records of release 25382b2", async () => {
+Deno.test("CrashRecords reads the records of release 25382b2", async () => {
   using directory = await Directory.make();
   Deno.writeTextFileSync(directory.file("state/stuck"), "12");
   Deno.writeTextFileSync(directory.file("state/heavy"), "8 1\n14 2\n");
@@ -136,7 +136,7 @@ Deno.test("CrashRecords logs the start of a poison entry's SQL on one line", asy
   ok(line.length < 700);
 });
 
-Deno.test("writerFailure() blames the entry for bugs, and the machine for its disk", () => {
+Deno.test("writerFailure() blames the entry for bugs, and the machine for disk errors", () => {
   using connection = Connection.open(testLibrary(), { path: ":memory:", mode: "readwrite" });
   const writer = { connection, trusted: <Result>(work: () => Result): Result => work() };
   const sqlite = (code: number): Error => sqliteFailed("apply", new SqliteError(code, "text"));

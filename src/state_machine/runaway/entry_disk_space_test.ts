@@ -8,7 +8,7 @@ import { Writer } from "../writer/writer.ts";
 const ROW_BYTES = 1_000_000;
 const PAGE_BYTES = 4096;
 
-Deno.test("An entry that no disk could hold is voided, not waited for until there is room for it (A3, A4)", () => {
+Deno.test("An entry too large for any disk is aborted instead of waiting for space (A3, A4)", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   writer.run(["CREATE TABLE t(a)"]);
@@ -31,7 +31,7 @@ Deno.test("An entry that no disk could hold is voided, not waited for until ther
   strictEqual(connection.query("SELECT count(*) FROM t")[0]?.[0], rows);
 });
 
-Deno.test("A trial ends before it has taken all room, on a disk or of the memory that the database may have (A3)", () => {
+Deno.test("A dry run stops before it uses all free space, on disk or in memory (A3)", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   createTestState(path);

@@ -12,7 +12,7 @@ import {
 } from "../testing/fixtures.ts";
 import { Writer } from "../writer/writer.ts";
 
-Deno.test("An entry that takes too much memory needs a verdict, and is voided only where none can have run it (A4)", () => {
+Deno.test("An entry that uses too much memory needs a decision, and is aborted only if no replica can have run it (A4)", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   createTestState(path);
@@ -46,7 +46,7 @@ Deno.test("An entry that takes too much memory needs a verdict, and is voided on
   strictEqual(tryAlone(writer, sort(first + 4, 100), 256 * 1024 * 1024), "ended", "all have more");
 });
 
-Deno.test("A writer that sorts in a folder takes no memory for what memory may be too small for", () => {
+Deno.test("A writer with a sort directory does not use memory for large sorts", () => {
   const sort = `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT 40)
     SELECT count(*) FROM (SELECT DISTINCT zeroblob(1000000) || x FROM c)`;
   for (const isInFolder of [true, false]) {
@@ -64,7 +64,7 @@ Deno.test("A writer that sorts in a folder takes no memory for what memory may b
   }
 });
 
-Deno.test("An entry that nests too deep for the stack needs a verdict: it ended every node, again at each start (A4)", () => {
+Deno.test("An entry that nests too deeply for the stack needs a decision instead of crashing every node (A4)", () => {
   using folder = new TemporaryFolder();
   using test = new TestWriter(folder.file("db.sqlite"));
   const count = 1500;
@@ -93,11 +93,11 @@ Deno.test("An entry that nests too deep for the stack needs a verdict: it ended 
   deepStrictEqual(outcomes, [["ended", done(3)], refused, ["ended", done(1)], refused]);
 });
 
-Deno.test("A statement that is compiled into more than SQLite takes is voided, and ends no leader (A4)", () => {
+Deno.test("A statement whose program exceeds SQLite's limit is aborted without crashing the leader (A4)", () => {
   using folder = new TemporaryFolder();
   using test = new TestWriter(folder.file("db.sqlite"));
   test.run(["CREATE TABLE t(a)"]);
-  // Its own bound is at 6 GB.
+  // SQLite's own limit is at 6 GB.
   setLimits(test.writer.connection, { vdbeOperationCount: 1000 });
   const values = Array.from({ length: 1000 }, () => "(abs(1))").join();
   strictEqual(test.try(entry(test.nextIndex, [`INSERT INTO t VALUES${values}`])), "oversized");
@@ -105,7 +105,7 @@ Deno.test("A statement that is compiled into more than SQLite takes is voided, a
   strictEqual(test.run(["INSERT INTO t VALUES(1)"]), '[{"last_insert_id":1,"rows_affected":1}]');
 });
 
-Deno.test("A value for which SQLite asks for no memory, as it is too large, is voided and ends no node (A4)", () => {
+Deno.test("A value too large for SQLite even to try to allocate is aborted without crashing a node (A4)", () => {
   using folder = new TemporaryFolder();
   using test = new TestWriter(folder.file("db.sqlite"));
   const columns = Array.from({ length: 1900 }, (_, at) => `c${at}`).join();

@@ -1,12 +1,13 @@
 /**
- * What takes our own code long, and SQLite few steps or none, uses up an entry's limit as well (rule A4).
+ * Work that is slow in Dust's code but takes few or no VM steps also counts toward the limit for
+ * runaway writes (A4).
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { PARAMETER_STEPS, TIMEOUT_STEPS_MIN } from "../determinism/replicated_limits.ts";
 import { entry, TestWriter } from "../testing/fixtures.ts";
 
-Deno.test("Long messages use up the limit: each of a megabyte took six milliseconds (A4)", () => {
+Deno.test("Long error messages count toward the limit, since a megabyte takes six milliseconds (A4)", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("state"));
   const message = "x".repeat(80_000);
@@ -19,7 +20,7 @@ Deno.test("Long messages use up the limit: each of a megabyte took six milliseco
   ok(writer.apply([long]).parked !== undefined);
 });
 
-Deno.test("Parameters that are only counted use up the limit: each is asked for its name (A4)", () => {
+Deno.test("Unused parameters count toward the limit, since each one's name is looked up (A4)", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("state"));
   const named = Array.from({ length: 1000 }, (_, at) => ({ name: `a${at}`, value: 1 }));
@@ -28,7 +29,7 @@ Deno.test("Parameters that are only counted use up the limit: each is asked for 
   ok(writer.apply([long]).parked !== undefined);
 });
 
-Deno.test("ROLLBACK TO undoes what there is since the last one: each took as long as the first", () => {
+Deno.test("ROLLBACK TO undoes only the changes since the previous one, so repeating it is cheap", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("state"));
   writer.run([

@@ -1,7 +1,8 @@
 /**
- * `DATA_DIR/state/poison`: the entries that this node does not run, because they crashed or hung it (crash-loop breaker, A4b).
- * One line for each: its index, a space, and `unapplied` or `uncertain`. The file is replaced atomically and synced, since other
- * nodes abort an entry on the strength of this node's promise not to run it.
+ * `DATA_DIR/state/poison` lists the entries that this node does not run because they crashed or
+ * hung it (crash-loop breaker, A4b). Each line has an index, a space, and `unapplied` or
+ * `uncertain`. The file is replaced atomically and synced, because other nodes rely on this node's
+ * promise not to run an entry when they abort it.
  */
 import type { PoisonState } from "../../node/ports.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
@@ -18,8 +19,8 @@ export const CRASHES_MAX = 2;
 export type PoisonEntries = Map<number, PoisonState>;
 
 /**
- * Includes what release 25382b2 recorded: `stuck` holds an index, `heavy` lines of an index and a count of crashes. Neither
- * says whether the entry was ever applied.
+ * Also reads the files of release 25382b2: `stuck` holds an index, and `heavy` holds lines with an
+ * index and a crash count. Neither records whether the entry was ever applied.
  */
 export function readPoisonEntries(dataDirectory: string): PoisonEntries {
   const read = (name: string, pattern: RegExp): RegExpExecArray[] => [
@@ -36,7 +37,10 @@ export function readPoisonEntries(dataDirectory: string): PoisonEntries {
   return entries;
 }
 
-/** Durable when it resolves. A full disk stops no node (A3): the file then stays as it was. */
+/**
+ * Durable once it resolves. A full disk must not stop the node (error classes, A3), so in that case
+ * the file is left unchanged.
+ */
 export async function writePoisonEntries(
   dataDirectory: string,
   entries: PoisonEntries,
@@ -44,7 +48,7 @@ export async function writePoisonEntries(
   const path = pathOf(dataDirectory, POISON_FILE_NAME);
   const text = [...entries].map(([index, state]) => `${index} ${state}\n`).join("");
   try {
-    // A file that comes back after a power cut names entries that are no longer in the log.
+    // Needs no sync: a file that reappears after a power cut lists entries no longer in the log.
     if (entries.size === 0) removeFile(path);
     else await replaceSmallFile(new DenoFileSystem(), { path, text });
   } catch (error) {

@@ -1,9 +1,11 @@
 /**
- * `DATA_DIR/state/progress`: what the next start needs to know if this process dies (crash-loop breaker, A4b). A segmentation
- * fault or the OOM killer gives no chance to write anything, so the writer notes each batch before it runs.
+ * `DATA_DIR/state/progress` records what the next start needs to know if this process dies
+ * (crash-loop breaker, A4b). A segmentation fault or the OOM killer leaves no time to write
+ * anything, so the writer records each batch before it runs.
  *
- * The file is not synced, and counts only while the machine has not restarted. It holds 64-bit floats in the machine's byte
- * order: the fields of `WriterProgress`, written by the writer thread, then those of `ProcessNotes`, written by the main thread.
+ * The file is not synced, so it is valid only until the machine reboots. It holds 64-bit floats in
+ * native byte order: the fields of `WriterProgress`, written by the writer thread, then those of
+ * `ProcessNotes`, written by the main thread.
  */
 import { NumberFile } from "../../os/files/deno_number_file.ts";
 import { joinPath } from "../../os/files/file_system.ts";
@@ -21,7 +23,9 @@ const SLOTS = WRITER_SLOTS + NOTE_SLOTS + LED_TERMS_MAX;
 export interface EntryRun {
   readonly first: number;
   readonly last: number;
-  /** Whether they may take much memory: a large entry, a dry run, an entry with a decision to run it. */
+  /**
+   * Whether they may use much memory: a large entry, a dry run, or an entry with a run decision.
+   */
   readonly isLarge: boolean;
 }
 
@@ -29,7 +33,7 @@ export const NO_RUN: EntryRun = { first: 0, last: 0, isLarge: false };
 
 /** The writer thread's part of the file. */
 export interface WriterProgress {
-  /** No process on this data directory has applied, and so acknowledged, an entry above this index. */
+  /** No process on this data directory has applied, or acknowledged, an entry above this index. */
   readonly appliedMax: number;
   readonly running: EntryRun;
 }
@@ -77,7 +81,10 @@ export class ProgressFile implements Disposable {
     };
   }
 
-  /** Replaces both parts at once, with nothing running. For a start, before the writer thread uses the file. */
+  /**
+   * Replaces both parts at once, with nothing running. Call at startup, before the writer thread
+   * uses the file.
+   */
   reset(appliedMax: number, notes: ProcessNotes): void {
     const slots = new Float64Array(SLOTS);
     slots[0] = appliedMax;
@@ -114,7 +121,10 @@ export class ProgressWriter implements Disposable {
     this.#appliedMax = this.#file.read()?.appliedMax ?? 0;
   }
 
-  /** Call before the entries run, and again with what still runs before any result leaves the thread. */
+  /**
+   * Call before the entries run, and again before any result leaves the thread, with the entries
+   * that still count as running.
+   */
   note(appliedIndex: number, running: EntryRun): void {
     if (appliedIndex <= this.#appliedMax && running === this.#running) return;
     this.#appliedMax = Math.max(this.#appliedMax, appliedIndex);

@@ -1,9 +1,11 @@
 /**
- * How long an entry may run (rule A4), counted in steps of SQLite's virtual machine. The count is not
- * the same on every replica, so passing the soft limit is never a result: the entry is rolled back and
- * waits for the log's verdict. While the leader tries such an entry, the clock counts too, but not before
- * the entry is so far past that limit that no replica can have stayed below it. So it is with the memory that
- * SQLite takes meanwhile, and with what is written: another replica's disk may have no room for it.
+ * Enforces the limits on runaway writes (A4), measured in steps of SQLite's virtual machine.
+ *
+ * Step counts differ between replicas, so exceeding the soft limit is never a result: the entry is
+ * rolled back and waits for a run/abort decision in the log. In the leader's dry run the client's
+ * timeout also applies, but only once the entry is so far past the soft limit that no replica can
+ * have stayed below it. SQLite's memory use is limited in the same way, and so are the bytes
+ * written, because another replica may lack the disk space.
  */
 import { assert } from "../../base/assert.ts";
 import type { Connection } from "../../sqlite/connection.ts";
@@ -35,19 +37,21 @@ const STACK_BYTES = {
   unlimited: Infinity,
 } as const;
 
-/** How an entry is run: as the log has it, as a trial before a verdict, or after the verdict `run`. */
+/**
+ * A normal apply, a dry run before a decision, or a run without limits after the decision `run`.
+ */
 export type RunMode = "apply" | "trial" | "unlimited";
 
-/** See the file's header. One per writer. */
+/** One per writer. */
 export class StepBudget {
   readonly #nowMs: () => number;
   #limit = Infinity;
   #deadlineMs = Infinity;
-  /** Steps up to which the deadline does not count. */
+  /** The deadline applies only after this many steps. */
   #deadlineSteps = 0;
   /** Steps of the entry's finished statements. */
   #steps = 0;
-  /** Steps of the running statement that the handler has seen. */
+  /** Steps of the running statement, as counted by the progress handler. */
   #running = 0;
   #isExhausted = false;
 
@@ -60,17 +64,20 @@ export class StepBudget {
   #writeLimitBytes = Infinity;
   readonly #freeBytes: () => number;
   readonly #entryMemoryBytes: number;
-  /** What a trial may take, if that is more than a replica goes without a verdict for. */
+  /**
+   * Memory limit for a dry run. Ignored if it is below the minimum at which an entry may be
+   * aborted.
+   */
   trialMemoryBytes = 0;
 
   constructor(connection: Connection, options: {
-    /** A monotonic clock; only trials read it. */
+    /** A monotonic clock, read only in dry runs. */
     readonly nowMs: () => number;
-    /** Where to show that an entry gets on. */
+    /** Receives heartbeats for the watchdog. */
     readonly watch?: EntryWatch | undefined;
     /** Entries that crashed or hung earlier processes. */
     readonly poisonIndexes?: readonly number[] | undefined;
-    /** Room for the file and its `-wal`; only trials ask. */
+    /** Free space for the database and its WAL, read only in dry runs. */
     readonly freeBytes?: (() => number) | undefined;
     /** For tests. */
     readonly entryMemoryBytes?: number | undefined;
@@ -86,8 +93,8 @@ export class StepBudget {
   }
 
   /**
-   * Begins an entry. `timeoutMs` 0 is none.
-   * @throws {Interruption} for a poison entry: it waits for its verdict without running.
+   * Begins an entry. A `timeoutMs` of 0 means no timeout.
+   * @throws {Interruption} for a poison entry, which waits for its decision without running.
    */
   open(options: {
     readonly index: number;
@@ -119,7 +126,7 @@ export class StepBudget {
     this.#isExhausted = false;
   }
 
-  /** Ends the entry, or what was left of it. Statements of our own between entries have no limit. */
+  /** Ends the entry, complete or not. Internal statements between entries have no limits. */
   leave(): void {
     this.#watch?.enter(0);
     fenceMemory(this.#library, Infinity);
@@ -130,8 +137,8 @@ export class StepBudget {
   }
 
   /**
-   * A trial leaves some room, since others need it, too: the log, or the process where the file is in memory. But none ends
-   * for what a replica may have written without a verdict.
+   * A dry run leaves some space for the log, or for the process if the database is in memory. Its
+   * limit is never so low that a replica could have written that much without a decision.
    */
   #writeLimitOf(mode: RunMode): number {
     if (mode === "apply") return ENTRY_WRITE_BYTES;
@@ -145,7 +152,7 @@ export class StepBudget {
     return Math.max(this.trialMemoryBytes, this.#entryMemoryBytes * ENTRY_MEMORY_FACTOR);
   }
 
-  /** Counts a statement that has ended, however it did. */
+  /** Adds the steps of a finished statement, whether it succeeded or failed. */
   close(statement: Statement): void {
     this.#watch?.beat();
     this.#steps += Math.max(this.#running, statement.status(StatementStatus.VM_STEP, RESET));
@@ -153,7 +160,10 @@ export class StepBudget {
     if (this.#steps > this.#limit) this.#isExhausted = true;
   }
 
-  /** Counts what costs time and takes SQLite no steps. @throws {Interruption} when they are used up. */
+  /**
+   * Charges for work that takes time but no VM steps.
+   * @throws {Interruption} when the budget is used up.
+   */
   spend(steps: number): void {
     this.#watch?.beat();
     this.#steps += steps;
@@ -167,19 +177,22 @@ export class StepBudget {
   }
 
   /**
-   * Whether SQLite was refused memory since the entry began. Whatever it has made of that, an error or nothing, is
-   * nobody's result.
+   * Whether an allocation by SQLite has hit the memory limit since the entry began. If so, the
+   * outcome must not become a result, whether or not SQLite reported an error.
    */
   get isOversized(): boolean {
     return hasMetFence(this.#library);
   }
 
-  /** Whether the entry has written so much that it needs a verdict, or in a trial that there is no room for it. */
+  /** Whether the entry has written enough to need a decision or, in a dry run, to fill the disk. */
   get isBulky(): boolean {
     return this.#writtenBytes > this.#writeLimitBytes;
   }
 
-  /** Whether the last entry was so far past a limit that no replica has run it without a verdict. */
+  /**
+   * Whether the last entry was so far past a limit that no replica can have applied it without a
+   * decision.
+   */
   get wasFarPast(): boolean {
     return this.#steps + this.#running > this.#deadlineSteps ||
       this.#writtenBytes > ENTRY_WRITE_BYTES * ENTRY_WRITE_FACTOR;

@@ -13,7 +13,7 @@ function run(connection: Connection, count: number): unknown {
   return connection.query(counting(count))[0]?.[0];
 }
 
-Deno.test("StepBudget ends what passes its steps, and nothing behind the entry (A4)", () => {
+Deno.test("StepBudget interrupts an entry that exceeds its steps, but no statement after the entry (A4)", () => {
   using connection = openMemory();
   const budget = new StepBudget(connection, { nowMs: () => 0 });
   const limits = { index: 7, softLimitSteps: 100_000, timeoutMs: 0 } as const;
@@ -23,19 +23,19 @@ Deno.test("StepBudget ends what passes its steps, and nothing behind the entry (
   throws(() => run(connection, 1_000_000), /interrupted/);
   ok(budget.isExhausted);
   budget.leave();
-  // A ROLLBACK, the schema read anew: not the entry's, and longer than it may be.
+  // Like a ROLLBACK or a schema reload: not part of the entry, and longer than its limit.
   deepStrictEqual(run(connection, 100_000), 100_000);
   ok(!budget.isExhausted);
 });
 
-Deno.test("StepBudget counts a trial's time only past the steps at which no replica went on without a verdict (A4)", () => {
+Deno.test("StepBudget applies a dry run's timeout only once no replica can have run the entry without a decision (A4)", () => {
   using connection = openMemory();
   let nowMs = 0;
   const budget = new StepBudget(connection, { nowMs: () => nowMs });
   const limits = { index: 7, softLimitSteps: 1_000_000_000, timeoutMs: 5 } as const;
   budget.open({ ...limits, mode: "trial" });
   nowMs = 6;
-  // Some 2,000,000 steps.
+  // About 2,000,000 steps.
   deepStrictEqual(run(connection, 150_000), 150_000);
   ok(!budget.isExhausted);
   throws(() => run(connection, 10_000_000), /interrupted/);
@@ -46,7 +46,9 @@ Deno.test("StepBudget counts a trial's time only past the steps at which no repl
   budget.leave();
 });
 
-/** Each view has the one before twice, in a column that nobody asks for: long to compile, and nothing to run. */
+/**
+ * Each view uses the previous one twice in an unused column: slow to compile, but nothing to run.
+ */
 const VIEWS = Array.from(
   { length: 8 },
   (_, at) =>
@@ -55,7 +57,7 @@ const VIEWS = Array.from(
     } AS SELECT a, (SELECT b FROM v${at}) + (SELECT b FROM v${at}) AS b FROM t`,
 );
 
-/** Statements that SQLite keeps compiled: we do, and a full-text index does. */
+/** Statements that stay compiled: those in Dust's cache and those of a full-text index. */
 const KEPT: Readonly<Record<string, string>> = {
   "A statement": "INSERT INTO log SELECT count(*) FROM (SELECT b FROM v8 ORDER BY a LIMIT 5)",
   "A full-text index": "INSERT INTO log SELECT a FROM f",

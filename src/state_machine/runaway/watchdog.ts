@@ -1,16 +1,18 @@
 /**
- * Watches the writer from the main thread (rule A4b): what SQLite does within one step counts no steps and heeds no
- * interrupt, but for what is known to take long (sqlite/build/step_source.ts), and may go on for ever.
+ * Detects a hung writer from the main thread (crash-loop breaker, A4b). Work inside a single VM
+ * step is not counted, ignores interrupts and may never finish. The exceptions are the operations
+ * known to be slow, which the SQLite build patches.
  *
- * Memory shared by both: at 0 an Int32 that changes whenever the writer gets on within an entry, at 8 a
- * Float64 with the entry's index, 0 outside of entries: a commit waits for the disk as long as that takes.
- * Looks are counted and not time: a process that was stopped for an hour has not been stuck for one.
+ * The threads share memory: at offset 0 an Int32 heartbeat that changes whenever the writer makes
+ * progress in an entry, and at offset 8 a Float64 with the entry's index. The index is 0 between
+ * entries, because a commit may wait for the disk indefinitely. The watchdog counts polls, not
+ * elapsed time, so a suspended process is not taken for hung.
  */
 import { assert } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import { STUCK_LOOK_MS, STUCK_LOOKS_MAX } from "../limits.ts";
 
-/** Stands for what runs and is no entry of the log: a client's interactive transaction. */
+/** The index reported for an interactive transaction, which is not a log entry. */
 export const NO_ENTRY = -1;
 
 const INDEX_AT = 8;
@@ -26,45 +28,44 @@ export class EntryWatch {
     this.#index = new Float64Array(memory, INDEX_AT, 1);
   }
 
-  /** Memory for both sides. */
+  /** Allocates the memory that both threads share. */
   static allocate(): SharedArrayBuffer {
     return new SharedArrayBuffer(SIZE_BYTES);
   }
 
-  /** The entry that runs, 0 for none. */
+  /** The running entry; 0 for none. */
   get index(): number {
     return this.#index[0] ?? 0;
   }
 
-  /** Differs from before if the writer has got on. */
+  /** Changes whenever the writer makes progress. */
   get beats(): number {
     return Atomics.load(this.#beat, 0);
   }
 
-  /** Begins an entry, or with 0 ends it. */
+  /** Marks the start of an entry, or with 0 its end. */
   enter(index: number): void {
     this.#index[0] = index;
     this.beat();
   }
 
-  /** The writer gets on. */
+  /** Signals progress. */
   beat(): void {
     Atomics.add(this.#beat, 0, 1);
   }
 }
 
-/** How to watch. */
 export interface WatchdogOptions {
   readonly memory: SharedArrayBuffer;
   readonly clock: Clock;
-  /** Called once, with the entry from which the writer does not come back. */
+  /** Called once, with the index of the entry in which the writer hangs. */
   readonly onStuck: (index: number) => void;
-  /** How often to look, and how many looks without a change are too many. */
+  /** The poll interval, and the number of polls without progress that count as a hang. */
   readonly lookMs?: number;
   readonly looksMax?: number;
 }
 
-/** The main thread's side. Looks until it is stopped. */
+/** The main thread's side. Polls until it is stopped. */
 export class Watchdog {
   readonly #watch: EntryWatch;
   readonly #options: WatchdogOptions;
@@ -78,7 +79,6 @@ export class Watchdog {
     this.#arm();
   }
 
-  /** Looks no more. */
   stop(): void {
     this.#timer?.cancel();
   }

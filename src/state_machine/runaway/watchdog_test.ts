@@ -1,6 +1,7 @@
 /**
- * The watch over the writer (rule A4b): what is stuck is told from what is long, from what waits outside
- * of entries, and from a process that was stopped itself; and whom a start finds on record is not run.
+ * The watchdog of the crash-loop breaker (A4b) distinguishes a hung writer from a slow entry, a
+ * wait between entries and a suspended process. An entry recorded as poison does not run after a
+ * restart.
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { logIndex } from "../../base/ids.ts";
@@ -13,11 +14,11 @@ import { STUCK_LOOK_MS, STUCK_LOOKS_MAX } from "../limits.ts";
 import { StateMachine } from "../state_machine.ts";
 import { createTestState, entry, testState } from "../testing/fixtures.ts";
 
-/** A tenth of a second or more, in one step of SQLite's that cannot be ended. */
+/** Spends at least 100 ms in one VM step that cannot be interrupted. */
 const ONE_LONG_STEP = "INSERT INTO t SELECT length(hex(zeroblob(40000000)))";
 const IMPATIENT = { lookMs: 5, looksMax: 10 };
 
-Deno.test("Watchdog tells a writer that does not get on within an entry, once", () => {
+Deno.test("Watchdog reports once when the writer makes no progress in an entry", () => {
   const memory = EntryWatch.allocate();
   const watch = new EntryWatch(memory);
   const clock = new FakeClock();
@@ -62,7 +63,7 @@ async function start(
   });
 }
 
-Deno.test("An entry that nothing interrupts is recorded and ends the process; the next start has it voided unrun (A4b)", async () => {
+Deno.test("An uninterruptible entry is recorded and stops the process; the next start aborts it without running it (A4b)", async () => {
   using folder = new TemporaryFolder();
   const dataDirectory = folder.path;
   Deno.mkdirSync(`${dataDirectory}/state`);
@@ -71,7 +72,7 @@ Deno.test("An entry that nothing interrupts is recorded and ends the process; th
   const stuck = await start(place, IMPATIENT);
   strictEqual((await stuck.apply([entry(2, ["CREATE TABLE t(a)"])])).appliedIndex, 2);
   const entries = [entry(3, ["INSERT INTO t VALUES(1)"]), entry(4, [ONE_LONG_STEP])];
-  // Here it comes back after all, since a test cannot end its process.
+  // The statement eventually returns here, because a test cannot exit its own process.
   await stuck.apply(entries);
   await stuck.close();
   strictEqual(place.failures.length, 1);
@@ -81,7 +82,7 @@ Deno.test("An entry that nothing interrupts is recorded and ends the process; th
   await next.close();
 });
 
-Deno.test("An interactive transaction that nothing interrupts leaves no record: the next start would refuse all others", async () => {
+Deno.test("An uninterruptible interactive transaction leaves no record, which would block all others after a restart", async () => {
   using folder = new TemporaryFolder();
   const dataDirectory = folder.path;
   Deno.mkdirSync(`${dataDirectory}/state`);
@@ -98,7 +99,7 @@ Deno.test("An interactive transaction that nothing interrupts leaves no record: 
   await next.close();
 });
 
-Deno.test("A poison entry waits for its verdict without running, and is answered with the reason (A4b)", async () => {
+Deno.test("A poison entry waits for its decision without running, and returns the abort reason (A4b)", async () => {
   using folder = new TemporaryFolder();
   const dataDirectory = folder.path;
   Deno.mkdirSync(`${dataDirectory}/state`);

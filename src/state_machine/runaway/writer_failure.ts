@@ -1,6 +1,6 @@
 /**
- * Decides whether a fatal error of the writer is the fault of the entries that were running, or of the machine (crash-loop
- * breaker, A4b). Only the first kind counts towards aborting an entry.
+ * Decides whether a fatal error in the writer was caused by the running entries or by the machine
+ * (crash-loop breaker, A4b). Only the first kind counts toward aborting an entry.
  */
 import { FatalError, isDiskFailure, isNoRoom } from "../../base/errors.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
@@ -9,7 +9,7 @@ import { type FatalReply, fatalReply } from "../fatal_reply.ts";
 import { PROGRESS_STEPS } from "../limits.ts";
 import type { Writer } from "../writer/writer.ts";
 
-/** How long the integrity check may delay the exit. One that does not finish counts as damage. */
+/** How long the integrity check may delay the exit. A timeout counts as corruption. */
 const CHECK_MS_MAX = 20_000;
 
 /** Primary result codes that come from the disk or the file system. */
@@ -25,15 +25,16 @@ export interface WriterFailure extends FatalReply {
   readonly isEntryAtFault: boolean;
 }
 
-/** What the check of the database needs. */
+/** What the integrity check needs. */
 export interface FailedWriter {
   readonly writer: Pick<Writer, "connection" | "trusted">;
   readonly nowMs: () => number;
 }
 
 /**
- * `failed` is undefined when no entry was running. SQLite reports corruption for a damaged file, but also for a bug that one
- * statement meets in a sound one. Taking that for damage would make every replica give up its state.
+ * `failed` is undefined when no entry was running. SQLite reports corruption for a corrupt file,
+ * but also when a statement hits a bug in an intact one. Treating the latter as corruption would
+ * make every replica discard its database.
  */
 export function writerFailure(caught: unknown, failed: FailedWriter | undefined): WriterFailure {
   const reply = fatalReply(caught);
@@ -44,7 +45,7 @@ export function writerFailure(caught: unknown, failed: FailedWriter | undefined)
 
 function isMachineFault(error: unknown): boolean {
   if (error instanceof SqliteError) return MACHINE_CODES.has(error.extendedCode & 0xff);
-  // Without a cause in SQLite it is an entry or a feature level that this build cannot read.
+  // If SQLite is not the cause, this build cannot read an entry or lacks a feature level.
   if (error instanceof FatalError) {
     return !(error.cause instanceof SqliteError) || isMachineFault(error.cause);
   }

@@ -1,4 +1,6 @@
-/** Tables of clients that are called like those that a full-text index has for itself. */
+/**
+ * Client tables whose names look like the shadow tables of a full-text index.
+ */
 import { match, strictEqual } from "node:assert/strict";
 import { TemporaryFolder, testLibraryLocation } from "../../sqlite/testing/fixtures.ts";
 import { TestWriter } from "../testing/fixtures.ts";
@@ -35,7 +37,7 @@ for (
     "fts5(a, b UNINDEXED, content='', contentless_unindexed=1)",
   ]
 ) {
-  Deno.test(`The table d_content of an index of ${index} is its own`, () => {
+  Deno.test(`The table d_content of an index of ${index} is its shadow table`, () => {
     using folder = new TemporaryFolder();
     using writer = new TestWriter(folder.file("db.sqlite"));
     strictEqual(writer.run([`CREATE VIRTUAL TABLE d USING ${index}`]), "[{}]");

@@ -1,11 +1,11 @@
 /**
- * Values to parameters (the wire contract, section 4.4): named ones to `:name`, `@name` and `$name`
- * alike; positional ones, in their order, to the parameters that no name has filled. What is too many is
- * ignored, what is too few fails the statement. Of a string of several statements each takes its own
- * number of positional values.
+ * Binds values to statement parameters (wire contract, section 4.4). A named value matches `:name`,
+ * `@name` and `$name`. Positional values fill the remaining parameters in order. Extra values are
+ * ignored; too few fail the statement. In a multi-statement string, each statement consumes as many
+ * positional values as it needs.
  *
- * From the bytes of a log entry values go to SQLite without becoming JavaScript values, as long as
- * the string holds one statement, which is nearly always.
+ * For a single statement, the usual case, values pass from the log entry's bytes to SQLite without
+ * being converted to JavaScript values.
  */
 import { TAG } from "../../command/command_format.ts";
 import type { CommandReader } from "../../command/command_reader.ts";
@@ -15,23 +15,26 @@ import type { StatementFacts } from "./sql_session.ts";
 import { StatementError } from "./statement_error.ts";
 
 const LETTER = /^\p{L}/u;
-// A byte order mark is a character like any other.
+// Keep a byte order mark as an ordinary character.
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** The values of one statement string, and how many of the positional ones are taken already. */
+/** The values for one SQL string, and how many positional ones have been consumed. */
 export interface ValueList {
   readonly positional: readonly Value[];
   readonly named: readonly NamedValue[];
   taken: number;
-  /** Made of `named` when first needed. */
+  /** Built from `named` on first use. */
   names?: Names;
 }
 
-/** A string can have a million statements, and as many names: each statement looks only for those that it has. */
+/**
+ * An index of named values. A string can have a million statements and as many names, so each
+ * statement looks up only its own.
+ */
 interface Names {
-  /** Of equal names the last one counts. */
+  /** If a name is repeated, the last value wins. */
   readonly values: ReadonlyMap<string, Value>;
-  /** Those that fail each statement that does not have them. */
+  /** Names that do not begin with a letter. They fail any statement that does not use them. */
   readonly strange: ReadonlySet<string>;
 }
 
@@ -47,7 +50,7 @@ export function bindValues(statement: Statement, facts: StatementFacts, values: 
   }
 }
 
-/** Returns the parameters that have got a value. */
+/** Returns the numbers of the parameters that were bound. */
 function bindNamed(
   statement: Statement,
   facts: StatementFacts,
@@ -75,7 +78,7 @@ function namesOf(named: readonly NamedValue[]): Names {
   };
 }
 
-/** Binds the values at which a reader stands, to the only statement of their string. */
+/** Binds the values at the reader's position to the only statement of their string. */
 export function bindFromCommand(
   statement: Statement,
   facts: StatementFacts,
@@ -84,7 +87,7 @@ export function bindFromCommand(
   const wanted = statement.parameterCount;
   const given = reader.positionalCount + reader.namedCount;
   if (wanted === 0 && given === 0) return;
-  // The names, which say where the others go, come last.
+  // Named values determine where the positional ones go, but are encoded after them.
   if (reader.positionalCount > 0 && reader.namedCount > 0) {
     return bindValues(statement, facts, readValues(reader));
   }
@@ -98,7 +101,7 @@ export function bindFromCommand(
   }
 }
 
-/** The values at which a reader stands, for a string of several statements. */
+/** Decodes the values at the reader's position, for a multi-statement string. */
 export function readValues(reader: CommandReader): ValueList {
   const positional: Value[] = [];
   const named: NamedValue[] = [];
@@ -125,7 +128,7 @@ function numbersOf(statement: Statement, facts: StatementFacts, name: string): r
   return [];
 }
 
-/** All at once: SQLite compares with each name of the statement when it is asked for one. */
+/** Builds the whole map at once, because SQLite's lookup by name is a linear search. */
 function parametersByName(statement: Statement): ReadonlyMap<string, readonly number[]> {
   const parameters = new Map<string, number[]>();
   for (let number = 1; number <= statement.parameterCount; number++) {

@@ -1,6 +1,6 @@
 /**
- * Binding by name (the wire contract, section 4.4): which parameters a name stands for, and that finding
- * them costs no more than SQLite's own reading of the statement, however many there are.
+ * Binding by name (wire contract, section 4.4): which parameters a name matches, and that finding
+ * any number of them costs no more than compiling the statement.
  */
 import { deepStrictEqual, ok, throws } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";
@@ -16,7 +16,7 @@ function open(): { readonly session: SqlSession } & Disposable {
   return { session, [Symbol.dispose]: () => connection.close() };
 }
 
-Deno.test("bindValues() gives a name's value to all spellings of it, and the last of equal names counts", () => {
+Deno.test("bindValues() binds a name under every prefix, and the last duplicate wins", () => {
   using opened = open();
   const { statement } = opened.session.compile("SELECT :a, @a, $a, ?2, ?7, $a::b, :ab");
   ok(statement !== undefined);
@@ -40,7 +40,7 @@ Deno.test("bindValues() gives a name's value to all spellings of it, and the las
   }
 });
 
-Deno.test("bindValues() finds thousands of names in less time than SQLite needs to read them", () => {
+Deno.test("bindValues() finds thousands of names in less time than SQLite needs to compile them", () => {
   const names = Array.from({ length: 8000 }, (_, at) => `parameter${at}`);
   const named = names.map((name, value) => ({ name, value }));
   const sql = `SELECT max(${names.map((name) => `:${name}`).join(",")}) WHERE 0`
@@ -57,11 +57,11 @@ Deno.test("bindValues() finds thousands of names in less time than SQLite needs 
     statement.finalize();
     ratio = Math.min(ratio, boundMs / (compiledMs - startedMs));
   }
-  // Asked for each name, SQLite looks through all of them, three times: more than three times as long.
+  // SQLite's lookup makes three linear searches per name, which takes over three times as long.
   ok(ratio < 1.5, `binding took ${ratio.toFixed(2)} times as long as compiling`);
 });
 
-Deno.test("bindValues() looks for no names that a statement does not have: a string of many held up all writes for days", () => {
+Deno.test("bindValues() looks up only the names that a statement uses, so a long script cannot stall writes", () => {
   const named = Array.from({ length: 100_000 }, (_, value) => ({ name: `a${value}`, value }));
   const values = { positional: [], named, taken: 0 };
   using opened = open();
@@ -71,7 +71,7 @@ Deno.test("bindValues() looks for no names that a statement does not have: a str
   for (let count = 0; count < 5000; count++) {
     bindValues(statement, opened.session.facts(statement), values);
   }
-  // With each name looked at it was half a minute.
+  // Looking up every name would take half a minute.
   ok(performance.now() - startedMs < 5000);
   ok(statement.step());
   deepStrictEqual(statement.columnValue(0), 7);

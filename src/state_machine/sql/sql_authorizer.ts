@@ -1,10 +1,11 @@
 /**
- * The allow-list of actions, asked by SQLite while it compiles a statement (faults S7, S22 to S24,
- * S26 to S28; rules A6, Q7). Tables of ours cannot be touched at all, temporary objects, attached
- * files and settings that would change the meaning of other people's statements do not exist.
+ * The authorizer: an allow-list of actions that SQLite consults while it compiles a statement
+ * (faults S7, S22 to S24, S26 to S28). It denies all access to system tables (Q7), restricts writes
+ * to planner statistics (A6), and denies temporary objects, attached files and settings that would
+ * affect other clients' statements.
  *
- * Besides, it reports what a statement is where the text alone would not tell: transaction control,
- * which never reaches SQLite (rule A2), and pragmas.
+ * It also classifies statements where the text alone is not enough: pragmas, and transaction
+ * control, which never reaches SQLite (one commit per entry, A2).
  */
 import {
   Action,
@@ -26,20 +27,20 @@ import {
   pragmaRules,
 } from "./sql_policy.ts";
 
-/** What the tables of ours are called, in lower case. */
+/** The name prefix of Dust's system tables, in lower case. */
 export const OWN_PREFIX = "sqlite_dust";
 
 const STATISTICS_PREFIX = "sqlite_stat";
-/** Of writer/savepoints.ts. */
+/** Matches the internal savepoints of writer/savepoints.ts. */
 const OWN_SAVEPOINT = /^dust_/i;
 const OFF = /^(?:0|off|no|false)$/i;
-/** Tables that show what a pragma says. */
+/** The prefix of table-valued pragma functions. */
 const PRAGMA_PREFIX = "pragma_";
 
-/** BEGIN, COMMIT and the like, as SQLite understood them. */
+/** A transaction control statement such as BEGIN or COMMIT, as parsed by SQLite. */
 export interface Control {
   readonly verb: "begin" | "commit" | "rollback" | "savepoint" | "release" | "rollback_to";
-  /** Of a savepoint; empty for the others. */
+  /** The savepoint's name; empty for other statements. */
   readonly name: string;
 }
 
@@ -50,29 +51,34 @@ export interface Pragma {
 }
 
 const SCHEMA_TABLES: ReadonlySet<string> = new Set(["sqlite_master", "sqlite_schema"]);
-/** What could store what it reads; ALTER and the like read the schema for their own ends. */
+/** Statements that can store what they read. ALTER and the like read the schema only internally. */
 const STORING_KEYWORDS: ReadonlySet<string> = new Set([...DML_KEYWORDS, "CREATE"]);
 
 /** One per connection. */
 export class SqlAuthorizer {
-  /** Statements of our own are not asked about while this is set. */
+  /** Set while an internal statement runs, which bypasses all checks. */
   isTrusted = false;
-  /** First word of the SQL that is being compiled, or run, when SQLite may compile it anew. */
+  /** The first keyword of the SQL being compiled, or being run, since SQLite may recompile it. */
   keyword: () => string = () => "";
-  /** Set while a client's statement is compiled; otherwise virtual tables compile their own SQL. */
+  /**
+   * Set while a client's statement is compiled. At other times the SQL is a virtual table's own.
+   */
   isCompiling = false;
   /** Set while a VACUUM runs, which attaches a nameless database. */
   isVacuum = false;
   /** Whether the statement compiled last writes statistics. Cleared by the caller. */
   touchesStatistics = false;
-  /** What the statement compiled last is, if it is one of these. Cleared by the caller. */
+  /** Set if the statement compiled last is of this kind. Cleared by the caller. */
   control: Control | undefined;
   pragma: Pragma | undefined;
   readonly #isWriter: boolean;
-  /** For what the pinned build does not have: there it is of an extension, elsewhere of another version. */
+  /**
+   * The rule for functions and modules that the policy does not list. In the pinned build they come
+   * from an extension; otherwise they come from a different SQLite version.
+   */
   readonly #foreignRule: FunctionRule;
 
-  /** Decides about `connection` from now on. */
+  /** Installs itself as the authorizer of `connection`. */
   constructor(connection: Connection, options: { readonly isWriter: boolean }) {
     this.#isWriter = options.isWriter;
     this.#foreignRule = connection.library.isPinned ? "allow" : "refuse";
@@ -81,7 +87,7 @@ export class SqlAuthorizer {
 
   #decide(request: AuthorizationRequest): Authorization {
     const { action } = request;
-    // What VACUUM does inside is its own business, as long as the file that it attaches is nameless.
+    // Allow VACUUM's internal statements, provided that the database it attaches has no file name.
     if (this.isVacuum) {
       return action === Action.ATTACH && request.first !== "" ? "deny" : "allow";
     }
@@ -116,12 +122,15 @@ export class SqlAuthorizer {
       return STORING_KEYWORDS.has(this.keyword()) ? "deny" : "allow";
     }
     const pragma = name.startsWith(PRAGMA_PREFIX) ? name.substring(PRAGMA_PREFIX.length) : "";
-    // Any other table whose name begins like this is a client's own.
+    // Any other table with this prefix belongs to a client.
     if (PRAGMA_RULES.has(pragma)) return this.#pragmaRule(pragma) === "refuse" ? "deny" : "allow";
     return this.#isWriter && LOCAL_MODULES.has(name) ? "deny" : "allow";
   }
 
-  /** Nothing temporary exists, but ALTER TABLE renames there too, and clients look whether a table does. */
+  /**
+   * Temporary objects are denied, but ALTER TABLE also updates the temp schema when it renames, and
+   * clients check whether a table exists there.
+   */
   #temporary(request: AuthorizationRequest): Authorization {
     const { action, first } = request;
     if (action === Action.PRAGMA && !this.#isWriter) return this.#pragma(request);
@@ -134,15 +143,16 @@ export class SqlAuthorizer {
     const name = (request.first ?? "").toLowerCase();
     if (name.startsWith(OWN_PREFIX)) return "deny";
     if (!name.startsWith(STATISTICS_PREFIX)) return "allow";
-    // Dumps write them, and the planner goes by them: like a change of the schema (rules A6, Q5). A trigger would do
-    // so in statements that are kept from before it was there.
+    // Dumps write statistics and the planner uses them, so treat this as a schema change (planner
+    // statistics, A6; schema reload, Q5). Deny it in triggers, which could also fire from
+    // statements that were cached before the trigger existed.
     this.touchesStatistics = true;
     return request.accessor === undefined ? "allow" : "deny";
   }
 
   #function(name: string): Authorization {
     const rule = functionRule(name) ?? this.#foreignRule;
-    // Refused ones are overridden by functions that say so; load_extension() says it by itself.
+    // Forbidden functions are overridden to raise an error; load_extension() raises its own.
     if (rule === "local") return this.#isWriter ? "deny" : "allow";
     return rule === "refuse" && name !== "load_extension" ? "deny" : "allow";
   }
@@ -157,7 +167,7 @@ export class SqlAuthorizer {
   #pragma(request: AuthorizationRequest): Authorization {
     const name = (request.first ?? "").toLowerCase();
     const value = request.second;
-    // Not a client's: FTS5 asks whether another connection has changed the file.
+    // Not from a client: FTS5 checks whether another connection has changed the file.
     if (!this.isCompiling && name === "data_version") return "allow";
     this.pragma = { name, value };
     switch (this.#pragmaRule(name)) {
@@ -178,7 +188,7 @@ export class SqlAuthorizer {
   }
 
   #pragmaRule(name: string): PragmaRule {
-    // SQLite has none of this name, and would do nothing: the writer's own code carries it out.
+    // SQLite does not know this pragma and would ignore it. The writer implements it.
     if (name === EMPTYING_PRAGMA) return this.#isWriter ? "get" : "refuse";
     const rules = pragmaRules(name);
     return this.#isWriter ? rules.write : rules.read;
@@ -187,7 +197,7 @@ export class SqlAuthorizer {
   #control(request: AuthorizationRequest): Authorization {
     const verb = request.first;
     const isTransaction = request.action === Action.TRANSACTION;
-    // Not a client's: an extension's function would end the transaction in which entries are applied, or a part of it.
+    // Not from a client: an extension's function could end the batch's transaction or a savepoint.
     if (!this.isCompiling && (isTransaction || OWN_SAVEPOINT.test(request.second ?? ""))) {
       return "deny";
     }

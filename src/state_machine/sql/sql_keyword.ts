@@ -1,10 +1,10 @@
 /**
- * The first word of a statement, past blanks, comments and semicolons. By hand and linear: a regular
- * expression over comments would backtrack. It only sorts statements that SQLite has already parsed,
- * or refused; nothing is allowed because of it.
+ * Finds the first keyword of a statement, skipping whitespace, comments and semicolons. The scanner
+ * is linear; a regular expression for comments would backtrack. It only classifies statements that
+ * SQLite has already parsed or rejected, and never grants a permission.
  */
 
-/** First words of statements that change rows. */
+/** First keywords of statements that change rows. */
 export const DML_KEYWORDS: ReadonlySet<string> = new Set([
   "INSERT",
   "UPDATE",
@@ -16,16 +16,16 @@ export const DML_KEYWORDS: ReadonlySet<string> = new Set([
 const WORD = /[A-Za-z]{1,16}/y;
 const WORD_LENGTH_MAX = 16;
 
-/** INTO, or the name of a database, in any quotes. */
+/** Matches INTO, or a database name in any kind of quotes. */
 const VACUUM_WORD = /\w+|["'`[]\w+["'`\]]/y;
 
-/** In upper case; empty when the text begins with something else. */
+/** Returns the keyword in upper case, or "" if the text does not begin with one. */
 export function firstKeyword(sql: string): string {
   WORD.lastIndex = skipBlank(sql);
   return WORD.exec(sql)?.[0].toUpperCase() ?? "";
 }
 
-/** The same of UTF-8 with many statements, of which no more is decoded than that takes. */
+/** Like `firstKeyword`, for a long UTF-8 script. Decodes only as much as necessary. */
 export function firstKeywordOf(bytes: Uint8Array): string {
   for (let size = 1024;; size *= 2) {
     const sql = new TextDecoder().decode(bytes.subarray(0, size));
@@ -34,14 +34,14 @@ export function firstKeywordOf(bytes: Uint8Array): string {
   }
 }
 
-/** Whether there is no statement: nothing but blanks, comments and semicolons. */
+/** Whether the text has only whitespace, comments and semicolons. */
 export function isBlank(sql: string): boolean {
   return skipBlank(sql) === sql.length;
 }
 
 /**
- * Whether a VACUUM says where its copy goes to: as its second word, or behind the name of the database. It must be one that
- * SQLite has parsed.
+ * Whether a VACUUM has INTO as its second word or after the database name. SQLite must already have
+ * parsed the statement.
  */
 export function isVacuumInto(sql: string): boolean {
   let at = skipBlank(sql) + "VACUUM".length;

@@ -1,12 +1,12 @@
 /**
- * The first word of a statement, wherever it stands, and that finding it costs what the text in front of it does, once.
+ * The first keyword is found at any position, and the text before it is scanned only once.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { firstKeyword, firstKeywordOf } from "./sql_keyword.ts";
 import { TestWriter } from "../testing/fixtures.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 
-Deno.test("firstKeywordOf() finds the word that firstKeyword() does, behind blanks and comments of any length", () => {
+Deno.test("firstKeywordOf() agrees with firstKeyword() after whitespace and comments of any length", () => {
   for (const length of [0, 1, 1000, 1008, 1015, 1022, 1024, 5000]) {
     for (
       const front of [" ".repeat(length), `/*${"é".repeat(length)}*/`, `--${"/".repeat(length)}\n;`]
@@ -19,7 +19,7 @@ Deno.test("firstKeywordOf() finds the word that firstKeyword() does, behind blan
   }
 });
 
-Deno.test("Names of columns behind a long comment do not have it read again for each: a request of 10 MB took days", () => {
+Deno.test("A long leading comment is not rescanned for each column name", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("state"));
   const names = Array(1000).fill("rootpage").join(",");

@@ -1,23 +1,31 @@
 /**
- * What SQL may do, in one place: every function, pragma, virtual table and action of the pinned build
- * has a line here (a test asks the build for its lists). Functions and modules without one are those of extensions, which
- * all replicas have (extensions/extensions.ts); whatever else has none is refused.
- *
- *   allow    the same on every replica, and harmless
- *   freeze   replaced, so that it becomes the same on every replica (determinism/deterministic_functions.ts; the clock
- *            of the writer's VFS): chance, the processor's arithmetic, counters of the connection
- *   local    a fact about this node or this build: in reads only
- *   refuse   never
+ * The SQL policy. Every function, pragma, virtual table module and action of the pinned SQLite
+ * build is listed here; a test compares the lists with the build. Unlisted functions and modules
+ * come from extensions, which all replicas have (extensions/extensions.ts). Anything else that is
+ * unlisted is denied.
  */
 import { Action } from "../../sqlite/hooks/authorizer.ts";
 
-/** @see the header */
+/**
+ * How a function may be used:
+ *
+ *   allow    deterministic and harmless
+ *   freeze   made deterministic by an override (determinism/deterministic_functions.ts) or by the
+ *            clock of the writer's VFS: randomness, CPU-dependent math, connection counters
+ *   local    reveals details of this node or build; allowed in reads only
+ *   refuse   never allowed
+ */
 export type FunctionRule = "allow" | "freeze" | "local" | "refuse";
 
 /**
- * What a pragma may do on one kind of connection: `any` with or without a value; `get` without one
- * only; `off`: also with a value that says what holds anyway; `ignore` its value, as it would only tune
- * this connection; `skip` it, as it would act even without one; `refuse`.
+ * How a pragma is treated on one kind of connection:
+ *
+ *   any      allowed with or without a value
+ *   get      allowed only without a value
+ *   off      like `get`, but a value of "off", which is already in effect, is accepted
+ *   ignore   a value is ignored, because it would only tune this connection
+ *   skip     ignored entirely, because it acts even without a value
+ *   refuse   never allowed
  */
 export type PragmaRule = "any" | "get" | "off" | "ignore" | "skip" | "refuse";
 
@@ -43,7 +51,10 @@ const ALLOWED_FUNCTIONS = `-> ->> abs avg bm25 char coalesce concat concat_ws co
   instr replace trim ltrim rtrim
   ceil ceiling floor trunc sqrt mod degrees radians`;
 
-/** The first line by the clock, the second by functions of ours; the last two are not frozen in reads. */
+/**
+ * Date and time functions use the entry's clock, and math functions are overridden. The counters
+ * and the random functions are deterministic only in writes.
+ */
 const FROZEN_FUNCTIONS =
   `current_date current_time current_timestamp date datetime julianday strftime
   time timediff unixepoch
@@ -54,15 +65,15 @@ const FROZEN_FUNCTIONS =
 const LOCAL_FUNCTIONS = `sqlite_compileoption_get sqlite_compileoption_used sqlite_source_id
   sqlite_version fts5_source_id`;
 
-/** optimize() of FTS3 writes while it reads, and fails or not by what the connection has done before. */
+/** FTS3's optimize() writes while it reads, and may fail depending on the connection's history. */
 const REFUSED_FUNCTIONS = "fts3_tokenizer fts5 load_extension optimize sqlite_log";
 
-/** What ALTER TABLE is made of: SQLite lets nothing else call these, and no list of its shows them. */
+/** Used by ALTER TABLE. SQLite lets nothing else call them and does not list them. */
 const ALTER_FUNCTIONS = `sqlite_add_constraint sqlite_drop_column sqlite_drop_constraint sqlite_fail
   sqlite_find_constraint sqlite_rename_column sqlite_rename_quotefix sqlite_rename_table
   sqlite_rename_test`;
 
-/** Functions that pass the authorizer and stand in no list of the build. */
+/** Functions that the authorizer allows although the build does not list them. */
 export const INTERNAL_FUNCTIONS: ReadonlySet<string> = new Set(ALTER_FUNCTIONS.split(/\s+/));
 
 /** Every function by name. */
@@ -73,43 +84,48 @@ export const FUNCTION_RULES: ReadonlyMap<string, FunctionRule> = new Map([
   ...words(REFUSED_FUNCTIONS, "refuse" as const),
 ]);
 
-/** Facts about the schema and the content: the same everywhere. */
+/** Report on the schema and the content, and so are the same on every replica. */
 const SCHEMA_PRAGMAS = `collation_list foreign_key_check foreign_key_list index_info index_list
   index_xinfo integrity_check quick_check table_info table_xinfo application_id user_version`;
 
-/** Says of virtual tables how many columns they have if this connection has used them, else 0. */
+/** Reports 0 columns for a virtual table that this connection has not used yet. */
 const HALF_KNOWN_PRAGMAS = "table_list";
 
-/** The same everywhere, and not to be changed. */
+/** The same on every replica, and read-only. */
 const FIXED_PRAGMAS = "auto_vacuum encoding journal_mode";
 
-/** Replicated settings: the writer's own code carries out what they say. */
+/** Replicated settings, implemented by the writer. */
 const SETTING_PRAGMAS = "foreign_keys defer_foreign_keys";
 
-/** Facts about this node: in reads only, and not to be changed. */
+/** Report on this node. Allowed in reads only, and read-only. */
 const LOCAL_PRAGMAS = `compile_options data_version database_list freelist_count function_list
   module_list page_count pragma_list query_only schema_version synchronous wal_autocheckpoint`;
 
-/** What only tunes the connection it is sent on: rqlite's users send these, and nothing depends on them. */
+/** Only tune the connection. rqlite's users send them, and no result depends on them. */
 const TUNING_PRAGMAS = `automatic_index busy_timeout cache_size cache_spill
   cell_size_check checkpoint_fullfsync default_cache_size fullfsync hard_heap_limit
   journal_size_limit locking_mode mmap_size page_size read_uncommitted secure_delete soft_heap_limit
   temp_store threads`;
 
-/** ANALYZE goes by it: in a write, for the rest of its entry, as the writer's own code has it. */
+/** Affects ANALYZE. In a write, the writer applies it for the rest of the entry. */
 const ANALYSIS_PRAGMAS = "analysis_limit";
 
-/** Housekeeping without a value: optimize() makes statistics by what this connection has done before. */
+/**
+ * Maintenance that needs no value. `optimize` gathers statistics based on the connection's history.
+ */
 const ACTING_PRAGMAS = "incremental_vacuum optimize shrink_memory";
 
-/** What would change the meaning of later writes, of anybody's; clients and scripts switch them off, as they are. */
+/**
+ * Would change the behavior of later writes by any client. Clients and scripts set them to off,
+ * which is already in effect.
+ */
 const WRITING_PRAGMAS = `count_changes ignore_check_constraints legacy_alter_table
   recursive_triggers`;
 
-/** How large the file may become, which is the node's affair. */
+/** The maximum file size, which the node controls. */
 const SIZE_PRAGMAS = "max_page_count";
 
-/** What would change the meaning of later statements, of anybody's, or of the schema. */
+/** Would change the meaning of the schema, or of later statements by any client. */
 const REFUSED_PRAGMAS = `case_sensitive_like empty_result_callbacks full_column_names
   reverse_unordered_selects short_column_names temp_store_directory trusted_schema wal_checkpoint
   writable_schema`;
@@ -137,7 +153,10 @@ export const ALLOWED_MODULES: ReadonlySet<string> = new Set(
   "fts3 fts3tokenize fts4 fts4aux fts5 fts5vocab geopoly rtree rtree_i32".split(" "),
 );
 
-/** Modules whose tables exist without being created; in reads only. Those of pragmas follow the pragma. */
+/**
+ * Eponymous virtual tables that are allowed in reads only. Other pragma tables follow the rule of
+ * their pragma.
+ */
 export const LOCAL_MODULES: ReadonlySet<string> = new Set([
   "dbstat",
   "pragma_function_list",
@@ -146,12 +165,12 @@ export const LOCAL_MODULES: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * What a statement may do: `allow` it on any table but ours; `check` what it is about, a name, a
- * function or a pragma (sql_authorizer.ts); `refuse`.
+ * `allow` permits an action on all but system tables. `check` depends on the table, function or
+ * pragma involved (sql_authorizer.ts). `refuse` denies it.
  */
 export type ActionRule = "allow" | "check" | "refuse";
 
-/** Every action that SQLite asks about, which together are the kinds of statements. */
+/** Every authorizer action. Together they cover all kinds of statements. */
 export const ACTION_RULES = {
   CREATE_INDEX: "allow",
   CREATE_TABLE: "allow",
@@ -195,7 +214,7 @@ const RULES_BY_ACTION: ReadonlyMap<number, ActionRule> = new Map(
   ]),
 );
 
-/** The rule for an action by its number; those of a newer SQLite are refused. */
+/** Looks up an action by its code. Actions added by a newer SQLite are denied. */
 export function actionRule(action: number): ActionRule {
   return RULES_BY_ACTION.get(action) ?? "refuse";
 }
@@ -207,7 +226,7 @@ export function functionRule(name: string): FunctionRule | undefined {
   return FUNCTION_RULES.get(known);
 }
 
-/** The rules for a pragma; unknown ones do nothing in SQLite, nor in reads here, and no write has any. */
+/** Unknown pragmas are ignored in reads, as in SQLite, and denied in writes. */
 export function pragmaRules(name: string): PragmaRules {
   return PRAGMA_RULES.get(name.toLowerCase()) ?? { write: "refuse", read: "skip" };
 }

@@ -1,5 +1,5 @@
 /**
- * Every function, pragma, module and action of the build has a rule, and no rule is about something else.
+ * Every function, pragma, module and action of the build has a rule, and there are no other rules.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -34,24 +34,24 @@ Deno.test("PRAGMA_RULES names every pragma of the build, and no other", () => {
   deepStrictEqual([...PRAGMA_RULES.keys()].filter((name) => !built.has(name)), []);
 });
 
-Deno.test("Every module of the build is either allowed or a local fact", () => {
+Deno.test("Every module of the build is either allowed or node-local", () => {
   const built = names("SELECT name FROM pragma_module_list");
   ok(built.length > 8);
   const unknown = built.filter((name) => !ALLOWED_MODULES.has(name) && !LOCAL_MODULES.has(name));
   deepStrictEqual(unknown, []);
 });
 
-Deno.test("No rule is about a module that the build does not have", () => {
+Deno.test("No rule names a module that the build does not have", () => {
   const built = new Set(names("SELECT name FROM pragma_module_list"));
   using connection = openMemory();
   for (const name of [...ALLOWED_MODULES, ...LOCAL_MODULES]) {
-    // Modules of pragmas are made when they are first used.
+    // Pragma modules are created on first use.
     if (name.startsWith("pragma_")) connection.query(`SELECT * FROM ${name} LIMIT 0`);
     else ok(built.has(name), name);
   }
 });
 
-/** The actions that the pinned source knows, by its own names and numbers. */
+/** The action names and codes defined in the pinned source. */
 function actionsOfSource(): Record<string, number> {
   const manifest = import.meta.resolve(`${SOURCE.package}/package.json`);
   const source = readFileSync(new URL(SOURCE.file, manifest), "utf8");
@@ -61,13 +61,13 @@ function actionsOfSource(): Record<string, number> {
 }
 
 Deno.test("ACTION_RULES names every action of the pinned source, by its number, and no other", () => {
-  // 0 is what SQLite once asked about a COPY, and no longer does.
+  // Code 0 is the obsolete COPY action.
   const { COPY: _unused, ...actions } = actionsOfSource();
   deepStrictEqual(actions, { ...Action });
   deepStrictEqual(Object.keys(ACTION_RULES), Object.keys(actions));
 });
 
-Deno.test("actionRule() refuses what leaves the file, what is temporary and what it does not know", () => {
+Deno.test("actionRule() denies attached files, temporary objects and unknown actions", () => {
   for (const name of ["ATTACH", "DETACH", "CREATE_TEMP_TABLE", "DROP_TEMP_VIEW"] as const) {
     strictEqual(actionRule(Action[name]), "refuse", name);
   }
@@ -75,7 +75,7 @@ Deno.test("actionRule() refuses what leaves the file, what is temporary and what
   strictEqual(actionRule(Action.READ), "check");
 });
 
-Deno.test("functionRule() and pragmaRules() refuse what they do not know, in any case of letters", () => {
+Deno.test("functionRule() and pragmaRules() deny unknown names and ignore case", () => {
   strictEqual(functionRule("no_such"), undefined);
   strictEqual(functionRule("RANDOM"), "freeze");
   deepStrictEqual(pragmaRules("no_such"), { write: "refuse", read: "skip" });

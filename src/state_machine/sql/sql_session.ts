@@ -1,10 +1,10 @@
 /**
- * One connection with everything a client's SQL passes through on it: the authorizer, the cache of statements, and
- * what is known of each statement without running it.
+ * Wraps a connection with everything that client SQL passes through: the authorizer, the statement
+ * cache, and what is known about each statement before it runs.
  *
- * The statements of a string are compiled one after the other, each after the one before has run, because that may
- * have made the table that this one needs.
- * Not here: what happens around a statement (writer/entry_runner.ts in writes, reader/query_runner.ts in reads).
+ * In a multi-statement string, each statement is compiled only after the previous one has run,
+ * because that one may create a table it needs. Execution is in writer/entry_runner.ts for writes
+ * and in reader/query_runner.ts for reads.
  */
 import { Buffer } from "node:buffer";
 import { assert } from "../../base/assert.ts";
@@ -20,19 +20,19 @@ import { type Control, OWN_PREFIX, type Pragma, SqlAuthorizer } from "./sql_auth
 import { DML_KEYWORDS, firstKeyword, firstKeywordOf, isBlank } from "./sql_keyword.ts";
 import { StatementError } from "./statement_error.ts";
 
-/** What a statement is, known once it is compiled. */
+/** Properties of a statement that are known once it is compiled. */
 export interface StatementFacts {
-  /** First word, in upper case. */
+  /** The first keyword, in upper case. */
   readonly keyword: string;
-  /** INSERT, UPDATE, DELETE, REPLACE, also behind WITH: what sets `changes()`. */
+  /** INSERT, UPDATE, DELETE or REPLACE, possibly after WITH: a statement that sets `changes()`. */
   readonly isDml: boolean;
-  /** May change the schema, or statistics that the planner uses (rule Q5). */
+  /** May change the schema or planner statistics, and so requires a schema reload (Q5). */
   readonly touchesSchema: boolean;
   readonly control: Control | undefined;
   readonly pragma: Pragma | undefined;
   /** No other statement follows in the string. */
   readonly isWhole: boolean;
-  /** Numbers of the parameters that a name stands for, its prefix left out; made when names are first bound. */
+  /** Parameter numbers by name, without the prefix. Built when named values are first bound. */
   parameters: ReadonlyMap<string, readonly number[]> | undefined;
 }
 
@@ -51,12 +51,12 @@ const HARMLESS = new Set([
   "",
 ]);
 
-/** The facts about each statement that is alive. */
+/** The properties of every live statement. */
 const factsOf = new WeakMap<Statement, StatementFacts>();
 
 /**
- * A statement of ours that is run again and again. SQLite asks the authorizer each time it compiles one
- * anew, which may be at any run.
+ * A reusable internal statement. Every run bypasses the authorizer, because SQLite may recompile
+ * the statement, and so consult the authorizer, on any run.
  */
 export class OwnStatement {
   readonly #statement: Statement;
@@ -78,7 +78,7 @@ export class OwnStatement {
     }
   }
 
-  /** The number that the only row holds. @throws {SqliteError} */
+  /** Returns the number in the only result row. @throws {SqliteError} */
   number(): number {
     this.#authorizer.isTrusted = true;
     try {
@@ -101,19 +101,21 @@ export class OwnStatement {
   }
 }
 
-/** See the file's header. */
 export class SqlSession {
   readonly connection: Connection;
   readonly authorizer: SqlAuthorizer;
   readonly cache: StatementCache;
-  /** Set when a statement that may change the schema was compiled, even in vain; cleared by its reader. */
+  /**
+   * Set when a statement that may change the schema is compiled, even unsuccessfully. Cleared by
+   * the caller.
+   */
   schemaTouched = false;
 
   constructor(
     connection: Connection,
     options: {
       readonly isWriter: boolean;
-      /** STATEMENTS_CACHED_MAX unless told. */
+      /** Defaults to `STATEMENTS_CACHED_MAX`. */
       readonly statementsCachedMax?: number | undefined;
     },
   ) {
@@ -123,12 +125,12 @@ export class SqlSession {
     this.authorizer = new SqlAuthorizer(connection, options);
   }
 
-  /** Prepares a statement of our own, to be kept. */
+  /** Prepares an internal statement for reuse. */
   own(sql: string): OwnStatement {
     return new OwnStatement(this.trusted(() => this.connection.prepare(sql)), this.authorizer);
   }
 
-  /** Runs `work` with statements of our own, which the authorizer lets pass. */
+  /** Runs `work` with the authorizer bypassed, for internal statements. */
   trusted<T>(work: () => T): T {
     const { isTrusted } = this.authorizer;
     this.authorizer.isTrusted = true;
@@ -140,8 +142,8 @@ export class SqlSession {
   }
 
   /**
-   * Rule Q5. A rolled-back CREATE is what makes SQLite forget the schema and its statistics; the name
-   * is one that no client has, found by trying.
+   * Forces a schema reload (Q5). Rolling back a CREATE makes SQLite discard its cached schema and
+   * statistics. Table names are tried until one is not in use by a client.
    */
   reloadSchema(): void {
     this.trusted(() => {
@@ -158,7 +160,7 @@ export class SqlSession {
     });
   }
 
-  /** The facts about a statement that a script gave. */
+  /** Returns the properties of a statement that this session compiled. */
   facts(statement: Statement): StatementFacts {
     const facts = factsOf.get(statement);
     if (facts === undefined) throw new TypeError("SqlSession.facts: not one of its statements");
@@ -181,14 +183,14 @@ export class SqlSession {
     if (facts.touchesSchema) this.schemaTouched = true;
     else if (statement.explain === 0) return prepared;
     if (!prepared.isKept) return prepared;
-    // Whether DROP ... IF EXISTS writes is known when it is compiled, and stale when it is run again:
-    // then the answer would depend on what is kept. EXPLAIN does not notice either that the schema is
-    // another one by now, and shows the names of tables from memory that SQLite has freed.
+    // Do not cache these. Whether DROP ... IF EXISTS writes is determined at compile time and is
+    // stale on the next run, so the result would depend on the cache. EXPLAIN does not notice a
+    // schema change either, and would read table names from memory that SQLite has freed.
     this.cache.release(sql);
     return { statement, tail, isKept: false };
   }
 
-  /** Whether the first statement of a string compiles now, whatever is kept of it. @throws as `compile` */
+  /** Checks that the first statement compiles now, bypassing the cache. @throws like `compile` */
   checkCompiles(sql: string): void {
     this.#guarded(() => firstKeyword(sql), () => this.connection.prepareNext(new SqlText(sql), 0))
       .statement?.finalize();
@@ -215,14 +217,15 @@ export class SqlSession {
     authorizer.control = undefined;
     authorizer.pragma = undefined;
     authorizer.touchesStatistics = false;
-    // Asked for each name of some columns, of which a statement can have a million, behind a comment of megabytes.
+    // Memoized: needed for every reference to certain columns, and a statement can have a million
+    // of those after megabytes of comment.
     authorizer.keyword = () => keyword ??= findKeyword();
     authorizer.isCompiling = true;
     try {
       return compile();
     } catch (error) {
       if (!HARMLESS.has(authorizer.keyword())) this.schemaTouched = true;
-      // SQL that holds NUL: a result like any other error of it.
+      // SQL that contains NUL is an ordinary statement error.
       const isRefused = isCode(error, "bad_request");
       throw isRefused ? new StatementError(error.message, { cause: error }) : error;
     } finally {
@@ -244,7 +247,7 @@ export class SqlSession {
       isWhole,
       parameters: undefined,
     };
-    // Rule Q7: what is stored in the schema must not so much as name a table of ours.
+    // System table protection (Q7): SQL stored in the schema must not even mention a system table.
     if (touchesSchema && sql.toLowerCase().includes(OWN_PREFIX)) {
       throw new StatementError("not authorized");
     }

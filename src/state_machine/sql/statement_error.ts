@@ -1,14 +1,14 @@
 /**
- * The error of one statement that is ours rather than SQLite's: wrong parameters, something that is
- * not allowed, a value that cannot be shown. It is a result, the same on every replica.
+ * Statement errors raised by Dust and not by SQLite: bad parameters, a forbidden operation, a value
+ * that cannot be encoded. Such an error is a result, identical on every replica.
  */
 
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 
-/** The message is what the client reads, as the wire words it. */
+/** The message is sent to the client as is. In a write it is hashed, so it must not change. */
 export class StatementError extends Error {
   override readonly name = "StatementError";
-  /** The extended code of SQLite's where we stand in for it. */
+  /** SQLite's extended result code, if this error emulates one of SQLite's. */
   readonly code: number | undefined;
 
   constructor(
@@ -20,12 +20,13 @@ export class StatementError extends Error {
   }
 }
 
-/** A value has no form on the wire, though the statement itself has succeeded. */
+/** The statement succeeded, but a value cannot be represented in the response. */
 export class UnshowableValueError extends StatementError {}
 
 /**
- * SQLite's extended code of what failed a statement, the same on every replica; undefined when it was not SQLite.
- * So finer codes of SQLITE_ERROR are left out, which depend on whether the statement was kept.
+ * Returns the extended result code of a statement's error, or undefined if it has none. The code
+ * must be the same on every replica, so subcodes of SQLITE_ERROR, which depend on whether the
+ * statement was cached, are reduced to the primary code.
  */
 export function codeOf(error: unknown): number | undefined {
   const isOurs = error instanceof StatementError;

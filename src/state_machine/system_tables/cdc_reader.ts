@@ -1,6 +1,6 @@
 /**
- * Words the changes that entries have left (cdc_store.ts) as rqlite sends them: one object for each entry, with an
- * event for each row. Runs on a reader thread, as a read of ours.
+ * Encodes stored change events (cdc_store.ts) in rqlite's JSON format: one object per entry, with
+ * one event per row. Runs on a reader thread as an internal query.
  */
 import type { ChangesRequest } from "../../command/request.ts";
 import {
@@ -24,7 +24,7 @@ const TOO_MANY = `the changes of this entry are missing: they have over ${
 const DROPPED = "changes up to this index are missing: they were not delivered in time, or over " +
   `${CHANGES_BYTES_MAX / MIB} MiB were waiting`;
 
-/** See the file's header. One per reader. */
+/** One per reader. */
 export class ChangeReader {
   readonly #kept: OwnStatement;
 
@@ -37,8 +37,9 @@ export class ChangeReader {
   }
 
   /**
-   * Writes objects with commas between them; none for entries of which nothing is wanted.
-   * @returns the last entry that was looked at, or where the request begins. @throws {SqliteError}
+   * Writes comma-separated objects, skipping entries that have no matching events.
+   * @returns the index of the last entry examined, or `afterIndex` if there was none.
+   * @throws {SqliteError}
    */
   write(
     json: JsonWriter,
@@ -98,7 +99,7 @@ function writeValue(json: JsonWriter, value: ChangedValue | undefined): void {
     case "integer":
       return json.raw(String(value.value));
     case "real":
-      // As rqlite has them here, unlike in answers.
+      // rqlite encodes infinities as strings here, unlike in query results.
       return Number.isFinite(value.value) ? json.real(value.value) : json.string(`${value.value}`);
     case "text":
       return json.textBytes(value.bytes);

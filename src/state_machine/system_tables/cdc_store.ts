@@ -1,13 +1,16 @@
 /**
- * Keeps what entries change, for change data capture, in the replicated state: so neither a crash nor a new leader nor
- * a snapshot loses any of it (rule S5). Written in the entry's own transaction; gone once the log says that it has arrived.
+ * Stores change events for change data capture (CDC) in the replicated database, so that they
+ * survive crashes, leader changes and snapshots (durable CDC, S5). Events are written in the
+ * entry's own transaction and deleted once the log records their delivery.
  *
- *   sqlite_dust_change   index of the entry -> its time and changes (sqlite/hooks/change_capture.ts). Of the running totals
- *                        the difference is the size of all
+ * `sqlite_dust_change` maps an entry's index to its time and events
+ * (sqlite/hooks/change_capture.ts). The difference between the first and last running totals is the
+ * size of all stored events.
  *
- * Changes are kept only while a leader wants them, and says so again and again (`keep_changes`). There is a bound: the
- * oldest go, and a row in their place says so. When nobody has wanted any for long all go; that row stays, for whoever
- * wants them again. All of that follows from the log alone.
+ * Events are captured only while a leader keeps requesting them (`keep_changes`). At the size limit
+ * the oldest are dropped, and a row in their place records the gap. If no leader requests them for
+ * long, all are dropped; the gap row remains for a later consumer. All of this is determined by the
+ * log alone.
  */
 import { ChangeCapture } from "../../sqlite/hooks/change_capture.ts";
 import {
@@ -20,18 +23,18 @@ import {
 import type { OwnStatement } from "../sql/sql_session.ts";
 import type { WriterContext } from "../writer/writer_context.ts";
 
-/** What a row stands for; on disks, so it stays. */
+/** Row kinds. These values are stored on disk and must not change. */
 export const CHANGE_KIND = {
   changes: 1,
-  /** The entry has changed more than is kept of one. */
+  /** The entry's events exceeded the per-entry size limit. */
   tooMany: 2,
-  /** What entries up to this one have changed was not fetched in time. */
+  /** Events up to this entry were dropped before they were delivered. */
   dropped: 3,
 } as const;
 
 const NOTHING = new Uint8Array(0);
 
-/** See the file's header. One per writer. */
+/** One per writer. */
 export class ChangeKeeper {
   readonly #context: WriterContext;
   readonly #capture: ChangeCapture;
@@ -58,12 +61,14 @@ export class ChangeKeeper {
     this.follow();
   }
 
-  /** Does as the record says, which may be another one than before. */
+  /** Turns capture on or off to match the state record, which may have been replaced. */
   follow(): void {
     this.#capture.set({ isOn: this.#context.record.changesUntilMs > 0 });
   }
 
-  /** A leader wants the changes of later entries, and has delivered those up to `deliveredIndex`. */
+  /**
+   * Handles a leader's request to keep capturing. It has delivered events up to `deliveredIndex`.
+   */
   keep(deliveredIndex: number): void {
     const { record } = this.#context;
     const wasEnded = record.changesUntilMs === 0 && this.#firstIndex() !== undefined;
@@ -73,7 +78,10 @@ export class ChangeKeeper {
     this.#switch();
   }
 
-  /** Ends it when no leader has wanted any for long: some with each entry, since all at once would hold up writes. */
+  /**
+   * Stops capture if no leader has requested it for long. Each entry deletes only some of the
+   * events, because deleting all at once would stall writes.
+   */
   expire(): void {
     const { record } = this.#context;
     if (record.changesUntilMs === 0 || record.logClockMs < record.changesUntilMs) return;
@@ -85,12 +93,16 @@ export class ChangeKeeper {
     this.#switch();
   }
 
-  /** A client's entry begins. */
+  /** Call at the start of a client's entry. */
   begin(): void {
     if (this.#capture.isOn) this.#capture.begin();
   }
 
-  /** Writes what it has changed. @throws {SqliteError} as any write. @throws {Interruption} when it is too long. */
+  /**
+   * Stores the entry's events.
+   * @throws {SqliteError} like any write.
+   * @throws {Interruption} if that exhausts the step budget.
+   */
   end(index: number): void {
     if (!this.#capture.isOn) return;
     const content = this.#capture.take();
@@ -107,13 +119,13 @@ export class ChangeKeeper {
     this.#forget(Number(first) - 1);
   }
 
-  /** Undefined when none are kept. */
+  /** Undefined when the table is empty. */
   #firstIndex(): number | undefined {
     const [[first = null] = []] = this.#first.rows();
     return first === null ? undefined : Number(first);
   }
 
-  /** Drops what entries up to `lastDropped` have changed, and says so in its place. */
+  /** Drops the events up to `lastDropped` and inserts a row that records the gap. */
   #forget(lastDropped: number): void {
     this.#drop.run(lastDropped);
     const [[before] = []] = this.#ends.rows();

@@ -1,5 +1,5 @@
 /**
- * What is kept of an entry's changes: exactly what is left of them in the end, in their order.
+ * The change events stored for an entry are exactly those that were not rolled back, in order.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import type { ChangesRequest } from "../../command/request.ts";
@@ -27,7 +27,7 @@ import {
   wantedChanges,
 } from "../testing/fixtures.ts";
 
-/** A writer that keeps changes. */
+/** A writer with CDC capture on. */
 class Setup implements Disposable {
   readonly #folder = new TemporaryFolder();
   readonly path = this.#folder.file("a.sqlite");
@@ -38,12 +38,12 @@ class Setup implements Disposable {
     this.keep();
   }
 
-  /** As a leader does that has delivered what there was. */
+  /** Acts as a leader that has delivered all events so far. */
   keep(deliveredIndex = this.writer.nextIndex): void {
     this.writer.apply([wantedChanges(this.writer.nextIndex, deliveredIndex)]);
   }
 
-  /** What an entry has changed, in short; the answer first if it holds an error. */
+  /** An entry's events in short form, preceded by its result if that contains an error. */
   changes(statements: readonly ShortStatement[], settings: EntrySettings = {}): string[] {
     const index = this.writer.nextIndex;
     this.writer.run(statements, settings);
@@ -57,7 +57,7 @@ class Setup implements Disposable {
     return content instanceof Uint8Array ? textsOf(content) : ["?"];
   }
 
-  /** What is sent of all that is kept. */
+  /** The JSON that would be sent for all stored events. */
   sent(request: Partial<ChangesRequest> = {}): string {
     const session = openReader(testLibrary(), { path: this.path, foreignKeys: false });
     using _connection = session.connection;
@@ -105,7 +105,7 @@ function valueText(value: ChangedValue): string {
   }
 }
 
-Deno.test("rows that are inserted, updated and deleted are kept whole, in their order", () => {
+Deno.test("inserted, updated and deleted rows are captured completely and in order", () => {
   using test = new Setup("CREATE TABLE t(a INTEGER PRIMARY KEY, b, c REAL)");
   const statements = [
     "INSERT INTO t VALUES(1, 'x', 2), (7, x'00ff', 0.5)",
@@ -123,7 +123,7 @@ Deno.test("rows that are inserted, updated and deleted are kept whole, in their 
   ]);
 });
 
-Deno.test("values are kept as they are: 64 bits, NUL, NULL, emptiness, infinity", () => {
+Deno.test("values are captured exactly: 64-bit integers, NUL, NULL, empty values, infinity", () => {
   using test = new Setup("CREATE TABLE t(a)");
   const values = ["9223372036854775807", "char(97, 0, 98)", "NULL", "''", "x''", "9e999", "-0.5"];
   deepStrictEqual(test.changes([`INSERT INTO t VALUES${values.map((each) => `(${each})`)}`]), [
@@ -137,7 +137,7 @@ Deno.test("values are kept as they are: 64 bits, NUL, NULL, emptiness, infinity"
   ]);
 });
 
-Deno.test("what is rolled back is not kept", () => {
+Deno.test("rolled-back changes are not captured", () => {
   using test = new Setup("CREATE TABLE t(a UNIQUE)");
   const one = ["INSERT t 1 a=1"];
   deepStrictEqual(test.changes(["INSERT INTO t VALUES(1)", "INSERT INTO t VALUES(2), (1)"]), one);
@@ -152,12 +152,12 @@ Deno.test("what is rolled back is not kept", () => {
     [],
   );
   deepStrictEqual(test.changes(["INSERT OR FAIL INTO t VALUES(8), (1)"]), ["INSERT t 4 a=8"]);
-  // It ends the whole transaction, and with it what was taken down of the entry before.
+  // This rolls back the whole transaction, including the events captured for the previous entry.
   const last = test.changes(["INSERT INTO t VALUES(9)", "INSERT OR ROLLBACK INTO t VALUES(1)"]);
   deepStrictEqual(last, ["INSERT t 5 a=9"]);
 });
 
-Deno.test("what triggers, foreign keys, REPLACE and upserts do is kept", () => {
+Deno.test("changes by triggers, foreign keys, REPLACE and upserts are captured", () => {
   using test = new Setup(`CREATE TABLE p(a INTEGER PRIMARY KEY, b UNIQUE); CREATE TABLE log(x);
     CREATE TABLE c(p REFERENCES p ON DELETE CASCADE);
     CREATE TRIGGER r AFTER INSERT ON p BEGIN INSERT INTO log VALUES(new.a); END`);
@@ -177,7 +177,7 @@ Deno.test("what triggers, foreign keys, REPLACE and upserts do is kept", () => {
   deepStrictEqual(test.changes([upsert]), ['UPDATE p 2 a=2>2 b="x">"z"']);
 });
 
-Deno.test("tables WITHOUT ROWID have no rowid; computed columns are kept if they are stored", () => {
+Deno.test("WITHOUT ROWID tables have no rowid; generated columns are captured if they are stored", () => {
   using test = new Setup(`CREATE TABLE w(a, b, c AS (b+1), d AS (b+2) STORED, PRIMARY KEY(b))
     WITHOUT ROWID; CREATE TABLE v(a, b, PRIMARY KEY(b)) WITHOUT ROWID; CREATE TABLE s(a, b);
     CREATE TABLE d(a, b); INSERT INTO s VALUES(1, 2); INSERT INTO v VALUES(3, 4);
@@ -190,7 +190,7 @@ Deno.test("tables WITHOUT ROWID have no rowid; computed columns are kept if they
       'UPDATE w - a="y">"y" b=1>5 d=3>7',
     ],
   );
-  // SQLite copies these without looking at single values.
+  // SQLite copies these rows without decoding their values.
   deepStrictEqual(
     test.changes(["INSERT INTO d SELECT * FROM s", "INSERT INTO u SELECT * FROM v"]),
     [
@@ -205,7 +205,7 @@ Deno.test("tables WITHOUT ROWID have no rowid; computed columns are kept if they
   deepStrictEqual(test.changes(["DELETE FROM w"]), ['DELETE w - a="y" b=5 d=7']);
 });
 
-Deno.test("the columns are those that a table had at that moment", () => {
+Deno.test("events have the columns that the table had at the time", () => {
   using test = new Setup("CREATE TABLE t(a); INSERT INTO t VALUES(1)");
   const statements = [
     "ALTER TABLE t ADD COLUMN b DEFAULT 'new'",
@@ -232,7 +232,7 @@ Deno.test("the columns are those that a table had at that moment", () => {
   ]);
 });
 
-Deno.test("tables of SQLite, of full-text and spatial indexes are nobody else's", () => {
+Deno.test("SQLite's own tables and the shadow tables of full-text and spatial indexes are not captured", () => {
   using test = new Setup("CREATE TABLE t(a INTEGER PRIMARY KEY AUTOINCREMENT, b)");
   const statements = [
     "CREATE VIRTUAL TABLE f USING fts5(x)",
@@ -246,7 +246,7 @@ Deno.test("tables of SQLite, of full-text and spatial indexes are nobody else's"
   deepStrictEqual(test.changes(statements), ["INSERT t 1 a=1 b=1"]);
 });
 
-Deno.test("changes go once they have arrived, and are not kept for nobody", () => {
+Deno.test("events are deleted once delivered, and are not kept without a consumer", () => {
   using test = new Setup("CREATE TABLE t(a)");
   const first = test.writer.nextIndex;
   for (const value of [1, 2, 3]) test.writer.run([`INSERT INTO t VALUES(${value})`]);
@@ -264,7 +264,7 @@ Deno.test("changes go once they have arrived, and are not kept for nobody", () =
     [end, CHANGE_KIND.dropped],
   ]);
   strictEqual(test.writer.writer.record.changesUntilMs, 0);
-  // Who wants them again is told that some are missing: those since then, too.
+  // A later consumer is told that events are missing, including those since capture stopped.
   test.writer.run(["INSERT INTO t VALUES(5)"]);
   test.keep();
   test.writer.run(["INSERT INTO t VALUES(6)"]);
@@ -277,7 +277,7 @@ Deno.test("changes go once they have arrived, and are not kept for nobody", () =
   );
 });
 
-Deno.test("changes that nobody wants any more go a few at a time: many would hold up writes", () => {
+Deno.test("expired events are deleted a few at a time, so that writes do not stall", () => {
   using test = new Setup("CREATE TABLE t(a)");
   for (let count = 0; count <= 2 * CHANGES_EXPIRED_AT_ONCE; count++) {
     test.writer.run(["INSERT INTO t VALUES(1)"]);
@@ -294,7 +294,7 @@ Deno.test("changes that nobody wants any more go a few at a time: many would hol
   deepStrictEqual(left, [CHANGES_EXPIRED_AT_ONCE + 1, 1, 1]);
 });
 
-Deno.test("changes are sent as JSON, but for tables that nobody wants to hear of", () => {
+Deno.test("events are sent as JSON, except for tables that are filtered out", () => {
   using test = new Setup("CREATE TABLE t(a, b); CREATE TABLE u(c)");
   const first = test.writer.nextIndex;
   test.writer.run([
@@ -318,7 +318,7 @@ Deno.test("changes are sent as JSON, but for tables that nobody wants to hear of
   strictEqual(test.sent({ afterIndex: first + 1 }), "");
 });
 
-Deno.test("an entry that changes too much says so, unless that is rolled back", () => {
+Deno.test("an entry with too many changes is reported, unless they are rolled back", () => {
   using test = new Setup("CREATE TABLE t(a)");
   const large = `INSERT INTO t VALUES(zeroblob(${ENTRY_CHANGES_BYTES_MAX}))`;
   const script = `BEGIN; INSERT INTO t VALUES(1); SAVEPOINT s; ${large}; INSERT INTO t VALUES(2);
@@ -332,7 +332,7 @@ Deno.test("an entry that changes too much says so, unless that is rolled back", 
   );
 });
 
-Deno.test("beyond the bound the oldest changes go, and whoever reads on is told", () => {
+Deno.test("at the size limit the oldest events are dropped, and the consumer is told", () => {
   using test = new Setup("CREATE TABLE t(a)");
   const first = test.writer.nextIndex;
   for (const value of [1, 2, 3]) test.writer.run([`INSERT INTO t VALUES(${value})`]);

@@ -1,11 +1,11 @@
 /**
- * Whether the tables of dedup_store.ts agree with themselves and with the applied index: each key stands once in the
- * order of the log, numbers and totals have no gap, and nothing was answered by an entry that is not applied yet.
- * Reads only.
+ * A read-only consistency check of the tables of dedup_store.ts: each key appears once in log
+ * order, numbers and running totals have no gaps, and no result belongs to an entry beyond the
+ * applied index.
  */
 import type { Connection } from "../../sqlite/connection.ts";
 
-/** Each counts the rows that must not be there. */
+/** Each query counts the rows that violate one invariant. */
 const CHECKS: readonly (readonly [string, string])[] = [
   [
     "idempotency keys more or less than ages of them",
@@ -39,7 +39,7 @@ const CHECKS: readonly (readonly [string, string])[] = [
   ],
 ];
 
-/** What is wrong, one line for each kind; none when all is well. @throws {SqliteError} when they cannot be read. */
+/** Returns one line per violated invariant. @throws {SqliteError} if the tables cannot be read. */
 export function problemsWithRetries(connection: Connection): readonly string[] {
   const problems: string[] = [];
   for (const [what, sql] of CHECKS) {

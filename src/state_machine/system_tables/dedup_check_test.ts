@@ -1,5 +1,5 @@
 /**
- * Each kind of disagreement between the tables of the retry ledger is found, and none where there is none.
+ * Each kind of inconsistency between the deduplication tables is found, with no false positives.
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";
@@ -44,7 +44,7 @@ function makeState(): Connection {
   return connection;
 }
 
-Deno.test("problemsWithRetries() finds nothing in tables that agree, and each kind of change", () => {
+Deno.test("problemsWithRetries() accepts consistent tables and finds each kind of corruption", () => {
   const changes: readonly (readonly [string, RegExp])[] = [
     ["DELETE FROM sqlite_dust_key_age WHERE number=4", /^1 idempotency keys more or less/],
     ["UPDATE sqlite_dust_key SET key='x' WHERE key='k5'", /^1 ages .* that are not there/],

@@ -1,8 +1,8 @@
 /**
- * Rules X1 and X2 as a property: a log at random with keys and sessions, each sent again and again, in
- * any order, with processes that are replaced and openings that come late. However it is batched, and
- * with restarts, falls back to an older state and snapshots in between: each name is run once, what it
- * answers again is what it answered first, and all replicas come to one state.
+ * A property test of forwarded-write deduplication (X1) and idempotency keys (X2). A random log has
+ * keys and sessions that are resent in any order, replaced processes and late session openings.
+ * With any batching, restarts, reverts to an older state and snapshots, each write runs once, each
+ * retry returns the first result, and all replicas reach the same state.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
@@ -25,7 +25,7 @@ import {
 const NODES = 2;
 const SEQUENCES = 6;
 
-/** One draw; what it becomes depends on what came before. */
+/** One random choice. The entry that it produces depends on the earlier ones. */
 type Draw =
   | { readonly kind: "plain" }
   | { readonly kind: "key"; readonly key: number; readonly variant: number }
@@ -66,13 +66,13 @@ const draw: fc.Arbitrary<Draw> = fc.oneof(
   },
 );
 
-/** Nearly always the longest that an entry can carry, so that keys grow old within one log. */
+/** Almost always the maximum for an entry, so that keys expire within one log. */
 const elapsed = fc.oneof(
   { weight: 1, arbitrary: fc.constant(1) },
   { weight: 15, arbitrary: fc.constant(ELAPSED_MS_MAX) },
 );
 
-/** What is done to the replica behind an entry. */
+/** What happens to the replica after an entry. */
 const event = fc.oneof(
   { weight: 12, arbitrary: fc.constant("none" as const) },
   { weight: 4, arbitrary: fc.constant("batch" as const) },
@@ -81,7 +81,7 @@ const event = fc.oneof(
 
 type Event = "none" | "batch" | "restart" | "copy" | "fall back" | "snapshot";
 
-/** An entry, and the name that it carries, if any. */
+/** An entry and its deduplication id, if any. */
 interface Logged {
   readonly item: ApplyEntry;
   readonly name: string | undefined;
@@ -97,7 +97,7 @@ interface Boot {
 
 const FIRST_INDEX = 2;
 
-/** The log: index 2 makes the table. */
+/** Builds the log. Index 2 creates the table. */
 function logOf(draws: readonly (readonly [Draw, number])[]): readonly Logged[] {
   const log: Logged[] = [
     {
@@ -164,7 +164,7 @@ function logOf(draws: readonly (readonly [Draw, number])[]): readonly Logged[] {
   return log;
 }
 
-/** The node's process, or one `back` before it. */
+/** The node's current process, or the one `back` processes earlier. */
 function bootOf(
   boots: readonly Boot[][],
   of: { readonly node: number; readonly back: number },
@@ -175,7 +175,7 @@ function bootOf(
   return boot;
 }
 
-/** A replica's end. */
+/** A replica's final state. */
 interface Outcome {
   readonly answers: readonly (EntryResult | undefined)[];
   readonly content: string;
@@ -183,7 +183,7 @@ interface Outcome {
   readonly logClockMs: number;
 }
 
-/** Applies the log in batches, with whatever `events` say behind each entry. */
+/** Applies the log in batches, with the given `events` after each entry. */
 function applyLog(
   folder: TemporaryFolder,
   log: readonly Logged[],
@@ -209,7 +209,7 @@ function applyLog(
       if (what === "fall back" && copy !== undefined) path = copyTo(copy, newFile());
       if (what === "snapshot") path = copyTo(path, newFile());
       writer = openTestWriter(path);
-      // What the older state lacks is applied again, and answers as it did.
+      // Entries missing from the older state are applied again and give the same results.
       const { appliedIndex } = writer.record;
       const lacking = log.slice(appliedIndex + 1 - FIRST_INDEX, from).map(({ item }) => item);
       if (lacking.length > 0) {
@@ -247,7 +247,10 @@ function copyTo(from: string, to: string): string {
   return to;
 }
 
-/** Each name is run once in its time, and what it answers again is what it answered first. */
+/**
+ * Checks that each write runs once while its id is retained, and that retries return the first
+ * result.
+ */
 function checkOnce(log: readonly Logged[], { answers }: Outcome): ReadonlyMap<string, number> {
   const firsts = new Map<
     string,
@@ -275,7 +278,7 @@ function checkOnce(log: readonly Logged[], { answers }: Outcome): ReadonlyMap<st
   return runs;
 }
 
-Deno.test("Each key and each forwarded write is run once, whatever is sent, batched, killed and copied", () => {
+Deno.test("Each keyed or forwarded write runs once despite retries, batching, crashes and snapshots", () => {
   let repeated = 0;
   let expired = 0;
   let refused = 0;
@@ -306,7 +309,7 @@ Deno.test("Each key and each forwarded write is run once, whatever is sent, batc
     ),
     { numRuns: 12 },
   );
-  // Fewer mean that nothing was tried.
+  // Lower counts would mean that the cases were not exercised.
   ok(
     repeated > 50 && refused > 50 && expired > 5,
     JSON.stringify({ repeated, refused, expired }),

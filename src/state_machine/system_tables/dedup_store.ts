@@ -1,16 +1,17 @@
 /**
- * What makes a write happen once (rules X1, X2): who has sent what, and what it answered. Asked before an
- * entry is run, written behind it in the same transaction, so that the entry's effects and the memory of
- * them are there together or not at all. Everything here follows from the log alone.
+ * Exactly-once writes: forwarded-write deduplication (X1) and idempotency keys (X2). The store is
+ * consulted before an entry runs and updated in the same transaction, so an entry's effects and its
+ * record commit atomically. Its content is determined by the log alone.
  *
- *   sqlite_dust_key       (user, key) -> hash of the request, index, answer
- *   sqlite_dust_key_age   the same keys in the order of the log. Gapless: the difference of the numbers
- *                         is the count, of the running totals the bytes
- *   sqlite_dust_session   a node's process that forwards writes, its lowest outstanding sequence, and the
- *                         entry that raised that last
- *   sqlite_dust_answer    (node, sequence) -> index, answer; from the lowest outstanding one on
+ *   sqlite_dust_key       (user, key) -> request hash, index, result
+ *   sqlite_dust_key_age   the same keys in log order, without gaps: the difference between numbers
+ *                         gives the count, and between running totals the size in bytes
+ *   sqlite_dust_session   a forwarding process, its lowest outstanding sequence number, and the
+ *                         entry that last raised that number
+ *   sqlite_dust_answer    (node, sequence) -> index, result; from the lowest outstanding one on
  *
- * Keys go by age on the log's own clock (rule T1), oldest first and never early: a full table refuses.
+ * Keys expire by replicated time (T1), oldest first and never early: a full table rejects new keys.
+ * The error messages in this file are replicated results and must not change.
  */
 import { assert } from "../../base/assert.ts";
 import { entryChainText, nextEntryChain } from "../../base/entry_chain.ts";
@@ -31,17 +32,17 @@ import {
 import type { OwnStatement } from "../sql/sql_session.ts";
 import type { WriterContext } from "../writer/writer_context.ts";
 
-/** What kind of answer was kept; on disks, so it stays. */
+/** Kinds of stored result. These values are stored on disk and must not change. */
 const OUTCOME = { results: 1, error: 2, tooLarge: 3 } as const;
 
 const NAMED = FLAG.key | FLAG.session;
-/** The options that make it another request. */
+/** The flags that are part of a request's identity. */
 const REQUEST_FLAGS = FLAG.transaction | FLAG.rows | FLAG.lastWriteIndexMax;
 
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 const ENCODER = new TextEncoder();
 
-/** Both ends of the keys in the order of the log. */
+/** A summary of the stored keys, computed from the oldest and the newest. */
 interface KeyRange {
   readonly count: number;
   readonly sizeBytes: number;
@@ -50,12 +51,12 @@ interface KeyRange {
   readonly totalBytes: number;
 }
 
-/** What the tables say of a forwarding process. */
+/** The stored session of a forwarding process. */
 interface Session {
   readonly bootNonce: string;
   readonly openedIndex: number;
   lowest: number;
-  /** The highest sequence that was answered; -1 for none. */
+  /** The highest sequence number with a stored result; -1 for none. */
   highest: number;
 }
 
@@ -67,13 +68,13 @@ const NO_KEYS: KeyRange = {
   totalBytes: 0,
 };
 
-/** See the file's header. One per writer. */
+/** One per writer. */
 export class RetryLedger {
   readonly #context: WriterContext;
   readonly #statements: Statements;
-  /** What the tables say, entries of the open transaction included; undefined when that is not known. */
+  /** Cached from the tables, including the open transaction. Undefined if not loaded. */
   #range: KeyRange | undefined;
-  /** Those that have written since the last rollback, by node, as the tables have them. */
+  /** Cached sessions that have written since the last rollback, by node id. */
   readonly #sessions = new Map<number, Session>();
 
   constructor(context: WriterContext) {
@@ -81,26 +82,26 @@ export class RetryLedger {
     this.#statements = new Statements(context);
   }
 
-  /** To be called when a transaction was rolled back. */
+  /** Clears the caches. Must be called after a rollback. */
   forget(): void {
     this.#range = undefined;
     this.#sessions.clear();
   }
 
-  /** Whether the command at which `reader` was opened has a name. */
+  /** Whether the reader's current command has an idempotency key or a session. */
   isNamed(reader: CommandReader): boolean {
     return (reader.flags & NAMED) !== 0;
   }
 
   /**
-   * Looks for what a named command has answered before. Changes nothing.
-   * @returns that answer, or a refusal; undefined when the command is to be run.
+   * Looks up the earlier result of a deduplicated command. Changes nothing.
+   * @returns that result or a rejection; undefined if the command should run.
    */
   find(reader: CommandReader): EntryResult | undefined {
     return (reader.flags & FLAG.key) !== 0 ? this.#findKey(reader) : this.#findSession(reader);
   }
 
-  /** Keeps the answer of a command that `find` let pass and that was run as entry `index`. */
+  /** Stores the result of a command that `find` admitted and that ran as entry `index`. */
   remember(
     reader: CommandReader,
     entry: { readonly index: number; readonly answer: EntryResult },
@@ -111,15 +112,15 @@ export class RetryLedger {
   }
 
   /**
-   * Begins a session, in place of the one that its node had. Again is allowed.
-   * @returns what the entry answers.
+   * Opens a session, replacing the node's previous one. Idempotent.
+   * @returns the entry's result.
    */
   openSession(reader: CommandReader, index: number): EntryResult {
     const { sessionNodeId: nodeId } = reader;
     const nonce = nonceText(reader);
     const present = this.#session(nodeId);
     if (present?.bootNonce === nonce) return "[]";
-    // Late: it was sent before the present session began, by a process that is gone.
+    // A stale request, sent before the current session began by a process that has since exited.
     if (present !== undefined && reader.seenIndex < present.openedIndex) {
       return refusal("Cannot open session: its node has a later one");
     }
@@ -129,7 +130,7 @@ export class RetryLedger {
     return "[]";
   }
 
-  /** Ends the session of a node, whose number never comes back: what is under way of it is refused. */
+  /** Deletes a node's session, so its in-flight writes are rejected. Node ids are never reused. */
   dropSession(nodeId: number): void {
     this.#sessions.delete(nodeId);
     this.#statements.dropAnswers.run(nodeId, Number.MAX_SAFE_INTEGER);
@@ -197,7 +198,7 @@ export class RetryLedger {
     return bornMs <= this.#context.record.logClockMs - KEY_AGE_MS_MAX;
   }
 
-  /** A few for each that comes: so they go faster than they come, and no entry pays for all. */
+  /** Deletes a few keys per new key, so that expiry keeps up and no entry bears the whole cost. */
   #expireKeys(): void {
     const { oldestKeys, dropKey, dropKeyAge } = this.#statements;
     this.forget();
@@ -236,7 +237,7 @@ export class RetryLedger {
     const { raiseLowest, dropAnswers, addAnswer } = this.#statements;
     const session = this.#session(nodeId);
     assert(session !== undefined, "RetryLedger: a write of an unknown session was run");
-    // Many come together, and say the same.
+    // Writes arrive in groups that carry the same value, so most can skip this update.
     if (lowestOutstanding > session.lowest) {
       raiseLowest.run(lowestOutstanding, entry.index, nodeId);
       dropAnswers.run(nodeId, lowestOutstanding);
@@ -262,7 +263,9 @@ export class RetryLedger {
     return session;
   }
 
-  /** Whoever loses its session has its writes refused, and opens another one: safe, if not welcome. */
+  /**
+   * Eviction is safe, though disruptive: the node's writes are rejected and it opens a new session.
+   */
   #makeRoomForSession(): void {
     const [[count] = []] = this.#statements.sessionCount.rows();
     if (Number(count) < SESSIONS_MAX) return;
@@ -271,12 +274,12 @@ export class RetryLedger {
   }
 }
 
-/** An entry with the answer as it is kept. */
+/** An entry's index with its stored result. */
 interface KeptEntry extends KeptAnswer {
   readonly index: number;
 }
 
-/** An answer as it is kept. */
+/** A result in its stored form. */
 interface KeptAnswer {
   readonly outcome: number;
   readonly text: string;
@@ -343,7 +346,10 @@ function nonceText(reader: CommandReader): string {
   return reader.bootNonce().toString(16).padStart(16, "0");
 }
 
-/** Over all that a client means by a request. Finds mistakes; it is no defence against a forger. */
+/**
+ * Hashes everything that defines a client's request. Detects accidental key reuse, but is not
+ * cryptographic.
+ */
 function requestHash(reader: CommandReader): string {
   const start = { high: reader.flags & REQUEST_FLAGS, low: reader.retryFormat };
   return entryChainText(nextEntryChain(start, {

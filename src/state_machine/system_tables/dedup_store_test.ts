@@ -65,7 +65,7 @@ class Setup implements Disposable {
     return this.writer.rows("SELECT count(*) FROM t");
   }
 
-  /** Reads or changes what the writer keeps for itself; it begins anew. */
+  /** Reads or changes the system tables, and restarts the writer. */
   secretly(sql: string): string {
     this.reopen();
     using connection = Connection.open(testLibrary(), { path: this.path, mode: "readwrite" });
@@ -87,7 +87,7 @@ class Setup implements Disposable {
   }
 }
 
-Deno.test("a key's second write is not run: the first answer again, with its index", () => {
+Deno.test("a key's second write does not run, and returns the first result with its index", () => {
   using test = new Setup();
   const index = test.writer.nextIndex;
   const first = test.run(INSERT, keyed("k"));
@@ -101,7 +101,7 @@ Deno.test("a key's second write is not run: the first answer again, with its ind
   strictEqual(test.count(), "[[1]]");
 });
 
-Deno.test("a key's second write in the batch of the first is not run either", () => {
+Deno.test("a key's second write does not run in the same batch either", () => {
   using test = new Setup();
   const index = test.writer.nextIndex;
   const entries = [0, 1, 2].map((at) => entry(index + at, INSERT, keyed("k")));
@@ -111,7 +111,7 @@ Deno.test("a key's second write in the batch of the first is not run either", ()
   strictEqual(test.count(), "[[1]]");
 });
 
-Deno.test("keys of two users, and two keys of one, do not meet", () => {
+Deno.test("keys of different users, and different keys of one user, are independent", () => {
   using test = new Setup();
   for (const user of ["", "bob", "é"]) {
     for (const key of ["k", "l"]) test.run(INSERT, keyed(key, { user }));
@@ -119,7 +119,7 @@ Deno.test("keys of two users, and two keys of one, do not meet", () => {
   strictEqual(test.count(), "[[6]]");
 });
 
-Deno.test("another request under the same key is refused: SQL, values, options, form of the answer", () => {
+Deno.test("a different request with the same key is rejected: SQL, values, options, result format", () => {
   using test = new Setup();
   const first: readonly ShortStatement[] = [["INSERT INTO t(v) VALUES(?)", 1]];
   test.run(first, keyed("k"));
@@ -140,7 +140,7 @@ Deno.test("another request under the same key is refused: SQL, values, options, 
   strictEqual(test.count(), "[[1]]");
 });
 
-Deno.test("an answer is kept whoever waits, errors and rows and VACUUM too", () => {
+Deno.test("a result is stored whether or not a client waits, including errors, rows and VACUUM", () => {
   using test = new Setup();
   test.run([
     "CREATE TABLE d(p REFERENCES t(id) DEFERRABLE INITIALLY DEFERRED)",
@@ -169,7 +169,7 @@ Deno.test("an answer is kept whoever waits, errors and rows and VACUUM too", () 
   });
 });
 
-Deno.test("an answer with timings is kept, and given, without the times of statements", () => {
+Deno.test("a result with timings is stored and returned without statement times", () => {
   using test = new Setup();
   const named = { ...keyed("k", { format: FORMAT.timings }), format: FORMAT.timings };
   const first = test.run(INSERT, named);
@@ -177,7 +177,7 @@ Deno.test("an answer with timings is kept, and given, without the times of state
   strictEqual(test.run(INSERT, named), `=3 ${first}`);
 });
 
-Deno.test("an answer past 64 KiB is not kept: its write is not run again, and says so", () => {
+Deno.test("a result over 64 KiB is not stored: a retry does not run and returns an error", () => {
   using test = new Setup();
   const text = (
     bytes: number,
@@ -202,13 +202,13 @@ Deno.test("an answer past 64 KiB is not kept: its write is not run again, and sa
   strictEqual(test.count(), "[[3]]");
 });
 
-Deno.test("a key is forgotten by age on the log's own clock, whatever the wall clock says, and not before", () => {
+Deno.test("a key expires by the log clock, regardless of the wall clock, and never early", () => {
   using test = new Setup();
   test.run(INSERT, { ...keyed("k"), nowMs: 1 });
   const entries = KEY_AGE_MS_MAX / ENTRY_ELAPSED_MS;
   const later = { elapsedMs: ENTRY_ELAPSED_MS, nowMs: Date.UTC(2400, 0, 1) };
   for (let at = 1; at < entries; at++) test.run(["SELECT 1"], later);
-  // One that is sent again while it is remembered is not remembered for longer.
+  // A retry does not extend the key's lifetime.
   match(test.run(INSERT, { ...keyed("k"), elapsedMs: ENTRY_ELAPSED_MS - 1 }), /^=/);
   test.run(INSERT, { ...keyed("other"), elapsedMs: 0 });
   match(test.run(INSERT, keyed("k")), /^=/);
@@ -216,7 +216,7 @@ Deno.test("a key is forgotten by age on the log's own clock, whatever the wall c
   strictEqual(test.run(INSERT, keyed("k")), '[{"last_insert_id":4,"rows_affected":1}]');
 });
 
-Deno.test("one entry moves the log's clock by 10 seconds at most", () => {
+Deno.test("one entry advances the log clock by at most 10 seconds", () => {
   using test = new Setup();
   const payload = entry(test.writer.nextIndex, INSERT, {}).payload.slice();
   payload[14] = 0xff;
@@ -225,7 +225,7 @@ Deno.test("one entry moves the log's clock by 10 seconds at most", () => {
   strictEqual(test.writer.writer.record.logClockMs, ENTRY_ELAPSED_MS);
 });
 
-Deno.test("a few keys expire with each new one, in the order in which they came", () => {
+Deno.test("a few keys expire with each new one, oldest first", () => {
   using test = new Setup();
   for (let at = 0; at < 20; at++) test.run(INSERT, keyed(`k${at}`));
   test.secretly(`UPDATE sqlite_dust_key_age SET clock_ms = -${KEY_AGE_MS_MAX} WHERE number <= 10`);
@@ -239,7 +239,7 @@ Deno.test("a few keys expire with each new one, in the order in which they came"
   strictEqual(test.secretly("SELECT count(*) FROM sqlite_dust_key"), "[[12]]");
 });
 
-Deno.test("a table that is full refuses, by count and by bytes, until the oldest key has expired", () => {
+Deno.test("a full table rejects new keys, by count and by bytes, until the oldest key has expired", () => {
   const changes = [
     [
       `UPDATE sqlite_dust_key_age SET number = number - ${KEYS_COUNT_MAX - 3} WHERE number = 1`,
@@ -271,7 +271,7 @@ Deno.test("a table that is full refuses, by count and by bytes, until the oldest
   }
 });
 
-Deno.test("what was counted in a batch that is rolled back does not count", () => {
+Deno.test("keys of a rolled-back batch do not count toward the limits", () => {
   using test = new Setup();
   test.run(["CREATE TABLE rb(x UNIQUE ON CONFLICT ROLLBACK)", "INSERT INTO rb VALUES(1)"]);
   const next = test.writer.nextIndex;
@@ -286,7 +286,7 @@ Deno.test("what was counted in a batch that is rolled back does not count", () =
   );
 });
 
-Deno.test("a write without a name touches no table of names", () => {
+Deno.test("a write without a key or session touches no deduplication table", () => {
   using test = new Setup();
   const counts =
     `SELECT (SELECT count(*) FROM sqlite_dust_key), (SELECT count(*) FROM sqlite_dust_key_age),
@@ -295,7 +295,7 @@ Deno.test("a write without a name touches no table of names", () => {
   strictEqual(test.secretly(counts), "[[0,0,0,0]]");
 });
 
-Deno.test("what names leave behind does not show in the entries after them (Q6)", () => {
+Deno.test("deduplication does not affect the counters of later entries (Q6)", () => {
   using test = new Setup();
   test.run(INSERT, keyed("k"));
   const shown = ["SELECT changes(), total_changes(), last_insert_rowid()"];
@@ -307,7 +307,7 @@ Deno.test("what names leave behind does not show in the entries after them (Q6)"
   strictEqual(test.writer.writer.record.lastWriteIndex, lastWriteIndex);
 });
 
-Deno.test("tables of names are nobody's: not read, not written, not listed", () => {
+Deno.test("clients cannot read, write or list the deduplication tables", () => {
   using test = new Setup();
   for (const name of ["key", "key_age", "session", "answer"]) {
     match(
@@ -323,7 +323,7 @@ Deno.test("tables of names are nobody's: not read, not written, not listed", () 
   );
 });
 
-Deno.test("a forwarded write is run once; its answer is there until its sender needs it no more (X1)", () => {
+Deno.test("a forwarded write runs once; its result is stored until the sender no longer needs it (X1)", () => {
   using test = new Setup();
   strictEqual(test.open(3, 7n, 0), '"[]"');
   const index = test.writer.nextIndex;
@@ -340,7 +340,7 @@ Deno.test("a forwarded write is run once; its answer is there until its sender n
   strictEqual(test.count(), "[[4]]");
 });
 
-Deno.test("a forwarded write of an unknown session is refused, and of a process that is gone (X1)", () => {
+Deno.test("a forwarded write from an unknown session or an exited process is rejected (X1)", () => {
   using test = new Setup();
   match(test.run(INSERT, session(0)), /^!Cannot apply forwarded write: its session is not known/);
   test.open(3, 7n, 0);
@@ -352,7 +352,7 @@ Deno.test("a forwarded write of an unknown session is refused, and of a process 
   strictEqual(test.count(), "[[2]]");
 });
 
-Deno.test("the opening of a session may come twice, and late, and does not bring back an earlier one", () => {
+Deno.test("a duplicate or late session opening does not restore an earlier session", () => {
   using test = new Setup();
   const seenIndex = test.writer.writer.record.appliedIndex;
   test.open(3, 7n, seenIndex);
@@ -365,7 +365,7 @@ Deno.test("the opening of a session may come twice, and late, and does not bring
   strictEqual(test.count(), "[[1]]");
 });
 
-Deno.test("sessions and what is outstanding of them are bounded", () => {
+Deno.test("sessions and their outstanding writes are bounded", () => {
   using test = new Setup();
   test.open(3, 7n, 0);
   match(test.run(INSERT, session(SESSION_OUTSTANDING_MAX)), /^!.*too many that are not answered/);

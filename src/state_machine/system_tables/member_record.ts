@@ -1,8 +1,7 @@
 /**
- * The members of the cluster in the state file: `sqlite_dust_member`, one row each, and the number that
- * the next one gets, in the state row. Both are written with the configuration change that they belong
- * to, in its transaction, and only with one (rule M1).
- * Not here: their bytes in log entries and between nodes (command/member_table.ts).
+ * Stores cluster membership in the database: one row per member in `sqlite_dust_member`, and the
+ * next node id in the state row. Both are written only in the transaction of a configuration change
+ * (unique node ids, M1). The encoding for log entries and RPCs is in command/member_table.ts.
  */
 import { assert } from "../../base/assert.ts";
 import { decodeMemberTable, type MemberRow } from "../../command/member_table.ts";
@@ -10,14 +9,14 @@ import type { Connection } from "../../sqlite/connection.ts";
 import type { ReadValue } from "../../sqlite/values.ts";
 import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
 
-/** What `createState` runs. */
+/** Run by `createState`. */
 export const MEMBER_TABLE = `CREATE TABLE sqlite_dust_member(node_id INTEGER PRIMARY KEY,
   incarnation BLOB NOT NULL, name TEXT NOT NULL, raft_address TEXT NOT NULL, api_url TEXT NOT NULL,
   is_read_only INTEGER NOT NULL)`;
 
 const INSERT = "INSERT INTO sqlite_dust_member VALUES(?, ?, ?, ?, ?, ?)";
 
-/** Fills the table of a fresh state. */
+/** Fills the table of a new database. */
 export function createMembers(connection: Connection, members: readonly MemberRow[]): void {
   for (const row of members) connection.query(INSERT, ...valuesOf(row));
 }
@@ -41,7 +40,7 @@ export class MemberWriter {
     this.#count = session.own("UPDATE sqlite_dust_state SET next_node_id=? WHERE id=1");
   }
 
-  /** @returns the ids that are gone. @throws {SqliteError} as any write. */
+  /** @returns the ids of removed members. @throws {SqliteError} like any write. */
   write(bytes: Uint8Array): readonly number[] {
     const table = decodeMemberTable(bytes);
     assert(table !== undefined, "MemberWriter: no member table");

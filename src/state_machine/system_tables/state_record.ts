@@ -1,10 +1,10 @@
 /**
- * The row that is committed with every batch (architecture, section 7): how far the log is applied,
- * both chains, both clocks, the counters that answers show, the replicated settings. One table, one row:
- * `sqlite_dust_state`, a name that SQLite keeps users from creating.
+ * The state row, committed with every batch: the applied index, both hash chains, both clocks, the
+ * counters shown in results, and the replicated settings. It is the only row of
+ * `sqlite_dust_state`, a name that SQLite does not let users create.
  *
- * Invariant: the row in the file and the effects of entries up to its index are one transaction.
- * Written with UPDATE, never REPLACE (rule Q7).
+ * Invariant: the row commits in the same transaction as the effects of the entries up to its index.
+ * It is written with UPDATE, never REPLACE (system table protection, Q7).
  */
 import { assert } from "../../base/assert.ts";
 import { type EntryChain, entryChainText, parseEntryChain } from "../../base/entry_chain.ts";
@@ -21,7 +21,7 @@ import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
 const FORMAT_VERSION = 5;
 const NOTHING = new Uint8Array(0);
 
-/** The columns and the fields are in one order. */
+/** In the same order as the fields of `StateRecord`. */
 const COLUMNS = `applied_index, applied_term, entry_chain, result_chain, last_time_ms,
   last_insert_id, rows_affected, last_write_index, foreign_keys, soft_limit_steps, log_clock_ms,
   feature_level, changes_until_ms, extensions, next_extensions,
@@ -38,16 +38,16 @@ const CREATE = `CREATE TABLE sqlite_dust_state(
   next_extensions TEXT,
   extensions_replaced_at INTEGER NOT NULL)`;
 
-/** What changes from batch to batch. */
+/** The fields that change from batch to batch. */
 export interface StateRecord {
   appliedIndex: number;
   appliedTerm: number;
   entryChain: EntryChain;
-  /** Over the results of all entries, whether or not somebody waits for them (rule V1). */
+  /** Hash of all entries' results, whether or not a client waits (consistency check, V1). */
   resultChain: EntryChain;
-  /** The time of the last entry; it never goes back (rule T1). */
+  /** The time of the last entry. Ordinary entries never move it back (replicated time, T1). */
   lastTimeMs: number;
-  /** What answers show for statements that set neither (the wire contract, section 5.2). */
+  /** Reported for statements that set neither value (wire contract, section 5.2). */
   lastInsertId: number | bigint;
   rowsAffected: number;
   /** Index of the last entry that may have changed the database. */
@@ -55,35 +55,37 @@ export interface StateRecord {
   /** Replicated settings. */
   foreignKeys: boolean;
   softLimitSteps: number;
-  /** The log's own clock in milliseconds: what elapsed between entries, bounded for each (rule T1). */
+  /** The log clock: the sum of the time between entries, capped per entry (replicated time, T1). */
   logClockMs: number;
-  /** Of the cluster (rule F1). */
+  /** The cluster's feature level (F1). */
   featureLevel: number;
-  /** When changes are no longer kept, on the log's own clock; 0 while they are not. */
+  /** When CDC capture expires, on the log clock; 0 while capture is off. */
   changesUntilMs: number;
-  /** Of SQLite, that every connection has (command/extension_list.ts). */
+  /** The SQLite extensions that every connection loads (command/extension_list.ts). */
   extensions: string;
-  /** Those that an entry wants in their place, until that is settled (extensions/extensions.ts); null for none. */
+  /**
+   * A requested replacement list that is still pending (extensions/extensions.ts); null for none.
+   */
   nextExtensions: string | null;
-  /** Index of the last entry that put others in the place of some, or was refused; 0 for none. */
+  /** Index of the last entry that replaced extensions or whose change was rejected; 0 for none. */
   extensionsReplacedAt: number;
 }
 
-/** What changes rarely, or never. */
+/** The fields that rarely or never change. */
 export interface StateIdentity {
   readonly clusterId: Uint8Array;
-  /** How the cluster began (command/genesis.ts); empty in states that nobody can join. */
+  /** The cluster's genesis record (command/genesis.ts). Empty if no node can join. */
   readonly genesis: Uint8Array;
   readonly configuration: Uint8Array;
   readonly members: MemberTable;
 }
 
-/** As `StateIdentity`, for a first state; without members it is one that nobody can join. */
+/** The `StateIdentity` of a new database. Without members, no node can join it. */
 export type FirstIdentity =
   & Pick<StateIdentity, "clusterId" | "configuration">
   & Partial<Pick<StateIdentity, "genesis" | "members">>;
 
-/** Where a state stands, by what its row says. */
+/** Derives the applied state from the state row. */
 export function appliedState(
   { record, identity }: { readonly record: StateRecord; readonly identity: StateIdentity },
 ): AppliedState {
@@ -96,14 +98,14 @@ export function appliedState(
   };
 }
 
-/** Makes the table in a fresh database, before the connection is made defensive. */
+/** Creates the system tables in a new database. Call before enabling defensive mode. */
 export function createState(
   connection: Connection,
   state: { readonly record: StateRecord; readonly identity: FirstIdentity },
 ): void {
   const { record, identity } = state;
-  // The placeholder takes page 2 and gives it back: the first table of a user gets it, as clients of
-  // rqlite that compare `rootpage` expect.
+  // The placeholder reserves page 2 and then frees it, so that the first user table gets it, as
+  // rqlite clients that compare `rootpage` expect.
   connection.exec("BEGIN; CREATE TABLE placeholder(x)");
   setSwitches(connection, { writableSchema: true });
   connection.exec(CREATE);
@@ -125,7 +127,7 @@ export function createState(
   connection.exec("COMMIT");
 }
 
-/** Reads the row. @throws {FatalError} when it is missing or of a newer build. */
+/** Reads the row. @throws {FatalError} if it is missing or has a different format version. */
 export function readState(
   connection: Connection,
 ): { readonly record: StateRecord; readonly identity: StateIdentity } {
@@ -201,17 +203,21 @@ export class StateWriter {
     this.#members = new MemberWriter(session);
   }
 
-  /** @throws {SqliteError} as any write. */
+  /** @throws {SqliteError} like any write. */
   write(record: StateRecord): void {
     this.#update.run(...columnValues(record));
   }
 
-  /** @throws {SqliteError} as any write. */
+  /** @throws {SqliteError} like any write. */
   writeConfiguration(configuration: Uint8Array): void {
     this.#configure.run(configuration);
   }
 
-  /** Writes an encoded member table. @returns the ids that are gone. @throws {SqliteError} as any write. */
+  /**
+   * Writes an encoded member table.
+   * @returns the ids of removed members.
+   * @throws {SqliteError} like any write.
+   */
   writeMembers(members: Uint8Array): readonly number[] {
     return this.#members.write(members);
   }

@@ -24,7 +24,7 @@ function row(nodeId: number): MemberRow {
   };
 }
 
-Deno.test("readState() refuses a state of another format", () => {
+Deno.test("readState() rejects a database with another format version", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("state");
   createTestState(path);
@@ -35,7 +35,7 @@ Deno.test("readState() refuses a state of another format", () => {
   throws(() => stateOf(path), { name: "FatalError", message: /format 1, and this build reads 5/ });
 });
 
-Deno.test("members change with their entry, in its transaction, and whoever goes takes its session", () => {
+Deno.test("members change in their entry's transaction, and a removed member loses its session", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("state");
   using writer = new TestWriter(path);

@@ -1,13 +1,14 @@
 /**
- * A batch of log entries on its way to the writer thread: one buffer, transferred, not cloned.
+ * Packs a batch of log entries into one buffer, which is transferred to the writer thread without
+ * being cloned.
  *
- *    0  f64  count of entries
- *    8  per entry ten f64: index | term | is it a command | format (-1: nobody waits) |
+ *    0  f64  entry count
+ *    8  ten f64 per entry: index | term | is a command | result format (-1: no client waits) |
  *       payload from | to | configuration from | to | member table from | to (both 0: none)
- *    behind them the bytes that these offsets point at, from the start of the buffer
+ *    then the bytes that these offsets refer to, counted from the start of the buffer
  *
- * It never leaves the process, so the byte order is the machine's, and nothing is checked but by
- * assertion.
+ * The buffer never leaves the process, so it uses native byte order and is checked only by
+ * assertions.
  */
 import { assert } from "../../base/assert.ts";
 import { type EntryChain, nextEntryChain } from "../../base/entry_chain.ts";
@@ -32,7 +33,7 @@ const FIELD = {
 const NOBODY = -1;
 const NOTHING = new Uint8Array(0);
 
-/** Whether a batch is one entry that is packed in pieces (`packLargeEntry`). */
+/** Whether the batch is a single large entry that needs `packLargeEntry`. */
 export function isLarge([first]: readonly ApplyEntry[]): boolean {
   return first !== undefined && first.payload.length > APPLY_BATCH_BYTES_MAX;
 }
@@ -77,7 +78,7 @@ export function packBatch(entries: readonly ApplyEntry[]): ArrayBuffer {
   return buffer;
 }
 
-/** As `packBatch`, for one large entry: copied in pieces, with a `pause` behind each. */
+/** Like `packBatch` for one large entry. Copies it in chunks and awaits `pause` after each. */
 export async function packLargeEntry(
   entry: ApplyEntry,
   pause: () => Promise<void>,
@@ -98,10 +99,10 @@ export async function packLargeEntry(
   return buffer;
 }
 
-/** A packed batch as the writer reads it. Entries are numbered from 0. */
+/** The writer's view of a packed batch. Entries are numbered from 0. */
 export class ApplyBatch {
   readonly count: number;
-  /** All of the buffer, which payload ranges point into. */
+  /** The whole buffer. Payload offsets refer to it. */
   readonly bytes: Uint8Array<ArrayBuffer>;
   readonly #fields: Float64Array;
 
@@ -119,12 +120,12 @@ export class ApplyBatch {
     return this.#field(entry, FIELD.term);
   }
 
-  /** False for a leader's no-op and for a change of the configuration. */
+  /** False for a leader's no-op and for a configuration change. */
   isCommand(entry: number): boolean {
     return this.#field(entry, FIELD.isCommand) === 1;
   }
 
-  /** Undefined when nobody waits. */
+  /** The result format; undefined when no client waits for the result. */
   format(entry: number): number | undefined {
     const format = this.#field(entry, FIELD.format);
     return format === NOBODY ? undefined : format;
@@ -147,13 +148,13 @@ export class ApplyBatch {
       : this.bytes.subarray(from, this.#field(entry, FIELD.configurationTo));
   }
 
-  /** The member table behind the entry: a view, or undefined when there is none. */
+  /** A view of the member table as of this entry, or undefined if the entry does not change it. */
   members(entry: number): Uint8Array | undefined {
     const from = this.#field(entry, FIELD.membersFrom);
     return from === 0 ? undefined : this.bytes.subarray(from, this.#field(entry, FIELD.membersTo));
   }
 
-  /** The chain of entries with this one behind `before` (rule S3). */
+  /** Extends the entry hash chain (S3) `before` with this entry. */
   chain(entry: number, before: EntryChain): EntryChain {
     return nextEntryChain(before, {
       index: this.index(entry),

@@ -1,7 +1,8 @@
 /**
- * Rule A1 as a property: one log of hostile and ordinary entries, applied in batches of 1, 2, 7 and 64,
- * with restarts anywhere, whoever waits for answers, gives one state, one result chain and one set of
- * answers. The log is drawn at random from statements that have made replicas differ once.
+ * A property test of batch independence (A1). One log of hostile and ordinary entries gives the
+ * same state, result chain and results in batches of 1, 2, 7 and 64, with restarts anywhere, and
+ * whether or not clients wait. The log is drawn at random from statements that once made replicas
+ * diverge.
  */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
@@ -18,7 +19,7 @@ import {
   type ShortStatement,
 } from "../testing/fixtures.ts";
 
-/** A fixed schema, then chance. */
+/** A fixed schema, followed by random entries. */
 const SCHEMA: readonly ShortStatement[] = [
   `CREATE TABLE p(id INTEGER PRIMARY KEY, v, u UNIQUE, at DEFAULT CURRENT_TIMESTAMP,
     r DEFAULT (random() % 100))`,
@@ -150,7 +151,7 @@ interface Run {
   readonly answers: readonly unknown[];
 }
 
-/** Applies a log in batches of one size, reopening the file behind some of them. */
+/** Applies a log in batches of one size, reopening the file after some of them. */
 function apply(
   entries: readonly ApplyEntry[],
   options: { readonly batch: number; readonly restartEvery: number; readonly isWaited: boolean },
@@ -176,7 +177,7 @@ function apply(
   return { content: contentOf(path), resultChain, answers };
 }
 
-Deno.test("Writer.apply() gives one state whatever the batches and restarts", () => {
+Deno.test("Writer.apply() gives the same state regardless of batching and restarts", () => {
   fc.assert(
     fc.property(fc.array(drawnEntry, { minLength: 5, maxLength: 60 }), (drawn) => {
       const entries = [

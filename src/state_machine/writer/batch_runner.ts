@@ -1,10 +1,13 @@
 /**
- * Applies batches: one batch, one SQLite transaction, with the state row in it (rules A1, A2, A4c).
+ * Applies each batch in one SQLite transaction, together with the state row (one commit per entry,
+ * A2).
  *
- * When an entry ends the transaction, the batch starts over from its last commit: entries before the
- * offender are run again and committed, the offender runs alone, then the rest. So a batch's
- * boundaries never show in the state, and a hostile batch costs twice, not the square.
- * Not here: a client's write (client_write.ts), the connection and its files (writer.ts).
+ * If an entry rolls back the transaction (A4c), the batch restarts from its last commit: the
+ * entries before the offender run again and commit, the offender runs alone, and then the rest
+ * follow. Batch boundaries therefore never affect the state (batch independence, A1), and a hostile
+ * batch costs twice the work instead of quadratic work.
+ *
+ * client_write.ts runs a client's write; writer.ts owns the connection and its files.
  */
 import { assert, unreachable } from "../../base/assert.ts";
 import { ELAPSED_MS_MAX, KIND } from "../../command/command_format.ts";
@@ -32,29 +35,28 @@ import type { RunMode } from "../runaway/step_budget.ts";
 import type { TrialOptions, TrialOutcome, Vacuum } from "./vacuum.ts";
 import type { WriterContext } from "./writer_context.ts";
 
-/** An entry that has used up its steps, and waits for the log's word on it. */
+/** An entry that has exceeded a limit and is blocked on a run/abort decision. */
 export interface ParkedEntry {
   readonly index: number;
   readonly timeoutMs: number;
 }
 
-/** What came of a batch. */
 export interface BatchOutcome {
-  /** Aligned with the entries that were applied; undefined where nobody waits. */
+  /** One per applied entry; undefined where no client waits. */
   readonly answers: readonly (EntryResult | undefined)[];
   readonly parked: ParkedEntry | undefined;
   readonly isDiskFull: boolean;
 }
 
-/** What the runner asks of the writer. */
+/** The services that the batch runner needs from the writer. */
 export interface BatchHost extends WriteHost {
-  /** Waits a little before a lock is tried again. */
+  /** Sleeps briefly before a lock is retried. */
   pause(): void;
 }
 
 const UNSHOWN: EntryResult = { error: NO_RESULTS_ROOM, code: "conflict" };
 
-/** See the file's header. One per writer. */
+/** One per writer. */
 export class BatchRunner {
   readonly #context: WriterContext;
   readonly #entries: EntryRunner;
@@ -107,12 +109,12 @@ export class BatchRunner {
     this.#write = new ClientWrite({ ...options, reader: this.#reader });
   }
 
-  /** What the state row says. */
+  /** The committed state row. */
   get committed(): StateRecord {
     return this.#committed;
   }
 
-  /** The engine's configuration, as committed. */
+  /** The committed Raft configuration. */
   get configuration(): Uint8Array {
     return this.#configuration;
   }
@@ -122,7 +124,7 @@ export class BatchRunner {
     return this.#members;
   }
 
-  /** From now on the entry is run without limits, or not at all. */
+  /** Records a decision: the entry will run without limits, or not at all. */
   setVerdict(verdict: Verdict): void {
     this.#write.setVerdict(verdict);
   }
@@ -131,7 +133,7 @@ export class BatchRunner {
   apply(batch: ApplyBatch): BatchOutcome {
     const answers: (EntryResult | undefined)[] = new Array(batch.count);
     let committed = 0;
-    /** Entries up to here are run before the next commit. */
+    /** The next transaction runs the entries before this position. */
     let target = batch.count;
     const outcome = (stop: Partial<BatchOutcome> = {}): BatchOutcome => ({
       answers: answers.slice(0, committed),
@@ -152,7 +154,7 @@ export class BatchRunner {
         this.#host.pause();
         continue;
       }
-      // What stands before the entry is committed first, so that the entry is by itself.
+      // Commit the preceding entries first, so that this entry runs alone.
       if (at > committed) {
         target = at;
         continue;
@@ -179,7 +181,7 @@ export class BatchRunner {
     return outcome();
   }
 
-  /** Runs the next entry up to the hard limit and rolls it back. @returns whether it came to its end. */
+  /** Dry-runs the next entry up to the hard limit and rolls it back. */
   try(batch: ApplyBatch, at: number, { memoryBytes }: TrialOptions): TrialOutcome {
     this.#context.budget.trialMemoryBytes = memoryBytes;
     for (;;) {
@@ -213,7 +215,7 @@ export class BatchRunner {
     }
   }
 
-  /** Runs `work` at the head of a command, as if it stood behind all entries, and undoes what it does. */
+  /** Opens a command as if it were the next entry, runs `work` on it, and rolls back. */
   rehearse<Result>(payload: Uint8Array, work: (command: CommandReader) => Result): Result {
     try {
       this.#start();
@@ -227,14 +229,14 @@ export class BatchRunner {
   }
 
   /**
-   * Commits a transaction that changes nothing, for the sake of its being synced.
-   * @returns false when there was no room for it.
+   * Commits a transaction that changes nothing, to force a sync.
+   * @returns false if the disk is full.
    */
   touch(): boolean {
     for (;;) {
       try {
         this.#start();
-        // A row that is written as it was is not written at all, and a commit without pages syncs nothing.
+        // SQLite skips writing an unchanged row, and a commit without dirty pages syncs nothing.
         const { record } = this.#context;
         this.#stateWriter.write({ ...record, lastWriteIndex: record.lastWriteIndex + 1 });
         this.#stateWriter.write(record);
@@ -250,7 +252,10 @@ export class BatchRunner {
     }
   }
 
-  /** Runs entries `[from, to)` and commits. @returns what stopped it; then nothing of it remains. */
+  /**
+   * Runs entries `[from, to)` and commits.
+   * @returns the interruption, if any, in which case everything was rolled back.
+   */
   #transaction(
     batch: ApplyBatch,
     run: {
@@ -296,8 +301,9 @@ export class BatchRunner {
 
   #undo(): void {
     const { session } = this.#context;
-    // An aborted statement can leave SQLite's interrupt flag set, and only the start of another statement clears it. Where
-    // SQLite has rolled back by itself, the flag would otherwise fail the next checkpoint.
+    // An aborted statement can leave SQLite's interrupt flag set, and only starting another
+    // statement clears it. If SQLite has rolled back by itself, the flag would otherwise fail the
+    // next checkpoint.
     (session.connection.isAutocommit ? this.#noOperation : this.#rollback).run();
     this.#retries.forget();
     const { foreignKeys } = this.#context.record;
@@ -312,7 +318,7 @@ export class BatchRunner {
     this.#mustReload = true;
   }
 
-  /** One entry, in the open transaction. The record moves on; nothing is committed. */
+  /** Runs one entry in the open transaction and advances the record, without committing. */
   #entry(batch: ApplyBatch, at: number, mode: RunMode): EntryResult | undefined {
     const { record } = this.#context;
     const index = batch.index(at);
@@ -331,14 +337,17 @@ export class BatchRunner {
     return batch.format(at) === undefined ? undefined : answer ?? "[]";
   }
 
-  /** Whoever is gone takes its session along: what it has under way is refused from here on. */
+  /** Also drops the sessions of removed members, so that their in-flight writes are rejected. */
   #writeMembers(members: Uint8Array): void {
     const gone = this.#stateWriter.writeMembers(members);
     for (const nodeId of gone) this.#retries.dropSession(nodeId);
     this.#nextMembers = members;
   }
 
-  /** The reader at the head of an entry's command. @throws {FatalError} when this build cannot read it. */
+  /**
+   * Positions the reader at the start of an entry's command.
+   * @throws {FatalError} if this build cannot decode it.
+   */
   #open(batch: ApplyBatch, at: number): CommandReader {
     try {
       this.#reader.open(batch.bytes, { from: batch.from(at), to: batch.to(at) });
@@ -372,8 +381,9 @@ export class BatchRunner {
   }
 
   /**
-   * The entry's statement outside, its index behind it: a crash in between vacuums twice.
-   * @returns false when there is no room; then it is to be done again.
+   * Runs VACUUM outside a transaction, then commits the entry's index. After a crash in between, it
+   * runs again.
+   * @returns false if the disk is full; the caller must retry later.
    */
   #runVacuum(batch: ApplyBatch, at: number, answers: (EntryResult | undefined)[]): boolean {
     const reader = this.#open(batch, at);
@@ -397,7 +407,7 @@ export class BatchRunner {
     }
   }
 
-  /** Writes down that an entry was a VACUUM. `failure` is its error's text. */
+  /** Records a VACUUM entry as applied. `failure` is its error message, if it failed. */
   #vacuumed(
     batch: ApplyBatch,
     at: number,

@@ -1,9 +1,11 @@
 /**
- * A client's write in the batch's open transaction: whether it runs at all (rules X1, X2, A4), and what surrounds its
- * statements (rule Q6).
+ * Runs a client's write in the batch's open transaction. Decides whether it runs at all
+ * (deduplication, X1 and X2; runaway writes, A4), and resets the connection around it (entry
+ * isolation, Q6).
  *
- * What an earlier try has found out about it is kept here: the batch starts over, and then the statement is known to fail.
- * Not here: the statements (entry_runner.ts), transactions and what ends them (batch_runner.ts).
+ * Failures found by an earlier attempt are remembered here, so that after the batch restarts the
+ * statement is known to fail. entry_runner.ts runs the statements; batch_runner.ts manages
+ * transactions and rollbacks.
  */
 import { FatalError, isCode, messageOf } from "../../base/errors.ts";
 import type { CommandReader } from "../../command/command_reader.ts";
@@ -21,25 +23,25 @@ import { isOutOfMemory } from "./statement_runner.ts";
 import type { RunMode } from "../runaway/step_budget.ts";
 import type { WriterContext } from "./writer_context.ts";
 
-/** The log's word on an entry that used up its steps. */
+/** The run/abort decision in the log for an entry that exceeded a limit. */
 export interface Verdict {
   readonly index: number;
   readonly verdict: "run" | "void";
   readonly reason: string;
 }
 
-/** What a write asks of the writer. */
+/** The services that a write needs from the writer. */
 export interface WriteHost {
-  /** Sets time and seed for an entry; both are known from its command. */
+  /** Sets the clock and the random seed from the entry's command. */
   beginEntry(entry: { readonly nowMs: number; readonly seed: readonly [number, number] }): void;
-  /** Forgets what is cached of the schema (rule Q5). Within a transaction. */
+  /** Forces a schema reload (Q5). Must be called inside a transaction. */
   reloadSchema(): void;
 }
 
 /** An entry with a client's command. */
 export interface WriteEntry {
   readonly index: number;
-  /** Undefined when nobody here waits for the answer. */
+  /** Undefined when no client of this node waits for the result. */
   readonly format: ResultFormat | undefined;
   readonly mode: RunMode;
 }
@@ -48,7 +50,7 @@ const NO_FAILURES: readonly KnownFailure[] = [];
 /** The end of SQLite's calendar, year 9999. */
 export const UNIX_MS_MAX = 253_402_300_799_999;
 
-/** See the file's header. One per writer; its reader stands at the head of the command. */
+/** One per writer. Its reader must be positioned at the start of the command. */
 export class ClientWrite {
   readonly #context: WriterContext;
   readonly #entries: EntryRunner;
@@ -58,7 +60,7 @@ export class ClientWrite {
   readonly #reader: CommandReader;
   readonly #resetChanges: OwnStatement;
   #verdict: Verdict | undefined;
-  /** Learned about the entry at `#knownIndex` by earlier tries. */
+  /** Failures that earlier attempts found in the entry at `#knownIndex`. */
   #failures: KnownFailure[] = [];
   #knownIndex = 0;
 
@@ -80,17 +82,16 @@ export class ClientWrite {
     this.#resetChanges = session.own("DELETE FROM sqlite_dust_state WHERE 0");
   }
 
-  /** From now on the entry is run without limits, or not at all. */
+  /** Records a decision: the entry will run without limits, or not at all. */
   setVerdict(verdict: Verdict): void {
     this.#verdict = verdict;
   }
 
-  /** The log's word on an entry, if there is one. */
   verdictOn(index: number): Verdict | undefined {
     return this.#verdict?.index === index ? this.#verdict : undefined;
   }
 
-  /** The next try of the entry knows of this. */
+  /** Records a failure for the entry's next attempt. */
   learn(index: number, failure: KnownFailure): void {
     if (this.#knownIndex !== index) this.#failures = [];
     this.#knownIndex = index;
@@ -102,8 +103,8 @@ export class ClientWrite {
   }
 
   /**
-   * Runs a client's command, unless it has a name and was run before (rules X1, X2).
-   * @throws {Interruption} when the batch has to start over.
+   * Runs a client's command, unless it is a duplicate (deduplication, X1 and X2).
+   * @throws {Interruption} when the batch must restart.
    */
   run(entry: WriteEntry): EntryResult {
     const reader = this.#reader;
@@ -127,8 +128,9 @@ export class ClientWrite {
   }
 
   /**
-   * Runs a command and what belongs to none of its statements: full-text indexes write their rows when a savepoint
-   * begins or ends. Where they cannot, it is the entry that fails, on every replica, and not the node.
+   * Runs a command and the work that belongs to no single statement: full-text indexes flush their
+   * rows when a savepoint begins or ends. If that fails, the entry fails on every replica, and the
+   * node keeps running.
    */
   #complete(entry: WriteEntry): EntryResult {
     const { index } = entry;
@@ -146,12 +148,12 @@ export class ClientWrite {
     }
   }
 
-  /** Why nothing of an entry can stay, as an earlier try has found. */
+  /** The error that fails the whole entry, if an earlier attempt found one. */
   #wholeFailure(index: number): string | undefined {
     return this.#learned(index).find(({ statement }) => statement === WHOLE_ENTRY)?.message;
   }
 
-  /** Runs a command, unless the log or an earlier try says that it never happened. */
+  /** Runs a command, unless it was aborted or an earlier attempt failed as a whole. */
   #execute(entry: WriteEntry): EntryResult {
     const context = this.#context;
     const { digest } = context;
@@ -160,7 +162,7 @@ export class ClientWrite {
     const reason = verdict?.verdict === "void" ? verdict.reason : this.#wholeFailure(index);
     if (reason !== undefined) {
       digest.voided(reason);
-      // Nobody knows which of its statements it was: the answer is one error.
+      // The error cannot be attributed to one statement, so the result is a single error.
       return `[${errorResult(reason, this.formatOf(entry.format) ?? 0, { isQuery: false })}]`;
     }
     context.budget.open({
@@ -177,11 +179,12 @@ export class ClientWrite {
       if (context.budget.isBulky) throw new Interruption(bulky);
       return answer;
     } catch (error) {
-      // SQLite says so of bounds of its own as well. Where it is this node that has no memory, the verdict is to run it.
+      // SQLite also reports NOMEM for its own internal limits. If only this node is short of
+      // memory, the decision will be to run the entry.
       const isOversized = context.budget.isOversized ||
         (verdict === undefined && isOutOfMemory(error));
       if (isOversized) throw new Interruption({ kind: "oversized" });
-      // Where the disk is full, too: whoever has room for it waits for the same verdict.
+      // This also applies if the disk is full: replicas with space wait for the same decision.
       throw context.budget.isBulky ? new Interruption(bulky) : error;
     } finally {
       context.budget.leave();
@@ -197,13 +200,16 @@ export class ClientWrite {
     }
   }
 
-  /** A named command is answered everywhere alike, since the answer is kept: without how long it took. */
+  /**
+   * A deduplicated command's result is stored, so every replica encodes it in the same format,
+   * without timings.
+   */
   formatOf(wanted: ResultFormat | undefined): ResultFormat | undefined {
     const reader = this.#reader;
     return this.#retries.isNamed(reader) ? reader.retryFormat & ~FORMAT.timings : wanted;
   }
 
-  /** Nothing of the entries before may show in this one (rule Q6). */
+  /** Resets the connection so that nothing leaks from earlier entries (entry isolation, Q6). */
   begin(): void {
     const context = this.#context;
     const reader = this.#reader;
@@ -230,8 +236,8 @@ export class ClientWrite {
     const isChanged = session.connection.totalChanges !== context.totalChangesBefore;
     if (isChanged || context.hasWritten || session.schemaTouched) {
       context.record.lastWriteIndex = index;
-      // FTS keeps new rows in memory until a savepoint or the commit. Here, or in some later entry of
-      // the batch, whose counters it would change: then the batch's boundaries would show (rule A1).
+      // FTS buffers new rows until a savepoint or commit. Flush them now, or they would change the
+      // counters of a later entry in the batch and break batch independence (A1).
       context.savepoints.open("flush");
       context.savepoints.release("flush");
     }
@@ -243,7 +249,7 @@ export class ClientWrite {
   }
 }
 
-/** This build cannot read the entry, and must not guess. */
+/** The fatal error for an entry that this build cannot decode. It must not guess. */
 export function undecodable(index: number, cause: unknown): FatalError {
   const reason = messageOf(cause);
   return new FatalError(65, `Cannot apply entry ${index}: ${reason}`, { cause });

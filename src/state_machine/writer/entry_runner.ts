@@ -1,9 +1,12 @@
 /**
- * Runs one log entry inside the batch's open transaction and words its answer (rules A1 to A4c, Q6).
+ * Runs the statements of one log entry in the batch's open transaction and encodes the result
+ * (apply rules A1 to A4c; entry isolation, Q6).
  *
- * Whatever ends the transaction, or must not be decided here, is an `Interruption`: the batch starts
- * over from its last commit, and knows more then. Everything else is a result, the same everywhere.
- * Not here: transactions and their recovery (batch_runner.ts), one statement (statement_runner.ts).
+ * Anything that ends the transaction, or that this node must not decide alone, is thrown as an
+ * `Interruption`: the batch restarts from its last commit with that knowledge. Everything else is a
+ * result, identical on every replica, so the error messages here must not change.
+ *
+ * batch_runner.ts manages transactions and restarts; statement_runner.ts runs a single statement.
  */
 import { type EntryChain, isSameEntryChain } from "../../base/entry_chain.ts";
 import type { Replay } from "../../command/command.ts";
@@ -34,20 +37,19 @@ import { resultMessage, type StatementRunner } from "./statement_runner.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";
 import type { WriterContext } from "./writer_context.ts";
 
-/** How to run an entry. */
 export interface EntryOptions {
-  /** Undefined when nobody here waits for the answer. */
+  /** Undefined when no client of this node waits for the result. */
   readonly format: ResultFormat | undefined;
   readonly failures: readonly KnownFailure[];
 }
 
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** What a part of an interactive transaction answers. */
+/** The outcome of one step of an interactive transaction. */
 export interface Speculated {
-  /** Of the statements that were not answered before, as the text of a JSON array. */
+  /** The results of the new statements, as a JSON array. */
   readonly results: string;
-  /** Of what all statements have answered. */
+  /** The digest of the results of all statements so far. */
   readonly digest: EntryChain;
   /** False when a statement has ended the transaction. */
   readonly isOpen: boolean;
@@ -55,19 +57,19 @@ export interface Speculated {
   readonly hasWritten: boolean;
 }
 
-/** See the file's header. One per writer. */
+/** One per writer. */
 export class EntryRunner {
   readonly #context: WriterContext;
   readonly #runner: StatementRunner;
   #results: string[] = [];
   /** Length of all results so far. */
   #length = 0;
-  /** Where the result of the open BEGIN or outermost SAVEPOINT stands, and the error that it is, if it is one. */
+  /** Position of the result of the open BEGIN or outermost SAVEPOINT, and its error, if any. */
   #begun: { readonly at: number; readonly error: string | undefined } = { at: 0, error: undefined };
   #statementCount = 0;
   readonly #user: UserTransaction;
   #options: EntryOptions = { format: 0, failures: [] };
-  /** At the string of SQL that runs. */
+  /** Positioned at the SQL string that is running. */
   #command = new CommandReader();
   #isTransaction = false;
   #isRows = false;
@@ -80,8 +82,8 @@ export class EntryRunner {
   }
 
   /**
-   * Runs the execute command at which `command` was opened.
-   * @throws {Interruption} when the transaction is gone or must be given up.
+   * Runs the execute command at which `command` is positioned.
+   * @throws {Interruption} when the transaction was rolled back or must be.
    */
   run(command: CommandReader, options: EntryOptions): EntryResult {
     this.#begin(command, options);
@@ -92,8 +94,9 @@ export class EntryRunner {
   }
 
   /**
-   * Runs the statements of an interactive transaction, of which some were answered before. It stays open.
-   * @returns undefined when those answer something else by now. @throws {Interruption}
+   * Runs an open interactive transaction, including statements whose results the client has seen.
+   * @returns undefined if those statements now give different results.
+   * @throws {Interruption}
    */
   speculate(
     command: CommandReader,
@@ -110,7 +113,7 @@ export class EntryRunner {
       const isChanged = count === answeredCount && count > 0 &&
         !isSameEntryChain(digest.own, before.digest);
       if (isChanged) return undefined;
-      // What was shown before is run again, and not worded.
+      // Earlier statements run again, but their results are not encoded.
       this.#options = count < answeredCount ? { ...options, format: undefined } : options;
       this.#string();
     }
@@ -135,12 +138,12 @@ export class EntryRunner {
     this.#user.reset({ isEnclosed: this.#isTransaction });
   }
 
-  /** For wording; when nobody waits it does not matter. */
+  /** The result format. Any format will do when no client waits. */
   get #format(): ResultFormat {
     return this.#options.format ?? 0;
   }
 
-  /** The answer of a VACUUM that was run outside; `failure` is its error's text. */
+  /** The result of a VACUUM that ran outside the transaction. `failure` is its error message. */
   answerVacuum(failure: string | undefined, format: ResultFormat | undefined): EntryResult {
     this.#options = { format, failures: [] };
     if (failure === undefined) return `[${this.#counters({ isDml: false }, undefined)}]`;
@@ -160,7 +163,7 @@ export class EntryRunner {
     return this.#text();
   }
 
-  /** All of it as its client has seen it, and then the commit; or nothing. */
+  /** Replays an interactive transaction, and commits only if its client saw the same results. */
   #replay({ digest: expected }: Replay): EntryResult {
     const { digest, savepoints, session } = this.#context;
     savepoints.open("entry");
@@ -179,7 +182,10 @@ export class EntryRunner {
       : { error: CHANGED_MESSAGE, code: "conflict" };
   }
 
-  /** The first error rolls back and stops; what was listed before it stays listed (section 6.4). */
+  /**
+   * The first error rolls back and stops. Earlier results are still returned (wire contract,
+   * section 6.4).
+   */
   #transaction(): EntryResult {
     const { savepoints, session } = this.#context;
     savepoints.open("entry");
@@ -198,7 +204,7 @@ export class EntryRunner {
     return this.#results.length === 1 ? `[${this.#results[0]}]` : `[${this.#results.join(",")}]`;
   }
 
-  /** One string of SQL, one result. @returns false when it failed. */
+  /** Runs one SQL string, which gives one result. @returns false if it failed. */
   #string(): boolean {
     const { bytes, sqlFrom, sqlTo } = this.#command;
     if (sqlTo === sqlFrom) return true;
@@ -210,7 +216,10 @@ export class EntryRunner {
     return result.error === undefined;
   }
 
-  /** A result, or an error in its place where one text could not hold them all: names of columns can be long. */
+  /**
+   * Replaces the result with an error if the total would be too long for one string, which long
+   * column names can cause.
+   */
   #bounded(result: string): string {
     this.#length += result.length;
     if (this.#length <= JSON_BYTES_MAX) return result;
@@ -221,7 +230,7 @@ export class EntryRunner {
 
   #stringResult(sql: string): { readonly text: string; readonly error: string | undefined } {
     const { session } = this.#context;
-    // Counted before it is compiled: whether an error comes then or when it runs is the cache's affair.
+    // Count it before compiling: the cache determines whether errors occur at compile or run time.
     const number = this.#statementCount++;
     let isQuery = false;
     try {
@@ -243,17 +252,17 @@ export class EntryRunner {
       const message = resultMessage(error);
       if (endsTransaction(error)) this.#user.rollback();
       const { budget, digest, isNamed } = this.#context;
-      // RAISE, and the names of columns, make messages of megabytes.
+      // RAISE and long column names can produce messages of several megabytes.
       budget.spend(FAILURE_STEPS + Math.floor(message.length / 8));
       digest.error(message);
-      // Whether what cannot be compiled was a query is known only of statements that the cache holds.
+      // If a statement no longer compiles, only a cached copy shows whether it was a query.
       const options = { isQuery: isQuery && !isNamed, code: codeOf(error) };
       const text = errorResult(message, this.#format, options);
       return { text, error: message };
     }
   }
 
-  /** Dumps begin by switching foreign keys off, and none switches them on again: off they are until its end. */
+  /** Dumps turn foreign keys off and never back on, so the setting is restored after the string. */
   #keepingForeignKeys(run: () => string): string {
     const context = this.#context;
     const isOn = context.record.foreignKeys;
@@ -264,7 +273,7 @@ export class EntryRunner {
     }
   }
 
-  /** A string of several statements: all run, the last one's result counts (section 6.2). */
+  /** Runs a multi-statement string and returns the last result (wire contract, section 6.2). */
   #several(
     sql: string,
     first: {
@@ -299,8 +308,8 @@ export class EntryRunner {
   }
 
   /**
-   * Whether a statement answers with rows: what changes rows and returns some, always; what only
-   * reads, when the request asked for rows (the wire contract, sections 5.2, 6.6, 6.7).
+   * Whether a statement's result has rows. DML with RETURNING always does; a read does if the
+   * request asked for rows (wire contract, sections 5.2, 6.6, 6.7).
    */
   #isQuery(statement: Statement, facts: StatementFacts): boolean {
     if (facts.isDml && statement.explain === 0) return statement.columnCount > 0;
@@ -308,13 +317,13 @@ export class EntryRunner {
     return statement.columnCount > 0 || statement.isReadonly;
   }
 
-  /** Binds and runs one statement, and words its result. @throws what makes it fail. */
+  /** Binds and runs one statement, and encodes its result. @throws the statement's error. */
   #one(
     statement: Statement,
     facts: StatementFacts,
     options: {
       readonly number: number;
-      /** The SQL under which it was kept, if it was. */
+      /** Its key in the statement cache, if it is cached. */
       readonly kept: string | undefined;
       readonly bind: () => void;
     },
@@ -327,19 +336,20 @@ export class EntryRunner {
         throw new StatementError("cannot EXPLAIN in a write that is answered once and for all");
       }
     } catch (error) {
-      // What was kept may no longer compile. A fresh one would have failed by that, so that error comes first here, too.
+      // A cached statement may no longer compile. An uncached one would have reported that first,
+      // so do the same here.
       if (kept !== undefined) this.#context.session.checkCompiles(kept);
       throw error;
     }
     const known = this.#options.failures.find((failure) => failure.statement === number);
     if (known !== undefined) {
-      // What such a failure undoes is the client's own transaction, if there is one.
+      // Such a failure rolls back only the client's own transaction, if there is one.
       this.#user.rollback();
       throw this.#runner.repeatFailure(known, facts);
     }
     const isReplay = this.#command.replay !== undefined;
     const isLoose = !this.#isTransaction && !isReplay && !this.#user.isOpen;
-    // What came before could not be undone without it, nor committed.
+    // The first transaction could not be rolled back or committed separately from the second.
     const isSecond = isReplay && number > 0 && !this.#user.isOpen &&
       ["begin", "savepoint"].includes(facts.control?.verb ?? "");
     if (isSecond) {
@@ -352,9 +362,10 @@ export class EntryRunner {
       return this.#isRows ? this.#empty() : this.#counters(facts, undefined);
     }
     if (facts.keyword === "VACUUM") {
-      // The name of its file can be a query, which would run without limits outside: one without end stopped every node.
+      // The file name can be a query, which would run without limits outside the transaction. An
+      // endless one would hang every node.
       if (isVacuumInto(statement.sql)) throw new StatementError("cannot VACUUM INTO a file");
-      // Nothing behind it, and nothing before it: not in its string, nor in another one.
+      // VACUUM must be the only statement, both in its string and in the request.
       this.#refuseVacuum({ isLoose, isOnly: facts.isWhole && number === 0 });
     }
     const { format } = this.#options;
@@ -362,7 +373,10 @@ export class EntryRunner {
     return outcome.rows ?? this.#counters(facts, outcome.seconds);
   }
 
-  /** Does in SQLite's place what would reach beyond the entry. @returns false for all else. */
+  /**
+   * Emulates statements whose effect in SQLite would outlast the entry.
+   * @returns false for all other statements.
+   */
   #maybeStandIn(
     { control, pragma }: StatementFacts,
     { isLoose }: { readonly isLoose: boolean },
@@ -372,12 +386,12 @@ export class EntryRunner {
       return true;
     }
     if (pragma?.name === "foreign_keys" && pragma.value !== undefined) {
-      // As in SQLite it does nothing within a transaction.
+      // As in SQLite, this has no effect inside a transaction.
       if (isLoose) this.#context.setForeignKeys({ isOn: isTrue(pragma.value) });
       return true;
     }
     if (pragma?.name === "analysis_limit" && /^\d{1,9}$/.test(pragma.value ?? "")) {
-      // SQLite would do it while it compiles, which a statement that is kept is not.
+      // SQLite applies this at compile time, which a cached statement skips.
       this.#context.setAnalysisLimit(Number(pragma.value));
       return true;
     }
@@ -391,7 +405,7 @@ export class EntryRunner {
     const { record, digest, session } = this.#context;
     const { changes: rowsAffected, lastInsertRowid: lastInsertId } = session.connection;
     const changes = isDml ? { rowsAffected, lastInsertId } : NO_CHANGES;
-    // What an earlier entry has left behind is nothing that a transaction has seen.
+    // An interactive transaction must not depend on counters left by earlier entries.
     const shown = this.#command.replay === undefined ? record : changes;
     digest.counters(shown.lastInsertId, shown.rowsAffected);
     if ((this.#format & FORMAT.hrana) !== 0) return hranaChanges(changes);
@@ -403,7 +417,7 @@ export class EntryRunner {
     return this.#isRows ? emptyResult(this.#format) : "{}";
   }
 
-  /** @throws {Interruption} when it is alone in its entry, as it must be. */
+  /** @throws {Interruption} if the VACUUM is alone in its entry, as it must be. */
   #refuseVacuum(options: { readonly isLoose: boolean; readonly isOnly: boolean }): never {
     const isAlone = options.isLoose && options.isOnly && this.#command.statementCount === 1;
     if (isAlone) throw new Interruption({ kind: "outside" });
@@ -418,19 +432,19 @@ export class EntryRunner {
     this.#user.rollback();
     const { at, error } = this.#begun;
     const reason = "transaction was rolled back: it was still open at the end of the request";
-    // A script that failed midway has not come to its COMMIT: what it failed by is the news.
+    // A script that failed midway never reached its COMMIT, so report the original error first.
     const message = error === undefined ? reason : `${error}; ${reason}`;
     this.#context.digest.error(message);
     this.#results[at] = errorResult(message, this.#format, { isQuery: false });
   }
 }
 
-/** Whether a client's transaction is over with the statement that failed (rule A4c). */
+/** Whether the error also ends the client's transaction (transaction rollback, A4c). */
 function endsTransaction(error: unknown): boolean {
   return error instanceof SqliteError && error.extendedCode === ResultCode.CONSTRAINT_ROLLBACK;
 }
 
-/** SQLite's reading of a pragma's boolean. */
+/** Parses a pragma's boolean value as SQLite does. */
 function isTrue(value: string): boolean {
   return /^(?:on|yes|true|extra|full|[1-9]\d*)$/i.test(value);
 }

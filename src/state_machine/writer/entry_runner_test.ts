@@ -1,6 +1,6 @@
 /**
- * What entries answer and do (the wire contract, sections 5.2 and 6; rules A1, A2, A4c), each entry a
- * batch of its own. Batches are the business of batch_boundaries_test.ts.
+ * The results and effects of entries, each in its own batch (wire contract, sections 5.2 and 6;
+ * apply rules A1, A2, A4c). batch_boundaries_test.ts covers batching.
  */
 import { match, strictEqual } from "node:assert/strict";
 import { FORMAT } from "../../command/request.ts";
@@ -14,7 +14,7 @@ import {
 } from "../determinism/replicated_limits.ts";
 import { entry, type EntrySettings, type ShortStatement, TestWriter } from "../testing/fixtures.ts";
 
-/** Entries and their answers, in order, on one fresh state. */
+/** Runs entries in order on a new database and checks their results. */
 type Step = readonly [string | readonly ShortStatement[], string, EntrySettings?];
 
 function check(
@@ -33,7 +33,7 @@ const ROWS: EntrySettings = { rows: true };
 const NOBODY: EntrySettings = { format: undefined };
 const TRANSACTION: EntrySettings = { transaction: true };
 
-Deno.test("An execute answers with counters, and repeats stale ones (5.2, 19.1)", () => {
+Deno.test("An execute returns counters, and repeats stale ones (5.2, 19.1)", () => {
   check([
     ["CREATE TABLE foo (id integer not null primary key, name text)", "[{}]"],
     ['INSERT INTO foo(name) VALUES("fiona")', '[{"last_insert_id":1,"rows_affected":1}]'],
@@ -47,7 +47,7 @@ Deno.test("An execute answers with counters, and repeats stale ones (5.2, 19.1)"
   ]);
 });
 
-Deno.test("Stale counters survive a restart, like all that answers show", () => {
+Deno.test("Stale counters survive a restart, like everything else in results", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   {
@@ -58,7 +58,7 @@ Deno.test("Stale counters survive a restart, like all that answers show", () => 
   strictEqual(writer.run(["CREATE TABLE u(a)"]), '[{"last_insert_id":2,"rows_affected":2}]');
 });
 
-Deno.test("Empty statements answer as the wire has it (5.5, 6.3)", () => {
+Deno.test("Empty statements return what the wire contract specifies (5.5, 6.3)", () => {
   check([
     [["", "CREATE TABLE t(a)", ""], "[{}]"],
     [[";", " ", "-----", "/* c */"], "[{},{},{},{}]"],
@@ -69,7 +69,7 @@ Deno.test("Empty statements answer as the wire has it (5.5, 6.3)", () => {
   ]);
 });
 
-Deno.test("A string of several statements runs them all and answers for the last (6.2)", () => {
+Deno.test("A multi-statement string runs all statements and returns the last result (6.2)", () => {
   check([
     [["CREATE TABLE foo(name)", "CREATE TABLE bar(name)"], "[{},{}]"],
     [
@@ -99,7 +99,7 @@ Deno.test("A string of several statements runs them all and answers for the last
       '[{"columns":["a"],"types":["integer"],"values":[[50]]}]',
       ROWS,
     ],
-    // Longer in bytes than in characters: what follows must not be looked for too early, in the text before it.
+    // Longer in bytes than in characters, so the next statement must be located by byte offset.
     [
       "INSERT INTO late VALUES('--'); INSERT INTO late VALUES('éééééééé')",
       '[{"last_insert_id":6,"rows_affected":1}]',
@@ -107,7 +107,7 @@ Deno.test("A string of several statements runs them all and answers for the last
   ]);
 });
 
-Deno.test("RETURNING gives rows, on execute too, however it is spelled (6.7)", () => {
+Deno.test("RETURNING gives rows in any spelling, on execute too (6.7)", () => {
   const row = '[{"columns":["id","name"],"types":["integer","text"],"values":[[2,"declan"]]}]';
   check([
     ["CREATE TABLE foo(id INTEGER PRIMARY KEY, name TEXT)", "[{}]"],
@@ -129,7 +129,7 @@ Deno.test("RETURNING gives rows, on execute too, however it is spelled (6.7)", (
   ]);
 });
 
-Deno.test("Values bind by their types and the wire's rules (4.4)", () => {
+Deno.test("Values bind according to their types and the wire contract (4.4)", () => {
   check([
     ["CREATE TABLE t(a, b)", "[{}]"],
     [
@@ -170,7 +170,7 @@ Deno.test("Values bind by their types and the wire's rules (4.4)", () => {
   ]);
 });
 
-Deno.test("An error within a transaction rolls back and stops; what was listed stays (6.4)", () => {
+Deno.test("An error in a transaction rolls back and stops; earlier results are still returned (6.4)", () => {
   const inserts = [1, 2, 1, 4].map((id): ShortStatement => ["INSERT INTO foo(id) VALUES(?)", id]);
   const done = (id: number): string => `{"last_insert_id":${id},"rows_affected":1}`;
   const failed = '{"error":"UNIQUE constraint failed: foo.id"}';
@@ -315,7 +315,7 @@ Deno.test("Deferred foreign keys are checked where SQLite would commit (A1)", ()
   ], { foreignKeys: true });
 });
 
-Deno.test("PRAGMA defer_foreign_keys ends with the client's transaction, and not with the entry", () => {
+Deno.test("PRAGMA defer_foreign_keys ends with the client's transaction, not only with the entry", () => {
   const refused = '{"error":"FOREIGN KEY constraint failed"}';
   for (const end of ["COMMIT", "ROLLBACK"]) {
     check([
@@ -331,7 +331,7 @@ Deno.test("PRAGMA defer_foreign_keys ends with the client's transaction, and not
   }
 });
 
-Deno.test("What SQLite cannot read back from its schema is refused, and ends no node", () => {
+Deno.test("A schema that SQLite could not read back is rejected without crashing the node", () => {
   const creates = [
     ["VIEW IF NOT EXISTS IF AS SELECT 1", "AS"],
     ["TABLE IF NOT EXISTS IF(a)", "("],
@@ -356,7 +356,7 @@ Deno.test("What SQLite cannot read back from its schema is refused, and ends no 
   }
 });
 
-Deno.test("Children that never had a parent cannot bring down a later commit (A1)", () => {
+Deno.test("Existing orphan rows cannot fail a later commit (A1)", () => {
   const message = "FOREIGN KEY constraint failed";
   const open = "transaction was rolled back: it was still open at the end of the request";
   const refused = `[{"error":"${open}"},{"last_insert_id":2,"rows_affected":1},` +
@@ -379,7 +379,7 @@ Deno.test("Children that never had a parent cannot bring down a later commit (A1
   ]);
 });
 
-Deno.test("PRAGMA foreign_keys is a replicated setting, and none within a transaction", () => {
+Deno.test("PRAGMA foreign_keys is a replicated setting, and has no effect in a transaction", () => {
   const on = '[{"columns":["foreign_keys"],"types":["integer"],"values":[[1]]}]';
   const off = on.replace("[[1]]", "[[0]]");
   check([
@@ -401,7 +401,7 @@ Deno.test("PRAGMA foreign_keys is a replicated setting, and none within a transa
   strictEqual(writer.run(["PRAGMA foreign_keys"], ROWS), on);
 });
 
-Deno.test("VACUUM runs alone in its entry, and nowhere else (A2)", () => {
+Deno.test("VACUUM runs only when it is alone in its entry (A2)", () => {
   const crowded = "cannot VACUUM beside other statements: it must be alone in its request";
   check([
     [["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)", "DELETE FROM t"], "", NOBODY],
@@ -451,7 +451,7 @@ Deno.test("A precondition on the last write is checked when the entry is applied
   );
 });
 
-Deno.test("A result that cannot be shown fails in the answer only, not in the state", () => {
+Deno.test("A result that cannot be encoded fails the response, but the write takes effect", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   writer.run(["CREATE TABLE t(d DATETIME)"]);
@@ -464,7 +464,7 @@ Deno.test("A result that cannot be shown fails in the answer only, not in the st
   strictEqual(writer.rows("SELECT count(*) AS n FROM t"), "[[3]]");
 });
 
-Deno.test("Timings are added where they are asked for", () => {
+Deno.test("Timings are added on request", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   const text = writer.run(["CREATE TABLE t(a)", "INSERT INTO t VALUES(1) RETURNING a"], {
@@ -479,7 +479,7 @@ Deno.test("Timings are added where they are asked for", () => {
   );
 });
 
-Deno.test("An entry of a newer build stops the node; it is no result", () => {
+Deno.test("An entry from a newer build stops the node instead of producing a result", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   const foreign = entry(writer.nextIndex, ["SELECT 1"]);
@@ -494,7 +494,7 @@ Deno.test("An entry of a newer build stops the node; it is no result", () => {
   match(message, /^FatalError: Cannot apply entry 2: Cannot decode command/);
 });
 
-Deno.test("optimize() of FTS3, which depends on the connection's past, is refused (Q6)", () => {
+Deno.test("FTS3's optimize(), which depends on the connection's history, is denied (Q6)", () => {
   const refused = '[{"error":"not authorized to use function: optimize"}]';
   check([
     [["CREATE VIRTUAL TABLE f USING fts4(a)", "CREATE TABLE log(a)"], "[{},{}]"],
@@ -505,7 +505,7 @@ Deno.test("optimize() of FTS3, which depends on the connection's past, is refuse
   ]);
 });
 
-Deno.test("An error's message is shown as far as there is room for it: RAISE with a long one ended the node", () => {
+Deno.test("A long error message from RAISE is truncated instead of crashing the node", () => {
   const long = "printf('%.10000000c', char(1))";
   const shown = "\\u0001".repeat(ERROR_LENGTH_MAX);
   check([
@@ -515,20 +515,20 @@ Deno.test("An error's message is shown as far as there is room for it: RAISE wit
   ]);
 });
 
-Deno.test("Results that are too long together for one text are answered by an error, and have happened", () => {
+Deno.test("Results too long in total for one string are replaced by an error, but the writes take effect", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   const rows = "SELECT value FROM json_each(?)";
   const hundred = JSON.stringify(Array.from({ length: 100 }, () => 1));
   writer.run(["CREATE TABLE t(a)", [`INSERT INTO t ${rows}`, hundred]]);
-  // The name stands in each row.
+  // The name is repeated in each row.
   const sql = `UPDATE t SET a=a+1 RETURNING a AS ${"n".repeat(JSON_BYTES_MAX / 250)}`;
   const text = writer.run([sql, "SELECT 1", sql, sql], { format: FORMAT.associative });
   match(text.slice(-200), /\{"rows":\[\],"error":"result is too large: a write may have \d+ bytes/);
   strictEqual(writer.rows("SELECT sum(a) FROM t"), "[[400]]");
 });
 
-Deno.test("A full-text index that cannot write its rows fails their entry, and not the node (A3)", () => {
+Deno.test("A full-text index that cannot flush its rows fails the entry, not the node (A3)", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   {
@@ -549,7 +549,7 @@ Deno.test("A full-text index that cannot write its rows fails their entry, and n
 });
 
 for (const kind of ["row", "col", "instance"]) {
-  Deno.test(`A statement that writes to the index whose ${kind}s of words it reads fails, and not the node (A3)`, () => {
+  Deno.test(`A statement that writes to the index whose ${kind} vocabulary it reads fails without stopping the node (A3)`, () => {
     check([
       ["CREATE VIRTUAL TABLE f USING fts5(a)", "[{}]"],
       [`CREATE VIRTUAL TABLE words USING fts5vocab(f, ${kind})`, "[{}]"],
@@ -567,7 +567,7 @@ for (const kind of ["row", "col", "instance"]) {
   });
 }
 
-Deno.test("Savepoints within each other are bounded: each row that is written costs time for all of them (A4)", () => {
+Deno.test("Savepoint nesting is bounded, since each written row costs time for every level (A4)", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   const opened = writer.run(Array(SAVEPOINTS_OPEN_MAX + 1).fill("SAVEPOINT s"));

@@ -1,8 +1,8 @@
 /**
- * Sees a full file system coming (rule A3): new writes are refused while there is little room, before
- * they are proposed; and when nothing is left, where even a checkpoint fails and with it all that would make
- * room, a ballast file is given up to get it through. It is taken up again when there is room.
- * Touches no file of SQLite's (rule S1).
+ * Guards against a full file system (error classes, A3). While space is low, new writes are
+ * rejected before they are proposed. With no space left, even a checkpoint fails, and so does
+ * everything that would free space; a ballast file is then deleted to let it through, and recreated
+ * once there is space again. Never opens a database file (SQLite owns its files, S1).
  */
 import { FatalError } from "../../base/errors.ts";
 import {
@@ -24,15 +24,17 @@ import {
   RAM_STATE_SHARE_MIN,
 } from "../limits.ts";
 
-/** How often the room is looked at, and asked for again when it was short. */
+/** Minimum interval between free-space checks while space is plentiful. */
 const LOOK_MS = 250;
-/** Below so many times the room at which writes are refused, every look counts. */
+/** Below this multiple of the rejection threshold, free space is checked on every call. */
 const SCARCE_FACTOR = 4;
-/** And below so much: writes may use it up between two looks, however small a share of the disk it is. */
+/**
+ * Likewise below this amount, which writes could use up between two checks on a disk of any size.
+ */
 const SCARCE_BYTES = 512 * 1024 * 1024;
 const BALLAST_NAME = "ballast";
 
-/** What a database in memory may take, its `-wal` included, in a process that can have `memoryBytes`. */
+/** The size limit of an in-memory database and its WAL, in a process limited to `memoryBytes`. */
 export function ramStateBytesMax(memoryBytes = memoryBytesMax()): number {
   const leftBytes = Math.max(
     memoryBytes - RAM_STATE_LEAVES_BYTES,
@@ -41,7 +43,7 @@ export function ramStateBytesMax(memoryBytes = memoryBytesMax()): number {
   return Math.min(memoryBytes * RAM_STATE_SHARE_MAX, leftBytes);
 }
 
-/** See the file's header. One per writer. */
+/** One per writer. */
 export class RoomKeeper {
   readonly #directory: string;
   readonly #nowMs: () => number;
@@ -56,17 +58,17 @@ export class RoomKeeper {
   #isScarce = false;
 
   constructor(options: {
-    /** The folder of the live file. */
+    /** The directory of the live file. */
     readonly directory: string;
-    /** Whether it is in memory. */
+    /** Whether it is on tmpfs. */
     readonly isRam: boolean;
     readonly nowMs: () => number;
-    /** What the next checkpoint may add to the database at once. */
+    /** The WAL size, by which the next checkpoint may grow the database. */
     readonly walBytes: () => number;
-    /** What the live file takes now, `-wal` included, and what it may. */
+    /** The current size of the live file with its WAL, and the limit for it. */
     readonly stateBytes: () => number;
     readonly stateBytesMax: number;
-    /** For tests; the file system's own answer when left out. */
+    /** For tests. By default the file system is queried. */
     readonly space?: () => FileSystemSpace;
   }) {
     this.#directory = options.directory;
@@ -76,17 +78,17 @@ export class RoomKeeper {
     this.#walBytes = options.walBytes;
     this.#stateBytes = options.stateBytes;
     this.#stateBytesMax = options.stateBytesMax;
-    // An earlier process may have left one, where there is no room for another now.
+    // An earlier process may have left a ballast file, and there may be no space for a new one.
     this.#hasBallast = fileBytes(this.#path) === BALLAST_BYTES;
   }
 
-  /** Whether new writes should still be accepted. Cheap: it looks now and then, and each time when room is scarce. */
+  /** Whether to accept new writes. Cheap: the result is cached briefly unless space is scarce. */
   hasRoom(): boolean {
     const now = this.#nowMs();
     if (now - this.#lookedMs < LOOK_MS && !this.#isScarce) return this.#hasRoom;
     this.#lookedMs = now;
     const { freeBytes: free, totalBytes } = this.#room();
-    // In memory a DELETE needs room, too; on a disk the log has some of its own.
+    // In memory even a DELETE needs space; on disk the log has its own reserve.
     const freeMin = this.#isRam
       ? FREE_BYTES_MIN
       : Math.min(FREE_BYTES_MIN, totalBytes * FREE_SHARE_MIN);
@@ -96,20 +98,20 @@ export class RoomKeeper {
     return this.#hasRoom;
   }
 
-  /** What the live file and its `-wal` may still take, as of now. */
+  /** How much the live file and its WAL may still grow. Not cached. */
   get freeBytes(): number {
     return this.#room().freeBytes;
   }
 
   /**
-   * How far the `-wal` may grow while a digest of the state is taken: what is written behind it must still find room,
-   * and the database, too, when a checkpoint adds to it.
+   * How large the WAL may grow during a digest. Space must remain for later writes, and for the
+   * database to grow at the next checkpoint.
    */
   digestWalBytesMax(): number {
     return this.freeBytes * DIGEST_WAL_SHARE_MAX;
   }
 
-  /** After SQLite found the file system full: makes room if it can. */
+  /** Frees space, if possible, after SQLite has reported a full disk. */
   giveUpBallast(): void {
     this.#lookedMs = -Infinity;
     if (!this.#hasBallast) return;
@@ -138,13 +140,17 @@ export class RoomKeeper {
   }
 
   #removeBallast(): void {
-    // Somebody who looked for room on a full disk may have done it before.
+    // An operator may already have deleted it to free space.
     removeFile(this.#path);
     this.#hasBallast = false;
   }
 }
 
-/** Whoever removes the folder has taken the live file from new readers, and from the next snapshot. @throws {FatalError} */
+/**
+ * Fails if the directory was removed: new readers and the next snapshot could not open the live
+ * file.
+ * @throws {FatalError}
+ */
 function spaceOfLive(
   { directory, isRam }: { readonly directory: string; readonly isRam: boolean },
 ): FileSystemSpace {

@@ -4,7 +4,7 @@ import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { BALLAST_BYTES, FREE_BYTES_MIN } from "../limits.ts";
 import { ramStateBytesMax, RoomKeeper } from "./free_space_guard.ts";
 
-/** A keeper on a folder whose free bytes are what the test says. */
+/** A guard on a directory whose free space the test controls. */
 class Kept implements Disposable {
   readonly #folder = new TemporaryFolder();
   readonly #isRam: boolean;
@@ -21,7 +21,7 @@ class Kept implements Disposable {
     this.keeper = this.#start();
   }
 
-  /** Goes on as the next process does. */
+  /** Simulates a restart. */
   restart(): void {
     this.keeper = this.#start();
   }
@@ -38,7 +38,7 @@ class Kept implements Disposable {
     });
   }
 
-  /** What was never synced may be gone after a power cut. */
+  /** Unsynced data may be lost in a power cut. */
   cutBallast(): void {
     Deno.truncateSync(`${this.#folder.path}/ballast`);
   }
@@ -47,7 +47,7 @@ class Kept implements Disposable {
     Deno.removeSync(`${this.#folder.path}/ballast`);
   }
 
-  /** Whether there is room, looked at afresh. */
+  /** Whether there is enough space, bypassing the cached result. */
   look(): boolean {
     this.nowMs += 1000;
     return this.keeper.hasRoom();
@@ -65,7 +65,7 @@ class Kept implements Disposable {
   }
 }
 
-Deno.test("RoomKeeper refuses writes below its limit and accepts them above, without being asked", () => {
+Deno.test("RoomKeeper rejects writes below its threshold and accepts them again above it", () => {
   using kept = new Kept({ isRam: false });
   kept.free = 100 * FREE_BYTES_MIN;
   ok(kept.look());
@@ -80,7 +80,7 @@ Deno.test("RoomKeeper refuses writes below its limit and accepts them above, wit
   ok(kept.look());
 });
 
-Deno.test("RoomKeeper leaves a share of a small file system, not all that a large one leaves", () => {
+Deno.test("RoomKeeper reserves a share of a small file system instead of the fixed amount", () => {
   using kept = new Kept({ isRam: false });
   kept.total = 8 * 1024 * 1024;
   kept.free = 1024 * 1024;
@@ -89,7 +89,7 @@ Deno.test("RoomKeeper leaves a share of a small file system, not all that a larg
   ok(!kept.look());
 });
 
-Deno.test("RoomKeeper looks at each call where writes can use up the room between two looks", () => {
+Deno.test("RoomKeeper checks on every call when writes could use up the space between two checks", () => {
   using kept = new Kept({ isRam: false });
   kept.total = 32 * 1024 * 1024;
   kept.free = 31 * 1024 * 1024;
@@ -98,7 +98,7 @@ Deno.test("RoomKeeper looks at each call where writes can use up the room betwee
   ok(!kept.keeper.hasRoom());
 });
 
-Deno.test("RoomKeeper leaves a checkpoint its room on a disk", () => {
+Deno.test("RoomKeeper reserves disk space for a checkpoint", () => {
   using kept = new Kept({ isRam: false });
   kept.free = 2 * FREE_BYTES_MIN;
   kept.wal = FREE_BYTES_MIN;
@@ -107,7 +107,7 @@ Deno.test("RoomKeeper leaves a checkpoint its room on a disk", () => {
   ok(!kept.look());
 });
 
-Deno.test("RoomKeeper refuses writes before the database takes the memory that the process needs, however large tmpfs is", () => {
+Deno.test("RoomKeeper rejects writes before the database uses memory that the process needs, however large tmpfs is", () => {
   using kept = new Kept({ isRam: true });
   kept.free = 100 * FREE_BYTES_MIN;
   kept.stateMax = 10 * FREE_BYTES_MIN;
@@ -120,7 +120,7 @@ Deno.test("RoomKeeper refuses writes before the database takes the memory that t
   ok(kept.look(), "rows were deleted, and VACUUM ran");
 });
 
-Deno.test("RoomKeeper keeps a ballast in memory, gives it up once, and takes it up again (A3)", () => {
+Deno.test("RoomKeeper keeps a ballast file in memory, deletes it once, and recreates it (A3)", () => {
   using kept = new Kept({ isRam: true });
   kept.look();
   deepStrictEqual(kept.files, [["ballast", BALLAST_BYTES]]);
@@ -137,7 +137,7 @@ Deno.test("RoomKeeper keeps a ballast in memory, gives it up once, and takes it 
   strictEqual(kept.files.length, 1);
 });
 
-Deno.test("RoomKeeper keeps a ballast on a disk, too: without room no checkpoint ends, and the -wal stays as large", () => {
+Deno.test("RoomKeeper keeps a ballast file on disk too, since a checkpoint needs space to shrink the WAL", () => {
   using kept = new Kept({ isRam: false });
   kept.look();
   deepStrictEqual(kept.files, [["ballast", BALLAST_BYTES]]);
@@ -145,7 +145,7 @@ Deno.test("RoomKeeper keeps a ballast on a disk, too: without room no checkpoint
   deepStrictEqual(kept.files, []);
 });
 
-Deno.test("RoomKeeper gives up the ballast that an earlier process has left, where there is no room for another", () => {
+Deno.test("RoomKeeper deletes the ballast file of an earlier process when there is no space for a new one", () => {
   using kept = new Kept({ isRam: true });
   kept.look();
   kept.free = 0;
@@ -156,7 +156,7 @@ Deno.test("RoomKeeper gives up the ballast that an earlier process has left, whe
   deepStrictEqual(kept.files, []);
 });
 
-Deno.test("RoomKeeper goes on though an operator has removed the ballast from a full disk", () => {
+Deno.test("RoomKeeper continues after an operator has removed the ballast file from a full disk", () => {
   using kept = new Kept({ isRam: false });
   kept.look();
   kept.removeBallast();
@@ -165,7 +165,7 @@ Deno.test("RoomKeeper goes on though an operator has removed the ballast from a 
   deepStrictEqual(kept.files, [["ballast", BALLAST_BYTES]]);
 });
 
-Deno.test("RoomKeeper takes up anew a ballast that a power cut has left empty", () => {
+Deno.test("RoomKeeper recreates a ballast file that a power cut has left empty", () => {
   using kept = new Kept({ isRam: false });
   kept.look();
   kept.cutBallast();
@@ -174,11 +174,11 @@ Deno.test("RoomKeeper takes up anew a ballast that a power cut has left empty", 
   deepStrictEqual(kept.files, [["ballast", BALLAST_BYTES]]);
 });
 
-Deno.test("freeBytesOf() says what the file system of a folder has left", () => {
+Deno.test("freeBytesOf() returns the free space of a directory's file system", () => {
   ok(freeBytesOf("/") > 0);
 });
 
-Deno.test("RoomKeeper says that its folder was removed, and that memory is built anew", () => {
+Deno.test("RoomKeeper reports a removed directory, and that an in-memory database will be rebuilt", () => {
   const directory = Deno.makeTempDirSync();
   const state = { stateBytes: () => 0, stateBytesMax: Infinity };
   const options = { directory, nowMs: () => 0, walBytes: () => 0, ...state };
@@ -192,7 +192,7 @@ Deno.test("RoomKeeper says that its folder was removed, and that memory is built
   });
 });
 
-Deno.test("ramStateBytesMax() leaves room for the process and a write, also where memory is small", () => {
+Deno.test("ramStateBytesMax() leaves memory for the process and a write, even on a small machine", () => {
   const mib = 1024 * 1024;
   const most = [256, 512, 1024, 8192].map((size) => ramStateBytesMax(size * mib) / mib);
   deepStrictEqual(most, [64, 128, 640, 6144]);

@@ -1,17 +1,20 @@
 /**
- * Why a batch cannot simply go on: the transaction is gone, or must be given up. None of these is a
- * result; the batch starts over from its last commit and knows more then.
+ * The reasons for which a batch stops: its transaction was rolled back, or must be. None of them is
+ * a result. The batch restarts from its last commit, using what it has learned.
  */
 
-/** In place of a statement's number: what failed was none of them, and nothing of the entry can stay. */
+/** Used as a statement number when the entry failed as a whole and none of its effects remain. */
 export const WHOLE_ENTRY = -1;
 
-/** What a statement left behind that ended the whole transaction, found out by a first try (rule A4c). */
+/**
+ * The error and counters of a statement that rolled back the whole transaction (A4c), recorded by
+ * an earlier attempt.
+ */
 export interface KnownFailure {
-  /** Counts the statements of the entry from 0, in the order in which they run; or WHOLE_ENTRY. */
+  /** The statement's position in the entry, from 0 in execution order, or `WHOLE_ENTRY`. */
   readonly statement: number;
   readonly message: string;
-  /** As `codeOf` has it. */
+  /** As returned by `codeOf`. */
   readonly code: number | undefined;
   readonly lastInsertRowid: number | bigint;
   readonly changes: number;
@@ -19,11 +22,11 @@ export interface KnownFailure {
 
 /**
  *   rolled_back  a statement ended the transaction, as OR ROLLBACK does; its error is a result
- *   exhausted    the entry has used up its steps: it needs a verdict (rule A4)
- *   oversized    the entry has used up its memory: likewise
- *   outside      the entry is a VACUUM, which runs outside of transactions (rule A2)
- *   busy         another connection is in the way: again, for ever
- *   full         no room on the disk: again later
+ *   exhausted    the entry used up its steps and needs a decision (runaway writes, A4)
+ *   oversized    the entry used up its memory and needs a decision
+ *   outside      the entry is a VACUUM, which runs outside a transaction (one commit per entry, A2)
+ *   busy         another connection holds a lock; retry indefinitely
+ *   full         the disk is full; retry later
  */
 export type InterruptionCause =
   | { readonly kind: "rolled_back"; readonly failure: KnownFailure }
@@ -33,7 +36,7 @@ export type InterruptionCause =
   | { readonly kind: "busy" }
   | { readonly kind: "full" };
 
-/** Thrown through an entry's run; caught by the batch only. */
+/** Unwinds the run of an entry. Handled only at the level of the batch. */
 export class Interruption extends Error {
   override readonly name = "Interruption";
   readonly reason: InterruptionCause;

@@ -1,6 +1,6 @@
 /**
- * What of a database is state, and so the same on every replica and in every copy, and what is layout,
- * which no write may see.
+ * Distinguishes replicated state, which is the same on every replica and in every copy, from
+ * physical layout and cache contents, which no write may observe.
  */
 import { deepStrictEqual, doesNotMatch, match, strictEqual } from "node:assert/strict";
 import { FORMAT } from "../../command/request.ts";
@@ -9,7 +9,10 @@ import { INTERNAL_FUNCTIONS } from "../sql/sql_policy.ts";
 import { copyState } from "../storage/state_file.ts";
 import { contentOf, entry, TestWriter } from "../testing/fixtures.ts";
 
-/** Runs the same on a writer and on one that goes on from a copy of its state, and compares them. */
+/**
+ * Runs the same entries on a writer and on one started from a copy of its database, and compares
+ * them.
+ */
 function compareWithCopy(
   before: readonly string[],
   behind: readonly string[],
@@ -33,7 +36,7 @@ function compareWithCopy(
   strictEqual(contentOf(copy), contentOf(original));
 }
 
-Deno.test("A copy of the state keeps rowids that nobody declared (S19)", () => {
+Deno.test("A copy of the database preserves implicit rowids (S19)", () => {
   compareWithCopy(
     [
       "CREATE TABLE t(a)",
@@ -45,7 +48,7 @@ Deno.test("A copy of the state keeps rowids that nobody declared (S19)", () => {
   );
 });
 
-Deno.test("sqlite_sequence is state: its edits count on every replica and in every copy (S21)", () => {
+Deno.test("sqlite_sequence is replicated state: edits apply on every replica and in every copy (S21)", () => {
   compareWithCopy(
     [
       "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, a)",
@@ -58,7 +61,7 @@ Deno.test("sqlite_sequence is state: its edits count on every replica and in eve
   );
 });
 
-Deno.test("Where a table begins in the file cannot be stored (S27)", () => {
+Deno.test("A table's root page cannot be stored (S27)", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   writer.run(["CREATE TABLE t(a)", "CREATE VIEW layout AS SELECT rootpage FROM sqlite_schema"]);
@@ -76,7 +79,7 @@ Deno.test("Where a table begins in the file cannot be stored (S27)", () => {
   match(writer.run(["SELECT rootpage FROM sqlite_schema"], { rows: true }), /"values":\[\[/);
 });
 
-Deno.test("ALTER TABLE does all that it does in SQLite, and its inner functions nothing else", () => {
+Deno.test("ALTER TABLE works as in SQLite, and its internal functions cannot be used elsewhere", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   for (
@@ -108,19 +111,19 @@ Deno.test("ALTER TABLE does all that it does in SQLite, and its inner functions 
   match(writer.run(["ALTER TABLE u RENAME TO sqlite_dust_u"]), /reserved/);
 });
 
-Deno.test("What is known of a statement does not outlive the schema (Q5)", () => {
+Deno.test("Cached statement properties do not outlive the schema (Q5)", () => {
   const drop = "DROP TRIGGER IF EXISTS g";
   compareWithCopy(
     ["CREATE TABLE t(a)", drop, "CREATE TRIGGER g AFTER INSERT ON t BEGIN SELECT 1; END"],
     [],
     (writer) => {
-      // The chain of results, which is compared too, tells no rows from counters.
+      // The result chain, which is compared too, distinguishes an empty row set from counters.
       strictEqual(writer.run([drop], { rows: true }), "[{}]");
     },
   );
 });
 
-Deno.test("What is kept of an answer does not depend on which statements are kept (X2)", () => {
+Deno.test("A stored result does not depend on the statement cache (X2)", () => {
   const insert = "INSERT INTO u VALUES(1) RETURNING a";
   const retry = { kind: "key", user: "", key: "one", format: FORMAT.associative } as const;
   compareWithCopy(["CREATE TABLE u(a)", insert, "DROP TABLE u"], [], (writer) => {
@@ -128,7 +131,7 @@ Deno.test("What is kept of an answer does not depend on which statements are kep
   });
 });
 
-Deno.test("EXPLAIN is not kept with the answer to a named write, as it depends on the past (X2)", () => {
+Deno.test("EXPLAIN is not stored as a deduplicated write's result, since it depends on the connection's history (X2)", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   const retry = { kind: "key", user: "", key: "one", format: 0 } as const;
@@ -136,10 +139,10 @@ Deno.test("EXPLAIN is not kept with the answer to a named write, as it depends o
   match(writer.run(["EXPLAIN SELECT 1"], { rows: true, retry }), /^\[\{"error":"cannot EXPLAIN/);
 });
 
-Deno.test("EXPLAIN is compiled each time, as one that is kept does not notice another schema (Q5)", () => {
+Deno.test("EXPLAIN is recompiled each time, since a cached one misses schema changes (Q5)", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
-  // The plain one would read the name of a table from memory that was freed.
+  // A cached plain EXPLAIN would read a table name from freed memory.
   for (const kind of ["EXPLAIN QUERY PLAN", "EXPLAIN"]) {
     writer.run(["CREATE TABLE t(a)"]);
     const explain = `${kind} INSERT INTO t VALUES(1)`;
@@ -149,7 +152,7 @@ Deno.test("EXPLAIN is compiled each time, as one that is kept does not notice an
   }
 });
 
-Deno.test("A kept statement that no longer compiles fails by that, whatever else is wrong with it (X2)", () => {
+Deno.test("A cached statement that no longer compiles reports that before any other error (X2)", () => {
   const broken = "CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT INTO log VALUES(1); END";
   const before = ["CREATE TABLE t(a, b)", "CREATE TABLE log(a)", broken];
   const change = "ALTER TABLE log ADD COLUMN b";
@@ -176,7 +179,7 @@ Deno.test("A kept statement that no longer compiles fails by that, whatever else
   deepStrictEqual(answers, [[error, error, error], [error, error, error]]);
 });
 
-Deno.test("A table's size is forgotten with the index whose statistics told it (Q5)", () => {
+Deno.test("A table's size estimate is discarded with the index whose statistics supplied it (Q5)", () => {
   const numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT";
   compareWithCopy(
     [
@@ -189,13 +192,13 @@ Deno.test("A table's size is forgotten with the index whose statistics told it (
       "ANALYZE",
       "DROP INDEX i",
     ],
-    // Which of the two is the outer one follows from their sizes.
+    // The join order depends on the sizes of the two tables.
     ["INSERT INTO l SELECT few.rowid, many.rowid FROM few, many WHERE few.a = many.a LIMIT 2"],
     (writer) => strictEqual(writer.rows("SELECT a, b FROM l"), "[[1,1],[1,11]]"),
   );
 });
 
-Deno.test("PRAGMA optimize makes no statistics, which would follow the connection's past (S18)", () => {
+Deno.test("PRAGMA optimize gathers no statistics, which would depend on the connection's history (S18)", () => {
   compareWithCopy(
     [
       "CREATE TABLE t(a)",
@@ -210,13 +213,13 @@ Deno.test("PRAGMA optimize makes no statistics, which would follow the connectio
   );
 });
 
-Deno.test("PRAGMA analysis_limit counts for the rest of its entry, whatever was kept before (Q6)", () => {
+Deno.test("PRAGMA analysis_limit applies to the rest of its entry, regardless of the statement cache (Q6)", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   const limit = "PRAGMA analysis_limit=100";
   const rows = "WITH n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n LIMIT 999)";
   writer.run(["CREATE TABLE t(a)", "CREATE INDEX i ON t(a)"]);
-  // Half of them are one value, of which a look at a few rows makes less.
+  // Half of the rows have one value, which a small sample underestimates.
   writer.run([`INSERT INTO t ${rows} SELECT max(i, 500) FROM n`]);
   const statistics = [[limit, "ANALYZE"], ["ANALYZE"], [`${limit}; ANALYZE`], [limit, "ANALYZE t"]]
     .map((statements) => {
@@ -227,7 +230,7 @@ Deno.test("PRAGMA analysis_limit counts for the rest of its entry, whatever was 
   deepStrictEqual(statistics, [about, exact, about, about]);
 });
 
-Deno.test("PRAGMA table_list, which knows only virtual tables that were used, cannot be stored (S27)", () => {
+Deno.test("PRAGMA table_list, which depends on which virtual tables were used, cannot be stored (S27)", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   writer.run(["CREATE TABLE t(a)", "CREATE VIRTUAL TABLE f USING fts5(a)"]);
@@ -235,7 +238,7 @@ Deno.test("PRAGMA table_list, which knows only virtual tables that were used, ca
   match(writer.run(["PRAGMA table_list"], { rows: true }), /not authorized/);
 });
 
-Deno.test("Statistics that were rolled back steer no plan, whatever else is in the batch (Q5, A1)", () => {
+Deno.test("Rolled-back statistics affect no plan, whatever else is in the batch (Q5, A1)", () => {
   const pick = "INSERT INTO log SELECT c FROM t WHERE a = 1 AND b = 0 LIMIT 1";
   const analyze = "SAVEPOINT s; UPDATE t SET b = 1, a = rowid; ANALYZE t; ROLLBACK TO s; RELEASE s";
   const log = [

@@ -1,10 +1,10 @@
 /**
- * Savepoints of ours, and those that stand in for a client's transactions (rule A2).
+ * Internal savepoints, and the emulation of client transactions (one commit per entry, A2).
  *
- * `UserTransaction` follows a client's BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE within one entry
- * as SQLite would outside of any transaction, with its error texts; each level is a savepoint inside
- * the batch's transaction. Deferred foreign keys are checked where SQLite would: when the outermost
- * level is committed (rule A1).
+ * `UserTransaction` implements a client's BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE within one
+ * entry as SQLite would in autocommit mode, with the same error messages. Each level is a savepoint
+ * inside the batch's transaction. As in SQLite, deferred foreign keys are checked when the
+ * outermost level commits (batch independence, A1).
  */
 import { unreachable } from "../../base/assert.ts";
 import type { Connection } from "../../sqlite/connection.ts";
@@ -15,10 +15,10 @@ import type { Control } from "../sql/sql_authorizer.ts";
 import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
 import { StatementError } from "../sql/statement_error.ts";
 
-/** What SQLite says of a violated foreign key (787). */
+/** SQLite's message for a foreign key violation (code 787). */
 export const FOREIGN_KEY_MESSAGE = "FOREIGN KEY constraint failed";
 
-/** Statements around the client's own; prepared on first use. */
+/** Internal savepoints around a client's statements. Their SQL is prepared on first use. */
 export class Savepoints {
   readonly #session: SqlSession;
   readonly #statements = new Map<string, OwnStatement>();
@@ -27,26 +27,27 @@ export class Savepoints {
     this.#session = session;
   }
 
-  /** Opens one. Names may be open more than once: the innermost counts. */
+  /** A name may be open more than once. Other methods then refer to the innermost. */
   open(name: string): void {
     this.#run(`SAVEPOINT dust_${name}`);
   }
 
-  /** Keeps what happened since, and closes it. */
+  /** Closes the savepoint and keeps its changes. */
   release(name: string): void {
     this.#run(`RELEASE dust_${name}`);
   }
 
   /**
-   * Undoes what happened since; it stays open. What SQLite has in memory of the schema it forgets only
-   * if the transaction has changed that, also in another entry of the batch: hence always (rule Q5).
+   * Rolls back to the savepoint, which stays open. SQLite discards its cached schema only if the
+   * transaction has changed it, possibly in another entry of the batch, so the schema reload (Q5)
+   * is forced here.
    */
   undo(name: string): void {
     this.#run(`ROLLBACK TO dust_${name}`);
     if (this.#session.schemaTouched) this.#session.reloadSchema();
   }
 
-  /** Undoes what happened since, and closes it. */
+  /** Rolls back to the savepoint and closes it. */
   rollback(name: string): void {
     this.undo(name);
     this.release(name);
@@ -62,24 +63,24 @@ export class Savepoints {
   }
 }
 
-/** See the file's header. One per writer; `reset` it for each entry. */
+/** One per writer. Call `reset` for each entry. */
 export class UserTransaction {
   readonly #connection: Connection;
   readonly #savepoints: Savepoints;
   readonly #onEnd: () => void;
-  /** The request itself is a transaction: a client cannot begin or end another one. */
+  /** The request itself is a transaction, so the client cannot begin or end another. */
   #isEnclosed = false;
-  /** Names of open savepoints, outermost first; `undefined` stands for a BEGIN, which is always first. */
+  /** Names of open savepoints, outermost first. `undefined` stands for BEGIN, always the first. */
   readonly #levels: (string | undefined)[] = [];
 
-  /** `onEnd` is called when a transaction was committed or rolled back, of which an entry may have several. */
+  /** `onEnd` is called after each commit or rollback. An entry may contain several transactions. */
   constructor(connection: Connection, savepoints: Savepoints, onEnd: () => void) {
     this.#connection = connection;
     this.#savepoints = savepoints;
     this.#onEnd = onEnd;
   }
 
-  /** Begins an entry; what an interrupted one left open is gone with its transaction. */
+  /** Begins an entry. Levels left open by an interrupted entry were rolled back with the batch. */
   reset(options: { readonly isEnclosed: boolean }): void {
     this.#isEnclosed = options.isEnclosed;
     this.#levels.length = 0;
@@ -90,7 +91,7 @@ export class UserTransaction {
     return this.#levels.length > 0;
   }
 
-  /** Carries out one statement. @throws {StatementError} where SQLite would fail it. */
+  /** Executes one control statement. @throws {StatementError} where SQLite would fail it. */
   run(control: Control): void {
     switch (control.verb) {
       case "begin":
@@ -119,7 +120,7 @@ export class UserTransaction {
     }
   }
 
-  /** Undoes all that is open. */
+  /** Rolls back all open levels. */
   rollback(): void {
     if (!this.isOpen) return;
     this.#savepoints.rollback("user0");
@@ -133,7 +134,7 @@ export class UserTransaction {
   }
 
   #release(level: number): void {
-    // Released as the outermost one it is a commit, which is when deferred keys are checked.
+    // Releasing the outermost level is a commit, so deferred foreign keys are checked.
     if (level === 0 && !this.#isEnclosed && hasDeferredForeignKeys(this.#connection)) {
       throw keyMissing();
     }
@@ -147,7 +148,7 @@ export class UserTransaction {
   }
 
   #rollbackTo(level: number): void {
-    // A new one in its place: SQLite undoes all pages since the old one again, though nothing has changed them.
+    // Replace the savepoint. Otherwise SQLite would restore the same pages on every ROLLBACK TO.
     this.#savepoints.rollback(`user${level}`);
     this.#savepoints.open(`user${level}`);
     this.#levels.length = level + 1;
@@ -160,7 +161,7 @@ export class UserTransaction {
   }
 }
 
-/** Foreign keys were put off until the commit, and one is violated. */
+/** The error for a deferred foreign key that is violated at commit. */
 export function keyMissing(): StatementError {
   return new StatementError(FOREIGN_KEY_MESSAGE, { code: ResultCode.CONSTRAINT_FOREIGNKEY });
 }

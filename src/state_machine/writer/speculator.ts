@@ -1,10 +1,12 @@
 /**
- * Interactive transactions (rule F2), whose client wants to see what each statement does before it sends the next one.
- * A node runs all statements of one so far, tells what the new ones answer, and undoes everything. When the client
- * commits, the same statements are one entry of the log, which changes nothing unless it answers the same.
+ * Interactive transactions (F2), in which the client sees each statement's result before it sends
+ * the next. The node runs all statements so far, returns the results of the new ones, and rolls
+ * back. On commit, the same statements become one log entry, which takes effect only if it gives
+ * the same results.
  *
- * So nothing is locked while a client thinks, any node can do it, and whoever commits has seen the state that it
- * changes. A digest stands for the answers (integrity/result_digest.ts).
+ * This is optimistic concurrency control: no lock is held between statements, any node can serve
+ * them, and a client that commits has seen the state it changes. Results are compared by digest
+ * (integrity/result_digest.ts).
  */
 import { type EntryChain, entryChainText, parseEntryChain } from "../../base/entry_chain.ts";
 import type { ResultFormat } from "../../command/request.ts";
@@ -16,24 +18,25 @@ import { Interruption, type InterruptionCause, type KnownFailure } from "./inter
 import { causeOf, isOutOfMemory } from "./statement_runner.ts";
 import type { WriterContext } from "./writer_context.ts";
 
-/** What to run. */
 export interface SpeculationRequest {
-  /** An execute command with all statements; what it expects does not count. */
+  /** An execute command with all statements so far. Its expected digest is ignored. */
   readonly payload: Uint8Array;
   readonly format: ResultFormat;
-  /** So many of the statements have been answered, */
+  /** How many of the statements have already returned results to the client. */
   readonly answeredCount: number;
-  /** and this was the digest behind them. */
+  /** The digest of those results. */
   readonly digest: string;
 }
 
-/** Why statements are refused that fill the live file's file system. */
+/** The rejection reason for statements that fill the live file's file system. */
 export const DISK_FULL_REASON = "the disk is full";
 
-/** All writes wait meanwhile, each time: in steps of SQLite, as a client's timeout counts. */
+/**
+ * Limits each run, because all writes wait for it. Converted to VM steps like a client's timeout.
+ */
 const TIMEOUT_MS = 1_000;
 
-/** See the file's header. One per writer. */
+/** One per writer. */
 export class Speculator {
   readonly #context: WriterContext;
   readonly #entries: EntryRunner;
@@ -45,7 +48,7 @@ export class Speculator {
     this.#batches = batches;
   }
 
-  /** Nothing is applied meanwhile, and nothing of it stays. @throws {FatalError} */
+  /** Blocks apply while it runs, and leaves no changes. @throws {FatalError} */
   run(request: SpeculationRequest): SpeculationOutcome {
     const failures: KnownFailure[] = [];
     for (;;) {

@@ -26,7 +26,7 @@ class Transaction {
     this.#writer = writer;
   }
 
-  /** The results of the new statements, or why there are none. */
+  /** The results of the new statements, or the reason for their rejection. */
   run(...statements: readonly ShortStatement[]): string {
     this.#statements.push(...statements);
     const { payload } = entry(1, this.#statements, this.settings);
@@ -42,7 +42,7 @@ class Transaction {
     return outcome.isOpen ? outcome.results : `ended ${outcome.results}`;
   }
 
-  /** As an entry of the log. */
+  /** Commits the transaction as a log entry. */
   commit(writer = this.#writer): string {
     return writer.run(this.#statements, this.settings);
   }
@@ -61,7 +61,7 @@ function open(folder: TemporaryFolder, name: string, ...schema: readonly string[
   return writer;
 }
 
-Deno.test("A transaction sees its own writes, nobody else does, and the commit makes the very same ones (F2)", () => {
+Deno.test("A transaction's writes are visible only to itself, and the commit makes the same writes (F2)", () => {
   using folder = new TemporaryFolder();
   using writer = open(folder, "a");
   using replica = open(folder, "b");
@@ -79,7 +79,7 @@ Deno.test("A transaction sees its own writes, nobody else does, and the commit m
   deepStrictEqual(writer.writer.record, replica.writer.record);
 });
 
-Deno.test("A commit changes nothing when anything that was seen is another by now, and happens else (F2)", () => {
+Deno.test("A commit takes effect only if nothing that the transaction read has changed (F2)", () => {
   using folder = new TemporaryFolder();
   using writer = open(folder, "a", "CREATE TABLE other(a)");
   const stale = new Transaction(writer);
@@ -96,7 +96,7 @@ Deno.test("A commit changes nothing when anything that was seen is another by no
   strictEqual(writer.rows("SELECT * FROM other"), "[[3]]");
 });
 
-Deno.test("What an earlier entry has left in the counters is nothing that a transaction has seen", () => {
+Deno.test("A transaction does not depend on counters left by an earlier entry", () => {
   using folder = new TemporaryFolder();
   using writer = open(folder, "a");
   const transaction = new Transaction(writer);
@@ -105,7 +105,7 @@ Deno.test("What an earlier entry has left in the counters is nothing that a tran
   strictEqual(transaction.commit(), "[]");
 });
 
-Deno.test("Statements that fail leave a transaction open, OR ROLLBACK ends it, and keys are checked at the commit", () => {
+Deno.test("Failed statements leave a transaction open, OR ROLLBACK ends it, and foreign keys are checked at commit", () => {
   using folder = new TemporaryFolder();
   using writer = open(folder, "a");
   writer.run(["INSERT INTO t(a,b) VALUES(1,'taken')"]);
@@ -129,7 +129,7 @@ Deno.test("Statements that fail leave a transaction open, OR ROLLBACK ends it, a
   strictEqual(writer.rows("SELECT count(*) FROM t"), "[[2]]");
 });
 
-Deno.test("A transaction that costs too much is refused, and the writer goes on", () => {
+Deno.test("A transaction that is too expensive is rejected, and the writer continues", () => {
   using folder = new TemporaryFolder();
   using writer = open(folder, "a");
   const endless = new Transaction(writer);
@@ -149,7 +149,7 @@ Deno.test("A transaction that costs too much is refused, and the writer goes on"
   ok(writer.run(["INSERT INTO t(b) VALUES(1)"]).includes('"rows_affected":1'));
 });
 
-Deno.test("Results in Hrana's form have types, and counters of their own statement alone", () => {
+Deno.test("Results in Hrana format have types, and only their own statement's counters", () => {
   using folder = new TemporaryFolder();
   using writer = open(folder, "a");
   const run = (...statements: readonly ShortStatement[]): unknown =>
@@ -179,7 +179,7 @@ Deno.test("Results in Hrana's form have types, and counters of their own stateme
   }]);
 });
 
-Deno.test("A transaction whose changes found no memory takes none from the next one", () => {
+Deno.test("A transaction whose change events ran out of memory does not affect the next one", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("a"), { entryMemoryBytes: 12 * 1024 * 1024 });
   writer.apply([wantedChanges(writer.nextIndex)]);

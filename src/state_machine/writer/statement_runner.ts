@@ -1,9 +1,7 @@
 /**
- * Runs one bound statement of a log entry and sorts how it ended (rules A1, A3, A4, A4c).
- *
- * A result is returned, or thrown as SqliteError or StatementError; what must not be a result is
- * thrown as Interruption (the batch starts over) or FatalError (the node stops).
- * Not here: the answer's text (entry_runner.ts), transactions of users (savepoints.ts).
+ * Runs one bound statement of a log entry and classifies its outcome (error classes, A3; see also
+ * the apply rules A1, A4 and A4c). entry_runner.ts assembles the entry's result, and savepoints.ts
+ * emulates client transactions.
  */
 import { FatalError } from "../../base/errors.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
@@ -20,26 +18,25 @@ import type { StatementFacts } from "../sql/sql_session.ts";
 import { codeOf, StatementError, UnshowableValueError } from "../sql/statement_error.ts";
 import type { WriterContext } from "./writer_context.ts";
 
-/** How to run a statement. */
 export interface StatementOptions {
-  /** Undefined when nobody here waits for the answer. */
+  /** Undefined when no client of this node waits for the result. */
   readonly format: ResultFormat | undefined;
-  /** Counts the statements of the entry from 0. */
+  /** The statement's position in the entry, from 0. */
   readonly number: number;
-  /** Not within a transaction of the client: it commits by itself. */
+  /** True outside a client's transaction, where the statement commits by itself. */
   readonly isLoose: boolean;
-  /** Whether it answers with rows. */
+  /** Whether its result has rows. */
   readonly isQuery: boolean;
 }
 
-/** What came of it: a result with rows, or nothing, in which case the counters are the result. */
+/** If `rows` is undefined, the result consists of the change counters. */
 export interface StatementOutcome {
   readonly rows: string | undefined;
-  /** With `FORMAT.timings`. */
+  /** Set only with `FORMAT.timings`. */
   readonly seconds: number | undefined;
 }
 
-/** See the file's header. One per writer. */
+/** One per writer. */
 export class StatementRunner {
   readonly #context: WriterContext;
 
@@ -47,7 +44,12 @@ export class StatementRunner {
     this.#context = context;
   }
 
-  /** Runs it to its end. @throws as the header says. */
+  /**
+   * Runs the statement to completion.
+   * @throws {SqliteError|StatementError} for an error that is a replicated result.
+   * @throws {Interruption} when the batch must restart.
+   * @throws {FatalError} when the node must stop.
+   */
   run(statement: Statement, facts: StatementFacts, options: StatementOptions): StatementOutcome {
     const context = this.#context;
     const isGuarded = this.#isGuarded(statement, options);
@@ -77,7 +79,10 @@ export class StatementRunner {
     if (pragma.name === "defer_foreign_keys") this.#context.hasDeferredKeys = true;
   }
 
-  /** What an earlier try has found out about a statement that ends the transaction (rule A4c). */
+  /**
+   * Reproduces, without running it, the failure of a statement that rolled back the transaction
+   * (A4c) in an earlier attempt.
+   */
   repeatFailure(known: KnownFailure, facts: StatementFacts): StatementError {
     const { record, session } = this.#context;
     this.#context.hasWritten = true;
@@ -95,7 +100,8 @@ export class StatementRunner {
 
   #closeGuard(options: StatementOptions): void {
     const { savepoints, session } = this.#context;
-    // RELEASE does not look at deferred keys, and the batch's COMMIT would take innocents with it (A1).
+    // RELEASE does not check deferred foreign keys, and a failure at the batch's COMMIT would roll
+    // back unrelated entries (batch independence, A1).
     if (options.isLoose && hasDeferredForeignKeys(session.connection)) {
       savepoints.rollback("statement");
       throw keyMissing();
@@ -109,7 +115,9 @@ export class StatementRunner {
     if (code !== ResultCode.DONE) throw statement.connection.lastError(code);
   }
 
-  /** All rows as text, and into the digest, which must not depend on who waits. */
+  /**
+   * Encodes all rows and adds them to the digest, which is the same whether or not a client waits.
+   */
   #rows(
     statement: Statement,
     run: {
@@ -120,7 +128,7 @@ export class StatementRunner {
   ): string {
     const { json, digest, nowMs } = this.#context;
     const { format } = run.options;
-    // What EXPLAIN shows depends on this connection's past: it is answered, and not compared.
+    // EXPLAIN's output depends on the connection's history, so it is returned but not hashed.
     const onRow = statement.explain === 0 ? (): void => this.#countRow(statement) : (): void => {};
     json.clear();
     if (format === undefined) {
@@ -148,9 +156,9 @@ export class StatementRunner {
       writeRows(json, statement, { format, sink });
       text = json.text();
     } catch (error) {
-      // How a value is shown is not the state's business: the statement has succeeded all the same.
+      // An encoding failure must not affect the database: the statement still succeeds.
       if (!(error instanceof UnshowableValueError)) throw error;
-      // At its end already it would run once more.
+      // Stepping a statement that has already finished would run it again.
       while (statement.isBusy && statement.step()) onRow();
       text = errorResult(error.message, format, { isQuery: true });
     }
@@ -160,7 +168,7 @@ export class StatementRunner {
 
   #countRow(statement: Statement): void {
     const context = this.#context;
-    // Its columns are counted now: the first step may have compiled it anew for a changed schema.
+    // Read the column count now: the first step may have recompiled it after a schema change.
     context.resultBytes += context.digest.row(statement, statement.columnCount);
     if (context.resultBytes > ENTRY_RESULT_BYTES_MAX) {
       throw new StatementError(
@@ -198,7 +206,7 @@ export class StatementRunner {
       });
     }
     if (budget.isExhausted) throw new Interruption({ kind: "exhausted" });
-    // OR FAIL keeps what it did before it failed, unless that violates a key put off until the commit.
+    // OR FAIL keeps the changes made before the error, unless they violate a deferred foreign key.
     if (failure.isGuarded) {
       const isKept = error instanceof SqliteError && !hasDeferredForeignKeys(connection);
       if (isKept) savepoints.release("statement");
@@ -207,7 +215,10 @@ export class StatementRunner {
     throw error;
   }
 
-  /** Keeps what answers show for statements that set neither number (section 5.2). */
+  /**
+   * Saves the counters that are reported for statements that set neither (wire contract, section
+   * 5.2).
+   */
   #remember(facts: StatementFacts): void {
     if (!facts.isDml) return;
     const { record, session } = this.#context;
@@ -222,7 +233,10 @@ export class StatementRunner {
   }
 }
 
-/** The text of an error that is a result. @throws {Interruption} @throws {FatalError} for all others. */
+/**
+ * Returns the message of an error that is a result.
+ * @throws {Interruption|FatalError} for any other error.
+ */
 export function resultMessage(error: unknown): string {
   if (error instanceof StatementError) return error.message;
   if (error instanceof SqliteError) {
@@ -233,10 +247,10 @@ export function resultMessage(error: unknown): string {
 }
 
 /**
- * Whether an error of a client's statement within the batch's transaction is its result. That one holds
- * every lock, so BUSY and LOCKED mean that the statement is in its own way, as optimize() of FTS3 is
- * within an INSERT: tried again it would be so for ever. So does ABORT, by which fts5vocab ends when the
- * index that it reads is written to.
+ * Whether an error from a client's statement in the batch's transaction is its result. The
+ * transaction holds every lock, so BUSY and LOCKED mean that the statement conflicts with itself,
+ * as FTS3's optimize() does inside an INSERT, and a retry would never succeed. The same holds for
+ * ABORT, which fts5vocab returns when the index that it reads is written to.
  */
 export function isResultOfStatement(error: SqliteError): boolean {
   return error.class === "result" || error.class === "busy" ||
@@ -244,8 +258,8 @@ export function isResultOfStatement(error: SqliteError): boolean {
 }
 
 /**
- * Whether an error cannot have come from compiling the statement, which a cached one meets when it runs
- * and a fresh one before: the counters must not tell the two apart.
+ * Whether the error cannot be a compile error. A cached statement reports those when it runs and an
+ * uncached one earlier, and the counters must be the same in both cases.
  */
 function hasSurelyRun(error: unknown): boolean {
   if (!(error instanceof SqliteError)) return false;
@@ -253,7 +267,7 @@ function hasSurelyRun(error: unknown): boolean {
   return code !== ResultCode.ERROR && code !== ResultCode.AUTH;
 }
 
-/** An error that says something about this node rather than about the statement (rule A3). */
+/** Converts an error that is caused by this node and not by the statement (error classes, A3). */
 export function notAResult(error: SqliteError): Error {
   switch (error.class) {
     case "interrupted":
@@ -267,14 +281,14 @@ export function notAResult(error: SqliteError): Error {
   }
 }
 
-/** Why a transaction cannot go on. @throws whatever is no interruption: it stops the node. */
+/** Returns why the transaction was interrupted. @throws any other error, which stops the node. */
 export function causeOf(error: unknown): InterruptionCause {
   if (error instanceof Interruption) return error.reason;
   if (error instanceof SqliteError) return causeOf(notAResult(error));
   throw error;
 }
 
-/** Whether SQLite was refused memory: by the bound of an entry, or since this node has none. */
+/** Whether an allocation by SQLite failed, at the entry's limit or because the node ran out. */
 export function isOutOfMemory(error: unknown): boolean {
   const cause = error instanceof FatalError ? error.cause : error;
   return cause instanceof SqliteError && cause.extendedCode === ResultCode.NOMEM;

@@ -1,9 +1,11 @@
 /**
- * VACUUM, the one statement that runs outside of transactions (rule A2), and what it needs: the database's size once more
- * on the disk, for the `-wal`, and once in memory (rule Q14).
+ * VACUUM is the only statement that runs outside a transaction (one commit per entry, A2). It needs
+ * the database's size again on disk, for the WAL, and again in memory (in-memory temporary storage,
+ * Q14).
  *
- * It renumbers implicit rowids, so it happens on every replica or on none: one with a full disk could not go on, and
- * nothing would bring room again. So from a size on it waits for a verdict, like an entry with too many steps (rule A4).
+ * It renumbers implicit rowids, so it must run on every replica or on none. A replica without the
+ * disk space would be blocked for good, because no later entry could free any. Above a certain size
+ * VACUUM therefore waits for a decision, like other runaway writes (A4).
  */
 import { assert } from "../../base/assert.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
@@ -11,20 +13,23 @@ import { VACUUM_BYTES, VACUUM_FACTOR } from "../determinism/replicated_limits.ts
 import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
 
 /**
- * What came of trying an entry: it ends, or it uses up its time or steps, its memory, or the disk. `full_early`: the disk
- * filled so early that another replica may have applied the entry without a decision, so it must not be aborted.
+ * The outcome of a dry run: the entry completed, or it ran out of time or steps, memory, or disk
+ * space. `full_early` means that the disk filled so early that another replica may have applied the
+ * entry without a decision, so it must not be aborted.
  */
 export type TrialOutcome = "ended" | "endless" | "oversized" | "full" | "full_early";
 
-/** How an entry is tried. */
 export interface TrialOptions {
-  /** What it may take of the memory that the smallest of the members has; each may take the least of all (rule A4). */
+  /**
+   * The entry's share of the smallest member's memory. The replicated minimum for runaway writes
+   * (A4) applies if it is larger.
+   */
   readonly memoryBytes: number;
 }
 
 /**
- * VACUUM may take as much memory as so many trials: its size is known before. Where the database is in memory, there it is
- * three times then: as it was, in the `-wal`, and as it will be.
+ * VACUUM may use this multiple of a dry run's memory, because its size is known in advance. An
+ * in-memory database then exists three times: the original, the WAL, and the new copy.
  */
 const VACUUM_TRIALS = 1.5;
 
@@ -36,7 +41,7 @@ export class Vacuum {
   readonly #freeBytes: () => number;
 
   constructor(session: SqlSession, options: {
-    /** Room on the database's file system. */
+    /** Free space on the database's file system. */
     readonly freeBytes: () => number;
   }) {
     this.#session = session;
@@ -49,12 +54,15 @@ export class Vacuum {
     return this.#pageCount.number() * this.#pageSize.number();
   }
 
-  /** Whether it is so much that no replica may begin without a verdict. */
+  /** Whether the database is so large that no replica may vacuum it without a decision. */
   needsVerdict(): boolean {
     return this.#sizeBytes() > VACUUM_BYTES;
   }
 
-  /** The leader's word for a verdict. Below some size other replicas may have done it without one. */
+  /**
+   * The leader's substitute for a dry run. It never aborts the VACUUM of a small database, which
+   * other replicas may have run without a decision.
+   */
   judge({ memoryBytes }: TrialOptions): TrialOutcome {
     const sizeBytes = this.#sizeBytes();
     if (sizeBytes <= VACUUM_BYTES * VACUUM_FACTOR) return "ended";
@@ -62,11 +70,15 @@ export class Vacuum {
     return sizeBytes + VACUUM_BYTES > this.#freeBytes() ? "full" : "ended";
   }
 
-  /** Runs it. @returns the error's text if SQLite refuses. @throws {SqliteError} when the disk is full, among others. */
+  /**
+   * Runs VACUUM.
+   * @returns the error message if SQLite rejects it.
+   * @throws {SqliteError} for other errors, such as a full disk.
+   */
   run(sql: string): string | undefined {
     const { authorizer, connection } = this.#session;
     assert(connection.isAutocommit, "Vacuum: within a transaction");
-    // Compiled as everything is: what the authorizer lets pass is what this one statement does inside.
+    // Compile under the normal rules. Only VACUUM's internal statements bypass the authorizer.
     using statement = connection.prepare(sql);
     authorizer.isVacuum = true;
     try {

@@ -8,7 +8,7 @@ import { copyState } from "../storage/state_file.ts";
 import { applyAll, createTestState, entry, TestWriter, tryAlone } from "../testing/fixtures.ts";
 import { Writer } from "./writer.ts";
 
-Deno.test("VACUUM of a large database is tried first, and happens nowhere when the disk is too small (A3, A4)", () => {
+Deno.test("VACUUM of a large database needs a decision, and runs on no replica if the disk is too small (A3, A4)", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   createTestState(path);
@@ -35,7 +35,7 @@ Deno.test("VACUUM of a large database is tried first, and happens nowhere when t
   strictEqual(run("VACUUM"), counters);
   run(`UPDATE t SET a=zeroblob(${VACUUM_BYTES * VACUUM_FACTOR - 1}) WHERE rowid=2`);
   deepStrictEqual(run("VACUUM"), ["ended", counters]);
-  // A quarter of what the smallest member has.
+  // A quarter of the smallest member's memory.
   memoryBytes = VACUUM_BYTES / 2;
   deepStrictEqual(run("VACUUM"), ["oversized", '[{"error":"oversized"}]']);
   memoryBytes = Infinity;
@@ -44,7 +44,7 @@ Deno.test("VACUUM of a large database is tried first, and happens nowhere when t
   strictEqual(run("INSERT INTO t VALUES(1)"), '[{"last_insert_id":3,"rows_affected":1}]');
 });
 
-Deno.test("Tables that are called as those of pragmas stop no VACUUM, copy or digest", () => {
+Deno.test("Tables named like pragma tables do not break VACUUM, copies or digests", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   createTestState(path);

@@ -1,13 +1,18 @@
 /**
- * Keeps the `-wal` small (rule D3). Between batches, and from a size on, a passive checkpoint copies
- * what readers allow; when it has grown past a limit all the same, the gate before new reads is closed
- * and the file emptied as soon as those under way have ended. Slow ones are reported, to be interrupted.
- * While a digest of the state is taken, which reads all of it at one point, the limit is what there is room for.
- * Where room is short the file is emptied however small it is: what it takes may be all that is missing.
- * While a copy of the state is made, which nothing ends early, the gate stays open: reads would wait for minutes.
+ * Bounds the size of the WAL (durable applied index, D3). Between batches, once enough pages have
+ * been written, a passive checkpoint copies what readers allow. If the WAL still exceeds its limit,
+ * the read gate is closed to new reads, and the WAL is truncated once those in flight finish. Slow
+ * reads are reported, so that they can be interrupted. Special cases:
  *
- * Nothing here makes anything durable, and nothing relies on what a checkpoint returns. A full disk, on
- * which the database file cannot grow, puts the work off and opens the gate: reads need no room.
+ * - During a digest, which reads the whole database in one transaction, the limit depends on the
+ *   free space.
+ * - When space is low, even a small WAL is truncated, because that may free just enough.
+ * - During a copy of the database, which cannot be interrupted, the gate stays open. Otherwise reads
+ *   would wait for minutes.
+ *
+ * Nothing here provides durability, and no guarantee relies on a checkpoint's return value. If the
+ * disk is too full for the database file to grow, the work is postponed and the gate is opened,
+ * because reads need no space.
  */
 import type { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
@@ -21,58 +26,61 @@ import {
 } from "../limits.ts";
 import type { ReadGate } from "../reader/read_gate.ts";
 
-/** How often the emptying is tried while the gate is closed, and for how long between two batches. */
+/** Retry interval for truncation while the gate is closed, and time limit between two batches. */
 const POLL_MS = 2;
 const TURN_MS = 20;
 
-/** What the keeper works with. */
 export interface WalKeeperOptions {
   readonly connection: Connection;
   readonly gate: ReadGate;
-  /** Size of the `-wal` in bytes, 0 when there is none. */
+  /** Size of the WAL in bytes; 0 if there is none. */
   readonly walBytes: () => number;
-  /** How far the `-wal` may grow while a digest is taken, by the room that is left. */
+  /** How large the WAL may grow during a digest, given the free space. */
   readonly digestWalBytesMax: () => number;
   readonly nowMs: () => number;
   readonly sleepMs: (durationMs: number) => void;
-  /** There was no room for a checkpoint: what can be given up is to be given up now. */
+  /** Called when a checkpoint ran out of space. Should free whatever it can. */
   readonly onFull: () => void;
-  /** Reads have been in the way for too long. */
+  /** Called when reads have blocked truncation for too long. */
   readonly onReadersInTheWay: () => void;
 }
 
-/** See the file's header. One per writer; `tidy` it after each batch. */
+/** One per writer. Call `tidy` after each batch. */
 export class WalKeeper {
   readonly #options: WalKeeperOptions;
   /** The connection's count of pages written when the last checkpoint was made. */
   #pagesBefore = 0;
-  /** When the gate was closed, or would have been but for a copy; undefined while the file need not be emptied. */
+  /**
+   * When the gate was closed, or would have been without a copy in progress. Undefined if no
+   * truncation is pending.
+   */
   #closedAtMs: number | undefined;
-  /** When reads were last said to be in the way. */
+  /** When blocking reads were last reported. */
   #complainedAtMs = 0;
 
   constructor(options: WalKeeperOptions) {
     this.#options = options;
   }
 
-  /** True while the file is to be emptied: call `tidy` again soon, batch or not. */
+  /** True while a truncation is pending. Call `tidy` again soon, even if no batch arrives. */
   get isWaiting(): boolean {
     return this.#closedAtMs !== undefined;
   }
 
   /**
-   * For a start, before anybody reads: empties the file that an earlier process has left. After a sync that failed the
-   * page cache shows frames that the disk never got, and counts them as clean: another sync would save nothing (fault D7).
+   * Checkpoints and truncates the WAL of an earlier process. Call at startup, before any read.
+   * After a failed fsync, the page cache holds frames that never reached the disk but are marked
+   * clean, so another fsync would not save them (fault D7).
    */
   writeAnew(): void {
     checkpointIfRoom(this.#options.connection, "truncate");
   }
 
-  /** Called without a transaction. `isShort`: there is too little room for writes. */
+  /** Call outside a transaction. `isShort` means that space is too low to accept writes. */
   tidy(options: { readonly isShort: boolean }): void {
     if (this.#closedAtMs !== undefined) return this.#empty();
     const { connection, nowMs, walBytes } = this.#options;
-    // The size of the file says little: after a complete checkpoint it is written anew from its start.
+    // The file size is a poor measure: after a full checkpoint the WAL is reused from its start.
     const pages = readCounter(connection, "cacheWriteCount");
     const isInTheWay = options.isShort && walBytes() > 0;
     const written = growthOf({ before: this.#pagesBefore, now: pages });
@@ -103,7 +111,7 @@ export class WalKeeper {
     } else gate.close();
     const closedAtMs = this.#closedAtMs ?? nowMs();
     const turnEndMs = nowMs() + (isCopying ? 0 : TURN_MS);
-    // SQLite's own waiting for readers would block this thread for seconds.
+    // SQLite's busy handler would block this thread for seconds while it waits for readers.
     connection.setBusyTimeoutMs(0);
     try {
       for (;;) {
@@ -124,7 +132,7 @@ export class WalKeeper {
   }
 }
 
-/** A checkpoint, and how far it came. @throws {SqliteError} for anything but lack of room. */
+/** Runs a checkpoint and reports its outcome. @throws {SqliteError} except for a full disk. */
 function checkpointIfRoom(
   connection: Connection,
   mode: CheckpointMode,

@@ -1,5 +1,5 @@
 /**
- * The size of the `-wal` (rule D3): bounded without readers, and with one that does not let go.
+ * The WAL stays bounded without readers and with a long-running one (durable applied index, D3).
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";
@@ -12,7 +12,7 @@ import { WalKeeper } from "./wal_checkpointer.ts";
 
 const PAGE_BYTES = 4096;
 
-/** A writer's connection with a keeper, and a clock that only sleeping moves. */
+/** A writer's connection with a checkpointer, and a clock that advances only during sleeps. */
 class KeptWal implements Disposable {
   readonly #folder = new TemporaryFolder();
   readonly path = this.#folder.file("db.sqlite");
@@ -57,7 +57,7 @@ class KeptWal implements Disposable {
     return new Int32Array(this.gateMemory)[0] === 0;
   }
 
-  /** Writes so many bytes, in transactions of a megabyte, tidying after each. */
+  /** Writes this many bytes in one-megabyte transactions, calling `tidy` after each. */
   write(sizeBytes: number): void {
     for (let written = 0; written < sizeBytes; written += 1_000_000) {
       this.connection.exec("INSERT INTO t VALUES(zeroblob(1000000)); DELETE FROM t");
@@ -71,7 +71,7 @@ class KeptWal implements Disposable {
   }
 }
 
-Deno.test("WalKeeper keeps the -wal near its threshold while nobody reads", () => {
+Deno.test("WalKeeper keeps the WAL near its threshold when there are no readers", () => {
   using wal = new KeptWal();
   wal.write(200_000_000);
   ok(wal.walBytes < 2 * WAL_CHECKPOINT_PAGES * PAGE_BYTES, `${wal.walBytes} bytes`);
@@ -79,7 +79,7 @@ Deno.test("WalKeeper keeps the -wal near its threshold while nobody reads", () =
   ok(wal.isGateOpen);
 });
 
-Deno.test("WalKeeper closes the gate behind a reader that stays, complains, and empties it in the end", () => {
+Deno.test("WalKeeper closes the gate for a long-running reader, reports it, and eventually truncates the WAL", () => {
   using wal = new KeptWal();
   using reader = Connection.open(testLibrary(), { path: wal.path, mode: "readonly" });
   reader.exec("BEGIN");
@@ -98,7 +98,7 @@ Deno.test("WalKeeper closes the gate behind a reader that stays, complains, and 
   strictEqual(reader.query("SELECT count(*) FROM t")[0]?.[0], 0);
 });
 
-Deno.test("WalKeeper lets the -wal grow while a digest is taken (rule V1), as far as there is room", () => {
+Deno.test("WalKeeper lets the WAL grow during a digest (V1), as far as free space allows", () => {
   using wal = new KeptWal();
   using reader = Connection.open(testLibrary(), { path: wal.path, mode: "readonly" });
   const gate = new ReadGate(wal.gateMemory);
@@ -123,7 +123,7 @@ Deno.test("WalKeeper lets the -wal grow while a digest is taken (rule V1), as fa
   reader.exec("COMMIT");
 });
 
-Deno.test("WalKeeper has no read wait for a copy of the state, and empties the -wal behind it", () => {
+Deno.test("WalKeeper blocks no reads during a copy of the database, and truncates the WAL afterward", () => {
   using wal = new KeptWal();
   using copier = Connection.open(testLibrary(), { path: wal.path, mode: "readonly" });
   const gate = new ReadGate(wal.gateMemory);
@@ -147,7 +147,7 @@ Deno.test("WalKeeper has no read wait for a copy of the state, and empties the -
   ok(wal.keeper.isWaiting, "nobody would empty it behind the copy");
   strictEqual(wal.complaints, 0);
   endCopy();
-  // One that begins while the gate is closed for a reader.
+  // A copy that begins while the gate is closed for a reader.
   using reader = Connection.open(testLibrary(), { path: wal.path, mode: "readonly" });
   reader.exec("BEGIN");
   reader.query("SELECT count(*) FROM t");
@@ -160,7 +160,7 @@ Deno.test("WalKeeper has no read wait for a copy of the state, and empties the -
   endCopy();
 });
 
-Deno.test("WalKeeper empties a small -wal where there is no room for writes", () => {
+Deno.test("WalKeeper truncates a small WAL when space is too low for writes", () => {
   using wal = new KeptWal();
   wal.write(2_000_000);
   ok(wal.walBytes > 0);
@@ -170,7 +170,7 @@ Deno.test("WalKeeper empties a small -wal where there is no room for writes", ()
   strictEqual(wal.fullCount, 0);
 });
 
-Deno.test("ReadGate lets reads pass, holds them while it is closed, and not for ever", () => {
+Deno.test("ReadGate lets reads pass, and blocks them for a limited time while it is closed", () => {
   const memory = ReadGate.allocate();
   const gate = new ReadGate(memory);
   const passed = (): number => {

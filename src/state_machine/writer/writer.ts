@@ -1,9 +1,10 @@
 /**
- * The only read-write connection and what keeps it deterministic (architecture, section 6): the clock
- * that stands still within an entry, chance from the entry's seed, the allow-list, fixed limits.
+ * The only read-write connection, and everything that makes it deterministic: a clock that is fixed
+ * during an entry, randomness seeded from the entry, the authorizer's allow-list, and fixed limits.
  *
- * Knows nothing of threads or messages, so that tests run it as it is. Where its file lies and when
- * it is copied is decided elsewhere; nothing here opens files but through SQLite (rule S1).
+ * It is independent of threads and messages, so tests can use it directly. Other modules decide
+ * where the file is and when it is copied. All file access goes through SQLite (SQLite owns its
+ * files, S1).
  */
 import { assert } from "../../base/assert.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
@@ -42,37 +43,35 @@ import { StepBudget } from "../runaway/step_budget.ts";
 import { type TrialOptions, type TrialOutcome, Vacuum } from "./vacuum.ts";
 import { WriterContext } from "./writer_context.ts";
 
-/** How commits reach the disk: `off` where the file need not survive a power cut. */
+/** SQLite's `synchronous` setting. `off` is for files that need not survive a power cut. */
 export type Synchronous = "off" | "normal" | "full";
 
-/** What the writer needs to know. */
 export interface WriterOptions {
   readonly library: Library;
-  /** The live file, which exists and holds a state. */
+  /** The live file, which must exist and contain the system tables. */
   readonly path: string;
   readonly synchronous: Synchronous;
-  /** Where sorts that are too large for the cache go; undefined: they stay in memory (rule Q14). */
+  /** Directory for sorts that exceed the cache. By default temporary storage is in memory (Q14). */
   readonly sortFolder?: string;
   /** A monotonic clock in milliseconds. */
   readonly nowMs: () => number;
-  /** Blocks the thread for so long. */
+  /** Blocks the thread. */
   readonly sleepMs: (durationMs: number) => void;
-  /** Where to show that entries get on (rule A4b); undefined where nobody looks. */
+  /** Receives heartbeats for the crash-loop breaker (A4b). Undefined if there is no watchdog. */
   readonly watch?: EntryWatch | undefined;
-  /** Entries that crashed or hung earlier processes: none is applied before its verdict. */
+  /** Entries that crashed or hung earlier processes. None is applied before its decision. */
   readonly poisonIndexes?: readonly number[] | undefined;
-  /** What an entry may take without a verdict, for tests; ENTRY_MEMORY_BYTES otherwise. */
+  /** Overrides `ENTRY_MEMORY_BYTES`, for tests. */
   readonly entryMemoryBytes?: number;
-  /** Room for the file and its `-wal`; that of the file system unless told. */
+  /** Free space for the database and its WAL. Defaults to that of the file system. */
   readonly freeBytes?: () => number;
-  /** How many prepared statements are kept, which no result may depend on; undefined for the usual. */
+  /** Overrides the size of the statement cache, on which no result may depend. */
   readonly statementsCachedMax?: number;
 }
 
-/** The name of the clock's VFS must be free in the whole process. */
+/** The name of the clock's VFS must be unique in the process. */
 let clockCount = 0;
 
-/** See the file's header. */
 export class Writer implements Disposable {
   readonly connection: Connection;
   readonly clusterId: Uint8Array;
@@ -86,7 +85,11 @@ export class Writer implements Disposable {
   #timeMs = -1;
   #synchronous: Synchronous;
 
-  /** @throws {FatalError} when the file holds no state. @throws {SqliteError} when it cannot be opened. */
+  /**
+   * Opens the live file.
+   * @throws {FatalError} if it has no valid state row.
+   * @throws {SqliteError} if it cannot be opened.
+   */
   constructor(options: WriterOptions) {
     this.#sleepMs = options.sleepMs;
     this.#synchronous = options.synchronous;
@@ -102,7 +105,7 @@ export class Writer implements Disposable {
     configureWriter(this.connection, options);
     const { record, identity } = readState(this.connection);
     this.clusterId = identity.clusterId;
-    // Functions and tables of extensions rarely say that a schema may use them: no trigger could.
+    // Extensions rarely mark their functions and tables as innocuous, which triggers would require.
     const trustedSchema = record.extensions !== NO_EXTENSIONS;
     setSwitches(this.connection, { foreignKeys: record.foreignKeys, trustedSchema });
     freezeArithmetic(this.connection);
@@ -138,7 +141,7 @@ export class Writer implements Disposable {
     this.#speculator = new Speculator(this.#context, entries, this.#batches);
   }
 
-  /** The engine's configuration, as committed. A new array whenever it changes. */
+  /** The committed Raft configuration. A new array whenever it changes. */
   get configuration(): Uint8Array {
     return this.#batches.configuration;
   }
@@ -148,12 +151,12 @@ export class Writer implements Disposable {
     return this.#batches.members;
   }
 
-  /** As committed. */
+  /** The committed state row. */
   get record(): StateRecord {
     return this.#batches.committed;
   }
 
-  /** Applies a batch that begins behind the applied index. @throws {FatalError} */
+  /** Applies a batch that starts right after the applied index. @throws {FatalError} */
   apply(batch: ApplyBatch): BatchOutcome {
     return this.#batches.apply(batch);
   }
@@ -174,9 +177,9 @@ export class Writer implements Disposable {
   }
 
   /**
-   * Makes all that is committed durable, whatever checkpoints and readers do: a commit under FULL syncs
-   * all earlier frames of the `-wal` (rule D3).
-   * @returns the index that is durable now; undefined when the disk is full.
+   * Makes all commits durable, regardless of checkpoints and readers: a commit with
+   * `synchronous=FULL` syncs all earlier WAL frames (durable applied index, D3).
+   * @returns the durable index, or undefined if the disk is full.
    */
   sync(): number | undefined {
     this.#setSynchronous("full");
@@ -187,12 +190,12 @@ export class Writer implements Disposable {
     }
   }
 
-  /** Runs statements that the authorizer would refuse to a client. */
+  /** Runs `work` with the authorizer bypassed. */
   trusted<Result>(work: () => Result): Result {
     return this.#session.trusted(work);
   }
 
-  /** Closes the connection. Again is allowed. */
+  /** Closes the connection. Idempotent. */
   [Symbol.dispose](): void {
     this.connection.close();
     this.#clock.unregister();
@@ -234,7 +237,7 @@ function configureWriter(
   setSwitches(connection, {
     defensive: true,
     noCheckpointOnClose: true,
-    // A plan must not follow the values that happened to be bound when it was made.
+    // A query plan must not depend on the values that were bound when it was compiled.
     queryPlannerStability: true,
     doubleQuotedStringsInDml: true,
     doubleQuotedStringsInDdl: true,

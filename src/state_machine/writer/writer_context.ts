@@ -1,6 +1,6 @@
 /**
- * What the parts of the writer share while they apply entries. One per writer, one thread.
- * Invariant: `record` is what the state row will say when the open transaction is committed.
+ * State shared by the parts of the writer while they apply entries. One per writer, used on one
+ * thread. Invariant: `record` is what the state row will contain when the open transaction commits.
  */
 import { setSwitches } from "../../sqlite/settings.ts";
 import { JsonWriter } from "../results/json_writer.ts";
@@ -10,7 +10,6 @@ import type { SqlSession } from "../sql/sql_session.ts";
 import type { StateRecord } from "../system_tables/state_record.ts";
 import type { StepBudget } from "../runaway/step_budget.ts";
 
-/** See the file's header. */
 export class WriterContext {
   readonly session: SqlSession;
   readonly savepoints: Savepoints;
@@ -21,22 +20,26 @@ export class WriterContext {
   readonly nowMs: () => number;
   record: StateRecord;
   /**
-   * Whether the entry at hand did anything that its count of changed rows does not show. Must not depend
-   * on whether an error came while a statement was compiled or while it ran: the cache decides that.
+   * Whether the current entry changed anything that its count of changed rows does not show. Must
+   * not depend on whether an error occurred at compile time or at run time, which depends on the
+   * statement cache.
    */
   hasWritten = false;
-  /** The connection's count of changed rows when the entry began (rule Q6). */
+  /** The connection's count of changed rows when the entry began, for entry isolation (Q6). */
   totalChangesBefore = 0;
-  /** Bytes of values in the rows that the entry at hand has answered with. */
+  /** Total size of the values in the rows that the current entry has returned. */
   resultBytes = 0;
   /**
-   * Whether the answer of the entry at hand is kept, as part of the state: then it must not depend on
-   * this connection's past.
+   * Whether the current entry's result becomes part of the replicated database. If so, it must not
+   * depend on the connection's history.
    */
   isNamed = false;
-  /** Whether the transaction or entry at hand has put foreign keys off, which must not outlive it (rule Q6). */
+  /**
+   * Whether foreign keys were deferred. That must end with the current transaction or entry (entry
+   * isolation, Q6).
+   */
   hasDeferredKeys = false;
-  /** Rows of each index that ANALYZE looks at, 0 for all: for the rest of the entry at hand (rule Q6). */
+  /** Rows per index that ANALYZE examines, 0 for all. Reset per entry (entry isolation, Q6). */
   #analysisLimit = 0;
 
   constructor(options: {
@@ -53,14 +56,14 @@ export class WriterContext {
     this.record = options.record;
   }
 
-  /** Changes the replicated setting, and the connection with it. */
+  /** Changes the replicated setting and applies it to the connection. */
   setForeignKeys(options: { readonly isOn: boolean }): void {
     this.record.foreignKeys = options.isOn;
     this.hasWritten = true;
     setSwitches(this.session.connection, { foreignKeys: options.isOn });
   }
 
-  /** Puts foreign keys off no longer, as SQLite does at the end of a transaction. */
+  /** Stops deferring foreign keys, as SQLite does at the end of a transaction. */
   undeferKeys(): void {
     if (!this.hasDeferredKeys) return;
     this.hasDeferredKeys = false;
@@ -68,7 +71,7 @@ export class WriterContext {
     session.trusted(() => session.connection.exec("PRAGMA defer_foreign_keys=OFF"));
   }
 
-  /** Has ANALYZE be quick on large tables, and say about what it would else say exactly. 0 ends it. */
+  /** Makes ANALYZE fast but approximate on large tables. 0 removes the limit. */
   setAnalysisLimit(limit: number): void {
     if (limit === this.#analysisLimit) return;
     this.#analysisLimit = limit;

@@ -1,13 +1,15 @@
 /**
- * Memory that main thread and writer share, for one small batch and its answer. A message costs each
- * side a turn of its event loop; a batch that finds the writer waiting here is back in half the time.
+ * Shared memory through which the main thread passes one small batch to the writer and receives its
+ * reply. A message costs each side an event loop turn; if the writer is already waiting here, the
+ * round trip takes half as long.
  *
- * A batch is given only while the writer waits for one, which it does for a moment behind each small
- * batch, when all messages to it have arrived and all answers from it: none is overtaken. What does not
- * fit goes as a message, either way.
- * Cells of 32 bits: state | messages posted to the writer | messages it has received | answers so far |
- * bytes of the batch | bytes of the answer; at ID_AT the id of the batch as a Float64, for in weeks it grows
- * past 32 bits; from CELLS_BYTES on the batch, behind it the answer in UTF-8.
+ * A batch is submitted only while the writer waits, which it does briefly after small batches, and
+ * only when no message or reply is in flight, so order is preserved. In both directions, anything
+ * too large is sent as a message.
+ *
+ * Layout: 32-bit cells for the state, messages posted to the writer, messages it has received,
+ * replies so far, batch size and reply size. At `ID_AT` follows the batch id as a Float64, because
+ * it outgrows 32 bits within weeks. At `CELLS_BYTES` follow the batch and then the reply in UTF-8.
  */
 import { MAILBOX_BATCH_BYTES_MAX } from "../limits.ts";
 
@@ -21,7 +23,7 @@ const CELL = {
 } as const;
 const ID_AT = 24;
 const CELLS_BYTES = 32;
-/** The writer has something else to do, or nobody knows; waits for a batch; has been given one. */
+/** The writer is busy or its state unknown; it is waiting for a batch; it has been given one. */
 const STATE = { away: 0, waiting: 1, given: 2 } as const;
 const ANSWER_BYTES_MAX = 16 * 1024;
 const ENCODER = new TextEncoder();
@@ -33,7 +35,10 @@ export class WriterMailbox {
   readonly #id: Float64Array<SharedArrayBuffer>;
   readonly #batch: Uint8Array<SharedArrayBuffer>;
   readonly #answer: Uint8Array<SharedArrayBuffer>;
-  /** Main thread: a batch was given whose answer was not looked at, although a message may have answered it. */
+  /**
+   * Main thread: the reply to the last batch has not been read here yet, although it may have
+   * arrived as a message.
+   */
   #isGiven = false;
 
   constructor(memory: SharedArrayBuffer) {
@@ -47,14 +52,15 @@ export class WriterMailbox {
     );
   }
 
-  /** Memory for both sides. */
+  /** Allocates the memory that both threads share. */
   static allocate(): SharedArrayBuffer {
     return new SharedArrayBuffer(CELLS_BYTES + MAILBOX_BATCH_BYTES_MAX + ANSWER_BYTES_MAX);
   }
 
   /**
-   * Main thread: gives the writer a batch, which is copied. All that was asked of it must be answered.
-   * @returns its answer, empty when that comes as a message; undefined when the writer does not wait.
+   * Main thread: copies a batch to the writer. No request may be outstanding.
+   * @returns the reply, which is empty if it comes as a message; undefined if the batch was not
+   * accepted.
    */
   give(id: number, batch: ArrayBuffer): Promise<string> | undefined {
     const cells = this.#cells;
@@ -69,18 +75,18 @@ export class WriterMailbox {
     return this.#untilAnswer(answers);
   }
 
-  /** Main thread: a message is posted; the writer goes back to its event loop for it. */
+  /** Main thread: call after posting a message, so that the writer returns to its event loop. */
   onPosted(): void {
     Atomics.add(this.#cells, CELL.posted, 1);
     this.#endWait(STATE.away);
   }
 
-  /** Writer: a message has come. */
+  /** Writer: call after receiving a message. */
   onReceived(): void {
     Atomics.add(this.#cells, CELL.received, 1);
   }
 
-  /** Writer: waits for a batch. @returns undefined when none comes in time, or a message has come. */
+  /** Writer: waits for a batch. @returns undefined on timeout or if a message is pending. */
   take(waitMs: number): { readonly id: number; readonly batch: ArrayBuffer } | undefined {
     const cells = this.#cells;
     Atomics.store(cells, CELL.state, STATE.waiting);
@@ -91,7 +97,10 @@ export class WriterMailbox {
     return { id: this.#id[0] ?? 0, batch: batch.buffer };
   }
 
-  /** Writer: answers the batch it took; empty: a message will. @returns false when the text is too long. */
+  /**
+   * Writer: replies to the batch it took. An empty text means that a message follows.
+   * @returns false if the text is too long.
+   */
   answer(text: string): boolean {
     const { read, written } = ENCODER.encodeInto(text, this.#answer);
     if (read < text.length) return false;

@@ -2,7 +2,7 @@ import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { MAILBOX_BATCH_BYTES_MAX } from "../limits.ts";
 import { WriterMailbox } from "./writer_mailbox.ts";
 
-/** A writer on a thread of its own that answers with what it was given, in letters, until there is nothing more. */
+/** A fake writer thread that echoes each batch as text until no more arrive. */
 class EchoWriter implements Disposable {
   readonly mailbox: WriterMailbox;
   readonly #memory = WriterMailbox.allocate();
@@ -27,13 +27,13 @@ class EchoWriter implements Disposable {
     this.#worker = new Worker(this.#url, { type: "module" });
   }
 
-  /** Starts it; `answer` is what it says to everything, if not what it was given. */
+  /** Starts the thread. If `answer` is given, it replies with that instead of the echo. */
   start(answer?: string): void {
     this.#worker.postMessage({ memory: this.#memory, answer });
     this.mailbox.onPosted();
   }
 
-  /** Gives it a batch as soon as it waits for one. */
+  /** Submits a batch as soon as the thread waits for one. */
   async give(id: number, batch: Uint8Array<ArrayBuffer>): Promise<string> {
     for (;;) {
       const answer = this.mailbox.give(id, batch.buffer);
@@ -56,7 +56,7 @@ class EchoWriter implements Disposable {
   }
 }
 
-Deno.test("WriterMailbox brings batches to a writer that waits, and its answers back, in turn", async () => {
+Deno.test("WriterMailbox delivers batches to a waiting writer and returns its replies in order", async () => {
   using writer = new EchoWriter();
   writer.start();
   const answers: string[] = [];
@@ -67,7 +67,7 @@ Deno.test("WriterMailbox brings batches to a writer that waits, and its answers 
   deepStrictEqual(answers, answers.map((_, at) => `${at + 1}${"x".repeat((at + 1) % 7)}`));
 });
 
-Deno.test("WriterMailbox.give() is refused when the writer does not wait, and for what does not fit", async () => {
+Deno.test("WriterMailbox.give() fails when the writer is not waiting or the batch is too large", async () => {
   using writer = new EchoWriter();
   strictEqual(writer.mailbox.give(1, new ArrayBuffer(8)), undefined);
   writer.start();
@@ -78,7 +78,7 @@ Deno.test("WriterMailbox.give() is refused when the writer does not wait, and fo
   strictEqual(writer.mailbox.give(5, new ArrayBuffer(8)), undefined);
 });
 
-Deno.test("WriterMailbox.answer() refuses what does not fit, and an empty one says so", async () => {
+Deno.test("WriterMailbox.answer() rejects a reply that is too large, and an empty reply signals that", async () => {
   using writer = new EchoWriter();
   writer.start("é\u{1f600}".repeat(2730));
   strictEqual(await writer.give(1, new Uint8Array(1)), "é\u{1f600}".repeat(2730));
@@ -89,7 +89,7 @@ Deno.test("WriterMailbox.answer() refuses what does not fit, and an empty one sa
   await other.end();
 });
 
-Deno.test("WriterMailbox.take() does not wait while a message is on its way", () => {
+Deno.test("WriterMailbox.take() does not wait while a message is in flight", () => {
   const memory = WriterMailbox.allocate();
   const [sender, receiver] = [new WriterMailbox(memory), new WriterMailbox(memory)];
   sender.onPosted();
@@ -98,7 +98,7 @@ Deno.test("WriterMailbox.take() does not wait while a message is on its way", ()
   ok(performance.now() - startedMs < 30_000);
 });
 
-Deno.test("WriterMailbox brings the id of a batch whole, as high as a node comes in weeks", async () => {
+Deno.test("WriterMailbox preserves batch ids beyond 32 bits, which a node reaches within weeks", async () => {
   using writer = new EchoWriter();
   writer.start();
   for (const id of [2 ** 31, 2 ** 32 + 1]) {

@@ -1,8 +1,9 @@
 /**
- * What the main thread and the writer thread say to each other. Every request with an `id` gets one
- * reply with that id, in order; `fatal` ends the conversation.
- * Results travel as one string with a table of lengths: a clone of many small strings costs more than
- * the work.
+ * The messages between the main thread and the writer thread. Every request with an `id` gets one
+ * reply with that id, in order. No message follows `fatal`.
+ *
+ * Results are sent as one string with a table of lengths, because cloning many small strings costs
+ * more than applying the entries.
  */
 import type { EntryResult, SpeculationOutcome } from "../../node/ports.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
@@ -22,13 +23,13 @@ export type WriterRequest =
     readonly path: string;
     readonly dataDirectory: string;
     readonly synchronous: Synchronous;
-    /** Whether the file lies in memory. */
+    /** Whether the file is on tmpfs. */
     readonly isRam: boolean;
-    /** The gate before each read (reader/read_gate.ts). */
+    /** The gate that every read must pass (reader/read_gate.ts). */
     readonly gate: SharedArrayBuffer;
-    /** Shows whether entries get on (runaway/watchdog.ts). */
+    /** The watchdog's heartbeat (runaway/watchdog.ts). */
     readonly watch: SharedArrayBuffer;
-    /** Where small batches are given and answered (writer_mailbox.ts). */
+    /** Shared memory for small batches and their replies (writer_mailbox.ts). */
     readonly mailbox: SharedArrayBuffer;
     /** Entries that crashed or hung earlier processes (crash-loop breaker, A4b). */
     readonly poisonIndexes: readonly number[];
@@ -39,29 +40,29 @@ export type WriterRequest =
     readonly kind: "try";
     readonly id: number;
     readonly index: number;
-    /** What the smallest of the other members can have. */
+    /** The memory limit of the smallest other member. */
     readonly othersMemoryBytes: number;
   }
   | { readonly kind: "speculate"; readonly id: number; readonly request: SpeculationRequest }
-  /** Hands a new writer the entry, a packed batch of one, that was blocked on a decision in its predecessor. */
+  /** Gives a new writer the entry that was blocked in its predecessor, as a packed batch of one. */
   | { readonly kind: "park"; readonly batch: ArrayBuffer; readonly parked: ParkedEntry }
   | { readonly kind: "verdict"; readonly verdict: Verdict }
   | { readonly kind: "sync"; readonly id: number }
   | { readonly kind: "stats"; readonly id: number }
   | { readonly kind: "close"; readonly id: number };
 
-/** Where the state stands, as it was last committed. */
+/** The position of the database as of the last commit. */
 export interface WriterState {
   readonly index: number;
   readonly term: number;
   readonly entryChain: string;
-  /** Set when it is not what the last reply said. */
+  /** Set only if it has changed since the last reply. */
   readonly configuration: Uint8Array | undefined;
   /** The member table, likewise. */
   readonly members: Uint8Array | undefined;
-  /** The cluster's feature level (rule F1), likewise. */
+  /** The cluster's feature level (F1), likewise. */
   readonly featureLevel: number | undefined;
-  /** Of the last entry, milliseconds since 1970 (rule T1). */
+  /** The replicated time (T1) of the last entry, in Unix milliseconds. */
   readonly timeMs: number;
 }
 
@@ -75,7 +76,7 @@ export type WriterReply =
     readonly answers: PackedAnswers;
     readonly parked: ParkedEntry | undefined;
     readonly isDiskFull: boolean;
-    /** False when there is little room left for more (rule A3). */
+    /** False when free space is low (error classes, A3). */
     readonly hasRoom: boolean;
   }
   | { readonly kind: "tried"; readonly id: number; readonly outcome: TrialOutcome }
@@ -84,14 +85,14 @@ export type WriterReply =
   | { readonly kind: "synced"; readonly id: number; readonly index: number | undefined }
   | { readonly kind: "stats"; readonly id: number; readonly stats: WriterStats }
   | { readonly kind: "closed"; readonly id: number }
-  /** Reads have held up the emptying of the `-wal` for too long: interrupt the oldest ones. */
+  /** Reads have blocked WAL truncation for too long. The oldest should be interrupted. */
   | { readonly kind: "readers_in_the_way" }
   | WriterFailure;
 
-/** The answer to a batch. */
+/** The reply to a batch. */
 export type AppliedReply = WriterReply & { readonly kind: "applied" };
 
-/** Facts that only the writer knows. */
+/** Statistics that only the writer has. */
 export interface WriterStats {
   readonly databaseBytes: number;
   readonly walBytes: number;
@@ -99,25 +100,24 @@ export interface WriterStats {
   readonly foreignKeys: boolean;
   readonly resultChain: string;
   readonly lastTimeMs: number;
-  /** As with each batch. */
+  /** As in `AppliedReply`. */
   readonly hasRoom: boolean;
 }
 
-/** Answers as one text and a length per entry; what is rare or large goes by itself. */
+/** Results as one string with a length per entry. Unusual or large results are sent separately. */
 export interface PackedAnswers {
   readonly text: string;
-  /** Length of each answer's text, or `NO_TEXT`. */
+  /** The length of each result's text, or `NO_TEXT`. */
   readonly lengths: Int32Array<ArrayBuffer>;
-  /** Answers that are no text, or a large one, with their places. */
+  /** Results that are large or not strings, with their positions. */
   readonly others: readonly (readonly [place: number, answer: EntryResult])[];
 }
 
 const NO_TEXT = -1;
-/** Longer answers are not put together: the runtime has no text of more than 512 MiB. */
+/** Longer results are not concatenated, because V8 limits strings to 512 MiB. */
 const PACKED_LENGTH_MAX = 64 * 1024;
 const NO_OTHERS: PackedAnswers["others"] = [];
 
-/** Answers to text and lengths. */
 export function packAnswers(answers: readonly (EntryResult | undefined)[]): PackedAnswers {
   const lengths = new Int32Array(answers.length);
   const parts: string[] = [];
@@ -136,7 +136,6 @@ export function packAnswers(answers: readonly (EntryResult | undefined)[]): Pack
   return { text, lengths, others: others ?? NO_OTHERS };
 }
 
-/** The answers that were packed. */
 export function unpackAnswers(packed: PackedAnswers): (EntryResult | undefined)[] {
   const { text, lengths, others } = packed;
   const answers: (EntryResult | undefined)[] = new Array(lengths.length);
@@ -152,7 +151,7 @@ export function unpackAnswers(packed: PackedAnswers): (EntryResult | undefined)[
 
 const NOTHING_RARE = { configuration: undefined, members: undefined, featureLevel: undefined };
 
-/** The first line; the answers are behind it. */
+/** The first line of a mailbox reply. The results follow it. */
 type PlainHead = readonly [
   index: number,
   term: number,
@@ -161,7 +160,7 @@ type PlainHead = readonly [
   lengths: readonly number[],
 ];
 
-/** The answer to a batch as text, for the mailbox; undefined when it says anything that is rare. */
+/** Encodes a batch's reply for the mailbox. Undefined if it has any rarely used field set. */
 export function writePlainReply(reply: AppliedReply): string | undefined {
   const { state, answers, parked, isDiskFull, hasRoom } = reply;
   const { index, term, entryChain, timeMs, configuration, members, featureLevel } = state;
@@ -174,7 +173,7 @@ export function writePlainReply(reply: AppliedReply): string | undefined {
   return `${JSON.stringify(head)}\n${text}`;
 }
 
-/** What `writePlainReply` wrote about the batch `id`. */
+/** Decodes the output of `writePlainReply` for the batch `id`. */
 export function readPlainReply(id: number, plain: string): AppliedReply {
   const headEnd = plain.indexOf("\n");
   const text = plain.slice(headEnd + 1);

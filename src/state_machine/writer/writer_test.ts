@@ -1,6 +1,6 @@
 /**
- * What keeps replicas equal, rule by rule (rules A3 to A6, Q2 to Q7, T1; faults S1 to S31). Each test
- * fails when its rule is taken out.
+ * Tests each rule that keeps replicas identical: apply (A3 to A6), determinism (Q2 to Q7) and
+ * replicated time (T1); faults S1 to S31. Each test fails if its rule is removed.
  */
 import {
   deepStrictEqual,
@@ -31,7 +31,7 @@ import {
   TestWriter,
 } from "../testing/fixtures.ts";
 
-/** Runs `work` on a fresh state. */
+/** Runs `work` on a new database. */
 function withWriter(work: (writer: TestWriter, path: string) => void): void {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
@@ -47,9 +47,9 @@ function refused(writer: TestWriter, sql: string, pattern: RegExp): void {
   }
 }
 
-// --- time and chance ------------------------------------------------------------------------------
+// --- time and randomness -------------------------------------------------------------------------
 
-Deno.test("One time per entry, in every spelling and place (S2, S3, Q9)", () => {
+Deno.test("The time is fixed within an entry, in every function and context (S2, S3, Q9)", () => {
   withWriter((writer) => {
     writer.run([
       `CREATE TABLE t(a, d DEFAULT CURRENT_TIMESTAMP, e DEFAULT (datetime('n'||'ow')),
@@ -73,7 +73,7 @@ Deno.test("One time per entry, in every spelling and place (S2, S3, Q9)", () => 
   });
 });
 
-Deno.test("Time never goes back, survives a restart, and ignores what is no time (T1, Q9)", () => {
+Deno.test("Time never goes back, survives a restart, and ignores invalid values (T1, Q9)", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   const time = (writer: TestWriter, nowMs: number): string =>
@@ -94,7 +94,7 @@ function applyCommand(writer: TestWriter, command: Command): void {
   writer.apply([{ ...entry(writer.nextIndex, []), payload: encodeCommand(command) }]);
 }
 
-Deno.test("An entry that sets the time takes it back, and survives a restart; others only go on (T1)", () => {
+Deno.test("A set-time entry can move time back and survives a restart; other entries only advance it (T1)", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   const setTime = (writer: TestWriter, nowMs: number): void =>
@@ -113,7 +113,7 @@ Deno.test("An entry that sets the time takes it back, and survives a restart; ot
   strictEqual(writer.writer.record.lastTimeMs, 253402300799999);
 });
 
-Deno.test("An entry raises the cluster's feature level, and never takes it back; one unknown here ends the node (F1)", () => {
+Deno.test("An entry raises the feature level but never lowers it; an unknown level stops the node (F1)", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   const raise = (writer: TestWriter, level: number): void =>
@@ -136,7 +136,7 @@ Deno.test("An entry raises the cluster's feature level, and never takes it back;
   strictEqual(writer.writer.record.featureLevel, FEATURE_LEVEL);
 });
 
-Deno.test("Local time is refused a zone of its own, and generated columns a clock (S4)", () => {
+Deno.test("Local time has no zone of its own, and generated columns cannot use the clock (S4)", () => {
   withWriter((writer) => {
     writer.run(["CREATE TABLE g(a, d AS (date(a)))", "CREATE INDEX gi ON g(date(a))"]);
     match(writer.run(["INSERT INTO g(a) VALUES('now')"]), /non-deterministic/);
@@ -151,7 +151,7 @@ Deno.test("Local time is refused a zone of its own, and generated columns a cloc
   });
 });
 
-Deno.test("Chance comes from the entry's seed, wherever it is drawn (S1, S3)", () => {
+Deno.test("Randomness comes from the entry's seed in every context (S1, S3)", () => {
   const run = (seed: bigint): string => {
     let content = "";
     withWriter((writer) => {
@@ -170,9 +170,9 @@ Deno.test("Chance comes from the entry's seed, wherever it is drawn (S1, S3)", (
   notStrictEqual(run(5n), run(5n + 2n ** 32n), "the upper half of the seed counts");
 });
 
-// --- nothing leaks ----------------------------------------------------------------------------------
+// --- entry isolation -----------------------------------------------------------------------------
 
-Deno.test("changes(), last_insert_rowid() and total_changes() begin anew with each entry (Q6, S6)", () => {
+Deno.test("changes(), last_insert_rowid() and total_changes() reset with each entry (Q6, S6)", () => {
   withWriter((writer) => {
     writer.run(["CREATE TABLE t(a)", "INSERT INTO t VALUES(1), (2)"]);
     const facts = "SELECT changes() AS c, last_insert_rowid() AS l, total_changes() AS t";
@@ -188,7 +188,7 @@ Deno.test("changes(), last_insert_rowid() and total_changes() begin anew with ea
   });
 });
 
-Deno.test("Rows that FTS keeps in memory are written by their own entry, not by a later one (A1)", () => {
+Deno.test("Rows that FTS buffers are flushed by their own entry, not by a later one (A1)", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"), { foreignKeys: true });
   writer.run(["CREATE VIRTUAL TABLE f USING fts5(t)", "CREATE TABLE l(c, t)"]);
@@ -217,8 +217,9 @@ Deno.test("PRAGMA defer_foreign_keys ends with its entry (Q6)", () => {
 });
 
 /**
- * Which row a query picks after statistics were gathered and taken back, in the same process and after
- * a restart. The index on `a` was best when they were gathered first, that on `b` is by the data.
+ * Which row a query picks after statistics were gathered and rolled back, in the same process and
+ * after a restart. The first statistics favor the index on `a`; the current data favors the one on
+ * `b`.
  */
 function chooseRow(
   takeBack: (writer: TestWriter) => void,
@@ -264,7 +265,7 @@ Deno.test("Statistics that were rolled back leave no trace in later plans (Q5)",
   );
 });
 
-Deno.test("Statistics of an entry that never happened leave no trace in later plans (Q5, A4)", () => {
+Deno.test("Statistics of an aborted entry leave no trace in later plans (Q5, A4)", () => {
   const park = (writer: TestWriter): void => {
     const index = writer.nextIndex;
     const parked = entry(index, ["ANALYZE", ENDLESS.replace("INTO t", "INTO t(a)")], {
@@ -277,9 +278,9 @@ Deno.test("Statistics of an entry that never happened leave no trace in later pl
   strictEqual(chooseRow(park, { isRestarted: false }), chooseRow(park, { isRestarted: true }));
 });
 
-// --- what SQL may not do ------------------------------------------------------------------------------
+// --- forbidden SQL -------------------------------------------------------------------------------
 
-Deno.test("Tables of ours cannot be read, changed, referenced or imitated (Q7)", () => {
+Deno.test("System tables cannot be read, changed, referenced or imitated (Q7)", () => {
   withWriter((writer) => {
     writer.run(["CREATE TABLE t(a)"]);
     const own = "sqlite_dust_state";
@@ -320,7 +321,7 @@ Deno.test("Triggers do not write statistics; ANALYZE and DROP do (A6)", () => {
   });
 });
 
-Deno.test("What leaves the file, the node or the session is refused (S7, S22 to S28)", () => {
+Deno.test("SQL that reaches outside the file, the node or the session is denied (S7, S22 to S28)", () => {
   withWriter((writer) => {
     writer.run(["CREATE TABLE t(a)"]);
     const cases: readonly string[] = [
@@ -355,12 +356,12 @@ Deno.test("What leaves the file, the node or the session is refused (S7, S22 to 
   });
 });
 
-Deno.test("What only tunes a connection is accepted and does nothing (S24)", () => {
+Deno.test("Pragmas that only tune a connection are accepted and ignored (S24)", () => {
   withWriter((writer) => {
     for (const sql of ["PRAGMA cache_size=7", "PRAGMA busy_timeout=1", "PRAGMA optimize"]) {
       strictEqual(writer.run([sql]), "[{}]", sql);
     }
-    // Django's first words on a connection, and what migrations begin with.
+    // What Django sends on connecting, and what migrations begin with.
     for (const sql of ["PRAGMA legacy_alter_table = OFF", "PRAGMA main.recursive_triggers('0')"]) {
       strictEqual(writer.run([sql]), "[{}]", sql);
     }
@@ -387,7 +388,7 @@ Deno.test("Schema pragmas, json tables, FTS5, R-Tree and geopoly work in writes"
   });
 });
 
-Deno.test("Patched ends of rowids are results, not a full disk (Q1, S20)", () => {
+Deno.test("Rowid exhaustion is a result in the patched build, not a full disk (Q1, S20)", () => {
   withWriter((writer) => {
     writer.run(["CREATE TABLE t(a)", "INSERT INTO t(rowid, a) VALUES(9223372036854775807, 1)"]);
     strictEqual(
@@ -397,7 +398,7 @@ Deno.test("Patched ends of rowids are results, not a full disk (Q1, S20)", () =>
   });
 });
 
-// --- verdicts -----------------------------------------------------------------------------------------
+// --- run/abort decisions -------------------------------------------------------------------------
 
 const ENDLESS =
   "INSERT INTO t WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n) SELECT max(x) FROM n";
@@ -406,7 +407,7 @@ const LONG =
   SELECT max(x) FROM n`;
 const SMALL = LONG.replace("100000", "100");
 
-Deno.test("An entry past its limit parks behind a committed prefix, and nothing of it stays (A4)", () => {
+Deno.test("An entry past its limit blocks after a committed prefix and leaves no changes (A4)", () => {
   withWriter((writer) => {
     writer.run(["CREATE TABLE t(a)"]);
     const first = writer.nextIndex;
@@ -444,7 +445,7 @@ for (const sql of ["BEGIN; CREATE TABLE u(a); ROLLBACK", "SELECT nope FROM t", "
   });
 }
 
-Deno.test("A verdict is obeyed: run to the end, or never happened (A4)", () => {
+Deno.test("A decision is obeyed: the entry runs to completion or has no effect (A4)", () => {
   withWriter((writer, path) => {
     writer.run(["CREATE TABLE t(a)"]);
     const index = writer.nextIndex;
@@ -461,7 +462,7 @@ Deno.test("A verdict is obeyed: run to the end, or never happened (A4)", () => {
   });
 });
 
-Deno.test("try() tells an entry that ends from one that does not, and leaves nothing (A4)", () => {
+Deno.test("try() distinguishes a finite entry from an endless one, and leaves no changes (A4)", () => {
   withWriter((writer) => {
     writer.run(["CREATE TABLE t(a)"]);
     const index = writer.nextIndex;
@@ -469,7 +470,7 @@ Deno.test("try() tells an entry that ends from one that does not, and leaves not
       writer.try(entry(index, [sql], { timeoutMs }));
     strictEqual(attempt(LONG, 5000), "ended");
     strictEqual(attempt(ENDLESS, 50), "endless");
-    // Its time is long over, but a replica that counts a little less went on without a verdict.
+    // Its timeout has long passed, but a replica that counts fewer steps needed no decision.
     strictEqual(attempt(LONG, 1), "ended");
     strictEqual(attempt("INSERT OR ROLLBACK INTO t(rowid) VALUES(1), (1)", 50), "ended");
     strictEqual(attempt("VACUUM", 50), "ended");
@@ -478,7 +479,7 @@ Deno.test("try() tells an entry that ends from one that does not, and leaves not
   });
 });
 
-Deno.test("Rows of one write are bounded, and the write with them (A3)", () => {
+Deno.test("A write whose returned rows exceed the limit fails (A3)", () => {
   withWriter((writer) => {
     writer.run(["CREATE TABLE t(a)"]);
     const answer = writer.run([
@@ -491,7 +492,7 @@ Deno.test("Rows of one write are bounded, and the write with them (A3)", () => {
   });
 });
 
-Deno.test("A full disk is no result: nothing is applied, and the same entries fit later (A3, S29)", () => {
+Deno.test("A full disk is not a result: nothing is applied, and the same entries succeed later (A3, S29)", () => {
   const run = ({ isFull }: { readonly isFull: boolean }): string => {
     using folder = new TemporaryFolder();
     const path = folder.file("db.sqlite");
@@ -517,7 +518,7 @@ Deno.test("A full disk is no result: nothing is applied, and the same entries fi
   strictEqual(run({ isFull: true }), run({ isFull: false }));
 });
 
-// --- the record ---------------------------------------------------------------------------------------
+// --- the state row -------------------------------------------------------------------------------
 
 Deno.test("The state row follows the log: chain, configuration, no-ops, last write (S3)", () => {
   withWriter((writer, path) => {
@@ -547,7 +548,7 @@ Deno.test("The state row follows the log: chain, configuration, no-ops, last wri
   });
 });
 
-Deno.test("The result chain tells results apart, and nothing else", () => {
+Deno.test("The result chain depends on the results and on nothing else", () => {
   const chain = (statements: readonly ShortStatement[], format?: number): string => {
     let text = "";
     withWriter((writer) => {
@@ -586,7 +587,7 @@ Deno.test("sync() commits, since only a commit under FULL syncs the frames befor
   });
 });
 
-Deno.test("Writes that are applied together answer with no more than fits: forty rows of 30 MB ended the node", () => {
+Deno.test("The total results of a batch are bounded, so forty rows of 30 MB do not crash the node", () => {
   withWriter((writer) => {
     const sql = "SELECT printf('%030000000d', 1)";
     const entries = [0, 1, 2].map((at) => entry(writer.nextIndex + at, [sql], { rows: true }));

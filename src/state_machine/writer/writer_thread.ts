@@ -1,7 +1,8 @@
 /**
- * The writer thread as the main thread sees it: requests with their replies as promises, in order.
- * Its failure is the end of the process (rule Q11): `onFatal` is called, and what was asked stays
- * without an answer.
+ * The main thread's handle on the writer thread. Replies resolve promises in request order.
+ *
+ * A writer failure ends the process, because a dead worker keeps its locks (Q11): `onFatal` is
+ * called, and pending requests never settle.
  */
 import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
@@ -21,8 +22,8 @@ import {
 type Answer = WriterReply & { readonly id: number };
 
 /**
- * Starts the thread's program, which takes a tenth of a second: a start that has other things to do
- * first begins with this, and gives it to `WriterThread`.
+ * Starts the worker, which takes about 100 ms. Startup calls this early, does other work meanwhile,
+ * and then passes the worker to `WriterThread`.
  */
 export function startWriterWorker(): Worker {
   return new Worker(new URL("./writer_worker.ts", import.meta.url), {
@@ -31,22 +32,21 @@ export function startWriterWorker(): Worker {
   });
 }
 
-/** See the file's header. */
 export class WriterThread {
   readonly #worker: Worker;
   readonly #watchdog: Watchdog;
   readonly #waiting = new InFlightMap<(reply: Answer) => void>();
   readonly #mailbox: WriterMailbox;
   readonly #onFatal: (error: unknown) => void;
-  /** While a batch that went through memory has no answer: resolves once that is passed on. */
+  /** Pending while a batch sent through the mailbox awaits its reply. */
   #given: Promise<void> | undefined;
   #nextId = 1;
 
-  /** Takes over `worker`, made by `startWriterWorker`, who watches it, and the memory that it is opened with. */
+  /** Takes ownership of `worker` (from `startWriterWorker`), its watchdog and its mailbox. */
   constructor(worker: Worker, listener: {
-    /** Reads hold up the emptying of the `-wal`. */
+    /** Called when reads block WAL truncation. */
     readonly onReadersInTheWay: () => void;
-    /** Comes before `onFatal` when the entries that were running are the cause. */
+    /** Called before `onFatal` if the running entries caused the failure. */
     readonly onEntryAtFault: () => void;
     readonly onFatal: (error: unknown) => void;
   }, shared: { readonly watchdog: Watchdog; readonly mailbox: SharedArrayBuffer }) {
@@ -68,7 +68,7 @@ export class WriterThread {
     };
   }
 
-  /** Asks; `kind` is the kind of reply that belongs to the request. */
+  /** Sends a request. `kind` is the expected kind of reply. */
   ask<K extends Answer["kind"]>(
     kind: K,
     request: (id: number) => WriterRequest,
@@ -79,7 +79,7 @@ export class WriterThread {
     return reply;
   }
 
-  /** Has a packed batch applied. `batch` is not to be used any more. */
+  /** Applies a packed batch. The caller must not use `batch` afterward. */
   apply(batch: ArrayBuffer): Promise<AppliedReply> {
     const isFree = this.#waiting.size === 0;
     const answer = isFree ? this.#mailbox.give(this.#nextId, batch) : undefined;
@@ -98,12 +98,12 @@ export class WriterThread {
     return reply;
   }
 
-  /** Says something that has no reply. */
+  /** Sends a message that has no reply. */
   tell(request: WriterRequest): void {
     this.#post(request, []);
   }
 
-  /** Ends the thread, whose connection is closed. */
+  /** Terminates the thread. Its connection should already be closed. */
   end(): void {
     this.#watchdog.stop();
     this.#worker.terminate();
@@ -126,7 +126,10 @@ export class WriterThread {
     this.#mailbox.onPosted();
   }
 
-  /** A message may arrive before the answer in memory is seen, which was there first: the state would go back. */
+  /**
+   * A message can arrive before an earlier mailbox reply is noticed. Settling it first would move
+   * the applied state backward.
+   */
   #settleInTurn(reply: Answer): void {
     if (this.#given === undefined) return this.#settle(reply);
     runInBackground(this.#given.then(() => this.#settle(reply)), this.#onFatal);

@@ -7,10 +7,10 @@ import { WriterThread } from "./writer_thread.ts";
 
 const PLAIN = '[7,1,"",0,[]]\n';
 
-/** Messages to and from the writer; what it is given in memory a thread answers, and says so in `answered`. */
+/** A fake worker. A thread replies to mailbox batches and signals that in `answered`. */
 class TestWriterThread implements Disposable {
   readonly thread: WriterThread;
-  /** Of the requests that came as messages. */
+  /** The requests that came as messages. */
   readonly ids: number[] = [];
   readonly #answered = new Int32Array(new SharedArrayBuffer(4));
   readonly #watchdog: Watchdog;
@@ -49,13 +49,13 @@ class TestWriterThread implements Disposable {
     this.#taker.postMessage({ memory, answered: this.#answered });
   }
 
-  /** The writer's answer to a request that came as a message arrives. */
+  /** Delivers the writer's reply to a request that came as a message. */
   reply(id: number): void {
     const event = new MessageEvent("message", { data: readPlainReply(id, PLAIN) });
     this.#port.onmessage?.call(this.#port as Worker, event);
   }
 
-  /** Has a batch applied that goes through memory. @returns its answer, wrapped: it may take its time. */
+  /** Applies a batch through the mailbox. @returns its reply, wrapped so that it is not awaited. */
   async give(): Promise<{ readonly answer: Promise<unknown> }> {
     for (;;) {
       const messages = this.ids.length;
@@ -68,7 +68,7 @@ class TestWriterThread implements Disposable {
     }
   }
 
-  /** The thread stands still until the answer is in memory. */
+  /** Blocks this thread until the reply is in the mailbox. */
   blockUntilAnswered(): void {
     while (Atomics.load(this.#answered, 0) === 0);
   }
@@ -80,7 +80,7 @@ class TestWriterThread implements Disposable {
   }
 }
 
-Deno.test("WriterThread.apply() answers in order when a message is faster than what is in memory", async () => {
+Deno.test("WriterThread.apply() replies in order when a message overtakes a mailbox reply", async () => {
   using writer = new TestWriterThread();
   const order: string[] = [];
   const { answer } = await writer.give();

@@ -1,8 +1,8 @@
 /**
- * The writer thread's entry point: requests in, one at a time, replies out (writer_messages.ts).
+ * The writer thread's entry point. Handles requests one at a time (writer_messages.ts).
  *
- * After an error that is no reply nothing more is done here: the connection may hold a lock, and only
- * the end of the process gives it back (rule Q11).
+ * After a fatal error the thread does nothing more: the connection may hold a lock, and a dead
+ * worker keeps its locks (Q11) until the process exits.
  */
 import { assert, AssertionError, unreachable } from "../../base/assert.ts";
 import { entryChainText } from "../../base/entry_chain.ts";
@@ -40,7 +40,7 @@ import {
   type WriterStats,
 } from "./writer_messages.ts";
 
-/** What this thread has once it was told to open. */
+/** The thread's resources, created by the `open` request. */
 interface Opened {
   readonly writer: Writer;
   readonly walKeeper: WalKeeper;
@@ -48,7 +48,7 @@ interface Opened {
   readonly mailbox: WriterMailbox;
   readonly progress: ProgressWriter;
   readonly path: string;
-  /** Whether the file lies in memory. */
+  /** Whether the file is on tmpfs. */
   readonly isRam: boolean;
 }
 
@@ -59,7 +59,7 @@ const sleepMs = (durationMs: number): void => {
 };
 
 let opened: Opened | undefined;
-/** Why apply has stopped short, if it has: for a verdict on an entry of a batch, or for room. */
+/** Why apply has stopped, if it has: an entry awaits a decision, or the disk is full. */
 let stop:
   | {
     readonly kind: "parked";
@@ -69,10 +69,12 @@ let stop:
   }
   | { readonly kind: "full" }
   | undefined;
-/** Whether the next batch begins with an entry that may take much memory, as where the log's verdict has it run. */
+/**
+ * Whether the next batch starts with an entry that may use much memory, as after a run decision.
+ */
 let isHeavy = false;
 let isTidying = false;
-/** Batches in a row that were small. */
+/** The number of consecutive small batches. */
 let smallBatches = 0;
 let configurationSent: Uint8Array | undefined;
 let membersSent: Uint8Array | undefined;
@@ -109,7 +111,7 @@ function handle(request: WriterRequest): void {
     case "sync":
       return reply({ kind: "synced", id: request.id, index: require().writer.sync() });
     case "stats":
-      // No batch comes while writes are refused for lack of room.
+      // Checkpoint here, because no batch arrives while writes are rejected for lack of space.
       if (!require().roomKeeper.hasRoom()) tidy();
       return reply({ kind: "stats", id: request.id, stats: stats() });
     case "close":
@@ -123,7 +125,7 @@ function handle(request: WriterRequest): void {
 }
 
 function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
-  // Every local time is UTC, or 'localtime' would differ between replicas (fault S5).
+  // Force UTC, or 'localtime' would differ between replicas (fault S5).
   Deno.env.set("TZ", "UTC");
   const { path, dataDirectory, synchronous, isRam } = request;
   const walBytes = (): number => fileBytes(`${path}-wal`);
@@ -163,7 +165,7 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
   reply({ kind: "opened", id: request.id, state: state(writer) });
 }
 
-/** Applies a batch that came as a message, and, while only small ones come, those that are given behind it. */
+/** Applies a batch that came as a message, then batches from the mailbox while they are small. */
 function handleBatches(id: number, first: ApplyBatch): void {
   const { mailbox } = require();
   postApplied(handleApply(id, first));
@@ -185,19 +187,19 @@ function handleApply(id: number, batch: ApplyBatch): AppliedReply {
   const { writer, roomKeeper, progress } = require();
   const isSmall = batch.bytes.length <= MAILBOX_BATCH_BYTES_MAX;
   smallBatches = isSmall ? smallBatches + 1 : 0;
-  // Sent before its sender knew that apply has stopped short: it comes back untouched.
+  // The batch was sent before the main thread knew that apply had stopped. Return it unapplied.
   if (stop !== undefined && !isRetry(batch, writer)) {
     const parked = stop.kind === "parked" ? stop.parked : undefined;
     return appliedReply(id, { answers: [], parked, isDiskFull: stop.kind === "full" });
   }
   assert(batch.index(0) === writer.record.appliedIndex + 1, "writer_worker: batch is out of order");
   stop = undefined;
-  // A large entry takes several times its size.
+  // A large entry needs several times its size in memory.
   isHeavy ||= batch.count === 1 && batch.bytes.length > APPLY_BATCH_BYTES_MAX;
   const running = { first: batch.index(0), last: batch.index(batch.count - 1), isLarge: isHeavy };
   progress.note(writer.record.appliedIndex, running);
   const outcome = writer.apply(batch);
-  // What an aborted entry has left behind may still crash the checkpoint that follows.
+  // An interrupted entry may still crash the checkpoint that follows, so it counts as running.
   progress.note(writer.record.appliedIndex, outcome.parked === undefined ? NO_RUN : running);
   isHeavy = false;
   if (outcome.isDiskFull) {
@@ -209,7 +211,7 @@ function handleApply(id: number, batch: ApplyBatch): AppliedReply {
   return appliedReply(id, outcome);
 }
 
-/** After a full disk the same entries come again; a parked one waits for its verdict. */
+/** After a full disk the same entries are sent again. A blocked entry waits for its decision. */
 function isRetry(batch: ApplyBatch, writer: Writer): boolean {
   return stop?.kind === "full" && batch.index(0) === writer.record.appliedIndex + 1;
 }
@@ -254,13 +256,13 @@ function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
   };
 }
 
-/** While reads are waited for, the writer looks again even if no batch comes. */
+/** Maintains the WAL and the ballast. While reads block truncation, retries on a timer. */
 function tidy(): void {
   const { writer, walKeeper, roomKeeper, progress } = require();
   const isShort = !roomKeeper.hasRoom();
   walKeeper.tidy({ isShort });
   progress.note(writer.record.appliedIndex, NO_RUN);
-  // Takes up again at once what was given up, before the next write wants it.
+  // Recreate the ballast immediately, before the next write uses the freed space.
   if (isShort) roomKeeper.hasRoom();
   if (!walKeeper.isWaiting || isTidying) return;
   isTidying = true;
@@ -312,7 +314,7 @@ function require(): Opened {
   return opened;
 }
 
-/** Runs one piece of work; its failure is the end. */
+/** Runs `work`. Any error is fatal, and all later work is skipped. */
 function guard(work: () => void): void {
   if (isBroken) return;
   try {
