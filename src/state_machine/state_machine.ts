@@ -342,7 +342,7 @@ export class StateMachine implements StateMachinePort {
     if (live.mode === "disk") {
       const applied = this.#applied;
       if (await this.#maybeSync()) return { ...applied, generation: this.#generation };
-      throw new OperatingError("disk_full", "Cannot sync the state: the disk is full");
+      throw new OperatingError("disk_full", "Cannot sync the database: the disk is full");
     }
     const generation = ++this.#lastGeneration;
     const copied = await this.#copy({

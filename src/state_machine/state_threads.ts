@@ -62,10 +62,11 @@ export async function startThreads(
   const onStuck = (index: number): void => {
     // The statement is not in the log, so there is nothing to record for the next start.
     if (index === NO_ENTRY) {
-      return onFatal(new FatalError(74, "Cannot end a statement of an interactive transaction"));
+      const text = "A statement of an interactive transaction hung and cannot be interrupted";
+      return onFatal(new FatalError(74, text));
     }
     crashes.onWriterHung(index);
-    onFatal(new FatalError(74, `Entry ${index} hangs: the next start has it aborted`));
+    onFatal(new FatalError(74, `Entry ${index} hung the writer; restart the node to abort it`));
   };
   const watchdog = new Watchdog({ memory: watch, clock, onStuck, ...options.watchdog });
   const listener = {

@@ -34,7 +34,7 @@ export async function askThread<Reply extends { readonly kind: string }>(
   worker.onmessage = ({ data }: MessageEvent<Reply | FailedReply>) => resolve(data);
   worker.onerror = (event) => {
     event.preventDefault();
-    reject(new FatalError(74, `The thread of a backup has ended: ${event.message}`));
+    reject(new FatalError(74, `Backup thread crashed: ${event.message}`));
   };
   worker.postMessage(job, transfer);
   const reply = await promise;

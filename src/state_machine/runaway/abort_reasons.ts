@@ -8,9 +8,9 @@ const TIMEOUT_REASON = "execute timeout";
 const REASONS: { readonly [outcome in TrialOutcome]: string } = {
   ended: "",
   full_early: "",
-  endless: "statement was ended: it needs more steps than any write may take",
-  oversized: "statement was ended: it needs more memory than the smallest node has for a write",
-  full: "statement was ended: there is no room for it on the leader's disk",
+  endless: "statement aborted: it exceeded the step limit for a write",
+  oversized: "statement aborted: it needs more memory than the smallest node has for a write",
+  full: "statement aborted: not enough free space on the leader's disk",
 };
 
 /**

@@ -67,7 +67,7 @@ const KEPT: Readonly<Record<string, string>> = {
 
 for (const [name, sql] of Object.entries(KEPT)) {
   Deno.test({
-    name: `${name} counts alike whether it is compiled anew or not, or replicas would differ (A4)`,
+    name: `${name} counts the same steps whether or not it is recompiled, or replicas would diverge (A4)`,
     ignore: testLibraryLocation().origin === "system",
     fn: () => {
       using folder = new TemporaryFolder();

@@ -76,7 +76,7 @@ Deno.test("An uninterruptible entry is recorded and stops the process; the next 
   await stuck.apply(entries);
   await stuck.close();
   strictEqual(place.failures.length, 1);
-  match(String(place.failures[0]), /Entry 4 hangs/);
+  match(String(place.failures[0]), /Entry 4 hung the writer/);
   const next = await start(place);
   deepStrictEqual(next.crashes.poisonIndexes, [4]);
   await next.close();
@@ -93,7 +93,7 @@ Deno.test("An uninterruptible interactive transaction leaves no record, which wo
   const { payload = new Uint8Array() } = entry(3, ["BEGIN", ONE_LONG_STEP]);
   await stuck.speculate({ payload, format: 0, answeredCount: 0, digest: "0".repeat(16) });
   await stuck.close();
-  match(String(place.failures), /Cannot end a statement of an interactive transaction/);
+  match(String(place.failures), /A statement of an interactive transaction hung/);
   const next = await start(place);
   deepStrictEqual(next.crashes.poisonIndexes, []);
   await next.close();

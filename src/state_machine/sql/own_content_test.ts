@@ -9,7 +9,7 @@ const ignore = testLibraryLocation().origin === "system";
 
 for (const index of ["fts5(a, content='d_content')", 'fts4(a, content="d_content")']) {
   Deno.test({
-    name: `A client's table d_content can be written to beside an index d of ${index}`,
+    name: `A client's table d_content is writable next to an index d of ${index}`,
     ignore,
     fn: () => {
       using folder = new TemporaryFolder();
@@ -47,7 +47,7 @@ for (
 
 Deno.test({
   name:
-    "Tables d_stat and d_docsize can be written to beside an index d of FTS3, which has neither",
+    "Tables d_stat and d_docsize are writable next to an index d of FTS3, which has neither",
   ignore,
   fn: () => {
     using folder = new TemporaryFolder();
@@ -61,7 +61,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "No unique index in the tables of an R-Tree takes rows from it",
+  name: "A unique index on an R-Tree's shadow tables cannot remove its rows",
   ignore,
   fn: () => {
     using folder = new TemporaryFolder();
@@ -76,7 +76,7 @@ Deno.test({
 
 for (const index of ["fts4(a, matchinfo=fts3)", "fts5(a, columnsize=0)"]) {
   Deno.test({
-    name: `A client's table d_docsize can be written to beside an index d of ${index}`,
+    name: `A client's table d_docsize is writable next to an index d of ${index}`,
     ignore,
     fn: () => {
       using folder = new TemporaryFolder();
@@ -91,7 +91,7 @@ for (const index of ["fts4(a, matchinfo=fts3)", "fts5(a, columnsize=0)"]) {
 }
 
 Deno.test({
-  name: "The table d_docsize of an index is its own, whatever options come before the last one",
+  name: "The table d_docsize of an index is its shadow table, whatever options precede the last",
   ignore,
   fn: () => {
     using folder = new TemporaryFolder();

@@ -8,32 +8,32 @@ import type { Connection } from "../../sqlite/connection.ts";
 /** Each query counts the rows that violate one invariant. */
 const CHECKS: readonly (readonly [string, string])[] = [
   [
-    "idempotency keys more or less than ages of them",
+    "idempotency keys missing from the key table or its expiry table",
     "SELECT abs((SELECT count(*) FROM sqlite_dust_key) - (SELECT count(*) FROM sqlite_dust_key_age))",
   ],
   [
-    "ages of idempotency keys that are not there",
+    "expiry rows without an idempotency key",
     "SELECT count(*) FROM sqlite_dust_key_age a LEFT JOIN sqlite_dust_key k" +
     " ON a.user=k.user AND a.key=k.key WHERE k.key IS NULL",
   ],
   [
-    "gaps in the order of idempotency keys",
+    "gaps in the sequence of idempotency keys",
     "SELECT count(*) FROM (SELECT number - lag(number) OVER w AS step," +
     " total_bytes - size_bytes - lag(total_bytes) OVER w AS excess" +
     " FROM sqlite_dust_key_age WINDOW w AS (ORDER BY number)) WHERE step<>1 OR excess<>0",
   ],
   [
-    "idempotency keys of entries that are not applied",
+    "idempotency keys of unapplied entries",
     "SELECT count(*) FROM sqlite_dust_key" +
     " WHERE raft_index > (SELECT applied_index FROM sqlite_dust_state)",
   ],
   [
-    "answers kept for nobody",
+    "stored results that no session needs",
     "SELECT count(*) FROM sqlite_dust_answer a LEFT JOIN sqlite_dust_session s USING(node_id)" +
     " WHERE s.node_id IS NULL OR a.sequence < s.lowest",
   ],
   [
-    "answers of entries that are not applied",
+    "stored results of unapplied entries",
     "SELECT count(*) FROM sqlite_dust_answer" +
     " WHERE raft_index > (SELECT applied_index FROM sqlite_dust_state)",
   ],

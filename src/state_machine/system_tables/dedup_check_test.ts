@@ -46,12 +46,12 @@ function makeState(): Connection {
 
 Deno.test("problemsWithRetries() accepts consistent tables and finds each kind of corruption", () => {
   const changes: readonly (readonly [string, RegExp])[] = [
-    ["DELETE FROM sqlite_dust_key_age WHERE number=4", /^1 idempotency keys more or less/],
-    ["UPDATE sqlite_dust_key SET key='x' WHERE key='k5'", /^1 ages .* that are not there/],
-    ["UPDATE sqlite_dust_key_age SET total_bytes=0 WHERE number=6", /^1 gaps in the order/],
-    ["UPDATE sqlite_dust_key SET raft_index=11 WHERE key='k6'", /^1 idempotency keys of entries/],
-    ["UPDATE sqlite_dust_session SET lowest=8", /^1 answers kept for nobody/],
-    ["UPDATE sqlite_dust_answer SET raft_index=11", /^1 answers of entries/],
+    ["DELETE FROM sqlite_dust_key_age WHERE number=4", /^1 idempotency keys missing from/],
+    ["UPDATE sqlite_dust_key SET key='x' WHERE key='k5'", /^1 expiry rows without/],
+    ["UPDATE sqlite_dust_key_age SET total_bytes=0 WHERE number=6", /^1 gaps in the sequence/],
+    ["UPDATE sqlite_dust_key SET raft_index=11 WHERE key='k6'", /^1 idempotency keys of unapplied/],
+    ["UPDATE sqlite_dust_session SET lowest=8", /^1 stored results that no session/],
+    ["UPDATE sqlite_dust_answer SET raft_index=11", /^1 stored results of unapplied/],
   ];
   for (const [sql, pattern] of changes) {
     using connection = makeState();

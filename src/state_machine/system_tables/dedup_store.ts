@@ -183,7 +183,7 @@ export class RetryLedger {
     assert(before !== undefined && last !== undefined, "RetryLedger: no last key");
     assert(
       total !== undefined && total >= before && last >= first,
-      "RetryLedger: keys are mixed up",
+      "RetryLedger: key range is inconsistent",
     );
     return {
       count: last - first + 1,
@@ -360,7 +360,7 @@ function requestHash(reader: CommandReader): string {
 }
 
 function keep(answer: EntryResult): KeptAnswer {
-  assert(typeof answer === "string" || "error" in answer, "RetryLedger: a repeated answer");
+  assert(typeof answer === "string" || "error" in answer, "RetryLedger: cannot store a replayed result");
   const text = typeof answer === "string" ? answer : answer.error;
   const sizeBytes = text.length > KEPT_ANSWER_BYTES_MAX ? text.length : ENCODER.encode(text).length;
   if (sizeBytes > KEPT_ANSWER_BYTES_MAX) {

@@ -59,7 +59,7 @@ function valuesOf(row: MemberRow): [number, Uint8Array, string, string, string, 
 
 function rowOf(values: readonly ReadValue[]): MemberRow {
   const [nodeId, incarnation, name, raftAddress, apiUrl, isReadOnly] = values;
-  assert(incarnation instanceof Uint8Array, "readMembers: incarnation is no blob");
+  assert(incarnation instanceof Uint8Array, "readMembers: incarnation is not a blob");
   return {
     nodeId: Number(nodeId),
     incarnation,

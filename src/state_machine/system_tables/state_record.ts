@@ -133,21 +133,21 @@ export function readState(
 ): { readonly record: StateRecord; readonly identity: StateIdentity } {
   const [[format] = []] = connection.query("SELECT format FROM sqlite_dust_state WHERE id=1");
   if (format === undefined) {
-    throw new FatalError(65, `Cannot use ${connection.path}: it holds no state of Dust`);
+    throw new FatalError(65, `Cannot use ${connection.path}: Dust's state row is missing`);
   }
   if (format !== FORMAT_VERSION) {
     throw new FatalError(
       65,
-      `Cannot use ${connection.path}: its state has format ${format}, and this build reads ${FORMAT_VERSION}`,
+      `Cannot use ${connection.path}: it has database format ${format}, and this build reads ${FORMAT_VERSION}`,
     );
   }
   const [row = []] = connection.query(
     `SELECT cluster_id, genesis, configuration, next_node_id, ${COLUMNS} FROM sqlite_dust_state`,
   );
   const [clusterId, genesis, configuration, nextNodeId, ...values] = row;
-  assert(clusterId instanceof Uint8Array, "readState: cluster id is no blob");
-  assert(genesis instanceof Uint8Array, "readState: genesis is no blob");
-  assert(configuration instanceof Uint8Array, "readState: configuration is no blob");
+  assert(clusterId instanceof Uint8Array, "readState: cluster id is not a blob");
+  assert(genesis instanceof Uint8Array, "readState: genesis is not a blob");
+  assert(configuration instanceof Uint8Array, "readState: configuration is not a blob");
   const members = { nextNodeId: Number(nextNodeId), members: readMembers(connection) };
   const [
     index,

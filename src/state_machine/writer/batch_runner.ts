@@ -246,7 +246,7 @@ export class BatchRunner {
         const cause = causeOf(error);
         this.#undo();
         if (cause.kind === "full") return false;
-        assert(cause.kind === "busy", "BatchRunner: a touch was interrupted");
+        assert(cause.kind === "busy", "BatchRunner: sync commit was interrupted");
         this.#host.pause();
       }
     }
@@ -367,7 +367,7 @@ export class BatchRunner {
     if (reader.kind === KIND.openSession) return this.#retries.openSession(reader, index);
     if (reader.kind === KIND.setTime) record.lastTimeMs = Math.min(reader.nowMs, UNIX_MS_MAX);
     if (reader.kind === KIND.useExtensions) {
-      assert(at === batch.count - 1, "BatchRunner: what follows has other extensions");
+      assert(at === batch.count - 1, "BatchRunner: an extensions entry must end its batch");
       record.nextExtensions = decodeText(reader);
       record.lastWriteIndex = index;
     }

@@ -159,8 +159,8 @@ function spaceOfLive(
   } catch (error) {
     if (!(error instanceof Error && "code" in error && error.code === "ENOENT")) throw error;
     const how = isRam
-      ? ", as systemd's RemoveIPC does when the user logs out; nothing is lost, the next start builds it anew"
+      ? ", possibly by systemd's RemoveIPC at logout; no data is lost, restart the node to rebuild it"
       : "";
-    throw new FatalError(74, `Cannot go on: somebody has removed ${directory}${how}`);
+    throw new FatalError(74, `Database directory ${directory} was removed${how}`);
   }
 }

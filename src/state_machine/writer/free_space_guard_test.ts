@@ -185,10 +185,10 @@ Deno.test("RoomKeeper reports a removed directory, and that an in-memory databas
   const inMemory = new RoomKeeper({ ...options, isRam: true });
   const onDisk = new RoomKeeper({ ...options, isRam: false });
   Deno.removeSync(directory);
-  throws(() => inMemory.hasRoom(), { exitStatus: 74, message: /has removed .*RemoveIPC.*anew$/ });
+  throws(() => inMemory.hasRoom(), { exitStatus: 74, message: /was removed.*RemoveIPC.*rebuild it$/ });
   throws(() => onDisk.hasRoom(), {
     exitStatus: 74,
-    message: `Cannot go on: somebody has removed ${directory}`,
+    message: `Database directory ${directory} was removed`,
   });
 });
 

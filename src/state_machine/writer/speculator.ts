@@ -90,8 +90,8 @@ export class Speculator {
 const REASONS: {
   readonly [kind in Exclude<InterruptionCause["kind"], "rolled_back" | "busy">]: string;
 } = {
-  exhausted: "it takes too long for an interactive transaction: send it by itself",
-  oversized: "it needs too much memory for an interactive transaction: send it by itself",
+  exhausted: "it takes too long for an interactive transaction: send it separately",
+  oversized: "it needs too much memory for an interactive transaction: send it separately",
   outside: "cannot VACUUM from within a transaction",
   full: DISK_FULL_REASON,
 };

@@ -64,7 +64,7 @@ export class WriterThread {
     this.#worker.onerror = (event) => {
       event.preventDefault();
       listener.onEntryAtFault();
-      listener.onFatal(new FatalError(74, `The writer thread has ended: ${event.message}`));
+      listener.onFatal(new FatalError(74, `Writer thread crashed: ${event.message}`));
     };
   }
 
@@ -115,7 +115,7 @@ export class WriterThread {
     const id = this.#nextId++;
     const { promise, resolve } = Promise.withResolvers<Extract<Answer, { readonly kind: K }>>();
     this.#waiting.set(id, (reply) => {
-      assert(reply.kind === kind, "WriterThread: a reply of another kind");
+      assert(reply.kind === kind, "WriterThread: unexpected kind of reply");
       resolve(reply as Extract<Answer, { readonly kind: K }>);
     });
     return { id, reply: promise };
@@ -137,7 +137,7 @@ export class WriterThread {
 
   #settle(reply: Answer): void {
     const settle = this.#waiting.get(reply.id);
-    assert(settle !== undefined, "WriterThread: a reply that nobody asked for");
+    assert(settle !== undefined, "WriterThread: reply without a request");
     this.#waiting.delete(reply.id);
     settle(reply);
   }

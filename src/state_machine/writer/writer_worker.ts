@@ -219,7 +219,7 @@ function isRetry(batch: ApplyBatch, writer: Writer): boolean {
 function handleTry(
   { id, index, othersMemoryBytes }: WriterRequest & { readonly kind: "try" },
 ): void {
-  assert(stop?.kind === "parked" && stop.parked.index === index, "writer_worker: not parked there");
+  assert(stop?.kind === "parked" && stop.parked.index === index, "writer_worker: entry not blocked");
   const { writer, progress, path, isRam } = require();
   const stateBytes = isRam ? fileBytes(path) + fileBytes(`${path}-wal`) : 0;
   const leftBytes = Math.max(0, Math.min(memoryBytesMax(), othersMemoryBytes) - stateBytes);
