@@ -6,7 +6,7 @@ import type { AppliedState } from "../node/ports.ts";
 import type { WriterState } from "./writer/writer_messages.ts";
 
 /** Merges a writer report into `before`. The writer omits fields that have not changed. */
-export function movedOn(before: AppliedState, state: WriterState): AppliedState {
+export function mergeWriterState(before: AppliedState, state: WriterState): AppliedState {
   return appliedState(state, {
     configuration: state.configuration ?? before.configuration,
     members: state.members ?? before.members,

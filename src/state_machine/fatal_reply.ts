@@ -35,8 +35,8 @@ export function errorOfReply({ message, exitStatus, isStateDamaged }: FatalReply
 }
 
 /** Wraps a SQLite failure that is caused by the node and not by a statement (error classes, A3). */
-export function sqliteFailed(deed: "apply" | "read" | "go on", error: SqliteError): FatalError {
+export function sqliteFailed(action: "apply" | "read" | "go on", error: SqliteError): FatalError {
   const { extendedCode, message, isDamage } = error;
-  const text = `Cannot ${deed}: SQLite reported ${extendedCode}: ${message}`;
+  const text = `Cannot ${action}: SQLite reported ${extendedCode}: ${message}`;
   return new FatalError(74, text, { cause: error, isStateDamaged: isDamage });
 }

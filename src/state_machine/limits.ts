@@ -84,7 +84,7 @@ export const QUERY_MEMORY_SHARE = 1 / 16;
 export const QUERY_MEMORY_BYTES_MIN = 256 * 1024 * 1024;
 /** Share for all queries together. With little memory, not all can have the minimum at once. */
 export const QUERIES_MEMORY_SHARE = 1 / 2;
-export const TRIAL_MEMORY_SHARE = 1 / 4;
+export const DRY_RUN_MEMORY_SHARE = 1 / 4;
 
 /** Page cache size per connection, in KiB. */
 export const WRITER_CACHE_KIB = 4 * 1024;
@@ -118,14 +118,14 @@ export const FREE_BYTES_MIN = 32 * 1024 * 1024;
 export const FREE_SHARE_MIN = 1 / 8;
 
 /** Poll interval for free space while it is low, even if no batch arrives. */
-export const ROOM_LOOK_MS = 300;
+export const LOW_SPACE_POLL_MS = 300;
 
 /**
  * Watchdog poll interval, and polls without progress in an entry before the process exits
  * (crash-loop breaker, A4b). Normally heartbeats are one or two milliseconds apart.
  */
-export const STUCK_LOOK_MS = 1_000;
-export const STUCK_LOOKS_MAX = 60;
+export const WATCHDOG_POLL_MS = 1_000;
+export const WATCHDOG_POLLS_MAX = 60;
 
 /**
  * Size of a file that is deleted when the disk is full, so that DELETE and checkpoints can still
@@ -193,7 +193,7 @@ export const RAM_STATE_SHARE_MAX = 3 / 4;
  * Memory reserved for the process and one write, even on a small machine. The database always gets
  * at least the minimum share.
  */
-export const RAM_STATE_LEAVES_BYTES = 384 * 1024 * 1024;
+export const RAM_STATE_RESERVE_BYTES = 384 * 1024 * 1024;
 export const RAM_STATE_SHARE_MIN = 1 / 4;
 
 /** A live file is placed in memory only if this multiple of its size is free there. */
@@ -227,7 +227,7 @@ export const HOLD_PAUSE_MS = 20;
 export const MAILBOX_BATCH_BYTES_MAX = 64 * 1024;
 export const SMALL_BATCHES_MIN = 4;
 export const MAILBOX_WAIT_MS = 20;
-export const GIVEN_IN_A_ROW_MAX = 256;
+export const MAILBOX_CONSECUTIVE_BATCHES_MAX = 256;
 
 /** Bytes of values that the digest thread reads before it checks whether it blocks other work. */
 export const DIGEST_SLICE_BYTES = 4 * 1024 * 1024;

@@ -34,7 +34,7 @@ import type { Timer } from "../os/clock.ts";
 import { FileReserve } from "../os/deno_workarounds/deno_file_reserve.ts";
 import { parentPath } from "../os/files/file_system.ts";
 import { hasRowDigest } from "../sqlite/row_digest.ts";
-import { appliedState, movedOn } from "./applied_state.ts";
+import { appliedState, mergeWriterState } from "./applied_state.ts";
 import { isLarge, packBatch, packLargeEntry } from "./writer/apply_batch.ts";
 import { Backups } from "./backup/backups.ts";
 import { BlockedEntry } from "./runaway/blocked_entry.ts";
@@ -43,7 +43,7 @@ import { type CopiedState, copyOnThread } from "./storage/copy_thread.ts";
 import type { CopyRequest, CopyTarget } from "./storage/copy_worker.ts";
 import type { CrashRecords } from "./runaway/crash_records.ts";
 import { isExtensionsEntry } from "./extensions/extensions.ts";
-import { NO_SPACE_RETRY_MS, ROOM_LOOK_MS, SPILL_POLL_MS } from "./limits.ts";
+import { LOW_SPACE_POLL_MS, NO_SPACE_RETRY_MS, SPILL_POLL_MS } from "./limits.ts";
 import { emptyRamFolder } from "./storage/ram_folders.ts";
 import {
   adoptFile,
@@ -53,8 +53,8 @@ import {
   removeUnused,
   requireFile,
 } from "./storage/state_folders.ts";
-import { voidReason } from "./runaway/abort_reasons.ts";
-import { type AppliedReply, unpackAnswers, type WriterState } from "./writer/writer_messages.ts";
+import { abortReason } from "./runaway/abort_reasons.ts";
+import { type AppliedReply, unpackResults, type WriterState } from "./writer/writer_messages.ts";
 import type { LiveState } from "./live_state.ts";
 import { DISK_FULL_REASON, type SpeculationRequest } from "./writer/speculator.ts";
 import { Spill } from "./storage/spill.ts";
@@ -91,7 +91,7 @@ export class StateMachine implements StateMachinePort {
   #hasRoom = true;
   /** Since when a change of extensions has been waiting for disk space; undefined if none is. */
   #stalledSinceMs: number | undefined;
-  #roomTimer: Timer | undefined;
+  #spaceTimer: Timer | undefined;
   #isClosed = false;
 
   /** Use `StateMachine.start`. */
@@ -195,12 +195,12 @@ export class StateMachine implements StateMachinePort {
       resolve();
     };
     await before;
-    if (compareAt < 0) return await this.#applyInTurn(entries, endTurn);
+    if (compareAt < 0) return await this.#applyInOrder(entries, endTurn);
     return await this.#applyAndCompare(entries, compareAt, endTurn);
   }
 
   /** Later batches queue behind this one, because the writer needs consecutive entries. */
-  async #applyInTurn(entries: readonly ApplyEntry[], endTurn: () => void): Promise<ApplyOutcome> {
+  async #applyInOrder(entries: readonly ApplyEntry[], endTurn: () => void): Promise<ApplyOutcome> {
     const [first] = entries;
     const { clock } = this.#options;
     const batch = isLarge(entries) && entries.length === 1 && first !== undefined
@@ -221,7 +221,7 @@ export class StateMachine implements StateMachinePort {
     endTurn: () => void,
   ): Promise<ApplyOutcome> {
     const stay = (): void => undefined;
-    const first = await this.#applyInTurn(entries.slice(0, compareAt + 1), stay);
+    const first = await this.#applyInOrder(entries.slice(0, compareAt + 1), stay);
     if (first.appliedIndex !== entries[compareAt]?.index) {
       endTurn();
       return first;
@@ -233,14 +233,14 @@ export class StateMachine implements StateMachinePort {
       return first;
     }
     await pinned;
-    const second = await this.#applyInTurn(rest, endTurn);
+    const second = await this.#applyInOrder(rest, endTurn);
     return { ...second, results: [...first.results, ...second.results] };
   }
 
   async #reopen(): Promise<void> {
     await this.#threads.shortReads.finish();
     await this.#threads.pool.finish();
-    await this.#goOnWith(() => ({}));
+    await this.#restartThreads(() => ({}));
     this.#switching = undefined;
   }
 
@@ -259,7 +259,7 @@ export class StateMachine implements StateMachinePort {
     const { parked } = reply;
     return {
       appliedIndex: this.#applied.index,
-      results: unpackAnswers(reply.answers),
+      results: unpackResults(reply.answers),
       parked: parked === undefined
         ? undefined
         : { index: logIndex(parked.index), timeoutMs: parked.timeoutMs },
@@ -283,7 +283,7 @@ export class StateMachine implements StateMachinePort {
       return await this.tryParked(index, { othersMemoryBytes });
     }
     const ended = outcome === "ended" || outcome === "full_early";
-    return { ended, reason: voidReason(outcome, this.#blocked.timeoutMs) };
+    return { ended, reason: abortReason(outcome, this.#blocked.timeoutMs) };
   }
 
   async speculate(request: SpeculationRequest): Promise<SpeculationOutcome> {
@@ -302,7 +302,7 @@ export class StateMachine implements StateMachinePort {
     readonly reason: string;
   }): void {
     if (options.verdict === "void") this.crashes.onAborted(options.index);
-    this.#blocked.onVerdict(options);
+    this.#blocked.onDecision(options);
     if (this.#switching === undefined) this.#blocked.tell(this.#threads.writer);
   }
 
@@ -401,7 +401,10 @@ export class StateMachine implements StateMachinePort {
   async #activate(generation: number): Promise<void> {
     const { renew, dataDirectory } = this.#live;
     const path = generationPath({ dataDirectory, generation });
-    await this.#goOnWith(async () => ({ ...(await renew?.(generation) ?? { path }), generation }));
+    await this.#restartThreads(async () => ({
+      ...(await renew?.(generation) ?? { path }),
+      generation,
+    }));
     this.#generation = generation;
     this.#durableIndex = this.#applied.index;
   }
@@ -438,7 +441,7 @@ export class StateMachine implements StateMachinePort {
     if (place !== undefined || this.#threads.extensions.isStalled) {
       await this.#threads.shortReads.finish();
       await this.#threads.pool.finish();
-      await this.#goOnWith(() => place ?? {});
+      await this.#restartThreads(() => place ?? {});
     }
     if (place !== undefined) {
       this.#hasRoom = true;
@@ -461,14 +464,16 @@ export class StateMachine implements StateMachinePort {
   }
 
   /** Restarts the threads. `change` runs in between, while the live file is closed. */
-  async #goOnWith(change: () => Partial<LiveState> | Promise<Partial<LiveState>>): Promise<void> {
+  async #restartThreads(
+    change: () => Partial<LiveState> | Promise<Partial<LiveState>>,
+  ): Promise<void> {
     await Promise.allSettled(this.#copying);
     await this.#closeThreads();
     this.#live = { ...this.#live, record: undefined, ...await change() };
     const options = { ...this.#options, live: this.#live, files: this.#files };
     const start = (): Promise<Threads> => startThreads({ ...options, writer: startWriterWorker() });
     this.#threads = await this.#files.lend(start, (started) => started);
-    this.#applied = movedOn(this.#applied, this.#threads.state);
+    this.#applied = mergeWriterState(this.#applied, this.#threads.state);
   }
 
   /** Copies the live file, which is not replaced until the copy finishes. */
@@ -541,7 +546,7 @@ export class StateMachine implements StateMachinePort {
   }
 
   async close(): Promise<void> {
-    this.#endWatch();
+    this.#stopPolling();
     await this.#switching;
     await this.#closeThreads();
     this.#live.hold?.release();
@@ -550,7 +555,7 @@ export class StateMachine implements StateMachinePort {
 
   /** Stops the threads without a clean shutdown. For use after `onFatal`, just before exit. */
   async abandon(): Promise<void> {
-    this.#endWatch();
+    this.#stopPolling();
     this.#threads.scans.abandon();
     this.#threads.comparisons.abandon();
     this.#threads.shortReads.close();
@@ -568,15 +573,15 @@ export class StateMachine implements StateMachinePort {
     if (hasRoom || this.#isClosed) return;
     this.#spill.request(this.#live, "low");
     const { clock, onFatal } = this.#options;
-    this.#roomTimer ??= clock.startTimer(ROOM_LOOK_MS, () => {
-      this.#roomTimer = undefined;
+    this.#spaceTimer ??= clock.startTimer(LOW_SPACE_POLL_MS, () => {
+      this.#spaceTimer = undefined;
       runInBackground(this.stats(), onFatal);
     });
   }
 
-  #endWatch(): void {
+  #stopPolling(): void {
     this.#isClosed = true;
-    this.#roomTimer?.cancel();
+    this.#spaceTimer?.cancel();
     this.#files[Symbol.dispose]();
   }
 
@@ -589,6 +594,6 @@ export class StateMachine implements StateMachinePort {
 
   #advance(state: WriterState): void {
     if (state.index === this.#applied.index) return;
-    this.#applied = movedOn(this.#applied, state);
+    this.#applied = mergeWriterState(this.#applied, state);
   }
 }

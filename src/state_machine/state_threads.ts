@@ -6,7 +6,7 @@ import { FatalError } from "../base/errors.ts";
 import type { Clock } from "../os/clock.ts";
 import type { FileReserve } from "../os/deno_workarounds/deno_file_reserve.ts";
 import { Comparisons } from "./integrity/comparisons.ts";
-import { EntryWatch, NO_ENTRY, Watchdog } from "./runaway/watchdog.ts";
+import { NO_ENTRY, Watchdog, WriterHeartbeat } from "./runaway/watchdog.ts";
 import { loadExtensionsOf, type SettledExtensions } from "./extensions/extensions.ts";
 import { ReadGate } from "./reader/read_gate.ts";
 import { ReaderPool } from "./reader/reader_pool.ts";
@@ -27,7 +27,7 @@ export interface StateMachineOptions {
   readonly readers: number;
   readonly clock: Clock;
   /** Overrides the watchdog settings of limits.ts, for tests. */
-  readonly watchdog?: { readonly lookMs: number; readonly looksMax: number } | undefined;
+  readonly watchdog?: { readonly pollMs: number; readonly pollsMax: number } | undefined;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -58,8 +58,8 @@ export async function startThreads(
   const { dataDirectory } = live;
   const extensions = await loadExtensionsOf(library, { ...live, library: location, crashes });
   const scans = new StateScans({ location, gate, files, extensions: extensions.list });
-  const watch = EntryWatch.allocate();
-  const onStuck = (index: number): void => {
+  const watch = WriterHeartbeat.allocate();
+  const onHung = (index: number): void => {
     // The statement is not in the log, so there is nothing to record for the next start.
     if (index === NO_ENTRY) {
       const text = "A statement of an interactive transaction hung and cannot be interrupted";
@@ -68,9 +68,9 @@ export async function startThreads(
     crashes.onWriterHung(index);
     onFatal(new FatalError(74, `Entry ${index} hung the writer; restart the node to abort it`));
   };
-  const watchdog = new Watchdog({ memory: watch, clock, onStuck, ...options.watchdog });
+  const watchdog = new Watchdog({ memory: watch, clock, onHung, ...options.watchdog });
   const listener = {
-    onReadersInTheWay: () => pool.interruptOldest(),
+    onBlockedByReaders: () => pool.interruptOldest(),
     onEntryAtFault: () => crashes.onWriterFailed(),
     onFatal,
   };

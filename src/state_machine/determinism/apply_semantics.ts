@@ -24,7 +24,7 @@ const DIGEST_LENGTH = 12;
 const REVISION = 4;
 
 /** The inputs of the digest. Property names are hashed too. */
-export const MEANING: Readonly<Record<string, unknown>> = {
+export const APPLY_SEMANTICS: Readonly<Record<string, unknown>> = {
   applyVersion: APPLY_VERSION,
   revision: REVISION,
   elapsedMsMax: ELAPSED_MS_MAX,
@@ -39,7 +39,9 @@ export const MEANING: Readonly<Record<string, unknown>> = {
 };
 
 /** Returns 12 hexadecimal digits. The order of object properties does not affect them. */
-export function meaningDigest(meaning: Readonly<Record<string, unknown>> = MEANING): string {
+export function meaningDigest(
+  meaning: Readonly<Record<string, unknown>> = APPLY_SEMANTICS,
+): string {
   const text = JSON.stringify(meaning, (_, value: unknown) => sortedByName(value));
   return createHash("sha256").update(text).digest("hex").slice(0, DIGEST_LENGTH);
 }

@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, notStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { MEANING, meaningDigest } from "./apply_semantics.ts";
+import { APPLY_SEMANTICS, meaningDigest } from "./apply_semantics.ts";
 import * as limits from "./replicated_limits.ts";
 import { FUNCTION_RULES, PRAGMA_RULES } from "../sql/sql_policy.ts";
 
@@ -19,18 +19,18 @@ Deno.test("meaningDigest() changes with any limit or policy rule (Q16, S30)", ()
   const ours = meaningDigest();
   match(ours, /^[0-9a-f]{12}$/);
   const paths: string[] = [];
-  for (const [path, meaning] of changed(MEANING, "")) {
+  for (const [path, meaning] of changed(APPLY_SEMANTICS, "")) {
     paths.push(path);
-    notStrictEqual(meaningDigest(meaning as typeof MEANING), ours, path);
+    notStrictEqual(meaningDigest(meaning as typeof APPLY_SEMANTICS), ours, path);
   }
   ok(paths.length > 300, `Only ${paths.length} leaves`);
   ok(paths.includes(".limits.SQL_LIMITS.expressionDepth"));
 });
 
 Deno.test("MEANING covers every replicated limit and the whole policy", () => {
-  deepStrictEqual(MEANING["limits"], { ...limits });
+  deepStrictEqual(APPLY_SEMANTICS["limits"], { ...limits });
   for (const [name, size] of [["functions", FUNCTION_RULES.size], ["pragmas", PRAGMA_RULES.size]]) {
-    strictEqual(Object.keys(Object(MEANING[String(name)])).length, size);
+    strictEqual(Object.keys(Object(APPLY_SEMANTICS[String(name)])).length, size);
   }
 });
 

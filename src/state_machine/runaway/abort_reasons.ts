@@ -17,6 +17,6 @@ const REASONS: { readonly [outcome in TrialOutcome]: string } = {
  * Returns the reason for a dry run's outcome, or "" if the entry is not to be aborted. `timeoutMs`
  * is the client's timeout, 0 for none.
  */
-export function voidReason(outcome: TrialOutcome, timeoutMs: number): string {
+export function abortReason(outcome: TrialOutcome, timeoutMs: number): string {
   return outcome === "endless" && timeoutMs > 0 ? TIMEOUT_REASON : REASONS[outcome];
 }

@@ -5,13 +5,13 @@
  */
 import type { ApplyEntry, ApplyOutcome } from "../../node/ports.ts";
 import { packBatch } from "../writer/apply_batch.ts";
-import type { Verdict } from "../writer/client_write.ts";
+import type { Decision } from "../writer/client_write.ts";
 import type { WriterThread } from "../writer/writer_thread.ts";
 
 /** One per state machine. At most one of the entry and the decision is set. */
 export class BlockedEntry {
   #entry: ApplyEntry | undefined;
-  #verdict: Verdict | undefined;
+  #verdict: Decision | undefined;
   #timeoutMs = 0;
 
   /** Undefined if no entry waits for a decision. */
@@ -35,7 +35,7 @@ export class BlockedEntry {
     this.#timeoutMs = parked.timeoutMs;
   }
 
-  onVerdict(verdict: Verdict): void {
+  onDecision(verdict: Decision): void {
     this.#entry = undefined;
     this.#verdict = verdict;
   }

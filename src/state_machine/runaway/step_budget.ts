@@ -14,7 +14,7 @@ import type { Library } from "../../sqlite/library.ts";
 import { fenceMemory, hasMetFence } from "../../sqlite/memory_fence.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { type Statement, StatementStatus } from "../../sqlite/statement.ts";
-import type { EntryWatch } from "./watchdog.ts";
+import type { WriterHeartbeat } from "./watchdog.ts";
 import { Interruption } from "../writer/interruption.ts";
 import { FREE_BYTES_MIN, PROGRESS_STEPS } from "../limits.ts";
 import {
@@ -33,14 +33,14 @@ const RESET = { reset: true } as const;
 const PAGE_BYTES = 4096;
 const STACK_BYTES = {
   apply: ENTRY_STACK_BYTES,
-  trial: ENTRY_STACK_BYTES * ENTRY_STACK_FACTOR,
+  dry_run: ENTRY_STACK_BYTES * ENTRY_STACK_FACTOR,
   unlimited: Infinity,
 } as const;
 
 /**
  * A normal apply, a dry run before a decision, or a run without limits after the decision `run`.
  */
-export type RunMode = "apply" | "trial" | "unlimited";
+export type RunMode = "apply" | "dry_run" | "unlimited";
 
 /** One per writer. */
 export class StepBudget {
@@ -55,7 +55,7 @@ export class StepBudget {
   #running = 0;
   #isExhausted = false;
 
-  readonly #watch: EntryWatch | undefined;
+  readonly #watch: WriterHeartbeat | undefined;
   readonly #poisonIndexes: readonly number[];
   readonly #connection: Connection;
   readonly #library: Library;
@@ -68,13 +68,13 @@ export class StepBudget {
    * Memory limit for a dry run. Ignored if it is below the minimum at which an entry may be
    * aborted.
    */
-  trialMemoryBytes = 0;
+  dryRunMemoryBytes = 0;
 
   constructor(connection: Connection, options: {
     /** A monotonic clock, read only in dry runs. */
     readonly nowMs: () => number;
     /** Receives heartbeats for the watchdog. */
-    readonly watch?: EntryWatch | undefined;
+    readonly watch?: WriterHeartbeat | undefined;
     /** Entries that crashed or hung earlier processes. */
     readonly poisonIndexes?: readonly number[] | undefined;
     /** Free space for the database and its WAL, read only in dry runs. */
@@ -89,7 +89,7 @@ export class StepBudget {
     this.#connection = connection;
     this.#library = connection.library;
     this.#entryMemoryBytes = options.entryMemoryBytes ?? ENTRY_MEMORY_BYTES;
-    setProgressHandler(connection, PROGRESS_STEPS, () => this.#goOn());
+    setProgressHandler(connection, PROGRESS_STEPS, () => this.#onProgress());
   }
 
   /**
@@ -113,14 +113,14 @@ export class StepBudget {
     const byTimeout = timeoutMs === 0
       ? Infinity
       : Math.max(timeoutMs * STEPS_PER_TIMEOUT_MS, TIMEOUT_STEPS_MIN);
-    const withoutVerdict = Math.min(softLimitSteps, byTimeout);
+    const withoutDecision = Math.min(softLimitSteps, byTimeout);
     this.#limit = mode === "apply"
-      ? withoutVerdict
-      : mode === "trial"
+      ? withoutDecision
+      : mode === "dry_run"
       ? softLimitSteps * HARD_LIMIT_FACTOR
       : Infinity;
-    this.#deadlineSteps = withoutVerdict * HARD_LIMIT_FACTOR;
-    this.#deadlineMs = mode === "trial" && timeoutMs > 0 ? this.#nowMs() + timeoutMs : Infinity;
+    this.#deadlineSteps = withoutDecision * HARD_LIMIT_FACTOR;
+    this.#deadlineMs = mode === "dry_run" && timeoutMs > 0 ? this.#nowMs() + timeoutMs : Infinity;
     this.#steps = 0;
     this.#running = 0;
     this.#isExhausted = false;
@@ -149,7 +149,7 @@ export class StepBudget {
   #memoryLimitOf(mode: RunMode): number {
     if (mode === "apply") return this.#entryMemoryBytes;
     if (mode === "unlimited") return Infinity;
-    return Math.max(this.trialMemoryBytes, this.#entryMemoryBytes * ENTRY_MEMORY_FACTOR);
+    return Math.max(this.dryRunMemoryBytes, this.#entryMemoryBytes * ENTRY_MEMORY_FACTOR);
   }
 
   /** Adds the steps of a finished statement, whether it succeeded or failed. */
@@ -185,7 +185,7 @@ export class StepBudget {
   }
 
   /** Whether the entry has written enough to need a decision or, in a dry run, to fill the disk. */
-  get isBulky(): boolean {
+  get isOverWriteLimit(): boolean {
     return this.#writtenBytes > this.#writeLimitBytes;
   }
 
@@ -193,7 +193,7 @@ export class StepBudget {
    * Whether the last entry was so far past a limit that no replica can have applied it without a
    * decision.
    */
-  get wasFarPast(): boolean {
+  get wasAbortable(): boolean {
     return this.#steps + this.#running > this.#deadlineSteps ||
       this.#writtenBytes > ENTRY_WRITE_BYTES * ENTRY_WRITE_FACTOR;
   }
@@ -208,11 +208,13 @@ export class StepBudget {
       this.#nowMs() >= this.#deadlineMs;
   }
 
-  #goOn(): boolean {
+  #onProgress(): boolean {
     this.#watch?.beat();
     this.#running += PROGRESS_STEPS;
     assert(this.#running > 0, "StepBudget: count overflow");
-    if (this.#steps + this.#running > this.#limit || this.isBulky) this.#isExhausted = true;
+    if (this.#steps + this.#running > this.#limit || this.isOverWriteLimit) {
+      this.#isExhausted = true;
+    }
     return !this.isExhausted;
   }
 }

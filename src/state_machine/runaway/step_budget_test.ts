@@ -33,7 +33,7 @@ Deno.test("StepBudget applies a dry run's timeout only once no replica can have 
   let nowMs = 0;
   const budget = new StepBudget(connection, { nowMs: () => nowMs });
   const limits = { index: 7, softLimitSteps: 1_000_000_000, timeoutMs: 5 } as const;
-  budget.open({ ...limits, mode: "trial" });
+  budget.open({ ...limits, mode: "dry_run" });
   nowMs = 6;
   // About 2,000,000 steps.
   deepStrictEqual(run(connection, 150_000), 150_000);
@@ -41,7 +41,7 @@ Deno.test("StepBudget applies a dry run's timeout only once no replica can have 
   throws(() => run(connection, 10_000_000), /interrupted/);
   budget.leave();
   nowMs = 0;
-  budget.open({ ...limits, mode: "trial" });
+  budget.open({ ...limits, mode: "dry_run" });
   deepStrictEqual(run(connection, 1_000_000), 1_000_000);
   budget.leave();
 });
@@ -67,7 +67,8 @@ const KEPT: Readonly<Record<string, string>> = {
 
 for (const [name, sql] of Object.entries(KEPT)) {
   Deno.test({
-    name: `${name} counts the same steps whether or not it is recompiled, or replicas would diverge (A4)`,
+    name:
+      `${name} counts the same steps whether or not it is recompiled, or replicas would diverge (A4)`,
     ignore: testLibraryLocation().origin === "system",
     fn: () => {
       using folder = new TemporaryFolder();

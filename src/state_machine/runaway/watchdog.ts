@@ -10,7 +10,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
-import { STUCK_LOOK_MS, STUCK_LOOKS_MAX } from "../limits.ts";
+import { WATCHDOG_POLL_MS, WATCHDOG_POLLS_MAX } from "../limits.ts";
 
 /** The index reported for an interactive transaction, which is not a log entry. */
 export const NO_ENTRY = -1;
@@ -19,7 +19,7 @@ const INDEX_AT = 8;
 const SIZE_BYTES = 16;
 
 /** The writer's side. */
-export class EntryWatch {
+export class WriterHeartbeat {
   readonly #beat: Int32Array<SharedArrayBuffer>;
   readonly #index: Float64Array<SharedArrayBuffer>;
 
@@ -59,22 +59,22 @@ export interface WatchdogOptions {
   readonly memory: SharedArrayBuffer;
   readonly clock: Clock;
   /** Called once, with the index of the entry in which the writer hangs. */
-  readonly onStuck: (index: number) => void;
+  readonly onHung: (index: number) => void;
   /** The poll interval, and the number of polls without progress that count as a hang. */
-  readonly lookMs?: number;
-  readonly looksMax?: number;
+  readonly pollMs?: number;
+  readonly pollsMax?: number;
 }
 
 /** The main thread's side. Polls until it is stopped. */
 export class Watchdog {
-  readonly #watch: EntryWatch;
+  readonly #watch: WriterHeartbeat;
   readonly #options: WatchdogOptions;
   #timer: Timer | undefined;
   #seen = { index: 0, beats: 0 };
-  #looks = 0;
+  #polls = 0;
 
   constructor(options: WatchdogOptions) {
-    this.#watch = new EntryWatch(options.memory);
+    this.#watch = new WriterHeartbeat(options.memory);
     this.#options = options;
     this.#arm();
   }
@@ -84,18 +84,18 @@ export class Watchdog {
   }
 
   #arm(): void {
-    const { clock, lookMs = STUCK_LOOK_MS } = this.#options;
-    this.#timer = clock.startTimer(lookMs, () => this.#look());
+    const { clock, pollMs = WATCHDOG_POLL_MS } = this.#options;
+    this.#timer = clock.startTimer(pollMs, () => this.#poll());
   }
 
-  #look(): void {
+  #poll(): void {
     const { index, beats } = this.#watch;
     const isSame = index !== 0 && index === this.#seen.index && beats === this.#seen.beats;
     this.#seen = { index, beats };
-    this.#looks = isSame ? this.#looks + 1 : 0;
-    const { looksMax = STUCK_LOOKS_MAX, onStuck } = this.#options;
-    assert(looksMax > 0, "Watchdog: looksMax");
-    if (this.#looks < looksMax) return this.#arm();
-    onStuck(index);
+    this.#polls = isSame ? this.#polls + 1 : 0;
+    const { pollsMax = WATCHDOG_POLLS_MAX, onHung } = this.#options;
+    assert(pollsMax > 0, "Watchdog: pollsMax");
+    if (this.#polls < pollsMax) return this.#arm();
+    onHung(index);
   }
 }

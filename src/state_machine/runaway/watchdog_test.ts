@@ -9,37 +9,37 @@ import { CRASH_REASON } from "../../command/command.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
-import { EntryWatch, Watchdog } from "./watchdog.ts";
-import { STUCK_LOOK_MS, STUCK_LOOKS_MAX } from "../limits.ts";
+import { Watchdog, WriterHeartbeat } from "./watchdog.ts";
+import { WATCHDOG_POLL_MS, WATCHDOG_POLLS_MAX } from "../limits.ts";
 import { StateMachine } from "../state_machine.ts";
 import { createTestState, entry, testState } from "../testing/fixtures.ts";
 
 /** Spends at least 100 ms in one VM step that cannot be interrupted. */
 const ONE_LONG_STEP = "INSERT INTO t SELECT length(hex(zeroblob(40000000)))";
-const IMPATIENT = { lookMs: 5, looksMax: 10 };
+const IMPATIENT = { pollMs: 5, pollsMax: 10 };
 
 Deno.test("Watchdog reports once when the writer makes no progress in an entry", () => {
-  const memory = EntryWatch.allocate();
-  const watch = new EntryWatch(memory);
+  const memory = WriterHeartbeat.allocate();
+  const watch = new WriterHeartbeat(memory);
   const clock = new FakeClock();
   const stuck: number[] = [];
-  const watchdog = new Watchdog({ memory, clock, onStuck: (index) => stuck.push(index) });
+  const watchdog = new Watchdog({ memory, clock, onHung: (index) => stuck.push(index) });
   const pass = (looks: number, work: () => void = () => {}): void => {
     for (let look = 0; look < looks; look++) {
-      clock.advance(STUCK_LOOK_MS);
+      clock.advance(WATCHDOG_POLL_MS);
       work();
     }
   };
-  pass(2 * STUCK_LOOKS_MAX);
+  pass(2 * WATCHDOG_POLLS_MAX);
   watch.enter(2 ** 40);
-  pass(2 * STUCK_LOOKS_MAX, () => watch.beat());
-  pass(STUCK_LOOKS_MAX - 1);
+  pass(2 * WATCHDOG_POLLS_MAX, () => watch.beat());
+  pass(WATCHDOG_POLLS_MAX - 1);
   watch.enter(0);
-  pass(2 * STUCK_LOOKS_MAX);
+  pass(2 * WATCHDOG_POLLS_MAX);
   watch.enter(7);
-  pass(STUCK_LOOKS_MAX);
+  pass(WATCHDOG_POLLS_MAX);
   deepStrictEqual(stuck, []);
-  pass(2 * STUCK_LOOKS_MAX);
+  pass(2 * WATCHDOG_POLLS_MAX);
   deepStrictEqual(stuck, [7]);
   watchdog.stop();
 });
@@ -52,7 +52,7 @@ interface Place {
 
 async function start(
   { path, dataDirectory, failures }: Place,
-  watchdog?: { readonly lookMs: number; readonly looksMax: number },
+  watchdog?: { readonly pollMs: number; readonly pollsMax: number },
 ): Promise<StateMachine> {
   return await StateMachine.start({
     ...await testState({ path, dataDirectory }),

@@ -46,8 +46,7 @@ for (
 }
 
 Deno.test({
-  name:
-    "Tables d_stat and d_docsize are writable next to an index d of FTS3, which has neither",
+  name: "Tables d_stat and d_docsize are writable next to an index d of FTS3, which has neither",
   ignore,
   fn: () => {
     using folder = new TemporaryFolder();

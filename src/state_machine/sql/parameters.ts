@@ -35,7 +35,7 @@ interface Names {
   /** If a name is repeated, the last value wins. */
   readonly values: ReadonlyMap<string, Value>;
   /** Names that do not begin with a letter. They fail any statement that does not use them. */
-  readonly strange: ReadonlySet<string>;
+  readonly nonAlphabetic: ReadonlySet<string>;
 }
 
 /** Binds the next values of a list. @throws {StatementError} when there are too few. */
@@ -57,7 +57,7 @@ function bindNamed(
   values: ValueList,
 ): ReadonlySet<number> {
   const names = (values.names ??= namesOf(values.named));
-  for (const name of names.strange) numbersOf(statement, facts, name);
+  for (const name of names.nonAlphabetic) numbersOf(statement, facts, name);
   facts.parameters ??= parametersByName(statement);
   const filled = new Set<number>();
   for (const [name, numbers] of facts.parameters) {
@@ -74,7 +74,7 @@ function bindNamed(
 function namesOf(named: readonly NamedValue[]): Names {
   return {
     values: new Map(named.map(({ name, value }) => [name, value])),
-    strange: new Set(named.map(({ name }) => name).filter((name) => !LETTER.test(name))),
+    nonAlphabetic: new Set(named.map(({ name }) => name).filter((name) => !LETTER.test(name))),
   };
 }
 

@@ -32,7 +32,7 @@ export const OWN_PREFIX = "sqlite_dust";
 
 const STATISTICS_PREFIX = "sqlite_stat";
 /** Matches the internal savepoints of writer/savepoints.ts. */
-const OWN_SAVEPOINT = /^dust_/i;
+const INTERNAL_SAVEPOINT = /^dust_/i;
 const OFF = /^(?:0|off|no|false)$/i;
 /** The prefix of table-valued pragma functions. */
 const PRAGMA_PREFIX = "pragma_";
@@ -76,12 +76,12 @@ export class SqlAuthorizer {
    * The rule for functions and modules that the policy does not list. In the pinned build they come
    * from an extension; otherwise they come from a different SQLite version.
    */
-  readonly #foreignRule: FunctionRule;
+  readonly #unlistedRule: FunctionRule;
 
   /** Installs itself as the authorizer of `connection`. */
   constructor(connection: Connection, options: { readonly isWriter: boolean }) {
     this.#isWriter = options.isWriter;
-    this.#foreignRule = connection.library.isPinned ? "allow" : "refuse";
+    this.#unlistedRule = connection.library.isPinned ? "allow" : "refuse";
     setAuthorizer(connection, (request) => this.isTrusted ? "allow" : this.#decide(request));
   }
 
@@ -91,8 +91,8 @@ export class SqlAuthorizer {
     if (this.isVacuum) {
       return action === Action.ATTACH && request.first !== "" ? "deny" : "allow";
     }
-    const isLook = action === Action.READ || action === Action.SELECT || action === Action.FUNCTION;
-    if (!isLook && request.database === "temp") return this.#temporary(request);
+    const isRead = action === Action.READ || action === Action.SELECT || action === Action.FUNCTION;
+    if (!isRead && request.database === "temp") return this.#temporary(request);
     switch (action) {
       case Action.READ:
         return this.#read(request.first ?? "", request.second ?? "");
@@ -151,7 +151,7 @@ export class SqlAuthorizer {
   }
 
   #function(name: string): Authorization {
-    const rule = functionRule(name) ?? this.#foreignRule;
+    const rule = functionRule(name) ?? this.#unlistedRule;
     // Forbidden functions are overridden to raise an error; load_extension() raises its own.
     if (rule === "local") return this.#isWriter ? "deny" : "allow";
     return rule === "refuse" && name !== "load_extension" ? "deny" : "allow";
@@ -161,7 +161,7 @@ export class SqlAuthorizer {
     const known = name.toLowerCase();
     if (ALLOWED_MODULES.has(known)) return "allow";
     const isLocal = LOCAL_MODULES.has(known) || known.startsWith(PRAGMA_PREFIX);
-    return isLocal || this.#foreignRule === "refuse" ? "deny" : "allow";
+    return isLocal || this.#unlistedRule === "refuse" ? "deny" : "allow";
   }
 
   #pragma(request: AuthorizationRequest): Authorization {
@@ -198,7 +198,7 @@ export class SqlAuthorizer {
     const verb = request.first;
     const isTransaction = request.action === Action.TRANSACTION;
     // Not from a client: an extension's function could end the batch's transaction or a savepoint.
-    if (!this.isCompiling && (isTransaction || OWN_SAVEPOINT.test(request.second ?? ""))) {
+    if (!this.isCompiling && (isTransaction || INTERNAL_SAVEPOINT.test(request.second ?? ""))) {
       return "deny";
     }
     if (isTransaction) {

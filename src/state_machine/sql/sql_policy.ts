@@ -55,7 +55,7 @@ const ALLOWED_FUNCTIONS = `-> ->> abs avg bm25 char coalesce concat concat_ws co
  * Date and time functions use the entry's clock, and math functions are overridden. The counters
  * and the random functions are deterministic only in writes.
  */
-const FROZEN_FUNCTIONS =
+const DETERMINISTIC_FUNCTIONS =
   `current_date current_time current_timestamp date datetime julianday strftime
   time timediff unixepoch
   acos acosh asin asinh atan atan2 atanh cos cosh exp ln log log10 log2 pow power sin sinh tan tanh
@@ -79,7 +79,7 @@ export const INTERNAL_FUNCTIONS: ReadonlySet<string> = new Set(ALTER_FUNCTIONS.s
 /** Every function by name. */
 export const FUNCTION_RULES: ReadonlyMap<string, FunctionRule> = new Map([
   ...words(ALLOWED_FUNCTIONS, "allow" as const),
-  ...words(FROZEN_FUNCTIONS, "freeze" as const),
+  ...words(DETERMINISTIC_FUNCTIONS, "freeze" as const),
   ...words(LOCAL_FUNCTIONS, "local" as const),
   ...words(REFUSED_FUNCTIONS, "refuse" as const),
 ]);
@@ -89,7 +89,7 @@ const SCHEMA_PRAGMAS = `collation_list foreign_key_check foreign_key_list index_
   index_xinfo integrity_check quick_check table_info table_xinfo application_id user_version`;
 
 /** Reports 0 columns for a virtual table that this connection has not used yet. */
-const HALF_KNOWN_PRAGMAS = "table_list";
+const CONNECTION_DEPENDENT_PRAGMAS = "table_list";
 
 /** The same on every replica, and read-only. */
 const FIXED_PRAGMAS = "auto_vacuum encoding journal_mode";
@@ -113,7 +113,7 @@ const ANALYSIS_PRAGMAS = "analysis_limit";
 /**
  * Maintenance that needs no value. `optimize` gathers statistics based on the connection's history.
  */
-const ACTING_PRAGMAS = "incremental_vacuum optimize shrink_memory";
+const MAINTENANCE_PRAGMAS = "incremental_vacuum optimize shrink_memory";
 
 /**
  * Would change the behavior of later writes by any client. Clients and scripts set them to off,
@@ -138,8 +138,8 @@ export const PRAGMA_RULES: ReadonlyMap<string, PragmaRules> = new Map<string, Pr
   ...words(LOCAL_PRAGMAS, { write: "refuse", read: "get" } as const),
   ...words(TUNING_PRAGMAS, { write: "ignore", read: "ignore" } as const),
   ...words(ANALYSIS_PRAGMAS, { write: "ignore", read: "ignore" } as const),
-  ...words(HALF_KNOWN_PRAGMAS, { write: "refuse", read: "any" } as const),
-  ...words(ACTING_PRAGMAS, { write: "skip", read: "skip" } as const),
+  ...words(CONNECTION_DEPENDENT_PRAGMAS, { write: "refuse", read: "any" } as const),
+  ...words(MAINTENANCE_PRAGMAS, { write: "skip", read: "skip" } as const),
   ...words(WRITING_PRAGMAS, { write: "off", read: "ignore" } as const),
   ...words(SIZE_PRAGMAS, { write: "refuse", read: "ignore" } as const),
   ...words(REFUSED_PRAGMAS, { write: "refuse", read: "refuse" } as const),

@@ -52,7 +52,7 @@ const HARMLESS = new Set([
 ]);
 
 /** The properties of every live statement. */
-const factsOf = new WeakMap<Statement, StatementFacts>();
+const infoOf = new WeakMap<Statement, StatementFacts>();
 
 /**
  * A reusable internal statement. Every run bypasses the authorizer, because SQLite may recompile
@@ -162,7 +162,7 @@ export class SqlSession {
 
   /** Returns the properties of a statement that this session compiled. */
   facts(statement: Statement): StatementFacts {
-    const facts = factsOf.get(statement);
+    const facts = infoOf.get(statement);
     if (facts === undefined) throw new TypeError("SqlSession.facts: not one of its statements");
     return facts;
   }
@@ -178,7 +178,7 @@ export class SqlSession {
     const prepared = this.#guarded(() => firstKeyword(sql), () => this.cache.prepare(sql));
     const { statement, tail } = prepared;
     if (statement === undefined) return prepared;
-    const facts = factsOf.get(statement) ??
+    const facts = infoOf.get(statement) ??
       this.#learn(statement, isRestEmpty(sql, tail));
     if (facts.touchesSchema) this.schemaTouched = true;
     else if (statement.explain === 0) return prepared;
@@ -251,7 +251,7 @@ export class SqlSession {
     if (touchesSchema && sql.toLowerCase().includes(OWN_PREFIX)) {
       throw new StatementError("not authorized");
     }
-    factsOf.set(statement, facts);
+    infoOf.set(statement, facts);
     return facts;
   }
 }

@@ -35,7 +35,7 @@ export const CHANGE_KIND = {
 const NOTHING = new Uint8Array(0);
 
 /** One per writer. */
-export class ChangeKeeper {
+export class CdcStore {
   readonly #context: WriterContext;
   readonly #capture: ChangeCapture;
   readonly #add: OwnStatement;

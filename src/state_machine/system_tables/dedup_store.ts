@@ -69,7 +69,7 @@ const NO_KEYS: KeyRange = {
 };
 
 /** One per writer. */
-export class RetryLedger {
+export class DedupStore {
   readonly #context: WriterContext;
   readonly #statements: Statements;
   /** Cached from the tables, including the open transaction. Undefined if not loaded. */
@@ -125,7 +125,7 @@ export class RetryLedger {
       return refusal("Cannot open session: its node has a later one");
     }
     this.dropSession(nodeId);
-    this.#makeRoomForSession();
+    this.#evictSessionIfFull();
     this.#statements.addSession.run(nodeId, nonce, index, index);
     return "[]";
   }
@@ -154,7 +154,7 @@ export class RetryLedger {
     return { error, code: "keys_full" };
   }
 
-  #rememberKey(reader: CommandReader, entry: KeptEntry): void {
+  #rememberKey(reader: CommandReader, entry: StoredEntry): void {
     const { addKey, addKeyAge } = this.#statements;
     const [user, key] = names(reader);
     const range = this.#range ?? this.#readRange();
@@ -179,11 +179,11 @@ export class RetryLedger {
     const [ends] = this.#statements.keyEnds.rows();
     if (ends === undefined) return NO_KEYS;
     const [first, oldestMs, before, last, total] = ends.map(Number);
-    assert(first !== undefined && oldestMs !== undefined, "RetryLedger: no first key");
-    assert(before !== undefined && last !== undefined, "RetryLedger: no last key");
+    assert(first !== undefined && oldestMs !== undefined, "DedupStore: no first key");
+    assert(before !== undefined && last !== undefined, "DedupStore: no last key");
     assert(
       total !== undefined && total >= before && last >= first,
-      "RetryLedger: key range is inconsistent",
+      "DedupStore: key range is inconsistent",
     );
     return {
       count: last - first + 1,
@@ -194,16 +194,16 @@ export class RetryLedger {
     };
   }
 
-  #isExpired(bornMs: number): boolean {
-    return bornMs <= this.#context.record.logClockMs - KEY_AGE_MS_MAX;
+  #isExpired(createdMs: number): boolean {
+    return createdMs <= this.#context.record.logClockMs - KEY_AGE_MS_MAX;
   }
 
   /** Deletes a few keys per new key, so that expiry keeps up and no entry bears the whole cost. */
   #expireKeys(): void {
     const { oldestKeys, dropKey, dropKeyAge } = this.#statements;
     this.forget();
-    for (const [number, bornMs, user, key] of oldestKeys.rows(KEYS_EXPIRED_AT_ONCE)) {
-      if (!this.#isExpired(Number(bornMs))) return;
+    for (const [number, createdMs, user, key] of oldestKeys.rows(KEYS_EXPIRED_AT_ONCE)) {
+      if (!this.#isExpired(Number(createdMs))) return;
       dropKey.run(String(user), String(key));
       dropKeyAge.run(Number(number));
     }
@@ -232,11 +232,11 @@ export class RetryLedger {
     return undefined;
   }
 
-  #rememberSession(reader: CommandReader, entry: KeptEntry): void {
+  #rememberSession(reader: CommandReader, entry: StoredEntry): void {
     const { sessionNodeId: nodeId, sequence, lowestOutstanding } = reader;
     const { raiseLowest, dropAnswers, addAnswer } = this.#statements;
     const session = this.#session(nodeId);
-    assert(session !== undefined, "RetryLedger: a write of an unknown session was run");
+    assert(session !== undefined, "DedupStore: a write of an unknown session was run");
     // Writes arrive in groups that carry the same value, so most can skip this update.
     if (lowestOutstanding > session.lowest) {
       raiseLowest.run(lowestOutstanding, entry.index, nodeId);
@@ -266,7 +266,7 @@ export class RetryLedger {
   /**
    * Eviction is safe, though disruptive: the node's writes are rejected and it opens a new session.
    */
-  #makeRoomForSession(): void {
+  #evictSessionIfFull(): void {
     const [[count] = []] = this.#statements.sessionCount.rows();
     if (Number(count) < SESSIONS_MAX) return;
     const [[nodeId] = []] = this.#statements.idlestSession.rows();
@@ -275,12 +275,12 @@ export class RetryLedger {
 }
 
 /** An entry's index with its stored result. */
-interface KeptEntry extends KeptAnswer {
+interface StoredEntry extends StoredResult {
   readonly index: number;
 }
 
 /** A result in its stored form. */
-interface KeptAnswer {
+interface StoredResult {
   readonly outcome: number;
   readonly text: string;
   readonly sizeBytes: number;
@@ -359,8 +359,11 @@ function requestHash(reader: CommandReader): string {
   }));
 }
 
-function keep(answer: EntryResult): KeptAnswer {
-  assert(typeof answer === "string" || "error" in answer, "RetryLedger: cannot store a replayed result");
+function keep(answer: EntryResult): StoredResult {
+  assert(
+    typeof answer === "string" || "error" in answer,
+    "DedupStore: cannot store a replayed result",
+  );
   const text = typeof answer === "string" ? answer : answer.error;
   const sizeBytes = text.length > KEPT_ANSWER_BYTES_MAX ? text.length : ENCODER.encode(text).length;
   if (sizeBytes > KEPT_ANSWER_BYTES_MAX) {
@@ -385,7 +388,7 @@ function repeat(
     case OUTCOME.error:
       return { error: text };
     default: {
-      assert(kept.outcome === OUTCOME.tooLarge, "RetryLedger: unknown outcome");
+      assert(kept.outcome === OUTCOME.tooLarge, "DedupStore: unknown outcome");
       const what = `its answer, over ${KEPT_ANSWER_BYTES_MAX} bytes, was not kept`;
       return { error: `Cannot repeat the answer of entry ${index}: ${what}`, code: "conflict" };
     }

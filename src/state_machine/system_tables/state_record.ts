@@ -15,7 +15,7 @@ import type { AppliedState } from "../../node/ports.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { createMembers, MEMBER_TABLE, MemberWriter, readMembers } from "./member_record.ts";
-import { CHANGE_TABLE, RETRY_TABLES } from "./table_schemas.ts";
+import { CDC_TABLE, DEDUP_TABLES } from "./table_schemas.ts";
 import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
 
 const FORMAT_VERSION = 5;
@@ -109,7 +109,7 @@ export function createState(
   connection.exec("BEGIN; CREATE TABLE placeholder(x)");
   setSwitches(connection, { writableSchema: true });
   connection.exec(CREATE);
-  for (const sql of [MEMBER_TABLE, CHANGE_TABLE, ...RETRY_TABLES]) connection.exec(sql);
+  for (const sql of [MEMBER_TABLE, CDC_TABLE, ...DEDUP_TABLES]) connection.exec(sql);
   setSwitches(connection, { writableSchema: false });
   connection.exec("DROP TABLE placeholder");
   const { clusterId, configuration, genesis = NOTHING, members = NO_MEMBERS } = identity;

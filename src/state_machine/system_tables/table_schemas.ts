@@ -4,13 +4,13 @@
  */
 
 /** Used by cdc_store.ts. `content` comes last, so that a query for sizes does not read it. */
-export const CHANGE_TABLE =
+export const CDC_TABLE =
   `CREATE TABLE sqlite_dust_change(raft_index INTEGER PRIMARY KEY, kind INTEGER NOT NULL,
     time_ms INTEGER NOT NULL, size_bytes INTEGER NOT NULL, total_bytes INTEGER NOT NULL,
     content BLOB NOT NULL)`;
 
 /** Used by dedup_store.ts. */
-export const RETRY_TABLES: readonly string[] = [
+export const DEDUP_TABLES: readonly string[] = [
   `CREATE TABLE sqlite_dust_key(user TEXT NOT NULL, key TEXT NOT NULL, request TEXT NOT NULL,
     raft_index INTEGER NOT NULL, outcome INTEGER NOT NULL, answer TEXT NOT NULL,
     PRIMARY KEY(user, key)) WITHOUT ROWID`,

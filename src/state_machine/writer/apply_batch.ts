@@ -30,7 +30,7 @@ const FIELD = {
   membersFrom: 8,
   membersTo: 9,
 } as const;
-const NOBODY = -1;
+const NO_WAITER = -1;
 const NOTHING = new Uint8Array(0);
 
 /** Whether the batch is a single large entry that needs `packLargeEntry`. */
@@ -57,7 +57,7 @@ export function packBatch(entries: readonly ApplyEntry[]): ArrayBuffer {
     fields[field + FIELD.index] = entry.index;
     fields[field + FIELD.term] = entry.term;
     fields[field + FIELD.isCommand] = entry.kind === "normal" && payload.length > 0 ? 1 : 0;
-    fields[field + FIELD.format] = entry.format ?? NOBODY;
+    fields[field + FIELD.format] = entry.format ?? NO_WAITER;
     fields[field + FIELD.from] = at;
     fields[field + FIELD.to] = at + payload.length;
     at += payload.length;
@@ -128,7 +128,7 @@ export class ApplyBatch {
   /** The result format; undefined when no client waits for the result. */
   format(entry: number): number | undefined {
     const format = this.#field(entry, FIELD.format);
-    return format === NOBODY ? undefined : format;
+    return format === NO_WAITER ? undefined : format;
   }
 
   /** The payload is the bytes `[from, to)`. */

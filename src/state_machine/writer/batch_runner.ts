@@ -17,26 +17,26 @@ import { CommandReader } from "../../command/command_reader.ts";
 import { NO_RESULTS_ROOM, ResultsRoom } from "../../command/results_budget.ts";
 import type { EntryResult } from "../../node/ports.ts";
 import type { ApplyBatch } from "./apply_batch.ts";
-import type { ChangeKeeper } from "../system_tables/cdc_store.ts";
+import type { CdcStore } from "../system_tables/cdc_store.ts";
 import {
   ClientWrite,
+  type Decision,
   undecodable,
   UNIX_MS_MAX,
-  type Verdict,
   type WriteHost,
 } from "./client_write.ts";
 import type { EntryRunner } from "./entry_runner.ts";
 import type { InterruptionCause } from "./interruption.ts";
 import type { OwnStatement } from "../sql/sql_session.ts";
-import type { RetryLedger } from "../system_tables/dedup_store.ts";
+import type { DedupStore } from "../system_tables/dedup_store.ts";
 import type { StateRecord, StateWriter } from "../system_tables/state_record.ts";
 import { causeOf } from "./statement_runner.ts";
 import type { RunMode } from "../runaway/step_budget.ts";
-import type { TrialOptions, TrialOutcome, Vacuum } from "./vacuum.ts";
+import type { DryRunOptions, TrialOutcome, Vacuum } from "./vacuum.ts";
 import type { WriterContext } from "./writer_context.ts";
 
 /** An entry that has exceeded a limit and is blocked on a run/abort decision. */
-export interface ParkedEntry {
+export interface BlockedEntryInfo {
   readonly index: number;
   readonly timeoutMs: number;
 }
@@ -44,7 +44,7 @@ export interface ParkedEntry {
 export interface BatchOutcome {
   /** One per applied entry; undefined where no client waits. */
   readonly answers: readonly (EntryResult | undefined)[];
-  readonly parked: ParkedEntry | undefined;
+  readonly parked: BlockedEntryInfo | undefined;
   readonly isDiskFull: boolean;
 }
 
@@ -54,14 +54,14 @@ export interface BatchHost extends WriteHost {
   pause(): void;
 }
 
-const UNSHOWN: EntryResult = { error: NO_RESULTS_ROOM, code: "conflict" };
+const RESULTS_TOO_LARGE: EntryResult = { error: NO_RESULTS_ROOM, code: "conflict" };
 
 /** One per writer. */
 export class BatchRunner {
   readonly #context: WriterContext;
   readonly #entries: EntryRunner;
-  readonly #retries: RetryLedger;
-  readonly #changes: ChangeKeeper;
+  readonly #dedup: DedupStore;
+  readonly #changes: CdcStore;
   readonly #host: BatchHost;
   readonly #vacuum: Vacuum;
   readonly #stateWriter: StateWriter;
@@ -83,8 +83,8 @@ export class BatchRunner {
   constructor(options: {
     readonly context: WriterContext;
     readonly entries: EntryRunner;
-    readonly retries: RetryLedger;
-    readonly changes: ChangeKeeper;
+    readonly dedup: DedupStore;
+    readonly changes: CdcStore;
     readonly host: BatchHost;
     readonly vacuum: Vacuum;
     readonly stateWriter: StateWriter;
@@ -93,7 +93,7 @@ export class BatchRunner {
   }) {
     this.#context = options.context;
     this.#entries = options.entries;
-    this.#retries = options.retries;
+    this.#dedup = options.dedup;
     this.#changes = options.changes;
     this.#host = options.host;
     this.#vacuum = options.vacuum;
@@ -125,7 +125,7 @@ export class BatchRunner {
   }
 
   /** Records a decision: the entry will run without limits, or not at all. */
-  setVerdict(verdict: Verdict): void {
+  setVerdict(verdict: Decision): void {
     this.#write.setVerdict(verdict);
   }
 
@@ -164,7 +164,9 @@ export class BatchRunner {
         case "oversized":
           return outcome({ parked: this.#parked(batch, at) });
         case "outside":
-          if (this.#write.verdictOn(batch.index(at)) === undefined && this.#vacuum.needsVerdict()) {
+          if (
+            this.#write.decisionOn(batch.index(at)) === undefined && this.#vacuum.needsDecision()
+          ) {
             return outcome({ parked: this.#parked(batch, at) });
           }
           if (!this.#runVacuum(batch, at, answers)) return outcome({ isDiskFull: true });
@@ -182,13 +184,13 @@ export class BatchRunner {
   }
 
   /** Dry-runs the next entry up to the hard limit and rolls it back. */
-  try(batch: ApplyBatch, at: number, { memoryBytes }: TrialOptions): TrialOutcome {
-    this.#context.budget.trialMemoryBytes = memoryBytes;
+  try(batch: ApplyBatch, at: number, { memoryBytes }: DryRunOptions): TrialOutcome {
+    this.#context.budget.dryRunMemoryBytes = memoryBytes;
     for (;;) {
       let cause: InterruptionCause | undefined;
       try {
         this.#start();
-        this.#entry(batch, at, "trial");
+        this.#entry(batch, at, "dry_run");
       } catch (error) {
         cause = causeOf(error);
       }
@@ -202,7 +204,7 @@ export class BatchRunner {
         case "oversized":
           return "oversized";
         case "full":
-          return this.#context.budget.wasFarPast ? "full" : "full_early";
+          return this.#context.budget.wasAbortable ? "full" : "full_early";
         case "rolled_back":
           this.#write.learn(batch.index(at), cause.failure);
           break;
@@ -216,7 +218,7 @@ export class BatchRunner {
   }
 
   /** Opens a command as if it were the next entry, runs `work` on it, and rolls back. */
-  rehearse<Result>(payload: Uint8Array, work: (command: CommandReader) => Result): Result {
+  runAndRollBack<Result>(payload: Uint8Array, work: (command: CommandReader) => Result): Result {
     try {
       this.#start();
       this.#reader.open(payload);
@@ -267,7 +269,7 @@ export class BatchRunner {
     let at = run.from;
     const room = new ResultsRoom();
     const shown = (answer: EntryResult | undefined): EntryResult | undefined =>
-      typeof answer !== "string" || room.take(answer.length) ? answer : UNSHOWN;
+      typeof answer !== "string" || room.take(answer.length) ? answer : RESULTS_TOO_LARGE;
     for (const answer of run.answers.slice(0, at)) shown(answer);
     try {
       this.#start();
@@ -305,7 +307,7 @@ export class BatchRunner {
     // statement clears it. If SQLite has rolled back by itself, the flag would otherwise fail the
     // next checkpoint.
     (session.connection.isAutocommit ? this.#noOperation : this.#rollback).run();
-    this.#retries.forget();
+    this.#dedup.forget();
     const { foreignKeys } = this.#context.record;
     this.#context.record = { ...this.#committed };
     if (foreignKeys !== this.#committed.foreignKeys) {
@@ -340,7 +342,7 @@ export class BatchRunner {
   /** Also drops the sessions of removed members, so that their in-flight writes are rejected. */
   #writeMembers(members: Uint8Array): void {
     const gone = this.#stateWriter.writeMembers(members);
-    for (const nodeId of gone) this.#retries.dropSession(nodeId);
+    for (const nodeId of gone) this.#dedup.dropSession(nodeId);
     this.#nextMembers = members;
   }
 
@@ -364,7 +366,7 @@ export class BatchRunner {
     record.logClockMs += Math.min(reader.elapsedMs, ELAPSED_MS_MAX);
     if (reader.kind === KIND.keepChanges) this.#changes.keep(reader.deliveredIndex);
     else this.#changes.expire();
-    if (reader.kind === KIND.openSession) return this.#retries.openSession(reader, index);
+    if (reader.kind === KIND.openSession) return this.#dedup.openSession(reader, index);
     if (reader.kind === KIND.setTime) record.lastTimeMs = Math.min(reader.nowMs, UNIX_MS_MAX);
     if (reader.kind === KIND.useExtensions) {
       assert(at === batch.count - 1, "BatchRunner: an extensions entry must end its batch");
@@ -393,7 +395,7 @@ export class BatchRunner {
       try {
         const failure = this.#vacuum.run(sql);
         this.#start();
-        answers[at] = this.#vacuumed(batch, at, failure);
+        answers[at] = this.#recordVacuum(batch, at, failure);
         this.#finish();
         this.#mustReload = true;
         return true;
@@ -408,7 +410,7 @@ export class BatchRunner {
   }
 
   /** Records a VACUUM entry as applied. `failure` is its error message, if it failed. */
-  #vacuumed(
+  #recordVacuum(
     batch: ApplyBatch,
     at: number,
     failure: string | undefined,
@@ -418,11 +420,11 @@ export class BatchRunner {
     const index = batch.index(at);
     record.logClockMs += Math.min(reader.elapsedMs, ELAPSED_MS_MAX);
     digest.open(record.resultChain, index);
-    const answer = this.#entries.answerVacuum(failure, this.#write.formatOf(batch.format(at)));
+    const answer = this.#entries.vacuumResult(failure, this.#write.formatOf(batch.format(at)));
     record.resultChain = digest.close();
-    if (this.#retries.isNamed(reader)) {
-      this.#retries.find(reader);
-      this.#retries.remember(reader, { index, answer });
+    if (this.#dedup.isNamed(reader)) {
+      this.#dedup.find(reader);
+      this.#dedup.remember(reader, { index, answer });
     }
     record.appliedIndex = index;
     record.appliedTerm = batch.term(at);
@@ -432,7 +434,7 @@ export class BatchRunner {
     return batch.format(at) === undefined ? undefined : answer;
   }
 
-  #parked(batch: ApplyBatch, at: number): ParkedEntry {
+  #parked(batch: ApplyBatch, at: number): BlockedEntryInfo {
     return { index: batch.index(at), timeoutMs: this.#open(batch, at).timeoutMs };
   }
 }

@@ -12,11 +12,11 @@ import type { CommandReader } from "../../command/command_reader.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import type { EntryResult } from "../../node/ports.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
-import type { ChangeKeeper } from "../system_tables/cdc_store.ts";
+import type { CdcStore } from "../system_tables/cdc_store.ts";
 import type { EntryRunner } from "./entry_runner.ts";
 import { Interruption, type KnownFailure, WHOLE_ENTRY } from "./interruption.ts";
 import { errorResult } from "../results/result_encoder.ts";
-import type { RetryLedger } from "../system_tables/dedup_store.ts";
+import type { DedupStore } from "../system_tables/dedup_store.ts";
 import type { OwnStatement } from "../sql/sql_session.ts";
 import { codeOf } from "../sql/statement_error.ts";
 import { isOutOfMemory } from "./statement_runner.ts";
@@ -24,7 +24,7 @@ import type { RunMode } from "../runaway/step_budget.ts";
 import type { WriterContext } from "./writer_context.ts";
 
 /** The run/abort decision in the log for an entry that exceeded a limit. */
-export interface Verdict {
+export interface Decision {
   readonly index: number;
   readonly verdict: "run" | "void";
   readonly reason: string;
@@ -54,12 +54,12 @@ export const UNIX_MS_MAX = 253_402_300_799_999;
 export class ClientWrite {
   readonly #context: WriterContext;
   readonly #entries: EntryRunner;
-  readonly #retries: RetryLedger;
-  readonly #changes: ChangeKeeper;
+  readonly #dedup: DedupStore;
+  readonly #changes: CdcStore;
   readonly #host: WriteHost;
   readonly #reader: CommandReader;
   readonly #resetChanges: OwnStatement;
-  #verdict: Verdict | undefined;
+  #verdict: Decision | undefined;
   /** Failures that earlier attempts found in the entry at `#knownIndex`. */
   #failures: KnownFailure[] = [];
   #knownIndex = 0;
@@ -67,14 +67,14 @@ export class ClientWrite {
   constructor(options: {
     readonly context: WriterContext;
     readonly entries: EntryRunner;
-    readonly retries: RetryLedger;
-    readonly changes: ChangeKeeper;
+    readonly dedup: DedupStore;
+    readonly changes: CdcStore;
     readonly host: WriteHost;
     readonly reader: CommandReader;
   }) {
     this.#context = options.context;
     this.#entries = options.entries;
-    this.#retries = options.retries;
+    this.#dedup = options.dedup;
     this.#changes = options.changes;
     this.#host = options.host;
     this.#reader = options.reader;
@@ -83,11 +83,11 @@ export class ClientWrite {
   }
 
   /** Records a decision: the entry will run without limits, or not at all. */
-  setVerdict(verdict: Verdict): void {
+  setVerdict(verdict: Decision): void {
     this.#verdict = verdict;
   }
 
-  verdictOn(index: number): Verdict | undefined {
+  decisionOn(index: number): Decision | undefined {
     return this.#verdict?.index === index ? this.#verdict : undefined;
   }
 
@@ -98,7 +98,7 @@ export class ClientWrite {
     this.#failures.push(failure);
   }
 
-  #learned(index: number): readonly KnownFailure[] {
+  #knownFailures(index: number): readonly KnownFailure[] {
     return this.#knownIndex === index ? this.#failures : NO_FAILURES;
   }
 
@@ -113,9 +113,9 @@ export class ClientWrite {
     const { index } = entry;
     this.begin();
     digest.open(record.resultChain, index);
-    const isNamed = this.#retries.isNamed(reader);
+    const isNamed = this.#dedup.isNamed(reader);
     context.isNamed = isNamed || reader.replay !== undefined;
-    const known = isNamed ? this.#retries.find(reader) : undefined;
+    const known = isNamed ? this.#dedup.find(reader) : undefined;
     if (known !== undefined) {
       digest.notRun(JSON.stringify(known));
       record.resultChain = digest.close();
@@ -123,7 +123,7 @@ export class ClientWrite {
     }
     const answer = this.#complete(entry);
     record.resultChain = digest.close();
-    if (isNamed) this.#retries.remember(reader, { index, answer });
+    if (isNamed) this.#dedup.remember(reader, { index, answer });
     return answer;
   }
 
@@ -150,7 +150,7 @@ export class ClientWrite {
 
   /** The error that fails the whole entry, if an earlier attempt found one. */
   #wholeFailure(index: number): string | undefined {
-    return this.#learned(index).find(({ statement }) => statement === WHOLE_ENTRY)?.message;
+    return this.#knownFailures(index).find(({ statement }) => statement === WHOLE_ENTRY)?.message;
   }
 
   /** Runs a command, unless it was aborted or an earlier attempt failed as a whole. */
@@ -158,7 +158,7 @@ export class ClientWrite {
     const context = this.#context;
     const { digest } = context;
     const { index, mode } = entry;
-    const verdict = this.verdictOn(index);
+    const verdict = this.decisionOn(index);
     const reason = verdict?.verdict === "void" ? verdict.reason : this.#wholeFailure(index);
     if (reason !== undefined) {
       digest.voided(reason);
@@ -171,12 +171,12 @@ export class ClientWrite {
       softLimitSteps: context.record.softLimitSteps,
       timeoutMs: this.#reader.timeoutMs,
     });
-    const bulky = { kind: mode === "trial" ? "full" : "exhausted" } as const;
+    const bulky = { kind: mode === "dry_run" ? "full" : "exhausted" } as const;
     try {
       this.#changes.begin();
       const answer = this.#statements(entry);
       this.#changes.end(index);
-      if (context.budget.isBulky) throw new Interruption(bulky);
+      if (context.budget.isOverWriteLimit) throw new Interruption(bulky);
       return answer;
     } catch (error) {
       // SQLite also reports NOMEM for its own internal limits. If only this node is short of
@@ -185,14 +185,14 @@ export class ClientWrite {
         (verdict === undefined && isOutOfMemory(error));
       if (isOversized) throw new Interruption({ kind: "oversized" });
       // This also applies if the disk is full: replicas with space wait for the same decision.
-      throw context.budget.isBulky ? new Interruption(bulky) : error;
+      throw context.budget.isOverWriteLimit ? new Interruption(bulky) : error;
     } finally {
       context.budget.leave();
     }
   }
 
   #statements({ index, format }: WriteEntry): EntryResult {
-    const options = { format: this.formatOf(format), failures: this.#learned(index) };
+    const options = { format: this.formatOf(format), failures: this.#knownFailures(index) };
     try {
       return this.#entries.run(this.#reader, options);
     } catch (error) {
@@ -206,7 +206,7 @@ export class ClientWrite {
    */
   formatOf(wanted: ResultFormat | undefined): ResultFormat | undefined {
     const reader = this.#reader;
-    return this.#retries.isNamed(reader) ? reader.retryFormat & ~FORMAT.timings : wanted;
+    return this.#dedup.isNamed(reader) ? reader.retryFormat & ~FORMAT.timings : wanted;
   }
 
   /** Resets the connection so that nothing leaks from earlier entries (entry isolation, Q6). */

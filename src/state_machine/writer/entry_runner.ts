@@ -115,7 +115,7 @@ export class EntryRunner {
       if (isChanged) return undefined;
       // Earlier statements run again, but their results are not encoded.
       this.#options = count < answeredCount ? { ...options, format: undefined } : options;
-      this.#string();
+      this.#runString();
     }
     const results = `[${this.#results.slice(answeredCount).join()}]`;
     return { results, digest: digest.own, isOpen: this.#user.isOpen, hasWritten: this.#hasWritten };
@@ -144,7 +144,7 @@ export class EntryRunner {
   }
 
   /** The result of a VACUUM that ran outside the transaction. `failure` is its error message. */
-  answerVacuum(failure: string | undefined, format: ResultFormat | undefined): EntryResult {
+  vacuumResult(failure: string | undefined, format: ResultFormat | undefined): EntryResult {
     this.#options = { format, failures: [] };
     if (failure === undefined) return `[${this.#counters({ isDml: false }, undefined)}]`;
     this.#context.digest.error(failure);
@@ -158,7 +158,7 @@ export class EntryRunner {
   }
 
   #statements(): EntryResult {
-    while (this.#command.nextStatement()) this.#string();
+    while (this.#command.nextStatement()) this.#runString();
     if (this.#user.isOpen) this.#rollbackOpen();
     return this.#text();
   }
@@ -168,7 +168,7 @@ export class EntryRunner {
     const { digest, savepoints, session } = this.#context;
     savepoints.open("entry");
     digest.beginOwn();
-    while (this.#command.nextStatement()) this.#string();
+    while (this.#command.nextStatement()) this.#runString();
     const isSame = isSameEntryChain(digest.endOwn(), expected);
     const isViolated = isSame && hasDeferredForeignKeys(session.connection);
     if (isSame && !isViolated) {
@@ -190,7 +190,7 @@ export class EntryRunner {
     const { savepoints, session } = this.#context;
     savepoints.open("entry");
     let isFailed = false;
-    while (!isFailed && this.#command.nextStatement()) isFailed = !this.#string();
+    while (!isFailed && this.#command.nextStatement()) isFailed = !this.#runString();
     const isViolated = !isFailed && hasDeferredForeignKeys(session.connection);
     if (!isFailed && !isViolated) {
       savepoints.release("entry");
@@ -205,7 +205,7 @@ export class EntryRunner {
   }
 
   /** Runs one SQL string, which gives one result. @returns false if it failed. */
-  #string(): boolean {
+  #runString(): boolean {
     const { bytes, sqlFrom, sqlTo } = this.#command;
     if (sqlTo === sqlFrom) return true;
     const at = this.#results.length;
@@ -242,8 +242,8 @@ export class EntryRunner {
         const kept = isKept ? sql : undefined;
         const bind = (): void => bindFromCommand(statement, facts, this.#command);
         const text = facts.isWhole
-          ? this.#one(statement, facts, { number, kept, bind })
-          : this.#keepingForeignKeys(() => this.#several(sql, { statement, tail, number, kept }));
+          ? this.#runStatement(statement, facts, { number, kept, bind })
+          : this.#keepingForeignKeys(() => this.#runScript(sql, { statement, tail, number, kept }));
         return { text, error: undefined };
       } finally {
         if (!isKept) statement.finalize();
@@ -274,7 +274,7 @@ export class EntryRunner {
   }
 
   /** Runs a multi-statement string and returns the last result (wire contract, section 6.2). */
-  #several(
+  #runScript(
     sql: string,
     first: {
       readonly statement: Statement;
@@ -291,7 +291,7 @@ export class EntryRunner {
     ): string => {
       const facts = session.facts(statement);
       const bind = (): void => bindValues(statement, facts, values);
-      return this.#one(statement, facts, { ...options, bind });
+      return this.#runStatement(statement, facts, { ...options, bind });
     };
     let text = run(first.statement, first);
     const script = new SqlText(sql);
@@ -318,7 +318,7 @@ export class EntryRunner {
   }
 
   /** Binds and runs one statement, and encodes its result. @throws the statement's error. */
-  #one(
+  #runStatement(
     statement: Statement,
     facts: StatementFacts,
     options: {
@@ -358,7 +358,7 @@ export class EntryRunner {
     const { budget, session } = this.#context;
     const isUndoing = facts.keyword === "ROLLBACK" && session.schemaTouched;
     if (facts.touchesSchema || isUndoing) budget.spend(SCHEMA_STEPS);
-    if (this.#maybeStandIn(facts, { isLoose })) {
+    if (this.#maybeEmulate(facts, { isLoose })) {
       return this.#isRows ? this.#empty() : this.#counters(facts, undefined);
     }
     if (facts.keyword === "VACUUM") {
@@ -377,7 +377,7 @@ export class EntryRunner {
    * Emulates statements whose effect in SQLite would outlast the entry.
    * @returns false for all other statements.
    */
-  #maybeStandIn(
+  #maybeEmulate(
     { control, pragma }: StatementFacts,
     { isLoose }: { readonly isLoose: boolean },
   ): boolean {

@@ -30,7 +30,7 @@ function check(
 }
 
 const ROWS: EntrySettings = { rows: true };
-const NOBODY: EntrySettings = { format: undefined };
+const NO_WAITER: EntrySettings = { format: undefined };
 const TRANSACTION: EntrySettings = { transaction: true };
 
 Deno.test("An execute returns counters, and repeats stale ones (5.2, 19.1)", () => {
@@ -239,12 +239,12 @@ Deno.test("A client's transaction is a transaction within its entry, with SQLite
         'RELEASE "A B"',
       ],
       "",
-      NOBODY,
+      NO_WAITER,
     ],
     count(3),
-    [["INSERT INTO t VALUES(5)", "BEGIN", "INSERT INTO t VALUES(6)"], "", NOBODY],
+    [["INSERT INTO t VALUES(5)", "BEGIN", "INSERT INTO t VALUES(6)"], "", NO_WAITER],
     count(4),
-    [["SAVEPOINT s", "INSERT INTO t VALUES(7)", "COMMIT"], "", NOBODY],
+    [["SAVEPOINT s", "INSERT INTO t VALUES(7)", "COMMIT"], "", NO_WAITER],
     count(5),
   ]);
 });
@@ -404,7 +404,7 @@ Deno.test("PRAGMA foreign_keys is a replicated setting, and has no effect in a t
 Deno.test("VACUUM runs only when it is alone in its entry (A2)", () => {
   const crowded = "cannot VACUUM beside other statements: it must be alone in its request";
   check([
-    [["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)", "DELETE FROM t"], "", NOBODY],
+    [["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)", "DELETE FROM t"], "", NO_WAITER],
     ["VACUUM", '[{"last_insert_id":1,"rows_affected":1}]'],
     [["VACUUM"], '[{"error":"cannot VACUUM from within a transaction"}]', TRANSACTION],
     [
@@ -544,7 +544,7 @@ Deno.test("A full-text index that cannot flush its rows fails the entry, not the
   const error = '[{"error":"SQL logic error"}]';
   strictEqual(writer.run(both), error);
   match(writer.run(both, TRANSACTION), /\{"error":"SQL logic error"\}\]$/);
-  strictEqual(writer.run(both, NOBODY), "");
+  strictEqual(writer.run(both, NO_WAITER), "");
   strictEqual(writer.rows("SELECT count(*) FROM t"), "[[0]]");
 });
 

@@ -19,13 +19,13 @@ import {
   DIGEST_WAL_SHARE_MAX,
   FREE_BYTES_MIN,
   FREE_SHARE_MIN,
-  RAM_STATE_LEAVES_BYTES,
+  RAM_STATE_RESERVE_BYTES,
   RAM_STATE_SHARE_MAX,
   RAM_STATE_SHARE_MIN,
 } from "../limits.ts";
 
 /** Minimum interval between free-space checks while space is plentiful. */
-const LOOK_MS = 250;
+const CHECK_INTERVAL_MS = 250;
 /** Below this multiple of the rejection threshold, free space is checked on every call. */
 const SCARCE_FACTOR = 4;
 /**
@@ -37,14 +37,14 @@ const BALLAST_NAME = "ballast";
 /** The size limit of an in-memory database and its WAL, in a process limited to `memoryBytes`. */
 export function ramStateBytesMax(memoryBytes = memoryBytesMax()): number {
   const leftBytes = Math.max(
-    memoryBytes - RAM_STATE_LEAVES_BYTES,
+    memoryBytes - RAM_STATE_RESERVE_BYTES,
     memoryBytes * RAM_STATE_SHARE_MIN,
   );
   return Math.min(memoryBytes * RAM_STATE_SHARE_MAX, leftBytes);
 }
 
 /** One per writer. */
-export class RoomKeeper {
+export class FreeSpaceGuard {
   readonly #directory: string;
   readonly #nowMs: () => number;
   readonly #space: () => FileSystemSpace;
@@ -53,7 +53,7 @@ export class RoomKeeper {
   readonly #stateBytes: () => number;
   readonly #stateBytesMax: number;
   #hasBallast: boolean;
-  #lookedMs = -Infinity;
+  #checkedAtMs = -Infinity;
   #hasRoom = true;
   #isScarce = false;
 
@@ -85,22 +85,22 @@ export class RoomKeeper {
   /** Whether to accept new writes. Cheap: the result is cached briefly unless space is scarce. */
   hasRoom(): boolean {
     const now = this.#nowMs();
-    if (now - this.#lookedMs < LOOK_MS && !this.#isScarce) return this.#hasRoom;
-    this.#lookedMs = now;
-    const { freeBytes: free, totalBytes } = this.#room();
+    if (now - this.#checkedAtMs < CHECK_INTERVAL_MS && !this.#isScarce) return this.#hasRoom;
+    this.#checkedAtMs = now;
+    const { freeBytes: free, totalBytes } = this.#available();
     // In memory even a DELETE needs space; on disk the log has its own reserve.
     const freeMin = this.#isRam
       ? FREE_BYTES_MIN
       : Math.min(FREE_BYTES_MIN, totalBytes * FREE_SHARE_MIN);
     this.#isScarce = free < Math.max(SCARCE_FACTOR * freeMin, SCARCE_BYTES);
     this.#hasRoom = free >= freeMin + (this.#isRam ? 0 : this.#walBytes());
-    if (free >= FREE_BYTES_MIN + BALLAST_BYTES) this.#takeBallast();
+    if (free >= FREE_BYTES_MIN + BALLAST_BYTES) this.#createBallast();
     return this.#hasRoom;
   }
 
   /** How much the live file and its WAL may still grow. Not cached. */
   get freeBytes(): number {
-    return this.#room().freeBytes;
+    return this.#available().freeBytes;
   }
 
   /**
@@ -112,13 +112,13 @@ export class RoomKeeper {
   }
 
   /** Frees space, if possible, after SQLite has reported a full disk. */
-  giveUpBallast(): void {
-    this.#lookedMs = -Infinity;
+  releaseBallast(): void {
+    this.#checkedAtMs = -Infinity;
     if (!this.#hasBallast) return;
     this.#removeBallast();
   }
 
-  #room(): FileSystemSpace {
+  #available(): FileSystemSpace {
     const { freeBytes, totalBytes } = this.#space();
     const leftBytes = this.#stateBytesMax - this.#stateBytes();
     return { freeBytes: Math.min(freeBytes, leftBytes), totalBytes };
@@ -128,7 +128,7 @@ export class RoomKeeper {
     return `${this.#directory}/${BALLAST_NAME}`;
   }
 
-  #takeBallast(): void {
+  #createBallast(): void {
     if (this.#hasBallast) return;
     try {
       holdRoom(this.#path, BALLAST_BYTES);

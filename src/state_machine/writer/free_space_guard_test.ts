@@ -2,13 +2,13 @@ import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { freeBytesOf } from "../../os/files/deno_disk_space.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { BALLAST_BYTES, FREE_BYTES_MIN } from "../limits.ts";
-import { ramStateBytesMax, RoomKeeper } from "./free_space_guard.ts";
+import { FreeSpaceGuard, ramStateBytesMax } from "./free_space_guard.ts";
 
 /** A guard on a directory whose free space the test controls. */
 class Kept implements Disposable {
   readonly #folder = new TemporaryFolder();
   readonly #isRam: boolean;
-  keeper: RoomKeeper;
+  guard: FreeSpaceGuard;
   free = FREE_BYTES_MIN + BALLAST_BYTES;
   total = 100 * FREE_BYTES_MIN;
   wal = 0;
@@ -18,16 +18,16 @@ class Kept implements Disposable {
 
   constructor(options: { readonly isRam: boolean }) {
     this.#isRam = options.isRam;
-    this.keeper = this.#start();
+    this.guard = this.#start();
   }
 
   /** Simulates a restart. */
   restart(): void {
-    this.keeper = this.#start();
+    this.guard = this.#start();
   }
 
-  #start(): RoomKeeper {
-    return new RoomKeeper({
+  #start(): FreeSpaceGuard {
+    return new FreeSpaceGuard({
       directory: this.#folder.path,
       isRam: this.#isRam,
       nowMs: () => this.nowMs,
@@ -50,7 +50,7 @@ class Kept implements Disposable {
   /** Whether there is enough space, bypassing the cached result. */
   look(): boolean {
     this.nowMs += 1000;
-    return this.keeper.hasRoom();
+    return this.guard.hasRoom();
   }
 
   get files(): (readonly [string, number])[] {
@@ -65,22 +65,22 @@ class Kept implements Disposable {
   }
 }
 
-Deno.test("RoomKeeper rejects writes below its threshold and accepts them again above it", () => {
+Deno.test("FreeSpaceGuard rejects writes below its threshold and accepts them again above it", () => {
   using kept = new Kept({ isRam: false });
   kept.free = 100 * FREE_BYTES_MIN;
   ok(kept.look());
   kept.free = FREE_BYTES_MIN - 1;
-  ok(kept.keeper.hasRoom(), "it does not look at each call");
+  ok(kept.guard.hasRoom(), "it does not look at each call");
   ok(!kept.look());
   kept.free = FREE_BYTES_MIN;
-  ok(kept.keeper.hasRoom(), "it does when room is scarce");
+  ok(kept.guard.hasRoom(), "it does when room is scarce");
   kept.free = FREE_BYTES_MIN - 1;
-  ok(!kept.keeper.hasRoom());
+  ok(!kept.guard.hasRoom());
   kept.free = FREE_BYTES_MIN;
   ok(kept.look());
 });
 
-Deno.test("RoomKeeper reserves a share of a small file system instead of the fixed amount", () => {
+Deno.test("FreeSpaceGuard reserves a share of a small file system instead of the fixed amount", () => {
   using kept = new Kept({ isRam: false });
   kept.total = 8 * 1024 * 1024;
   kept.free = 1024 * 1024;
@@ -89,16 +89,16 @@ Deno.test("RoomKeeper reserves a share of a small file system instead of the fix
   ok(!kept.look());
 });
 
-Deno.test("RoomKeeper checks on every call when writes could use up the space between two checks", () => {
+Deno.test("FreeSpaceGuard checks on every call when writes could use up the space between two checks", () => {
   using kept = new Kept({ isRam: false });
   kept.total = 32 * 1024 * 1024;
   kept.free = 31 * 1024 * 1024;
   ok(kept.look());
   kept.free = 1024 * 1024;
-  ok(!kept.keeper.hasRoom());
+  ok(!kept.guard.hasRoom());
 });
 
-Deno.test("RoomKeeper reserves disk space for a checkpoint", () => {
+Deno.test("FreeSpaceGuard reserves disk space for a checkpoint", () => {
   using kept = new Kept({ isRam: false });
   kept.free = 2 * FREE_BYTES_MIN;
   kept.wal = FREE_BYTES_MIN;
@@ -107,7 +107,7 @@ Deno.test("RoomKeeper reserves disk space for a checkpoint", () => {
   ok(!kept.look());
 });
 
-Deno.test("RoomKeeper rejects writes before the database uses memory that the process needs, however large tmpfs is", () => {
+Deno.test("FreeSpaceGuard rejects writes before the database uses memory that the process needs, however large tmpfs is", () => {
   using kept = new Kept({ isRam: true });
   kept.free = 100 * FREE_BYTES_MIN;
   kept.stateMax = 10 * FREE_BYTES_MIN;
@@ -120,13 +120,13 @@ Deno.test("RoomKeeper rejects writes before the database uses memory that the pr
   ok(kept.look(), "rows were deleted, and VACUUM ran");
 });
 
-Deno.test("RoomKeeper keeps a ballast file in memory, deletes it once, and recreates it (A3)", () => {
+Deno.test("FreeSpaceGuard keeps a ballast file in memory, deletes it once, and recreates it (A3)", () => {
   using kept = new Kept({ isRam: true });
   kept.look();
   deepStrictEqual(kept.files, [["ballast", BALLAST_BYTES]]);
   kept.free = 0;
-  kept.keeper.giveUpBallast();
-  kept.keeper.giveUpBallast();
+  kept.guard.releaseBallast();
+  kept.guard.releaseBallast();
   deepStrictEqual(kept.files, []);
   ok(!kept.look());
   kept.free = FREE_BYTES_MIN;
@@ -137,35 +137,35 @@ Deno.test("RoomKeeper keeps a ballast file in memory, deletes it once, and recre
   strictEqual(kept.files.length, 1);
 });
 
-Deno.test("RoomKeeper keeps a ballast file on disk too, since a checkpoint needs space to shrink the WAL", () => {
+Deno.test("FreeSpaceGuard keeps a ballast file on disk too, since a checkpoint needs space to shrink the WAL", () => {
   using kept = new Kept({ isRam: false });
   kept.look();
   deepStrictEqual(kept.files, [["ballast", BALLAST_BYTES]]);
-  kept.keeper.giveUpBallast();
+  kept.guard.releaseBallast();
   deepStrictEqual(kept.files, []);
 });
 
-Deno.test("RoomKeeper deletes the ballast file of an earlier process when there is no space for a new one", () => {
+Deno.test("FreeSpaceGuard deletes the ballast file of an earlier process when there is no space for a new one", () => {
   using kept = new Kept({ isRam: true });
   kept.look();
   kept.free = 0;
   kept.restart();
   kept.look();
   strictEqual(kept.files.length, 1);
-  kept.keeper.giveUpBallast();
+  kept.guard.releaseBallast();
   deepStrictEqual(kept.files, []);
 });
 
-Deno.test("RoomKeeper continues after an operator has removed the ballast file from a full disk", () => {
+Deno.test("FreeSpaceGuard continues after an operator has removed the ballast file from a full disk", () => {
   using kept = new Kept({ isRam: false });
   kept.look();
   kept.removeBallast();
-  kept.keeper.giveUpBallast();
+  kept.guard.releaseBallast();
   kept.look();
   deepStrictEqual(kept.files, [["ballast", BALLAST_BYTES]]);
 });
 
-Deno.test("RoomKeeper recreates a ballast file that a power cut has left empty", () => {
+Deno.test("FreeSpaceGuard recreates a ballast file that a power cut has left empty", () => {
   using kept = new Kept({ isRam: false });
   kept.look();
   kept.cutBallast();
@@ -178,14 +178,17 @@ Deno.test("freeBytesOf() returns the free space of a directory's file system", (
   ok(freeBytesOf("/") > 0);
 });
 
-Deno.test("RoomKeeper reports a removed directory, and that an in-memory database will be rebuilt", () => {
+Deno.test("FreeSpaceGuard reports a removed directory, and that an in-memory database will be rebuilt", () => {
   const directory = Deno.makeTempDirSync();
   const state = { stateBytes: () => 0, stateBytesMax: Infinity };
   const options = { directory, nowMs: () => 0, walBytes: () => 0, ...state };
-  const inMemory = new RoomKeeper({ ...options, isRam: true });
-  const onDisk = new RoomKeeper({ ...options, isRam: false });
+  const inMemory = new FreeSpaceGuard({ ...options, isRam: true });
+  const onDisk = new FreeSpaceGuard({ ...options, isRam: false });
   Deno.removeSync(directory);
-  throws(() => inMemory.hasRoom(), { exitStatus: 74, message: /was removed.*RemoveIPC.*rebuild it$/ });
+  throws(() => inMemory.hasRoom(), {
+    exitStatus: 74,
+    message: /was removed.*RemoveIPC.*rebuild it$/,
+  });
   throws(() => onDisk.hasRoom(), {
     exitStatus: 74,
     message: `Database directory ${directory} was removed`,

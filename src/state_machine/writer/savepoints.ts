@@ -136,7 +136,7 @@ export class UserTransaction {
   #release(level: number): void {
     // Releasing the outermost level is a commit, so deferred foreign keys are checked.
     if (level === 0 && !this.#isEnclosed && hasDeferredForeignKeys(this.#connection)) {
-      throw keyMissing();
+      throw foreignKeyViolation();
     }
     this.#savepoints.release(`user${level}`);
     this.#close(level);
@@ -162,7 +162,7 @@ export class UserTransaction {
 }
 
 /** The error for a deferred foreign key that is violated at commit. */
-export function keyMissing(): StatementError {
+export function foreignKeyViolation(): StatementError {
   return new StatementError(FOREIGN_KEY_MESSAGE, { code: ResultCode.CONSTRAINT_FOREIGNKEY });
 }
 

@@ -66,7 +66,7 @@ export class Speculator {
     const { payload, format, answeredCount } = request;
     const since: EntryChain = parseEntryChain(request.digest);
     const { budget, record } = this.#context;
-    return this.#batches.rehearse(payload, (command) => {
+    return this.#batches.runAndRollBack(payload, (command) => {
       const { softLimitSteps } = record;
       const limits = { softLimitSteps, timeoutMs: TIMEOUT_MS };
       budget.open({ index: NO_ENTRY, mode: "apply", ...limits });

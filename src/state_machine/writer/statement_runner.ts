@@ -12,7 +12,7 @@ import { sqliteFailed } from "../fatal_reply.ts";
 import { Interruption, type InterruptionCause, type KnownFailure } from "./interruption.ts";
 import { ENTRY_RESULT_BYTES_MAX } from "../determinism/replicated_limits.ts";
 import { errorResult, type RowSink, writeRows } from "../results/result_encoder.ts";
-import { keyMissing } from "./savepoints.ts";
+import { foreignKeyViolation } from "./savepoints.ts";
 import type { Pragma } from "../sql/sql_authorizer.ts";
 import type { StatementFacts } from "../sql/sql_session.ts";
 import { codeOf, StatementError, UnshowableValueError } from "../sql/statement_error.ts";
@@ -104,7 +104,7 @@ export class StatementRunner {
     // back unrelated entries (batch independence, A1).
     if (options.isLoose && hasDeferredForeignKeys(session.connection)) {
       savepoints.rollback("statement");
-      throw keyMissing();
+      throw foreignKeyViolation();
     }
     savepoints.release("statement");
   }
@@ -241,7 +241,7 @@ export function resultMessage(error: unknown): string {
   if (error instanceof StatementError) return error.message;
   if (error instanceof SqliteError) {
     if (isResultOfStatement(error)) return error.message;
-    throw notAResult(error);
+    throw toNodeError(error);
   }
   throw error;
 }
@@ -268,7 +268,7 @@ function hasSurelyRun(error: unknown): boolean {
 }
 
 /** Converts an error that is caused by this node and not by the statement (error classes, A3). */
-export function notAResult(error: SqliteError): Error {
+export function toNodeError(error: SqliteError): Error {
   switch (error.class) {
     case "interrupted":
       return new Interruption({ kind: "exhausted" });
@@ -284,7 +284,7 @@ export function notAResult(error: SqliteError): Error {
 /** Returns why the transaction was interrupted. @throws any other error, which stops the node. */
 export function causeOf(error: unknown): InterruptionCause {
   if (error instanceof Interruption) return error.reason;
-  if (error instanceof SqliteError) return causeOf(notAResult(error));
+  if (error instanceof SqliteError) return causeOf(toNodeError(error));
   throw error;
 }
 

@@ -19,7 +19,7 @@ import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
  */
 export type TrialOutcome = "ended" | "endless" | "oversized" | "full" | "full_early";
 
-export interface TrialOptions {
+export interface DryRunOptions {
   /**
    * The entry's share of the smallest member's memory. The replicated minimum for runaway writes
    * (A4) applies if it is larger.
@@ -31,7 +31,7 @@ export interface TrialOptions {
  * VACUUM may use this multiple of a dry run's memory, because its size is known in advance. An
  * in-memory database then exists three times: the original, the WAL, and the new copy.
  */
-const VACUUM_TRIALS = 1.5;
+const VACUUM_MEMORY_FACTOR = 1.5;
 
 /** One per writer. */
 export class Vacuum {
@@ -55,7 +55,7 @@ export class Vacuum {
   }
 
   /** Whether the database is so large that no replica may vacuum it without a decision. */
-  needsVerdict(): boolean {
+  needsDecision(): boolean {
     return this.#sizeBytes() > VACUUM_BYTES;
   }
 
@@ -63,10 +63,10 @@ export class Vacuum {
    * The leader's substitute for a dry run. It never aborts the VACUUM of a small database, which
    * other replicas may have run without a decision.
    */
-  judge({ memoryBytes }: TrialOptions): TrialOutcome {
+  judge({ memoryBytes }: DryRunOptions): TrialOutcome {
     const sizeBytes = this.#sizeBytes();
     if (sizeBytes <= VACUUM_BYTES * VACUUM_FACTOR) return "ended";
-    if (sizeBytes > VACUUM_TRIALS * memoryBytes) return "oversized";
+    if (sizeBytes > VACUUM_MEMORY_FACTOR * memoryBytes) return "oversized";
     return sizeBytes + VACUUM_BYTES > this.#freeBytes() ? "full" : "ended";
   }
 

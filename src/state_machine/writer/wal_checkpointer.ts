@@ -30,7 +30,7 @@ import type { ReadGate } from "../reader/read_gate.ts";
 const POLL_MS = 2;
 const TURN_MS = 20;
 
-export interface WalKeeperOptions {
+export interface WalCheckpointerOptions {
   readonly connection: Connection;
   readonly gate: ReadGate;
   /** Size of the WAL in bytes; 0 if there is none. */
@@ -42,12 +42,12 @@ export interface WalKeeperOptions {
   /** Called when a checkpoint ran out of space. Should free whatever it can. */
   readonly onFull: () => void;
   /** Called when reads have blocked truncation for too long. */
-  readonly onReadersInTheWay: () => void;
+  readonly onBlockedByReaders: () => void;
 }
 
-/** One per writer. Call `tidy` after each batch. */
-export class WalKeeper {
-  readonly #options: WalKeeperOptions;
+/** One per writer. Call `maintain` after each batch. */
+export class WalCheckpointer {
+  readonly #options: WalCheckpointerOptions;
   /** The connection's count of pages written when the last checkpoint was made. */
   #pagesBefore = 0;
   /**
@@ -56,13 +56,13 @@ export class WalKeeper {
    */
   #closedAtMs: number | undefined;
   /** When blocking reads were last reported. */
-  #complainedAtMs = 0;
+  #reportedAtMs = 0;
 
-  constructor(options: WalKeeperOptions) {
+  constructor(options: WalCheckpointerOptions) {
     this.#options = options;
   }
 
-  /** True while a truncation is pending. Call `tidy` again soon, even if no batch arrives. */
+  /** True while a truncation is pending. Call `maintain` again soon, even if no batch arrives. */
   get isWaiting(): boolean {
     return this.#closedAtMs !== undefined;
   }
@@ -72,27 +72,27 @@ export class WalKeeper {
    * After a failed fsync, the page cache holds frames that never reached the disk but are marked
    * clean, so another fsync would not save them (fault D7).
    */
-  writeAnew(): void {
-    checkpointIfRoom(this.#options.connection, "truncate");
+  checkpointAtStartup(): void {
+    tryCheckpoint(this.#options.connection, "truncate");
   }
 
-  /** Call outside a transaction. `isShort` means that space is too low to accept writes. */
-  tidy(options: { readonly isShort: boolean }): void {
-    if (this.#closedAtMs !== undefined) return this.#empty();
+  /** Call outside a transaction. `isLowOnSpace` means that space is too low to accept writes. */
+  maintain(options: { readonly isLowOnSpace: boolean }): void {
+    if (this.#closedAtMs !== undefined) return this.#truncate();
     const { connection, nowMs, walBytes } = this.#options;
     // The file size is a poor measure: after a full checkpoint the WAL is reused from its start.
     const pages = readCounter(connection, "cacheWriteCount");
-    const isInTheWay = options.isShort && walBytes() > 0;
+    const mustFreeSpace = options.isLowOnSpace && walBytes() > 0;
     const written = growthOf({ before: this.#pagesBefore, now: pages });
-    if (written < WAL_CHECKPOINT_PAGES && !isInTheWay) return;
-    if (checkpointIfRoom(connection, "passive") === "full") {
+    if (written < WAL_CHECKPOINT_PAGES && !mustFreeSpace) return;
+    if (tryCheckpoint(connection, "passive") === "full") {
       this.#options.onFull();
-      if (checkpointIfRoom(connection, "passive") === "full") return;
+      if (tryCheckpoint(connection, "passive") === "full") return;
     }
     this.#pagesBefore = pages;
-    if (!isInTheWay && !this.#isTooLarge()) return;
+    if (!mustFreeSpace && !this.#isTooLarge()) return;
     this.#closedAtMs = nowMs();
-    this.#empty();
+    this.#truncate();
   }
 
   #isTooLarge(): boolean {
@@ -102,7 +102,7 @@ export class WalKeeper {
     return !gate.isDigesting || sizeBytes >= digestWalBytesMax();
   }
 
-  #empty(): void {
+  #truncate(): void {
     const { connection, gate, nowMs, sleepMs } = this.#options;
     const { isCopying } = gate;
     if (isCopying) {
@@ -115,7 +115,7 @@ export class WalKeeper {
     connection.setBusyTimeoutMs(0);
     try {
       for (;;) {
-        if (checkpointIfRoom(connection, "truncate") !== "held_up") {
+        if (tryCheckpoint(connection, "truncate") !== "blocked") {
           this.#closedAtMs = undefined;
           return gate.open();
         }
@@ -125,20 +125,20 @@ export class WalKeeper {
     } finally {
       connection.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
     }
-    const sinceMs = Math.max(closedAtMs, this.#complainedAtMs);
+    const sinceMs = Math.max(closedAtMs, this.#reportedAtMs);
     if (nowMs() - sinceMs < WAL_GATE_MS_MAX) return;
-    this.#complainedAtMs = nowMs();
-    this.#options.onReadersInTheWay();
+    this.#reportedAtMs = nowMs();
+    this.#options.onBlockedByReaders();
   }
 }
 
 /** Runs a checkpoint and reports its outcome. @throws {SqliteError} except for a full disk. */
-function checkpointIfRoom(
+function tryCheckpoint(
   connection: Connection,
   mode: CheckpointMode,
-): "complete" | "held_up" | "full" {
+): "complete" | "blocked" | "full" {
   try {
-    return checkpoint(connection, mode).isComplete ? "complete" : "held_up";
+    return checkpoint(connection, mode).isComplete ? "complete" : "blocked";
   } catch (error) {
     if (error instanceof SqliteError && error.class === "full") return "full";
     throw error;

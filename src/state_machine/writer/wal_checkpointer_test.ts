@@ -8,7 +8,7 @@ import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { setAutomaticCheckpoint } from "../../sqlite/wal.ts";
 import { WAL_CHECKPOINT_PAGES, WAL_GATE_BYTES, WAL_GATE_MS_MAX } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
-import { WalKeeper } from "./wal_checkpointer.ts";
+import { WalCheckpointer } from "./wal_checkpointer.ts";
 
 const PAGE_BYTES = 4096;
 
@@ -18,7 +18,7 @@ class KeptWal implements Disposable {
   readonly path = this.#folder.file("db.sqlite");
   readonly connection: Connection;
   readonly gateMemory = ReadGate.allocate();
-  readonly keeper: WalKeeper;
+  readonly checkpointer: WalCheckpointer;
   complaints = 0;
   digestWalBytesMax = 0;
   fullCount = 0;
@@ -31,7 +31,7 @@ class KeptWal implements Disposable {
     );
     setAutomaticCheckpoint(this.connection, 0);
     setSwitches(this.connection, { noCheckpointOnClose: true });
-    this.keeper = new WalKeeper({
+    this.checkpointer = new WalCheckpointer({
       connection: this.connection,
       gate: new ReadGate(this.gateMemory),
       walBytes: () => this.walBytes,
@@ -43,7 +43,7 @@ class KeptWal implements Disposable {
       onFull: () => {
         this.fullCount += 1;
       },
-      onReadersInTheWay: () => {
+      onBlockedByReaders: () => {
         this.complaints += 1;
       },
     });
@@ -57,11 +57,11 @@ class KeptWal implements Disposable {
     return new Int32Array(this.gateMemory)[0] === 0;
   }
 
-  /** Writes this many bytes in one-megabyte transactions, calling `tidy` after each. */
+  /** Writes this many bytes in one-megabyte transactions, calling `maintain` after each. */
   write(sizeBytes: number): void {
     for (let written = 0; written < sizeBytes; written += 1_000_000) {
       this.connection.exec("INSERT INTO t VALUES(zeroblob(1000000)); DELETE FROM t");
-      this.keeper.tidy({ isShort: false });
+      this.checkpointer.maintain({ isLowOnSpace: false });
     }
   }
 
@@ -71,7 +71,7 @@ class KeptWal implements Disposable {
   }
 }
 
-Deno.test("WalKeeper keeps the WAL near its threshold when there are no readers", () => {
+Deno.test("WalCheckpointer keeps the WAL near its threshold when there are no readers", () => {
   using wal = new KeptWal();
   wal.write(200_000_000);
   ok(wal.walBytes < 2 * WAL_CHECKPOINT_PAGES * PAGE_BYTES, `${wal.walBytes} bytes`);
@@ -79,26 +79,26 @@ Deno.test("WalKeeper keeps the WAL near its threshold when there are no readers"
   ok(wal.isGateOpen);
 });
 
-Deno.test("WalKeeper closes the gate for a long-running reader, reports it, and eventually truncates the WAL", () => {
+Deno.test("WalCheckpointer closes the gate for a long-running reader, reports it, and eventually truncates the WAL", () => {
   using wal = new KeptWal();
   using reader = Connection.open(testLibrary(), { path: wal.path, mode: "readonly" });
   reader.exec("BEGIN");
   reader.query("SELECT count(*) FROM t");
   wal.write(WAL_GATE_BYTES + 10_000_000);
   ok(!wal.isGateOpen);
-  ok(wal.keeper.isWaiting);
+  ok(wal.checkpointer.isWaiting);
   const until = wal.nowMs + 3 * WAL_GATE_MS_MAX;
-  while (wal.nowMs < until) wal.keeper.tidy({ isShort: false });
+  while (wal.nowMs < until) wal.checkpointer.maintain({ isLowOnSpace: false });
   ok(wal.complaints >= 2, `${wal.complaints} complaints`);
   ok(!wal.isGateOpen);
   reader.exec("COMMIT");
-  wal.keeper.tidy({ isShort: false });
+  wal.checkpointer.maintain({ isLowOnSpace: false });
   ok(wal.isGateOpen);
   strictEqual(wal.walBytes, 0);
   strictEqual(reader.query("SELECT count(*) FROM t")[0]?.[0], 0);
 });
 
-Deno.test("WalKeeper lets the WAL grow during a digest (V1), as far as free space allows", () => {
+Deno.test("WalCheckpointer lets the WAL grow during a digest (V1), as far as free space allows", () => {
   using wal = new KeptWal();
   using reader = Connection.open(testLibrary(), { path: wal.path, mode: "readonly" });
   const gate = new ReadGate(wal.gateMemory);
@@ -111,7 +111,7 @@ Deno.test("WalKeeper lets the WAL grow during a digest (V1), as far as free spac
   wal.write(WAL_GATE_BYTES);
   ok(!wal.isGateOpen, "past the room");
   reader.exec("COMMIT");
-  wal.keeper.tidy({ isShort: false });
+  wal.checkpointer.maintain({ isLowOnSpace: false });
   ok(wal.isGateOpen);
   reader.exec("BEGIN");
   reader.query("SELECT count(*) FROM t");
@@ -123,7 +123,7 @@ Deno.test("WalKeeper lets the WAL grow during a digest (V1), as far as free spac
   reader.exec("COMMIT");
 });
 
-Deno.test("WalKeeper blocks no reads during a copy of the database, and truncates the WAL afterward", () => {
+Deno.test("WalCheckpointer blocks no reads during a copy of the database, and truncates the WAL afterward", () => {
   using wal = new KeptWal();
   using copier = Connection.open(testLibrary(), { path: wal.path, mode: "readonly" });
   const gate = new ReadGate(wal.gateMemory);
@@ -135,16 +135,16 @@ Deno.test("WalKeeper blocks no reads during a copy of the database, and truncate
   const endCopy = (): void => {
     copier.exec("COMMIT");
     gate.endCopy();
-    wal.keeper.tidy({ isShort: false });
+    wal.checkpointer.maintain({ isLowOnSpace: false });
     ok(wal.isGateOpen);
     strictEqual(wal.walBytes, 0);
   };
   beginCopy();
   wal.write(WAL_GATE_BYTES + 10_000_000);
   const until = wal.nowMs + 3 * WAL_GATE_MS_MAX;
-  for (; wal.nowMs < until; wal.nowMs += 20) wal.keeper.tidy({ isShort: false });
+  for (; wal.nowMs < until; wal.nowMs += 20) wal.checkpointer.maintain({ isLowOnSpace: false });
   ok(wal.isGateOpen);
-  ok(wal.keeper.isWaiting, "nobody would empty it behind the copy");
+  ok(wal.checkpointer.isWaiting, "nobody would empty it behind the copy");
   strictEqual(wal.complaints, 0);
   endCopy();
   // A copy that begins while the gate is closed for a reader.
@@ -154,17 +154,17 @@ Deno.test("WalKeeper blocks no reads during a copy of the database, and truncate
   wal.write(WAL_GATE_BYTES + 10_000_000);
   ok(!wal.isGateOpen);
   beginCopy();
-  wal.keeper.tidy({ isShort: false });
+  wal.checkpointer.maintain({ isLowOnSpace: false });
   ok(wal.isGateOpen);
   reader.exec("COMMIT");
   endCopy();
 });
 
-Deno.test("WalKeeper truncates a small WAL when space is too low for writes", () => {
+Deno.test("WalCheckpointer truncates a small WAL when space is too low for writes", () => {
   using wal = new KeptWal();
   wal.write(2_000_000);
   ok(wal.walBytes > 0);
-  wal.keeper.tidy({ isShort: true });
+  wal.checkpointer.maintain({ isLowOnSpace: true });
   strictEqual(wal.walBytes, 0);
   ok(wal.isGateOpen);
   strictEqual(wal.fullCount, 0);

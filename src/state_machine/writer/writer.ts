@@ -19,9 +19,9 @@ import { setLimits, setLookaside, setSwitches } from "../../sqlite/settings.ts";
 import { setAutomaticCheckpoint } from "../../sqlite/wal.ts";
 import type { ApplyBatch } from "./apply_batch.ts";
 import { type BatchHost, type BatchOutcome, BatchRunner } from "./batch_runner.ts";
-import type { Verdict } from "./client_write.ts";
-import type { EntryWatch } from "../runaway/watchdog.ts";
-import { ChangeKeeper } from "../system_tables/cdc_store.ts";
+import type { Decision } from "./client_write.ts";
+import type { WriterHeartbeat } from "../runaway/watchdog.ts";
+import { CdcStore } from "../system_tables/cdc_store.ts";
 import { EntryRunner } from "./entry_runner.ts";
 import { freezeArithmetic, freezeChance } from "../determinism/deterministic_functions.ts";
 import {
@@ -33,14 +33,14 @@ import {
 } from "../limits.ts";
 import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { RandomSource } from "../determinism/random_source.ts";
-import { RetryLedger } from "../system_tables/dedup_store.ts";
+import { DedupStore } from "../system_tables/dedup_store.ts";
 import { Savepoints } from "./savepoints.ts";
 import { type SpeculationRequest, Speculator } from "./speculator.ts";
 import { SqlSession } from "../sql/sql_session.ts";
 import { readState, type StateRecord, StateWriter } from "../system_tables/state_record.ts";
 import { StatementRunner } from "./statement_runner.ts";
 import { StepBudget } from "../runaway/step_budget.ts";
-import { type TrialOptions, type TrialOutcome, Vacuum } from "./vacuum.ts";
+import { type DryRunOptions, type TrialOutcome, Vacuum } from "./vacuum.ts";
 import { WriterContext } from "./writer_context.ts";
 
 /** SQLite's `synchronous` setting. `off` is for files that need not survive a power cut. */
@@ -58,7 +58,7 @@ export interface WriterOptions {
   /** Blocks the thread. */
   readonly sleepMs: (durationMs: number) => void;
   /** Receives heartbeats for the crash-loop breaker (A4b). Undefined if there is no watchdog. */
-  readonly watch?: EntryWatch | undefined;
+  readonly watch?: WriterHeartbeat | undefined;
   /** Entries that crashed or hung earlier processes. None is applied before its decision. */
   readonly poisonIndexes?: readonly number[] | undefined;
   /** Overrides `ENTRY_MEMORY_BYTES`, for tests. */
@@ -130,8 +130,8 @@ export class Writer implements Disposable {
     this.#batches = new BatchRunner({
       context: this.#context,
       entries,
-      retries: new RetryLedger(this.#context),
-      changes: new ChangeKeeper(this.#context),
+      dedup: new DedupStore(this.#context),
+      changes: new CdcStore(this.#context),
       host: this.#host(),
       vacuum: new Vacuum(this.#session, { freeBytes }),
       stateWriter: new StateWriter(this.#session),
@@ -162,7 +162,7 @@ export class Writer implements Disposable {
   }
 
   /** @see BatchRunner.try */
-  try(batch: ApplyBatch, at: number, options: TrialOptions): TrialOutcome {
+  try(batch: ApplyBatch, at: number, options: DryRunOptions): TrialOutcome {
     return this.#batches.try(batch, at, options);
   }
 
@@ -172,7 +172,7 @@ export class Writer implements Disposable {
   }
 
   /** @see BatchRunner.setVerdict */
-  setVerdict(verdict: Verdict): void {
+  setVerdict(verdict: Decision): void {
     this.#batches.setVerdict(verdict);
   }
 

@@ -62,7 +62,7 @@ export class WriterMailbox {
    * @returns the reply, which is empty if it comes as a message; undefined if the batch was not
    * accepted.
    */
-  give(id: number, batch: ArrayBuffer): Promise<string> | undefined {
+  submit(id: number, batch: ArrayBuffer): Promise<string> | undefined {
     const cells = this.#cells;
     if (this.#isGiven || batch.byteLength > MAILBOX_BATCH_BYTES_MAX) return undefined;
     if (Atomics.load(cells, CELL.state) !== STATE.waiting || this.#hasMessage) return undefined;
@@ -72,7 +72,7 @@ export class WriterMailbox {
     const answers = Atomics.load(cells, CELL.answers);
     if (!this.#endWait(STATE.given)) return undefined;
     this.#isGiven = true;
-    return this.#untilAnswer(answers);
+    return this.#awaitReply(answers);
   }
 
   /** Main thread: call after posting a message, so that the writer returns to its event loop. */
@@ -121,7 +121,7 @@ export class WriterMailbox {
     return true;
   }
 
-  async #untilAnswer(answers: number): Promise<string> {
+  async #awaitReply(answers: number): Promise<string> {
     const { value } = Atomics.waitAsync(this.#cells, CELL.answers, answers);
     await value;
     this.#isGiven = false;

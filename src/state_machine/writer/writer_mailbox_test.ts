@@ -34,9 +34,9 @@ class EchoWriter implements Disposable {
   }
 
   /** Submits a batch as soon as the thread waits for one. */
-  async give(id: number, batch: Uint8Array<ArrayBuffer>): Promise<string> {
+  async submit(id: number, batch: Uint8Array<ArrayBuffer>): Promise<string> {
     for (;;) {
-      const answer = this.mailbox.give(id, batch.buffer);
+      const answer = this.mailbox.submit(id, batch.buffer);
       if (answer !== undefined) return await answer;
       await new Promise((resolve) => setTimeout(resolve, 1));
     }
@@ -61,7 +61,7 @@ Deno.test("WriterMailbox delivers batches to a waiting writer and returns its re
   writer.start();
   const answers: string[] = [];
   for (let id = 1; id <= 300; id++) {
-    answers.push(await writer.give(id, new TextEncoder().encode("x".repeat(id % 7))));
+    answers.push(await writer.submit(id, new TextEncoder().encode("x".repeat(id % 7))));
   }
   strictEqual(await writer.end(), "back in the event loop");
   deepStrictEqual(answers, answers.map((_, at) => `${at + 1}${"x".repeat((at + 1) % 7)}`));
@@ -69,23 +69,23 @@ Deno.test("WriterMailbox delivers batches to a waiting writer and returns its re
 
 Deno.test("WriterMailbox.give() fails when the writer is not waiting or the batch is too large", async () => {
   using writer = new EchoWriter();
-  strictEqual(writer.mailbox.give(1, new ArrayBuffer(8)), undefined);
+  strictEqual(writer.mailbox.submit(1, new ArrayBuffer(8)), undefined);
   writer.start();
-  strictEqual(await writer.give(2, new Uint8Array(0)), "2");
-  strictEqual((await writer.give(3, new Uint8Array(1000))).length, 1001);
-  strictEqual(writer.mailbox.give(4, new ArrayBuffer(MAILBOX_BATCH_BYTES_MAX + 1)), undefined);
+  strictEqual(await writer.submit(2, new Uint8Array(0)), "2");
+  strictEqual((await writer.submit(3, new Uint8Array(1000))).length, 1001);
+  strictEqual(writer.mailbox.submit(4, new ArrayBuffer(MAILBOX_BATCH_BYTES_MAX + 1)), undefined);
   await writer.end();
-  strictEqual(writer.mailbox.give(5, new ArrayBuffer(8)), undefined);
+  strictEqual(writer.mailbox.submit(5, new ArrayBuffer(8)), undefined);
 });
 
 Deno.test("WriterMailbox.answer() rejects a reply that is too large, and an empty reply signals that", async () => {
   using writer = new EchoWriter();
   writer.start("é\u{1f600}".repeat(2730));
-  strictEqual(await writer.give(1, new Uint8Array(1)), "é\u{1f600}".repeat(2730));
+  strictEqual(await writer.submit(1, new Uint8Array(1)), "é\u{1f600}".repeat(2730));
   await writer.end();
   using other = new EchoWriter();
   other.start("x".repeat(16_385));
-  strictEqual(await other.give(1, new Uint8Array(1)), "");
+  strictEqual(await other.submit(1, new Uint8Array(1)), "");
   await other.end();
 });
 
@@ -102,7 +102,7 @@ Deno.test("WriterMailbox preserves batch ids beyond 32 bits, which a node reache
   using writer = new EchoWriter();
   writer.start();
   for (const id of [2 ** 31, 2 ** 32 + 1]) {
-    strictEqual(await writer.give(id, new Uint8Array(0)), `${id}`);
+    strictEqual(await writer.submit(id, new Uint8Array(0)), `${id}`);
   }
   await writer.end();
 });

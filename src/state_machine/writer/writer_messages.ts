@@ -7,8 +7,8 @@
  */
 import type { EntryResult, SpeculationOutcome } from "../../node/ports.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
-import type { ParkedEntry } from "./batch_runner.ts";
-import type { Verdict } from "./client_write.ts";
+import type { BlockedEntryInfo } from "./batch_runner.ts";
+import type { Decision } from "./client_write.ts";
 import type { WriterFailure } from "../runaway/writer_failure.ts";
 import type { SpeculationRequest } from "./speculator.ts";
 import type { TrialOutcome } from "./vacuum.ts";
@@ -45,8 +45,8 @@ export type WriterRequest =
   }
   | { readonly kind: "speculate"; readonly id: number; readonly request: SpeculationRequest }
   /** Gives a new writer the entry that was blocked in its predecessor, as a packed batch of one. */
-  | { readonly kind: "park"; readonly batch: ArrayBuffer; readonly parked: ParkedEntry }
-  | { readonly kind: "verdict"; readonly verdict: Verdict }
+  | { readonly kind: "park"; readonly batch: ArrayBuffer; readonly parked: BlockedEntryInfo }
+  | { readonly kind: "verdict"; readonly verdict: Decision }
   | { readonly kind: "sync"; readonly id: number }
   | { readonly kind: "stats"; readonly id: number }
   | { readonly kind: "close"; readonly id: number };
@@ -73,8 +73,8 @@ export type WriterReply =
     readonly kind: "applied";
     readonly id: number;
     readonly state: WriterState;
-    readonly answers: PackedAnswers;
-    readonly parked: ParkedEntry | undefined;
+    readonly answers: PackedResults;
+    readonly parked: BlockedEntryInfo | undefined;
     readonly isDiskFull: boolean;
     /** False when free space is low (error classes, A3). */
     readonly hasRoom: boolean;
@@ -86,7 +86,7 @@ export type WriterReply =
   | { readonly kind: "stats"; readonly id: number; readonly stats: WriterStats }
   | { readonly kind: "closed"; readonly id: number }
   /** Reads have blocked WAL truncation for too long. The oldest should be interrupted. */
-  | { readonly kind: "readers_in_the_way" }
+  | { readonly kind: "blocked_by_readers" }
   | WriterFailure;
 
 /** The reply to a batch. */
@@ -105,7 +105,7 @@ export interface WriterStats {
 }
 
 /** Results as one string with a length per entry. Unusual or large results are sent separately. */
-export interface PackedAnswers {
+export interface PackedResults {
   readonly text: string;
   /** The length of each result's text, or `NO_TEXT`. */
   readonly lengths: Int32Array<ArrayBuffer>;
@@ -116,9 +116,9 @@ export interface PackedAnswers {
 const NO_TEXT = -1;
 /** Longer results are not concatenated, because V8 limits strings to 512 MiB. */
 const PACKED_LENGTH_MAX = 64 * 1024;
-const NO_OTHERS: PackedAnswers["others"] = [];
+const NO_OTHERS: PackedResults["others"] = [];
 
-export function packAnswers(answers: readonly (EntryResult | undefined)[]): PackedAnswers {
+export function packResults(answers: readonly (EntryResult | undefined)[]): PackedResults {
   const lengths = new Int32Array(answers.length);
   const parts: string[] = [];
   let others: [number, EntryResult][] | undefined;
@@ -136,7 +136,7 @@ export function packAnswers(answers: readonly (EntryResult | undefined)[]): Pack
   return { text, lengths, others: others ?? NO_OTHERS };
 }
 
-export function unpackAnswers(packed: PackedAnswers): (EntryResult | undefined)[] {
+export function unpackResults(packed: PackedResults): (EntryResult | undefined)[] {
   const { text, lengths, others } = packed;
   const answers: (EntryResult | undefined)[] = new Array(lengths.length);
   let at = 0;
@@ -149,7 +149,7 @@ export function unpackAnswers(packed: PackedAnswers): (EntryResult | undefined)[
   return answers;
 }
 
-const NOTHING_RARE = { configuration: undefined, members: undefined, featureLevel: undefined };
+const UNCHANGED_FIELDS = { configuration: undefined, members: undefined, featureLevel: undefined };
 
 /** The first line of a mailbox reply. The results follow it. */
 type PlainHead = readonly [
@@ -183,7 +183,7 @@ export function readPlainReply(id: number, plain: string): AppliedReply {
   return {
     kind: "applied",
     id,
-    state: { index, term, entryChain, timeMs, ...NOTHING_RARE },
+    state: { index, term, entryChain, timeMs, ...UNCHANGED_FIELDS },
     answers: { text, lengths: Int32Array.from(lengths), others: NO_OTHERS },
     parked: undefined,
     isDiskFull: false,

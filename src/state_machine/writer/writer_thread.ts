@@ -45,7 +45,7 @@ export class WriterThread {
   /** Takes ownership of `worker` (from `startWriterWorker`), its watchdog and its mailbox. */
   constructor(worker: Worker, listener: {
     /** Called when reads block WAL truncation. */
-    readonly onReadersInTheWay: () => void;
+    readonly onBlockedByReaders: () => void;
     /** Called before `onFatal` if the running entries caused the failure. */
     readonly onEntryAtFault: () => void;
     readonly onFatal: (error: unknown) => void;
@@ -55,11 +55,11 @@ export class WriterThread {
     this.#mailbox = new WriterMailbox(shared.mailbox);
     this.#onFatal = listener.onFatal;
     this.#worker.onmessage = ({ data }: MessageEvent<WriterReply>) => {
-      if (data.kind === "readers_in_the_way") listener.onReadersInTheWay();
+      if (data.kind === "blocked_by_readers") listener.onBlockedByReaders();
       else if (data.kind === "fatal") {
         if (data.isEntryAtFault) listener.onEntryAtFault();
         listener.onFatal(errorOfReply(data));
-      } else this.#settleInTurn(data);
+      } else this.#settleInOrder(data);
     };
     this.#worker.onerror = (event) => {
       event.preventDefault();
@@ -82,7 +82,7 @@ export class WriterThread {
   /** Applies a packed batch. The caller must not use `batch` afterward. */
   apply(batch: ArrayBuffer): Promise<AppliedReply> {
     const isFree = this.#waiting.size === 0;
-    const answer = isFree ? this.#mailbox.give(this.#nextId, batch) : undefined;
+    const answer = isFree ? this.#mailbox.submit(this.#nextId, batch) : undefined;
     if (answer === undefined) {
       return this.ask("applied", (id) => ({ kind: "apply", id, batch }), [batch]);
     }
@@ -130,7 +130,7 @@ export class WriterThread {
    * A message can arrive before an earlier mailbox reply is noticed. Settling it first would move
    * the applied state backward.
    */
-  #settleInTurn(reply: Answer): void {
+  #settleInOrder(reply: Answer): void {
     if (this.#given === undefined) return this.#settle(reply);
     runInBackground(this.#given.then(() => this.#settle(reply)), this.#onFatal);
   }

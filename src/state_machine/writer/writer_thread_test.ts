@@ -1,6 +1,6 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import { EntryWatch, Watchdog } from "../runaway/watchdog.ts";
+import { Watchdog, WriterHeartbeat } from "../runaway/watchdog.ts";
 import { WriterMailbox } from "./writer_mailbox.ts";
 import { readPlainReply, type WriterRequest } from "./writer_messages.ts";
 import { WriterThread } from "./writer_thread.ts";
@@ -32,9 +32,9 @@ class TestWriterThread implements Disposable {
       throw error;
     };
     const clock = new FakeClock();
-    this.#watchdog = new Watchdog({ memory: EntryWatch.allocate(), clock, onStuck: onFatal });
+    this.#watchdog = new Watchdog({ memory: WriterHeartbeat.allocate(), clock, onHung: onFatal });
     const shared = { watchdog: this.#watchdog, mailbox: memory };
-    const listener = { onReadersInTheWay: () => undefined, onEntryAtFault: () => {}, onFatal };
+    const listener = { onBlockedByReaders: () => undefined, onEntryAtFault: () => {}, onFatal };
     this.thread = new WriterThread(this.#port as Worker, listener, shared);
     const module = new URL("./writer_mailbox.ts", import.meta.url).href;
     const source = `import { WriterMailbox } from ${JSON.stringify(module)};
@@ -56,7 +56,7 @@ class TestWriterThread implements Disposable {
   }
 
   /** Applies a batch through the mailbox. @returns its reply, wrapped so that it is not awaited. */
-  async give(): Promise<{ readonly answer: Promise<unknown> }> {
+  async submit(): Promise<{ readonly answer: Promise<unknown> }> {
     for (;;) {
       const messages = this.ids.length;
       const answer = this.thread.apply(new ArrayBuffer(8));
@@ -83,7 +83,7 @@ class TestWriterThread implements Disposable {
 Deno.test("WriterThread.apply() replies in order when a message overtakes a mailbox reply", async () => {
   using writer = new TestWriterThread();
   const order: string[] = [];
-  const { answer } = await writer.give();
+  const { answer } = await writer.submit();
   const first = answer.then(() => order.push("given"));
   const second = writer.thread.apply(new ArrayBuffer(8)).then(() => order.push("posted"));
   writer.blockUntilAnswered();

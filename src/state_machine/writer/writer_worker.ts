@@ -12,27 +12,27 @@ import { memoryBytesMax } from "../../os/deno_memory.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
 import { ApplyBatch } from "./apply_batch.ts";
-import type { BatchOutcome, ParkedEntry } from "./batch_runner.ts";
-import { EntryWatch } from "../runaway/watchdog.ts";
+import type { BatchOutcome, BlockedEntryInfo } from "./batch_runner.ts";
+import { WriterHeartbeat } from "../runaway/watchdog.ts";
 import {
-  GIVEN_IN_A_ROW_MAX,
+  DRY_RUN_MEMORY_SHARE,
   MAILBOX_BATCH_BYTES_MAX,
+  MAILBOX_CONSECUTIVE_BATCHES_MAX,
   MAILBOX_WAIT_MS,
   SMALL_BATCHES_MIN,
-  TRIAL_MEMORY_SHARE,
   WAL_GATE_RETRY_MS,
 } from "../limits.ts";
 import { NO_RUN, ProgressWriter } from "../runaway/progress_file.ts";
 import { ReadGate } from "../reader/read_gate.ts";
-import { ramStateBytesMax, RoomKeeper } from "./free_space_guard.ts";
-import { WalKeeper } from "./wal_checkpointer.ts";
+import { FreeSpaceGuard, ramStateBytesMax } from "./free_space_guard.ts";
+import { WalCheckpointer } from "./wal_checkpointer.ts";
 import type { SpeculationRequest } from "./speculator.ts";
 import { Writer } from "./writer.ts";
 import { writerFailure } from "../runaway/writer_failure.ts";
 import { WriterMailbox } from "./writer_mailbox.ts";
 import {
   type AppliedReply,
-  packAnswers,
+  packResults,
   writePlainReply,
   type WriterReply,
   type WriterRequest,
@@ -43,8 +43,8 @@ import {
 /** The thread's resources, created by the `open` request. */
 interface Opened {
   readonly writer: Writer;
-  readonly walKeeper: WalKeeper;
-  readonly roomKeeper: RoomKeeper;
+  readonly checkpointer: WalCheckpointer;
+  readonly spaceGuard: FreeSpaceGuard;
   readonly mailbox: WriterMailbox;
   readonly progress: ProgressWriter;
   readonly path: string;
@@ -65,15 +65,15 @@ let stop:
     readonly kind: "parked";
     readonly batch: ApplyBatch;
     readonly at: number;
-    readonly parked: ParkedEntry;
+    readonly parked: BlockedEntryInfo;
   }
   | { readonly kind: "full" }
   | undefined;
 /**
  * Whether the next batch starts with an entry that may use much memory, as after a run decision.
  */
-let isHeavy = false;
-let isTidying = false;
+let isHighMemory = false;
+let isCheckpointScheduled = false;
 /** The number of consecutive small batches. */
 let smallBatches = 0;
 let configurationSent: Uint8Array | undefined;
@@ -93,7 +93,7 @@ function handle(request: WriterRequest): void {
     case "apply":
       return handleBatches(request.id, new ApplyBatch(request.batch));
     case "try":
-      return handleTry(request);
+      return handleDryRun(request);
     case "speculate":
       return handleSpeculation(request.id, request.request);
     case "park":
@@ -106,13 +106,13 @@ function handle(request: WriterRequest): void {
       return;
     case "verdict":
       stop = undefined;
-      isHeavy = request.verdict.verdict === "run";
+      isHighMemory = request.verdict.verdict === "run";
       return require().writer.setVerdict(request.verdict);
     case "sync":
       return reply({ kind: "synced", id: request.id, index: require().writer.sync() });
     case "stats":
       // Checkpoint here, because no batch arrives while writes are rejected for lack of space.
-      if (!require().roomKeeper.hasRoom()) tidy();
+      if (!require().spaceGuard.hasRoom()) maintain();
       return reply({ kind: "stats", id: request.id, stats: stats() });
     case "close":
       require().writer[Symbol.dispose]();
@@ -129,7 +129,7 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
   Deno.env.set("TZ", "UTC");
   const { path, dataDirectory, synchronous, isRam } = request;
   const walBytes = (): number => fileBytes(`${path}-wal`);
-  const roomKeeper = new RoomKeeper({
+  const spaceGuard = new FreeSpaceGuard({
     directory: parentPath(path),
     isRam,
     nowMs,
@@ -143,25 +143,25 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
     synchronous,
     nowMs,
     sleepMs,
-    watch: new EntryWatch(request.watch),
+    watch: new WriterHeartbeat(request.watch),
     poisonIndexes: request.poisonIndexes,
-    freeBytes: () => roomKeeper.freeBytes,
+    freeBytes: () => spaceGuard.freeBytes,
   });
-  const walKeeper = new WalKeeper({
+  const checkpointer = new WalCheckpointer({
     connection: writer.connection,
     gate: new ReadGate(request.gate),
     walBytes,
-    digestWalBytesMax: () => roomKeeper.digestWalBytesMax(),
+    digestWalBytesMax: () => spaceGuard.digestWalBytesMax(),
     nowMs,
     sleepMs,
-    onFull: () => roomKeeper.giveUpBallast(),
-    onReadersInTheWay: () => reply({ kind: "readers_in_the_way" }),
+    onFull: () => spaceGuard.releaseBallast(),
+    onBlockedByReaders: () => reply({ kind: "blocked_by_readers" }),
   });
-  if (synchronous !== "off") walKeeper.writeAnew();
+  if (synchronous !== "off") checkpointer.checkpointAtStartup();
   const mailbox = new WriterMailbox(request.mailbox);
   mailbox.onReceived();
   const progress = new ProgressWriter(dataDirectory);
-  opened = { writer, walKeeper, roomKeeper, mailbox, progress, path, isRam };
+  opened = { writer, checkpointer, spaceGuard, mailbox, progress, path, isRam };
   reply({ kind: "opened", id: request.id, state: state(writer) });
 }
 
@@ -169,8 +169,12 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
 function handleBatches(id: number, first: ApplyBatch): void {
   const { mailbox } = require();
   postApplied(handleApply(id, first));
-  tidy();
-  for (let given = 0; given < GIVEN_IN_A_ROW_MAX && smallBatches >= SMALL_BATCHES_MIN; given++) {
+  maintain();
+  for (
+    let given = 0;
+    given < MAILBOX_CONSECUTIVE_BATCHES_MAX && smallBatches >= SMALL_BATCHES_MIN;
+    given++
+  ) {
     const next = mailbox.take(MAILBOX_WAIT_MS);
     if (next === undefined) return;
     const applied = handleApply(next.id, new ApplyBatch(next.batch));
@@ -179,12 +183,12 @@ function handleBatches(id: number, first: ApplyBatch): void {
       mailbox.answer("");
       postApplied(applied);
     }
-    tidy();
+    maintain();
   }
 }
 
 function handleApply(id: number, batch: ApplyBatch): AppliedReply {
-  const { writer, roomKeeper, progress } = require();
+  const { writer, spaceGuard, progress } = require();
   const isSmall = batch.bytes.length <= MAILBOX_BATCH_BYTES_MAX;
   smallBatches = isSmall ? smallBatches + 1 : 0;
   // The batch was sent before the main thread knew that apply had stopped. Return it unapplied.
@@ -195,15 +199,19 @@ function handleApply(id: number, batch: ApplyBatch): AppliedReply {
   assert(batch.index(0) === writer.record.appliedIndex + 1, "writer_worker: batch is out of order");
   stop = undefined;
   // A large entry needs several times its size in memory.
-  isHeavy ||= batch.count === 1 && batch.bytes.length > APPLY_BATCH_BYTES_MAX;
-  const running = { first: batch.index(0), last: batch.index(batch.count - 1), isLarge: isHeavy };
+  isHighMemory ||= batch.count === 1 && batch.bytes.length > APPLY_BATCH_BYTES_MAX;
+  const running = {
+    first: batch.index(0),
+    last: batch.index(batch.count - 1),
+    isLarge: isHighMemory,
+  };
   progress.note(writer.record.appliedIndex, running);
   const outcome = writer.apply(batch);
   // An interrupted entry may still crash the checkpoint that follows, so it counts as running.
   progress.note(writer.record.appliedIndex, outcome.parked === undefined ? NO_RUN : running);
-  isHeavy = false;
+  isHighMemory = false;
   if (outcome.isDiskFull) {
-    roomKeeper.giveUpBallast();
+    spaceGuard.releaseBallast();
     stop = { kind: "full" };
   } else if (outcome.parked !== undefined) {
     stop = { kind: "parked", batch, at: outcome.answers.length, parked: outcome.parked };
@@ -216,24 +224,27 @@ function isRetry(batch: ApplyBatch, writer: Writer): boolean {
   return stop?.kind === "full" && batch.index(0) === writer.record.appliedIndex + 1;
 }
 
-function handleTry(
+function handleDryRun(
   { id, index, othersMemoryBytes }: WriterRequest & { readonly kind: "try" },
 ): void {
-  assert(stop?.kind === "parked" && stop.parked.index === index, "writer_worker: entry not blocked");
+  assert(
+    stop?.kind === "parked" && stop.parked.index === index,
+    "writer_worker: entry not blocked",
+  );
   const { writer, progress, path, isRam } = require();
   const stateBytes = isRam ? fileBytes(path) + fileBytes(`${path}-wal`) : 0;
   const leftBytes = Math.max(0, Math.min(memoryBytesMax(), othersMemoryBytes) - stateBytes);
-  const options = { memoryBytes: leftBytes * TRIAL_MEMORY_SHARE };
+  const options = { memoryBytes: leftBytes * DRY_RUN_MEMORY_SHARE };
   const { batch, at } = stop;
   progress.note(writer.record.appliedIndex, { first: index, last: index, isLarge: true });
   const outcome = writer.try(batch, at, options);
-  tidy();
+  maintain();
   reply({ kind: "tried", id, outcome });
 }
 
 function handleSpeculation(id: number, request: SpeculationRequest): void {
   const outcome = require().writer.speculate(request);
-  tidy();
+  maintain();
   reply({ kind: "speculated", id, outcome });
 }
 
@@ -242,8 +253,8 @@ function postApplied(applied: AppliedReply): void {
 }
 
 function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
-  const { writer, roomKeeper } = require();
-  const answers = packAnswers(outcome.answers);
+  const { writer, spaceGuard } = require();
+  const answers = packResults(outcome.answers);
   const { parked, isDiskFull } = outcome;
   return {
     kind: "applied",
@@ -252,24 +263,24 @@ function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
     answers,
     parked,
     isDiskFull,
-    hasRoom: roomKeeper.hasRoom(),
+    hasRoom: spaceGuard.hasRoom(),
   };
 }
 
 /** Maintains the WAL and the ballast. While reads block truncation, retries on a timer. */
-function tidy(): void {
-  const { writer, walKeeper, roomKeeper, progress } = require();
-  const isShort = !roomKeeper.hasRoom();
-  walKeeper.tidy({ isShort });
+function maintain(): void {
+  const { writer, checkpointer, spaceGuard, progress } = require();
+  const isLowOnSpace = !spaceGuard.hasRoom();
+  checkpointer.maintain({ isLowOnSpace });
   progress.note(writer.record.appliedIndex, NO_RUN);
   // Recreate the ballast immediately, before the next write uses the freed space.
-  if (isShort) roomKeeper.hasRoom();
-  if (!walKeeper.isWaiting || isTidying) return;
-  isTidying = true;
+  if (isLowOnSpace) spaceGuard.hasRoom();
+  if (!checkpointer.isWaiting || isCheckpointScheduled) return;
+  isCheckpointScheduled = true;
   setTimeout(() => {
-    isTidying = false;
+    isCheckpointScheduled = false;
     guard(() => {
-      if (opened !== undefined) tidy();
+      if (opened !== undefined) maintain();
     });
   }, WAL_GATE_RETRY_MS);
 }
@@ -296,7 +307,7 @@ function state(writer: Writer): WriterState {
 }
 
 function stats(): WriterStats {
-  const { writer, path, roomKeeper } = require();
+  const { writer, path, spaceGuard } = require();
   const { lastWriteIndex, foreignKeys, resultChain, lastTimeMs } = writer.record;
   return {
     databaseBytes: fileBytes(path),
@@ -305,7 +316,7 @@ function stats(): WriterStats {
     foreignKeys,
     resultChain: entryChainText(resultChain),
     lastTimeMs,
-    hasRoom: roomKeeper.hasRoom(),
+    hasRoom: spaceGuard.hasRoom(),
   };
 }
 
