@@ -145,7 +145,7 @@ export const PRAGMA_RULES: ReadonlyMap<string, PragmaRules> = new Map<string, Pr
   ...words(REFUSED_PRAGMAS, { write: "refuse", read: "refuse" } as const),
 ]);
 
-/** Dust's own pragma, unknown to SQLite, which drops all user objects (backup/empty_database.ts). */
+/** Dust's own pragma, unknown to SQLite: drops all user objects (backup/empty_database.ts). */
 export const EMPTYING_PRAGMA = "dust_empty";
 
 /** Modules of virtual tables that a client may create. */

@@ -7,8 +7,8 @@
  * - During a digest, which reads the whole database in one transaction, the limit depends on the
  *   free space.
  * - When space is low, even a small WAL is truncated, because that may free just enough.
- * - During a copy of the database, which cannot be interrupted, the gate stays open. Otherwise reads
- *   would wait for minutes.
+ * - During a copy of the database, which cannot be interrupted, the gate stays open. Otherwise
+ *   reads would wait for minutes.
  *
  * Nothing here provides durability, and no guarantee relies on a checkpoint's return value. If the
  * disk is too full for the database file to grow, the work is postponed and the gate is opened,
