@@ -1,6 +1,7 @@
 import { match, ok, strictEqual } from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { fileURLToPath } from "node:url";
+import { BUILD, libraryFileName } from "../src/sqlite/build/pinned_build.ts";
 
 const PROJECT = fileURLToPath(new URL("../", import.meta.url));
 
@@ -19,7 +20,7 @@ async function runBuild(project: string, env: Record<string, string>): Promise<R
   return { code, stderr: new TextDecoder().decode(stderr) };
 }
 
-/** A project without lib/, which holds only what the build needs. */
+/** Copies only the files that the build needs, without lib/. */
 function copyProject(target: string): void {
   for (const path of ["deno.json", "scripts/sqlite.ts", "src/base", "src/sqlite/build"]) {
     cpSync(PROJECT + path, `${target}/${path}`, { recursive: true });
@@ -39,7 +40,7 @@ Deno.test("scripts/sqlite.ts without a C compiler says in one sentence what to i
   }
 });
 
-Deno.test("scripts/sqlite.ts of a compiler that fails leaves nothing that looks built", async () => {
+Deno.test("scripts/sqlite.ts leaves no partial library when the compiler fails", async () => {
   const target = Deno.makeTempDirSync();
   try {
     copyProject(target);
@@ -52,9 +53,31 @@ Deno.test("scripts/sqlite.ts of a compiler that fails leaves nothing that looks 
     Deno.mkdirSync(`${target}/lib/.build-killed`, { recursive: true });
     const { code, stderr } = await runBuild(target, { CC: compiler, NO_COLOR: "1" });
     strictEqual(code, 1);
-    match(stderr, /Cannot build SQLite: the compiler ended with 3: broken/);
+    match(stderr, /Cannot build SQLite: the compiler exited with status 3: broken/);
     const left = [...Deno.readDirSync(`${target}/lib`)].map(({ name }) => name);
-    strictEqual(left.join(), ".lock", "also what a killed build had left is gone");
+    strictEqual(left.join(), ".lock", "the leftovers of a killed build are removed too");
+  } finally {
+    Deno.removeSync(target, { recursive: true });
+  }
+});
+
+Deno.test("scripts/sqlite.ts demands a new build id for a changed patch, even if lib/ is built", async () => {
+  const target = Deno.makeTempDirSync();
+  try {
+    copyProject(target);
+    Deno.mkdirSync(`${target}/lib`);
+    Deno.writeTextFileSync(`${target}/lib/${libraryFileName()}`, "");
+    const record = { recipe: BUILD.id, target: Deno.build.target, sizeBytes: 0 };
+    Deno.writeTextFileSync(`${target}/lib/libsqlite3.json`, JSON.stringify(record));
+    const env = { CC: "/nonexistent/cc", NO_COLOR: "1" };
+    const unchanged = await runBuild(target, env);
+    strictEqual(unchanged.code, 0, unchanged.stderr);
+    const patch = `${target}/src/sqlite/build/patches/02-fatal-statements.patch`;
+    const text = Deno.readTextFileSync(patch);
+    Deno.writeTextFileSync(patch, text.replace("nCrisisMerge = 64", "nCrisisMerge = 63"));
+    const { code, stderr } = await runBuild(target, env);
+    strictEqual(code, 1);
+    match(stderr, /declare a new build .*pinned_build\.ts: id "([0-9a-f]{16})", sha256 "\1/);
   } finally {
     Deno.removeSync(target, { recursive: true });
   }

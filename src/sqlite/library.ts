@@ -1,10 +1,9 @@
 /**
- * libsqlite3 as JavaScript sees it: the table of its functions, and one opened copy (rule Q10).
+ * The FFI binding to libsqlite3: its symbol table, and one opened copy (one library copy, Q10).
  *
- * Types are chosen for V8's fast calls, measured: handles are pointer objects, 64-bit arguments are
- * bigints (a number there takes a path ten times as slow), sizes are i32, bytes are buffers.
- * Nothing here says what a function is for: that is sqlite.org/c3ref, and the files that call them.
- * Not here: where the library is found (loader.ts).
+ * The types were chosen by measurement to suit V8's fast calls: handles are pointer objects, 64-bit
+ * arguments are bigints (a number takes a path ten times slower), sizes are i32, and bytes are
+ * buffers. sqlite.org/c3ref documents the functions. loader.ts finds the library.
  */
 import { assert } from "../base/assert.ts";
 import { FatalError, messageOf } from "../base/errors.ts";
@@ -71,8 +70,8 @@ const SYMBOLS = {
     result: I32,
   },
   sqlite3_db_config: { parameters: [PTR, I32, I64, I64, I64], result: I32 },
-  // It takes variable arguments, which Apple's arm64 convention passes on the stack: the six in
-  // between use up the registers.
+  // This function is variadic, and Apple's arm64 calling convention passes variadic arguments on
+  // the stack. The six padding arguments use up the registers.
   sqlite3_db_config_apple: {
     name: "sqlite3_db_config",
     parameters: [PTR, I32, I64, I64, I64, I64, I64, I64, I64, I64, I64],
@@ -127,30 +126,30 @@ const SYMBOLS = {
   sqlite3_wal_checkpoint_v2: { parameters: [PTR, BUF, I32, BUF, BUF], result: I32 },
 } as const satisfies Deno.ForeignLibraryInterface;
 
-/** The functions, by their own names. Optional ones are null where the library was built without. */
+/** The library's functions by name. An optional one is null if the library was built without it. */
 export type Symbols = Deno.DynamicLibrary<typeof SYMBOLS>["symbols"];
 
-/** The oldest system library that has all the functions that are not optional: `changes64`. */
+/** The oldest SQLite version with all required functions; `changes64` is the newest of them. */
 const VERSION_NUMBER_MIN = 3_037_000;
 
-/** `SQLITE_TRANSIENT`: SQLite copies the bytes before the call returns. Nothing else is ever passed. */
+/** `SQLITE_TRANSIENT`: SQLite copies the bytes before returning. Dust uses no other destructor. */
 export const TRANSIENT: Deno.PointerValue = Deno.UnsafePointer.create(0xffff_ffff_ffff_ffffn);
 
 /**
- * Memory for SQLite to write to, or to read while callbacks may run. Never within V8's moving heap,
- * as small arrays made the short way may be.
+ * Allocates memory for SQLite to write to, or to read while callbacks may run. Unlike a small
+ * `new Uint8Array(n)`, it is never on V8's heap, where the garbage collector could move it.
  */
 export function allocate(sizeBytes: number): Uint8Array<ArrayBuffer> {
   return new Uint8Array(new ArrayBuffer(sizeBytes));
 }
 
-/** A string as C wants it, ended by NUL. @throws {AssertionError} when it holds a NUL itself. */
+/** Encodes a NUL-terminated C string. @throws {AssertionError} if `text` contains NUL. */
 export function cString(text: string): Uint8Array<ArrayBuffer> {
   assert(!text.includes("\0"), "cString: the text holds NUL");
   return new TextEncoder().encode(`${text}\0`);
 }
 
-/** The name of the main database, which most functions want. */
+/** The name of the main database, which many SQLite functions take as an argument. */
 export const MAIN_SCHEMA: Uint8Array<ArrayBuffer> = cString("main");
 
 /** Text up to the first NUL, or undefined for a null pointer. Invalid UTF-8 becomes U+FFFD. */
@@ -159,9 +158,9 @@ export function readCString(pointer: Deno.PointerValue): string | undefined {
 }
 
 /**
- * One opened copy of libsqlite3, used by one thread. All copies of a process must be one: each thread
- * opens the same real path, and `vfsAddress` is the same in all of them (rule Q10).
- * Never closed: a process that uses SQLite does so until it ends.
+ * An opened libsqlite3, used by one thread. A process must load only one copy of the library (Q10):
+ * every thread opens the same real path, and `vfsAddress` is the same in all of them.
+ * It is never closed, because a process uses SQLite until it exits.
  */
 export class Library {
   readonly path: string;
@@ -170,28 +169,28 @@ export class Library {
   readonly vfsAddress: bigint;
   /** For example 3053002. */
   readonly versionNumber: number;
-  /** Options it was compiled with, sorted, without the compiler's own name. */
+  /** Compile options, sorted, without the compiler's name. */
   readonly compileOptions: readonly string[];
-  /** Hash of source, options and patches when it is a build of ours, of whatever age. */
-  readonly recipe: string | undefined;
-  /** Whether this is exactly the library that this version of Dust is tested with (rule Q1). */
+  /** The build id, if this is any version of Dust's own build. */
+  readonly buildId: string | undefined;
+  /** Whether this is exactly the patched build (Q1) that this version of Dust is tested with. */
   readonly isPinned: boolean;
-  /** Where text and blobs pass through; one is enough because no call overlaps another. */
+  /** Buffer for passing text and blobs. One is enough because calls never overlap. */
   readonly scratch = new Scratch();
 
-  /** Use `open`, which checks what it opens. */
-  constructor(path: string, symbols: Symbols, pinnedRecipe: string | undefined) {
+  /** Use `open`, which validates the library. */
+  constructor(path: string, symbols: Symbols, pinnedBuildId: string | undefined) {
     this.path = path;
     this.symbols = symbols;
     this.versionNumber = symbols.sqlite3_libversion_number();
-    this.recipe = readCString(symbols.dust_sqlite_recipe?.() ?? null);
-    this.isPinned = this.recipe !== undefined && this.recipe === pinnedRecipe;
+    this.buildId = readCString(symbols.dust_sqlite_recipe?.() ?? null);
+    this.isPinned = this.buildId !== undefined && this.buildId === pinnedBuildId;
     this.compileOptions = readCompileOptions(symbols);
     symbols.sqlite3_initialize();
     this.vfsAddress = Deno.UnsafePointer.value(symbols.sqlite3_vfs_find(null));
   }
 
-  /** For people. */
+  /** For example "3.53.2". */
   get versionText(): string {
     const major = Math.floor(this.versionNumber / 1_000_000);
     const minor = Math.floor(this.versionNumber / 1000) % 1000;
@@ -199,15 +198,16 @@ export class Library {
   }
 
   /**
-   * Opens the file at `path`, which must be a real path: two names of one file are two copies. Once in a thread: where the
-   * same code calls the functions of two of these, V8 calls all of them the slow way, and a query takes twice as long.
-   * @param options.vfsAddress In a Worker: the address that the main thread has.
-   * @param options.pinnedRecipe Of the library that this version is tested with.
-   * @throws {FatalError} when it is no libsqlite3, too old, or another copy than the main thread's.
+   * Opens the library at `path`, which must be a real path: two names for one file load two copies.
+   * Call it once per thread. If the same code calls into two `Library` objects, V8 stops using fast
+   * calls for both, and a query takes twice as long.
+   * @param options.vfsAddress In a Worker, the main thread's `vfsAddress`.
+   * @param options.pinnedBuildId The build id that this version of Dust is tested with.
+   * @throws {FatalError} if the file is not libsqlite3, is too old, or is a second copy.
    */
   static open(
     path: string,
-    options: { readonly vfsAddress?: bigint; readonly pinnedRecipe?: string } = {},
+    options: { readonly vfsAddress?: bigint; readonly pinnedBuildId?: string } = {},
   ): Library {
     let symbols: Symbols;
     try {
@@ -218,7 +218,7 @@ export class Library {
         cause,
       });
     }
-    const library = new Library(path, symbols, options.pinnedRecipe);
+    const library = new Library(path, symbols, options.pinnedBuildId);
     if (library.versionNumber < VERSION_NUMBER_MIN) {
       throw new FatalError(1, `Cannot use ${path}: version ${library.versionNumber} is below 3.37`);
     }
@@ -226,7 +226,10 @@ export class Library {
       throw new FatalError(1, `Cannot use ${path}: it was built for a single thread`);
     }
     if (options.vfsAddress !== undefined && options.vfsAddress !== library.vfsAddress) {
-      throw new FatalError(1, `Cannot use ${path}: it is a second copy of libsqlite3 (rule Q10)`);
+      throw new FatalError(
+        1,
+        `Cannot use ${path}: it is a second copy of libsqlite3 in this process`,
+      );
     }
     return library;
   }

@@ -1,24 +1,24 @@
 /**
- * The one libsqlite3 of this process, as the main thread has found it (loader.ts), for its other threads. They do not
- * load how it is found and built.
+ * Tells Workers which libsqlite3 the main thread found. It is separate from loader.ts so that
+ * Workers do not load the code that searches for the library and builds it.
  */
 import { Library } from "./library.ts";
 
 /** Where the library was found. */
 export type LibraryOrigin = "given" | "beside" | "embedded" | "project" | "system";
 
-/** What a Worker needs to open the same copy. Can be posted. */
+/** What a Worker needs to open the same copy. Can be sent with `postMessage`. */
 export interface LibraryLocation {
-  /** A real path, no link in it. */
+  /** A real path, without symbolic links. */
   readonly path: string;
   readonly origin: LibraryOrigin;
-  /** `Library.vfsAddress` as the main thread has it. */
+  /** The main thread's `Library.vfsAddress`. */
   readonly vfsAddress: bigint;
-  /** `Library.recipe` of the one that this version is tested with. */
-  readonly pinnedRecipe: string;
+  /** The build id that this version of Dust is tested with. */
+  readonly pinnedBuildId: string;
 }
 
-/** Opens in a Worker what the main thread found. @throws {FatalError} when it is another copy. */
+/** Opens the main thread's library in a Worker. @throws {FatalError} if it loads a second copy. */
 export function openLibrary({ path, ...options }: LibraryLocation): Library {
   return Library.open(path, options);
 }

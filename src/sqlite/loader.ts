@@ -1,10 +1,12 @@
 /**
- * Finds the one libsqlite3 of this process (rule Q10): a path that was given, a file beside the
- * program, the one inside the executable, the project's lib/ (built there on the first start), and
- * only then the system's, which lacks our patches (rule Q16).
+ * Finds the libsqlite3 for this process (one library copy, Q10). The search order is: an explicit
+ * path, a file next to the executable, the copy embedded in the executable, the project's lib/
+ * (built on first start), and last the system's library, which lacks Dust's patches (build
+ * fingerprint, Q16).
  *
- * Runs once, on the main thread; Workers get the result and open exactly that path (library_location.ts). A build takes
- * half a minute: a node waits for it with `prepareLibrary`, which leaves its thread free for signals.
+ * The search runs once, on the main thread. Workers receive the result and open exactly that path
+ * (library_location.ts). A build takes half a minute, so a node waits for it with `prepareLibrary`,
+ * which leaves the thread free to handle signals.
  */
 import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
@@ -15,11 +17,10 @@ import { Library } from "./library.ts";
 import type { LibraryLocation, LibraryOrigin } from "./library_location.ts";
 import { libraryFileName, recipeHash } from "./build/pinned_build.ts";
 
-/** What the search goes by. */
 export interface SearchOptions {
-  /** The operator's choice (`DUST_SQLITE_LIB`): this file or none. */
+  /** The operator's choice (`DUST_SQLITE_LIB`). If set, no other location is tried. */
   readonly path?: string | undefined;
-  /** Whether a library that is missing in the project is built, which blocks the thread; yes when left out. */
+  /** Whether to build a missing project library, which blocks the thread. Defaults to true. */
   readonly mayBuild?: boolean;
 }
 
@@ -33,28 +34,28 @@ const SYSTEM_PATHS: readonly string[] = [
   "/usr/local/opt/sqlite/lib/libsqlite3.dylib",
 ];
 
-/** What this thread has opened, by real path: asking a library for all its symbols takes 20 ms. */
+/** Libraries opened by this thread, by real path. Resolving all symbols takes 20 ms. */
 const opened = new Map<string, Library>();
 
 /**
- * Finds the library, builds it if need be, and opens it for the main thread.
- * @throws {FatalError} when there is none or it cannot be used; the message says what to do.
+ * Finds the library, builds it if necessary, and opens it for the main thread.
+ * @throws {FatalError} if there is no usable library; the message says what to do.
  */
 export function findLibrary(
   options: SearchOptions = {},
 ): { readonly library: Library; readonly location: LibraryLocation } {
   const found = search(options);
   const path = Deno.realPathSync(found.path);
-  const pinnedRecipe = recipeHash();
-  const library = opened.get(path) ?? Library.open(path, { pinnedRecipe });
+  const pinnedBuildId = recipeHash();
+  const library = opened.get(path) ?? Library.open(path, { pinnedBuildId });
   opened.set(path, library);
   const { vfsAddress } = library;
-  return { library, location: { path, origin: found.origin, vfsAddress, pinnedRecipe } };
+  return { library, location: { path, origin: found.origin, vfsAddress, pinnedBuildId } };
 }
 
 /**
- * As `findLibrary`, but a build runs beside the caller's thread.
- * @returns undefined when `signal` aborts it; the build is ended then.
+ * Like `findLibrary`, but does not block the thread during a build.
+ * @returns undefined if `signal` aborts, which also kills the build.
  * @throws {FatalError} as `findLibrary` does.
  */
 export async function prepareLibrary(
@@ -62,7 +63,7 @@ export async function prepareLibrary(
 ): Promise<ReturnType<typeof findLibrary> | undefined> {
   const { signal } = options;
   const isProject = givenPath(options) === undefined && !Deno.build.standalone;
-  if (isProject && !isBuilt() && !signal.aborted) await buildBeside(signal);
+  if (isProject && !isBuilt() && !signal.aborted) await buildInBackground(signal);
   return signal.aborted ? undefined : findLibrary({ ...options, mayBuild: false });
 }
 
@@ -84,8 +85,8 @@ function search(options: SearchOptions): Found {
   throw new FatalError(
     1,
     "Cannot find libsqlite3: install a C compiler (gcc or clang) and start again, which builds it, " +
-      "or install the system's package (Debian: libsqlite3-0, Fedora: sqlite-libs), " +
-      "or name a file in DUST_SQLITE_LIB",
+      "or install the system package (Debian: libsqlite3-0, Fedora: sqlite-libs), " +
+      "or set DUST_SQLITE_LIB to the library's path",
   );
 }
 
@@ -102,7 +103,7 @@ function searchExecutable(): Found | undefined {
   return { path: unpackLibrary(bytes, Deno.env.get("TMPDIR") ?? "/tmp"), origin: "embedded" };
 }
 
-/** Uses or makes lib/libsqlite3 of the project; undefined when it cannot be made here. */
+/** Uses or builds the project's lib/libsqlite3; undefined if it cannot be built here. */
 function searchProject({ mayBuild = true }: SearchOptions): Found | undefined {
   if (!isBuilt() && !(mayBuild && build())) return undefined;
   return { path: projectPath(), origin: "project" };
@@ -112,12 +113,12 @@ function projectPath(): string {
   return fileURLToPath(new URL(`lib/${libraryFileName()}`, PROJECT_FOLDER));
 }
 
-/** Whether the project's lib/ holds what this source tree makes. */
+/** Whether the project's lib/ holds the build that this source tree declares. */
 function isBuilt(): boolean {
-  return isFile(projectPath()) && builtRecipe() === recipeHash();
+  return isFile(projectPath()) && recordedBuildId() === recipeHash();
 }
 
-function builtRecipe(): string | undefined {
+function recordedBuildId(): string | undefined {
   try {
     const text = Deno.readTextFileSync(new URL("lib/libsqlite3.json", PROJECT_FOLDER));
     const record: { readonly recipe?: string } = JSON.parse(text);
@@ -128,19 +129,19 @@ function builtRecipe(): string | undefined {
   }
 }
 
-/** Runs the build and waits for it. It says on stderr what it does, also why it failed. */
+/** Runs the build synchronously. The build reports progress and errors on stderr. */
 function build(): boolean {
   return buildCommand({ detached: false }).outputSync().success;
 }
 
-/** The same without holding up this thread. A group of its own, so that the compiler ends with it. */
-async function buildBeside(signal: AbortSignal): Promise<void> {
+/** Runs the build asynchronously, in its own process group so an abort kills the compiler too. */
+async function buildInBackground(signal: AbortSignal): Promise<void> {
   const child = buildCommand({ detached: true }).spawn();
   const end = (): void => {
     try {
       Deno.kill(-child.pid, "SIGTERM");
     } catch (error) {
-      // It has just ended by itself.
+      // The build has just exited on its own.
       if (!(error instanceof Deno.errors.NotFound)) throw error;
     }
   };
@@ -162,13 +163,13 @@ function buildCommand(options: { readonly detached: boolean }): Deno.Command {
 }
 
 /**
- * Writes the executable's copy to a file in `parent`, once for all processes of this user and version:
- * each `dlopen` of an embedded file would unpack another copy (rule Q10).
- * @returns the file's path, in a folder that only this user can write to.
+ * Writes the embedded library to a file under `parent`, shared by all processes of this user and
+ * version. Each `dlopen` of an embedded file would unpack another copy (one library copy, Q10).
+ * @returns the file's path, in a directory that only this user can write to.
  */
 export function unpackLibrary(bytes: Uint8Array, parent: string): string {
   const hash = createHash("sha256").update(bytes).digest("hex");
-  const own = ownFolder(join(parent, `dust-${Deno.uid()}`)) ??
+  const own = privateFolder(join(parent, `dust-${Deno.uid()}`)) ??
     Deno.makeTempDirSync({ dir: parent, prefix: "dust-" });
   const path = join(own, `${hash.slice(0, 16)}-${libraryFileName()}`);
   if (isFile(path) && hashOf(path) === hash) return path;
@@ -183,8 +184,8 @@ function hashOf(path: string): string {
   return createHash("sha256").update(Deno.readFileSync(path)).digest("hex");
 }
 
-/** Makes or takes a folder that nobody else can write to; undefined when it is another's. */
-function ownFolder(path: string): string | undefined {
+/** Creates or reuses a directory private to this user; undefined if `path` is anything else. */
+function privateFolder(path: string): string | undefined {
   try {
     Deno.mkdirSync(path, { mode: 0o700 });
   } catch (error) {

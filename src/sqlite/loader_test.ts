@@ -13,7 +13,7 @@ import { findLibrary, unpackLibrary } from "./loader.ts";
 import { recipeHash } from "./build/pinned_build.ts";
 import { TemporaryFolder, testLibrary, testLibraryLocation } from "./testing/fixtures.ts";
 
-Deno.test("findLibrary() takes a given path, resolved, and nothing else", () => {
+Deno.test("findLibrary() resolves an explicit path and tries no other", () => {
   using folder = new TemporaryFolder();
   const link = folder.file("link.so");
   Deno.symlinkSync(testLibrary().path, link);
@@ -22,7 +22,7 @@ Deno.test("findLibrary() takes a given path, resolved, and nothing else", () => 
     path: testLibrary().path,
     origin: "given",
     vfsAddress: testLibrary().vfsAddress,
-    pinnedRecipe: recipeHash(),
+    pinnedBuildId: recipeHash(),
   });
   throws(
     () => findLibrary({ path: folder.file("missing.so") }),
@@ -30,7 +30,7 @@ Deno.test("findLibrary() takes a given path, resolved, and nothing else", () => 
   );
 });
 
-Deno.test("findLibrary() refuses a file that is no libsqlite3, in one sentence", () => {
+Deno.test("findLibrary() rejects a file that is not libsqlite3, with a one-line error", () => {
   using folder = new TemporaryFolder();
   Deno.writeTextFileSync(folder.file("text.so"), "no library");
   throws(() => findLibrary({ path: folder.file("text.so") }), (error: FatalError) => {
@@ -39,7 +39,7 @@ Deno.test("findLibrary() refuses a file that is no libsqlite3, in one sentence",
   });
 });
 
-Deno.test("openLibrary() opens the same copy by its path, and refuses another one (rule Q10)", () => {
+Deno.test("openLibrary() opens the same copy by its path, and refuses another one (Q10)", () => {
   const location = testLibraryLocation();
   strictEqual(openLibrary(location).vfsAddress, testLibrary().vfsAddress);
   using folder = new TemporaryFolder();
@@ -48,20 +48,20 @@ Deno.test("openLibrary() opens the same copy by its path, and refuses another on
   throws(() => openLibrary({ ...location, path: copy }), /second copy/);
 });
 
-Deno.test("A build with another patch is not the pinned one (rule Q16)", () => {
-  // A copy with other bytes in the recipe stands for such a build.
+Deno.test("A build with another patch is not the pinned one (Q16)", () => {
+  // A copy with a different build id stands in for such a build.
   using folder = new TemporaryFolder();
   const bytes = Deno.readFileSync(testLibrary().path);
-  const recipe = testLibrary().recipe;
-  if (recipe === undefined) return;
-  const at = new TextDecoder("latin1").decode(bytes).indexOf(recipe);
+  const buildId = testLibrary().buildId;
+  if (buildId === undefined) return;
+  const at = new TextDecoder("latin1").decode(bytes).indexOf(buildId);
   ok(at > 0);
   bytes.set(new TextEncoder().encode("0123456789abcdef"), at);
   Deno.writeFileSync(folder.file("other.so"), bytes);
   ok(!Library.open(folder.file("other.so")).isPinned);
 });
 
-Deno.test("unpackLibrary() writes once, mends what was changed, and shuns a folder of others", () => {
+Deno.test("unpackLibrary() writes once, repairs a modified file, and avoids a directory that is not private", () => {
   using folder = new TemporaryFolder();
   const bytes = new TextEncoder().encode("library");
   const path = unpackLibrary(bytes, folder.path);

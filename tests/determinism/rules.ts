@@ -77,7 +77,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
   Q1: {
     what: "The pinned build is patched, each site exactly once",
     tests: [
-      "patchSource() refuses a source in which a site is missing or stands twice",
+      "applyPatchFile() rejects a source in which a hunk matches nowhere or twice",
       "Patched ends of rowids are results, not a full disk (Q1, S20)",
       "Patch column-names: the sixth equal column has the same name in every database",
       "Patch fts5-locale: a value with a locale is the same bytes on every connection",

@@ -1,13 +1,13 @@
 /**
- * Each patch of rule Q1 by what it does, so each test fails on a library without it. On a machine
- * without a C compiler the loader may have fallen back to the system's library: then they are ignored.
+ * Tests the patched build (Q1) by behavior, so each test fails on a library without its patch.
+ * Test names refer to the hunk names in patches/. The tests are ignored if the loader has fallen
+ * back to the system's library, as it does without a C compiler.
  */
 import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/strict";
-import { FatalError } from "../../base/errors.ts";
 import { ClockVfs } from "../hooks/clock_vfs.ts";
 import { Connection } from "../connection.ts";
 import { SqliteError } from "../errors.ts";
-import { PATCHES, patchSource, recipeHash } from "./pinned_build.ts";
+import { recipeHash } from "./pinned_build.ts";
 import { setProgressHandler } from "../hooks/progress_handler.ts";
 import { hasDeferredForeignKeys } from "../settings.ts";
 import { openMemory, testLibrary, testLibraryLocation } from "../testing/fixtures.ts";
@@ -35,7 +35,7 @@ testPinned("Patch column-names: the sixth equal column has the same name in ever
 });
 
 testPinned(
-  "Patch column-names: two thousand equal columns, and names that are taken, end soon",
+  "Patch column-names: naming terminates for 2,000 equal columns and names already in use",
   () => {
     using db = openMemory();
     const taken = `1 AS "a:10", 1 AS "a:11"`;
@@ -61,7 +61,7 @@ function fillToTheEnd(db: Connection, declaration: string): void {
 }
 
 testPinned(
-  "Patch rowid-end: an INSERT behind the largest rowid is an error, no random rowid",
+  "Patch rowid-end: an INSERT past the largest rowid fails instead of picking a random one",
   () => {
     using db = openMemory();
     fillToTheEnd(db, "INTEGER PRIMARY KEY");
@@ -86,7 +86,7 @@ testPinned("Patch rowid-end: also in a trigger and for several rows of one state
 });
 
 testPinned(
-  "Patch autoincrement-end: an INSERT at the end is an error and not a full disk (rule A3)",
+  "Patch autoincrement-end: an INSERT past the largest rowid is an error, not a full disk (A3)",
   () => {
     using db = openMemory();
     fillToTheEnd(db, "INTEGER PRIMARY KEY AUTOINCREMENT");
@@ -96,17 +96,20 @@ testPinned(
   },
 );
 
-testPinned("Patch deferred-keys: a negative count is shown, as COMMIT refuses it (rule A1)", () => {
-  using db = openMemory();
-  db.exec(`CREATE TABLE p(id INTEGER PRIMARY KEY);
+testPinned(
+  "Patch deferred-keys: a negative count is reported, since COMMIT rejects it (A1)",
+  () => {
+    using db = openMemory();
+    db.exec(`CREATE TABLE p(id INTEGER PRIMARY KEY);
     CREATE TABLE c(p REFERENCES p DEFERRABLE INITIALLY DEFERRED);
     INSERT INTO c VALUES(1); PRAGMA foreign_keys=ON;
     BEGIN; INSERT INTO c VALUES(1); INSERT INTO p VALUES(1)`);
-  ok(hasDeferredForeignKeys(db));
-  throws(() => db.exec("COMMIT"), /FOREIGN KEY constraint failed/);
-});
+    ok(hasDeferredForeignKeys(db));
+    throws(() => db.exec("COMMIT"), /FOREIGN KEY constraint failed/);
+  },
+);
 
-testPinned("Patch fts5-logarithm: bm25() is as it was, but for last bits (rule Q2)", () => {
+testPinned("Patch fts5-logarithm: bm25() is unchanged except in the last bits (Q2)", () => {
   using db = openMemory();
   db.exec("CREATE VIRTUAL TABLE f USING fts5(a)");
   for (let row = 1; row <= 40; row++) {
@@ -114,7 +117,7 @@ testPinned("Patch fts5-logarithm: bm25() is as it was, but for last bits (rule Q
   }
   const [[rare] = []] = db.query("SELECT bm25(f) FROM f('rare') LIMIT 1");
   const [[common] = []] = db.query("SELECT bm25(f) FROM f('common') LIMIT 1");
-  // One of 2 words, in documents of average length: the logarithm itself.
+  // One hit in a two-word document of average length: the score is the logarithm itself.
   ok(Math.abs(Number(rare) + Math.log(37.5 / 3.5)) < 1e-14, String(rare));
   ok(Math.abs(Number(common) + 1e-6) < 1e-14, String(common));
 });
@@ -127,17 +130,17 @@ const WRITES = [
   `REPLACE INTO t(a, b) VALUES(1, ${OBJECT})`,
   "INSERT INTO t(a, b) VALUES(2, 0) ON CONFLICT(a) DO UPDATE SET b = json_array(excluded.b)",
 ];
-const TABLES_THAT_SEE: readonly (readonly [string, string])[] = [
+const INDEXES_ON_SUBTYPES: readonly (readonly [string, string])[] = [
   ["an index on an expression", "CREATE INDEX i ON t(json_array(b), subtype(b))"],
   ["a partial index", "CREATE INDEX i ON t(a) WHERE subtype(b) = 74"],
   ["an index on a virtual column", "CREATE INDEX i ON t(v)"],
-  ["an index on what a stored column says", "CREATE INDEX i ON t(json_array(s))"],
+  ["an index on an expression of a stored column", "CREATE INDEX i ON t(json_array(s))"],
   ["an index on a virtual column of a stored one", "CREATE INDEX i ON t(w)"],
 ];
 
-for (const [name, index] of TABLES_THAT_SEE) {
+for (const [name, index] of INDEXES_ON_SUBTYPES) {
   for (const kind of ["", " WITHOUT ROWID"]) {
-    testPinned(`Patch subtypes: ${name} says what the stored value says${kind}`, () => {
+    testPinned(`Patch subtypes: ${name} agrees with the stored value${kind}`, () => {
       using db = openMemory();
       db.exec(`CREATE TABLE t(a INTEGER PRIMARY KEY, b, v AS (json_array(b)),
         s AS (json(CASE WHEN json_valid(b) THEN b END)) STORED, w AS (json_array(s)))${kind}; ${index}`);
@@ -149,34 +152,19 @@ for (const [name, index] of TABLES_THAT_SEE) {
   }
 }
 
-testPinned("Patch subtypes: a CHECK judges the stored value", () => {
+testPinned("Patch subtypes: a CHECK evaluates the stored value", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(b CHECK(json_array(b) LIKE '[\"%'))");
   db.exec(`INSERT INTO t SELECT ${OBJECT}`);
   deepStrictEqual(db.query("PRAGMA integrity_check"), [["ok"]]);
 });
 
-Deno.test("patchSource() refuses a source in which a site is missing or stands twice", () => {
-  const source = PATCHES.map((patch) => patch.before).join("\n");
-  const patched = patchSource(source);
-  for (const patch of PATCHES) {
-    ok(patched.includes(patch.after));
-    ok(patch.after.includes(patch.before) || !patched.includes(patch.before), patch.name);
-    const without = source.replace(patch.before, "");
-    throws(
-      () => patchSource(without),
-      new FatalError(1, `Cannot patch SQLite: the site of "${patch.name}" was not found`),
-    );
-    throws(() => patchSource(source + patch.before), /found more than once/);
-  }
-});
-
 testPinned(
-  "The library found is the pinned one, with our options and none that moves plans",
+  "The library found is the pinned one, with Dust's options and none that changes query plans",
   () => {
     const library = testLibrary();
     ok(library.isPinned);
-    strictEqual(library.recipe, recipeHash());
+    strictEqual(library.buildId, recipeHash());
     strictEqual(library.versionNumber, 3_053_002);
     const options = new Set(library.compileOptions);
     for (
@@ -199,7 +187,7 @@ testPinned(
   },
 );
 
-Deno.test("The clock's VFS does not change the default one", () => {
+Deno.test("Registering a ClockVfs does not change the default VFS", () => {
   const library = testLibrary();
   using clock = new ClockVfs(library, "test-default");
   clock.setTimeMs(0);
@@ -209,20 +197,20 @@ Deno.test("The clock's VFS does not change the default one", () => {
   );
 });
 
-/** Temporary files are unlinked as soon as they are open; their name stays visible. */
+/** Temporary files are unlinked right after opening, but /proc still shows their names. */
 function temporaryFiles(): readonly string[] {
   return Array.from(Deno.readDirSync("/proc/self/fd"), ({ name }) => {
     try {
       return Deno.readLinkSync(`/proc/self/fd/${name}`);
     } catch (error) {
-      // The folder's own descriptor is closed by then.
+      // The directory's own descriptor is already closed.
       if (error instanceof Deno.errors.NotFound) return "";
       throw error;
     }
   }).filter((target) => target.includes("/etilqs_"));
 }
 
-/** How many temporary files a sort of 20 MB has open behind its first row. */
+/** How many temporary files a sort of 20 MB has open after its first row. */
 function filesOfSort(db: Connection): number {
   using statement = db.prepare(
     `WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM n LIMIT 20000)
@@ -233,7 +221,7 @@ function filesOfSort(db: Connection): number {
 }
 
 Deno.test({
-  name: "Large sorts stay in memory, where the pinned build keeps what is temporary (Q14)",
+  name: "Large sorts stay in memory in the pinned build (Q14)",
   ignore: ignore || Deno.build.os !== "linux",
   fn(): void {
     const before = temporaryFiles().length;
@@ -245,7 +233,7 @@ Deno.test({
 });
 
 testPinned(
-  "Patch fts3-automerge: the setting is kept, and COMMIT merges nothing by itself",
+  "Patch fts3-automerge: the setting is stored, but COMMIT does not merge",
   () => {
     const segments = (batch: number): unknown => {
       using db = openMemory();
@@ -263,7 +251,7 @@ testPinned(
 );
 
 testPinned(
-  "Patches fts3-merge, fts3-automerge-setting: FTS3 makes no table that it believes in when it is undone",
+  "Patches fts3-merge, fts3-automerge-setting: FTS3 creates no _stat table that a rollback could remove",
   () => {
     for (const command of ["merge=4,2", "automerge=2"]) {
       using db = openMemory();
@@ -278,7 +266,7 @@ testPinned(
 );
 
 testPinned(
-  "Patches fts3-stat, fts4-stat, fts3-drop: a client's table stays its own, and rows can be written",
+  "Patches fts3-stat, fts4-stat, fts3-drop: a user's _stat table is left alone, and rows can be written",
   () => {
     using db = openMemory();
     db.exec("CREATE TABLE f_stat(a)");
@@ -288,7 +276,7 @@ testPinned(
   },
 );
 
-testPinned("Patch foreign-keys-to-own-tables: a client's foreign key damages no index", () => {
+testPinned("Patch foreign-keys-to-own-tables: a user's foreign key cannot corrupt an index", () => {
   using db = openMemory();
   db.exec(
     "PRAGMA foreign_keys=ON; CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES('x')",
@@ -298,29 +286,35 @@ testPinned("Patch foreign-keys-to-own-tables: a client's foreign key damages no 
   deepStrictEqual(db.query("SELECT * FROM f"), []);
 });
 
-testPinned("Patch fts5-content-rowid: an index that has its own text has its own key", () => {
-  for (const options of ["content_rowid='key'", "content_rowid='key', content=''"]) {
-    using db = openMemory();
-    db.exec(
-      `CREATE VIRTUAL TABLE f USING fts5(a, ${options}); INSERT INTO f(rowid, a) VALUES(3, 'x')`,
-    );
-    deepStrictEqual(db.query("SELECT rowid FROM f"), [[3]]);
-    deepStrictEqual(db.query("SELECT rowid FROM f WHERE f MATCH 'x'"), [[3]]);
-  }
-});
+testPinned(
+  "Patch fts5-content-rowid: the option is ignored without an external content table",
+  () => {
+    for (const options of ["content_rowid='key'", "content_rowid='key', content=''"]) {
+      using db = openMemory();
+      db.exec(
+        `CREATE VIRTUAL TABLE f USING fts5(a, ${options}); INSERT INTO f(rowid, a) VALUES(3, 'x')`,
+      );
+      deepStrictEqual(db.query("SELECT rowid FROM f"), [[3]]);
+      deepStrictEqual(db.query("SELECT rowid FROM f WHERE f MATCH 'x'"), [[3]]);
+    }
+  },
+);
 
-testPinned("Patch fts5-content-name: no other name stands for content", () => {
+testPinned("Patch fts5-content-name: the content option cannot be abbreviated", () => {
   using db = openMemory();
   throws(() => db.exec("CREATE VIRTUAL TABLE f USING fts5(a, c='')"), /malformed/);
 });
 
-testPinned("Patch fts4-compress: no index can be made that cannot be read", () => {
-  using db = openMemory();
-  const options = "compress=hex, uncompress=json";
-  throws(() => db.exec(`CREATE VIRTUAL TABLE f USING fts4(a, ${options})`), /not supported/);
-});
+testPinned(
+  "Patch fts4-compress: compress= is rejected, since the index could be unreadable",
+  () => {
+    using db = openMemory();
+    const options = "compress=hex, uncompress=json";
+    throws(() => db.exec(`CREATE VIRTUAL TABLE f USING fts4(a, ${options})`), /not supported/);
+  },
+);
 
-testPinned("Patch fts4-prefix: no index is many of them", () => {
+testPinned("Patch fts4-prefix: at most 31 prefix lengths are allowed", () => {
   using db = openMemory();
   const lengths = (count: number): string => Array(count).fill("3").join(",");
   db.exec(`CREATE VIRTUAL TABLE f USING fts4(a, prefix="${lengths(31)}")`);
@@ -328,7 +322,7 @@ testPinned("Patch fts4-prefix: no index is many of them", () => {
   throws(() => db.exec(many), /no more than 31 lengths/);
 });
 
-testPinned("Patches for depth: no chain of COLLATE or USING ends the process", () => {
+testPinned("Patches for depth: a long chain of COLLATE or USING does not crash the process", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(a)");
   const collated = `SELECT a ${"COLLATE NOCASE ".repeat(300_000)} FROM t`;
@@ -336,13 +330,13 @@ testPinned("Patches for depth: no chain of COLLATE or USING ends the process", (
   for (const sql of [collated, joined]) throws(() => db.exec(sql), /too large \(maximum depth/);
 });
 
-testPinned("Patch fts5-segments: no setting has an index run out of segments", () => {
+testPinned("Patch fts5-segments: no setting makes an index run out of segments", () => {
   using db = openMemory();
   db.exec("CREATE VIRTUAL TABLE f USING fts5(a)");
   for (const setting of ["'automerge', 0", "'crisismerge', 1999"]) {
     db.exec(`INSERT INTO f(f, rank) VALUES(${setting})`);
   }
-  // Each row before the last one begins a segment.
+  // Each row with a lower rowid than the previous one starts a new segment.
   db.exec(`WITH RECURSIVE n(x) AS (SELECT 5000 UNION ALL SELECT x - 1 FROM n LIMIT 5000)
     INSERT INTO f(rowid, a) SELECT x, 'word' FROM n`);
   deepStrictEqual(db.query("SELECT count(*) FROM f WHERE f MATCH 'word'"), [[5000]]);
@@ -371,7 +365,7 @@ testPinned("Patch fts5-cookie: an emptied index is the same bytes on a fresh con
   deepStrictEqual(cookies(2), cookies(1));
 });
 
-testPinned("Functions may spoil what their callers were optimized on: the process lives", () => {
+testPinned("The process survives an SQL function that deoptimizes its caller", () => {
   const program = new URL("../testing/deoptimizing_program.ts", import.meta.url);
   const { success, stdout, stderr } = new Deno.Command(Deno.execPath(), {
     args: ["run", "-A", "--no-prompt", "--no-check", program.pathname],
@@ -381,7 +375,7 @@ testPinned("Functions may spoil what their callers were optimized on: the proces
 });
 
 testPinned(
-  "Patches fts5-settings, fts5-cookie-undone: settings that were undone are forgotten",
+  "Patches fts5-settings, fts5-cookie-undone: rolled-back settings have no effect",
   () => {
     const table = "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES('x'), ('x x')";
     const content = (db: Connection): unknown => {
@@ -412,7 +406,7 @@ testPinned(
   },
 );
 
-testPinned("Patches for functions without end: what no interrupt stops is bounded (A4b)", () => {
+testPinned("Patches for long-running functions: each fails at a fixed bound (A4b)", () => {
   using db = openMemory();
   const long = (letter: string, length: number): string => letter.repeat(length);
   const keys = (letter: string): string =>
@@ -432,7 +426,7 @@ testPinned("Patches for functions without end: what no interrupt stops is bounde
   for (const [sql, first, second, message] of cases) {
     throws(() => db.query(`SELECT ${sql}`, first, second), { message });
   }
-  // Nor is anything left of it for who comes next.
+  // The failures leave no state behind that affects the next call.
   deepStrictEqual(
     db.query("SELECT 'abc' LIKE '%B_', 'abc' GLOB '*[a-b]?', json_patch('{}', '{}')"),
     [
@@ -442,7 +436,7 @@ testPinned("Patches for functions without end: what no interrupt stops is bounde
 });
 
 testPinned(
-  "Patches for the compiler: queries that stand for each other count as steps, and can be interrupted (A4)",
+  "Patches for the compiler: queries that expand into each other count as steps, and can be interrupted (A4)",
   () => {
     using db = openMemory();
     const stepsOf = (depth: number): number => {
@@ -462,7 +456,7 @@ testPinned(
 );
 
 testPinned(
-  "Patches for long values: what a step does with them counts, in one row and in many (A4)",
+  "Patches for long values: work on them counts as steps, in one row and in many (A4)",
   () => {
     using db = openMemory();
     db.exec("CREATE TABLE t(v); INSERT INTO t VALUES(hex(zeroblob(1000000)))");
@@ -493,7 +487,7 @@ testPinned(
 );
 
 testPinned(
-  "Patches for full-text search: what it does within a step counts, and can be interrupted (A4)",
+  "Patches for full-text search: work inside one opcode counts, and can be interrupted (A4)",
   () => {
     using db = openMemory();
     db.exec("CREATE VIRTUAL TABLE f USING fts5(a); CREATE VIRTUAL TABLE g USING fts4(a)");
@@ -521,7 +515,7 @@ testPinned(
   },
 );
 
-testPinned("Patch highlight-append: the text is as it was, however many pieces it has", () => {
+testPinned("Patch highlight-append: the output is unchanged for any number of pieces", () => {
   using db = openMemory();
   db.exec("CREATE VIRTUAL TABLE f USING fts5(a)");
   for (const text of ["a", "b a", "a, b; a b"]) {

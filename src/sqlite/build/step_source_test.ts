@@ -1,6 +1,7 @@
 /**
- * What takes long within few steps of SQLite can be ended all the same, and counts as the steps that it is worth. On the
- * system's library, which a machine without a C compiler has, these tests are ignored.
+ * Work that takes long within few SQLite opcodes can be interrupted, and counts as a proportional
+ * number of steps. These tests are ignored on the system's library, which is used when there is no
+ * C compiler.
  */
 import { deepStrictEqual, ok, throws } from "node:assert/strict";
 import { setAuthorizer } from "../hooks/authorizer.ts";
@@ -19,7 +20,7 @@ function times(count: number, part: (index: number) => string): string {
   return Array.from({ length: count }, (_, index) => part(index)).join(", ");
 }
 
-/** Edges that all lie above each other, with corners at different places. */
+/** A polygon whose edges all lie above one another, with vertices at different x coordinates. */
 function comb(bottom: number): string {
   const corners = times(3000, (index) => `[${index % 2 * 1e6 + index},${bottom + index}]`);
   return `'[${corners},[0,${bottom}]]'`;
@@ -27,7 +28,7 @@ function comb(bottom: number): string {
 
 const SUM = Array(100).fill("x").join(" + ");
 
-/** What takes long before the first step. */
+/** Statements that are slow to compile. */
 const LONG_TO_COMPILE: readonly (readonly [string, string])[] = [
   ["expressions", `SELECT x FROM ${doubled(12)}`],
   [
@@ -45,15 +46,15 @@ const LONG_TO_COMPILE: readonly (readonly [string, string])[] = [
   ],
 ];
 
-/** A query of many words, each of which had all before it copied. */
+/** A search with many terms, each of which copies the list of those before it. */
 const WORDS = `SELECT * FROM f WHERE f MATCH '${"a ".repeat(3000)}'`;
 
-/** Each SELECT says twice what the one in it says. */
+/** Nested SELECTs, each of which uses the inner one's expression twice. */
 function doubled(depth: number): string {
   return depth === 0 ? "big" : `(SELECT x + x AS x FROM ${doubled(depth - 1)})`;
 }
 
-/** None of them jumps back, so SQLite asked about none of them. */
+/** None of these jumps backward, so unpatched SQLite never calls the progress handler for them. */
 const LONG: readonly (readonly [string, string])[] = [
   ["functions", `SELECT ${times(20, (index) => `length(hex(zeroblob(${1e6 + index})))`)}`],
   ["concatenations", `SELECT ${times(20, (index) => `length(x || ${index})`)} FROM big`],
@@ -80,14 +81,14 @@ function isInterrupt(error: unknown): boolean {
 
 for (const [name, sql] of LONG) {
   Deno.test({
-    name: `SQLite asks whether it is to go on with ${name}: nothing ended them`,
+    name: `The progress handler can interrupt ${name}`,
     ignore,
     fn(): void {
       using db = openFilled();
-      let mayGoOn = false;
-      setProgressHandler(db, STEPS, () => mayGoOn);
+      let mayContinue = false;
+      setProgressHandler(db, STEPS, () => mayContinue);
       throws(() => db.query(sql), isInterrupt);
-      mayGoOn = true;
+      mayContinue = true;
       ok(db.query(sql).length === 1);
     },
   });
@@ -95,7 +96,7 @@ for (const [name, sql] of LONG) {
 
 const LONG_TEXT = "a".repeat(400_000);
 
-/** What can go on for a second within one call. */
+/** Single function calls that can run for a second. */
 const LONG_CALLS: readonly (readonly [string, string, string])[] = [
   ["? LIKE ?", LONG_TEXT, `%${"a".repeat(40_000)}b`],
   ["json_patch(?, ?)", keys("a"), keys("b")],
@@ -109,14 +110,14 @@ function keys(letter: string): string {
 
 for (const [call, first, second] of LONG_CALLS) {
   Deno.test({
-    name: `SQLite ends ${call} in its midst, and goes on no longer`,
+    name: `SQLite stops ${call} promptly when interrupted mid-call`,
     ignore,
     fn(): void {
       using db = openMemory();
       let asked = 0;
       setProgressHandler(db, STEPS, () => ++asked < 3);
       throws(() => db.query(`SELECT ${call}`, first, second), isInterrupt);
-      // Once more by what runs behind the call.
+      // The opcode after the function call may invoke the handler once more.
       ok(asked <= 4, `asked ${asked} times`);
     },
   });
@@ -124,14 +125,14 @@ for (const [call, first, second] of LONG_CALLS) {
 
 for (const [name, sql] of LONG_TO_COMPILE) {
   Deno.test({
-    name: `SQLite asks whether it is to go on while it compiles many ${name}: nothing ended that`,
+    name: `The progress handler can interrupt the compilation of many ${name}`,
     ignore,
     fn(): void {
       using db = openFilled();
-      let mayGoOn = false;
-      setProgressHandler(db, STEPS, () => mayGoOn);
+      let mayContinue = false;
+      setProgressHandler(db, STEPS, () => mayContinue);
       throws(() => db.prepare(sql), isInterrupt);
-      mayGoOn = true;
+      mayContinue = true;
       using statement = db.prepare(sql);
       ok(statement.columnCount > 0);
     },
@@ -139,7 +140,7 @@ for (const [name, sql] of LONG_TO_COMPILE) {
 }
 
 Deno.test({
-  name: "Text that is too long counts as steps, too: printf() took as long as it liked to find out",
+  name: "printf() counts steps for a text that turns out to be too long",
   ignore,
   fn(): void {
     using db = openMemory();
@@ -153,7 +154,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "What a search of an index passes by counts as steps",
+  name: "Rows that an index search skips count as steps",
   ignore,
   fn(): void {
     using db = openMemory();
@@ -171,7 +172,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "A sort counts as steps, and can be ended: it went on for a minute",
+  name: "A sort counts as steps and can be interrupted",
   ignore,
   fn(): void {
     using db = openMemory();
@@ -198,8 +199,7 @@ Deno.test({
 });
 
 Deno.test({
-  name:
-    "Reading the schema anew counts as steps: a ROLLBACK TO among many tables took as long as it liked",
+  name: "Reloading the schema after ROLLBACK TO counts as steps",
   ignore,
   fn(): void {
     using db = openMemory();
@@ -213,20 +213,20 @@ Deno.test({
 
 const NUMBERS = "WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n LIMIT";
 
-/** A group of 3,000 rows that leave the window one by one, each text long. */
+/** A group of 3,000 rows with long texts that leave the window one by one. */
 function leavingWindow(aggregate: string): string {
   return `${NUMBERS} 3002) SELECT max(length(s)) FROM (SELECT ${aggregate}(iif(x<3000, hex(zeroblob(500)), 1))
     OVER (ORDER BY (x>=3000)+(x>3001) GROUPS BETWEEN 1 PRECEDING AND 1 PRECEDING) AS s FROM n)`;
 }
 
-/** What took a thousand times as long as its steps said, and for how many they count now, at least. */
-const CHEAP: readonly (readonly [name: string, sql: string, stepsMin: number])[] = [
+/** Work that unpatched SQLite undercounts a thousandfold, and the minimum it must now count. */
+const UNDERCOUNTED: readonly (readonly [name: string, sql: string, stepsMin: number])[] = [
   [
-    "looks at an index with a long value",
+    "lookups in an index with a long value",
     "SELECT count(*) FROM ten CROSS JOIN k ON a = (SELECT v FROM k)",
     100_000,
   ],
-  ["columns behind a long one", "SELECT sum(c) FROM ten CROSS JOIN two ON id = i % 2", 100_000],
+  ["columns after a long one", "SELECT sum(c) FROM ten CROSS JOIN two ON id = i % 2", 100_000],
   ["long rows that are deleted", "DELETE FROM big", 30_000],
   ["tables that are dropped", "DROP TABLE big", 30_000],
   ["blobs of zeros", "SELECT count(DISTINCT zeroblob(2000000 + 0*i)) FROM ten", 100_000],
@@ -238,33 +238,33 @@ const CHEAP: readonly (readonly [name: string, sql: string, stepsMin: number])[]
     "SELECT count((SELECT 1 FROM pragma_table_info('wide') WHERE cid >= i*0)) FROM ten",
     50_000,
   ],
-  ["beginnings of words in FTS5", "SELECT * FROM f WHERE f MATCH 'w* AND x'", 10_000],
-  ["words of FTS4 that are shown", "SELECT count(*) FROM words WHERE term = 'common'", 1_000],
+  ["prefix queries in FTS5", "SELECT * FROM f WHERE f MATCH 'w* AND x'", 10_000],
+  ["terms that fts4aux lists", "SELECT count(*) FROM words WHERE term = 'common'", 1_000],
   ["phrases that FTS4 does not find", `SELECT * FROM g WHERE g MATCH '"b common"'`, 20_000],
-  ["columns that * stands for", "SELECT 1 FROM (SELECT * FROM wide)", 20_000],
-  ["names of megabytes that are shown", "SELECT * FROM named", 20_000],
+  ["columns that * expands to", "SELECT 1 FROM (SELECT * FROM wide)", 20_000],
+  ["very long result column names", "SELECT * FROM named", 20_000],
   ["columns that two tables share", "SELECT 1 FROM shared NATURAL JOIN shared x", 30_000],
   ["triggers that no row fires", "DELETE FROM fired WHERE 0", 2_000],
   ["rows of many keys that may be replaced", "REPLACE INTO keys DEFAULT VALUES", 4_000],
   ["statements", "SELECT 1", 200],
-  ["columns of a view that nobody reads", "SELECT a FROM unread", 20_000],
-  ["CHECKs that an UPDATE does not concern", "UPDATE checked SET b = 1", 5_000],
+  ["unused columns of a view", "SELECT a FROM unread", 20_000],
+  ["CHECKs that an UPDATE does not affect", "UPDATE checked SET b = 1", 5_000],
   ["statements of triggers", "INSERT INTO long VALUES (1)", 80_000],
   ["a CHECK with a long text", "INSERT INTO texts VALUES (1)", 10_000],
   ["foreign keys of many columns", "INSERT INTO child(x) VALUES (1)", 20_000],
   ["the last of many columns", "SELECT count(c999) FROM ten, wide", 500],
   ["pages that are written", "INSERT INTO copied VALUES (zeroblob(9000000), 1)", 60_000],
   ["words of a search", WORDS, 500_000],
-  ["words that are put into FTS5 again", "INSERT INTO l(l) VALUES ('rebuild')", 25_000],
-  ["words that are put into FTS4 again", "INSERT INTO h(h) VALUES ('rebuild')", 25_000],
+  ["words that FTS5 reindexes", "INSERT INTO l(l) VALUES ('rebuild')", 25_000],
+  ["words that FTS4 reindexes", "INSERT INTO h(h) VALUES ('rebuild')", 25_000],
   ["words that fts5vocab counts", "SELECT * FROM vocabulary WHERE term = 'a'", 1_500],
   [
     "letters of matchinfo()",
     `SELECT matchinfo(h, '${"x".repeat(50)}') FROM h WHERE h MATCH 'a'`,
     10_000,
   ],
-  ["columns among which FTS5 looks", `SELECT 1 FROM m('{${"c1 ".repeat(99)}}: a')`, 5_000],
-  ["columns among which FTS4 looks", `SELECT 1 FROM n WHERE n MATCH '${"a ".repeat(99)}'`, 5_000],
+  ["column lookups in FTS5", `SELECT 1 FROM m('{${"c1 ".repeat(99)}}: a')`, 5_000],
+  ["column lookups in FTS4", `SELECT 1 FROM n WHERE n MATCH '${"a ".repeat(99)}'`, 5_000],
 ];
 
 function openCostly(): Connection {
@@ -300,9 +300,9 @@ function openCostly(): Connection {
   return db;
 }
 
-for (const [name, sql, stepsMin] of CHEAP) {
+for (const [name, sql, stepsMin] of UNDERCOUNTED) {
   Deno.test({
-    name: `SQLite counts ${name} as the steps that they are worth`,
+    name: `SQLite counts ${name} as a proportional number of steps`,
     ignore,
     fn(): void {
       using db = openCostly();
@@ -317,7 +317,7 @@ for (const [name, sql, stepsMin] of CHEAP) {
 }
 
 Deno.test({
-  name: "A savepoint counts for each full-text index that is told of it",
+  name: "A savepoint counts for each full-text index that is notified of it",
   ignore,
   fn(): void {
     using db = openMemory();
@@ -332,7 +332,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "Names of megabytes count for each time that somebody decides about their use",
+  name: "Very long names count as steps on each authorizer call",
   ignore,
   fn(): void {
     using db = openMemory();
@@ -348,7 +348,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "A check counts the pages that are free: it looked at any number of them",
+  name: "An integrity check counts the free pages that it visits",
   ignore,
   fn(): void {
     using db = openMemory();
@@ -360,7 +360,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "Letters that a tokenizer is given are sorted once: 200,000 of them took half a minute",
+  name: "A tokenizer sorts 200,000 separator characters quickly",
   ignore,
   fn(): void {
     using db = openMemory();

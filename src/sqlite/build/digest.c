@@ -1,20 +1,15 @@
-/**
- * The C code that the pinned libsqlite3 has besides SQLite: a digest of a statement's rows, by type and by
- * bits, at the speed of the scan itself (rule V1). Only calls from our own threads reach it, never SQL.
- *
- * Two lanes of 64 bits take in the same words, each by a step that is one to one in the lane as in the word,
- * so that two sequences that differ in one word never meet; the end mixes both. What is taken in has
- * one reading: a row says how many values it has, a value its type and length.
- */
+/*
+** A digest of a statement's rows, by type and bit pattern, computed at the speed of the scan
+** (consistency check, V1). Only Dust's own threads call it; SQL cannot.
+**
+** Two 64-bit accumulators absorb the same words. Each step is a bijection in both the accumulator
+** and the word, so two sequences that differ in one word never collide. The final step mixes both
+** accumulators. The input encoding is unambiguous: each row is prefixed with its number of values,
+** and each value with its type and length.
+**
+** ../row_digest.ts has the sizes of the state and of the digest.
+*/
 
-/** Bytes of the memory that `dust_digest_rows` works on, zero in the beginning: lanes, words, bytes since. */
-export const DIGEST_STATE_BYTES = 32;
-
-/** Bytes of the digest, which `dust_digest_end` leaves in the beginning of that memory. */
-export const DIGEST_BYTES = 16;
-
-/** Goes behind the amalgamation. */
-export const DIGEST_SOURCE = `
 typedef struct DustDigest { sqlite3_uint64 a, b, words, bytes; } DustDigest;
 
 #define DUST_ROTATE(x,n) (((x)<<(n))|((x)>>(64-(n))))
@@ -103,4 +98,3 @@ void dust_digest_end(void *pState){
   d.b = dustMix(d.b);
   memcpy(pState, &d, sizeof(d));
 }
-`;

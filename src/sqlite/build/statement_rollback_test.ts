@@ -9,7 +9,7 @@ function testPinned(name: string, fn: () => void): void {
   Deno.test({ name, ignore, fn });
 }
 
-/** What is done in a transaction before the last statement, which fails in a row that is not its first. */
+/** Transactions whose last statement fails after it has already changed a row. */
 const FAILING_LATE: Readonly<Record<string, readonly string[]>> = {
   strict: ["CREATE TABLE t(a INT) STRICT", "INSERT INTO t VALUES(1), (2), ('x')"],
   "strict updates": [
@@ -45,18 +45,21 @@ const FAILING_LATE: Readonly<Record<string, readonly string[]>> = {
 };
 
 for (const [name, statements] of Object.entries(FAILING_LATE)) {
-  testPinned(`Patches undone: ${name}, what fails in a transaction changes nothing`, () => {
-    using db = openMemory();
-    setLimits(db, { length: 5000, triggerDepth: 3 });
-    db.exec("PRAGMA foreign_keys=ON; BEGIN");
-    for (const sql of statements.slice(0, -1)) db.exec(sql);
-    const before = db.query("SELECT * FROM t");
-    throws(() => db.exec(statements.at(-1) ?? ""), SqliteError);
-    deepStrictEqual(db.query("SELECT * FROM t"), before);
-  });
+  testPinned(
+    `Patches undone: ${name}, a statement that fails in a transaction changes nothing`,
+    () => {
+      using db = openMemory();
+      setLimits(db, { length: 5000, triggerDepth: 3 });
+      db.exec("PRAGMA foreign_keys=ON; BEGIN");
+      for (const sql of statements.slice(0, -1)) db.exec(sql);
+      const before = db.query("SELECT * FROM t");
+      throws(() => db.exec(statements.at(-1) ?? ""), SqliteError);
+      deepStrictEqual(db.query("SELECT * FROM t"), before);
+    },
+  );
 }
 
-testPinned("Patches undone: an index keeps nothing in memory of a change that it refused", () => {
+testPinned("Patches undone: an index discards its buffered part of a rejected change", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(a); CREATE VIRTUAL TABLE f USING fts5(a, content='t')");
   const before = db.query("SELECT * FROM f_data");
@@ -67,7 +70,7 @@ testPinned("Patches undone: an index keeps nothing in memory of a change that it
 });
 
 for (const [constraint, bad] of [["UNIQUE", 4], ["NOT NULL", "NULL"], ["CHECK(a < 9)", 9]]) {
-  const name = `Patches or-rollback: ${constraint} undoes its statement, and no transaction`;
+  const name = `Patches or-rollback: ${constraint} rolls back its statement, not the transaction`;
   testPinned(name, () => {
     using db = openMemory();
     db.exec(`CREATE TABLE t(a ${constraint}, b); BEGIN`);

@@ -1,6 +1,7 @@
 /**
- * An index holds what its table does, whatever ALTER TABLE does: nodes end when one does not. On the system's library,
- * which a machine without a C compiler has, these tests are ignored.
+ * ALTER TABLE must keep every index consistent with its table, because a node stops when it finds
+ * one that is not. These tests are ignored on the system's library, which is used when there is no
+ * C compiler.
  */
 import { deepStrictEqual, throws } from "node:assert/strict";
 import { SqliteError } from "../errors.ts";
@@ -8,7 +9,7 @@ import { openMemory, testLibraryLocation } from "../testing/fixtures.ts";
 
 const ignore = testLibraryLocation().origin === "system";
 
-/** An index that goes by a name's other meaning, and what would change that. */
+/** An index that depends on what a name resolves to, and an ALTER TABLE that would change that. */
 const CHANGES: readonly (readonly [table: string, index: string, change: string])[] = [
   ["t(a)", `("x")`, "ADD x DEFAULT 7"],
   ["t(a)", `(a) WHERE a <> "x"`, "ADD X DEFAULT 1"],
@@ -38,7 +39,7 @@ for (const [table, index, change] of CHANGES) {
 }
 
 Deno.test({
-  name: "ALTER TABLE takes other names, and text in double quotes where it can give it others",
+  name: "ALTER TABLE accepts unrelated names, and double-quoted strings that it can requote",
   ignore,
   fn: () => {
     using db = openMemory();
@@ -51,7 +52,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "ALTER TABLE adds no column that is computed from itself, behind which there was no VACUUM",
+  name: "ALTER TABLE rejects a column computed from itself, which would break VACUUM",
   ignore,
   fn: () => {
     using db = openMemory();
@@ -67,7 +68,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "Patch real-default: a default of 17 digits is one number in row and index",
+  name: "Patch real-default: a default of 17 digits is the same number in row and index",
   ignore,
   fn: () => {
     using db = openMemory();

@@ -1,67 +1,18 @@
-/**
- * C that takes down which rows a write changes, for change data capture: SQLite's preupdate hook, without a call into
- * JavaScript for each row. Nothing of it runs on a connection that was not told to.
- *
- * What is rolled back must go again, by a savepoint or by a statement that fails midway. SQLite restores pages there,
- * so each savepoint of the pager remembers how much was taken down when it began.
- *
- * A change, numbers in the processor's order:
- *   u8 operation, SQLite's code | u8 whether there is a rowid | text table | i64 old rowid | i64 new rowid |
- *   u32 count of columns, computed ones that are not stored left out | per column: text name | old value, but for an
- *   INSERT | new value, but for a DELETE
- *   text    u32 length | UTF-8
- *   value   u8 SQLite's type | then: i64 | f64 | text | u32 length, bytes | nothing for NULL
- */
-import type { Patch } from "./patch.ts";
+/*
+** Records which rows a write changes, for change data capture. It uses SQLite's preupdate hook and
+** avoids a call into JavaScript for each row. None of it runs on a connection that has not enabled
+** it. patches/07-change-capture.patch declares the buffer and truncates it on rollback.
+**
+** Layout of one change, with numbers in native byte order:
+**
+**   change  u8 operation (SQLite's code) | u8 whether the table has a rowid | text table |
+**           i64 old rowid | i64 new rowid | u32 column count (without virtual generated columns) |
+**           columns
+**   column  text name | old value (not for INSERT) | new value (not for DELETE)
+**   text    u32 length | UTF-8
+**   value   u8 SQLite's type | i64, f64, text, u32 length and bytes, or nothing for NULL
+*/
 
-/** One list for each thread: one connection writes there at a time. `n` counts on past the end of what is kept. */
-const LIST = `static __thread struct DustChanges {
-  unsigned char *a;
-  sqlite3_int64 n;        /* Bytes taken down */
-  sqlite3_int64 nAlloc;   /* Bytes at "a", never more than nMax */
-  sqlite3_int64 nMax;
-  int isOom;              /* There was no memory for a part of the present change */
-} dustChanges;
-`;
-
-/** See the file's header. */
-export const CHANGE_PATCHES: readonly Patch[] = [
-  {
-    name: "changes",
-    before: `typedef struct PagerSavepoint PagerSavepoint;
-`,
-    after: `${LIST}typedef struct PagerSavepoint PagerSavepoint;
-`,
-  },
-  {
-    name: "changes-mark",
-    before: `  int bTruncateOnRelease;      /* If stmt journal may be truncated on RELEASE */
-`,
-    after: `  int bTruncateOnRelease;      /* If stmt journal may be truncated on RELEASE */
-  sqlite3_int64 nDustMark;     /* Bytes of changes that were there before */
-`,
-  },
-  {
-    name: "changes-savepoint",
-    before: `    aNew[ii].bTruncateOnRelease = 1;
-`,
-    after: `    aNew[ii].bTruncateOnRelease = 1;
-    aNew[ii].nDustMark = dustChanges.n;
-`,
-  },
-  {
-    name: "changes-rollback",
-    before: `      PagerSavepoint *pSavepoint = (nNew==0)?0:&pPager->aSavepoint[nNew-1];
-`,
-    after: `      PagerSavepoint *pSavepoint = (nNew==0)?0:&pPager->aSavepoint[nNew-1];
-      sqlite3_int64 nDustMark = pSavepoint ? pSavepoint->nDustMark : 0;
-      if( dustChanges.n>nDustMark ) dustChanges.n = nDustMark;
-`,
-  },
-];
-
-/** Goes behind the amalgamation. */
-export const CHANGE_SOURCE = `
 #define DUST_CHANGES_KEPT (1<<20)   /* A larger buffer is given back */
 
 static void dustPut(const void *z, sqlite3_int64 n){
@@ -176,4 +127,3 @@ int dust_changes_size(void){
 void dust_changes_read(void *pOut){
   if( dustChanges.n>0 ) memcpy(pOut, dustChanges.a, (size_t)dustChanges.n);
 }
-`;

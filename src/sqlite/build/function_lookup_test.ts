@@ -1,6 +1,6 @@
 /**
- * A name stands for the same function wherever a client may write it. On the system's library, which a machine without a C
- * compiler has, these tests are ignored.
+ * A function name resolves to the same function wherever a client can write it. These tests are
+ * ignored on the system's library, which is used when there is no C compiler.
  */
 import { deepStrictEqual, throws } from "node:assert/strict";
 import { SqliteError } from "../errors.ts";
@@ -10,7 +10,7 @@ import { openMemory, testLibraryLocation } from "../testing/fixtures.ts";
 const ignore = testLibraryLocation().origin === "system";
 
 Deno.test({
-  name: "ALTER TABLE ADD CHECK asks the function that replaces one of SQLite's, as each row does",
+  name: "ALTER TABLE ADD CHECK calls the replacement of a built-in function, as an INSERT does",
   ignore,
   fn: () => {
     using db = openMemory();
@@ -24,8 +24,7 @@ Deno.test({
 });
 
 Deno.test({
-  name:
-    "No column calls what SQLite has for ALTER TABLE: sqlite_fail() said there that the file is damaged",
+  name: "A column definition cannot call SQLite's internal functions, such as sqlite_fail()",
   ignore,
   fn: () => {
     using db = openMemory();
