@@ -23,7 +23,7 @@ Deno.test("Backup copies in steps", () => {
   deepStrictEqual(target.query("SELECT count(*), sum(length(a)) FROM t"), [[100, 400_000]]);
 });
 
-Deno.test("Backup inside a read transaction is of one point in time (rule Q15)", () => {
+Deno.test("Backup inside a read transaction is a point-in-time copy (Q15)", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db");
   using writer = Connection.open(testLibrary(), { path, mode: "create" });
@@ -40,7 +40,7 @@ Deno.test("Backup inside a read transaction is of one point in time (rule Q15)",
   deepStrictEqual(target.query("SELECT count(*) FROM t"), [[100]]);
 });
 
-Deno.test("Backup that is not finished leaves the target as it was", () => {
+Deno.test("Backup leaves the target unchanged if it is not completed", () => {
   using folder = new TemporaryFolder();
   using source = openMemory();
   fill(source);
@@ -52,7 +52,7 @@ Deno.test("Backup that is not finished leaves the target as it was", () => {
   deepStrictEqual(target.query("SELECT name FROM sqlite_schema"), [["mine"]]);
 });
 
-Deno.test("Backup says that there is no room in SQLite's words", () => {
+Deno.test("Backup reports a full disk with SQLite's message", () => {
   using source = openMemory();
   fill(source);
   using target = openMemory();
@@ -61,7 +61,7 @@ Deno.test("Backup says that there is no room in SQLite's words", () => {
   throws(() => backup.step(-1), { extendedCode: 13, message: "database or disk is full" });
 });
 
-Deno.test("Backup refuses a target in a transaction, and onto itself", () => {
+Deno.test("Backup rejects a target that is in a transaction or is the source", () => {
   using source = openMemory();
   using target = openMemory();
   target.exec("CREATE TABLE t(a); BEGIN; INSERT INTO t VALUES (1)");

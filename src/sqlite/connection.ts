@@ -1,16 +1,17 @@
 /**
  * One connection to one database file, owned by one thread.
  *
- * Only `address` may leave the thread, for `interruptConnection`. Every exception of a callback is
- * kept and thrown by the call that it happened in (rule Q8). Closing finalizes what is left.
- * Not here: which SQL, functions and pragmas are allowed (state_machine/).
+ * Only `address` may be passed to another thread, for `interruptConnection`. An exception in a
+ * callback is stored and rethrown by the call during which it happened (callback errors, Q8).
+ * Closing finalizes all remaining statements. src/state_machine/ decides which SQL, functions and
+ * pragmas are allowed.
  */
 import { assert } from "../base/assert.ts";
 import { isNoRoomNumber, messageOf } from "../base/errors.ts";
 import { CallbackError, ResultCode, SqliteError } from "./errors.ts";
 import { allocate, cString, type Library, readCString, type Symbols } from "./library.ts";
 import { SqlText } from "./sql_text.ts";
-import { Statement } from "./statement.ts";
+import { Statement, type StatementOwner } from "./statement.ts";
 import { type BindValue, fromInt64, type ReadValue, toInt64 } from "./values.ts";
 
 const OPEN_READONLY = 0x1;
@@ -25,47 +26,45 @@ const PREPARE_PERSISTENT = 0x01;
 
 const OUT = allocate(8);
 const OUT_VIEW = new DataView(OUT.buffer);
-/** Where a result code goes that must not come back as a result (build/call_source.ts). */
+/** Receives the result code of `dust_prepare`, which must not return one (build/void_calls.c). */
 const CODE = allocate(4);
 const CODE_VIEW = new Int32Array(CODE.buffer);
 const TAIL = allocate(8);
 const TAIL_VIEW = new DataView(TAIL.buffer);
 const LITTLE_ENDIAN = true;
 
-/** How to open a database file. */
 export interface OpenOptions {
   /** Path, or `:memory:`. */
   readonly path: string;
   /**
-   * `create` makes the file when it is missing. `immutable` reads the file alone, whatever lies beside it, takes
-   * no lock and makes no file: for one that nobody can change meanwhile.
+   * `create` creates the file if it is missing. `immutable` is for a file that cannot change while
+   * open: it ignores `-wal` and journal files, takes no lock and creates no file.
    */
   readonly mode: "readonly" | "readwrite" | "create" | "immutable";
-  /** Name of a registered VFS, for example a `ClockVfs`; the default one when left out. */
+  /** Name of a registered VFS, for example a `ClockVfs`. Defaults to SQLite's own. */
   readonly vfs?: string;
-  /** Refuses a file that is a symbolic link. Its folder may be reached through links. */
+  /** Refuses a file that is a symbolic link. The path to its directory may contain links. */
   readonly noFollow?: boolean;
 }
 
-/** What came of preparing the first statement in a string. */
+/** The result of preparing the first statement in a string. */
 export interface Prepared {
-  /** Undefined when only blanks and comments were left. */
+  /** Undefined if only whitespace and comments were left. */
   readonly statement: Statement | undefined;
-  /** Offset in bytes just behind the statement; the size of the SQL at its end. */
+  /** Byte offset just past the statement; equals the size of the SQL after the last one. */
   readonly tail: number;
 }
 
-/** @see the header */
-export class Connection implements Disposable {
+export class Connection implements Disposable, StatementOwner {
   readonly library: Library;
   readonly path: string;
   readonly #symbols: Symbols;
   /** Null once closed. */
   #pointer: Deno.PointerValue;
   readonly #statements = new Set<Statement>();
-  /** Run by `close`, last registered first; each frees what SQLite must not call any more. */
+  /** Run by `close` in reverse order. Each frees a callback that SQLite can no longer call. */
   readonly #closers: (() => void)[] = [];
-  /** The first exception of a callback since the last check. Boxed: anything can be thrown. */
+  /** The first callback exception since the last check. Boxed, since `undefined` can be thrown. */
   #callbackFailure: { readonly cause: unknown } | undefined;
 
   constructor(library: Library, path: string, pointer: Deno.PointerValue) {
@@ -96,25 +95,25 @@ export class Connection implements Disposable {
   }
 
   /**
-   * Address of SQLite's own structure, which may be posted to another thread for
-   * `interruptConnection`. Valid until `close`, so that thread must have dropped it by then (rule Q12).
+   * Address of the `sqlite3` handle, which may be posted to another thread for
+   * `interruptConnection`. That thread must drop it before `close` (safe interrupts, Q12).
    */
   get address(): bigint {
     return Deno.UnsafePointer.value(this.pointer);
   }
 
-  /** For the files of this folder. @throws {AssertionError} once closed. */
+  /** For use within src/sqlite/ only. @throws {AssertionError} once closed. */
   get pointer(): Deno.PointerValue {
     assert(this.#pointer !== null, "Connection: used after close");
     return this.#pointer;
   }
 
-  // --- statements ---------------------------------------------------------------------------------
+  // --- statements --------------------------------------------------------------------------------
 
   /**
    * Prepares the only statement of `sql`.
-   * @throws {SqliteError} when SQLite refuses it.
-   * @throws {AssertionError} when there is none, or a second one behind it.
+   * @throws {SqliteError} if SQLite rejects it.
+   * @throws {AssertionError} unless `sql` has exactly one statement.
    */
   prepare(sql: string): Statement {
     const text = new SqlText(sql);
@@ -127,8 +126,8 @@ export class Connection implements Disposable {
 
   /**
    * Prepares the statement that begins at byte `from` of `sql`.
-   * @param options.persistent When it will be kept and run many times.
-   * @throws {SqliteError} when SQLite refuses it; `offset` counts from the start of `sql`.
+   * @param options.persistent Set if the statement will be cached and run many times.
+   * @throws {SqliteError} if SQLite rejects it; `offset` counts from the start of `sql`.
    */
   prepareNext(
     sql: SqlText,
@@ -146,12 +145,12 @@ export class Connection implements Disposable {
     if (this.#callbackFailure !== undefined) statement?.finalize();
     this.checkCallbacks();
     if (code !== ResultCode.OK) throw this.#errorAt(code, from);
-    // Behind blanks at the end SQLite's tail may be the closing NUL's far side.
+    // After trailing whitespace, SQLite's tail may point past the terminating NUL.
     const end = Number(TAIL_VIEW.getBigUint64(0, LITTLE_ENDIAN) - sql.address);
     return { statement, tail: Math.min(end, sql.sizeBytes) };
   }
 
-  /** Leaves the statement in OUT and the rest of the text in TAIL. @returns the result code. */
+  /** Writes the statement handle to OUT and the tail pointer to TAIL. @returns the result code. */
   #prepare(text: Deno.PointerValue, sizeBytes: number, flags: number): number {
     const { dust_prepare, sqlite3_prepare_v3 } = this.#symbols;
     if (dust_prepare === null) {
@@ -161,7 +160,7 @@ export class Connection implements Disposable {
     return CODE_VIEW[0] ?? 0;
   }
 
-  /** Runs all statements of a string, rows ignored. @throws as `prepareNext` and `Statement.step`. */
+  /** Runs all statements in `sql`, discarding rows. @throws as `prepareNext`, `Statement.step`. */
   exec(sql: string): void {
     const text = new SqlText(sql);
     for (let from = 0; from < text.sizeBytes;) {
@@ -173,13 +172,13 @@ export class Connection implements Disposable {
     }
   }
 
-  /** Prepares, binds, runs and forgets one statement: for small, rare queries. @throws as `exec`. */
+  /** Prepares, runs and finalizes one statement; for small, rare queries. @throws as `exec`. */
   query(sql: string, ...values: readonly BindValue[]): ReadValue[][] {
     using statement = this.prepare(sql);
     return statement.all(...values);
   }
 
-  /** Called by a statement that was finalized. */
+  /** Called by a statement when it is finalized. */
   forget(statement: Statement): void {
     this.#statements.delete(statement);
   }
@@ -191,9 +190,9 @@ export class Connection implements Disposable {
     return statement;
   }
 
-  // --- errors -------------------------------------------------------------------------------------
+  // --- errors ------------------------------------------------------------------------------------
 
-  /** The error of the call before this one, which gave `code`. */
+  /** The error of the preceding SQLite call, which returned `code`. */
   lastError(code: number): SqliteError {
     return this.#errorAt(code, 0);
   }
@@ -201,11 +200,11 @@ export class Connection implements Disposable {
   #errorAt(code: number, from: number): SqliteError {
     const message = readCString(this.#symbols.sqlite3_errmsg(this.#pointer)) ?? "";
     const offset = this.#symbols.sqlite3_error_offset?.(this.#pointer) ?? -1;
-    const meant = this.#isOverQuota(code) ? ResultCode.FULL : code;
-    return new SqliteError(meant, message, offset < 0 ? -1 : from + offset);
+    const effectiveCode = this.#isOverQuota(code) ? ResultCode.FULL : code;
+    return new SqliteError(effectiveCode, message, offset < 0 ? -1 : from + offset);
   }
 
-  /** SQLite takes only ENOSPC for a full disk, and a quota that is used up for a failed one. */
+  /** SQLite reports only ENOSPC as a full disk; an exceeded quota appears as an I/O error. */
   #isOverQuota(code: number): boolean {
     return code === ResultCode.IOERR_WRITE &&
       isNoRoomNumber(this.#symbols.sqlite3_system_errno(this.#pointer));
@@ -217,12 +216,12 @@ export class Connection implements Disposable {
     if (code !== ResultCode.OK) throw this.lastError(code);
   }
 
-  /** Called from within callbacks, which must never throw through SQLite. */
+  /** Stores an exception from a callback, which must never throw through SQLite. */
   reportCallbackFailure(cause: unknown): void {
     this.#callbackFailure ??= { cause };
   }
 
-  /** @throws {CallbackError} once, when a callback threw since the last check (rule Q8). */
+  /** @throws {CallbackError} once, if a callback has thrown since the last check (Q8). */
   checkCallbacks(): void {
     const failure = this.#callbackFailure;
     if (failure === undefined) return;
@@ -234,9 +233,9 @@ export class Connection implements Disposable {
     });
   }
 
-  // --- facts --------------------------------------------------------------------------------------
+  // --- status ------------------------------------------------------------------------------------
 
-  /** Rows changed by the last INSERT, UPDATE or DELETE that ended. */
+  /** Rows changed by the last completed INSERT, UPDATE or DELETE. */
   get changes(): number {
     return Number(this.#symbols.sqlite3_changes64(this.pointer));
   }
@@ -246,34 +245,37 @@ export class Connection implements Disposable {
     return Number(this.#symbols.sqlite3_total_changes64(this.pointer));
   }
 
-  /** Rowid of the last INSERT, or what was set. */
+  /** Rowid of the last INSERT, or the value given to `setLastInsertRowid`. */
   get lastInsertRowid(): number | bigint {
     return fromInt64(this.#symbols.sqlite3_last_insert_rowid(this.pointer));
   }
 
-  /** Rule Q6. @throws {RangeError} when it is no 64-bit integer. */
+  /**
+   * Keeps one entry's rowid from leaking into the next (entry isolation, Q6).
+   * @throws {RangeError} if `rowid` is not a 64-bit integer.
+   */
   setLastInsertRowid(rowid: number | bigint): void {
     this.#symbols.sqlite3_set_last_insert_rowid(this.pointer, toInt64(rowid));
   }
 
-  /** False within a transaction, also one that a savepoint began. */
+  /** False inside a transaction, including one started by a savepoint. */
   get isAutocommit(): boolean {
     return this.#symbols.sqlite3_get_autocommit(this.pointer) !== 0;
   }
 
-  /** How long a call waits for a lock before it gives BUSY. */
+  /** Sets how long a call waits for a lock before it fails with BUSY. */
   setBusyTimeoutMs(timeoutMs: number): void {
     this.check(this.#symbols.sqlite3_busy_timeout(this.pointer, timeoutMs));
   }
 
-  // --- the end ------------------------------------------------------------------------------------
+  // --- closing -----------------------------------------------------------------------------------
 
-  /** Has `closer` run when the connection is closed and SQLite can call nothing any more. */
+  /** Registers `closer` to run after the connection closes, when no callback can fire any more. */
   onClose(closer: () => void): void {
     this.#closers.push(closer);
   }
 
-  /** Finalizes all statements and closes. Again is allowed and does nothing. */
+  /** Finalizes all statements and closes the connection. Idempotent. */
   close(): void {
     if (this.#pointer === null) return;
     for (const statement of this.#statements) statement.finalize();
@@ -289,8 +291,10 @@ export class Connection implements Disposable {
 }
 
 /**
- * Ends whatever the connection at `address` runs or prepares now, from any thread: it gives INTERRUPT
- * there. While it is idle this does nothing to its next statement, but may end its next checkpoint. The connection must not be closed meanwhile (rule Q12).
+ * Interrupts whatever the connection at `address` is running or preparing, which then fails with
+ * INTERRUPT. Callable from any thread. On an idle connection it does not affect the next statement,
+ * but may abort the next checkpoint. The connection must stay open during the call (safe
+ * interrupts, Q12).
  */
 export function interruptConnection(library: Library, address: bigint): void {
   library.symbols.sqlite3_interrupt(Deno.UnsafePointer.create(address));
@@ -301,18 +305,18 @@ function pathFor({ path, mode, noFollow }: OpenOptions): string {
   return noFollow === true ? inRealFolder(path) : path;
 }
 
-/** SQLite looks for links in all of a path; whoever keeps data behind one has put it there. */
+/** NOFOLLOW rejects a link anywhere in the path, but an operator may link the data directory. */
 function inRealFolder(path: string): string {
   const nameAt = path.lastIndexOf("/") + 1;
   try {
     return `${Deno.realPathSync(path.slice(0, nameAt) || ".")}/${path.slice(nameAt)}`;
   } catch {
-    // SQLite finds the same, and its error says what could not be opened.
+    // SQLite will hit the same problem and report that the file cannot be opened.
     return path;
   }
 }
 
-/** @see sqlite.org/uri.html; a path that begins with two slashes would name a host. */
+/** See sqlite.org/uri.html. A path that starts with two slashes would be read as a host name. */
 function immutableUri(path: string): string {
   return `file:${encodeURI(path).replaceAll("?", "%3F").replaceAll("#", "%23")}?immutable=1`;
 }

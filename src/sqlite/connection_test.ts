@@ -23,7 +23,7 @@ Deno.test("prepareNext() walks a string of statements by byte offsets", () => {
   deepStrictEqual(tails, [12, 32, text.sizeBytes]);
 });
 
-Deno.test("SqlText is UTF-8 and one NUL, also of half a surrogate pair", () => {
+Deno.test("SqlText is UTF-8 plus one NUL, even for a lone surrogate", () => {
   for (const sql of ["", "SELECT 1", "ü€😀", "\ud83d", "a\ude00\ud83db"]) {
     const { bytes, sizeBytes } = new SqlText(sql);
     deepStrictEqual(bytes, new TextEncoder().encode(`${sql}\0`));
@@ -31,7 +31,7 @@ Deno.test("SqlText is UTF-8 and one NUL, also of half a surrogate pair", () => {
   }
 });
 
-Deno.test("prepareNext() reports the offset of the fault from the start of the text", () => {
+Deno.test("prepareNext() reports the offset of an error from the start of the text", () => {
   using db = openMemory();
   const text = new SqlText("SELECT 1; SELECT nix");
   throws(() => db.prepareNext(text, 9), (error: SqliteError) => {
@@ -44,14 +44,14 @@ Deno.test("prepareNext() reports the offset of the fault from the start of the t
   });
 });
 
-Deno.test("SqlText refuses NUL, behind which SQLite would ignore the rest", () => {
+Deno.test("SqlText refuses NUL, after which SQLite would ignore the rest", () => {
   throws(
     () => new SqlText("SELECT 1\0; DROP TABLE t"),
     new OperatingError("bad_request", "Cannot prepare SQL: it holds NUL at byte 8"),
   );
 });
 
-Deno.test("prepare() takes one statement, with blanks and comments around it, and no second one", () => {
+Deno.test("prepare() accepts one statement with surrounding whitespace and comments, but not two", () => {
   using db = openMemory();
   db.prepare("/* one */ SELECT 1; -- done").finalize();
   throws(() => db.prepare("SELECT 1; SELECT 2"), AssertionError);
@@ -92,7 +92,7 @@ Deno.test("isAutocommit is false within a transaction", () => {
   ok(db.isAutocommit);
 });
 
-Deno.test("open() names what SQLite says of a missing file, and makes one only when told", () => {
+Deno.test("open() reports SQLite's error for a missing file, and creates one only in create mode", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("ä b.db");
   throws(
@@ -107,7 +107,7 @@ Deno.test("open() names what SQLite says of a missing file, and makes one only w
   });
 });
 
-Deno.test("close() finalizes what is left and can be called again; use afterwards throws", () => {
+Deno.test("close() finalizes remaining statements and is idempotent; later use throws", () => {
   const db = openMemory();
   const statement = db.prepare("SELECT 1");
   statement.step();
@@ -117,7 +117,7 @@ Deno.test("close() finalizes what is left and can be called again; use afterward
   throws(() => db.exec("SELECT 1"), AssertionError);
 });
 
-Deno.test("open() with noFollow refuses a file that is a link, and takes a folder behind one", () => {
+Deno.test("open() with noFollow rejects a symlinked file but accepts a symlinked directory", () => {
   using folder = new TemporaryFolder();
   Deno.mkdirSync(folder.file("real"));
   Deno.symlinkSync(folder.file("real"), folder.file("link"));

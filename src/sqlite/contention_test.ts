@@ -1,4 +1,4 @@
-/** One connection per thread (THREADSAFE=2), all on one WAL file, interrupted from the main thread. */
+/** One connection per thread (THREADSAFE=2), on one WAL file, interrupted by the main thread. */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { Connection, interruptConnection } from "./connection.ts";
 import type { ContendingTask, FromContending } from "./testing/contending_worker.ts";
@@ -7,7 +7,7 @@ import { TemporaryFolder, testLibrary, testLibraryLocation } from "./testing/fix
 const WRITER_COUNT = 3;
 const ROW_COUNT = 150;
 
-Deno.test("Threads with a connection each write one WAL file, interrupted, and lose nothing", async () => {
+Deno.test("Threads with a connection each write one WAL database under interrupts and lose no rows", async () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db");
   using db = Connection.open(testLibrary(), { path, mode: "create" });
@@ -42,7 +42,7 @@ Deno.test("Threads with a connection each write one WAL file, interrupted, and l
     ok(retries.reduce((sum, count) => sum + count, 0) > 0, "some interrupt met a statement");
   } finally {
     clearInterval(timer);
-    // The addresses are dropped: the Workers may close (rule Q12).
+    // The addresses are no longer used, so the Workers may close (safe interrupts, Q12).
     for (const worker of workers) worker.postMessage("close");
   }
   const counts = db.query("SELECT count(DISTINCT row) FROM t GROUP BY writer ORDER BY writer");

@@ -1,11 +1,11 @@
 /**
- * SQLite's result codes and what they mean to Dust (rule A3): which are results of a statement, equal
- * on every replica, and which are facts about this node. Decided by the *extended* code, because
- * CORRUPT_VTAB is a misuse of FTS5 and CORRUPT is the end of the node.
+ * SQLite's result codes and how Dust treats them (error classes, A3). Some are deterministic
+ * results of a statement, the same on every replica; others are conditions local to this node.
+ * The extended code decides: CORRUPT_VTAB is a misuse of FTS5, whereas CORRUPT stops the node.
  */
 import { OperatingError } from "../base/errors.ts";
 
-/** The result codes that the code names. sqlite.org/rescode.html has the rest. */
+/** The result codes that Dust uses by name. sqlite.org/rescode.html lists the rest. */
 export const ResultCode = {
   OK: 0,
   ERROR: 1,
@@ -35,28 +35,28 @@ export const ResultCode = {
   CORRUPT_VTAB: 267,
   BUSY_SNAPSHOT: 517,
   CONSTRAINT_FOREIGNKEY: 787,
-  /** What failed says OR ROLLBACK. The pinned build's own (build/pinned_build.ts). */
+  /** A constraint failed under OR ROLLBACK. Added by build/patches/06-statement-rollback.patch. */
   CONSTRAINT_ROLLBACK: 25619,
   IOERR_WRITE: 778,
   IOERR_SHMSIZE: 4874,
 } as const;
 
 /**
- * What to do about an error:
+ * How to handle an error:
  *
- *   result       the statement's outcome, the same everywhere; recorded and answered
- *   busy         BUSY, LOCKED: another connection is in the way; try again
- *   full         no room on the disk: pause and try again, never a result
- *   interrupted  somebody asked for it; what it means depends on who did
- *   readonly     a write on a read-only connection: the user's fault on a reader, fatal on the writer
- *   fatal        IOERR, CORRUPT, NOMEM, ...: the ground is gone
+ *   result       the statement's outcome, the same on every replica; record and return it
+ *   busy         BUSY, LOCKED: another connection holds a lock; retry
+ *   full         the disk is full: pause and retry; never a result
+ *   interrupted  an interrupt was requested; the meaning depends on what requested it
+ *   readonly     a write on a read-only connection: a user error on a reader, fatal on the writer
+ *   fatal        IOERR, CORRUPT, NOMEM, ...: the node cannot continue
  */
 export type ErrorClass = "result" | "busy" | "full" | "interrupted" | "readonly" | "fatal";
 
-/** Sorts an extended result code. ROW, DONE and OK are no errors and count as fatal here. */
+/** Classifies an extended result code. ROW, DONE and OK are not errors and count as fatal here. */
 export function classifyError(extendedCode: number): ErrorClass {
   if (extendedCode === ResultCode.CORRUPT_VTAB) return "result";
-  // The `-shm` could not grow, which it does with the `-wal`.
+  // The `-shm` file, which grows with the `-wal` file, could not be extended.
   if (extendedCode === ResultCode.IOERR_SHMSIZE) return "full";
   switch (extendedCode & 0xff) {
     case ResultCode.ERROR:
@@ -80,12 +80,12 @@ export function classifyError(extendedCode: number): ErrorClass {
   }
 }
 
-/** An error that SQLite reported. The message is SQLite's own, as clients of rqlite know it. */
+/** An error reported by SQLite. The message is SQLite's own, which rqlite clients expect. */
 export class SqliteError extends OperatingError {
   override readonly name = "SqliteError";
   /** For example 2067, SQLITE_CONSTRAINT_UNIQUE. */
   readonly extendedCode: number;
-  /** Byte offset in the SQL of the token at fault, or -1 when none is known. */
+  /** Byte offset of the offending token in the SQL, or -1 if unknown. */
   readonly offset: number;
 
   constructor(extendedCode: number, message: string, offset = -1) {
@@ -94,18 +94,17 @@ export class SqliteError extends OperatingError {
     this.offset = offset;
   }
 
-  /** @see ErrorClass */
   get class(): ErrorClass {
     return classifyError(this.extendedCode);
   }
 
-  /** Whether the file is no sound database. */
+  /** Whether the file is corrupt or not a database. */
   get isDamage(): boolean {
     const code = this.extendedCode & 0xff;
     return this.class === "fatal" && (code === ResultCode.CORRUPT || code === ResultCode.NOTADB);
   }
 
-  /** Whether the file cannot be read: it is damaged, or the disk is. */
+  /** Whether the file cannot be read, because of corruption or an I/O error. */
   get isUnreadable(): boolean {
     const code = this.extendedCode & 0xff;
     return code === ResultCode.CORRUPT || code === ResultCode.NOTADB || code === ResultCode.IOERR;
@@ -113,14 +112,14 @@ export class SqliteError extends OperatingError {
 }
 
 /**
- * A function, authorizer or progress handler of ours threw (rule Q8). What SQLite computed meanwhile
- * is worthless: roll back and stop. The exception is the `cause`.
+ * One of Dust's SQL functions, authorizers or progress handlers threw (callback errors, Q8).
+ * SQLite's result cannot be trusted: roll back and stop. `cause` is the original exception.
  */
 export class CallbackError extends Error {
   override readonly name = "CallbackError";
 }
 
-/** Thrown by an SQL function of ours to fail the statement with SQLITE_ERROR and this message. */
+/** Thrown by one of Dust's SQL functions to fail the statement with SQLITE_ERROR and a message. */
 export class SqlFunctionError extends Error {
   override readonly name = "SqlFunctionError";
 }

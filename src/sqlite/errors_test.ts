@@ -12,7 +12,7 @@ function classOf(db: Connection, sql: string): [number, ErrorClass] {
   return seen ?? [0, "fatal"];
 }
 
-Deno.test("classifyError() goes by the extended code (rule A3)", () => {
+Deno.test("classifyError() classifies by the extended code (A3)", () => {
   const classes: [number, ErrorClass][] = [
     [1, "result"], // ERROR
     [19, "result"], // CONSTRAINT
@@ -45,7 +45,7 @@ Deno.test("classifyError() goes by the extended code (rule A3)", () => {
   deepStrictEqual(classes.map(([code]) => [code, classifyError(code)]), classes);
 });
 
-Deno.test("What a statement does wrong is a result", () => {
+Deno.test("Errors caused by a statement are classified as results", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(a INTEGER PRIMARY KEY, b NOT NULL CHECK (b < 9))");
   deepStrictEqual(classOf(db, "INSERT INTO t VALUES (1, NULL)"), [1299, "result"]);
@@ -58,14 +58,14 @@ Deno.test("What a statement does wrong is a result", () => {
   deepStrictEqual(classOf(db, "SELECT zeroblob(2000000000)"), [18, "result"]);
 });
 
-Deno.test("A shadow table that does not fit its FTS5 table is CORRUPT_VTAB, a result (rule A3)", () => {
+Deno.test("A shadow table that does not match its FTS5 table is CORRUPT_VTAB, a result (A3)", () => {
   using db = openMemory();
   db.exec(`CREATE VIRTUAL TABLE f USING fts5(a);
     INSERT INTO f VALUES ('some text'); DELETE FROM f_data WHERE id > 1`);
   deepStrictEqual(classOf(db, "SELECT * FROM f('some')"), [267, "result"]);
 });
 
-Deno.test("A database that may not grow is full, and works again when it may", () => {
+Deno.test("A database at its size limit is full, and works again when the limit is raised", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(a); PRAGMA max_page_count = 3");
   deepStrictEqual(classOf(db, "INSERT INTO t VALUES (zeroblob(100000))"), [13, "full"]);

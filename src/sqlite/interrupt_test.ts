@@ -20,7 +20,7 @@ function nextMessage(worker: Worker): Promise<FromInterruptible> {
   });
 }
 
-Deno.test("interruptConnection() ends a statement that runs in a Worker, which then goes on", async () => {
+Deno.test("interruptConnection() aborts a statement in a Worker, which then continues", async () => {
   const library = testLibrary();
   const worker = new Worker(new URL("./testing/interruptible_worker.ts", import.meta.url), {
     type: "module",
@@ -30,7 +30,7 @@ Deno.test("interruptConnection() ends a statement that runs in a Worker, which t
     const started = await nextMessage(worker);
     ok(started.kind === "running");
     const ended = nextMessage(worker);
-    // The Worker posted right before it steps: an interrupt that came before would have no effect.
+    // Repeat: the Worker posts just before it steps, and an earlier interrupt has no effect.
     const timer = setInterval(() => interruptConnection(library, started.address), 20);
     const outcome = await ended;
     clearInterval(timer);
@@ -43,7 +43,7 @@ Deno.test("interruptConnection() ends a statement that runs in a Worker, which t
   }
 });
 
-Deno.test("A second copy of the library is refused in a Worker (rule Q10)", async () => {
+Deno.test("A second copy of the library is refused in a Worker (Q10)", async () => {
   const copy = Deno.makeTempFileSync({ suffix: ".so" });
   Deno.copyFileSync(testLibrary().path, copy);
   const worker = new Worker(new URL("./testing/interruptible_worker.ts", import.meta.url), {
@@ -51,15 +51,15 @@ Deno.test("A second copy of the library is refused in a Worker (rule Q10)", asyn
   });
   try {
     worker.postMessage({ ...testLibraryLocation(), path: copy });
-    const answer = await nextMessage(worker);
-    ok(answer.kind === "refused" && answer.message.includes("second copy"));
+    const reply = await nextMessage(worker);
+    ok(reply.kind === "refused" && reply.message.includes("second copy"));
   } finally {
     worker.terminate();
     Deno.removeSync(copy);
   }
 });
 
-Deno.test("setProgressHandler() can end a statement, and nothing after it", () => {
+Deno.test("setProgressHandler() can abort a statement without affecting later ones", () => {
   using db = openMemory();
   let calls = 0;
   setProgressHandler(db, 1000, () => ++calls !== 5);
@@ -68,7 +68,7 @@ Deno.test("setProgressHandler() can end a statement, and nothing after it", () =
   deepStrictEqual(db.query("SELECT 1"), [[1]]);
 });
 
-Deno.test("An exception in the progress handler is not mistaken for an interrupt (rule Q8)", () => {
+Deno.test("An exception in the progress handler is not mistaken for an interrupt (Q8)", () => {
   using db = openMemory();
   setProgressHandler(db, 1000, () => {
     throw new TypeError("bug");

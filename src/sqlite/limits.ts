@@ -1,19 +1,19 @@
 /**
- * Bounds of this folder. They bound memory only; what bounds SQL itself is replicated and set by
- * state_machine/ through settings.ts.
+ * Memory limits of the binding. Limits on SQL itself are replicated; src/state_machine/ sets them
+ * through settings.ts.
  */
 
-/** SQL longer than this, in UTF-16 units, is parsed each time: it is bulk, and not sent twice. */
+/** Longer SQL, in UTF-16 units, is not cached: it is bulk data and unlikely to be sent twice. */
 export const CACHED_SQL_LENGTH_MAX = 16 * 1024;
 
-/** A prepared statement that takes more memory is not kept: few bytes of SQL can make any amount of it. */
+/** A statement that uses more memory is not cached. Short SQL can compile to any size. */
 export const CACHED_STATEMENT_BYTES_MAX = 1024 * 1024;
 
-/** What all that one connection keeps may take, about: lists of values written into the SQL make each another one. */
+/** Approximate cache size per connection. SQL with inline values is a new statement every time. */
 export const CACHED_STATEMENTS_BYTES_MAX = 16 * 1024 * 1024;
 
-/** Text up to this many UTF-16 units passes through the scratch buffer, longer text on its own. */
+/** Text up to this many UTF-16 units uses the scratch buffer; longer text gets its own buffer. */
 export const SCRATCH_TEXT_LENGTH_MAX = 64 * 1024;
 
-/** A scratch buffer that grew past this for one value is given back. */
+/** A scratch buffer that has grown past this size for one value is released afterward. */
 export const SCRATCH_SIZE_BYTES_MAX = 1024 * 1024;

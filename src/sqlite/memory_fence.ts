@@ -1,6 +1,7 @@
 /**
- * Bounds what SQLite may allocate in this thread, and how deep it may go (build/memory_source.ts). Past the fence it reports NOMEM, or, where
- * it can do with less, nothing. Other libraries than the pinned one have none.
+ * Limits the heap and stack that SQLite may use in this thread (build/memory_limit.c). At the limit
+ * SQLite reports NOMEM, or carries on silently where it can do with less. Only the pinned library
+ * enforces these limits.
  */
 import { assert } from "../base/assert.ts";
 import type { Library } from "./library.ts";
@@ -10,8 +11,8 @@ const MIB = 1024 * KIB;
 const MIB_COUNT_MAX = 2 ** 31 - 1;
 
 /**
- * From now on so many bytes more than now, and so many of stack from here on; what was refused before is forgotten.
- * `Infinity` is no fence.
+ * Allows `sizeBytes` of heap above current use, and `stackBytes` of stack below the caller.
+ * `Infinity` means no limit. Also resets `hasMetFence`.
  */
 export function fenceMemory(
   library: Library,
@@ -24,14 +25,14 @@ export function fenceMemory(
 }
 
 /**
- * From the next fence on, what this thread takes within its fences, but for some MiB, is part of `sizeBytes` that all
- * threads which share may take together. `Infinity` is for a thread by itself.
+ * From the next `fenceMemory` call on, counts this thread's limited allocations, except for a few
+ * MiB, against a budget of `sizeBytes` common to all threads that call this. `Infinity` opts out.
  */
 export function shareMemory(library: Library, sizeBytes: number): void {
   library.symbols.dust_memory_share?.(mibCount(sizeBytes));
 }
 
-/** Whether SQLite was refused memory since the fence was put up, whatever it has made of that. */
+/** Whether an allocation was refused since the limit was set, even if SQLite reported no error. */
 export function hasMetFence(library: Library): boolean {
   return library.symbols.dust_memory_refused?.() === 1;
 }

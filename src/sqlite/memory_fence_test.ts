@@ -7,7 +7,7 @@ const MIB = 1024 * 1024;
 const SORT = `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT ?)
   SELECT count(*) FROM (SELECT zeroblob(1000000) || x AS b FROM c ORDER BY b LIMIT -1 OFFSET 1)`;
 
-Deno.test("fenceMemory() bounds a sort, which is refused, and the connection goes on", () => {
+Deno.test("fenceMemory() fails a sort over the limit, and the connection stays usable", () => {
   using connection = openMemory();
   try {
     fenceMemory(testLibrary(), 32 * MIB);
@@ -24,7 +24,7 @@ Deno.test("fenceMemory() bounds a sort, which is refused, and the connection goe
   strictEqual(connection.query(SORT, 100)[0]?.[0], 99);
 });
 
-Deno.test("shareMemory() bounds what is taken together, and a fence that goes gives back its part", () => {
+Deno.test("shareMemory() enforces the shared budget, and resetting a limit returns its share", () => {
   using connection = openMemory();
   const library = testLibrary();
   shareMemory(library, 32 * MIB);

@@ -1,7 +1,7 @@
 /**
- * A buffer that text and bytes pass through on their way into and out of SQLite.
- * Invariant: its memory never moves while a call uses it; it may be another buffer at the next call.
- * Owned by one `Library`, so by one thread; a content is valid only until the next use.
+ * A reusable buffer for passing text and bytes into and out of SQLite.
+ * Its memory never moves during a call, but the buffer may be replaced between calls. It belongs to
+ * one `Library`, and so to one thread. Its content is valid only until the next use.
  */
 import { Buffer } from "node:buffer";
 import { SCRATCH_SIZE_BYTES_MAX } from "./limits.ts";
@@ -10,12 +10,11 @@ const INITIAL_SIZE_BYTES = 64 * 1024;
 
 const encoder = new TextEncoder();
 
-/** @see the header */
 export class Scratch {
   bytes: Uint8Array<ArrayBuffer> = new Uint8Array(new ArrayBuffer(INITIAL_SIZE_BYTES));
   #buffer: Buffer<ArrayBuffer> = Buffer.from(this.bytes.buffer);
 
-  /** Makes room for `sizeBytes`; the content is lost. */
+  /** Ensures a capacity of `sizeBytes`. The content may be lost. */
   reserve(sizeBytes: number): Uint8Array<ArrayBuffer> {
     const size = this.bytes.length;
     if (sizeBytes > size || (size > SCRATCH_SIZE_BYTES_MAX && sizeBytes <= INITIAL_SIZE_BYTES)) {
@@ -31,7 +30,7 @@ export class Scratch {
     return encoder.encodeInto(text, bytes).written;
   }
 
-  /** The first `sizeBytes` as text; what is not UTF-8 becomes U+FFFD. */
+  /** Decodes the first `sizeBytes` bytes. Invalid UTF-8 becomes U+FFFD. */
   decode(sizeBytes: number): string {
     return this.#buffer.toString("utf8", 0, sizeBytes);
   }

@@ -1,6 +1,6 @@
 /**
- * What can be set on a connection besides SQL: limits, switches, and what its counters say.
- * The numbers are SQLite's own (sqlite3.h) and never change; the names are ours.
+ * Connection settings that are not made through SQL: limits, switches and status counters.
+ * The numbers come from sqlite3.h and never change; the names are Dust's.
  */
 import type { Connection } from "./connection.ts";
 import { ResultCode } from "./errors.ts";
@@ -22,7 +22,6 @@ const LIMITS = {
   workerThreadCount: 11,
 } as const;
 
-/** Name of a limit. */
 export type Limit = keyof typeof LIMITS;
 
 /** Switches of `sqlite3_db_config`. */
@@ -43,7 +42,6 @@ const SWITCHES = {
   trustedSchema: 1017,
 } as const;
 
-/** Name of a switch. */
 export type Switch = keyof typeof SWITCHES;
 
 /** Counters of `sqlite3_db_status`; sizes are in bytes. */
@@ -58,10 +56,9 @@ const COUNTERS = {
   cacheSpillCount: 12,
 } as const;
 
-/** Name of a counter. */
 export type Counter = keyof typeof COUNTERS;
 
-/** `sqlite3_db_config` takes it like the switches, with other arguments. */
+/** A `sqlite3_db_config` operation that takes different arguments from the switches. */
 const LOOKASIDE = 1001;
 
 const KEEP = -1;
@@ -71,7 +68,7 @@ const OUT_VIEW = new DataView(OUT.buffer);
 const OUT_ADDRESS = Deno.UnsafePointer.value(Deno.UnsafePointer.of(OUT));
 const HIGHEST = allocate(4);
 
-// Held here, since SQLite reads the name through the address in the list.
+// Kept referenced because SQLite reads the name through the address in KEPT_MODULES.
 const FTS5 = allocate(5);
 new TextEncoder().encodeInto("fts5", FTS5);
 const KEPT_MODULES = new BigUint64Array([
@@ -79,7 +76,7 @@ const KEPT_MODULES = new BigUint64Array([
   0n,
 ]);
 
-/** Lowers or raises limits; SQLite caps them at what it was compiled with, in silence. */
+/** Lowers or raises limits. SQLite silently caps them at its compile-time maximums. */
 export function setLimits(
   connection: Connection,
   limits: { readonly [name in Limit]?: number },
@@ -90,7 +87,6 @@ export function setLimits(
   }
 }
 
-/** The limit in force. */
 export function readLimit(connection: Connection, name: Limit): number {
   return connection.library.symbols.sqlite3_limit(connection.pointer, LIMITS[name], KEEP);
 }
@@ -114,8 +110,8 @@ export function readSwitch(connection: Connection, name: Switch): boolean {
 }
 
 /**
- * Sets aside memory for what SQLite needs while it compiles, which is faster than asking for each piece. Only before the
- * first statement. @throws {SqliteError}
+ * Reserves lookaside memory for SQLite's small allocations during compilation, which is faster than
+ * allocating each one. Call it before the first statement. @throws {SqliteError}
  */
 export function setLookaside(
   connection: Connection,
@@ -143,14 +139,14 @@ function callConfigure(
 }
 
 /**
- * Forgets the modules of virtual tables, but for FTS5: integrity_check then passes by those of the others. Only where
- * no virtual table has been used yet.
+ * Drops all virtual table modules except FTS5, so that integrity_check skips the others' tables.
+ * Call it before the connection has used any virtual table.
  */
 export function keepModuleOfFts5(connection: Connection): void {
   connection.library.symbols.sqlite3_drop_modules?.(connection.pointer, KEPT_MODULES);
 }
 
-/** The present value of a counter. @throws {SqliteError} when this library does not know it. */
+/** The current value of a counter. @throws {SqliteError} when this library does not know it. */
 export function readCounter(connection: Connection, name: Counter): number {
   const { symbols } = connection.library;
   const code = symbols.sqlite3_db_status(connection.pointer, COUNTERS[name], OUT, HIGHEST, 0);
@@ -158,7 +154,7 @@ export function readCounter(connection: Connection, name: Counter): number {
   return OUT_VIEW.getInt32(0, LITTLE_ENDIAN);
 }
 
-/** By how much a counter has grown between two readings: behind 2^31 - 1 it begins anew, which for pages is 8 TB. */
+/** A counter's increase between two readings. Counters wrap after 2^31 - 1, or 8 TB of pages. */
 export function growthOf(
   { before, now }: { readonly before: number; readonly now: number },
 ): number {
@@ -166,7 +162,8 @@ export function growthOf(
 }
 
 /**
- * Whether some foreign key is violated and its check was put off until COMMIT (rule A1). Costs 60 ns.
+ * Whether a deferred foreign key violation would fail the COMMIT (batch independence, A1).
+ * Costs 60 ns.
  */
 export function hasDeferredForeignKeys(connection: Connection): boolean {
   return readCounter(connection, "deferredForeignKeys") !== 0;

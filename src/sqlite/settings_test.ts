@@ -56,7 +56,7 @@ Deno.test("setSwitches() turns foreign keys, double-quoted strings and the defen
   ok(readSwitch(db, "defensive"));
 });
 
-Deno.test("hasDeferredForeignKeys() sees what COMMIT would refuse (rule A1)", () => {
+Deno.test("hasDeferredForeignKeys() detects violations that would fail COMMIT (A1)", () => {
   using db = openMemory();
   setSwitches(db, { foreignKeys: true });
   db.exec(`CREATE TABLE p(a PRIMARY KEY);
@@ -72,7 +72,7 @@ Deno.test("hasDeferredForeignKeys() sees what COMMIT would refuse (rule A1)", ()
   db.exec("COMMIT");
 });
 
-Deno.test("readCounter() has sizes of cache, schema and statements", () => {
+Deno.test("readCounter() reports the sizes of cache, schema and statements", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(a); INSERT INTO t VALUES (1)");
   using statement = db.prepare("SELECT a FROM t");
@@ -82,7 +82,7 @@ Deno.test("readCounter() has sizes of cache, schema and statements", () => {
   ok(!statement.isBusy);
 });
 
-Deno.test("growthOf() goes on where a counter begins anew", () => {
+Deno.test("growthOf() handles a counter that wraps around", () => {
   strictEqual(growthOf({ before: 5, now: 12 }), 7);
   strictEqual(growthOf({ before: 5, now: 5 }), 0);
   strictEqual(growthOf({ before: 2 ** 31 - 3, now: 4 }), 7);

@@ -1,7 +1,7 @@
 /**
- * SQL text in the form that SQLite parses: UTF-8 with a NUL behind it, at a fixed address.
- * So a string of many statements is encoded once, not copied again for each of them.
- * Invariant: holds no NUL itself, and is never modified.
+ * SQL text in the form that SQLite parses: NUL-terminated UTF-8 at a fixed address. A string of
+ * many statements is encoded once instead of being copied for each. The text contains no other NUL
+ * and is never modified.
  */
 import { Buffer } from "node:buffer";
 import { assert } from "../base/assert.ts";
@@ -10,7 +10,6 @@ import { allocate } from "./library.ts";
 
 const encoder = new TextEncoder();
 
-/** @see the header */
 export class SqlText {
   /** The text and one NUL; must stay referenced while `address` is in use. */
   readonly bytes: Uint8Array<ArrayBuffer>;
@@ -19,7 +18,7 @@ export class SqlText {
   /** Where `bytes` begin. */
   readonly address: bigint;
 
-  /** @throws {OperatingError} `bad_request` for a NUL, behind which SQLite would ignore all (fault S11). */
+  /** @throws {OperatingError} `bad_request` for a NUL: SQLite would ignore the rest (fault S11). */
   constructor(sql: string) {
     const nul = sql.indexOf("\0");
     if (nul >= 0) {
@@ -29,7 +28,7 @@ export class SqlText {
     this.sizeBytes = Buffer.byteLength(sql);
     this.bytes = allocate(this.sizeBytes + 1);
     const { written } = encoder.encodeInto(sql, this.bytes);
-    assert(written === this.sizeBytes, "SqlText: another size than was reckoned");
+    assert(written === this.sizeBytes, "SqlText: encoded size differs from the computed size");
     this.address = Deno.UnsafePointer.value(Deno.UnsafePointer.of(this.bytes));
   }
 }

@@ -1,12 +1,11 @@
 /**
- * A prepared statement: bind, step, read columns, reset. The hot path of the database.
+ * A prepared statement: bind, step, read columns, reset. This is the database's hot path.
  *
- * Parameters count from 1, columns from 0, as in SQLite. Values are copied at once in both
- * directions; nothing returned points into SQLite's memory. A finalized statement throws on use.
- * Not here: preparing (connection.ts), keeping (statement_cache.ts).
+ * As in SQLite, parameters are numbered from 1 and columns from 0. Values are copied immediately in
+ * both directions, so nothing returned points into SQLite's memory. A finalized statement throws on
+ * use. connection.ts prepares statements and statement_cache.ts caches them.
  */
 import { assert } from "../base/assert.ts";
-import type { Connection } from "./connection.ts";
 import { ResultCode, SqliteError } from "./errors.ts";
 import { allocate, type Library, readCString, type Symbols, TRANSIENT } from "./library.ts";
 import { SCRATCH_TEXT_LENGTH_MAX } from "./limits.ts";
@@ -14,7 +13,7 @@ import type { Scratch } from "./scratch.ts";
 import { type BindValue, fromInt64, type ReadValue, toInt64, ValueType } from "./values.ts";
 
 const BYTE = allocate(1);
-/** Where a result code goes that must not come back as a result (build/call_source.ts). */
+/** Receives the result code of `dust_step`, which must not return one (build/void_calls.c). */
 const CODE = allocate(4);
 const CODE_VIEW = new Int32Array(CODE.buffer);
 const SIZE_BYTES_MAX = 2 ** 31 - 1;
@@ -26,34 +25,43 @@ export const StatementStatus = {
   SORT: 2,
   VM_STEP: 4,
   REPREPARE: 5,
-  /** Bytes that the statement takes. */
+  /** Memory used by the statement, in bytes. */
   MEMORY_USED: 99,
 } as const;
 
-/** Where a result column comes from; undefined for expressions and where the library cannot tell. */
+/** Source of a result column. Undefined for expressions, or if the library lacks the metadata. */
 export interface ColumnOrigin {
   readonly database: string | undefined;
   readonly table: string | undefined;
   readonly column: string | undefined;
 }
 
-/** Made by `Connection.prepare` and `prepareNext`. @see the header */
+/** The part of `Connection` that a statement, and code that runs one, needs. */
+export interface StatementOwner {
+  readonly changes: number;
+  readonly lastInsertRowid: number | bigint;
+  lastError(code: number): SqliteError;
+  checkCallbacks(): void;
+  forget(statement: Statement): void;
+}
+
+/** Created by `Connection.prepare` and `Connection.prepareNext`. */
 export class Statement implements Disposable {
-  readonly connection: Connection;
-  /** Number of the largest parameter; 0 for none. */
+  readonly connection: StatementOwner;
+  /** The largest parameter index; 0 if there are no parameters. */
   readonly parameterCount: number;
-  /** Whether it makes no direct change to the database file. Functions and PRAGMA may still. */
+  /** Whether it makes no direct change to the database file. Functions and PRAGMAs still can. */
   readonly isReadonly: boolean;
   /** 1 for EXPLAIN, 2 for EXPLAIN QUERY PLAN, otherwise 0. */
   readonly explain: 0 | 1 | 2;
   readonly #symbols: Symbols;
   readonly #scratch: Scratch;
-  /** Null once finalized; every function of SQLite's then sees null and ours assert. */
+  /** Null once finalized: SQLite's functions then receive null, and stepping or binding asserts. */
   #pointer: Deno.PointerValue;
   #columnNames: readonly string[] | undefined;
   #columnNamesReprepares = 0;
 
-  constructor(connection: Connection, library: Library, pointer: Deno.PointerValue) {
+  constructor(connection: StatementOwner, library: Library, pointer: Deno.PointerValue) {
     assert(pointer !== null, "Statement: null pointer");
     this.connection = connection;
     this.#symbols = library.symbols;
@@ -65,19 +73,19 @@ export class Statement implements Disposable {
     this.explain = explain === 1 || explain === 2 ? explain : 0;
   }
 
-  // --- parameters ---------------------------------------------------------------------------------
+  // --- parameters --------------------------------------------------------------------------------
 
   /** Name of a parameter with its prefix (`:a`, `@a`, `$a`, `?7`), or undefined for a plain `?`. */
   parameterName(index: number): string | undefined {
     return readCString(this.#symbols.sqlite3_bind_parameter_name(this.#pointer, index));
   }
 
-  /** @throws {SqliteError} RANGE when there is no such parameter; so do all that bind. */
+  /** @throws {SqliteError} RANGE if there is no such parameter, as do all bind methods. */
   bindNull(index: number): void {
     this.#check(this.#symbols.sqlite3_bind_null(this.#pointer, index));
   }
 
-  /** @throws {RangeError} when `value` is not an integer, as a number not a safe one, or over 64 bits. */
+  /** @throws {RangeError} for a number that is not a safe integer, or a bigint over 64 bits. */
   bindInteger(index: number, value: number | bigint): void {
     const code = typeof value === "number" && (value | 0) === value
       ? this.#symbols.sqlite3_bind_int(this.#pointer, index, value)
@@ -85,12 +93,12 @@ export class Statement implements Disposable {
     this.#check(code);
   }
 
-  /** NaN becomes NULL, as SQLite has it. */
+  /** SQLite stores NaN as NULL. */
   bindReal(index: number, value: number): void {
     this.#check(this.#symbols.sqlite3_bind_double(this.#pointer, index, value));
   }
 
-  /** May hold NUL. A lone surrogate becomes U+FFFD, so callers refuse those before. */
+  /** `text` may contain NUL. A lone surrogate becomes U+FFFD, so callers reject those first. */
   bindText(index: number, text: string): void {
     if (text.length > SCRATCH_TEXT_LENGTH_MAX) {
       return this.bindTextBytes(index, new TextEncoder().encode(text));
@@ -102,7 +110,7 @@ export class Statement implements Disposable {
     );
   }
 
-  /** Text that is UTF-8 already; SQLite keeps the bytes as they are, valid or not. */
+  /** Binds text that is already UTF-8. SQLite stores the bytes unchanged, valid or not. */
   bindTextBytes(index: number, bytes: Uint8Array): void {
     const source = toSource(bytes);
     this.#check(
@@ -110,7 +118,7 @@ export class Statement implements Disposable {
     );
   }
 
-  /** Empty bytes become an empty blob, not NULL. */
+  /** An empty array becomes an empty blob, not NULL. */
   bindBlob(index: number, bytes: Uint8Array): void {
     const source = toSource(bytes);
     this.#check(
@@ -139,13 +147,13 @@ export class Statement implements Disposable {
     this.#symbols.sqlite3_clear_bindings(this.#pointer);
   }
 
-  // --- running ------------------------------------------------------------------------------------
+  // --- running -----------------------------------------------------------------------------------
 
   /**
-   * Runs to the next row. After an error or the last row, `reset` before the next run.
-   * @returns true when a row is there, false at the end.
-   * @throws {SqliteError} for whatever SQLite reports.
-   * @throws {CallbackError} when a callback of ours threw (rule Q8).
+   * Advances to the next row. After an error or the last row, call `reset` before running again.
+   * @returns true if a row is available, false at the end.
+   * @throws {SqliteError} for any error that SQLite reports.
+   * @throws {CallbackError} if one of Dust's callbacks threw (callback errors, Q8).
    */
   step(): boolean {
     const code = this.stepCode();
@@ -155,9 +163,9 @@ export class Statement implements Disposable {
   }
 
   /**
-   * `step` without an exception for SQLite's errors, which cost microseconds in a hot loop.
-   * @returns ROW (100), DONE (101), or an extended result code; `Connection.lastError` has the rest.
-   * @throws {CallbackError} when a callback of ours threw (rule Q8).
+   * Like `step`, but returns SQLite's errors: an exception costs microseconds in a hot loop.
+   * @returns ROW (100), DONE (101), or an extended result code for `Connection.lastError`.
+   * @throws {CallbackError} if one of Dust's callbacks threw (callback errors, Q8).
    */
   stepCode(): number {
     assert(this.#pointer !== null, "Statement: used after finalize");
@@ -170,8 +178,8 @@ export class Statement implements Disposable {
   }
 
   /**
-   * Steps on, and takes the rows into a digest's state, for `RowDigest`, until some `sizeBytes` were taken in.
-   * @returns whether there may be more. @throws as `step`.
+   * For `RowDigest`: steps through rows and hashes them into `state`, up to about `sizeBytes`.
+   * @returns whether there may be more rows. @throws as `step`.
    */
   digestRows(state: Uint8Array<ArrayBuffer>, sizeBytes: number): boolean {
     assert(this.#pointer !== null, "Statement: used after finalize");
@@ -185,12 +193,12 @@ export class Statement implements Disposable {
     throw this.connection.lastError(code);
   }
 
-  /** Back to before the first row; bindings stay. The error of the last run, if any, is not repeated. */
+  /** Rewinds to before the first row and keeps the bindings. Does not repeat the last error. */
   reset(): void {
     this.#symbols.sqlite3_reset(this.#pointer);
   }
 
-  /** Runs to the end without reading rows, and resets, also after an error. @throws as `step`. */
+  /** Runs to the end, discarding rows, and resets even after an error. @throws as `step`. */
   run(): void {
     try {
       while (this.step());
@@ -199,12 +207,12 @@ export class Statement implements Disposable {
     }
   }
 
-  /** Whether it was stepped and neither ended nor reset: then it holds a transaction open. */
+  /** Whether it has been stepped but not finished or reset, and so holds a transaction open. */
   get isBusy(): boolean {
     return this.#symbols.sqlite3_stmt_busy(this.#pointer) !== 0;
   }
 
-  /** A counter of `StatementStatus` since the last reset of it. */
+  /** The value of a `StatementStatus` counter since that counter was last reset. */
   status(counter: number, options: { readonly reset: boolean } = { reset: false }): number {
     return this.#symbols.sqlite3_stmt_status(this.#pointer, counter, options.reset ? 1 : 0) >>> 0;
   }
@@ -214,14 +222,14 @@ export class Statement implements Disposable {
     return readCString(this.#symbols.sqlite3_sql(this.#pointer)) ?? "";
   }
 
-  // --- columns ------------------------------------------------------------------------------------
+  // --- columns -----------------------------------------------------------------------------------
 
-  /** Number of result columns, 0 for a statement that returns nothing. May change with the schema. */
+  /** Number of result columns, 0 if it returns no rows. Can change with the schema. */
   get columnCount(): number {
     return this.#symbols.sqlite3_column_count(this.#pointer);
   }
 
-  /** Names of the result columns; read them after the first step, which may prepare anew. */
+  /** Names of the result columns. Read them after the first step, which may recompile. */
   columnNames(): readonly string[] {
     const reprepares = this.status(StatementStatus.REPREPARE);
     if (this.#columnNames === undefined || reprepares !== this.#columnNamesReprepares) {
@@ -232,17 +240,15 @@ export class Statement implements Disposable {
     return this.#columnNames;
   }
 
-  /** Name of one result column. */
   columnName(column: number): string {
     return readCString(this.#symbols.sqlite3_column_name(this.#pointer, column)) ?? "";
   }
 
-  /** The declared type as the schema has it, or undefined for an expression. */
+  /** The type declared in the schema, or undefined for an expression. */
   columnDeclaredType(column: number): string | undefined {
     return readCString(this.#symbols.sqlite3_column_decltype(this.#pointer, column));
   }
 
-  /** @see ColumnOrigin */
   columnOrigin(column: number): ColumnOrigin {
     const s = this.#symbols;
     const pointer = this.#pointer;
@@ -253,14 +259,15 @@ export class Statement implements Disposable {
     };
   }
 
-  /** One of `ValueType`. Ask before any other read of the column: reads may convert. */
+  /** One of `ValueType`. Call it before reading the column: a read may convert the value. */
   columnType(column: number): number {
     return this.#symbols.sqlite3_column_type(this.#pointer, column);
   }
 
-  /** An INTEGER, exact: a number when it is safe, otherwise a bigint. Only for INTEGER columns. */
+  /** The exact value of an INTEGER column: a number if it is a safe integer, else a bigint. */
   columnInteger(column: number): number | bigint {
-    // A safe integer is exact as a double, no other one rounds to it, and a bigint costs twice as much.
+    // A safe integer is exact as a double and no other integer rounds to it. Reading a bigint
+    // costs twice as much.
     const real = this.#symbols.sqlite3_column_double(this.#pointer, column);
     if (Number.isSafeInteger(real)) return real;
     return fromInt64(this.#symbols.sqlite3_column_int64(this.#pointer, column));
@@ -271,7 +278,7 @@ export class Statement implements Disposable {
     return this.#symbols.sqlite3_column_double(this.#pointer, column);
   }
 
-  /** A TEXT, NUL included. What is not UTF-8 becomes U+FFFD; `columnBytes` has it unchanged. */
+  /** A TEXT, including NULs. Invalid UTF-8 becomes U+FFFD; `columnBytes` returns it unchanged. */
   columnText(column: number): string {
     const sizeBytes = this.columnSize(column);
     if (sizeBytes === 0) return "";
@@ -280,7 +287,7 @@ export class Statement implements Disposable {
     return this.#scratch.decode(sizeBytes);
   }
 
-  /** The bytes of a TEXT (UTF-8, unchanged) or BLOB, or a part of them, in an array of their own. */
+  /** A copy of all or part of the bytes of a TEXT (UTF-8, unchanged) or BLOB. */
   columnBytes(
     column: number,
     { from, sizeBytesMax }: { readonly from: number; readonly sizeBytesMax: number } = WHOLE,
@@ -300,15 +307,14 @@ export class Statement implements Disposable {
     return this.#symbols.sqlite3_column_bytes(this.#pointer, column);
   }
 
-  /** Copies `columnSize` bytes of a TEXT to the start of `target`, which has room for them. */
+  /** Copies `columnSize` bytes of a TEXT to the start of `target`, which must be large enough. */
   copyColumnText(column: number, target: Uint8Array, sizeBytes: number): void {
-    assert(target.length >= sizeBytes, "copyColumnText: no room");
+    assert(target.length >= sizeBytes, "copyColumnText: target is too small");
     if (sizeBytes === 0) return;
     const source = this.#symbols.sqlite3_column_text(this.#pointer, column);
     this.#copy(source, target, { from: 0, sizeBytes });
   }
 
-  /** @see ReadValue */
   columnValue(column: number): ReadValue {
     switch (this.columnType(column)) {
       case ValueType.INTEGER:
@@ -324,12 +330,12 @@ export class Statement implements Disposable {
     }
   }
 
-  /** The present row. */
+  /** The current row. */
   row(): ReadValue[] {
     return Array.from({ length: this.columnCount }, (_, column) => this.columnValue(column));
   }
 
-  /** Binds, runs to the end, and resets: for small results. @throws as `step`. */
+  /** Binds, reads all rows and resets. For small results. @throws as `step`. */
   all(...values: readonly BindValue[]): ReadValue[][] {
     this.bindAll(values);
     const rows: ReadValue[][] = [];
@@ -341,7 +347,7 @@ export class Statement implements Disposable {
     return rows;
   }
 
-  /** Gives it back to SQLite. Again is allowed and does nothing. */
+  /** Frees the statement. Idempotent. */
   finalize(): void {
     if (this.#pointer === null) return;
     this.#symbols.sqlite3_finalize(this.#pointer);
@@ -358,7 +364,7 @@ export class Statement implements Disposable {
     target: Uint8Array,
     { from, sizeBytes }: { readonly from: number; readonly sizeBytes: number },
   ): void {
-    // Null where there are bytes: SQLite had no memory to end the text with NUL.
+    // A null pointer for a non-empty value means SQLite ran out of memory adding the final NUL.
     if (source === null) throw this.connection.lastError(ResultCode.NOMEM);
     const start = from === 0 ? source : Deno.UnsafePointer.offset(source, from);
     this.#symbols.memcpy_out(asBuffer(target), start, sizeBytes);
@@ -371,16 +377,16 @@ export class Statement implements Disposable {
   }
 }
 
-/** Bytes as SQLite's functions take them. @throws {SqliteError} TOOBIG past their 32-bit size. */
+/** Prepares bytes for binding. @throws {SqliteError} TOOBIG if the size exceeds a 32-bit int. */
 function toSource(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
   if (bytes.length > SIZE_BYTES_MAX) {
     throw new SqliteError(ResultCode.TOOBIG, "string or blob too big");
   }
-  // The address of an empty array is null, which would bind NULL (rule Q13).
+  // An empty array has a null address, which would bind NULL (value binding, Q13).
   return bytes.length === 0 ? BYTE : asBuffer(bytes);
 }
 
-/** The FFI's type for bytes excludes shared memory, which nobody hands to SQLite here. */
+/** The FFI's buffer type excludes shared memory, which no caller passes here. */
 function asBuffer(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
   return bytes as Uint8Array<ArrayBuffer>;
 }

@@ -1,9 +1,9 @@
 /**
- * Prepared statements by their SQL, so that a repeated request is not parsed again.
+ * Caches prepared statements by their SQL, so that a repeated request is not parsed again.
  *
- * Two generations instead of an exact order of use: what was used since the last change of generations
- * survives the next one, which costs a hit nothing but a look-up. A statement stays the cache's: the
- * caller runs it, resets it, and lets go of it before it asks for the next.
+ * It uses two generations instead of exact LRU order: a statement used since the last rotation
+ * survives the next one, and a hit costs only a lookup. The cache owns its statements. The caller
+ * runs one, resets it, and stops using it before asking for the next.
  */
 import type { Connection, Prepared } from "./connection.ts";
 import {
@@ -14,41 +14,40 @@ import {
 import { SqlText } from "./sql_text.ts";
 import { StatementStatus } from "./statement.ts";
 
-/** What is kept, with the memory that it took when it was prepared. */
-interface Kept extends Prepared {
+/** A cached statement, with its memory use at the time it was prepared. */
+interface Cached extends Prepared {
   readonly sizeBytes: number;
 }
 
-/** @see the header */
 export class StatementCache {
   readonly #connection: Connection;
   readonly #generationCountMax: number;
-  #young = new Map<string, Kept>();
-  #old = new Map<string, Kept>();
-  /** Of those that came to the young ones, whether they are still there or not. */
+  #young = new Map<string, Cached>();
+  #old = new Map<string, Cached>();
+  /** Total size of the statements added to the young generation, including any removed since. */
   #youngBytes = 0;
 
-  /** @param statementCountMax Statements kept at most; at least 2. */
+  /** @param statementCountMax Maximum number of cached statements; at least 2. */
   constructor(connection: Connection, statementCountMax: number) {
     this.#connection = connection;
     this.#generationCountMax = Math.max(1, Math.floor(statementCountMax / 2));
   }
 
   /**
-   * The first statement of `sql`, reset and without bindings, and where the next one begins, which
-   * `Connection.prepareNext` is for. A statement that the cache does not keep (too large, or already
-   * running) is new, and the caller's to finalize: `isKept` tells.
+   * Returns the first statement of `sql`, reset and unbound, and the offset of the next one for
+   * `Connection.prepareNext`. If `isKept` is false, the statement is not cached (it is too large,
+   * or the cached one is running) and the caller must finalize it.
    * @throws as `Connection.prepareNext` and `SqlText`.
    */
   prepare(sql: string): Prepared & { readonly isKept: boolean } {
-    // To look a long text up is to read all of it.
+    // Looking up a long text would hash all of it.
     const isShort = sql.length <= CACHED_SQL_LENGTH_MAX;
-    const kept = isShort ? this.#young.get(sql) ?? this.#promote(sql) : undefined;
-    if (kept !== undefined && kept.statement?.isBusy !== true) {
-      kept.statement?.clearBindings();
-      return { statement: kept.statement, tail: kept.tail, isKept: true };
+    const cached = isShort ? this.#young.get(sql) ?? this.#promote(sql) : undefined;
+    if (cached !== undefined && cached.statement?.isBusy !== true) {
+      cached.statement?.clearBindings();
+      return { statement: cached.statement, tail: cached.tail, isKept: true };
     }
-    const persistent = kept === undefined && isShort;
+    const persistent = cached === undefined && isShort;
     const prepared = this.#connection.prepareNext(new SqlText(sql), 0, { persistent });
     const sizeBytes = persistent ? sizeOf(prepared) : 0;
     const isKept = persistent && sizeBytes <= CACHED_STATEMENT_BYTES_MAX;
@@ -56,24 +55,24 @@ export class StatementCache {
     return { statement: prepared.statement, tail: prepared.tail, isKept };
   }
 
-  /** Gives a kept statement to the caller, whose it is to finalize from now on. */
+  /** Removes a statement from the cache. The caller now owns it and must finalize it. */
   release(sql: string): void {
     if (!this.#young.delete(sql)) this.#old.delete(sql);
   }
 
-  /** Keeps a statement no longer. */
+  /** Removes a statement from the cache and finalizes it. */
   forget(sql: string): void {
-    const kept = this.#young.get(sql) ?? this.#old.get(sql);
+    const cached = this.#young.get(sql) ?? this.#old.get(sql);
     this.release(sql);
-    kept?.statement?.finalize();
+    cached?.statement?.finalize();
   }
 
-  /** Statements kept. */
+  /** Number of cached statements. */
   get count(): number {
     return this.#young.size + this.#old.size;
   }
 
-  #promote(sql: string): Kept | undefined {
+  #promote(sql: string): Cached | undefined {
     const prepared = this.#old.get(sql);
     if (prepared === undefined) return undefined;
     this.#old.delete(sql);
@@ -81,8 +80,8 @@ export class StatementCache {
     return prepared;
   }
 
-  #keep(sql: string, kept: Kept): void {
-    const sizeBytes = this.#youngBytes + kept.sizeBytes;
+  #keep(sql: string, cached: Cached): void {
+    const sizeBytes = this.#youngBytes + cached.sizeBytes;
     const isFull = this.#young.size >= this.#generationCountMax ||
       sizeBytes > CACHED_STATEMENTS_BYTES_MAX / 2;
     if (isFull) {
@@ -90,8 +89,8 @@ export class StatementCache {
       [this.#old, this.#young] = [this.#young, this.#old];
       this.#youngBytes = 0;
     }
-    this.#young.set(sql, kept);
-    this.#youngBytes += kept.sizeBytes;
+    this.#young.set(sql, cached);
+    this.#youngBytes += cached.sizeBytes;
   }
 }
 

@@ -6,7 +6,7 @@ import { StatementStatus } from "./statement.ts";
 import { StatementCache } from "./statement_cache.ts";
 import { openMemory } from "./testing/fixtures.ts";
 
-Deno.test("StatementCache gives the same statement again, without its bindings", () => {
+Deno.test("StatementCache returns the same statement again, without its bindings", () => {
   using db = openMemory();
   const cache = new StatementCache(db, 10);
   const first = cache.prepare("SELECT ?1");
@@ -30,7 +30,7 @@ Deno.test("StatementCache is bounded, keeps what is used, and finalizes the rest
   throws(() => cold?.step(), AssertionError);
 });
 
-Deno.test("StatementCache keeps tails, statements of blanks, and nothing that is long or failed", () => {
+Deno.test("StatementCache caches tails and empty statements, but not long or invalid SQL", () => {
   using db = openMemory();
   const cache = new StatementCache(db, 10);
   const two = cache.prepare("SELECT 'ü'; SELECT 2");
@@ -45,7 +45,7 @@ Deno.test("StatementCache keeps tails, statements of blanks, and nothing that is
   strictEqual(cache.count, 2);
 });
 
-Deno.test("StatementCache keeps no statement of little SQL and much memory: 256 of them took gigabytes", () => {
+Deno.test("StatementCache does not cache short SQL that compiles to a large statement", () => {
   using db = openMemory();
   const cache = new StatementCache(db, 10);
   const sql = `WITH c("${"x".repeat(8000)}") AS (SELECT 1) SELECT ${"*, ".repeat(1999)}* FROM c`;
@@ -56,7 +56,7 @@ Deno.test("StatementCache keeps no statement of little SQL and much memory: 256 
   ok(cache.prepare("SELECT * FROM sqlite_schema JOIN sqlite_schema AS s USING (name)").isKept);
 });
 
-Deno.test("StatementCache bounds what all statements take together: each list of values is another one", () => {
+Deno.test("StatementCache limits the total memory of statements that differ in inline values", () => {
   using db = openMemory();
   const cache = new StatementCache(db, 256);
   for (let start = 0; start < 256; start++) {
@@ -67,7 +67,7 @@ Deno.test("StatementCache bounds what all statements take together: each list of
   ok(cache.count > 2);
 });
 
-Deno.test("StatementCache.release() leaves a statement to the caller", () => {
+Deno.test("StatementCache.release() transfers a statement to the caller", () => {
   using db = openMemory();
   const cache = new StatementCache(db, 10);
   const { statement } = cache.prepare("SELECT 1");
@@ -76,7 +76,7 @@ Deno.test("StatementCache.release() leaves a statement to the caller", () => {
   deepStrictEqual(statement?.all(), [[1]]);
 });
 
-Deno.test("StatementCache.forget() finalizes a statement, and has it compiled anew", () => {
+Deno.test("StatementCache.forget() finalizes a statement, so it is compiled again", () => {
   using db = openMemory();
   const cache = new StatementCache(db, 10);
   const { statement } = cache.prepare("SELECT 1");

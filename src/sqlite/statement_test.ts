@@ -5,7 +5,7 @@ import { openMemory } from "./testing/fixtures.ts";
 import type { BindValue } from "./values.ts";
 import { StatementStatus } from "./statement.ts";
 
-/** Binds a value, reads it back with its storage class and, for text and blobs, its bytes in hex. */
+/** Binds a value and reads it back with its storage class and, for text and blobs, its hex. */
 function roundTrip(value: BindValue): unknown[] {
   using db = openMemory();
   using statement = db.prepare("SELECT ?1, typeof(?1), hex(?1)");
@@ -34,7 +34,7 @@ Deno.test("bindInteger() and columnInteger() are exact over all 64 bits", () => 
   }
 });
 
-Deno.test("bindInteger() refuses what would wrap or be cut", () => {
+Deno.test("bindInteger() rejects values that would wrap or be truncated", () => {
   using db = openMemory();
   using statement = db.prepare("SELECT ?1");
   for (const value of [2n ** 63n, -(2n ** 63n) - 1n, 1.5, NaN, 2 ** 53, Infinity]) {
@@ -43,7 +43,7 @@ Deno.test("bindInteger() refuses what would wrap or be cut", () => {
   deepStrictEqual(statement.all(), [[null]], "nothing was bound");
 });
 
-Deno.test("bindReal() keeps integral values and signs real", () => {
+Deno.test("bindReal() stores whole numbers as REAL and keeps their sign", () => {
   deepStrictEqual(roundTrip({ value: 1 }).slice(0, 2), [1, "real"]);
   deepStrictEqual(roundTrip({ value: 1e300 }).slice(0, 2), [1e300, "real"]);
   deepStrictEqual(roundTrip({ value: Infinity }).slice(0, 2), [Infinity, "real"]);
@@ -59,7 +59,7 @@ Deno.test("bindText() and columnText() keep NUL, emoji, BOM and the empty string
   }
 });
 
-Deno.test("bindBlob() keeps an empty blob apart from NULL", () => {
+Deno.test("bindBlob() distinguishes an empty blob from NULL", () => {
   deepStrictEqual(roundTrip(new Uint8Array(0)), [new Uint8Array(0), "blob", ""]);
   deepStrictEqual(roundTrip(null), [null, "null", ""]);
   deepStrictEqual(roundTrip(Uint8Array.of(0, 255)), [Uint8Array.of(0, 255), "blob", "00FF"]);
@@ -88,7 +88,7 @@ Deno.test("bindTextBytes() and columnBytes() keep bytes that are not UTF-8", () 
   deepStrictEqual([statement.columnText(0), statement.columnText(1)], ["", "text"]);
 });
 
-Deno.test("columnBytes() gives any part of a text or blob", () => {
+Deno.test("columnBytes() returns any part of a text or blob", () => {
   using db = openMemory();
   using statement = db.prepare("SELECT 'grün', x'010203', zeroblob(5)");
   ok(statement.step());
@@ -125,7 +125,7 @@ Deno.test("bindAll() takes 32,000 parameters, and one past the end is RANGE", ()
   );
 });
 
-Deno.test("parameterName() knows all four spellings", () => {
+Deno.test("parameterName() supports all four parameter syntaxes", () => {
   using db = openMemory();
   using statement = db.prepare("SELECT :a, @b, $c, ?7, ?");
   strictEqual(statement.parameterCount, 8);
@@ -150,7 +150,7 @@ Deno.test("step() throws SQLite's error, stepCode() returns its extended code", 
   strictEqual(db.lastError(2067).class, "result");
 });
 
-Deno.test("columnNames() follow a schema that changes under a kept statement", () => {
+Deno.test("columnNames() follow a schema that changes under a prepared statement", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(a, b)");
   using statement = db.prepare("SELECT * FROM t");
@@ -161,7 +161,7 @@ Deno.test("columnNames() follow a schema that changes under a kept statement", (
   strictEqual(statement.status(StatementStatus.REPREPARE), 1);
 });
 
-Deno.test("columnOrigin() and columnDeclaredType() name table and type, of expressions nothing", () => {
+Deno.test("columnOrigin() and columnDeclaredType() report table and type, and nothing for expressions", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(a VARCHAR(10))");
   using statement = db.prepare("SELECT a AS x, a || '' FROM t");
@@ -175,7 +175,7 @@ Deno.test("columnOrigin() and columnDeclaredType() name table and type, of expre
   strictEqual(statement.columnDeclaredType(1), undefined);
 });
 
-Deno.test("isReadonly, explain, isBusy and the VM counter say what SQLite says", () => {
+Deno.test("isReadonly, explain, isBusy and the VM counter report SQLite's values", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(a); INSERT INTO t VALUES (1), (2)");
   using insert = db.prepare("INSERT INTO t VALUES (3)");

@@ -1,8 +1,8 @@
 /**
- * Values as they go into SQLite. Integers and reals are different things there and the same in
- * JavaScript, so the type says which: a number is an INTEGER, always; a REAL comes wrapped.
+ * Values passed to SQLite. SQLite distinguishes integers from reals and JavaScript does not, so the
+ * type decides: a number is always an INTEGER, and a REAL is wrapped in an object.
  *
- *   null | number (safe integer) | bigint (64 bits, signed) | { value } (REAL) | string | Uint8Array
+ *   null | number (safe integer) | bigint (signed 64-bit) | { value } (REAL) | string | Uint8Array
  */
 
 /** A REAL to bind or to return. Any object with such a field will do. */
@@ -14,18 +14,18 @@ export interface RealValue {
 export type BindValue = null | number | bigint | RealValue | string | Uint8Array;
 
 /**
- * A value read in the convenient way: INTEGER as number when safe and as bigint otherwise, REAL as
- * number. Where `1` and `1.0` must be told apart, ask for the column's type.
+ * A value read from SQLite. An INTEGER is a number if it is safe and a bigint otherwise; a REAL is
+ * a number. To tell `1` from `1.0`, check the column's type.
  */
 export type ReadValue = null | number | bigint | string | Uint8Array;
 
-/** SQLite's fundamental types, as `columnType` gives them. */
+/** SQLite's fundamental types, as returned by `columnType`. */
 export const ValueType = { INTEGER: 1, REAL: 2, TEXT: 3, BLOB: 4, NULL: 5 } as const;
 
 const INT64_MIN = -(2n ** 63n);
 const INT64_MAX = 2n ** 63n - 1n;
 
-/** An integer as SQLite's functions take it. @throws {RangeError} when it is no 64-bit integer (rule Q13). */
+/** Converts for the FFI (value binding, Q13). @throws {RangeError} unless a 64-bit integer. */
 export function toInt64(value: number | bigint): bigint {
   if (typeof value === "number") {
     if (!Number.isSafeInteger(value)) {
@@ -39,7 +39,7 @@ export function toInt64(value: number | bigint): bigint {
   return value;
 }
 
-/** A 64-bit integer as number when that is exact, otherwise unchanged. */
+/** Converts a 64-bit integer to a number if that is exact; otherwise returns it unchanged. */
 export function fromInt64(value: bigint): number | bigint {
   return value >= Number.MIN_SAFE_INTEGER && value <= Number.MAX_SAFE_INTEGER
     ? Number(value)

@@ -1,6 +1,6 @@
 /**
- * The write-ahead log of the main database: checkpoints.
- * A checkpoint's return value does not prove that anything is durable (rule D3).
+ * Checkpoints of the main database's write-ahead log.
+ * A successful checkpoint does not prove that anything is durable (durable applied index, D3).
  */
 import type { Connection } from "./connection.ts";
 import { ResultCode } from "./errors.ts";
@@ -8,14 +8,13 @@ import { allocate, MAIN_SCHEMA } from "./library.ts";
 
 const MODES = { passive: 0, full: 1, restart: 2, truncate: 3 } as const;
 
-/** How far a checkpoint goes: sqlite.org/c3ref/wal_checkpoint_v2.html. */
+/** The modes are described at sqlite.org/c3ref/wal_checkpoint_v2.html. */
 export type CheckpointMode = keyof typeof MODES;
 
-/** What a checkpoint did. */
 export interface CheckpointOutcome {
-  /** False when readers or a writer kept it from going all the way. */
+  /** False if readers or a writer prevented it from copying all frames. */
   readonly isComplete: boolean;
-  /** Frames in the `-wal` afterwards, -1 when the database is not in WAL mode. */
+  /** Frames in the `-wal` file afterward; -1 if the database is not in WAL mode. */
   readonly logFrameCount: number;
   /** Of these, how many are in the database file. */
   readonly checkpointedFrameCount: number;
@@ -47,7 +46,7 @@ export function checkpoint(connection: Connection, mode: CheckpointMode): Checkp
   return { isComplete, logFrameCount, checkpointedFrameCount };
 }
 
-/** Frames in the `-wal` after which a commit starts a checkpoint by itself; 0 for never. */
+/** Sets the `-wal` size, in frames, at which a commit triggers a checkpoint. 0 disables that. */
 export function setAutomaticCheckpoint(connection: Connection, frameCount: number): void {
   const { symbols } = connection.library;
   connection.check(symbols.sqlite3_wal_autocheckpoint(connection.pointer, frameCount));

@@ -1,5 +1,5 @@
 /**
- * The bytes of a `-wal` that SQLite itself has written, whole and changed.
+ * Parses a `-wal` file written by SQLite, both intact and corrupted.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { setSwitches } from "./settings.ts";
@@ -27,7 +27,7 @@ function makeWal(): Uint8Array {
     connection.exec("PRAGMA journal_mode=WAL; CREATE TABLE t(a)");
     for (let at = 0; at < 20; at++) connection.exec("INSERT INTO t VALUES(zeroblob(3000))");
     const bytes = Deno.readFileSync(`${path}-wal`);
-    // Alone, as it lies there: nothing of the -wal, and no file is made.
+    // Immutable mode reads only the database file: it ignores the -wal and creates no file.
     const names = [...Deno.readDirSync(folder)].length;
     using alone = Connection.open(library, { path, mode: "immutable" });
     deepStrictEqual(alone.query("SELECT count(*) FROM sqlite_schema"), [[0]]);
@@ -38,22 +38,22 @@ function makeWal(): Uint8Array {
   }
 }
 
-Deno.test("readWalFile() counts the frames that are whole, and those behind one that is not", () => {
+Deno.test("readWalFile() counts the valid frames, and those after an invalid one", () => {
   const bytes = makeWal();
   const count = (bytes.length - 32) / FRAME_BYTES;
   ok(Number.isInteger(count) && count > 20);
-  const whole = { wholeFrames: count, endOffset: bytes.length, strandedFrames: 0 };
+  const whole = { validFrames: count, endOffset: bytes.length, strandedFrames: 0 };
   deepStrictEqual(readWalFile(reader(bytes)), whole);
   const changed = bytes.slice();
   const at = 32 + 3 * FRAME_BYTES;
   changed[at + 1000] = (changed[at + 1000] ?? 0) ^ 1;
   deepStrictEqual(readWalFile(reader(changed)), {
-    wholeFrames: 3,
+    validFrames: 3,
     endOffset: at,
     strandedFrames: count - 3,
   });
   const cut = readWalFile(reader(bytes.subarray(0, at + 100)));
-  deepStrictEqual([cut.wholeFrames, cut.strandedFrames], [3, 0]);
+  deepStrictEqual([cut.validFrames, cut.strandedFrames], [3, 0]);
   const headless = bytes.slice();
   headless[20] = (headless[20] ?? 0) ^ 1;
   strictEqual(readWalFile(reader(headless)).endOffset, 0);

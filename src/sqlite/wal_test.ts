@@ -9,7 +9,7 @@ function openWal(path: string): Connection {
   return db;
 }
 
-Deno.test("checkpoint() copies all frames, or says that a reader kept it from that", () => {
+Deno.test("checkpoint() copies all frames, or reports that a reader blocked it", () => {
   using folder = new TemporaryFolder();
   using writer = openWal(folder.file("db"));
   using reader = openWal(folder.file("db"));

@@ -1,14 +1,14 @@
 /**
- * The authorizer: SQLite asks it, while it prepares a statement, about each thing that the statement
- * would do. It does not see functions in a DEFAULT (rule Q3), so it is the second line, not the first.
+ * The authorizer, which SQLite calls for each action of a statement while preparing it. It does not
+ * see functions in a DEFAULT, so it is only the second line of defense (function overrides, Q3).
  *
- * An exception of the handler denies, is kept by the connection, and thrown by `prepareNext` (rule Q8).
- * Not here: what is allowed (state_machine/).
+ * An exception in the handler denies the action, is stored by the connection, and is rethrown by
+ * `prepareNext` (callback errors, Q8). src/state_machine/ decides what is allowed.
  */
 import type { Connection } from "../connection.ts";
 import { readCString } from "../library.ts";
 
-/** What SQLite asks about. What `first` and `second` are then: sqlite.org/c3ref/c_alter_table.html. */
+/** Action codes. sqlite.org/c3ref/c_alter_table.html defines `first` and `second` for each. */
 export const Action = {
   CREATE_INDEX: 1,
   CREATE_TABLE: 2,
@@ -45,32 +45,31 @@ export const Action = {
   RECURSIVE: 33,
 } as const;
 
-/** `deny` fails the statement with "not authorized"; `ignore` reads NULL or does nothing instead. */
+/** `deny` fails the statement with "not authorized"; `ignore` reads NULL or skips the action. */
 export type Authorization = "allow" | "deny" | "ignore";
 
-/** One question. Valid during the handler's call only; each string is read when it is asked for. */
+/** One action to authorize. Valid only during the handler's call; strings are read on demand. */
 export interface AuthorizationRequest {
-  /** One of `Action`, or a newer one of SQLite's. */
+  /** One of `Action`, or a code added by a newer SQLite. */
   readonly action: number;
   readonly first: string | undefined;
   readonly second: string | undefined;
-  /** `main`, `temp` or an attached name, where there is one. */
+  /** `main`, `temp` or the name of an attached database, if applicable. */
   readonly database: string | undefined;
-  /** Innermost trigger or view that the access comes from; undefined for the client's own SQL. */
+  /** The innermost trigger or view making the access; undefined for the client's own SQL. */
   readonly accessor: string | undefined;
 }
 
-/** Decides on one question. @see AuthorizationRequest */
 export type Authorizer = (request: AuthorizationRequest) => Authorization;
 
-const ANSWERS = { allow: 0, deny: 1, ignore: 2 } as const;
+const RETURN_CODES = { allow: 0, deny: 1, ignore: 2 } as const;
 
 const CALLBACK = {
   parameters: ["pointer", "i32", "pointer", "pointer", "pointer", "pointer"],
   result: "i32",
 } as const;
 
-/** Reused for every question; strings cost 70 ns each and most are not asked for. */
+/** Reused for every call. Decoding a string costs 70 ns, and most are never read. */
 class PendingRequest implements AuthorizationRequest {
   action = 0;
   pointers: readonly Deno.PointerValue[] = [];
@@ -90,8 +89,8 @@ class PendingRequest implements AuthorizationRequest {
 }
 
 /**
- * Has `authorizer` decide about every statement prepared from now on, in place of an earlier one.
- * Statements prepared before are prepared anew, and asked about, at their next step.
+ * Installs `authorizer` for all statements prepared from now on, replacing any earlier one.
+ * Statements prepared earlier are recompiled, and so authorized, at their next step.
  */
 export function setAuthorizer(connection: Connection, authorizer: Authorizer): void {
   const request = new PendingRequest();
@@ -101,10 +100,10 @@ export function setAuthorizer(connection: Connection, authorizer: Authorizer): v
       try {
         request.action = action;
         request.pointers = [first, second, database, accessor];
-        return ANSWERS[authorizer(request)];
+        return RETURN_CODES[authorizer(request)];
       } catch (error) {
         connection.reportCallbackFailure(error);
-        return ANSWERS.deny;
+        return RETURN_CODES.deny;
       } finally {
         request.pointers = [];
       }

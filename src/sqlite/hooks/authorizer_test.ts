@@ -3,7 +3,7 @@ import { Action, type Authorization, removeAuthorizer, setAuthorizer } from "./a
 import { CallbackError, SqliteError } from "../errors.ts";
 import { openMemory } from "../testing/fixtures.ts";
 
-Deno.test("setAuthorizer() is asked with action, names, database and accessor", () => {
+Deno.test("setAuthorizer() passes action, names, database and accessor", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(a, b); CREATE VIEW v AS SELECT a FROM t");
   const seen: unknown[] = [];
@@ -39,7 +39,7 @@ Deno.test("deny fails with AUTH, which is a result, and ignore reads NULL", () =
   deepStrictEqual(db.query("SELECT a, b FROM t"), [[1, 2]]);
 });
 
-Deno.test("An exception in the authorizer denies and is thrown by prepare (rule Q8)", () => {
+Deno.test("An exception in the authorizer denies and is thrown by prepare (Q8)", () => {
   using db = openMemory();
   let asked = 0;
   setAuthorizer(db, () => {

@@ -1,6 +1,6 @@
 /**
- * Takes down which rows a connection changes (build/change_source.ts), and reads what was taken down. One connection of a
- * thread at a time.
+ * Records which rows a connection changes (build/change_capture.c) and decodes the record. Only one
+ * connection per thread can capture at a time.
  */
 import { FatalError } from "../../base/errors.ts";
 import type { Connection } from "../connection.ts";
@@ -17,7 +17,7 @@ const OPERATIONS: ReadonlyMap<number, RowChange["operation"]> = new Map([
   [23, "UPDATE"],
 ]);
 
-/** A value; text and blobs are views of the bytes that were read. */
+/** A captured value. Text and blobs are views into the bytes passed to `readChanges`. */
 export type ChangedValue =
   | { readonly type: "null" }
   | { readonly type: "integer"; readonly value: bigint }
@@ -34,16 +34,15 @@ export interface RowChange {
   readonly columns: readonly ChangedColumn[];
 }
 
-/** A column of it, but for computed ones that are not stored. */
+/** A column of a changed row. Virtual generated columns are omitted. */
 export interface ChangedColumn {
   readonly name: string;
-  /** Undefined where there was no row before. */
+  /** Undefined for an INSERT. */
   readonly before: ChangedValue | undefined;
-  /** Undefined where there is none any more. */
+  /** Undefined for a DELETE. */
   readonly after: ChangedValue | undefined;
 }
 
-/** See the file's header. */
 export class ChangeCapture {
   readonly #connection: Connection;
   readonly #sizeBytesMax: number;
@@ -54,31 +53,34 @@ export class ChangeCapture {
     this.#sizeBytesMax = options.sizeBytesMax;
   }
 
-  /** Whether changes are taken down. */
   get isOn(): boolean {
     return this.#isOn;
   }
 
   /**
-   * Begins or ends it. Statements that were compiled before are to be compiled again: some delete all rows at once.
-   * @throws {FatalError} where the library cannot do it.
+   * Turns capture on or off. Statements prepared earlier must be recompiled, because some delete
+   * all rows at once without calling the hook.
+   * @throws {FatalError} if the library does not support capture.
    */
   set(options: { readonly isOn: boolean }): void {
     if (options.isOn === this.#isOn) return;
     const capture = this.#symbols.dust_changes_capture;
     if (capture === null) {
-      throw new FatalError(1, "Cannot capture changes: that needs Dust's own build of SQLite");
+      throw new FatalError(1, "Cannot capture changes: this requires Dust's own build of SQLite");
     }
     capture(this.#connection.pointer, options.isOn ? 1 : 0);
     this.#isOn = options.isOn;
   }
 
-  /** Forgets what was taken down. */
+  /** Discards the changes recorded so far. */
   begin(): void {
     this.#symbols.dust_changes_begin?.(this.#sizeBytesMax);
   }
 
-  /** What was taken down since `begin` and not rolled back, for `readChanges`; undefined when it was too much. */
+  /**
+   * The changes since `begin` that were not rolled back, encoded for `readChanges`.
+   * Undefined if they exceeded `sizeBytesMax`.
+   */
   take(): Uint8Array<ArrayBuffer> | undefined {
     const sizeBytes = this.#symbols.dust_changes_size?.() ?? 0;
     if (sizeBytes < 0) return undefined;
@@ -92,13 +94,13 @@ export class ChangeCapture {
   }
 }
 
-/** The changes in `bytes`, in their order. */
+/** Decodes the changes in `bytes`, in order. */
 export function* readChanges(bytes: Uint8Array): Generator<RowChange, void, void> {
   const source = new ChangeBytes(bytes);
   while (!source.isAtEnd) yield source.change();
 }
 
-/** Reads the layout of build/change_source.ts from left to right. */
+/** A sequential reader for the layout described in build/change_capture.c. */
 class ChangeBytes {
   readonly #bytes: Uint8Array;
   readonly #view: DataView;
@@ -115,7 +117,7 @@ class ChangeBytes {
 
   change(): RowChange {
     const operation = OPERATIONS.get(this.#byte());
-    if (operation === undefined) throw damaged();
+    if (operation === undefined) throw corruptionError();
     const hasRowid = this.#byte() === 1;
     const table = UTF8.decode(this.#range());
     const [oldRowid, newRowid] = [this.#int64(), this.#int64()];
@@ -143,7 +145,7 @@ class ChangeBytes {
       case ValueType.INTEGER:
         return { type: "integer", value: this.#int64() };
       case ValueType.REAL:
-        return { type: "real", value: this.#view.getFloat64(this.#pass(8), LITTLE_ENDIAN) };
+        return { type: "real", value: this.#view.getFloat64(this.#advance(8), LITTLE_ENDIAN) };
       case ValueType.TEXT:
         return { type: "text", bytes: this.#range() };
       case ValueType.BLOB:
@@ -151,36 +153,36 @@ class ChangeBytes {
       case ValueType.NULL:
         return { type: "null" };
       default:
-        throw damaged();
+        throw corruptionError();
     }
   }
 
   #byte(): number {
-    return this.#view.getUint8(this.#pass(1));
+    return this.#view.getUint8(this.#advance(1));
   }
 
   #uint32(): number {
-    return this.#view.getUint32(this.#pass(4), LITTLE_ENDIAN);
+    return this.#view.getUint32(this.#advance(4), LITTLE_ENDIAN);
   }
 
   #int64(): bigint {
-    return this.#view.getBigInt64(this.#pass(8), LITTLE_ENDIAN);
+    return this.#view.getBigInt64(this.#advance(8), LITTLE_ENDIAN);
   }
 
   #range(): Uint8Array {
     const sizeBytes = this.#uint32();
-    const from = this.#pass(sizeBytes);
+    const from = this.#advance(sizeBytes);
     return this.#bytes.subarray(from, from + sizeBytes);
   }
 
-  #pass(sizeBytes: number): number {
+  #advance(sizeBytes: number): number {
     const at = this.#at;
     this.#at += sizeBytes;
-    if (this.#at > this.#bytes.length) throw damaged();
+    if (this.#at > this.#bytes.length) throw corruptionError();
     return at;
   }
 }
 
-function damaged(): FatalError {
-  return new FatalError(65, "Cannot read the changes that were kept: they are damaged");
+function corruptionError(): FatalError {
+  return new FatalError(65, "Cannot read the stored change events: they are corrupt");
 }

@@ -1,10 +1,10 @@
 /**
- * A VFS that is SQLite's default one with another clock (rule Q9). Whatever asks for the time on a
- * connection opened with it gets the time that was set: `'now'` in any spelling, CURRENT_TIMESTAMP,
- * in defaults, triggers, views, checks.
+ * SQLite's default VFS with a replaced clock (replicated clock, Q9). On a connection opened with
+ * it, every request for the time returns the time that was set: `'now'` in any spelling and
+ * CURRENT_TIMESTAMP, including in defaults, triggers, views and checks.
  *
- * The structure lives in SQLite's memory, since SQLite keeps pointers to it; the two callbacks belong
- * to the thread that made it, so only connections of that thread may use it.
+ * The VFS struct is allocated by SQLite, which keeps pointers to it. The two callbacks belong to
+ * the thread that created the VFS, so only that thread's connections may use it.
  */
 import { assert } from "../../base/assert.ts";
 import type { Connection } from "../connection.ts";
@@ -22,14 +22,13 @@ const AT_CURRENT_TIME_INT64 = 136;
 const LITTLE_ENDIAN = true;
 const TIME_SIZE_BYTES = 8;
 const DAY_MS = 86_400_000;
-/** 1970-01-01 in milliseconds of the Julian calendar, SQLite's unit. */
+/** 1970-01-01 as a Julian day number in milliseconds, SQLite's unit. */
 const UNIX_EPOCH_JULIAN_MS = 210_866_760_000_000;
 /** 9999-12-31 23:59:59.999, the end of SQLite's calendar. */
 const UNIX_MS_MAX = 253_402_300_799_999;
 
 const CURRENT_TIME = { parameters: ["pointer", "pointer"], result: "i32" } as const;
 
-/** @see the header */
 export class ClockVfs implements Disposable {
   /** For `OpenOptions.vfs`. */
   readonly name: string;
@@ -46,8 +45,8 @@ export class ClockVfs implements Disposable {
   #connection: Connection | undefined;
 
   /**
-   * Registers the VFS under `name`, which must be free in the whole process.
-   * @throws {AssertionError} when the name is taken or the default VFS has another layout.
+   * Registers the VFS under `name`, which must be unique within the process.
+   * @throws {AssertionError} if the name is taken or the default VFS has an unknown layout.
    */
   constructor(library: Library, name: string) {
     this.name = name;
@@ -75,7 +74,7 @@ export class ClockVfs implements Disposable {
     const view = new DataView(bytes.buffer);
     assert(
       view.getInt32(AT_VERSION, LITTLE_ENDIAN) === 3,
-      "ClockVfs: unknown layout of the default",
+      "ClockVfs: unknown layout of the default VFS",
     );
     const setPointer = (at: number, address: bigint): void =>
       view.setBigUint64(at, address, LITTLE_ENDIAN);
@@ -90,8 +89,8 @@ export class ClockVfs implements Disposable {
 
   /**
    * Sets the time that statements see from their next run on.
-   * @param unixMs Milliseconds since 1970, from 0 to the end of the year 9999, whole.
-   * @throws {RangeError} for anything else: SQLite would say NULL.
+   * @param unixMs Whole milliseconds since 1970, from 0 to the end of the year 9999.
+   * @throws {RangeError} for any other value, which SQLite would turn into NULL.
    */
   setTimeMs(unixMs: number): void {
     if (!Number.isInteger(unixMs) || unixMs < 0 || unixMs > UNIX_MS_MAX) {
@@ -103,12 +102,12 @@ export class ClockVfs implements Disposable {
     this.#isSet = true;
   }
 
-  /** Has a failure of the clock's callbacks thrown by this connection's calls (rule Q8). */
+  /** Makes `connection` rethrow exceptions from the clock's callbacks (callback errors, Q8). */
   reportTo(connection: Connection): void {
     this.#connection = connection;
   }
 
-  /** Takes it back, after all connections that use it are closed. Again is allowed. */
+  /** Call it after all connections that use the VFS are closed. Idempotent. */
   unregister(): void {
     if (this.#pointer === null) return;
     const { symbols } = this.#library;

@@ -43,7 +43,7 @@ Deno.test("ClockVfs gives its time to every spelling of now", () => {
     "datetime(julianday('now'))",
     "datetime(unixepoch('now'), 'unixepoch')",
   ];
-  // Older ones that a system may have do not know this modifier.
+  // An older system library lacks this modifier.
   const knowsSubsec = testLibrary().versionNumber >= 3_042_000;
   if (knowsSubsec) spellings.push("strftime('%Y-%m-%d %H:%M:%S', 'subsec')");
   for (const spelling of spellings) {
@@ -73,7 +73,7 @@ Deno.test("ClockVfs gives its time to DEFAULT, CHECK, trigger, view and upsert",
   throws(() => db.exec(`INSERT INTO t(a, d) VALUES (2, '${TIME}')`), /CHECK constraint failed/);
 });
 
-Deno.test("ClockVfs keeps a kept statement's time up to date from run to run", () => {
+Deno.test("ClockVfs updates a prepared statement's time on every run", () => {
   using folder = new TemporaryFolder();
   using clocked = openClocked(folder.file("db"), "test-runs");
   const { db, clock } = clocked;
@@ -84,14 +84,14 @@ Deno.test("ClockVfs keeps a kept statement's time up to date from run to run", (
   }
 });
 
-Deno.test("ClockVfs refuses times that SQLite would turn into NULL (rule Q9)", () => {
+Deno.test("ClockVfs refuses times that SQLite would turn into NULL (Q9)", () => {
   using clock = new ClockVfs(testLibrary(), "test-range");
   for (const bad of [-1, 253_402_300_800_000, 0.5, NaN, Infinity]) {
     throws(() => clock.setTimeMs(bad), RangeError);
   }
 });
 
-Deno.test("ClockVfs reports a time that was asked for before it was set (rule Q8)", () => {
+Deno.test("ClockVfs reports a read of the time before it was set (Q8)", () => {
   using folder = new TemporaryFolder();
   using clocked = openClocked(folder.file("db"), "test-unset");
   throws(() => clocked.db.query("SELECT CURRENT_TIMESTAMP"), CallbackError);
@@ -112,7 +112,7 @@ Deno.test("Other connections keep the real clock, also on the same WAL file", ()
   ok(Math.abs(Number(memory.query("SELECT unixepoch()")[0]?.[0]) - Date.now() / 1000) < 60);
 });
 
-Deno.test("A ClockVfs name is taken once, and free again after unregister()", () => {
+Deno.test("A ClockVfs name can be registered only once until unregister()", () => {
   const first = new ClockVfs(testLibrary(), "test-name");
   throws(() => new ClockVfs(testLibrary(), "test-name"), AssertionError);
   first.unregister();

@@ -1,10 +1,10 @@
 /**
- * SQL functions written in JavaScript, one call of which costs about 0.4 microseconds.
+ * SQL functions written in JavaScript. One call costs about 0.4 microseconds.
  *
- * What a function throws never passes through SQLite (rule Q8): an `SqlFunctionError` becomes the
- * statement's error, as if SQLite had raised it; anything else is a bug of ours, is kept by the
- * connection, and thrown by the call that ran the statement.
- * Not here: which functions Dust replaces, and by what (state_machine/).
+ * An exception never propagates through SQLite (callback errors, Q8). An `SqlFunctionError` becomes
+ * the statement's error, as if SQLite had raised it. Any other exception is a bug in Dust: the
+ * connection stores it, and the call that ran the statement rethrows it.
+ * src/state_machine/ decides which functions Dust replaces.
  */
 import { messageOf } from "../../base/errors.ts";
 import { assert } from "../../base/assert.ts";
@@ -18,21 +18,20 @@ const DETERMINISTIC = 0x800;
 const INNOCUOUS = 0x0020_0000;
 
 const POINTER_SIZE_BYTES = 8;
-/** SQLite's own bound on arguments, raised from 127 in 3.48. */
+/** SQLite's limit on function arguments, raised from 127 in 3.48. */
 const ARGUMENT_COUNT_MAX = 1000;
 const LITTLE_ENDIAN = true;
 const EMPTY = allocate(1);
 
 const SCALAR = { parameters: ["pointer", "i32", "pointer"], result: "void" } as const;
 
-/** What SQLite must know of a function. */
 export interface FunctionOptions {
   readonly name: string;
-  /** Number of arguments, or -1 for any. A function replaces the built-in one of equal name and number. */
+  /** Number of arguments, or -1 for any. Replaces the built-in with the same name and count. */
   readonly argumentCount: number;
-  /** Same arguments, same result, within one statement at least: SQLite may call it once for many. */
+  /** Equal arguments give equal results, at least within a statement, so SQLite may reuse one. */
   readonly deterministic?: boolean;
-  /** Harmless: works in DEFAULT, CHECK, triggers and views although the schema is not trusted (rule Q4). */
+  /** Allowed in DEFAULT, CHECK, triggers and views of an untrusted schema (innocuous flag, Q4). */
   readonly innocuous?: boolean;
 }
 
@@ -42,7 +41,7 @@ export interface FunctionOptions {
  */
 export type ScalarFunction = (args: FunctionArguments) => BindValue;
 
-/** The arguments of one call. Each read costs a call into SQLite; ask for the type first. */
+/** The arguments of one call. Each read is a call into SQLite; check the type first. */
 export class FunctionArguments {
   readonly #library: Library;
   readonly #symbols: Symbols;
@@ -56,7 +55,7 @@ export class FunctionArguments {
     this.#symbols = library.symbols;
   }
 
-  /** Called by the function's callback at its start. */
+  /** Called by the function's callback before the implementation runs. */
   begin(count: number, values: Deno.PointerValue): void {
     assert(count <= ARGUMENT_COUNT_MAX, "FunctionArguments: more than SQLite allows");
     if (count > 0) {
@@ -65,7 +64,7 @@ export class FunctionArguments {
     this.count = count;
   }
 
-  /** One of `ValueType`. Ask before any other read of the argument: reads may convert. */
+  /** One of `ValueType`. Call it before reading the argument: a read may convert the value. */
   type(index: number): number {
     return this.#symbols.sqlite3_value_type(this.#pointer(index));
   }
@@ -80,7 +79,7 @@ export class FunctionArguments {
     return this.#symbols.sqlite3_value_double(this.#pointer(index));
   }
 
-  /** A TEXT; other types as SQLite converts them. What is not UTF-8 becomes U+FFFD. */
+  /** A TEXT; other types as SQLite converts them. Invalid UTF-8 becomes U+FFFD. */
   text(index: number): string {
     const pointer = this.#pointer(index);
     const source = this.#symbols.sqlite3_value_text(pointer);
@@ -91,7 +90,7 @@ export class FunctionArguments {
     return scratch.decode(sizeBytes);
   }
 
-  /** The bytes of a TEXT or BLOB, in an array of their own. */
+  /** A copy of the bytes of a TEXT or BLOB. */
   bytes(index: number): Uint8Array<ArrayBuffer> {
     const pointer = this.#pointer(index);
     const source = this.type(index) === ValueType.TEXT
@@ -115,8 +114,8 @@ export class FunctionArguments {
 }
 
 /**
- * Registers a function, or replaces one, until the connection is closed. Name and number of arguments
- * say which; built-in ones of another number stay (fault S4).
+ * Registers or replaces a function until the connection closes. A function is identified by name
+ * and argument count, so built-ins with another count remain (fault S4).
  * @throws {SqliteError} BUSY while a statement runs.
  */
 export function createFunction(

@@ -78,7 +78,7 @@ Deno.test("FunctionArguments give every type exactly, and any number of argument
   deepStrictEqual(db.query(`SELECT see(${"1,".repeat(99)}1)`), [[100]]);
 });
 
-Deno.test("createFunction() replaces one number of arguments and leaves the others", () => {
+Deno.test("createFunction() replaces only the function with the same argument count", () => {
   using db = openMemory();
   createFunction(db, { name: "max", argumentCount: 2 }, () => "ours");
   deepStrictEqual(db.query("SELECT max(1, 2), max(1, 2, 3)"), [["ours", 3]]);
@@ -95,7 +95,7 @@ Deno.test("An SqlFunctionError is the statement's error and leaves the connectio
   deepStrictEqual(db.query("SELECT 1"), [[1]]);
 });
 
-Deno.test("Another exception is thrown by step(), and nothing is written (rule Q8)", () => {
+Deno.test("Another exception is thrown by step(), and nothing is written (Q8)", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(a)");
   let calls = 0;
@@ -104,7 +104,7 @@ Deno.test("Another exception is thrown by step(), and nothing is written (rule Q
     if (calls === 1) throw new TypeError("first call");
     return calls;
   });
-  // An exception that left the callback would make a row of NULL, and the insert a success.
+  // An exception that escaped the callback would yield a NULL row and a successful insert.
   using statement = db.prepare("INSERT INTO t SELECT flaky() UNION ALL SELECT flaky()");
   throws(() => statement.run(), (error: CallbackError) => {
     ok(error instanceof CallbackError);
@@ -115,7 +115,7 @@ Deno.test("Another exception is thrown by step(), and nothing is written (rule Q
   deepStrictEqual(db.query("SELECT a FROM t"), [[2], [3]], "only the second run wrote");
 });
 
-Deno.test("A result that is no 64-bit integer is a bug, not a wrapped number", () => {
+Deno.test("A result that is not a 64-bit integer throws instead of wrapping", () => {
   using db = openMemory();
   createFunction(db, { name: "wrap", argumentCount: 0 }, () => 2n ** 63n);
   createFunction(db, { name: "cut", argumentCount: 0 }, () => 1.5);
@@ -123,7 +123,7 @@ Deno.test("A result that is no 64-bit integer is a bug, not a wrapped number", (
   throws(() => db.query("SELECT cut()"), CallbackError);
 });
 
-Deno.test("An innocuous random() works in DEFAULT, CHECK, trigger and view (rule Q4)", () => {
+Deno.test("An innocuous random() works in DEFAULT, CHECK, trigger and view (Q4)", () => {
   using db = openMemory();
   setSwitches(db, { trustedSchema: false, defensive: true });
   let next = 0;
@@ -144,7 +144,7 @@ Deno.test("An innocuous random() works in DEFAULT, CHECK, trigger and view (rule
   strictEqual(db.query("SELECT random() < random() AND random() <> random()")[0]?.[0], 1);
 });
 
-Deno.test("A random() that is not innocuous fails in a DEFAULT when the schema is not trusted (rule Q4)", () => {
+Deno.test("A random() that is not innocuous fails in a DEFAULT when the schema is not trusted (Q4)", () => {
   using db = openMemory();
   setSwitches(db, { trustedSchema: false });
   createFunction(db, { name: "random", argumentCount: 0 }, () => 1);
@@ -152,7 +152,7 @@ Deno.test("A random() that is not innocuous fails in a DEFAULT when the schema i
   throws(() => db.exec("INSERT INTO t(a) VALUES (1)"), /unsafe use of random\(\)/);
 });
 
-Deno.test("A function that refuses also does so in a DEFAULT, which no authorizer sees (rule Q3)", () => {
+Deno.test("A function that raises an error also does so in a DEFAULT, which the authorizer does not see (Q3)", () => {
   using db = openMemory();
   createFunction(db, { name: "sqlite_source_id", argumentCount: 0, innocuous: true }, () => {
     throw new SqlFunctionError("not authorized to use function: sqlite_source_id");

@@ -1,18 +1,18 @@
 /**
- * The progress handler: called every so many steps of SQLite's virtual machine, it may end the
- * statement, which then gives INTERRUPT. How often it is called for one statement differs from replica
- * to replica (rule A4), so what it decides is never a result by itself.
+ * The progress handler, which SQLite calls every N steps of its virtual machine. It can abort the
+ * statement, which then fails with INTERRUPT. The number of calls for a statement differs between
+ * replicas (runaway writes, A4), so its decision alone is never a replicated result.
  */
 import type { Connection } from "../connection.ts";
 
-/** @returns whether the statement may go on. */
+/** @returns whether the statement may continue. */
 export type ProgressHandler = () => boolean;
 
 const CALLBACK = { parameters: ["pointer"], result: "i32" } as const;
-const GO_ON = 0;
+const CONTINUE = 0;
 const STOP = 1;
 
-/** Has `handler` called about every `stepCount` steps, at least 1, in place of an earlier one. */
+/** Calls `handler` about every `stepCount` steps (at least 1), replacing any earlier handler. */
 export function setProgressHandler(
   connection: Connection,
   stepCount: number,
@@ -20,7 +20,7 @@ export function setProgressHandler(
 ): void {
   const callback = new Deno.UnsafeCallback(CALLBACK, () => {
     try {
-      return handler() ? GO_ON : STOP;
+      return handler() ? CONTINUE : STOP;
     } catch (error) {
       connection.reportCallbackFailure(error);
       return STOP;

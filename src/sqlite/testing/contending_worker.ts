@@ -1,13 +1,12 @@
 /**
- * A Worker of contention_test.ts: writes rows, one transaction each, into a WAL file that others write
- * to and read from as well, and tries again whatever was BUSY or interrupted.
+ * Worker for contention_test.ts. Inserts rows, one per transaction, into a WAL database that other
+ * threads also read and write, and retries after BUSY or an interrupt.
  */
 /// <reference lib="deno.worker" />
 import { Connection } from "../connection.ts";
 import { SqliteError } from "../errors.ts";
 import { type LibraryLocation, openLibrary } from "../library_location.ts";
 
-/** What the Worker is to do. */
 export interface ContendingTask {
   readonly location: LibraryLocation;
   readonly path: string;
@@ -15,7 +14,7 @@ export interface ContendingTask {
   readonly rowCount: number;
 }
 
-/** What it posts: where it can be interrupted, that it wrote all, that nobody will interrupt it now. */
+/** The Worker posts its connection's address for interrupts, and later that it wrote all rows. */
 export type FromContending =
   | { readonly kind: "opened"; readonly address: bigint }
   | { readonly kind: "wrote"; readonly retries: number };
@@ -28,7 +27,7 @@ function write({ location, path, writer, rowCount }: ContendingTask): number {
   connection.setBusyTimeoutMs(1000);
   using insert = connection.prepare("INSERT INTO t VALUES (?1, ?2)");
   using scan = connection.prepare("SELECT sum(length(hex(zeroblob(200)))) FROM t");
-  // Only now: an interrupt also ends what is being prepared.
+  // Post the address only after preparing, because an interrupt also aborts a prepare.
   self.postMessage({ kind: "opened", address: connection.address });
   let retries = 0;
   for (let row = 0; row < rowCount;) {

@@ -1,6 +1,6 @@
 /**
- * For a test: a function of SQL that takes away, while it is called, what its caller was optimized on. With a call
- * that has a result V8 then ends the process (build/call_source.ts).
+ * Test program with an SQL function that deoptimizes its JavaScript caller while it runs. If the
+ * FFI call had a return value, V8 would abort the process (build/void_calls.c).
  */
 import { createFunction } from "../hooks/functions.ts";
 import { Statement } from "../statement.ts";

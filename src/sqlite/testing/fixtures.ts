@@ -1,6 +1,6 @@
 /**
- * For tests of this folder and of those above it: the process's one library, found once, and fresh
- * databases on it. Product code opens its own; nothing outside tests imports this file.
+ * Test fixtures for this module and those that depend on it: the process's library, found once, and
+ * fresh databases. Only tests import this file.
  */
 import { Connection } from "../connection.ts";
 import type { Library } from "../library.ts";
@@ -9,7 +9,7 @@ import { findLibrary } from "../loader.ts";
 
 let found: { readonly library: Library; readonly location: LibraryLocation } | undefined;
 
-/** The library as the loader finds it; built first when it is missing. */
+/** The library that the loader finds, built first if it is missing. */
 export function testLibrary(): Library {
   return (found ??= findLibrary()).library;
 }
@@ -24,11 +24,11 @@ export function openMemory(): Connection {
   return Connection.open(testLibrary(), { path: ":memory:", mode: "create" });
 }
 
-/** A folder that is gone when the test is. */
+/** A temporary directory that is deleted on dispose. */
 export class TemporaryFolder implements Disposable {
   readonly path: string = Deno.makeTempDirSync({ prefix: "dust-test-" });
 
-  /** Path of a file in it. */
+  /** Path of a file in the directory. */
   file(name: string): string {
     return `${this.path}/${name}`;
   }

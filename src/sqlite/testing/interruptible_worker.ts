@@ -1,13 +1,13 @@
 /**
- * A Worker of interrupt_test.ts: opens the library at the location that it is sent, runs a statement
- * without end, and says how it ended and whether the next one works.
+ * Worker for interrupt_test.ts. Opens the library at the location it receives, runs an endless
+ * statement, and reports how that statement ended and whether the next one works.
  */
 /// <reference lib="deno.worker" />
 import { messageOf } from "../../base/errors.ts";
 import { Connection } from "../connection.ts";
 import { type LibraryLocation, openLibrary } from "../library_location.ts";
 
-/** What the Worker posts, in this order; `refused` in place of all others. */
+/** Messages from the Worker, in this order. `refused` replaces all the others. */
 export type FromInterruptible =
   | { readonly kind: "refused"; readonly message: string }
   | { readonly kind: "running"; readonly address: bigint }
@@ -31,7 +31,7 @@ function run(location: LibraryLocation): void {
   post({ kind: "ended", extendedCode });
 }
 
-/** The main thread has dropped the address: the connection may be used as usual, and closed (rule Q12). */
+/** The main thread has dropped the address, so the connection can be used and closed (Q12). */
 function goOn(): void {
   post({ kind: "went on", result: db?.query("SELECT 1 + 1") });
   db?.close();
