@@ -1,8 +1,8 @@
 /**
- * The database as clients see it: requests in, answers out. Chooses where each request runs (log,
- * this node's state, both) by the read levels of the wire contract. Exists before the node is open, so
- * that the HTTP port can answer from the first moment on. Not here: what /status, /nodes and
- * /readyz say (status/node_report.ts).
+ * The database as clients see it. Routes each request to the log, this node's database or both,
+ * according to the API's read consistency levels. It exists before the node is open, so that the
+ * HTTP port can respond from the start. The content of /status, /nodes and /readyz is in
+ * status/node_report.ts.
  */
 import { assert } from "../base/assert.ts";
 import { parseEntryChain } from "../base/entry_chain.ts";
@@ -38,13 +38,16 @@ import type { Node } from "./node.ts";
 import type { QueryPort } from "./ports.ts";
 import type { WriteOutcome } from "./write/proposals.ts";
 
-/** How often a read is begun anew because the leader has changed. */
+/** The maximum number of attempts for a read while the leader changes. */
 const LEADER_ATTEMPTS_MAX = 4;
 
-/** Reads that other nodes pass on have ids from here on. Those of this node's own clients count from 1 and never get so far. */
+/** The first id for reads forwarded by other nodes. Local ids count from 1 and never reach it. */
 const FOREIGN_IDS_MIN = 2 ** 52;
 
-/** What nodes pass on. All else is for a leader alone to write: by a wrong one each node would end, or go without writes. */
+/**
+ * The commands that other nodes may forward. Only the leader itself may propose the rest: a wrong
+ * one could stop every node or block all writes.
+ */
 const PASSED_ON: ReadonlySet<number | undefined> = new Set([
   KIND.execute,
   KIND.barrier,
@@ -60,7 +63,7 @@ const ENCODER = new TextEncoder();
 const UTF8 = new TextDecoder();
 
 /**
- * Asked before a write that another node has passed on. `hasRows`: it came to /db/request, which reads as well.
+ * Authorizes a forwarded write. `hasRows` is set if it came to /db/request, which also reads.
  * @throws {OperatingError} `unauthorized`.
  */
 export type WriteJudge = (
@@ -68,42 +71,45 @@ export type WriteJudge = (
   options: { readonly hasRows: boolean },
 ) => Promise<void>;
 
-/** What there is once the node is open. */
+/** The components that exist once the node is open. */
 export interface OpenedNode {
   readonly node: Node;
   readonly stateMachine: QueryPort;
-  /** To the leader, when that is another node; undefined for a node that has no others. */
+  /** Forwards requests to the leader; undefined for a node without peers. */
   readonly forwarding?: Forwarding | undefined;
-  /** The other members; undefined for a node that has no others. */
+  /** Undefined for a node without peers. */
   readonly cluster?: ClusterView | undefined;
 }
 
-/** What a request says of how its write is to be answered. */
+/** The fields of a request that control how its write is proposed and its result returned. */
 type ProposedRequest = Pick<
   ExecuteRequest,
   "format" | "idempotencyKey" | "isPromised" | "leaderTimeoutMs" | "credentials"
 >;
 
-/** What a read may rest on when it runs. */
+/** How a read satisfies its consistency level. */
 interface ReadGround {
-  /** The log entry that its level needed, or 0. */
+  /** The barrier entry of a strong read; otherwise 0. */
   readonly raftIndex: LogIndex | 0;
-  /** Nothing but this node's word that it leads, which must still hold when it has run (rule E4). */
+  /**
+   * The read relies only on this node's belief that it is the leader, which must be checked again
+   * after the read (weak reads, E4).
+   */
   readonly isOwnWord: boolean;
 }
 
 const CONFIRMED: ReadGround = { raftIndex: 0, isOwnWord: false };
 const OWN_WORD: ReadGround = { raftIndex: 0, isOwnWord: true };
 
-/** One per process; `attach` once the node is open. */
+/** One per process. Call `attach` once the node is open. */
 export class Database {
   #opened: OpenedNode | undefined;
   #hasQueried = false;
   #lastForeignId = FOREIGN_IDS_MIN;
-  /** Reads that wait for another node's answer or for an index, by the id that may be canceled. */
+  /** Reads that wait for another node or for an index, by query id, so they can be canceled. */
   readonly #waiting = new InFlightMap<AbortController>();
 
-  /** From now on requests are served. */
+  /** Starts serving requests. */
   attach(opened: OpenedNode): void {
     this.#opened = opened;
   }
@@ -113,19 +119,20 @@ export class Database {
     return this.#opened;
   }
 
-  /** Whether the state was ever read for a client. */
+  /** Whether any client has queried this node. */
   get hasQueried(): boolean {
     return this.#hasQueried;
   }
 
-  /** A write: one log entry, answered once it is durable and applied. */
+  /** Runs a write as one log entry. Resolves once the entry is durable and applied. */
   execute(request: ExecuteRequest): Promise<Answer> {
     return this.#write(request, { rows: false });
   }
 
   /**
-   * Runs part of an interactive transaction on this node's data, and undoes it.
-   * @throws {OperatingError} `conflict` when what it has seen was changed, or it cannot go on.
+   * Runs part of an interactive transaction on this node's data and rolls it back.
+   * @throws {OperatingError} `conflict` if data that it has read has changed, or it cannot
+   * continue.
    */
   async speculate(request: SpeculateRequest): Promise<Speculation> {
     const { stateMachine } = this.require();
@@ -167,7 +174,10 @@ export class Database {
     return await this.#propose(payload, request);
   }
 
-  /** Writes an encoded command, here or through the leader; it has its client's own name or none. */
+  /**
+   * Proposes an encoded command, locally or through the leader. The command carries the client's
+   * idempotency key or no deduplication id at all.
+   */
   #propose(payload: Uint8Array, request: ProposedRequest): Promise<Answer> {
     const { node, forwarding } = this.require();
     const { format, idempotencyKey, isPromised, leaderTimeoutMs: timeoutMs, credentials } = request;
@@ -175,20 +185,20 @@ export class Database {
     const isNamed = idempotencyKey !== undefined;
     const passOn = (): Promise<Answer> =>
       forwarding.write({ payload, format, isNamed, isPromised, timeoutMs, credentials });
-    // A node that is the only voter leads for as long as it runs, and needs no names.
+    // A sole voter stays the leader for as long as it runs, so it needs no deduplication.
     const isSent = !node.isLeader ||
       isPromised === true && node.loop.configuration.voters.length > 1;
     if (isSent) return passOn();
     return node.write(payload, format).catch((error) => {
-      // Refused: leadership has gone to another node meanwhile, or is about to (rule E5).
+      // The write was not proposed: leadership has moved, or a transfer (E5) is in progress.
       if (isCode(error, "not_leader")) return passOn();
       throw error;
     });
   }
 
   /**
-   * Carries out what another node has passed on to this one as the leader. Nothing is passed on again.
-   * @param judge refuses writes of clients that may not write here; undefined where everybody may.
+   * Executes a request that another node has forwarded to this one as the leader.
+   * @param judge rejects writes of unauthorized clients; undefined if all clients may write.
    */
   async carryOut(
     work: ForwardedWork,
@@ -218,7 +228,7 @@ export class Database {
     }
   }
 
-  /** Writes a command that another node has passed on, if it is one that may be. */
+  /** Validates and proposes a forwarded command. */
   async #takeWrite(
     payload: Uint8Array,
     { format, credentials, judge }: Pick<WriteInCall, "format" | "credentials"> & {
@@ -227,14 +237,16 @@ export class Database {
   ): Promise<WriteOutcome> {
     const { node } = this.require();
     const kind = kindByteOf(payload);
-    // What else there is a node sends for itself, and it changes no data.
+    // Nodes send the other commands on their own behalf, and those change no data.
     if (judge !== undefined && kind === KIND.execute) {
       await judge(credentials, { hasRows: ((payload[OFFSET.flags] ?? 0) & FLAG.rows) !== 0 });
     }
-    // The entry of strong reads takes no room: they go on where writes are refused (rules A3, A5).
+    // A strong-read barrier (A5) needs no space, so strong reads continue while a full disk rejects
+    // writes (A3).
     if (kind !== KIND.barrier) node.assertWritable();
     else if (!node.isLeader) throw notLeader();
-    // In the log it would stop every node that cannot read it: one of a newer build may have sent it (F1).
+    // A newer build may have sent a command that would stop every node that cannot decode it
+    // (feature levels, F1).
     checkCommand(payload);
     if (!PASSED_ON.has(kind)) {
       throw new OperatingError("bad_request", "Cannot take this kind of command from another node");
@@ -242,20 +254,23 @@ export class Database {
     return await node.write(payload, format);
   }
 
-  /** A read. */
   query(request: QueryRequest): Promise<Answer> {
     return this.#answer("query", request);
   }
 
-  /** Reads and writes mixed: a read when every statement is one and it has no key, else one log entry. */
+  /**
+   * Runs mixed statements: as a read if all are read-only and there is no idempotency key,
+   * otherwise as one log entry.
+   */
   request(request: MixedRequest): Promise<Answer> {
-    // Whether its statements read or write would be judged by the schema of now, not by that of the first time.
+    // A retry would be classified as a read or a write by the current schema, which may differ from
+    // that of the first attempt.
     return request.idempotencyKey === undefined
       ? this.#answer("request", request)
       : this.#write(request, { rows: true });
   }
 
-  /** Answers on this node or has the leader answer, and anew when leadership has moved in between. */
+  /** Serves a read locally or through the leader, and retries if leadership changes. */
   async #answer(kind: "query" | "request", request: QueryRequest): Promise<Answer> {
     const { node, forwarding } = this.require();
     this.#assertTakable(request);
@@ -275,7 +290,10 @@ export class Database {
     }
   }
 
-  /** Runs what may be a read by its level, and a second time if meanwhile somebody else may have led (rule E4). */
+  /**
+   * Runs a possible read at its consistency level. Repeats a weak read (E4) if another node may
+   * have become the leader meanwhile.
+   */
   async #answerHere(kind: "query" | "request", request: QueryRequest): Promise<Answer> {
     const { node, stateMachine } = this.require();
     const unified = kind === "request";
@@ -297,9 +315,9 @@ export class Database {
   }
 
   /**
-   * A request that writes gets its name here, so that it happens once (rule X1); one that only reads is for the
-   * leader to answer. Which it is depends on the schema that this node has by now, and the leader looks for itself
-   * again.
+   * Forwards a mixed request. A write gets its deduplication id here, so that it is applied
+   * once (X1); a read goes to the leader as it is. The classification uses this node's current
+   * schema, and the leader repeats it.
    */
   async #requestOfLeader(request: QueryRequest): Promise<Answer> {
     const { stateMachine } = this.require();
@@ -310,8 +328,8 @@ export class Database {
   }
 
   /**
-   * This node's own data, which misses nothing that was acknowledged, unless `isStale` will do: then the data is as it
-   * is, and no leader is needed. So the leader has no more to do with it than with a read.
+   * Backs up this node's own database, once it has applied all acknowledged writes. That costs the
+   * leader no more than a read. With `isStale`, the data is taken as it is and no leader is needed.
    */
   async backup(
     request: BackupRequest,
@@ -322,13 +340,13 @@ export class Database {
     return await stateMachine.backup(request);
   }
 
-  /** SQL to execute in the place of what a client loads. */
+  /** Converts a client's upload into SQL to execute. */
   async readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>> {
     const { stateMachine } = this.require();
     return await stateMachine.readLoad(source);
   }
 
-  /** Waits for all that was acknowledged before, also by a leader that is elected meanwhile. */
+  /** Waits until all acknowledged writes are applied here. Retries if the leader changes. */
   async #catchUp(timeoutMs: number): Promise<void> {
     const { node } = this.require();
     for (let attempt = 1;; attempt++) {
@@ -356,7 +374,7 @@ export class Database {
     );
   }
 
-  /** Waits for something that ends when the client is gone. */
+  /** Runs a wait that `cancel(id)` aborts when the client disconnects. */
   async #cancelable<T>(id: number, wait: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const abort = new AbortController();
     this.#waiting.set(id, abort);
@@ -367,21 +385,24 @@ export class Database {
     }
   }
 
-  /** Ends a query whose client is gone. */
+  /** Cancels a query whose client has disconnected. */
   cancel(id: number): void {
     this.#opened?.stateMachine.cancelQuery(id);
     this.#waiting.get(id)?.abort();
   }
 
   /**
-   * Whether the leader must answer, since this node's state is not to be trusted. Otherwise the leader is asked for
-   * an index alone, which costs half as much and misses no more.
+   * Whether the read must be forwarded because this node is quarantined. Otherwise the leader is
+   * asked only for an index, which costs half as much and is equally consistent.
    */
   #isForLeader(request: QueryRequest): boolean {
     return this.#levelOf(request) !== "none" && this.require().node.isQuarantined;
   }
 
-  /** Rule V2. A leader answers as if it led no more: another one is about to, and the request looks for that one. */
+  /**
+   * Rejects reads in quarantine (V2). A quarantined leader responds `not_leader`: it is about to
+   * transfer leadership, and the request is retried with its successor.
+   */
   #assertTrusted(): void {
     const { node } = this.require();
     if (!node.isQuarantined) return;
@@ -393,7 +414,10 @@ export class Database {
     return level === "auto" ? this.require().node.automaticLevel : level;
   }
 
-  /** What no leader would take does not wait for one. @throws {OperatingError} as `parseStatements`. */
+  /**
+   * Rejects a malformed request now, so that it does not wait for a leader first.
+   * @throws {OperatingError} as `parseStatements`.
+   */
   #assertTakable(request: QueryRequest): void {
     const { node } = this.require();
     if (node.leaderId !== NOBODY || this.#levelOf(request) === "none") return;
@@ -401,15 +425,15 @@ export class Database {
   }
 
   /**
-   * Waits a little for a leader, unless forwarding has done so in vain.
-   * @returns whether a request that was refused may be tried with it.
+   * Waits briefly for a leader, unless forwarding has already waited.
+   * @returns whether a request that failed with `not_leader` may be retried.
    */
   async #mayAsk(
     request: QueryRequest,
     { attempt, isFollower }: { readonly attempt: number; readonly isFollower: boolean },
   ): Promise<boolean> {
     const { body, leaderTimeoutMs = LEADER_WAIT_MS_MAX } = request;
-    // A large body may have gone to the thread that parses it: nothing of it is left here then.
+    // A large body may have been transferred to the parser thread, which leaves it empty here.
     const isGone = typeof body.text !== "string" && body.text.length === 0;
     if (isGone || attempt >= LEADER_ATTEMPTS_MAX) return false;
     const hasEntry = this.#levelOf(request) === "strong";
@@ -418,7 +442,10 @@ export class Database {
     return await this.require().node.leaderWaits.untilKnown(waitMs) !== NOBODY;
   }
 
-  /** What a read rests on, once its level allows it to run. A promise only where it has to wait. */
+  /**
+   * Waits until the read's consistency level allows it to run. Returns a promise only if it has to
+   * wait.
+   */
   #groundOf(request: QueryRequest): ReadGround | Promise<ReadGround> {
     const { node } = this.require();
     this.#hasQueried = true;
@@ -432,7 +459,8 @@ export class Database {
           ? OWN_WORD
           : this.#confirm(weakTimeoutMs(request));
       case "linearizable":
-        // A learner may have answered with what is committed and not applied here yet.
+        // With learners, one of them may have served committed entries that are not applied here
+        // yet.
         return node.loop.isAlone && node.isLeader && node.mayReadWeakly()
           ? CONFIRMED
           : this.#confirm(request.linearizableTimeoutMs);
@@ -459,7 +487,7 @@ export class Database {
     return CONFIRMED;
   }
 
-  /** Waits for an entry behind all that was acknowledged before, until it is applied here. */
+  /** Waits until this node has applied a barrier entry that follows all acknowledged writes. */
   async #barrier(request: QueryRequest): Promise<ReadGround> {
     const { node, forwarding } = this.require();
     if (forwarding === undefined || node.isLeader) {
@@ -471,14 +499,14 @@ export class Database {
     return { raftIndex, isOwnWord: false };
   }
 
-  /** The open node. @throws {OperatingError} `not_ready` while it opens. */
+  /** Returns the open node. @throws {OperatingError} `not_ready` during startup. */
   require(): OpenedNode {
     if (this.#opened === undefined) throw new OperatingError("not_ready", "store not open");
     return this.#opened;
   }
 }
 
-/** How an interactive transaction runs, each time. */
+/** The options that make each run of an interactive transaction repeat the earlier ones. */
 function replayOptions(
   { body }: { readonly body: RequestBody },
   { nowMs, seed, digest }: TransactionMark,
@@ -487,14 +515,14 @@ function replayOptions(
   return { body, transaction: false, rows: true, timeoutMs: 0, replay };
 }
 
-/** A large body goes to the thread that parses it and is gone: a copy of it goes. */
+/** Copies a large body, because it is transferred to the parser thread and lost to this one. */
 function copyOf(request: QueryRequest): QueryRequest {
   const { body } = request;
   if (typeof body.text === "string") return request;
   return { ...request, body: { ...body, text: body.text.slice() } };
 }
 
-/** How long a read that is not linearizable waits for another node: as long as its client says. */
+/** How long a read other than a linearizable one waits for another node. */
 function weakTimeoutMs({ leaderTimeoutMs = FORWARD_TIMEOUT_MS_DEFAULT }: QueryRequest): number {
   return leaderTimeoutMs;
 }

@@ -23,7 +23,10 @@ import {
 } from "./testing/fakes.ts";
 import { AppliedWaits } from "./read/applied_waiters.ts";
 
-/** What a leader and its state were asked, in order; `follows` says what each look at its followers finds. */
+/**
+ * Records the calls to a leader and its state machine. `follows` gives the result of each quorum
+ * check.
+ */
 class Leader {
   readonly asked: string[] = [];
   readonly database = new Database();
@@ -74,14 +77,14 @@ const WEAK: QueryRequest = {
 };
 
 for (const way of ["query", "request"] as const) {
-  Deno.test(`Database.${way}() reads again, confirmed, when it is followed no more behind a weak read (E4)`, async () => {
+  Deno.test(`Database.${way}() confirms and repeats a weak read if the quorum was lost during it (E4)`, async () => {
     const leader = new Leader([true, false]);
     const { results } = await leader.database[way](WEAK);
     strictEqual(results, "[2]");
     deepStrictEqual(leader.asked, ["look", "read", "look", "confirm", "read"]);
   });
 
-  Deno.test(`Database.${way}() reads once what a quorum has confirmed, followed or not (E4)`, async () => {
+  Deno.test(`Database.${way}() runs a confirmed read once, regardless of the later quorum check (E4)`, async () => {
     const leader = new Leader([false, false, false]);
     const { results } = await leader.database[way](WEAK);
     strictEqual(results, "[1]");
@@ -89,7 +92,7 @@ for (const way of ["query", "request"] as const) {
   });
 }
 
-Deno.test("Database.query() reads at once what is linearizable, but not where a learner may have more already", async () => {
+Deno.test("Database.query() runs a linearizable read at once on a single node, but not when a learner may be ahead", async () => {
   for (const learners of [[], [nodeId(2)]]) {
     const log = new MemoryLog();
     const machine = new MemoryStateMachine(log);
@@ -120,7 +123,7 @@ Deno.test("Database.query() reads at once what is linearizable, but not where a 
   }
 });
 
-Deno.test("Database.cancel() ends a read that waits for an index, which may never come", async () => {
+Deno.test("Database.cancel() ends a read that waits for an index that may never be reached", async () => {
   const waits = new AppliedWaits(() => {});
   const node = { isLeader: true, untilApplied: waits.until.bind(waits) } as unknown as Node;
   const stateMachine = { cancelQuery: () => {} } as unknown as QueryPort;
@@ -131,7 +134,7 @@ Deno.test("Database.cancel() ends a read that waits for an index, which may neve
   await rejects(read, { code: "canceled" });
 });
 
-Deno.test("Database.query() on a follower waits for a leader once, whatever the level", async () => {
+Deno.test("Database.query() on a follower waits for a leader only once, at every level", async () => {
   const refusal = new OperatingError("not_leader", "leader not found");
   const waitsMs: number[] = [];
   const node = {
@@ -144,7 +147,7 @@ Deno.test("Database.query() on a follower waits for a leader once, whatever the 
       },
     },
   } as unknown as Node;
-  // It has waited itself.
+  // Forwarding has already waited.
   const forwarding = { barrier: () => Promise.reject(refusal) } as unknown as Forwarding;
   const database = new Database();
   database.attach({ node, stateMachine: {} as QueryPort, forwarding });
@@ -154,7 +157,7 @@ Deno.test("Database.query() on a follower waits for a leader once, whatever the 
   deepStrictEqual(waitsMs, [LEADER_WAIT_MS_MAX, 0]);
 });
 
-Deno.test("Database.query() asks again with a large body when the leader has changed, unless the body is gone", async () => {
+Deno.test("Database.query() retries a large request after a leader change, unless its body was transferred", async () => {
   const refusal = new OperatingError("not_leader", "leader not found");
   const refusals: string[] = [];
   const node = {
@@ -182,7 +185,7 @@ Deno.test("Database.query() asks again with a large body when the leader has cha
   await rejects(read(), { code: "not_leader" });
 });
 
-Deno.test("Database.speculate() waits for the next leader: a transaction survives the loss of the one before", async () => {
+Deno.test("Database.speculate() waits for the next leader, so a transaction survives a failover", async () => {
   let leaderId = NOBODY;
   const refusal = new OperatingError("not_leader", "leader not found");
   const node = {
@@ -205,7 +208,7 @@ Deno.test("Database.speculate() waits for the next leader: a transaction survive
   strictEqual(results, "[1]");
 });
 
-Deno.test("Database.execute() sends what is promised again, by its name, however long there is no leader (X1)", async () => {
+Deno.test("Database.execute() retries a promised write with its deduplication id during a long time without a leader (X1)", async () => {
   const clock = new FakeClock();
   const attempts: unknown[] = [];
   const waitsMs: number[] = [];
@@ -250,7 +253,7 @@ Deno.test("Database.execute() sends what is promised again, by its name, however
   deepStrictEqual(waitsMs, [FORWARD_TIMEOUT_MS_DEFAULT - FORWARD_RETRY_MS]);
 });
 
-Deno.test("Database.carryOut() proposes nothing that this build cannot read: it would stop every node (F1)", async () => {
+Deno.test("Database.carryOut() rejects a command that this build cannot decode, which would stop every node (F1)", async () => {
   const proposed: Uint8Array[] = [];
   const node = {
     assertWritable: () => undefined,
@@ -276,7 +279,7 @@ Deno.test("Database.carryOut() proposes nothing that this build cannot read: it 
   deepStrictEqual(proposed, [known]);
 });
 
-Deno.test("Database.carryOut() proposes nothing that only a leader writes by itself", async () => {
+Deno.test("Database.carryOut() rejects commands that only the leader itself may propose", async () => {
   const node = {
     assertWritable: () => undefined,
     write: () => Promise.reject(new Error("proposed")),
@@ -292,7 +295,7 @@ Deno.test("Database.carryOut() proposes nothing that only a leader writes by its
   }
 });
 
-Deno.test("Database.carryOut() takes the entry of another node's strong reads also where there is no room for writes (A3, A5)", async () => {
+Deno.test("Database.carryOut() accepts a forwarded strong-read barrier while the disk is full (A3, A5)", async () => {
   const full = new OperatingError("disk_full", "Cannot accept write: the disk is full");
   const node = {
     isLeader: true,
@@ -310,12 +313,12 @@ Deno.test("Database.carryOut() takes the entry of another node's strong reads al
   await rejects(database.carryOut(work, new Uint8Array(writePayload()), { signal }), full);
 });
 
-Deno.test("Database.carryOut() runs a read of another node's beside one of this node's own", async () => {
+Deno.test("Database.carryOut() runs a forwarded read concurrently with a local one", async () => {
   const queries = new InFlightMap<string>();
   const node = { isLeader: true, assertFresh: () => undefined } as unknown as Node;
   const stateMachine = {
     query: ({ id, body }: QueryRequest): Promise<QueryOutcome> => {
-      // As the pool of readers does.
+      // The reader pool does the same.
       queries.set(id, String(body.text));
       return Promise.resolve({ kind: "answer", results: "[]", index: logIndex(7) });
     },
@@ -331,7 +334,7 @@ Deno.test("Database.carryOut() runs a read of another node's beside one of this 
   deepStrictEqual(queries.items(), ["SELECT 1", "SELECT 2", "SELECT 3"]);
 });
 
-/** A node in quarantine, whose state must not be asked. */
+/** A quarantined node, whose database must not serve reads. */
 function quarantined(options: { readonly isLeader: boolean }): Database {
   const node = {
     ...options,
@@ -347,7 +350,7 @@ function quarantined(options: { readonly isLeader: boolean }): Database {
   } as unknown as Forwarding;
   const stateMachine = {
     query: (_: QueryRequest, { unified }: { readonly unified: boolean }) => {
-      // What the statements are is found out here; what they answer is not shown.
+      // The statements are classified locally, but their results are discarded.
       ok(unified, "the state was read");
       return Promise.resolve({ kind: "answer", results: "[]", index: logIndex(7) });
     },
@@ -358,7 +361,7 @@ function quarantined(options: { readonly isLeader: boolean }): Database {
 }
 
 for (const level of ["none", "weak", "linearizable", "strong", "auto"] as const) {
-  Deno.test(`Database in quarantine answers no read of level ${level} by itself (V2)`, async () => {
+  Deno.test(`Database in quarantine serves no read of level ${level} locally (V2)`, async () => {
     const follower = quarantined({ isLeader: false });
     const leader = quarantined({ isLeader: true });
     for (const way of ["query", "request"] as const) {

@@ -1,16 +1,16 @@
 /**
- * The node's one loop: the only caller of the Raft engine. All that happens (a proposal, a tick, a
- * durable write, an applied batch) enters here, is stepped, and what the engine then wants is carried
- * out through ports.
+ * The node's event loop, the only driver of the Raft core. Every event (a proposal, a tick, a
+ * completed fsync, an applied batch) enters here and is stepped into the core. The loop then
+ * carries out the core's output through the ports.
  *
- * A turn runs to its end without an await. Turns are microtasks, so what arrives together is proposed
- * together. While an fsync runs, proposals wait for its end: one large batch costs less than many small
- * ones, on the disk and on the way to the others.
- * A turn steps all that was received before it ticks, and ticks at most once (rule E1).
+ * A turn runs to completion without awaiting. Turns are microtasks, so writes that arrive together
+ * are proposed together. While an fsync is in flight, proposals wait for it: one large batch is
+ * cheaper than many small ones, both on disk and on the network. A turn steps all received messages
+ * before it ticks, and ticks at most once (Raft timers, E1).
  *
- * The way of a write: `propose` queues it, `#proposeQueued` gives it to the engine, `#handle` sends it to the others and
- * has it written here at once, `#acknowledge` tells the engine that it is durable. Once it is committed the apply queue
- * runs it, and `#onApplied` answers.
+ * The path of a write: `propose` queues it; `#proposeQueued` passes it to the core; `#handle` sends
+ * it to the followers and appends it locally in parallel; `#acknowledge` tells the core that it is
+ * durable. Once it is committed, the apply queue runs it and `#onApplied` returns the result.
  */
 import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
@@ -59,18 +59,17 @@ import { type Proposal, Proposals } from "./write/proposals.ts";
 import { QuorumClock } from "./read/quorum_clock.ts";
 import { type ReplicaListener, tellOfReplicas } from "./integrity/replica_entries.ts";
 
-/** Rule E1. */
+/** The interval of the Raft core's clock (Raft timers, E1). */
 export const TICK_MS = 50;
 
-/** A batch waits until it has so many bytes, while others are applied. */
+/** A batch smaller than this may wait for more writes. */
 const BATCH_BYTES_MIN = 8 * 1024;
 
-/** Received messages that wait for their turn. */
+/** The maximum number of received messages that wait for the next turn. */
 const INBOX_MESSAGES_MAX = 65_536;
 
 const TWO_TO_32 = 2 ** 32;
 
-/** What the loop is built from. */
 export interface EventLoopOptions {
   readonly config: RaftConfig;
   readonly log: LogPort;
@@ -79,34 +78,33 @@ export interface EventLoopOptions {
   readonly stateMachine: ApplyPort & Pick<QueryPort, "isReading">;
   readonly clock: Clock;
   readonly entropy: Entropy;
-  /** Undefined for a node that has none: then any message to a peer is a bug. */
+  /** Undefined for a node without peers; sending a message is then a bug. */
   readonly peers: PeersPort | undefined;
   /** Used by the apply queue only. */
   readonly decisions: DecisionSource;
   readonly listener: EventLoopListener;
 }
 
-/** What the loop tells the node. */
+/** Callbacks from the loop to the node. */
 export interface EventLoopListener extends ReplicaListener {
-  /** Whether reads wait for what is committed to be applied. */
+  /** Whether any read waits for committed entries to be applied. */
   hasReadsWaiting(): boolean;
   /** Entries up to `index` are applied and visible to new reads. */
   onApplied(index: LogIndex): void;
-  /** A read may run once `index` is applied; undefined: it was given up, ask again. */
+  /** The read may run once `index` is applied. Undefined: the request was dropped; retry it. */
   onReadIndex(context: ReadContext, index: LogIndex | undefined): void;
-  /** Too many reads wait for their confirmation already: this one was not taken. */
+  /** The ReadIndex request was rejected because too many are pending. */
   onReadOverload(context: ReadContext): void;
   onRoleChanged(state: SoftState): void;
-  /** A change of the configuration, or of who the members are, is applied. */
+  /** A change to the configuration or the member table was applied. */
   onMembersChanged?(): void;
-  /** Applied entries that a peer needs cannot be read; `damage` says why. Called again and again. */
+  /** Applied entries that a peer needs are unreadable; `damage` says why. Called repeatedly. */
   onLogDamaged?(damage: string): void;
-  /** Called every 50 ms or so, with the monotonic time: waits whose time is over are to end. */
+  /** Called about every TICK_MS with the monotonic time, to expire deadlines. */
   onTick(nowMs: number): void;
   onFatal(error: unknown): void;
 }
 
-/** See the file's header. */
 export class EventLoop {
   readonly #raft: Raft;
   readonly #changeGate: ChangeGate;
@@ -144,7 +142,7 @@ export class EventLoop {
     this.#stamps = new EntryStamps(options);
     this.#listener = options.listener;
     this.#peers = options.peers;
-    // The state may be ahead of the commit index that was logged (rule D2).
+    // The database may be ahead of the logged commit index (durable commit index, D2).
     const commit = logIndex(Math.max(options.hardState.commit, stateMachine.applied.index));
     this.#hardState = { ...options.hardState, commit };
     this.#members = new AppliedMembers(stateMachine.applied);
@@ -178,7 +176,7 @@ export class EventLoop {
     this.#gathering = new Gathering(clock, () => this.#scheduleTurn());
   }
 
-  /** The engine, to be read by others: what changes it goes through the loop. */
+  /** The Raft core, for reading only. Changes go through the loop's methods. */
   get raft(): Raft {
     return this.#raft;
   }
@@ -187,17 +185,17 @@ export class EventLoop {
     return this.#members.configuration;
   }
 
-  /** Whether this node is its own quorum, and nobody learns from it. */
+  /** Whether this node is the only voter and there are no learners. */
   get isAlone(): boolean {
     return this.#members.isAlone(this.#raft.id);
   }
 
-  /** The members, as of what is applied. */
+  /** The member table as of the applied index. */
   get members(): MemberTable {
     return this.#members.table;
   }
 
-  /** The hard state as it was last handed to the log. */
+  /** The hard state that was last passed to the log. */
   get hardState(): HardState {
     return this.#hardState;
   }
@@ -206,7 +204,7 @@ export class EventLoop {
     return this.#softState;
   }
 
-  /** Begins to tick. A node that is its own quorum does not wait for a timeout to lead. */
+  /** Starts ticking. A single node campaigns without waiting for an election timeout. */
   start(): void {
     this.#armTick();
     this.applyQueue.advanceCommitted(this.#hardState.commit);
@@ -214,15 +212,15 @@ export class EventLoop {
     this.#scheduleTurn();
   }
 
-  /** Queues a write. @throws {OperatingError} `overloaded`: refused. */
+  /** Queues a write. @throws {OperatingError} `overloaded`; the write was not queued. */
   propose(proposal: Proposal): void {
     this.proposals.add(proposal);
     this.#scheduleTurn();
   }
 
   /**
-   * A message from a peer. A snapshot's content has arrived whole before it.
-   * Messages beyond the inbox's bound are dropped: the engine asks again for whatever it misses.
+   * Queues a message from a peer. For a snapshot message, the content must already have arrived.
+   * Messages are dropped when the inbox is full; Raft retransmits what is missing.
    */
   receive(message: Message): void {
     if (this.#stopped || this.#inbox.length >= INBOX_MESSAGES_MAX) return;
@@ -241,7 +239,7 @@ export class EventLoop {
     this.#scheduleTurn();
   }
 
-  /** Asks for a read index; the listener gets it under `context`, or learns at once that it was refused. */
+  /** Requests a read index. The listener receives it, or the rejection, under `context`. */
   readIndex(context: ReadContext): void {
     const outcome = this.#raft.readIndex(context);
     if (outcome === "overloaded") this.#listener.onReadOverload(context);
@@ -249,39 +247,42 @@ export class EventLoop {
     this.#scheduleTurn();
   }
 
-  /** Proposes a change of the members; `proposal` waits for it, and its payload is not looked at. */
+  /** Proposes a membership change. `proposal` receives the outcome; its payload is ignored. */
   proposeChange(change: ConfChange, proposal: Proposal): void {
     this.#changeGate.add(change, proposal);
     this.#scheduleTurn();
   }
 
-  /** Hands leadership over to a voter; see the engine. */
+  /** Starts a leadership transfer to a voter. */
   transferLeadership(to: NodeId): TransferOutcome {
     const outcome = this.#raft.transferLeadership(to);
     this.#scheduleTurn();
     return outcome;
   }
 
-  /** There is evidence that the leader's process has ended (rule E2). @returns whether one was known. */
+  /**
+   * Forgets a leader whose process appears to have exited (dead-leader detection, E2).
+   * @returns whether a leader was known.
+   */
   forgetLeader(): boolean {
     const isForgotten = this.#raft.forgetLeader();
     this.#scheduleTurn();
     return isForgotten;
   }
 
-  /** Stands for election now, if this node may; asks first whether it would win. */
+  /** Starts an election with a pre-vote, unless campaigning is suppressed on this node. */
   campaign(): void {
     if (this.#raft.state.isReluctant) return;
     this.#raft.campaign();
     this.#scheduleTurn();
   }
 
-  /** Whether this node leaves it to others to lead; see the engine. */
+  /** Sets whether this node refrains from campaigning. */
   setReluctant(options: { readonly isReluctant: boolean }): void {
     this.#raft.setReluctant(options);
   }
 
-  /** Something for `peer` was lost for certain. */
+  /** Reports that a message to `peer` was definitely lost. */
   reportUnreachable(peer: NodeId): void {
     if (this.#stopped) return;
     this.#raft.reportUnreachable(peer);
@@ -289,24 +290,26 @@ export class EventLoop {
     this.#scheduleTurn();
   }
 
-  /** What became of a snapshot that was sent. */
+  /** Reports the outcome of a snapshot transfer. */
   reportSnapshot(report: { readonly peer: NodeId; readonly outcome: SnapshotReport }): void {
     if (this.#stopped) return;
     this.#raft.reportSnapshot(report);
     this.#scheduleTurn();
   }
 
-  /** When the leader was last heard from, on the monotonic clock; undefined before the first time. */
+  /** The monotonic time of the last message from the leader; undefined before the first. */
   get leaderContactMs(): number | undefined {
     return this.#leaderContactMs;
   }
 
-  /** Whether the entry at `index` is of the present term. */
+  /** Whether the entry at `index` is from the current term. */
   isOfOwnTerm(index: LogIndex): boolean {
     return this.#log.term(index) === this.#raft.term;
   }
 
-  /** Ends ticks and apply; what was written stays written. Nothing is answered any more. */
+  /**
+   * Stops ticking and applying, and waits for pending log writes. No more results are delivered.
+   */
   async stop(): Promise<void> {
     this.#endTimers();
     this.applyQueue.stop();
@@ -378,7 +381,7 @@ export class EventLoop {
     this.#stamps.stamp(batch, this.#timeFacts());
     const outcome = this.#raft.propose(
       batch.map(({ payload, isUrgent }) => {
-        // Size 0 is what the engine takes past its bound on what is proposed and not applied.
+        // Size 0 exempts the entry from the core's limit on proposed but unapplied bytes.
         const size = isUrgent === true ? 0 : payload.length;
         return { kind: "normal", size, payload };
       }),
@@ -394,10 +397,10 @@ export class EventLoop {
   }
 
   /**
-   * Whether to let more proposals gather. Each batch costs two thread switches and an fsync, whatever
-   * its size, so on a node that is its own quorum a small one waits for those whose answers are on their
-   * way, for a tick at most; a large one is synced meanwhile. What is waited for ends in a turn.
-   * Besides, and with others, a small one waits as `Gathering` says.
+   * Whether to delay the queued proposals to form a larger batch. Each batch costs two thread
+   * switches and an fsync regardless of its size. On a single node, a small batch therefore waits
+   * for the batches being applied, for at most one tick, while a large one is synced concurrently.
+   * Otherwise `Gathering` decides for a small batch. Every such wait ends by scheduling a turn.
    */
   #isBetterLater({ isTick }: { readonly isTick: boolean }): boolean {
     if (this.appendQueue.isBusy) return true;
@@ -409,12 +412,12 @@ export class EventLoop {
     return this.#gathering.isBetterLater(this.proposals);
   }
 
-  /** Whether nobody but one write needs this thread: no peer, no read, no other write. */
+  /** Whether at most one write needs this thread: there are no peers, reads or other writes. */
   #isIdle(): boolean {
     return this.proposals.count <= 1 && this.isAlone && !this.#stateMachine.isReading;
   }
 
-  /** How far the state's time is ahead of the voters' clocks, as far as this leader knows; milliseconds. */
+  /** How far the replicated time is ahead of the voters' clocks, as known to this leader. */
   get timeAheadMs(): number {
     return this.#stamps.aheadMs(this.#timeFacts());
   }
@@ -442,15 +445,16 @@ export class EventLoop {
     this.appendQueue.add({
       entries: entries.map(toLogEntry),
       hardState,
-      // The marker of a snapshot is synced by itself.
+      // A snapshot record is synced separately.
       mustSync: snapshot === undefined ? append.mustSync : entries.length > 0,
       onDurable: () => this.#acknowledge(append, hardState),
     });
   }
 
   /**
-   * Only now does the log hold what is committed: before, it may still have entries of an older leader
-   * at the same place, among them another verdict.
+   * Advances the apply queue's commit index only now that the log holds the committed entries.
+   * Before, the same indexes may still hold an older leader's entries, including a different
+   * decision.
    */
   #acknowledge(append: StorageAppend, { commit }: HardState): void {
     this.#send(this.#raft.appended(append));
@@ -468,23 +472,32 @@ export class EventLoop {
     }
   }
 
-  /** Who leads, or is about to, wants to know what time it is here (rule T1); who follows, what it lacks. */
+  /**
+   * Adds the wall clock to messages for a leader or candidate (replicated time, T1), and the
+   * leader's commit index to heartbeats, so that a follower knows what it lacks.
+   */
   #withFacts(message: Message): Message {
     if (message.kind === "heartbeat") return { ...message, leaderCommit: this.#commitToTell() };
     return tellsTime(message) ? { ...message, wallMs: this.#clock.wallMs() } : message;
   }
 
-  /** A new leader does not know yet how far its log is committed (Raft section 8): all of it may be. */
+  /**
+   * A new leader does not know its commit index yet (Raft section 8), so it reports its last index:
+   * the whole log may be committed.
+   */
   #commitToTell(): LogIndex {
     const { term, log } = this.#raft.state;
     return log.termOrZero(log.commit) === term ? log.commit : log.lastIndex;
   }
 
-  /** Rule S2: apply stands still, the new generation is complete, the marker is the switch. */
+  /**
+   * Atomic snapshot install (S2): drains apply, stages the new generation, and then writes the
+   * snapshot record, which is the commit point.
+   */
   #install(snapshot: SnapshotMetadata, { term, vote }: HardState): void {
     const peers = this.#peers;
     assert(peers !== undefined, "EventLoop: a snapshot, but there are no peers");
-    // Entries that come with it follow it: they are not there yet, and may be committed.
+    // The commit index may cover entries that follow the snapshot, which are not written yet.
     const hardState = { term, vote, commit: snapshot.index };
     const installed = this.appendQueue.runExclusive(async () => {
       await this.applyQueue.drain();
@@ -514,7 +527,8 @@ export class EventLoop {
       this.proposals.abandon({
         refused: notLeader(),
         unknown: "leadership lost while committing log",
-        // As of when it still led: what this turn has committed may be the next leader's, at the same place.
+        // The commit index from while this node led. Entries committed in this turn may be the next
+        // leader's, at the same indexes.
         committed: this.#hardState.commit,
       });
     }
@@ -552,7 +566,10 @@ export class EventLoop {
     if (this.proposals.hasQueued) this.#scheduleTurn();
   }
 
-  /** At once, not with its item: the next batch may hold a change that builds on it. */
+  /**
+   * Runs as soon as the entry is applied, not when its whole item is: the next batch may hold a
+   * change that builds on it.
+   */
   #changeConfiguration(entry: ApplyEntry): void {
     const change = readChange(entry.payload);
     this.#members.change(change, this.#raft.applyConfChange(change));
@@ -575,7 +592,7 @@ export class EventLoop {
     if (fetched !== undefined) runInBackground(fetched, (error) => this.#fail(error));
   }
 
-  /** Not before everything known to be committed is applied (rule D2). */
+  /** Waits until all entries known to be committed are applied (durable commit index, D2). */
   #campaignIfAlone(): void {
     if (!this.isAlone || this.#softState.role === "leader") return;
     if (this.applyQueue.appliedIndex < this.#hardState.commit) return;

@@ -1,6 +1,6 @@
 /**
- * The loop of a follower, with the real engine: what it takes from a leader's messages into log and
- * state, and in which order.
+ * Tests the event loop with the real Raft core: what it writes to the log and the database in
+ * response to a leader's messages, and in which order.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../base/ids.ts";
@@ -43,7 +43,7 @@ interface Follower {
   readonly clock: FakeClock;
 }
 
-/** Node 1 of three, on a log that may have entries already. */
+/** Node 1 of three, on a log that may already have entries. */
 function startFollower(log = new MemoryLog(), clock = new FakeClock()): Follower {
   const stateMachine = new MemoryStateMachine(log);
   stateMachine.applied = {
@@ -122,7 +122,7 @@ function entriesOf(
   });
 }
 
-/** AppendEntries of node 2. */
+/** An AppendEntries message from node 2. */
 function append(options: {
   readonly term: number;
   readonly prev: readonly [index: number, term: number];
@@ -144,7 +144,7 @@ function append(options: {
 
 const FROM_VOTER = { from: nodeId(2), to: nodeId(1), term: term(2) };
 
-/** Has it win the election of term 2. `wallMs`: node 2's clock. */
+/** Makes the node win the election of term 2. `wallMs` is node 2's clock. */
 async function win({ loop }: Follower, wallMs = 0): Promise<void> {
   const nothing = { commit: logIndex(0), commitTerm: term(0), wallMs };
   loop.campaign();
@@ -155,7 +155,7 @@ async function win({ loop }: Follower, wallMs = 0): Promise<void> {
   await settle();
 }
 
-/** Makes a leader of term 2 of it, whose first entry is committed. */
+/** Makes the node the leader of term 2, with its first entry committed. */
 async function elect(follower: Follower, wallMs = 0): Promise<void> {
   await win(follower, wallMs);
   const index = logIndex(2);
@@ -167,7 +167,7 @@ function accepted(sent: readonly Message[]): number[] {
   return sent.flatMap((each) => each.kind === "append_response" ? [each.index] : []);
 }
 
-Deno.test("EventLoop acknowledges and applies nothing before it is on its own disk (D1)", async () => {
+Deno.test("EventLoop acknowledges and applies nothing before it is locally durable (D1)", async () => {
   const { loop, log, stateMachine, sent } = startFollower();
   log.hang();
   const entries = entriesOf(2, 2, [writePayload(), writePayload()]);
@@ -179,7 +179,7 @@ Deno.test("EventLoop acknowledges and applies nothing before it is on its own di
   deepStrictEqual([accepted(sent), stateMachine.applied.index], [[3], 3]);
 });
 
-Deno.test("EventLoop that stood still hears its leader first, and counts one tick for all the time (E1)", async () => {
+Deno.test("EventLoop after a stall steps the leader's messages first, and ticks only once (E1)", async () => {
   const { loop, sent, clock } = startFollower();
   const heartbeat = (): void =>
     loop.receive({
@@ -192,7 +192,7 @@ Deno.test("EventLoop that stood still hears its leader first, and counts one tic
     });
   heartbeat();
   await settle();
-  // Ten seconds in which nothing ran: timers are late, and what the leader said waits to be read.
+  // A stall of ten seconds: timers are late, and the leader's messages are still unread.
   clock.advance(10_000);
   heartbeat();
   await settle();
@@ -201,7 +201,7 @@ Deno.test("EventLoop that stood still hears its leader first, and counts one tic
   strictEqual(loop.role.leader, 2);
 });
 
-Deno.test("EventLoop takes nothing that a former leader asks for a word of the leader (V2)", async () => {
+Deno.test("EventLoop does not count a former leader's requests as leader contact (V2)", async () => {
   const { loop, clock } = startFollower();
   const envelope = { from: nodeId(2), to: nodeId(1), term: term(2) } as const;
   const prev = [1, 1] as const;
@@ -221,7 +221,7 @@ Deno.test("EventLoop takes nothing that a former leader asks for a word of the l
   strictEqual(loop.leaderContactMs, clock.monotonicMs());
 });
 
-Deno.test("EventLoop obeys no verdict of an older leader whose entry is about to be replaced (A4)", async () => {
+Deno.test("EventLoop ignores an older leader's decision entry that is about to be replaced (A4)", async () => {
   const log = new MemoryLog();
   const { commit } = log.hardState;
   const old = [memoryEntry(2), memoryEntry(3, { payload: verdictPayload(2, "void") })];
@@ -232,7 +232,7 @@ Deno.test("EventLoop obeys no verdict of an older leader whose entry is about to
   loop.receive(append({ term: 2, prev: [2, 1], entries: [], commit: 2 }));
   await settle();
   deepStrictEqual(missing.at(-1), 2);
-  // The vote in a term that comes to nothing keeps the disk busy while the entries are replaced.
+  // A vote in a failed election keeps the disk busy while the entries are replaced.
   log.hang();
   loop.receive({
     kind: "vote_request",
@@ -256,7 +256,7 @@ Deno.test("EventLoop obeys no verdict of an older leader whose entry is about to
   deepStrictEqual([stateMachine.verdicts, stateMachine.applied.index], [["run 2"], 4]);
 });
 
-Deno.test("EventLoop stores with each change the configuration that it leads to, though they come together (D2)", async () => {
+Deno.test("EventLoop stores each change's own resulting configuration when changes arrive together (D2)", async () => {
   const { loop, stateMachine } = startFollower();
   const entries = entriesOf(2, 2, [
     { type: "add_learner", nodeId: nodeId(4) },
@@ -279,7 +279,7 @@ Deno.test("EventLoop stores with each change the configuration that it leads to,
   strictEqual(stateMachine.batches.length, 3);
 });
 
-Deno.test("EventLoop writes entries that come with a snapshot behind it, before it acknowledges them (S2)", async () => {
+Deno.test("EventLoop writes entries that arrive with a snapshot after it, before acknowledging them (S2)", async () => {
   const { loop, log, stateMachine, sent } = startFollower();
   stateMachine.hold();
   const applying = entriesOf(2, 2, [writePayload()]);
@@ -290,7 +290,7 @@ Deno.test("EventLoop writes entries that come with a snapshot behind it, before 
   const entries = entriesOf(11, 2, [writePayload(), writePayload()]);
   loop.receive(append({ term: 2, prev: [10, 2], entries, commit: 12 }));
   await settle();
-  // Apply must come to rest first.
+  // Apply must drain first.
   deepStrictEqual([stateMachine.batches, log.calls], [["2-2"], []]);
   stateMachine.release();
   await settle();
@@ -299,7 +299,7 @@ Deno.test("EventLoop writes entries that come with a snapshot behind it, before 
   ok(accepted(sent).includes(12));
 });
 
-Deno.test("EventLoop installs a snapshot that arrives while another one waits, behind it (S2)", async () => {
+Deno.test("EventLoop installs two pending snapshots in order (S2)", async () => {
   const { loop, log, stateMachine } = startFollower();
   stateMachine.hold();
   const applying = entriesOf(2, 2, [writePayload()]);
@@ -317,7 +317,7 @@ Deno.test("EventLoop installs a snapshot that arrives while another one waits, b
   deepStrictEqual([log.firstIndex, stateMachine.applied.index], [31, 30]);
 });
 
-Deno.test("EventLoop does not count an older term's answers to heartbeats among those of its own (E4)", async () => {
+Deno.test("EventLoop does not count heartbeat responses from an older term (E4)", async () => {
   const leader = startFollower();
   const { loop } = leader;
   await elect(leader);
@@ -335,7 +335,7 @@ Deno.test("EventLoop does not count an older term's answers to heartbeats among 
   strictEqual(loop.quorum.confirmedMs(THREE, nodeId(1)), 0);
 });
 
-Deno.test("EventLoop tells followers how far entries may be committed, which is all of its log until it knows", async () => {
+Deno.test("EventLoop announces its last index to followers until it knows its commit index", async () => {
   const leader = startFollower();
   const { clock, sent, loop } = leader;
   const toldNow = async (): Promise<number | undefined> => {
@@ -354,7 +354,7 @@ Deno.test("EventLoop tells followers how far entries may be committed, which is 
   strictEqual(await toldNow(), 2);
 });
 
-Deno.test("EventLoop that leads no more still answers what it had committed, and nothing with an entry of the next leader", async () => {
+Deno.test("EventLoop after losing leadership returns results of its committed writes, never of the next leader's entries", async () => {
   const leader = startFollower();
   const { loop, log, stateMachine, clock } = leader;
   await elect(leader);
@@ -387,7 +387,7 @@ Deno.test("EventLoop that leads no more still answers what it had committed, and
   strictEqual(loop.proposals.count, 0);
 });
 
-Deno.test("EventLoop proposes the voters' time from a leader's first entry on, and tells others its own (T1)", async () => {
+Deno.test("EventLoop proposes the voters' time from a leader's first entry on, and reports its own clock (T1)", async () => {
   const trueMs = 1_000_000_000_000;
   const aheadMs = 2 * trueMs;
   class ClockAhead extends FakeClock {
@@ -415,7 +415,7 @@ Deno.test("EventLoop proposes the voters' time from a leader's first entry on, a
   strictEqual(vote.wallMs, aheadMs);
 });
 
-Deno.test("EventLoop does not gather answers for as long as its disk is full: a leader asks again with each heartbeat", async () => {
+Deno.test("EventLoop does not accumulate responses to heartbeats while its disk is full", async () => {
   const { loop, log, sent, clock } = startFollower();
   log.isFull = true;
   const entries = entriesOf(2, 2, [writePayload()]);

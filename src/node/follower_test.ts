@@ -1,4 +1,4 @@
-/** What a node does that follows: nobody waits for what it applies but who reads there. */
+/** Tests a node as a follower, where only local reads wait for apply. */
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
@@ -57,7 +57,7 @@ function startFollower(): Parts {
   return { node, log, stateMachine, clock, sent, append };
 }
 
-Deno.test("A follower lets what is committed gather, but not while somebody waits for it", async () => {
+Deno.test("A follower delays apply, but not while a read waits for it", async () => {
   const { node, clock, append } = startFollower();
   await append(2, 2);
   strictEqual(node.appliedIndex, 1);
@@ -72,7 +72,7 @@ Deno.test("A follower lets what is committed gather, but not while somebody wait
   strictEqual(node.appliedIndex, 4);
 });
 
-/** Has the leader say, to what this node asked last, that `index` is all there is. */
+/** Makes the leader respond to this node's last ReadIndex request with `index`. */
 function answerRead({ node, sent }: Parts, index: number): void {
   const request = sent.findLast((message) => message.kind === "read_index");
   ok(request !== undefined);
@@ -81,7 +81,7 @@ function answerRead({ node, sent }: Parts, index: number): void {
   node.loop.receive({ kind: "read_index_response", ...answer });
 }
 
-/** The leader is heard, and says that it has committed as much. */
+/** Delivers a heartbeat from the leader with this commit index. */
 function hear({ node }: Parts, leaderCommit: number): void {
   const envelope = { from: nodeId(2), to: nodeId(1), term: term(2) };
   const facts = { commit: logIndex(2), readRound: 0, leaderCommit: logIndex(leaderCommit) };
@@ -95,7 +95,7 @@ async function pass(clock: FakeClock, durationMs = APPLY_DELAY_MS): Promise<void
   await settle();
 }
 
-Deno.test("A node that comes back within a term is ready once it has what was committed meanwhile, not with the term's first entry", async () => {
+Deno.test("A node that returns within a term is ready only after catching up, not at the term's first entry", async () => {
   const parts = startFollower();
   const { node, clock, append } = parts;
   await append(2, 2);
@@ -110,7 +110,7 @@ Deno.test("A node that comes back within a term is ready once it has what was co
   deepStrictEqual([node.appliedIndex, node.isReady], [4, true]);
 });
 
-Deno.test("A node that was cut off from its leader, or stood still, is ready once it has what was committed meanwhile", async () => {
+Deno.test("A node that was partitioned or suspended is ready only after catching up", async () => {
   const parts = startFollower();
   const { node, clock, append } = parts;
   await append(2, 2);
@@ -131,7 +131,7 @@ Deno.test("A node that was cut off from its leader, or stood still, is ready onc
   node.assertFresh(strictly);
   clock.standStill(60_000);
   await append(5, 5);
-  // It was sent long ago.
+  // This message was sent long ago.
   hear(parts, 5);
   await pass(clock, TICK_MS);
   deepStrictEqual([node.appliedIndex, node.isReady], [5, false]);
@@ -142,7 +142,7 @@ Deno.test("A node that was cut off from its leader, or stood still, is ready onc
   deepStrictEqual([node.appliedIndex, node.isReady], [6, true]);
 });
 
-Deno.test("Node.snapshot() of a follower records no commit index of entries that the log has not taken yet", async () => {
+Deno.test("Node.snapshot() on a follower records no commit index past the written log", async () => {
   const { node, log, clock, append } = startFollower();
   await append(2, 2);
   clock.advance(APPLY_DELAY_MS);
@@ -162,10 +162,10 @@ Deno.test("Node.snapshot() of a follower records no commit index of entries that
   deepStrictEqual([log.lastIndex, node.appliedIndex], [4, 4]);
 });
 
-Deno.test("Node.assertFresh() counts from when an entry is known, not from when the one before it was applied", async () => {
+Deno.test("Node.assertFresh() measures from when an entry became known, not from the previous apply", async () => {
   const parts = startFollower();
   const { node, log, stateMachine, clock, append } = parts;
-  /** The leader is heard all the while. */
+  /** The leader's heartbeats keep arriving. */
   const pass = async (durationMs: number): Promise<void> => {
     for (let ms = 0; ms < durationMs; ms += TICK_MS) {
       const { commit } = log.hardState;
@@ -190,7 +190,7 @@ Deno.test("Node.assertFresh() counts from when an entry is known, not from when 
   await node.stop();
 });
 
-Deno.test("Node.assertFresh() refuses what is old also while the log has nothing of what the leader has committed since", async () => {
+Deno.test("Node.assertFresh() rejects stale data even if the local log has none of the newer entries", async () => {
   const parts = startFollower();
   const { node, clock, append } = parts;
   await append(2, 2);
@@ -199,7 +199,7 @@ Deno.test("Node.assertFresh() refuses what is old also while the log has nothing
   answerRead(parts, 2);
   await settle();
   node.assertFresh(strictly);
-  // The node is cut off for a while, and then waits for a copy of the data.
+  // The node is partitioned for a while, and then waits for a snapshot.
   clock.advance(5_000);
   hear(parts, 3);
   node.assertFresh({ ...strictly, freshnessStrict: false });

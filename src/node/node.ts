@@ -1,6 +1,7 @@
 /**
- * One member of the cluster: the loop, the log's upkeep, and what requests may ask of them. Writes go
- * through the log; reads ask here what they must wait for, and then run on this node's state.
+ * One member of the cluster. Combines the event loop with log compaction, and offers the operations
+ * that requests need. Writes go through the log. Reads wait here as their consistency level
+ * requires, and then run on this node's database.
  */
 import { notLeader, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../base/ids.ts";
@@ -38,18 +39,20 @@ import { AppliedWaits } from "./read/applied_waiters.ts";
 /** How long a write may wait for its result before the client is told that its outcome is unknown. */
 const WRITE_WAIT_MS_MAX = 60_000;
 
-/** How long a strong read may wait for its barrier. */
+/** How long a strong read may wait for its barrier entry. */
 const BARRIER_WAIT_MS_MAX = 30_000;
 
-/** How long a change of the members may wait to be applied. */
+/** How long a membership change may wait to be applied. */
 const MEMBER_CHANGE_WAIT_MS_MAX = 10_000;
 
-/** A large write is written to the log, to the state's own, and to its database: so many times its size must be free. */
+/**
+ * A large write needs this multiple of its size in free space: it is written to the Raft log, the
+ * WAL and the database file.
+ */
 const LARGE_WRITE_COPIES = 3;
 
 const NO_PAYLOAD = new Uint8Array(0);
 
-/** What a node is built from. */
 export interface NodeOptions {
   readonly config: RaftConfig;
   readonly log: LogPort;
@@ -57,32 +60,31 @@ export interface NodeOptions {
   readonly stateMachine: ApplyPort & Pick<QueryPort, "isReading"> & CompactionSource;
   readonly clock: Clock;
   readonly entropy: Entropy;
-  /** Undefined for a node on its own. */
+  /** Undefined for a node without peers. */
   readonly peers: PeersPort | undefined;
   readonly policy: CompactionPolicy;
-  /** Whether this node's state is right (rule V2); undefined: it is taken to be. */
+  /** This replica's quarantine (V2) status. If undefined, the replica counts as healthy. */
   readonly health?: ReplicaHealth | undefined;
-  /** How long a write may wait for its turn in the log before it is refused. */
+  /** How long a write may be queued for the log before it is rejected. */
   readonly applyTimeoutMs: number;
-  /** What the smallest of the other members can have, as far as is known; absent where there is none. */
+  /** The smallest known memory limit among the other members; absent if there are none. */
   readonly othersMemoryBytes?: () => number;
   /** Absent where there are no other members. */
   readonly askEntryStatus?: AskEntryStatus;
-  /** The node cannot go on: log, close what can be closed, exit. */
+  /** Called when the node cannot continue. It should log the error, clean up and exit. */
   readonly onFatal: (error: unknown) => void;
 }
 
-/** Whoever wants to know what happens here; called within a turn of the loop, so it must not wait. */
+/** Receives the node's events. Called within a turn of the event loop, so it must not block. */
 export interface NodeObserver extends ReplicaListener {
   onTick?(nowMs: number): void;
-  /** Another leader, or none, or another part in the term. */
+  /** The known leader or this node's role has changed. */
   onRoleChanged?(): void;
   onMembersChanged?(): void;
-  /** Applied entries that a peer needs cannot be read; `damage` says why. Called again and again. */
+  /** Applied entries that a peer needs are unreadable; `damage` says why. Called repeatedly. */
   onLogDamaged?(damage: string): void;
 }
 
-/** See the file's header. */
 export class Node {
   readonly #options: NodeOptions;
   readonly #loop: EventLoop;
@@ -99,7 +101,7 @@ export class Node {
   #updateTimeMs: number | undefined;
   #strongReadTerm = 0;
   #wasLeader = false;
-  /** When this node last led; -Infinity for never. */
+  /** When this node was last the leader; -Infinity if never. */
   #ledUntilMs = -Infinity;
   #isStopping = false;
 
@@ -167,7 +169,6 @@ export class Node {
     });
   }
 
-  /** The loop, for status pages. */
   get loop(): EventLoop {
     return this.#loop;
   }
@@ -176,7 +177,7 @@ export class Node {
     return this.#compaction;
   }
 
-  /** When the last entry was applied, milliseconds since 1970; undefined before the first. */
+  /** When the last entry was applied, in milliseconds since 1970; undefined before the first. */
   get updateTimeMs(): number | undefined {
     return this.#updateTimeMs;
   }
@@ -186,72 +187,76 @@ export class Node {
     return this.#strongReadTerm;
   }
 
-  /** Joins in: ticks, elections, apply, compaction. */
+  /** Starts ticks, elections, apply and compaction. */
   start(): void {
     this.#loop.start();
     this.#compaction.start();
   }
 
-  /** Tells `observer` from now on what happens here. */
   observe(observer: NodeObserver): void {
     this.#observers.push(observer);
   }
 
   /**
-   * Whether a leader is known and an entry of its own term is applied here (rule E4), and whatever was acknowledged before
-   * this process found that leader.
+   * Whether a leader is known and this node has applied both an entry of that leader's term (weak
+   * reads, E4) and every write acknowledged before this process found the leader.
    */
   get isReady(): boolean {
     return this.#ready;
   }
 
-  /** Whether this node's state is known to be wrong: it is read by nobody (rule V2). */
+  /** Whether this replica is known to have diverged. It then serves no reads (quarantine, V2). */
   get isQuarantined(): boolean {
     return this.#options.health?.isQuarantined === true;
   }
 
-  /** Whether it is, and nobody is left who could renew it. */
+  /** Whether this node is quarantined and no healthy replica is left to re-seed it. */
   get isStranded(): boolean {
     return this.#options.health?.isStranded === true;
   }
 
-  /** The node's health has changed, and what it is ready for. */
+  /** Re-evaluates readiness after the replica's health has changed. */
   healthChanged(): void {
     this.#missed.onGap(this.#options.clock.monotonicMs());
     this.#checkReady();
   }
 
-  /** This member's number. */
   get id(): NodeId {
     return this.#loop.raft.id;
   }
 
-  /** The known leader of the present term, or 0. */
+  /** The known leader of the current term, or NOBODY. */
   get leaderId(): NodeId {
     return this.#loop.role.leader;
   }
 
-  /** Milliseconds since the leader was heard from, or was this node: 0 for the leader, undefined for never. */
+  /**
+   * The time since this node last heard from a leader or was the leader itself. 0 on the leader;
+   * undefined if neither has happened.
+   */
   get leaderContactAgeMs(): number | undefined {
     if (this.isLeader) return 0;
     const contactMs = Math.max(this.#loop.leaderContactMs ?? -Infinity, this.#ledUntilMs);
     return contactMs === -Infinity ? undefined : this.#options.clock.monotonicMs() - contactMs;
   }
 
-  /** Whether this member has a vote, as of what is applied here. */
+  /** Whether this member is a voter, as of the applied index. */
   get isVoter(): boolean {
     return isVoter(this.#loop.configuration, this.id);
   }
 
-  /** Who waits for a leader. One that is this node counts only when it is ready, and not while it hands over (rule E5). */
+  /**
+   * Lets requests wait for a leader. This node counts as an available leader only when it is ready
+   * and not transferring leadership (E5).
+   */
   get leaderWaits(): Pick<LeaderWaits, "present" | "untilKnown" | "untilOther" | "whileLeading"> {
     return this.#leaderWaits;
   }
 
   /**
-   * Changes the members: proposed here, resolved once it is applied here.
-   * @throws {OperatingError} `not_leader`, `overloaded` while another change is under way, `conflict`
-   * when it is not possible, `outcome_unknown`.
+   * Proposes a membership change, and resolves once this node has applied it.
+   * @throws {OperatingError} `not_leader`; `overloaded` while another change is in progress;
+   * `conflict` if the change is invalid; `outcome_unknown`.
    */
   async changeMembers(change: ConfChange): Promise<LogIndex> {
     if (!this.isLeader) throw notLeader();
@@ -276,7 +281,7 @@ export class Node {
     });
   }
 
-  /** Where the log stands, for status pages. */
+  /** The log's position and size, for /status. */
   logFacts(): {
     readonly firstLogIndex: LogIndex;
     readonly lastLogIndex: LogIndex;
@@ -302,35 +307,43 @@ export class Node {
     return this.#loop.role.role === "leader";
   }
 
-  /** What level `auto` means here. */
+  /** The consistency level that `auto` resolves to on this node. */
   get automaticLevel(): "weak" | "none" {
     return this.#loop.configuration.voters.includes(this.#loop.raft.id) ? "weak" : "none";
   }
 
-  /** @throws {OperatingError} when a write would be refused anyway; call it before spending work on one. */
+  /**
+   * Fails early, before work is spent on a write.
+   * @throws {OperatingError} if a write would be rejected.
+   */
   assertWritable(): void {
     if (!this.isLeader) throw notLeader();
     if (!this.hasRoom) throw fullDisk();
   }
 
-  /** Whether there is room for writes, as far as this node has looked. */
+  /** Whether there was enough free space for writes at the last check. */
   get hasRoom(): boolean {
     const { appendQueue, applyQueue } = this.#loop;
-    // False while there is still some: an entry in the log that finds none holds up all behind it, a DELETE too.
+    // Turns false while some space is still left: a logged entry that runs out of space blocks all
+    // later entries, even a DELETE.
     return !appendQueue.isDiskFull && !applyQueue.isDiskFull &&
       this.#options.stateMachine.hasRoom;
   }
 
-  /** Proposes an encoded command. @throws {OperatingError} refused, or `outcome_unknown`. */
+  /** Proposes an encoded command. @throws {OperatingError} a rejection, or `outcome_unknown`. */
   write(payload: Uint8Array, format: ResultFormat): Promise<WriteOutcome> {
-    // It is about to hand over: whoever leads next knows what comes of it.
+    // A quarantined leader is about to transfer leadership. Only a healthy successor can give the
+    // right result.
     if (this.isQuarantined) return Promise.reject(notLeader());
     const isAsked = payload.length >= LARGE_ENTRY_BYTES &&
       this.#options.log.freeBytes !== undefined;
     return isAsked ? this.#writeLarge(payload, format) : this.#propose({ payload, format });
   }
 
-  /** One that found no room would hold up all behind it, and nothing but a new start would end that (rule A3). */
+  /**
+   * Checks free space first. An entry that does not fit would block all later entries until a
+   * restart (error classes, A3).
+   */
   async #writeLarge(payload: Uint8Array, format: ResultFormat): Promise<WriteOutcome> {
     const freeBytes = await this.#options.log.freeBytes?.() ?? Infinity;
     if (this.#isStopping) throw new OperatingError("not_ready", "raft is already shutdown");
@@ -338,49 +351,54 @@ export class Node {
     return await this.#propose({ payload, format });
   }
 
-  /** Takes the state's time to that of the voters' clocks, back too (rule T1). @throws as `write`. */
+  /** Sets the replicated time (T1) to the voters' clocks, even backward. @throws as `write`. */
   async setTime(): Promise<void> {
     this.assertWritable();
     await this.write(encodeCommand({ kind: "set_time", nowMs: 0 }), 0);
   }
 
-  /** What comes with a feature level may be written from then on (rule F1). @throws as `write`. */
+  /** Raises the feature level (F1), which permits that level's formats. @throws as `write`. */
   async raiseLevel(level: number): Promise<void> {
     this.assertWritable();
     await this.write(encodeCommand({ kind: "raise_level", level }), 0);
   }
 
-  /** Has every replica keep what later entries change, and forget what those up to `deliveredIndex` did. @throws as `write`. */
+  /**
+   * Makes every replica record the change events of later entries, and delete those up to
+   * `deliveredIndex`.
+   * @throws as `write`.
+   */
   async keepChanges(deliveredIndex: number): Promise<void> {
     this.assertWritable();
     await this.write(encodeCommand({ kind: "keep_changes", deliveredIndex }), 0);
   }
 
   /**
-   * Statements behind this entry find these extensions of SQLite, and no others, unless an index cannot be made with them:
-   * then `extensionsRefusal` says so. @throws as `write`.
+   * Replaces the SQLite extensions for all later statements. If an index cannot be rebuilt with the
+   * new ones, the old ones stay and `extensionsRefusal` gives the reason.
+   * @throws as `write`.
    */
   async useExtensions(extensions: string): Promise<void> {
     this.assertWritable();
     await this.write(encodeCommand({ kind: "use_extensions", extensions }), 0);
   }
 
-  /** One entry without SQL, shared by all strong reads that wait for its turn (rule A5). */
+  /** Waits for a strong-read barrier (A5): an empty entry shared by all reads that wait for it. */
   async barrier(): Promise<LogIndex> {
     const index = await this.#barrier.wait();
     this.#strongReadTerm = this.#loop.raft.term;
     return index;
   }
 
-  /** Resolves when a read begun now may run here: linearizable, by ReadIndex (Raft thesis 6.4). */
+  /** Resolves when a read that starts now is linearizable here (ReadIndex, Raft thesis 6.4). */
   confirmRead(timeoutMs: number): Promise<void> {
     if (this.leaderId === NOBODY) throw notLeader();
     return this.#confirmations.confirm(timeoutMs);
   }
 
   /**
-   * Resolves once this node has applied `index`, of whatever leader.
-   * @throws {OperatingError} `index_not_reached` when that takes longer than `timeoutMs`; `canceled` by the signal.
+   * Resolves once this node has applied `index`, under any leader.
+   * @throws {OperatingError} `index_not_reached` after `timeoutMs`; `canceled` if `signal` aborts.
    */
   async untilApplied(index: LogIndex, timeoutMs: number, signal?: AbortSignal): Promise<void> {
     if (index <= this.appliedIndex) return;
@@ -393,34 +411,33 @@ export class Node {
     }
   }
 
-  /** The cluster's feature level, as of what is applied (rule F1). */
+  /** The cluster's feature level (F1), as of the applied index. */
   get featureLevel(): number {
     return this.#options.stateMachine.applied.featureLevel ?? FEATURE_LEVEL_FIRST;
   }
 
-  /** Of SQLite, as of what is applied; undefined where none can be used. */
+  /** The SQLite extensions in use, as of the applied index. */
   get extensions(): string {
     return this.#options.stateMachine.extensions.list;
   }
 
-  /** Why they are not those that the last entry about them wanted, where this process has applied that. */
+  /** Why the last `use_extensions` entry was rejected, if this process applied that entry. */
   get extensionsRefusal(): string | undefined {
     return this.#options.stateMachine.extensions.refusal;
   }
 
-  /** Whether the log has entries that were run with other extensions, whose files a newcomer may lack. */
+  /** Whether the log has entries that ran with other extensions, which a new member may lack. */
   get needsPastExtensions(): boolean {
     const { stateMachine: { extensions }, log } = this.#options;
     return log.firstIndex <= extensions.replacedAt;
   }
 
-  /** The last entry whose effects are here. */
   get appliedIndex(): LogIndex {
     return this.#loop.applyQueue.appliedIndex;
   }
 
   /**
-   * Whether a weak read may run at once (rule E4).
+   * Whether a weak read (E4) may run without confirmation.
    * @throws {OperatingError} `not_leader`.
    */
   mayReadWeakly(): boolean {
@@ -428,9 +445,12 @@ export class Node {
     return this.#ready && this.isFollowed;
   }
 
-  /** Whether a quorum has followed this leader within an election timeout: asked again after a weak read. */
+  /**
+   * Whether a quorum has acknowledged this leader within an election timeout. Checked again after a
+   * weak read.
+   */
   get isFollowed(): boolean {
-    // Its successor campaigns at once, and may have written by now.
+    // The transferee campaigns immediately, and may already have committed writes.
     if (this.#loop.raft.state.transferee !== NOBODY) return false;
     const confirmedMs = this.#loop.quorum.confirmedMs(this.#loop.configuration, this.id);
     if (confirmedMs === Infinity) return this.isLeader;
@@ -438,8 +458,10 @@ export class Node {
   }
 
   /**
-   * Level none: @throws {OperatingError} `stale_read` when the leader was silent for too long; strictly, also when this node
-   * has lacked something for so long that the leader had committed, or was cut off so long ago and has not caught up yet.
+   * Checks the `freshness` bound of a read at level `none`.
+   * @throws {OperatingError} `stale_read` if the leader has been silent for longer than the bound.
+   * With `freshness_strict`, also if this node has lacked committed entries for that long, or was
+   * cut off that long ago and has not caught up yet.
    */
   assertFresh(request: Pick<QueryRequest, "freshnessMs" | "freshnessStrict">): void {
     const { freshnessMs, freshnessStrict } = request;
@@ -451,19 +473,21 @@ export class Node {
     if (ageMs > freshnessMs || isBehind) throw new OperatingError("stale_read", "stale read");
   }
 
-  /** Answers a member that is blocked on the entry at `index`. */
+  /** Responds to a member that is blocked on the entry at `index`. */
   entryStatus(index: LogIndex): EntryStatus {
     return this.#verdicts.onStatusAsked(index);
   }
 
-  /** Takes a snapshot now. @returns false when there was nothing new. */
+  /** Takes a snapshot now. @returns false if nothing was applied since the last one. */
   snapshot(trailingEntries: number | undefined): Promise<boolean> {
     return this.#compaction.snapshot({
       trailingEntries: trailingEntries ?? this.#options.policy.trailingEntries,
     });
   }
 
-  /** Ends in order: no new work, then the log, then what waits learns its fate. */
+  /**
+   * Shuts down in order: stops accepting work, finishes log writes, then fails pending requests.
+   */
   async stop(): Promise<void> {
     this.#isStopping = true;
     this.#leaderWaits.look();
@@ -480,17 +504,18 @@ export class Node {
     this.#confirmations.stop(stopped);
   }
 
-  /** @returns false when a newer marker came meanwhile, with a snapshot from the leader or one of this node. */
+  /** @returns false if a newer snapshot record, local or from the leader, was written meanwhile. */
   async #saveMarker(marker: LogPort["marker"]): Promise<boolean> {
     const { log } = this.#options;
     let isSaved = false;
     await this.#loop.appendQueue.runExclusive(async () => {
       const { index, generation } = log.marker;
-      // On disk a state keeps its generation: there the index alone tells.
+      // In disk mode local snapshots keep the generation, so only the index shows which is newer.
       const isOvertaken = marker.index < index ||
         marker.index === index && marker.generation !== generation;
       if (isOvertaken) return;
-      // No newer one: that may commit entries that are not written yet. What is applied is both.
+      // Use the log's hard state: a newer one may commit entries that are not written yet. Applied
+      // entries are both committed and written.
       const { hardState } = log;
       const commit = logIndex(Math.max(hardState.commit, marker.index));
       await log.saveMarker({ marker, hardState: { ...hardState, commit } });
@@ -511,7 +536,7 @@ export class Node {
     });
   }
 
-  /** Counted from now; the queue's own never falls behind the whole wait. */
+  /** Deadlines counted from now. The queue deadline is never later than the overall one. */
   #deadlines(
     waitMsMax: number,
   ): { readonly queueDeadlineMs: number; readonly deadlineMs: number } {
@@ -563,7 +588,7 @@ export class Node {
     this.#confirmations.tick(nowMs);
     this.#missed.tick(nowMs);
     if (!this.#ready) this.#checkReady();
-    // A hand-over that was given up is told by nothing else.
+    // No event reports an abandoned leadership transfer, so poll for it.
     this.#leaderWaits.look();
     for (const observer of this.#observers) observer.onTick?.(nowMs);
   }

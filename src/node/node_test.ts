@@ -1,5 +1,6 @@
 /**
- * A whole node with the real engine and ports in memory: what clients are told, and when.
+ * Tests a whole node with the real Raft core and in-memory ports: which results clients get, and
+ * when.
  */
 import { runInBackground } from "../base/background.ts";
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
@@ -63,7 +64,7 @@ async function startReady(): Promise<Parts> {
   return parts;
 }
 
-/** A log with entries of an earlier life behind the genesis, all of them committed. */
+/** A log with committed entries from an earlier run after the genesis. */
 function usedLog(payloads: readonly Uint8Array[]): MemoryLog {
   const log = new MemoryLog();
   const entries = payloads.map((payload, place) => memoryEntry(2 + place, { payload }));
@@ -80,8 +81,8 @@ async function pass(clock: FakeClock, byMs: number): Promise<void> {
   }
 }
 
-/** What became of a promise: empty while nothing has. */
-/** One of three that was elected and then hears nothing: it leads, and nothing is confirmed. */
+/** The outcome of a promise; empty while it is pending. */
+/** A leader of three that hears nothing after its election, so nothing is confirmed. */
 async function startLeaderOfThree(): Promise<Parts> {
   const log = new MemoryLog();
   const stateMachine = new MemoryStateMachine(log);
@@ -117,7 +118,7 @@ function fateOf(promise: Promise<unknown>): string[] {
   return fates;
 }
 
-Deno.test("a sync may block the thread for one write after another, not beside a read or another write", async () => {
+Deno.test("a sync may block the thread for sequential writes, but not during a read or another write", async () => {
   const { node, log, stateMachine } = await startReady();
   const writeOneByOne = async (count: number): Promise<number> => {
     const before = log.blockingSyncCount;
@@ -159,7 +160,7 @@ Deno.test("a sync never blocks the thread of a node that has peers", async () =>
   strictEqual(log.blockingSyncCount, 0);
 });
 
-Deno.test("Node.write() is answered once its entry is durable and applied, and not before", async () => {
+Deno.test("Node.write() resolves only once its entry is durable and applied", async () => {
   const { node, log, stateMachine } = await startReady();
   log.hang();
   const fate = fateOf(node.write(writePayload(), 0));
@@ -185,7 +186,7 @@ Deno.test("Node is ready only once an entry of its own term is applied (E4)", as
   ok(node.isReady);
 });
 
-Deno.test("Node.barrier() is shared by reads that wait for its turn, and by none that come later (A5)", async () => {
+Deno.test("Node.barrier() is shared by reads that arrive while it is queued, and by no later ones (A5)", async () => {
   const { node, log } = await startReady();
   log.hang();
   runInBackground(node.write(writePayload(), 0), () => {});
@@ -195,13 +196,13 @@ Deno.test("Node.barrier() is shared by reads that wait for its turn, and by none
   log.hang();
   await settle();
   strictEqual(log.lastIndex, 4);
-  // The barrier stands in the log, and what is acknowledged from now on may stand behind it.
+  // The barrier is in the log, so writes acknowledged from now on may come after it.
   const late = node.barrier();
   log.recover();
   deepStrictEqual(await Promise.all([...early, late]), [4, 4, 5].map(logIndex));
 });
 
-Deno.test("Node.barrier() that was refused is not shared with reads that come later", async () => {
+Deno.test("Node.barrier() that was rejected is not shared with later reads", async () => {
   const { node } = makeNode();
   await rejects(node.barrier(), { code: "not_leader" });
   node.start();
@@ -215,7 +216,7 @@ Deno.test("Node.barrier() that was refused is not shared with reads that come la
   strictEqual(await node.barrier(), 5);
 });
 
-Deno.test("Node.barrier() that is lost says to ask again, never that its outcome is unknown", async () => {
+Deno.test("Node.barrier() that is lost fails with a retryable error, never an unknown outcome", async () => {
   const { node, stateMachine, clock } = await startReady();
   stateMachine.hold();
   const late = fateOf(node.barrier());
@@ -234,7 +235,7 @@ Deno.test("Node.barrier() that is lost says to ask again, never that its outcome
   deepStrictEqual([cluster.node.isLeader, lost], [false, ["not_leader"]]);
 });
 
-Deno.test("Node.confirmRead() is told of too many reads as what it is, not as a missing leader", async () => {
+Deno.test("Node.confirmRead() reports too many reads as overload, not as a missing leader", async () => {
   const { node } = await startLeaderOfThree();
   for (let context = 1; context <= READS_PENDING_MAX; context++) {
     strictEqual(node.loop.raft.readIndex(1_000_000 + context), "taken");
@@ -242,7 +243,7 @@ Deno.test("Node.confirmRead() is told of too many reads as what it is, not as a 
   await rejects(node.confirmRead(1_000), { code: "overloaded", message: /^Cannot confirm read/ });
 });
 
-Deno.test("Node.confirmRead() on a follower asks again when its question is lost, and for ever so many there is room", async () => {
+Deno.test("Node.confirmRead() on a follower retries a lost request, and accepts very many reads", async () => {
   const log = new MemoryLog();
   const stateMachine = new MemoryStateMachine(log);
   stateMachine.applied = { ...stateMachine.applied, configuration: THREE };
@@ -276,7 +277,7 @@ Deno.test("Node.confirmRead() on a follower asks again when its question is lost
   deepStrictEqual(fate, ["done"]);
 });
 
-Deno.test("Node.confirmRead() waits for what is committed, and ends at its deadline when apply stands still", async () => {
+Deno.test("Node.confirmRead() waits for committed entries, and times out when apply stalls", async () => {
   const { node, stateMachine, clock } = await startReady();
   stateMachine.hold();
   runInBackground(node.write(writePayload(), 0), () => {});
@@ -291,7 +292,7 @@ Deno.test("Node.confirmRead() waits for what is committed, and ends at its deadl
   deepStrictEqual(long, ["done"]);
 });
 
-Deno.test("Node.confirmRead() ends at its deadline when nothing of the leader's term gets committed", async () => {
+Deno.test("Node.confirmRead() times out when no entry of the leader's term commits", async () => {
   const { node, log, clock } = makeNode();
   log.hang();
   node.start();
@@ -308,7 +309,7 @@ Deno.test("Node.confirmRead() ends at its deadline when nothing of the leader's 
   deepStrictEqual(fate, ["timeout"]);
 });
 
-Deno.test("Node.untilApplied() waits for the index, and says where the node is when that takes too long", async () => {
+Deno.test("Node.untilApplied() waits for the index, and reports the applied index on timeout", async () => {
   const { node, clock } = await startReady();
   const next = logIndex(node.appliedIndex + 1);
   await node.untilApplied(node.appliedIndex, 0);
@@ -328,7 +329,7 @@ Deno.test("Node.untilApplied() waits for the index, and says where the node is w
   await late;
 });
 
-Deno.test("Node.untilApplied() ends when the node stops", async () => {
+Deno.test("Node.untilApplied() fails when the node stops", async () => {
   const { node } = await startReady();
   const stopped = rejects(
     node.untilApplied(logIndex(1000), 60_000),
@@ -338,7 +339,7 @@ Deno.test("Node.untilApplied() ends when the node stops", async () => {
   await stopped;
 });
 
-Deno.test("Node proposes a verdict on an entry that parks, and goes on when it stands in the log (A4)", async () => {
+Deno.test("Node proposes a decision on a blocked entry, and continues once it is in the log (A4)", async () => {
   for (const ends of [true, false]) {
     const { node, stateMachine } = await startReady();
     stateMachine.parks.add(3);
@@ -350,7 +351,7 @@ Deno.test("Node proposes a verdict on an entry that parks, and goes on when it s
   }
 });
 
-Deno.test("Node tries a parked entry with what its smallest member has: that one has to run it, too (A4)", async () => {
+Deno.test("Node makes the dry run with the smallest member's memory limit (A4)", async () => {
   const log = new MemoryLog();
   const stateMachine = new MemoryStateMachine(log);
   const node = makeTestNode({
@@ -365,7 +366,7 @@ Deno.test("Node tries a parked entry with what its smallest member has: that one
   deepStrictEqual([fate, stateMachine.triedWithBytes], [["done"], 5]);
 });
 
-Deno.test("Node finds a verdict in its log again after a start, and tries nothing (A4)", async () => {
+Deno.test("Node finds a logged decision after a restart, and makes no dry run (A4)", async () => {
   const log = usedLog([writePayload(), writePayload(), verdictPayload(2, "void")]);
   await log.sync();
   const stateMachine = new MemoryStateMachine(log);
@@ -377,7 +378,7 @@ Deno.test("Node finds a verdict in its log again after a start, and tries nothin
   ok(node.isReady);
 });
 
-Deno.test("Node that was killed between a parked entry and its verdict finds one after its start (A4)", async () => {
+Deno.test("Node killed between a blocked entry and its decision makes the decision after a restart (A4)", async () => {
   const log = usedLog([writePayload(), writePayload()]);
   await log.sync();
   const stateMachine = new MemoryStateMachine(log);
@@ -388,7 +389,7 @@ Deno.test("Node that was killed between a parked entry and its verdict finds one
   deepStrictEqual([stateMachine.verdicts, node.isReady], [["run 2"], true]);
 });
 
-Deno.test("Node tries nothing before it has committed in its term: the log may hold the verdict (A4)", async () => {
+Deno.test("Node makes no dry run before committing in its term, as the log may hold the decision (A4)", async () => {
   const log = usedLog([writePayload(), writePayload(), verdictPayload(2, "void")]);
   log.hardState = { ...log.hardState, commit: logIndex(3) };
   await log.sync();
@@ -400,7 +401,7 @@ Deno.test("Node tries nothing before it has committed in its term: the log may h
   deepStrictEqual([stateMachine.verdicts, stateMachine.tryCount], [["void 2"], 0]);
 });
 
-Deno.test("Node gets its verdict through although as many writes wait as may (A4)", async () => {
+Deno.test("Node proposes a decision even when the write queue is full (A4)", async () => {
   const { node, stateMachine, clock } = await startReady();
   stateMachine.parks.add(3);
   const huge = new Uint8Array(PROPOSALS_IN_FLIGHT_BYTES_MAX);
@@ -413,7 +414,7 @@ Deno.test("Node gets its verdict through although as many writes wait as may (A4
   deepStrictEqual([stateMachine.verdicts, fate], [["run 3"], ["done"]]);
 });
 
-Deno.test("Node proposes a change of the members behind nothing that may wait for a verdict (A4, D2)", async () => {
+Deno.test("Node never proposes a membership change after an entry that may block (A4, D2)", async () => {
   const { node, log, stateMachine } = await startReady();
   stateMachine.parks.add(3);
   stateMachine.hold();
@@ -436,7 +437,7 @@ Deno.test("Node proposes a change of the members behind nothing that may wait fo
   ]);
 });
 
-Deno.test("Node whose verdict was refused tries again, traffic or not (A4)", async () => {
+Deno.test("Node retries a rejected decision, with or without traffic (A4)", async () => {
   const { node, stateMachine, clock } = await startReady();
   stateMachine.parks.add(3);
   const fate = fateOf(node.write(writePayload(), 0));
@@ -451,7 +452,7 @@ Deno.test("Node whose verdict was refused tries again, traffic or not (A4)", asy
   deepStrictEqual([stateMachine.verdicts, fate], [["run 3"], ["done"]]);
 });
 
-Deno.test("Node.assertWritable() refuses while the state has no room, and accepts again when it has (A3)", async () => {
+Deno.test("Node.assertWritable() rejects writes while the database's disk is full, and then recovers (A3)", async () => {
   const { node, stateMachine, clock } = await startReady();
   stateMachine.isFull = true;
   const fate = fateOf(node.write(writePayload(), 0));
@@ -466,7 +467,7 @@ Deno.test("Node.assertWritable() refuses while the state has no room, and accept
   deepStrictEqual(stateMachine.entries.map(({ index }) => index), [2, 3]);
 });
 
-Deno.test("Node refuses what waits for its turn in a log without room, and what is in it gets its result (A3)", async () => {
+Deno.test("Node rejects queued writes while the log's disk is full, and proposed ones get their results (A3)", async () => {
   const { node, log, clock } = await startReady();
   log.isFull = true;
   const proposed = fateOf(node.write(writePayload(), 0));
@@ -479,7 +480,7 @@ Deno.test("Node refuses what waits for its turn in a log without room, and what 
   deepStrictEqual([proposed, log.lastIndex], [["done"], 3]);
 });
 
-Deno.test("Node.assertWritable() refuses while there is little room, before a write finds none (A3)", async () => {
+Deno.test("Node.assertWritable() rejects writes when space is low, before a write runs out of it (A3)", async () => {
   const { node, stateMachine } = await startReady();
   stateMachine.hasRoom = false;
   throws(() => node.assertWritable(), { code: "disk_full" });
@@ -487,7 +488,7 @@ Deno.test("Node.assertWritable() refuses while there is little room, before a wr
   node.assertWritable();
 });
 
-Deno.test("Node.stop() ends although the log finds no room, and says that such writes are unknown", async () => {
+Deno.test("Node.stop() completes with a full log disk, and reports unwritten entries as unknown", async () => {
   const { node, log, clock } = await startReady();
   log.isFull = true;
   const fate = fateOf(node.write(writePayload(), 0));
@@ -500,7 +501,7 @@ Deno.test("Node.stop() ends although the log finds no room, and says that such w
   strictEqual(log.lastIndex, 2);
 });
 
-/** More than a batch waits for. */
+/** Large enough that its batch does not wait. */
 function largePayload(): Uint8Array {
   return writePayload(`INSERT INTO t VALUES('${"x".repeat(10_000)}')`);
 }
@@ -521,7 +522,7 @@ Deno.test("A small write waits while others are applied, for a tick at most; a l
   await node.stop();
 });
 
-Deno.test("Node.stop() refuses what was not proposed, and says of the rest that it is unknown", async () => {
+Deno.test("Node.stop() rejects queued writes, and reports proposed ones as unknown", async () => {
   const { node, log, stateMachine } = await startReady();
   stateMachine.hold();
   const applying = fateOf(node.write(writePayload(), 0));
@@ -541,7 +542,7 @@ Deno.test("Node.stop() refuses what was not proposed, and says of the rest that 
   ]);
 });
 
-/** A proposal of which nobody hears. */
+/** A proposal whose outcome is ignored. */
 function unheard(): {
   readonly format: 0;
   readonly queueDeadlineMs: number;
@@ -552,7 +553,7 @@ function unheard(): {
   return { format: 0, queueDeadlineMs: 1, deadlineMs: 1, resolve: () => {}, reject: () => {} };
 }
 
-Deno.test("Node answers no weak read on its own word while it hands over: its successor may lead by now (E4)", async () => {
+Deno.test("Node serves no unconfirmed weak read during a leadership transfer (E4)", async () => {
   const { node, log, clock } = await startLeaderOfThree();
   const { loop } = node;
   const envelope = { from: nodeId(2), to: nodeId(1), term: loop.raft.term };

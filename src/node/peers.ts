@@ -1,9 +1,13 @@
 /**
- * The node's peers port: messages go to the network, and with a snapshot message goes a file. A snapshot to
- * be sent is one copy of the state, made when the engine first asks, shared by all who need it, and deleted
- * some time after the last of them has it (rules N3, S2). What arrived whole is staged and activated here.
- * Invariant: from when a copy is begun until who has it has caught up, the log keeps what follows it, up to
- * HELD_LOG_BYTES_MAX; the next copy for whom the log has overtaken meanwhile, more, and writes are slowed for it.
+ * Implements `PeersPort`: sends messages to the network, and a file with each snapshot message.
+ *
+ * An outgoing snapshot is one exported copy of the database. It is made when the Raft core first
+ * asks, shared by all receivers, and deleted some time after the last one has it (snapshot
+ * transfer, N3). Received snapshots are staged and activated here (atomic snapshot install, S2).
+ *
+ * Invariant: from the start of an export until its receivers have caught up, the log keeps the
+ * entries that follow it, up to HELD_LOG_BYTES_MAX. If the log outruns a receiver anyway, more is
+ * kept for the next export, and writes are throttled.
  */
 import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
@@ -16,35 +20,38 @@ import type { SnapshotMetadata } from "../raft/types.ts";
 import { ReplicaHealth } from "./integrity/replica_health.ts";
 import type { LogMarker, LogPort, PeersPort, SnapshotPort, StateExport } from "./ports.ts";
 
-/** Log that is kept for whoever gets a copy of the state (rule N3). */
+/** How much log is retained for a member that is receiving a snapshot (N3). */
 export const HELD_LOG_BYTES_MAX = 512 * 1024 * 1024;
 
-/** The same once somebody was overtaken by the log. No more: a member that never finishes must not fill all disks. */
+/**
+ * The same limit after the log has outrun a receiver. It stays bounded so that a member that never
+ * finishes cannot fill the other members' disks.
+ */
 const HELD_LOG_BYTES_AFTER_MISS_MAX = 8 * HELD_LOG_BYTES_MAX;
 
-/** With more log than this, writes are slowed for whoever was overtaken. */
+/** Above this log size, writes are throttled for a receiver that the log has outrun before. */
 const SLOW_WRITES_LOG_BYTES = 4 * HELD_LOG_BYTES_MAX;
 
-/** Snapshots that have arrived and are not installed: each takes as much room as the database. */
+/** The maximum number of received, uninstalled snapshots. Each is as large as the database. */
 const RECEIVED_SNAPSHOTS_MAX = 3;
 
-/** How long a copy of the state stays, with the log behind it, once nobody needs it. */
+/** How long an unused export is kept, together with the log that follows it. */
 export const EXPORT_IDLE_MS_MAX = 15_000;
 
-/** Pause after a copy for which there was no room. */
+/** The delay before retrying an export that failed for lack of space. */
 export const EXPORT_RETRY_MS = 1_000;
 
-/** What carries messages and files; the transport behind an adapter. */
+/** Sends messages and files. An adapter implements it on top of the transport. */
 export interface PeerCarrier {
-  /** Bounded and without promise of delivery. */
+  /** The queue is bounded, and delivery is not guaranteed. */
   send(message: Message): void;
-  /** The message with the content of a file, which stays until `endSnapshot` is called for it. */
+  /** Sends the message with a file's content. The file exists until `endSnapshot` is called. */
   sendSnapshot(message: SnapshotMessage, file: StateExport): void;
-  /** Ends what is on its way to `to`, in the same way as if it had failed. */
+  /** Cancels the transfer to `to`, which is then reported as failed. */
   cancelSnapshot(to: NodeId): void;
 }
 
-/** A state that this node is to send: at or past `indexMin`. */
+/** A request to send this node's database, at or past `indexMin`, to a member. */
 export interface StateWish {
   readonly from: NodeId;
   readonly to: NodeId;
@@ -55,14 +62,17 @@ export interface StateWish {
 interface Held {
   readonly file: StateExport;
   readonly metadata: SnapshotMetadata;
-  /** Members to whom it is on its way. */
+  /** Members to which the file is being sent. */
   readonly receivers: Set<NodeId>;
-  /** Members to whom it was, who install it and then need the log behind it: a large one takes them minutes. */
+  /**
+   * Members that have received the file. They need the log that follows it after installing it,
+   * which takes minutes for a large database.
+   */
   readonly installers: Set<NodeId>;
   usedMs: number;
 }
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class Peers implements PeersPort {
   readonly #carrier: PeerCarrier;
   readonly #stateMachine: SnapshotPort;
@@ -73,17 +83,17 @@ export class Peers implements PeersPort {
   readonly #matchOf: (member: NodeId) => LogIndex | undefined;
   readonly #onSnapshotLost: (to: NodeId) => void;
   readonly #onNoCopy: ((reason: string) => void) | undefined;
-  /** Whether somebody was told that there is no copy, since the last one was made. */
+  /** Whether an export failure was reported since the last successful export. */
   #isNoCopyTold = false;
   #held: Held | undefined;
-  /** While a copy is being made: what was applied when it was begun. Its own entry is that or a later one. */
+  /** During an export: the applied index at its start. The export's index is at least that. */
   #preparedFrom: LogIndex | undefined;
   #notBeforeMs = 0;
-  /** A copy was of no use, since the log had gone on without what follows it. */
+  /** An export was useless because the entries that follow it had been compacted. */
   #hasMissed = false;
-  /** Files that arrived whole and are not staged, by index. */
+  /** Paths of complete, not yet staged snapshots, by index. */
   readonly #received = new Map<LogIndex, string>();
-  /** What there is of one whose transfer was cut, for the next try to go on with. */
+  /** The partial file of an interrupted transfer, kept so that the next attempt can resume. */
   #cut: { readonly index: LogIndex; readonly path: string } | undefined;
 
   constructor(options: {
@@ -91,15 +101,15 @@ export class Peers implements PeersPort {
     readonly stateMachine: SnapshotPort;
     readonly log: LogPort;
     readonly clock: Clock;
-    /** Whether the state may be sent at all (rule V2); it may where nobody watches that. */
+    /** Says whether the database may be sent (quarantine, V2). If undefined, it may. */
     readonly health?: ReplicaHealth | undefined;
-    /** The last entry that a member is known to have; undefined when it is not there, or this node does not lead. */
+    /** A member's match index; undefined if the member is absent or this node is not the leader. */
     readonly matchOf: (member: NodeId) => LogIndex | undefined;
-    /** The engine is to decide anew about a snapshot that it wanted to send. */
+    /** Reports to the Raft core that a snapshot it wanted to send is no longer available. */
     readonly onSnapshotLost: (to: NodeId) => void;
     /**
-     * No copy can be made, for want of room say, and members that need one stay behind. Called once until one is
-     * made.
+     * An export failed, for example for lack of space, so members that need a snapshot stay behind.
+     * Not called again until an export has succeeded.
      */
     readonly onNoCopy?: (reason: string) => void;
     readonly onFatal: (error: unknown) => void;
@@ -122,7 +132,8 @@ export class Peers implements PeersPort {
     }
     const held = this.#held;
     if (held === undefined || held.metadata.index !== message.snapshot.index) {
-      // The copy has gone since the engine decided. Not within this turn: it is still at work.
+      // The export was deleted after the core chose it. Report later: the core is still in its
+      // turn.
       queueMicrotask(() => this.#onSnapshotLost(message.to));
       return;
     }
@@ -130,7 +141,7 @@ export class Peers implements PeersPort {
     this.#carrier.sendSnapshot(message, held.file);
   }
 
-  /** What `sendSnapshot` began for `to` has ended, in whatever way. */
+  /** Called when the transfer to `to` has ended, successfully or not. */
   endSnapshot(to: NodeId, { wasTaken }: { readonly wasTaken: boolean }): void {
     if (this.#held === undefined) return;
     if (this.#held.receivers.delete(to) && wasTaken) this.#held.installers.add(to);
@@ -144,10 +155,11 @@ export class Peers implements PeersPort {
       held.usedMs = this.#clock.monotonicMs();
       return held.metadata;
     }
-    // Whoever takes none, as on a full disk, is not helped by more log, and nobody's writes are to wait for it.
+    // A member that accepts no snapshot, for example on a full disk, gains nothing from more log,
+    // and must not slow down writes.
     const isTaken = held !== undefined && held.receivers.size + held.installers.size > 0;
     if (isTaken && this.#log.firstIndex > held.metadata.index + 1) this.#hasMissed = true;
-    // A copy of now would be of no use.
+    // An export taken now would be too old.
     const { index: appliedIndex } = this.#stateMachine.applied;
     if (appliedIndex < indexMin) return undefined;
     if (this.#preparedFrom === undefined && this.#clock.monotonicMs() >= this.#notBeforeMs) {
@@ -160,14 +172,14 @@ export class Peers implements PeersPort {
     return undefined;
   }
 
-  /** Entries behind this index are wanted by who is getting a copy; undefined when nobody is. */
+  /** Entries after this index must be retained; undefined if no member needs them. */
   get heldIndex(): LogIndex | undefined {
     if (this.#health.isLogKept && this.#log.sizeBytes <= HELD_LOG_BYTES_MAX) return logIndex(0);
     const sizeBytesMax = this.#hasMissed ? HELD_LOG_BYTES_AFTER_MISS_MAX : HELD_LOG_BYTES_MAX;
     return this.#log.sizeBytes > sizeBytesMax ? undefined : this.#copyIndex;
   }
 
-  /** Whether somebody could not catch up otherwise. */
+  /** Whether a receiver can catch up only if writes are throttled. */
   get slowsWrites(): boolean {
     const { sizeBytes } = this.#log;
     return this.#hasMissed && this.#copyIndex !== undefined && sizeBytes > SLOW_WRITES_LOG_BYTES &&
@@ -178,7 +190,7 @@ export class Peers implements PeersPort {
     return this.#held?.metadata.index ?? this.#preparedFrom;
   }
 
-  /** Lets go what nobody has needed for a while, and what came too late to be installed. */
+  /** Deletes an idle export, and received snapshots that the applied index has passed. */
   onTick(nowMs: number): void {
     if (!this.#health.maySendState) this.#cancelAll();
     for (const [index, unused] of this.#received) {
@@ -201,24 +213,30 @@ export class Peers implements PeersPort {
     this.#hasMissed = false;
   }
 
-  /** A large state takes minutes, and turns out to be wrong meanwhile: whoever got all of it would go on with it (V2). */
+  /**
+   * Sending a large database takes minutes, during which it may be found to have diverged
+   * (quarantine, V2). A member that received all of it would adopt the bad data.
+   */
   #cancelAll(): void {
     for (const to of [...this.#held?.receivers ?? []]) this.#carrier.cancelSnapshot(to);
   }
 
-  /** A snapshot is about to come in: what there is of one is the transfer's. */
+  /** An incoming transfer is about to start, and takes ownership of any partial file. */
   onOffered(): void {
     this.#cut = undefined;
   }
 
-  /** The transfer of a snapshot was cut, and its beginning is at `path`: of no use once the log was quicker. */
+  /**
+   * An incoming transfer was interrupted, leaving a partial file at `path`. The file is deleted if
+   * this node catches up from the log first.
+   */
   onCut(index: LogIndex, path: string): void {
     this.#cut = { index, path };
   }
 
   /**
-   * A snapshot's content is here, whole and durable, at `path`; its message follows. An older one may still
-   * wait to be staged, for apply to come to rest.
+   * A complete, durable snapshot is at `path`; its Raft message follows. An older snapshot may
+   * still be waiting for apply to drain before it is staged.
    */
   onReceived(index: LogIndex, path: string): void {
     const same = this.#received.get(index);
@@ -231,9 +249,10 @@ export class Peers implements PeersPort {
   }
 
   /**
-   * Sends this node's state at or past `indexMin` to a member whose own is wrong (rule V2), beside the engine, which
-   * ignores what is in its log already. @returns false while the copy is being made: ask again.
-   * @throws {OperatingError} `conflict` when this state is not to be sent.
+   * Sends this node's database, at or past `indexMin`, to re-seed a quarantined member (V2). This
+   * bypasses the Raft core, which ignores a snapshot that its log already covers.
+   * @returns false while the export is being made; call again later.
+   * @throws {OperatingError} `conflict` if this node's database must not be sent.
    */
   maybeSendState(
     { from, to, term, indexMin }: StateWish,
@@ -244,20 +263,20 @@ export class Peers implements PeersPort {
     const snapshot = this.snapshotToSend(indexMin);
     const held = this.#held;
     if (snapshot === undefined || held === undefined) return false;
-    // Another transfer would end the one that is under way.
+    // A second transfer would cancel the one in progress.
     if (held.receivers.has(to)) return true;
     held.receivers.add(to);
     this.#carrier.sendSnapshot({ kind: "snapshot", from, to, term, snapshot }, held.file);
     return true;
   }
 
-  /** The newest state past `index` that arrived whole and is not staged. */
+  /** The index of the newest complete, not yet staged snapshot past `index`. */
   receivedState(index: LogIndex): LogIndex | undefined {
     const newer = [...this.#received.keys()].filter((each) => each > index);
     return newer.sort((left, right) => right - left)[0];
   }
 
-  /** Stages what `receivedState` named; undefined when it is gone by now. */
+  /** Stages the snapshot that `receivedState` returned; undefined if it was deleted meanwhile. */
   async stageReceived(index: LogIndex): Promise<LogMarker | undefined> {
     return this.#received.has(index) ? await this.#stage(index) : undefined;
   }
@@ -284,8 +303,8 @@ export class Peers implements PeersPort {
   }
 
   /**
-   * The log must go on where the copy ends, or whoever gets it is no further. And it must be of this state, not of
-   * one that another has replaced since: that may have been wrong.
+   * Whether an export is usable. The log must continue where it ends, or the receiver cannot catch
+   * up. It must also postdate the last re-seed, because the replaced database may have been wrong.
    */
   #canFollow({ metadata }: Held, indexMin: LogIndex): boolean {
     return metadata.index >= Math.max(indexMin, this.#health.mark.cleanIndex) &&
@@ -314,7 +333,7 @@ export class Peers implements PeersPort {
       if (!(error instanceof OperatingError)) throw error;
       if (!this.#isNoCopyTold) this.#onNoCopy?.(error.message);
       this.#isNoCopyTold = true;
-      // No room for a copy now.
+      // There is no space for an export now.
       this.#notBeforeMs = this.#clock.monotonicMs() + EXPORT_RETRY_MS;
     }
   }

@@ -1,6 +1,6 @@
 /**
- * Copies of the state for members that the log does not reach (rule N3): one for all who need it, kept with
- * the log behind it for as long as it is needed, and no longer.
+ * Tests snapshot transfer (N3) for members that the log no longer covers. One export serves all
+ * receivers, and is kept, with the log that follows it, exactly as long as it is needed.
  */
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { OperatingError } from "../base/errors.ts";
@@ -22,10 +22,10 @@ interface Made {
   readonly peers: Peers;
   readonly log: MemoryLog;
   readonly clock: FakeClock;
-  /** Copies that were made and removed, and sent to whom. */
+  /** A trace of the exports that were made, sent and deleted. */
   readonly calls: string[];
   readonly lost: number[];
-  /** What members are known to have; who is missing is not there. */
+  /** The members' match indexes. A member without one is absent. */
   readonly matches: Map<number, LogIndex>;
   readonly disk: { isFull: boolean; index: number; applied: number };
   readonly health: ReplicaHealth;
@@ -88,7 +88,7 @@ function snapshot(to: typeof SECOND, index: number): SnapshotMessage {
   return { kind: "snapshot", from: nodeId(1), to, term: term(1), snapshot: metadata };
 }
 
-Deno.test("Peers makes one copy for all who need it, and removes it when nobody has for a while (N3)", async () => {
+Deno.test("Peers makes one export for all receivers, and deletes it after an idle period (N3)", async () => {
   const { peers, clock, calls } = make();
   strictEqual(peers.snapshotToSend(FIRST), undefined);
   strictEqual(peers.snapshotToSend(FIRST), undefined, "while it is made");
@@ -116,7 +116,7 @@ Deno.test("Peers makes one copy for all who need it, and removes it when nobody 
   ]);
 });
 
-Deno.test("Peers keeps the log from when a copy is begun, or it would be of no use once it is made (N3)", async () => {
+Deno.test("Peers retains the log from the start of an export, so that the export is usable (N3)", async () => {
   const { peers, disk } = make();
   strictEqual(peers.heldIndex, undefined);
   peers.snapshotToSend(FIRST);
@@ -127,7 +127,7 @@ Deno.test("Peers keeps the log from when a copy is begun, or it would be of no u
   strictEqual(peers.snapshotToSend(FIRST)?.index, 10);
 });
 
-Deno.test("Peers keeps copy and log until who has the copy has caught up, however long it installs (N3)", async () => {
+Deno.test("Peers retains export and log until the receiver has caught up, however slow its install (N3)", async () => {
   const { peers, log, clock, matches } = make();
   peers.snapshotToSend(FIRST);
   await settle();
@@ -148,7 +148,7 @@ Deno.test("Peers keeps copy and log until who has the copy has caught up, howeve
   strictEqual(peers.heldIndex, undefined);
 });
 
-Deno.test("Peers keeps no copy for who has it and is gone (N3)", async () => {
+Deno.test("Peers retains no export for a receiver that has disconnected (N3)", async () => {
   const { peers, clock } = make();
   peers.snapshotToSend(FIRST);
   await settle();
@@ -159,7 +159,7 @@ Deno.test("Peers keeps no copy for who has it and is gone (N3)", async () => {
   strictEqual(peers.heldIndex, undefined);
 });
 
-Deno.test("Peers gives no copy that ends before what is asked for, or that the log does not follow (N3)", async () => {
+Deno.test("Peers offers no export that is too old, or that the log does not continue (N3)", async () => {
   const { peers, log, disk } = make();
   peers.snapshotToSend(FIRST);
   await settle();
@@ -174,7 +174,7 @@ Deno.test("Peers gives no copy that ends before what is asked for, or that the l
   strictEqual(peers.snapshotToSend(FIRST)?.index, 30);
 });
 
-Deno.test("Peers lets the log go past its bound; whom it overtook gets more, and slows writes in the end (N3)", async () => {
+Deno.test("Peers limits the retained log; after outrunning a receiver it retains more, then throttles writes (N3)", async () => {
   const { peers, log, clock, disk } = make();
   peers.snapshotToSend(FIRST);
   await settle();
@@ -204,7 +204,7 @@ Deno.test("Peers lets the log go past its bound; whom it overtook gets more, and
   strictEqual(peers.heldIndex, undefined, "the next one begins anew");
 });
 
-Deno.test("Peers slows no writes for a member that takes no copy, as on a full disk (N3)", async () => {
+Deno.test("Peers does not throttle writes for a member that accepts no snapshot, as on a full disk (N3)", async () => {
   const { peers, log, disk } = make();
   peers.snapshotToSend(FIRST);
   await settle();
@@ -218,7 +218,7 @@ Deno.test("Peers slows no writes for a member that takes no copy, as on a full d
   deepStrictEqual([peers.heldIndex, peers.slowsWrites], [undefined, false]);
 });
 
-Deno.test("Peers tries again after a while when there was no room for a copy, and tells of it once", async () => {
+Deno.test("Peers retries an export after a full disk, and reports the failure once", async () => {
   const { peers, clock, calls, disk } = make();
   disk.isFull = true;
   for (let attempt = 0; attempt < 2; attempt++) {
@@ -236,7 +236,7 @@ Deno.test("Peers tries again after a while when there was no room for a copy, an
   deepStrictEqual(calls, ["no copy: full", "make copy-10"]);
 });
 
-Deno.test("Peers.send() of a copy that has gone meanwhile has the engine decide anew", async () => {
+Deno.test("Peers.send() reports a snapshot as lost if its export was deleted", async () => {
   const { peers, lost, calls } = make();
   peers.snapshotToSend(FIRST);
   await settle();
@@ -258,7 +258,7 @@ Deno.test("Peers keeps a snapshot that waits to be staged when a newer one arriv
   deepStrictEqual(calls.slice(3), ["drop 50", "drop 60"], "nor what came too late");
 });
 
-Deno.test("Peers keeps the beginning of a snapshot for the next transfer, until the log was quicker (N3)", () => {
+Deno.test("Peers keeps a partial snapshot for the next transfer, until the log has caught up (N3)", () => {
   const { peers, calls, disk, clock } = make();
   const tick = (): void => peers.onTick(clock.monotonicMs());
   peers.onCut(logIndex(20), "part-20");
@@ -276,7 +276,7 @@ Deno.test("Peers keeps the beginning of a snapshot for the next transfer, until 
   deepStrictEqual(calls, ["drop part-30"]);
 });
 
-Deno.test("Peers.maybeSendState() sends a state past what is asked for, once at a time (V2)", async () => {
+Deno.test("Peers.maybeSendState() sends a snapshot past the requested index, one transfer at a time (V2)", async () => {
   const { peers, calls } = make();
   const wish = { from: nodeId(1), to: SECOND, term: term(1), indexMin: FIRST };
   ok(!peers.maybeSendState(wish), "while it is made");
@@ -289,7 +289,7 @@ Deno.test("Peers.maybeSendState() sends a state past what is asked for, once at 
   deepStrictEqual(calls.slice(2), ["send copy-10 to 2"]);
 });
 
-Deno.test("Peers sends nothing of a state that may be wrong, a copy of before neither (V2)", async () => {
+Deno.test("Peers sends no snapshot of a suspect database, not even an earlier export (V2)", async () => {
   const { peers, calls, health, log } = make();
   peers.snapshotToSend(FIRST);
   await settle();
@@ -307,7 +307,7 @@ Deno.test("Peers sends nothing of a state that may be wrong, a copy of before ne
   strictEqual(peers.heldIndex, undefined);
 });
 
-Deno.test("Peers ends what is on its way when the state turns out to be wrong (V2)", async () => {
+Deno.test("Peers cancels transfers when the database is found to have diverged (V2)", async () => {
   const { peers, calls, health, clock } = make();
   peers.snapshotToSend(FIRST);
   await settle();
@@ -319,7 +319,7 @@ Deno.test("Peers ends what is on its way when the state turns out to be wrong (V
   deepStrictEqual(calls.slice(1), ["send copy-10 to 2", "send copy-10 to 3", "cancel to 2"]);
 });
 
-Deno.test("Peers sends no copy of a state in whose place there is another one now (V2)", async () => {
+Deno.test("Peers sends no export of a database that has since been replaced (V2)", async () => {
   const { peers, health, disk } = make();
   peers.snapshotToSend(FIRST);
   await settle();
@@ -330,7 +330,7 @@ Deno.test("Peers sends no copy of a state in whose place there is another one no
   strictEqual(peers.snapshotToSend(FIRST)?.index, 20);
 });
 
-Deno.test("Peers names the newest state that arrived past an index, until it is staged (V2)", async () => {
+Deno.test("Peers returns the newest received snapshot past an index, until it is staged (V2)", async () => {
   const { peers } = make();
   for (const index of [20, 30]) peers.onReceived(logIndex(index), String(index));
   strictEqual(peers.receivedState(logIndex(29)), 30);

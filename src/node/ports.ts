@@ -1,6 +1,7 @@
 /**
- * What the node needs from the outside, as the node sees it. The adapters (log/, state_machine/,
- * transport/) implement these; the simulator has its own. The node never sees an adapter.
+ * The interfaces through which the node uses the outside world. The adapters (log/, state_machine/,
+ * transport/) implement them, and the simulator has its own implementations. The node never imports
+ * an adapter.
  */
 import type { ErrorCode } from "../base/errors.ts";
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
@@ -18,204 +19,237 @@ import type {
   ResultFormat,
 } from "../command/request.ts";
 
-/** A log entry with its bytes. */
+/** A log entry with its payload. */
 export interface LogEntry {
   readonly index: LogIndex;
   readonly term: Term;
   readonly kind: EntryKind;
-  /** Not copied and not modified by anyone. */
+  /** Shared, not copied: it must not be modified. */
   readonly payload: Uint8Array;
 }
 
-/** `normal`: a command, or empty for a leader's no-op. `conf_change`: a membership change of the engine. */
+/**
+ * `normal`: a command, or a leader's no-op if the payload is empty.
+ * `conf_change`: a Raft membership change.
+ */
 export type EntryKind = "normal" | "conf_change";
 
-/** What must survive a crash beside the entries (Raft figure 2), with the commit index (rule D2). */
+/** The term and vote (Raft figure 2), plus the durable commit index (D2). */
 export interface HardState {
   readonly term: Term;
   readonly vote: NodeId;
   readonly commit: LogIndex;
 }
 
-/** The point at which log and state meet: a snapshot or an installed state file (rule S2). */
+/**
+ * A snapshot record: the log position of a local snapshot or of one installed from a peer (atomic
+ * snapshot install, S2).
+ */
 export interface LogMarker {
   readonly index: LogIndex;
   readonly term: Term;
-  /** The entry chain at `index` (rule S3), 16 hex digits; the log continues it. */
+  /** The entry hash chain (S3) at `index`, as 16 hex digits. The log continues it. */
   readonly entryChain: string;
-  /** The engine's configuration at `index`, in its own encoding. */
+  /** The encoded Raft configuration at `index`. */
   readonly configuration: Uint8Array;
-  /** The folder `state/GENERATION` that holds the state. */
+  /** The snapshot's database is in the directory `state/GENERATION`. */
   readonly generation: number;
 }
 
-/** The durable log and vote record. One caller, the node's loop; only `read` may run beside the others. */
+/**
+ * The durable Raft log and hard state. The event loop is the only caller, and only `read` may run
+ * concurrently with other methods.
+ */
 export interface LogPort {
-  /** Entries held are `[firstIndex, lastIndex]`; `firstIndex` is `lastIndex + 1` when there are none. */
+  /** The log holds `[firstIndex, lastIndex]`. When it is empty, `firstIndex` is `lastIndex + 1`. */
   readonly firstIndex: LogIndex;
   readonly lastIndex: LogIndex;
-  /** The newest marker. */
+  /** The latest snapshot record. */
   readonly marker: LogMarker;
-  /** As last written. */
+  /** The hard state that was last written. */
   readonly hardState: HardState;
-  /** Term of an entry held, or of the marker's index; undefined when not known (any more). */
+  /** The term of an entry in the log or of the snapshot record; otherwise undefined. */
   term(index: LogIndex): Term | undefined;
   /**
-   * Writes into the page cache; durable only after `sync`. Entries at or behind `entries[0].index`
-   * are discarded first (Raft figure 2, AppendEntries 3). Never called while a `sync` is in flight (rule D6).
-   * @throws {OperatingError} `disk_full`: nothing was written.
+   * Writes to the page cache; the data is durable only after `sync`. First discards existing
+   * entries from `entries[0].index` on (Raft figure 2, AppendEntries step 3). Never called while a
+   * `sync` is in flight (no writes during fsync, D6).
+   * @throws {OperatingError} `disk_full`; nothing was written.
    */
   append(options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState }): void;
   /**
-   * As `append`, for entries of which some are large (LARGE_ENTRY_BYTES): in pieces, with others having
-   * their turn in between. Nothing of it is there before it resolves, and nothing else may be written
-   * meanwhile. Where it is missing, `append` takes them.
-   * @throws {OperatingError} `disk_full`: nothing was written.
+   * Like `append`, for a batch with an entry of LARGE_ENTRY_BYTES or more. Writes in pieces and
+   * yields between them. No entry is visible before the promise resolves, and nothing else may be
+   * written meanwhile. If this method is absent, `append` is used.
    */
   appendLarge?(
     options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState },
   ): Promise<void>;
-  /** Makes all appended so far durable. @throws {FatalError} when the disk refuses: the node must stop. */
+  /**
+   * Makes all appended data durable.
+   * @throws {FatalError} if the fsync fails; the node must stop.
+   */
   sync(options?: SyncOptions): Promise<void>;
-  /** Entries `[from, to)` in order; at least one if any exists, then stops before `sizeBytesMax`. */
+  /** Reads entries `[from, to)` in order, up to `sizeBytesMax`, but at least one if any exists. */
   read(options: {
     readonly from: LogIndex;
     readonly to: LogIndex;
     readonly sizeBytesMax: number;
   }): Promise<readonly LogEntry[]>;
-  /** Records a marker durably (rule S2). If it lies past `lastIndex`, the log starts anew behind it. */
+  /**
+   * Durably writes a snapshot record (atomic snapshot install, S2). If its index is past
+   * `lastIndex`, the log restarts after that index.
+   */
   saveMarker(options: { readonly marker: LogMarker; readonly hardState: HardState }): Promise<void>;
   /** Deletes whole segments that hold only entries at or below `index`. */
   purge(index: LogIndex): Promise<void>;
   /**
-   * The entry chain (rule S3) up to and including `index`, as 16 hex digits, or undefined when the log
-   * does not know it (any more). The state machine keeps the same chain in the state.
+   * The entry hash chain (S3) up to and including `index`, as 16 hex digits; undefined if the log
+   * does not cover that index. The state machine stores the same chain in the database.
    */
   entryChain(index: LogIndex): Promise<string | undefined>;
-  /** Bytes of all segment files. */
+  /** The total size of the segment files. */
   readonly sizeBytes: number;
-  /** Bytes that may still be written where it lies. Where it is missing, nobody asks. */
+  /** Free space on the log's file system. If this method is absent, free space is not checked. */
   freeBytes?(): Promise<number>;
   close(): Promise<void>;
 }
 
-/** What a node with peers needs besides. */
+/** The node's connection to the other members. */
 export interface PeersPort {
   /**
-   * Queues a message for `message.to`; delivery is not promised, order is per kind of stream (rule N1). With a
-   * snapshot message goes the snapshot's content.
+   * Queues a message for `message.to`. Delivery is not guaranteed, and order is kept only within
+   * each stream (control and bulk streams, N1). A snapshot message also sends the snapshot's
+   * content.
    */
   send(message: Message): void;
   /**
-   * A snapshot of the state at or past `indexMin` that could be sent now, or undefined: then one is made,
-   * and the engine asks again.
+   * Returns a snapshot at or past `indexMin` that is ready to send. If there is none, starts
+   * creating one and returns undefined; the Raft core asks again later.
    */
   snapshotToSend(indexMin: LogIndex): SnapshotMetadata | undefined;
   /**
-   * Prepares a received snapshot as a new generation: complete, verified, fsynced (rule S2). Nothing is
-   * applied meanwhile. The state stays what it was until `activate`.
+   * Prepares a received snapshot as a new generation: complete, verified and fsynced (atomic
+   * snapshot install, S2). Nothing is applied meanwhile. The live database is unchanged until
+   * `activate`.
    */
   stage(snapshot: SnapshotMetadata): Promise<LogMarker>;
-  /** The marker is durable: the state is that of the new generation from now on. */
+  /** Switches to the new generation. Called once the snapshot record is durable. */
   activate(marker: LogMarker): Promise<void>;
-  /** Entries behind this index must stay in the log: somebody is getting the state of it (rule N3). */
+  /**
+   * Entries after this index must stay in the log, because a member is receiving a snapshot at this
+   * index (snapshot transfer, N3).
+   */
   readonly heldIndex?: LogIndex | undefined;
-  /** Whether writes are to be slowed, so that whoever is getting a copy can catch up at all (rule N3). */
+  /** Whether writes must be throttled so that a snapshot's receiver can catch up (N3). */
   readonly slowsWrites?: boolean;
 }
 
-/** Where the state stands. */
+/** The state machine's position in the log. */
 export interface AppliedState {
   readonly index: LogIndex;
   readonly term: Term;
-  /** The entry chain at `index` (rule S3), 16 hex digits. */
+  /** The entry hash chain (S3) at `index`, as 16 hex digits. */
   readonly entryChain: string;
-  /** The engine's configuration in force at `index`, as it was last given with an entry or at the genesis. */
+  /** The Raft configuration at `index`, as last supplied with an entry or at the genesis. */
   readonly configuration: Uint8Array;
-  /** The member table at `index` (command/member_table.ts), likewise; absent where none is kept. */
+  /** The member table at `index` (command/member_table.ts); absent if none is stored. */
   readonly members?: Uint8Array | undefined;
-  /** The cluster's feature level at `index` (rule F1); absent where none is kept. */
+  /** The cluster's feature level (F1) at `index`; absent if none is stored. */
   readonly featureLevel?: number | undefined;
-  /** The time that the state has reached (rule T1), milliseconds since 1970; absent where none is kept. */
+  /** The replicated time (T1), in milliseconds since 1970; absent if none is stored. */
   readonly timeMs?: number | undefined;
 }
 
-/** What came of statements of an interactive transaction, which were undone. */
+/** The result of running an interactive transaction's statements and rolling them back. */
 export type SpeculationOutcome =
   | {
     readonly kind: "ran";
-    /** Of those that were not answered before, as the text of a JSON array. */
+    /** The results of the new statements, as the text of a JSON array. */
     readonly results: string;
-    /** Of what all of them have answered. */
+    /** A digest of the results of all statements so far. */
     readonly digest: string;
     /** False when a statement has ended the transaction. */
     readonly isOpen: boolean;
     /** Whether there is anything to commit. */
     readonly hasWritten: boolean;
   }
-  /** Those that were answered before answer something else by now. */
+  /** The earlier statements now give different results. */
   | { readonly kind: "changed" }
   | { readonly kind: "refused"; readonly reason: string };
 
-/** An entry to apply, and what to do with its result. */
+/** An entry to apply, with the data that the state machine needs for it. */
 export interface ApplyEntry extends LogEntry {
-  /** How to write the result, or undefined when nobody here waits for it. */
+  /** The format of the result; undefined if no client of this node waits for it. */
   readonly format: ResultFormat | undefined;
-  /** With a configuration change: the configuration behind it, encoded, to be stored with the state. */
+  /** For a configuration change: the resulting configuration, encoded, to store in the database. */
   readonly configuration: Uint8Array | undefined;
-  /** With it: the member table behind it, encoded, to be stored in the same transaction. */
+  /** For a configuration change: the resulting member table, stored in the same transaction. */
   readonly members?: Uint8Array | undefined;
 }
 
 /**
- * What an entry answers: results as the text of a JSON array; an error that ended or refused the whole
- * entry; or, for a write that was sent again, what the entry at `index` has answered (rules X1, X2).
+ * The result of an entry. One of:
+ * - the results, as the text of a JSON array;
+ * - an error that aborted or rejected the whole entry;
+ * - for a retried write, the results of the original entry at `index` (forwarded-write
+ *   deduplication, X1; idempotency keys, X2).
  */
 export type EntryResult =
   | string
-  /** `internal` unless there is a code. */
+  /** `code` defaults to `internal`. */
   | { readonly error: string; readonly code?: ErrorCode }
   | { readonly results: string; readonly index: number };
 
-/** What came of a batch. Apply is in order: all of the batch, or a prefix when it `parked`. */
+/** The result of applying a batch: either all of it was applied, or a prefix. */
 export interface ApplyOutcome {
   /** The last index applied and committed in the state file. */
   readonly appliedIndex: LogIndex;
-  /** Aligned with the entries applied; undefined when nobody waits. */
+  /** One per applied entry; undefined where no client waits for the result. */
   readonly results: readonly (EntryResult | undefined)[];
   /**
-   * Set when the entry behind `appliedIndex` passed its soft limit (rule A4): it was rolled back, and
-   * nothing goes on until `verdict` is called for it.
+   * Set if the entry after `appliedIndex` exceeded its soft limit (runaway writes, A4). The entry
+   * was rolled back, and apply is blocked until `verdict` is called for it.
    */
   readonly parked: { readonly index: LogIndex; readonly timeoutMs: number } | undefined;
-  /** True when the disk is full: the entry behind `appliedIndex` must be applied again later (rule A3). */
+  /**
+   * True if the disk is full. The entry after `appliedIndex` must be retried (error classes, A3).
+   */
   readonly diskFull: boolean;
   /**
-   * True when the live file is about to move, which requires that no batch is in flight. The caller lets those return and
-   * then continues behind `appliedIndex`, as after `diskFull`, but keeps accepting writes.
+   * True when the live file is about to move, which requires that no batch is in flight. The caller
+   * lets those return and then continues after `appliedIndex`, as after `diskFull`, but keeps
+   * accepting writes.
    */
   readonly mustDrain?: boolean;
 }
 
-/** The extensions of SQLite that statements find. */
+/** The SQLite extensions that are available to statements. */
 export interface UsedExtensions {
-  /** As the log has them (command/extension_list.ts). */
+  /** In the log's format (command/extension_list.ts). */
   readonly list: string;
-  /** Why they are not those that the last entry about them wanted; undefined when they are. */
+  /** Why the last `use_extensions` entry was rejected; undefined if it took effect. */
   readonly refusal: string | undefined;
-  /** Entries up to this one want others, whose files a newcomer may lack; 0 for none. */
+  /**
+   * Entries up to this index need other extensions, whose files a new member may lack; 0 if there
+   * are no such entries.
+   */
   readonly replacedAt: number;
 }
 
 /**
- * What a node knows of a poison entry, one that crashed or hung it. `unapplied`: the node has never applied it, and never will.
+ * What a node knows of a poison entry, one that crashed or hung it.
+ * `unapplied`: the node has never applied it, and never will.
  * `uncertain`: it may have applied the entry before, and has lost that state.
  */
 export type PoisonState = "unapplied" | "uncertain";
 
-/** Where a member stands with one entry of the log. */
+/** A member's progress on one log entry. */
 export interface EntryStatus {
-  /** `running`: it applies the entry or earlier ones. `blocked`: it waits for a decision on it. `behind`: none of the others. */
+  /**
+   * `running`: it is applying the entry or earlier ones. `blocked`: it waits for a decision on the
+   * entry. `behind`: none of the other states.
+   */
   readonly state: PoisonState | "applied" | "running" | "blocked" | "behind";
   /** Recent terms in which the member was the leader. */
   readonly ledTerms: readonly number[];
@@ -237,7 +271,7 @@ export interface CrashRecordsPort {
   /** Whether the operator has ordered the abort of this poison entry. */
   isAbortForced(index: LogIndex): boolean;
   onLeading(term: Term): void;
-  /** Tells the operator why the entry is not aborted. */
+  /** Logs why the entry is not aborted. */
   onUndecided(index: LogIndex, reason: string): void;
   /** Drops the record of a poison entry that is no longer in the log. */
   forget(index: LogIndex): Promise<void>;
@@ -380,42 +414,42 @@ export interface IntegrityPort {
 }
 
 export type QueryOutcome =
-  /** `index` is the last entry whose effects the answer shows. */
+  /** `index` is the last entry whose effects the results include. */
   | { readonly kind: "answer"; readonly results: Answer["results"]; readonly index: LogIndex }
-  /** Some statement writes: the encoded command to propose. */
+  /** At least one statement writes. `payload` is the encoded command to propose. */
   | { readonly kind: "write"; readonly payload: Uint8Array };
 
 export interface SnapshotOutcome extends AppliedState {
   readonly generation: number;
 }
 
-/** A copy of the state in a file: a state of one point in time, complete in itself. */
+/** A self-contained, consistent copy of the database in a file. */
 export interface StateExport extends AppliedState {
   readonly path: string;
   readonly sizeBytes: number;
 }
 
-/** What came of reading the state's file again. */
+/** The result of scanning the database file for corruption. */
 export interface StateScan {
   readonly path: string;
-  /** Whether it is a copy of the live file, which a new one can replace. */
+  /** True if the file is a copy of the live file, so that a new copy can replace it. */
   readonly isCopy: boolean;
-  /** The first that was found, in SQLite's words; undefined when nothing was. */
+  /** The first corruption found, as SQLite reports it; undefined if there is none. */
   readonly damage: string | undefined;
-  /** Whether all was read; what was in the way of writes may not have been. */
+  /** False if the scan stopped early, as it may when it blocks writes. */
   readonly isComplete: boolean;
 }
 
-/** What a state comes to (rule V1). */
+/** The digest of a replica, for the consistency check (V1). */
 export interface StateDigest {
   readonly index: LogIndex;
-  /** Over the results of all entries (rule S3). */
+  /** Covers the results of all entries (hash chains, S3). */
   readonly resultChain: string;
-  /** Over all that is in the state. */
+  /** Covers the whole content of the database. */
   readonly content: string;
 }
 
-/** Facts that only the threads know. Sizes in bytes. */
+/** Statistics that only the state machine's threads know. */
 export interface StateMachineStats {
   readonly path: string;
   readonly mode: "ram" | "disk";

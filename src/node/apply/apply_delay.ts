@@ -1,34 +1,37 @@
 /**
- * How long a follower lets committed entries gather before it applies them. Its leader answers the clients, so
- * nobody waits for them here but reads that ask for an index; and a batch costs two switches of threads and a
- * transaction, whatever its size.
+ * Delays apply on a follower to form larger batches. A batch costs two thread switches and a
+ * transaction regardless of its size. The leader responds to writing clients, so on a follower only
+ * reads that need an index wait for apply.
  */
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Entry } from "../../raft/types.ts";
 
-/** The longest that committed entries wait, and the most that wait: what is reached first ends it. */
+/** The delay ends when either the time limit or the size limit is reached. */
 export const APPLY_DELAY_MS = 10;
 export const APPLY_DELAY_BYTES_MAX = 64 * 1024;
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class ApplyDelay {
   readonly #clock: Clock;
   readonly #onOver: () => void;
   #timer: Timer | undefined;
   #bytes = 0;
 
-  /** `onOver` is called when entries have waited long enough. */
+  /** `onOver` is called when the delay expires. */
   constructor(clock: Clock, onOver: () => void) {
     this.#clock = clock;
     this.#onOver = onOver;
   }
 
-  /** Whether what is committed waits for more. */
+  /** Whether committed entries are being delayed. */
   get isRunning(): boolean {
     return this.#timer !== undefined;
   }
 
-  /** `entries` have come, which may wait. Others may build on a configuration: it is applied at once (rule D2). */
+  /**
+   * Starts or continues the delay for `entries`. A configuration change ends it, because later
+   * changes may build on it (durable commit index, D2).
+   */
   onAdded(entries: readonly Entry[]): void {
     if (this.#timer === undefined) {
       this.#bytes = 0;
@@ -43,7 +46,7 @@ export class ApplyDelay {
     }
   }
 
-  /** Nothing waits any longer, and no timer runs on. */
+  /** Ends the delay and cancels its timer. */
   end(): void {
     this.#timer?.cancel();
     this.#timer = undefined;

@@ -1,12 +1,15 @@
 /**
- * Feeds committed entries to the state machine, in order, in batches, a few batches ahead.
+ * Feeds committed entries to the state machine in order, in batches, with a few batches in flight.
  *
- * Invariant: `backlog` holds, in order, what the engine handed out and is not applied yet; its first
- * `sent` entries are with the state machine. The engine bounds it (`applySizeBytesMax`) and hands out
- * nothing past min(commit index, locally durable index) (rule D1).
- * Two things stop the flow: an entry that waits for its verdict (rule A4; runaway/decision_search.ts finds it),
- * and a full disk, after which the same entries are offered again until they fit (rule A3). Where nobody
- * waits for their effects a few entries wait for more (apply_delay.ts).
+ * Invariant: `#backlog` holds, in order, the entries that the Raft core has handed out and that are
+ * not applied yet. The first `#sent` of them are at the state machine. The core bounds the backlog
+ * (`applySizeBytesMax`) and hands out nothing past min(commit index, locally durable index) (apply
+ * after fsync, D1).
+ *
+ * Two conditions stop the flow. An entry may block on a decision (runaway writes, A4), which
+ * runaway/decision_search.ts finds in the log. Or the disk is full, and the same entries are
+ * retried until they fit (error classes, A3). When no request waits for them, entries are also
+ * delayed briefly to form larger batches (apply_delay.ts).
  */
 import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
@@ -25,29 +28,28 @@ import { ApplyDelay } from "./apply_delay.ts";
 import type { ApplyEntry, ApplyOutcome, ApplyPort, LogPort } from "../ports.ts";
 import { VerdictSearch } from "../runaway/decision_search.ts";
 
-/** A batch is sent ahead of the running one's answer only when it is at least as large: a message costs. */
+/** The minimum size of a batch sent while another is in flight, since each message has a cost. */
 const APPLY_AHEAD_ENTRIES_MIN = 16;
 
-/** How long to wait before entries that met a full disk are offered again. */
+/** The delay before retrying entries after a full disk. */
 const DISK_FULL_RETRY_MS = 250;
 
-/** An entry that waits for its verdict. */
+/** An entry that is blocked on a decision. */
 export interface Parked {
   readonly index: LogIndex;
   readonly timeoutMs: number;
 }
 
-/** What the queue asks of, and tells, the node's loop. */
+/** Callbacks from the queue to the event loop. */
 export interface ApplyListener {
-  /** Whether someone waits for the effects of what is committed. */
+  /** Whether any request waits for committed entries to be applied. */
   isAwaited(): boolean;
-  /** Completes an entry on its way to the state machine: who waits for it, and its configuration. */
+  /** Adds the result format and the resulting configuration to an entry. */
   prepareEntry(entry: Entry): ApplyEntry;
-  /** Entries up to `outcome.appliedIndex` are applied and committed; `entries` are those of this batch. */
+  /** Entries up to `outcome.appliedIndex` are applied and committed. `entries` is this batch. */
   onApplied(entries: readonly ApplyEntry[], outcome: ApplyOutcome): void;
-  /** All entries of this item, or of the next part of one, are applied. */
+  /** All entries of `item` are applied. It is one of the core's items, or the next part of one. */
   onItemApplied(item: StorageApply): void;
-  /** The node cannot go on. */
   onFatal(error: unknown): void;
 }
 
@@ -59,7 +61,7 @@ export interface DecisionSource {
   onMissing(parked: Parked): void;
 }
 
-/** See the file's header. One per node; all methods are called on the node's loop. */
+/** One per node. All methods are called from the event loop. */
 export class ApplyQueue {
   readonly #stateMachine: ApplyPort;
   readonly #log: LogPort;
@@ -75,7 +77,7 @@ export class ApplyQueue {
   #stopped = false;
   #isDraining = false;
   #isHeld = false;
-  /** The state holds everything up to here, whatever `#applied` says. */
+  /** The database already contains all entries up to here, even if `#applied` is lower. */
   #skipTo = 0;
   #drained: (() => void)[] = [];
   #isCut = false;
@@ -85,7 +87,7 @@ export class ApplyQueue {
   #search: VerdictSearch | undefined;
   #found: VerdictCommand | undefined;
 
-  /** Starts behind what the state machine has applied. */
+  /** Starts after the state machine's applied index. */
   constructor(options: {
     readonly stateMachine: ApplyPort;
     readonly log: LogPort;
@@ -103,17 +105,17 @@ export class ApplyQueue {
     this.#committed = this.#applied;
   }
 
-  /** True while the disk is too full to apply: new writes must be refused before they are proposed. */
+  /** True while a full disk stops apply. New writes must be rejected before they are proposed. */
   get isDiskFull(): boolean {
     return this.#isDiskFull;
   }
 
-  /** Whether a batch is with the state machine: its answer will come. */
+  /** Whether a batch is in flight. */
   get isBusy(): boolean {
     return this.#inFlight > 0;
   }
 
-  /** Whether the next entry waits for its verdict. */
+  /** Whether the next entry is blocked on a decision. */
   get isBlocked(): boolean {
     return this.#search !== undefined;
   }
@@ -123,7 +125,7 @@ export class ApplyQueue {
     return logIndex(this.#applied);
   }
 
-  /** Takes the engine's next item. */
+  /** Queues the Raft core's next range of committed entries. */
   add(item: StorageApply): void {
     const expected = (this.#backlog.at(-1)?.index ?? this.#applied) + 1;
     const first = item.entries[0]?.index;
@@ -136,24 +138,24 @@ export class ApplyQueue {
     this.#pump();
   }
 
-  /** Somebody waits for the effects of what is committed: it waits for no more entries. */
+  /** Ends the apply delay, because a request waits for committed entries. */
   hurry(): void {
     this.#delay.end();
     this.#pump();
   }
 
-  /** The log is committed and readable up to `index`: a verdict may stand there. */
+  /** The log is committed and readable up to `index`, so a decision may be found there. */
   advanceCommitted(index: LogIndex): void {
     this.#committed = Math.max(this.#committed, index);
     this.#search?.advance(logIndex(this.#committed));
   }
 
-  /** Says again that a verdict is missing, if one is. */
+  /** Resumes the search for a decision, which reports again if there is none. */
   lookAgain(): void {
     this.#search?.advance(logIndex(this.#committed));
   }
 
-  /** Resolves when nothing is with the state machine; sends nothing more until `resumeAt`. */
+  /** Resolves when no batch is in flight. No more are sent until `resumeAt` or `skipTo`. */
   drain(): Promise<void> {
     this.#isDraining = true;
     if (this.#inFlight === 0) return Promise.resolve();
@@ -162,7 +164,7 @@ export class ApplyQueue {
     });
   }
 
-  /** The state was replaced by one at `index`: what is behind it goes on from there. */
+  /** Continues after a snapshot at `index` has replaced the database. */
   resumeAt(index: LogIndex): void {
     assert(this.#inFlight === 0, "ApplyQueue.resumeAt: not drained");
     this.#isDraining = false;
@@ -176,20 +178,21 @@ export class ApplyQueue {
     this.#pump();
   }
 
-  /** From now on nothing is sent, until `release`; what is in flight ends. */
+  /** Stops sending batches until `release`. Those in flight complete. */
   hold(): void {
     this.#isHeld = true;
   }
 
-  /** Goes on after `hold`. */
+  /** Resumes after `hold`. */
   release(): void {
     this.#isHeld = false;
     this.#pump();
   }
 
   /**
-   * The state was replaced by one at `index`, which the log goes on behind (rule V2): entries up to there are
-   * in it, and count as applied when the engine hands them out, in order, without going to the state machine.
+   * Continues after re-seeding has replaced the database with one at `index`, within the log
+   * (quarantine, V2). Entries up to `index` count as applied when the Raft core hands them out, in
+   * order, and are not sent to the state machine.
    */
   skipTo(index: LogIndex): void {
     assert(this.#inFlight === 0, "ApplyQueue.skipTo: not drained");
@@ -204,7 +207,7 @@ export class ApplyQueue {
     this.#pump();
   }
 
-  /** In parts that end behind a configuration change, as batches do (rule D2). */
+  /** Skips in parts that end after a configuration change, as batches do (D2). */
   #skip(): void {
     for (let first = this.#backlog[0]; first !== undefined; first = this.#backlog[0]) {
       if (first.index > this.#skipTo) return;
@@ -223,7 +226,7 @@ export class ApplyQueue {
     }
   }
 
-  /** No more batches are sent; those in flight still report. */
+  /** Stops sending batches. Those in flight still report their results. */
   stop(): void {
     this.#stopped = true;
     this.#retry?.cancel();
@@ -293,8 +296,9 @@ export class ApplyQueue {
   }
 
   /**
-   * The engine is told batch by batch: an entry that waits for its verdict must not hide that a
-   * configuration change before it is applied, or nobody could be elected who proposes the verdict (D2).
+   * Reports progress to the Raft core after each batch. A blocked entry must not hide that an
+   * earlier configuration change is applied, or no leader could be elected to propose the decision
+   * (durable commit index, D2).
    */
   #finishItems(): void {
     for (let item = this.#items[0]; item !== undefined; item = this.#items[0]) {
@@ -309,7 +313,10 @@ export class ApplyQueue {
     }
   }
 
-  /** What was sent behind a stopping point comes back untouched; then all is sent again from there. */
+  /**
+   * Batches sent after a stopping point return unapplied. Once all have returned, sending restarts
+   * from that point.
+   */
   #resendOnceBack(): void {
     const stopped = this.#search !== undefined || this.#retry !== undefined;
     if (!stopped || this.#inFlight > 0) return;
@@ -355,8 +362,8 @@ export class ApplyQueue {
 }
 
 /**
- * Whether nothing is sent behind an entry before it is applied: a configuration change counts only then (rule D2), and what
- * follows a change of extensions is run by other threads.
+ * Whether this entry must be applied before later ones are sent. A configuration change takes
+ * effect only once applied (D2), and entries after a change of extensions run on new threads.
  */
 function endsBatch(entry: Pick<Entry, "kind" | "payload"> | undefined): boolean {
   if (entry?.kind === "conf_change") return true;

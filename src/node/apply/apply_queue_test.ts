@@ -14,7 +14,7 @@ import {
   verdictPayload,
 } from "../testing/fakes.ts";
 
-/** So many go to the state machine ahead of the answer to an earlier batch. */
+/** The minimum size of a batch that is sent while another is in flight. */
 const AHEAD = 16;
 const RETRY_MS = 250;
 
@@ -23,9 +23,9 @@ interface Parts {
   readonly log: MemoryLog;
   readonly stateMachine: MemoryStateMachine;
   readonly clock: FakeClock;
-  /** Whether somebody waits for what is committed; so it is at first. */
+  /** Whether a request waits for committed entries; initially true. */
   readonly awaited: { is: boolean };
-  /** What the queue has told: `applied N`, `item N`, `missing N`. */
+  /** The queue's callbacks: `applied N`, `item N`, `missing N`. */
   readonly said: string[];
   /** Appends `[next, to]` to the log, durably, and hands it to the queue as one item. */
   readonly give: (
@@ -96,7 +96,7 @@ function upTo(last: number): number[] {
   return Array.from({ length: last - 1 }, (_, place) => 2 + place);
 }
 
-Deno.test("ApplyQueue applies every entry once and in order, and tells of items behind them", async () => {
+Deno.test("ApplyQueue applies every entry once and in order, and then reports its item", async () => {
   const { stateMachine, said, give } = setUp();
   stateMachine.hold();
   await give(3);
@@ -109,7 +109,7 @@ Deno.test("ApplyQueue applies every entry once and in order, and tells of items 
   strictEqual(said.at(-1), "item 60");
 });
 
-Deno.test("ApplyQueue has at most so many batches in flight, and sends small ones not ahead", async () => {
+Deno.test("ApplyQueue limits the batches in flight, and does not pipeline small ones", async () => {
   const { queue, stateMachine, give } = setUp();
   stateMachine.hold();
   await give(2);
@@ -124,7 +124,7 @@ Deno.test("ApplyQueue has at most so many batches in flight, and sends small one
   deepStrictEqual([stateMachine.applied.index, queue.isBusy], [200, false]);
 });
 
-Deno.test("ApplyQueue lets entries gather while nobody waits for them, and not for ever", async () => {
+Deno.test("ApplyQueue delays entries for a limited time while no request waits for them", async () => {
   const { queue, stateMachine, clock, awaited, give } = setUp();
   awaited.is = false;
   await give(2);
@@ -146,7 +146,7 @@ Deno.test("ApplyQueue lets entries gather while nobody waits for them, and not f
   deepStrictEqual(stateMachine.batches, ["2-3", "4-4", "5-5", "6-6", "7-7"]);
 });
 
-Deno.test("ApplyQueue ends a batch at its bytes, but sends one larger entry alone", async () => {
+Deno.test("ApplyQueue limits a batch's size, but sends a larger entry alone", async () => {
   const { stateMachine, give } = setUp();
   stateMachine.hold();
   const half = new Uint8Array(APPLY_BATCH_BYTES_MAX / 2 + 1);
@@ -156,14 +156,14 @@ Deno.test("ApplyQueue ends a batch at its bytes, but sends one larger entry alon
   deepStrictEqual(stateMachine.batches, ["2-2", "3-3", "4-4", "5-5"]);
 });
 
-Deno.test("ApplyQueue refuses a gap", async () => {
+Deno.test("ApplyQueue rejects a gap", async () => {
   const { queue, give } = setUp();
   await give(3);
   throws(() => queue.add(itemOf(5, 6)), /gap/);
   throws(() => queue.add(itemOf(3, 3)), /gap/);
 });
 
-Deno.test("ApplyQueue ends a batch behind a configuration change, and waits for it (D2)", async () => {
+Deno.test("ApplyQueue ends a batch after a configuration change, and waits for it (D2)", async () => {
   const { stateMachine, give } = setUp();
   stateMachine.hold();
   await give(60, { 4: "conf_change" });
@@ -173,7 +173,7 @@ Deno.test("ApplyQueue ends a batch behind a configuration change, and waits for 
   deepStrictEqual([stateMachine.batches, stateMachine.applied.index], [["2-4", "5-60"], 60]);
 });
 
-Deno.test("ApplyQueue holds all behind a parked entry until its verdict is found, then obeys (A4)", async () => {
+Deno.test("ApplyQueue stops at a blocked entry until its decision is found, then obeys it (A4)", async () => {
   const { queue, stateMachine, said, give } = setUp();
   stateMachine.parks.add(4);
   stateMachine.hold();
@@ -195,7 +195,7 @@ Deno.test("ApplyQueue holds all behind a parked entry until its verdict is found
   deepStrictEqual(indexesOf(stateMachine), upTo(52));
 });
 
-Deno.test("ApplyQueue obeys a verdict only once what was sent behind the parked entry is back (A4)", async () => {
+Deno.test("ApplyQueue obeys a decision only after later batches in flight have returned (A4)", async () => {
   const { stateMachine, give } = setUp();
   stateMachine.parks.add(2);
   const answers: (() => void)[] = [];
@@ -219,7 +219,7 @@ Deno.test("ApplyQueue obeys a verdict only once what was sent behind the parked 
   deepStrictEqual(indexesOf(stateMachine), upTo(40));
 });
 
-Deno.test("ApplyQueue offers the same entries again after a full disk, none twice, none lost (A3)", async () => {
+Deno.test("ApplyQueue retries after a full disk without repeating or losing entries (A3)", async () => {
   const { queue, stateMachine, clock, said, give } = setUp();
   stateMachine.isFull = true;
   stateMachine.hold();
@@ -240,7 +240,7 @@ Deno.test("ApplyQueue offers the same entries again after a full disk, none twic
   deepStrictEqual([queue.isDiskFull, indexesOf(stateMachine)], [false, upTo(40)]);
 });
 
-Deno.test("ApplyQueue.drain() waits for what is in flight, and nothing goes out until resumeAt() (S2)", async () => {
+Deno.test("ApplyQueue.drain() waits for batches in flight, and sends none until resumeAt() (S2)", async () => {
   const { queue, stateMachine, said, give } = setUp();
   stateMachine.hold();
   await give(2);
@@ -263,7 +263,7 @@ Deno.test("ApplyQueue.drain() waits for what is in flight, and nothing goes out 
   deepStrictEqual(said.filter((each) => each.startsWith("item")), ["item 2", "item 30", "item 40"]);
 });
 
-Deno.test("ApplyQueue tells what is applied of an item before a parked entry: changes count (D2)", async () => {
+Deno.test("ApplyQueue reports the part of an item before a blocked entry, so configuration changes take effect (D2)", async () => {
   const { stateMachine, said, give } = setUp();
   stateMachine.parks.add(5);
   await give(7, { 3: "conf_change" });
@@ -272,7 +272,7 @@ Deno.test("ApplyQueue tells what is applied of an item before a parked entry: ch
   deepStrictEqual(said.filter((each) => each.startsWith("item")), ["item 3", "item 4"]);
 });
 
-Deno.test("ApplyQueue.resumeAt() forgets a parked entry that the new state has", async () => {
+Deno.test("ApplyQueue.resumeAt() forgets a blocked entry that the snapshot covers", async () => {
   const { queue, stateMachine, said, give } = setUp();
   stateMachine.parks.add(3);
   await give(10);
@@ -285,7 +285,7 @@ Deno.test("ApplyQueue.resumeAt() forgets a parked entry that the new state has",
   deepStrictEqual([stateMachine.applied.index, stateMachine.verdicts], [10, []]);
 });
 
-Deno.test("ApplyQueue.stop() ends the search for a verdict, and begins none: the log is about to close", async () => {
+Deno.test("ApplyQueue.stop() cancels the decision search and starts no other, as the log is about to close", async () => {
   for (const isParked of [true, false]) {
     const { queue, log, stateMachine, said, give } = setUp();
     stateMachine.parks.add(3);
@@ -317,7 +317,7 @@ Deno.test("ApplyQueue.stop() sends nothing more and leaves no timer", async () =
   deepStrictEqual([said, stateMachine.batches], [[], ["2-3"]]);
 });
 
-Deno.test("ApplyQueue.stop() leaves no timer either when a batch comes back later from a full disk", async () => {
+Deno.test("ApplyQueue.stop() leaves no timer when a batch later reports a full disk", async () => {
   const { queue, stateMachine, clock, give } = setUp();
   stateMachine.isFull = true;
   stateMachine.hold();
@@ -328,7 +328,7 @@ Deno.test("ApplyQueue.stop() leaves no timer either when a batch comes back late
   deepStrictEqual([queue.isDiskFull, clock.timerCount], [true, 0]);
 });
 
-Deno.test("ApplyQueue.skipTo() counts as applied what a replaced state holds, and applies the rest (V2)", async () => {
+Deno.test("ApplyQueue.skipTo() skips the entries that a re-seeded database contains, and applies the rest (V2)", async () => {
   const { queue, stateMachine, said, give } = setUp();
   await give(3);
   await settle();
@@ -358,7 +358,7 @@ Deno.test("ApplyQueue.skipTo() counts as applied what a replaced state holds, an
   strictEqual(queue.appliedIndex, 12);
 });
 
-Deno.test("ApplyQueue.skipTo() takes no state that is behind", async () => {
+Deno.test("ApplyQueue.skipTo() rejects a database that is behind the applied index", async () => {
   const { queue, give } = setUp();
   await give(3);
   await settle();

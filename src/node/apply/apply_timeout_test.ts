@@ -1,6 +1,6 @@
 /**
- * `--raft-apply-timeout` on a whole node with the real engine: while the disk hangs, a write that
- * waits for its turn in the log is refused in time, and the one that is being synced is not.
+ * Tests `--raft-apply-timeout` on a whole node with the real Raft core. While the disk hangs, a
+ * queued write is rejected on time, and the write that is being synced is not.
  */
 import { deepStrictEqual } from "node:assert/strict";
 import { type LogIndex, logIndex, nodeId, term } from "../../base/ids.ts";
@@ -34,7 +34,7 @@ class HangingDisk {
     this.#hanging = undefined;
   }
 
-  /** The members that a node which only writes calls. */
+  /** Implements only the members that a node calls for writes. */
   log(): LogPort {
     const { entries } = this;
     const last = (): LogIndex => logIndex(entries.at(-1)?.index ?? 1);
@@ -88,7 +88,7 @@ function startNode(disk: HangingDisk, clock: FakeClock): Node {
   return node;
 }
 
-/** Lets everything run that waits for no timer. */
+/** Runs pending microtasks. */
 async function settle(): Promise<void> {
   for (let turn = 0; turn < 100; turn++) await Promise.resolve();
 }
@@ -100,7 +100,7 @@ async function pass(clock: FakeClock, byMs: number): Promise<void> {
   }
 }
 
-Deno.test("Node.write() is refused when its turn in the log does not come in time, and only then", async () => {
+Deno.test("Node.write() times out only while it is queued for the log", async () => {
   const disk = new HangingDisk();
   const clock = new FakeClock();
   const node = startNode(disk, clock);

@@ -1,12 +1,12 @@
 /**
- * Where changes are wanted (`--cdc-config`), a new leader has them kept before it takes the first write: what that changed
- * would be missing otherwise. Should it fail, whoever sends the changes tries again.
+ * With `--cdc-config`, a new leader turns on the recording of change events before it accepts its
+ * first write, whose events would otherwise be lost. If that fails, the CDC sender retries it.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class WantedChanges implements NodeObserver {
   readonly #node: Pick<Node, "isLeader" | "keepChanges">;
   readonly #onFatal: (error: unknown) => void;

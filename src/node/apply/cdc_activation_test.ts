@@ -2,7 +2,7 @@ import { deepStrictEqual } from "node:assert/strict";
 import { notLeader } from "../../base/errors.ts";
 import { WantedChanges } from "./cdc_activation.ts";
 
-Deno.test("WantedChanges has changes kept whenever this node begins to lead, at once", async () => {
+Deno.test("WantedChanges turns on change events as soon as this node becomes the leader", async () => {
   const failures: unknown[] = [];
   const kept: number[] = [];
   const node = {

@@ -1,25 +1,26 @@
 /**
- * Once a database has replaced extensions of SQLite, or refused others, its log begins anew behind that: whoever joins gets
- * the state, since the log needs files that may be nowhere any more. Then old copies of such files can go as well.
+ * Compacts the log after the database has replaced its SQLite extensions or rejected new ones.
+ * Replaying the old entries needs extension files that may no longer exist, so a new member must
+ * get a snapshot instead. Afterwards old copies of those files can be deleted.
  */
 import { runInBackground } from "../../base/background.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
-/** How long after a try the next one is made: the disk may have been full. */
+/** The delay between attempts; the disk may have been full. */
 const PAUSE_MS = 1_000;
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class PastExtensions implements NodeObserver {
   readonly #options: ConstructorParameters<typeof PastExtensions>[0];
   #nextMs = 0;
-  /** Whether old copies have gone since the log needed one. */
+  /** Whether old copies were deleted since the log last needed one. */
   #isTidy = false;
 
   constructor(options: {
     readonly node: Pick<Node, "needsPastExtensions" | "isReady">;
-    /** Lets go of the log that the state holds. */
+    /** Takes a snapshot and deletes the log before it. */
     readonly dropLog: () => Promise<void>;
-    /** Removes copies that neither the flags nor the database have named for long. */
+    /** Deletes copies that neither the flags nor the database have referenced for a long time. */
     readonly removeOld: () => void;
     readonly onFatal: (error: unknown) => void;
   }) {
@@ -30,7 +31,7 @@ export class PastExtensions implements NodeObserver {
     const { node, dropLog, removeOld, onFatal } = this.#options;
     if (nowMs < this.#nextMs) return;
     if (!node.needsPastExtensions) {
-      // Before it is ready, entries are still to come that an earlier process had applied.
+      // Until the node is ready, it may still replay entries that an earlier process had applied.
       if (this.#isTidy || !node.isReady) return;
       this.#isTidy = true;
       return removeOld();

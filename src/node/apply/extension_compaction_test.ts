@@ -1,7 +1,7 @@
 import { strictEqual } from "node:assert/strict";
 import { PastExtensions } from "./extension_compaction.ts";
 
-Deno.test("PastExtensions drops the log while that needs them, one try at a time", async () => {
+Deno.test("PastExtensions compacts the log while it needs old extensions, one attempt at a time", async () => {
   const node = { needsPastExtensions: false, isReady: false };
   let [dropped, removed] = [0, 0];
   const dropLog = (): Promise<void> => Promise.resolve(void dropped++);

@@ -1,15 +1,18 @@
 /**
- * Writes on their way to the leader, many in one call: a call costs both nodes a millisecond of work, a write
- * in it next to nothing. At most FORWARD_CALLS_MAX calls are under way to a leader, and none follows at once on a larger
- * one; what comes meanwhile goes into the next. Answers come back together, one for each write, as JSON text:
+ * Batches forwarded writes. A call costs both nodes a millisecond of work, and an additional write
+ * in it almost nothing. At most FORWARD_CALLS_MAX calls to a leader are in flight, and a call does
+ * not immediately follow a larger one; writes that arrive meanwhile go into the next call. The
+ * response is JSON text with one result per write:
  *
  *   [{"results": "[...]", "index": 7}, {"code": "not_leader", "error": "..."}, ...]
  *
- * A call that fails fails all its writes; each of them has a name by which it may be sent again. What waits for its turn
- * longer than its client does is not sent: behind a long entry the leader would have to do all that nobody waits for.
+ * A failed call fails all its writes; each has a deduplication id and can be retried. A write whose
+ * deadline passes in the queue is not sent, so that after a slow entry the leader is spared work
+ * that no client waits for.
  *
- * A leader that only fell silent answers nothing: once another one leads, it is asked no longer. Nor does a write wait
- * longer than its client, which a call does not know: it goes for as long as the most patient of those in it.
+ * A leader that has gone silent never responds, so its calls are abandoned once another node is the
+ * leader. Each write also has its own deadline, because a call uses the longest timeout among its
+ * writes.
  */
 import { type ErrorCode, notLeader, OperatingError } from "../../base/errors.ts";
 import { runInBackground } from "../../base/background.ts";
@@ -19,40 +22,40 @@ import { NO_RESULTS_ROOM, ResultsRoom } from "../../command/results_budget.ts";
 import type { Clock } from "../../os/clock.ts";
 import { FORWARDED_WRITES_MAX } from "../limits.ts";
 
-/** Calls with writes that are under way to a leader at once. */
+/** The maximum number of concurrent calls with writes to one leader. */
 export const FORWARD_CALLS_MAX = 2;
 
-/** How long writes wait behind a larger call, which may be held up by what is in it. Looked at with each tick. */
+/** How long writes wait behind a larger call, which may contain a slow write. Checked each tick. */
 export const FORWARD_GATHER_MS = 50;
 
-/** Writes in one call, and their bytes; a larger one goes alone. */
+/** Limits on the count and size of the writes in one call. A larger write is sent alone. */
 const FORWARD_WRITES_AT_ONCE_MAX = 1024;
 const FORWARD_WRITES_AT_ONCE_BYTES = 1024 * 1024;
 
 const LATE = "timeout waiting for the leader to respond";
 
-/** One write of a call: the body holds their payloads, one after the other. */
+/** One write of a call. The call's body is the concatenation of the payloads. */
 export interface WriteInCall {
   readonly format: ResultFormat;
   readonly sizeBytes: number;
-  /** The `Authorization` of its client; undefined for what is the node's own. */
+  /** The client's `Authorization` header; undefined for the node's own commands. */
   readonly credentials?: string | undefined;
 }
 
-/** Carries one call with several writes. @throws {OperatingError} for all of them. */
+/** Sends one call with several writes. @throws {OperatingError} for all of them. */
 export type CarryWrites = (
   leader: NodeId,
   call: { readonly writes: readonly WriteInCall[]; readonly body: Uint8Array },
   options: { readonly timeoutMs: number },
 ) => Promise<Answer>;
 
-/** Watches a leader until it is ended (`LeaderWaits.whileLeading`). */
+/** Watches a leader until the returned function is called (`LeaderWaits.whileLeading`). */
 export type LeaderWatch = (
   leader: NodeId,
   watch: { readonly onOther: () => void; readonly onLook: (nowMs: number) => void },
 ) => () => void;
 
-/** What became of one write. */
+/** The result of one write. */
 export type WriteAnswer =
   | { readonly results: string; readonly index: number }
   | { readonly code: ErrorCode; readonly error: string };
@@ -68,16 +71,16 @@ interface Waiting {
   readonly reject: (error: unknown) => void;
 }
 
-/** The way to one leader. */
+/** The queued and in-flight writes for one leader. */
 interface Lane {
   waiting: Waiting[];
-  /** Those that are under way, by call. */
+  /** The writes in flight, grouped by call. */
   readonly sent: Set<readonly Waiting[]>;
   readonly endWatch: () => void;
   isPumpPlanned: boolean;
 }
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class ForwardedWrites {
   readonly #clock: Clock;
   readonly #carry: CarryWrites;
@@ -118,7 +121,7 @@ export class ForwardedWrites {
       resolve,
       reject,
     });
-    // What else this turn brings goes along.
+    // Defer to a microtask, so that other writes of this turn join the call.
     if (isDue(lane, nowMs) && !lane.isPumpPlanned) {
       lane.isPumpPlanned = true;
       queueMicrotask(() => {
@@ -142,7 +145,7 @@ export class ForwardedWrites {
     return lane;
   }
 
-  /** It leads no more: what waits for its turn was not sent, and calls under way are not waited for. */
+  /** The node is no longer the leader: rejects queued writes, and abandons the calls in flight. */
   #forget(leader: NodeId, lane: Lane): void {
     this.#close(leader, lane);
     for (const { reject } of lane.waiting.splice(0)) reject(notLeader());
@@ -200,7 +203,7 @@ export class ForwardedWrites {
   }
 }
 
-/** Whether those that wait go now. */
+/** Whether the queued writes should be sent now. */
 function isDue({ waiting, sent }: Lane, nowMs: number): boolean {
   const [first] = waiting;
   if (first === undefined || sent.size >= FORWARD_CALLS_MAX) return false;
@@ -209,7 +212,7 @@ function isDue({ waiting, sent }: Lane, nowMs: number): boolean {
   return true;
 }
 
-/** Refuses what has waited for its turn for too long. */
+/** Rejects queued writes whose deadline has passed. */
 function refuseLate(lane: Lane, nowMs: number): void {
   const late = lane.waiting.filter(({ deadlineMs }) => deadlineMs <= nowMs);
   if (late.length === 0) return;
@@ -217,7 +220,7 @@ function refuseLate(lane: Lane, nowMs: number): void {
   for (const { reject } of late) reject(new OperatingError("timeout", LATE));
 }
 
-/** Ends the waits of all whose time is over. */
+/** Fails all writes whose deadline has passed, whether queued or in flight. */
 function endLate(lane: Lane, nowMs: number): void {
   refuseLate(lane, nowMs);
   for (const batch of lane.sent) {
@@ -227,14 +230,14 @@ function endLate(lane: Lane, nowMs: number): void {
   }
 }
 
-/** What a leader that is being stopped has refused is for the next one. */
+/** Maps the rejection by a stopping leader to `not_leader`, so the write goes to its successor. */
 function refusalOf(
   { code, error }: Extract<WriteAnswer, { readonly error: string }>,
 ): OperatingError {
   return new OperatingError(code === "not_ready" ? "not_leader" : code, error);
 }
 
-/** Carries out the writes of a call, all at once. @returns what became of each, as text. */
+/** Executes a call's writes concurrently on the leader. @returns their results as JSON text. */
 export async function answerWrites(
   call: { readonly writes: readonly WriteInCall[]; readonly body: Uint8Array<ArrayBuffer> },
   write: (
@@ -263,7 +266,7 @@ export async function answerWrites(
   return JSON.stringify(await Promise.all(answers));
 }
 
-/** The next ones: at least one, then within the bounds of a call. */
+/** Takes the writes for the next call: at least one, and more within the limits. */
 function take(waiting: Waiting[]): readonly Waiting[] {
   let count = 0;
   let bytes = 0;

@@ -27,7 +27,7 @@ function setUp(): {
   readonly writes: ForwardedWrites;
   readonly calls: Call[];
   readonly clock: FakeClock;
-  /** What watches the leader now. */
+  /** The currently registered leader watch. */
   readonly watches: Set<Watch>;
 } {
   const watches = new Set<Watch>();
@@ -55,7 +55,7 @@ function send(writes: ForwardedWrites, byte: number): Promise<Answer> {
   return writes.send(LEADER, { payload: Uint8Array.of(byte), format: byte, timeoutMs: 1000 });
 }
 
-/** Lets what is due in this turn happen. */
+/** Runs the work that is due in this turn. */
 function turn(): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, 0));
 }
@@ -72,7 +72,7 @@ async function answer(call: Call | undefined): Promise<void> {
   await turn();
 }
 
-Deno.test("ForwardedWrites sends together what comes together, and each gets its own answer", async () => {
+Deno.test("ForwardedWrites batches concurrent writes, and gives each its own result", async () => {
   const { writes, calls } = setUp();
   const sent = [send(writes, 1), send(writes, 20), send(writes, 3)];
   const refused = rejects(sent[1] ?? Promise.resolve(), { code: "key_reused", message: "not 20" });
@@ -84,7 +84,7 @@ Deno.test("ForwardedWrites sends together what comes together, and each gets its
   await refused;
 });
 
-Deno.test("ForwardedWrites keeps few calls under way, and gathers meanwhile", async () => {
+Deno.test("ForwardedWrites limits the calls in flight, and batches meanwhile", async () => {
   const { writes, calls } = setUp();
   const sent: Promise<Answer>[] = [];
   for (let byte = 1; byte <= 9; byte++) {
@@ -101,7 +101,7 @@ Deno.test("ForwardedWrites keeps few calls under way, and gathers meanwhile", as
   ]);
 });
 
-Deno.test("ForwardedWrites lets no call follow on a larger one before that is answered", async () => {
+Deno.test("ForwardedWrites sends no call behind a larger one until that completes", async () => {
   const { writes, calls } = setUp();
   const sent = [send(writes, 1), send(writes, 2)];
   const sizes = (): number[] => calls.map((call) => call.writes.length);
@@ -122,7 +122,7 @@ Deno.test("ForwardedWrites lets no call follow on a larger one before that is an
   await Promise.all(sent);
 });
 
-Deno.test("ForwardedWrites keeps no write for long behind a larger call that is held up", async () => {
+Deno.test("ForwardedWrites waits only briefly behind a larger call that is stalled", async () => {
   const { writes, calls, clock, watches } = setUp();
   const sent = [send(writes, 1), send(writes, 2)];
   await turn();
@@ -136,7 +136,7 @@ Deno.test("ForwardedWrites keeps no write for long behind a larger call that is 
   await Promise.all(sent);
 });
 
-Deno.test("ForwardedWrites does not send what nobody waits for any more", async () => {
+Deno.test("ForwardedWrites does not send expired writes", async () => {
   const { writes, calls, clock } = setUp();
   const sent = [send(writes, 1)];
   await turn();
@@ -154,7 +154,7 @@ Deno.test("ForwardedWrites does not send what nobody waits for any more", async 
   strictEqual(calls.length, 3);
 });
 
-Deno.test("ForwardedWrites fails all writes of a call that failed, and goes on", async () => {
+Deno.test("ForwardedWrites fails all writes of a failed call, and continues", async () => {
   const { writes, calls } = setUp();
   const lost = rejects(send(writes, 1), { code: "outcome_unknown" });
   await turn();
@@ -166,7 +166,7 @@ Deno.test("ForwardedWrites fails all writes of a call that failed, and goes on",
   await short;
 });
 
-Deno.test("ForwardedWrites has what a leader refused that is being stopped sent to the next one", async () => {
+Deno.test("ForwardedWrites redirects writes rejected by a stopping leader to the next one", async () => {
   const { writes, calls } = setUp();
   const refused = rejects(send(writes, 1), { code: "not_leader" });
   await turn();
@@ -175,7 +175,7 @@ Deno.test("ForwardedWrites has what a leader refused that is being stopped sent 
   await refused;
 });
 
-Deno.test("ForwardedWrites gives up a leader that fell silent when another one leads, and may ask it anew", async () => {
+Deno.test("ForwardedWrites abandons a silent leader after a leader change, and can use it again later", async () => {
   const { writes, calls, watches } = setUp();
   const lost = { code: "outcome_unknown", message: "leadership lost while committing log" };
   const silent = [rejects(send(writes, 1), lost)];
@@ -195,7 +195,7 @@ Deno.test("ForwardedWrites gives up a leader that fell silent when another one l
   strictEqual(watches.size, 0);
 });
 
-Deno.test("ForwardedWrites has each wait no longer than its client does, whoever is in a call with it", async () => {
+Deno.test("ForwardedWrites enforces each write's own deadline within a call", async () => {
   const { writes, calls, clock, watches } = setUp();
   const write = { payload: Uint8Array.of(5), format: 0 };
   const hasty = writes.send(LEADER, { ...write, timeoutMs: 100 });
@@ -208,7 +208,7 @@ Deno.test("ForwardedWrites has each wait no longer than its client does, whoever
   strictEqual((await patient).raftIndex, 5);
 });
 
-Deno.test("answerWrites() gives no more long results than one text holds: twenty of 30 MB ended the leader", async () => {
+Deno.test("answerWrites() limits the total size of results: twenty of 30 MB would crash the leader", async () => {
   const writes = Array.from({ length: 3 }, () => ({ format: 0, sizeBytes: 0 }));
   const results = JSON.stringify(["x".repeat(RESULTS_TOGETHER_LENGTH_MAX / 2)]);
   const answers = JSON.parse(

@@ -1,9 +1,10 @@
 /**
- * Requests that only the leader can carry out, on whatever node they arrive: they go to it, and again to
- * its successor, until the client's time is over (rules X1, E5). A write has a name by then, the client's
- * own or one of this node's session, so sending it again never doubles it; what was refused may go again
- * in any case, and reads may, too.
- * Not here: which requests need the leader (database.ts), how they travel (transport).
+ * Forwards requests that need the leader, and retries them with its successor until the client's
+ * timeout (leadership transfer, E5). Each write carries a deduplication id, either the client's
+ * idempotency key or one from this node's session, so a retry is never applied twice
+ * (forwarded-write deduplication, X1). Reads and rejected requests are always safe to retry.
+ *
+ * database.ts decides which requests need the leader; src/transport carries them.
  */
 import { type ErrorCode, isCode, notLeader, OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
@@ -17,10 +18,13 @@ import { ForwardingSession } from "./forwarding_session.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../limits.ts";
 import type { Node } from "../node.ts";
 
-/** Pause before a request goes to the same leader again; it ends when another one is known. */
+/** The delay before retrying with the same leader. It ends early when another leader is known. */
 export const FORWARD_RETRY_MS = 20;
 
-/** But for `not_leader`, which the next leader may be asked about. */
+/**
+ * Errors that mean an attempt had no effect. `not_leader` is not listed, because it is retried with
+ * the next leader.
+ */
 const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "disk_full",
   "keys_full",
@@ -31,54 +35,54 @@ const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "unauthorized",
 ]);
 
-/** What a leader is asked to do; `body` in its bytes. */
+/** A forwarded request. Its `body` is sent separately, as bytes. */
 export type ForwardedWork =
   /** `body` is an encoded command. */
   | { readonly kind: "execute"; readonly format: ResultFormat }
-  /** `body` is several of them (forwarded_writes.ts). */
+  /** `body` is several encoded commands (forwarded_writes.ts). */
   | { readonly kind: "executes"; readonly writes: readonly WriteInCall[] }
-  /** `body` is the client's own, in UTF-8. */
+  /** `body` is the client's request body, in UTF-8. */
   | {
     readonly kind: "query" | "request";
     readonly bodyKind: RequestBody["kind"];
     readonly request: ForwardedQuery;
   };
 
-/** Carries a request to a leader. */
+/** Sends a request to a leader. */
 export interface LeaderCalls {
   /**
-   * @throws {OperatingError} the leader's own; `not_leader` also when it cannot have been reached, and
-   * `outcome_unknown` when it may have been and nothing came back.
+   * @throws {OperatingError} the leader's error; `not_leader` also if the request cannot have
+   * reached it; `outcome_unknown` if it may have, and no response came.
    */
   forward(
     leader: NodeId,
     request: {
       readonly work: ForwardedWork;
       readonly body: Uint8Array;
-      /** The client's `Authorization`; several writes have each their own. */
+      /** The client's `Authorization` header. In a batch, each write has its own. */
       readonly credentials?: string | undefined;
     },
     options: { readonly timeoutMs: number; readonly signal: AbortSignal | undefined },
   ): Promise<Answer>;
 }
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class Forwarding {
   readonly #node: Node;
   readonly #clock: Clock;
   readonly #calls: LeaderCalls;
   readonly #session: ForwardingSession;
   readonly #writes: ForwardedWrites;
-  /** One that is not sent yet. */
+  /** A barrier that has not been sent yet. */
   #nextBarrier: Promise<LogIndex> | undefined;
-  /** Settles, never with an error, when the one that was sent last has. */
+  /** Resolves when the last barrier sent has settled. Never rejects. */
   #lastBarrier: Promise<unknown> = Promise.resolve();
 
   constructor(options: {
     readonly node: Node;
     readonly clock: Clock;
     readonly calls: LeaderCalls;
-    /** 8 random bytes of this process. */
+    /** 8 random bytes that identify this process. */
     readonly bootNonce: Uint8Array;
     readonly onBug: (error: unknown) => void;
   }) {
@@ -103,9 +107,10 @@ export class Forwarding {
   }
 
   /**
-   * Writes an encoded command, on this node when it leads by then. `isNamed`: it has the client's own name. `isPromised`: it
-   * waits for a leader for as long as it has time.
-   * @throws {OperatingError} refused, or `outcome_unknown`.
+   * Writes an encoded command through the leader, which may be this node by then.
+   * `isNamed`: the command carries the client's idempotency key.
+   * `isPromised`: the write waits for a leader until its timeout, not just briefly.
+   * @throws {OperatingError} a rejection, or `outcome_unknown`.
    */
   async write(write: {
     readonly payload: Uint8Array;
@@ -128,7 +133,7 @@ export class Forwarding {
           payload: () => attachRetryName(payload, named.name(format)),
         });
       } catch (error) {
-        // Never proposed under this name, or its session was not known: nothing happened.
+        // The write had no effect: it was never proposed with this id, or the session was unknown.
         if (!isCode(error, "session_refused") || attempt > 0) throw error;
         this.#session.forget();
       } finally {
@@ -138,8 +143,10 @@ export class Forwarding {
   }
 
   /**
-   * Has the leader write an entry without SQL, shared by all strong reads that come while the one before it is under
-   * way (rule A5). @returns its index. @throws {OperatingError}
+   * Has the leader write a strong-read barrier (A5). All reads that arrive while the previous
+   * barrier is in flight share one.
+   * @returns the barrier's index.
+   * @throws {OperatingError}
    */
   async barrier(timeoutMs: number): Promise<LogIndex> {
     const barrier = this.#nextBarrier ?? this.#barrierBehind(this.#lastBarrier);
@@ -154,7 +161,7 @@ export class Forwarding {
       format: 0,
       deadlineMs: this.#deadline(undefined),
     });
-    // Whoever comes from now on was not there when it was sent.
+    // Later reads must not reuse this barrier: it was sent before they arrived.
     this.#nextBarrier = undefined;
     this.#lastBarrier = barrier.catch(() => undefined);
     try {
@@ -165,8 +172,8 @@ export class Forwarding {
   }
 
   /**
-   * Asks the leader a query, or a request that most likely does not write.
-   * @throws {OperatingError} `not_leader` also when this node leads by now.
+   * Forwards a query, or a mixed request that most likely does not write.
+   * @throws {OperatingError} `not_leader` also if this node has become the leader.
    */
   async read(
     work: ForwardedWork & { readonly kind: "query" | "request" },
@@ -210,17 +217,17 @@ export class Forwarding {
     });
   }
 
-  /** Tries until it is done, refused for good, or too late. */
+  /** Retries until the request succeeds, fails permanently or times out. */
   async #withLeader(deadlineMs: number, attempt: {
-    /** Undefined when this node is asked itself in another way. */
+    /** Runs the request if this node is the leader. If undefined, the caller handles that case. */
     readonly local: (() => Promise<Answer>) | undefined;
-    /** Whether it may be sent again although it may have happened. */
+    /** Whether it is safe to retry after an unknown outcome. */
     readonly isRepeatable: boolean;
-    /** How long there may be no leader. */
+    /** How long to wait while there is no leader. */
     readonly leaderWaitMs: number;
     readonly remote: (leader: NodeId, leftMs: number) => Promise<Answer>;
   }): Promise<Answer> {
-    /** How an attempt has ended that may have happened. */
+    /** The error of an earlier attempt whose outcome is unknown. */
     let unknown: OperatingError | undefined;
     for (;;) {
       const leftMs = deadlineMs - this.#clock.monotonicMs();
@@ -232,7 +239,7 @@ export class Forwarding {
         if (attempt.local === undefined) throw notLeader();
         return await attempt.local();
       } catch (error) {
-        // This attempt came to nothing, but one before it may have happened.
+        // This attempt had no effect, but an earlier one may have.
         if (unknown !== undefined && isRefusal(error)) throw unknown;
         if (isCode(error, "outcome_unknown") && attempt.isRepeatable) unknown = error;
         else if (!isCode(error, "not_leader")) throw error;
@@ -242,17 +249,20 @@ export class Forwarding {
     }
   }
 
-  /** Undefined while there is none, and when no time is left. */
+  /** Undefined if there is no leader or no time left. */
   #presentLeader(leftMs: number): NodeId | undefined {
     return leftMs <= 0 ? undefined : this.#node.leaderWaits.present;
   }
 
-  /** Waits for a leader, for `waitMs` at most; NOBODY when there is none by then. */
+  /** Waits up to `waitMs` for a leader; NOBODY if there is none by then. */
   async #untilLeader(waitMs: number): Promise<NodeId> {
     return waitMs <= 0 ? NOBODY : await this.#node.leaderWaits.untilKnown(waitMs);
   }
 
-  /** For `call` until another one leads, or its client's time is over, which a call does not know: it may wait for others. */
+  /**
+   * Waits for `call` until another node is the leader or the client's deadline passes. The call
+   * does not enforce the deadline itself, because it may be queued behind others.
+   */
   async #whileLeading(
     leader: NodeId,
     { call, deadlineMs }: { readonly call: Promise<Answer>; readonly deadlineMs: number },
@@ -275,7 +285,8 @@ export class Forwarding {
   async #openSession(
     session: { readonly nodeId: number; readonly bootNonce: bigint },
   ): Promise<void> {
-    // Not what is applied: after a start that may be long before the session of the last process.
+    // Not the applied index: after a restart, that may be far before the previous process's
+    // session.
     let seenIndex = this.#node.loop.hardState.commit;
     for (let attempt = 0;; attempt++) {
       try {
@@ -288,17 +299,20 @@ export class Forwarding {
       } catch (error) {
         if (!isCode(error, "session_refused") || attempt > 0) throw this.#harmless(error);
       }
-      // What is committed there has yet to come here, too. Whatever is written now is behind that session.
+      // This node's commit index is behind the previous session. A new barrier comes after it.
       seenIndex = await this.barrier(FORWARD_TIMEOUT_MS_DEFAULT);
     }
   }
 
-  /** Of an entry that changes no data: whatever becomes of it, the read or write that needed it may just be sent again. */
+  /**
+   * Reports an unknown outcome as a plain failure. The entry changes no data, so the read or write
+   * that needed it is safe to retry.
+   */
   #harmless(error: unknown): unknown {
     return isCode(error, "outcome_unknown") ? this.#tooLate() : error;
   }
 
-  /** What others wait for, too, goes on when the time of one of them is over. */
+  /** Applies one caller's deadline to a shared operation, which continues for the other callers. */
   async #inTime<T>(shared: Promise<T>, deadlineMs: number): Promise<T> {
     const { promise, reject } = Promise.withResolvers<never>();
     const leftMs = Math.max(0, deadlineMs - this.#clock.monotonicMs());
@@ -320,7 +334,7 @@ export class Forwarding {
   }
 }
 
-/** Whether an attempt has left no trace, which says nothing of those before it. */
+/** Whether this attempt had no effect. That says nothing about earlier attempts. */
 function isRefusal(error: unknown): boolean {
   return error instanceof OperatingError && REFUSALS.has(error.code);
 }

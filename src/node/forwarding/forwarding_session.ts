@@ -1,7 +1,8 @@
 /**
- * The names of the writes that this process passes on (rule X1): a session with the cluster, opened through
- * the log before the first of them, and a sequence number each. With its name a write can be sent again,
- * to whoever leads, and happens once; the state keeps the answers from the lowest outstanding one on.
+ * Assigns ids for forwarded-write deduplication (X1). An id is this process's session, opened
+ * through the log before its first forwarded write, and a sequence number. A write can be retried
+ * with any leader and is applied once. The database keeps the results from the lowest outstanding
+ * sequence number on.
  */
 import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -9,31 +10,31 @@ import type { ForwardingSession as SessionName } from "../../command/deduplicati
 import type { ResultFormat } from "../../command/request.ts";
 import { FORWARDED_WRITES_MAX } from "../limits.ts";
 
-/** A write's name, until it is answered for good. */
+/** The id of an outstanding write. */
 export interface NamedWrite {
-  /** The name as it goes into the next attempt. */
+  /** The id to attach to the next attempt. */
   name(format: ResultFormat): SessionName;
-  /** Nobody waits for the answer any more. */
+  /** Releases the id when the caller no longer waits for the result. */
   end(): void;
 }
 
-/** See the file's header. One per process. */
+/** One per process. */
 export class ForwardingSession {
   readonly #nodeId: () => number;
   readonly #bootNonce: bigint;
-  /** Writes `open_session` to the log, wherever the leader is. */
+  /** Writes `open_session` to the log through the leader. */
   readonly #open: (
     session: { readonly nodeId: number; readonly bootNonce: bigint },
   ) => Promise<void>;
   #opening: Promise<void> | undefined;
   #isOpen = false;
   #sequence = 0;
-  /** Ascending, since sequences are given in order. */
+  /** In ascending order, because sequence numbers are assigned in order. */
   readonly #outstanding = new Set<number>();
 
   constructor(options: {
     readonly nodeId: () => number;
-    /** Of this process: 8 bytes. */
+    /** 8 random bytes that identify this process. */
     readonly bootNonce: Uint8Array;
     readonly open: (
       session: { readonly nodeId: number; readonly bootNonce: bigint },
@@ -46,12 +47,15 @@ export class ForwardingSession {
     this.#bootNonce = new DataView(bootNonce.buffer, bootNonce.byteOffset, 8).getBigUint64(0);
   }
 
-  /** Whether a write can be named without waiting. */
+  /** Whether `begin` may be called without waiting for `open`. */
   get isOpen(): boolean {
     return this.#isOpen;
   }
 
-  /** Names the next write. The session must have been open. @throws {OperatingError} `overloaded`. */
+  /**
+   * Assigns the next id. The session must have been opened.
+   * @throws {OperatingError} `overloaded`.
+   */
   begin(): NamedWrite {
     if (this.#outstanding.size >= FORWARDED_WRITES_MAX) {
       throw new OperatingError("overloaded", "Cannot pass on write: too many wait for an answer");
@@ -71,7 +75,7 @@ export class ForwardingSession {
     };
   }
 
-  /** The cluster does not know the session (any more): the next write opens it anew. */
+  /** Called when the cluster does not know the session. The next write reopens it. */
   forget(): void {
     this.#opening = undefined;
     this.#isOpen = false;
@@ -82,7 +86,7 @@ export class ForwardingSession {
     return own;
   }
 
-  /** Opens the session, or waits until it is open. @throws {OperatingError} what hinders it. */
+  /** Opens the session, or joins an attempt in progress. @throws {OperatingError} */
   async open(): Promise<void> {
     const opening = this.#opening ??
       this.#open({ nodeId: this.#nodeId(), bootNonce: this.#bootNonce });

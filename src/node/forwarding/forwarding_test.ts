@@ -16,7 +16,10 @@ const TICK_MS = 50;
 
 const LEADER = nodeId(2);
 
-/** A node that follows node 2, as far as forwarding looks at it. It has yet to apply what is committed. */
+/**
+ * A fake follower of node 2, with only what forwarding uses. Its apply lags behind the commit
+ * index.
+ */
 function follower(clock: Clock): Node {
   return {
     id: 1,
@@ -39,7 +42,7 @@ function follower(clock: Clock): Node {
   } as unknown as Node;
 }
 
-/** Passes on a write with its client's own name, which is answered with `codes`, one after the other. */
+/** Forwards a write with an idempotency key. Its attempts fail with `codes`, in order. */
 async function passOn(codes: readonly ErrorCode[]): Promise<number> {
   const clock = new FakeClock();
   let attempts = 0;
@@ -69,14 +72,14 @@ async function passOn(codes: readonly ErrorCode[]): Promise<number> {
   return attempts;
 }
 
-Deno.test("Forwarding.write() does not call refused what an earlier attempt may have done (X1, X2)", async () => {
+Deno.test("Forwarding.write() reports no rejection if an earlier attempt may have succeeded (X1, X2)", async () => {
   for (const code of ["overloaded", "disk_full", "timeout", "keys_full", "not_ready"] as const) {
     deepStrictEqual(await passOn(["outcome_unknown", code]), 2, code);
     deepStrictEqual(await passOn(["not_leader", code]), 2, code);
   }
 });
 
-Deno.test("Forwarding.write() goes to the next leader as soon as that is known, without a pause (E5)", async () => {
+Deno.test("Forwarding.write() retries with the next leader as soon as it is known (E5)", async () => {
   const clock = new FakeClock();
   let leaderId = LEADER;
   const leaderWaits = new LeaderWaits(
@@ -115,7 +118,7 @@ Deno.test("Forwarding.write() goes to the next leader as soon as that is known, 
   strictEqual((await answer).raftIndex, 10);
 });
 
-Deno.test("Forwarding.write() asks a leader that has joined behind what is applied here", async () => {
+Deno.test("Forwarding.write() reaches a leader whose join is not applied here yet", async () => {
   const asked: NodeId[] = [];
   const forwarding = new Forwarding({
     node: follower(new FakeClock()),
@@ -136,7 +139,7 @@ Deno.test("Forwarding.write() asks a leader that has joined behind what is appli
   deepStrictEqual(asked, [LEADER]);
 });
 
-Deno.test("Forwarding.write() opens its session in place of the last process's, also while this one has yet to apply that (X1)", async () => {
+Deno.test("Forwarding.write() replaces the previous process's session, even before this node has applied it (X1)", async () => {
   const clock = new FakeClock();
   const sent: Command[] = [];
   const forwarding = new Forwarding({
@@ -159,7 +162,7 @@ Deno.test("Forwarding.write() opens its session in place of the last process's, 
   deepStrictEqual(opening, { kind: "open_session", nodeId: 1, bootNonce: 0n, seenIndex: 9 });
 });
 
-Deno.test("Forwarding.write() opens its session also before this node has the log up to that of its last process (X1)", async () => {
+Deno.test("Forwarding.write() opens its session even before this node's log contains the previous one (X1)", async () => {
   const clock = new FakeClock();
   const sent: Command[] = [];
   const lastOpenedIndex = 15;
@@ -192,7 +195,7 @@ Deno.test("Forwarding.write() opens its session also before this node has the lo
   ]);
 });
 
-Deno.test("Forwarding.barrier() is one entry for all that wait, and a new one for who comes behind it (A5)", async () => {
+Deno.test("Forwarding.barrier() shares one entry among waiting reads, and uses a new one for later reads (A5)", async () => {
   const calls: PromiseWithResolvers<Answer>[] = [];
   const clock = new FakeClock();
   const forwarding = new Forwarding({
@@ -225,7 +228,7 @@ Deno.test("Forwarding.barrier() is one entry for all that wait, and a new one fo
   deepStrictEqual(await later, [9, 9]);
 });
 
-/** Asks a leader that dies of it, and has no successor. */
+/** Sends a request to a leader that dies while handling it and has no successor. */
 async function askDying(ask: (forwarding: Forwarding) => Promise<unknown>): Promise<void> {
   let leaderId: NodeId = LEADER;
   const clock = new FakeClock();
@@ -263,16 +266,16 @@ async function askDying(ask: (forwarding: Forwarding) => Promise<unknown>): Prom
   await ended;
 }
 
-Deno.test("Forwarding.barrier() that is lost with its leader leaves nothing unknown: a read may just be asked again (A5)", async () => {
+Deno.test("Forwarding.barrier() that is lost with its leader fails with a retryable error (A5)", async () => {
   await askDying((forwarding) => forwarding.barrier(1000));
 });
 
-Deno.test("Forwarding.write() has not happened when the opening of its session is lost with the leader (X1)", async () => {
+Deno.test("Forwarding.write() is rejected when the opening of its session is lost with the leader (X1)", async () => {
   const write = { payload: writePayload(), format: 0, isNamed: false, timeoutMs: 1000 };
   await askDying((forwarding) => forwarding.write(write));
 });
 
-Deno.test("Forwarding.write() ends with its own time, however patient those are that go in one call with it", async () => {
+Deno.test("Forwarding.write() times out at its own deadline, regardless of the other writes in its call", async () => {
   const clock = new FakeClock();
   const forwarding = new Forwarding({
     node: follower(clock),

@@ -1,6 +1,6 @@
 /**
- * One write and one fsync to the log at a time (rule D6): what comes while an fsync runs waits, and
- * goes out together in the next one. That is the group commit.
+ * Group commit. Only one write and fsync of the log is in flight at a time (no writes during fsync,
+ * D6). Entries that arrive meanwhile are written together in the next one.
  */
 import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
@@ -11,49 +11,51 @@ import { Histogram } from "../../telemetry/histogram.ts";
 import type { EntryTail } from "./entry_tail.ts";
 import type { HardState, LogEntry, LogPort } from "../ports.ts";
 
-/** How long to wait before entries that met a full disk are written again. */
+/** The delay before retrying a write after a full disk. */
 const DISK_FULL_RETRY_MS = 250;
 
 /**
- * So many syncs in a row that found the thread idle, and the next one may block it. A single one tells
- * nothing: of many writes that come together the first is alone, too.
+ * After this many consecutive syncs on an otherwise idle thread, the next one may block the thread.
+ * One is not enough evidence: the first write of a burst is also alone.
  */
 const IDLE_SYNCS_MIN = 8;
 
-/** One batch from the engine, and what to do once it is durable. */
+/** One batch from the Raft core, and what to do once it is durable. */
 export interface AppendWork {
   readonly entries: readonly LogEntry[];
   readonly hardState: HardState;
-  /** False when only the commit index changed: it waits for the next write (rule D2 holds on start). */
+  /**
+   * False if only the commit index changed. It is then stored with the next write, which is safe
+   * because startup takes max(logged, applied) (durable commit index, D2).
+   */
   readonly mustSync: boolean;
-  /** Called on the node's loop, in order, once this and all earlier work is durable. */
+  /** Called from the event loop, in order, once this and all earlier work is durable. */
   readonly onDurable: () => void;
 }
 
-/** Something else that is done to the log, alone with it. */
+/** Another operation that needs exclusive access to the log. */
 interface Task {
   readonly run: () => Promise<void>;
   readonly refuse: (error: OperatingError) => void;
-  /** Whether it goes before entries that wait for room. */
+  /** Whether it may run ahead of entries that wait for free space. */
   readonly mayMakeRoom: boolean;
 }
 
-/** See the file's header. */
 export class AppendQueue {
   readonly #log: LogPort;
   readonly #tail: EntryTail;
   readonly #clock: Clock;
   readonly #isIdle: () => boolean;
   readonly #onFatal: (error: unknown) => void;
-  /** In order; a task waits for all work before it and holds back all work behind it. */
+  /** In order. A task waits for all earlier work and blocks all later work. */
   #waiting: (AppendWork | Task)[] = [];
   #busy = false;
   #diskFull = false;
   #isStopping = false;
-  /** Entries were dropped: none may follow them. */
+  /** Entries were dropped, so no later entries may be written. */
   #isGivenUp = false;
   #idle: (() => void)[] = [];
-  /** How long the log takes to be durable, each time. */
+  /** The latency of each fsync. */
   readonly syncTimes = new Histogram();
   #idleSyncs = 0;
 
@@ -61,7 +63,7 @@ export class AppendQueue {
     readonly log: LogPort;
     readonly tail: EntryTail;
     readonly clock: Clock;
-    /** Asked before each fsync: whether nothing else needs this thread while it lasts. */
+    /** Called before each fsync: whether nothing else needs this thread while it runs. */
     readonly isIdle: () => boolean;
     readonly onFatal: (error: unknown) => void;
   }) {
@@ -72,17 +74,17 @@ export class AppendQueue {
     this.#onFatal = options.onFatal;
   }
 
-  /** Whether an fsync runs or waits. */
+  /** Whether a write, a task or a retry is in progress. */
   get isBusy(): boolean {
     return this.#busy;
   }
 
-  /** True while entries wait for room on the disk: new writes are refused before they are proposed. */
+  /** True while entries wait for disk space. New writes are then rejected before being proposed. */
   get isDiskFull(): boolean {
     return this.#diskFull;
   }
 
-  /** Adds work; it starts at once when nothing runs. */
+  /** Queues work, and starts it if the queue is idle. */
   add(work: AppendWork): void {
     if (this.#isGivenUp || this.#isToBeLost(work)) return;
     this.#waiting.push(work);
@@ -90,8 +92,9 @@ export class AppendQueue {
   }
 
   /**
-   * Whether the disk is full and this brings nothing for the log but answers to messages. Peers ask again with each
-   * heartbeat, and answers kept for hours would fill the memory: they are dropped, as messages may be.
+   * Whether to drop work that only carries responses to peers while the disk is full. Peers ask
+   * again with each heartbeat, so hours of queued responses would exhaust memory. Raft tolerates
+   * lost messages.
    */
   #isToBeLost({ entries, hardState }: AppendWork): boolean {
     const last = this.#waiting.at(-1);
@@ -100,9 +103,9 @@ export class AppendQueue {
   }
 
   /**
-   * Runs `task` behind all that was added before, alone with the log, for example to save a marker. With
-   * `mayMakeRoom` it does not wait for entries that meet a full disk: it may be what gets them their
-   * room.
+   * Runs `task` with exclusive access to the log after all earlier work, for example to write a
+   * snapshot record. With `mayMakeRoom` it does not wait for entries that hit a full disk, because
+   * it may free the space that they need.
    */
   runExclusive(task: () => Promise<void>, { mayMakeRoom = false } = {}): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -113,12 +116,12 @@ export class AppendQueue {
     });
   }
 
-  /** From now on nothing waits for room: what meets a full disk is dropped, as in a crash. */
+  /** Stops retrying: from now on, entries that hit a full disk are dropped, as in a crash. */
   stop(): void {
     this.#isStopping = true;
   }
 
-  /** Resolves when nothing runs and nothing waits. */
+  /** Resolves when no work is running or queued. */
   untilIdle(): Promise<void> {
     if (!this.#busy) return Promise.resolve();
     return new Promise((resolve) => {
@@ -151,7 +154,7 @@ export class AppendQueue {
     return works;
   }
 
-  /** Idle before it tells what became durable: whoever has waited for that may bring more at once. */
+  /** Clears `#busy` before the `onDurable` callbacks, which may add more work immediately. */
   #run(task: Promise<readonly AppendWork[] | void>): void {
     this.#busy = true;
     const done = task.then((durable) => {
@@ -211,7 +214,10 @@ export class AppendQueue {
     return await this.#sync(works, entries);
   }
 
-  /** Nothing was written. The same entries go again: they may be promised to nobody, but they are proposed. */
+  /**
+   * Nothing was written. The same entries are retried: they are not acknowledged yet, but the Raft
+   * core already has them in its log.
+   */
   async #retryLater(): Promise<void> {
     this.#diskFull = true;
     if (this.#isStopping) return this.#dropAll();
@@ -233,7 +239,7 @@ function fullDisk(): OperatingError {
   return new OperatingError("disk_full", "Cannot write to the log: the disk is full");
 }
 
-/** Entries of several batches in a row; a later batch that begins earlier replaces (Raft figure 7). */
+/** Concatenates batches. A later batch replaces the entries it overlaps (Raft figure 7). */
 function joinEntries(works: readonly AppendWork[]): readonly LogEntry[] {
   const only = works[0];
   if (works.length === 1 && only !== undefined) return only.entries;

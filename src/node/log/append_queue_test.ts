@@ -19,7 +19,7 @@ function entry(index: number, termValue = 1): LogEntry {
   };
 }
 
-/** A log that records calls; each sync ends when the test says so. */
+/** A log that records calls. The test decides when each sync completes. */
 class RecordingLog {
   readonly calls: string[] = [];
   readonly syncs: { resolve: () => void; reject: (error: unknown) => void }[] = [];
@@ -81,7 +81,7 @@ async function settle(): Promise<void> {
   for (let round = 0; round < 5; round++) await Promise.resolve();
 }
 
-Deno.test("AppendQueue writes nothing while a sync is in flight, then all that waits at once (D6)", async () => {
+Deno.test("AppendQueue writes nothing while a sync is in flight, then all queued work at once (D6)", async () => {
   const { log, queue, fates, work } = setUp();
   queue.add(work([entry(1)]));
   queue.add(work([entry(2)]));
@@ -96,7 +96,7 @@ Deno.test("AppendQueue writes nothing while a sync is in flight, then all that w
   deepStrictEqual(fates, ["durable 1", "durable 2", "durable 3,4"]);
 });
 
-Deno.test("AppendQueue lets a sync block the thread after eight in a row that found it idle", async () => {
+Deno.test("AppendQueue lets a sync block the thread after eight consecutive idle syncs", async () => {
   const { log, queue, idle, work } = setUp();
   const syncs: string[] = [];
   for (let round = 0; round < 20; round++) {
@@ -110,7 +110,7 @@ Deno.test("AppendQueue lets a sync block the thread after eight in a row that fo
   deepStrictEqual([syncs.length, ...blocking], [20, 8, 9, 19]);
 });
 
-Deno.test("AppendQueue joins batches so that a later one replaces what it overwrites", async () => {
+Deno.test("AppendQueue joins batches so that a later one replaces the entries it overlaps", async () => {
   const { log, queue, work } = setUp();
   queue.add(work([entry(1)]));
   queue.add(work([entry(2), entry(3), entry(4)]));
@@ -120,7 +120,7 @@ Deno.test("AppendQueue joins batches so that a later one replaces what it overwr
   strictEqual(log.calls[2], "append 2/1,3/2");
 });
 
-Deno.test("AppendQueue lets a change of the commit index alone wait for the next write", async () => {
+Deno.test("AppendQueue defers a change of only the commit index to the next write", async () => {
   const { log, queue, fates, work, lazyWork } = setUp();
   queue.add(lazyWork());
   deepStrictEqual([log.calls, fates], [[], ["durable "]]);
@@ -132,7 +132,7 @@ Deno.test("AppendQueue lets a change of the commit index alone wait for the next
   deepStrictEqual([log.calls.length, fates.length], [2, 3]);
 });
 
-Deno.test("AppendQueue writes the same entries again when the disk was full, and says so meanwhile", async () => {
+Deno.test("AppendQueue retries the same entries after a full disk, and reports it meanwhile", async () => {
   const { log, queue, clock, fates, work } = setUp();
   log.fullTimes = 1;
   queue.add(work([entry(1)]));
@@ -156,7 +156,7 @@ Deno.test("AppendQueue acknowledges nothing when a sync fails", async () => {
   strictEqual(log.calls.length, 2);
 });
 
-Deno.test("AppendQueue.runExclusive() runs between two writes and hands its failure to the caller", async () => {
+Deno.test("AppendQueue.runExclusive() runs between two writes and passes its error to the caller", async () => {
   const { log, queue, work } = setUp();
   queue.add(work([entry(1)]));
   const order: string[] = [];
@@ -173,7 +173,7 @@ Deno.test("AppendQueue.runExclusive() runs between two writes and hands its fail
   strictEqual(log.calls[2], "append 2/1");
 });
 
-Deno.test("AppendQueue.stop() drops what finds no room, and nothing follows it into the log", async () => {
+Deno.test("AppendQueue.stop() drops entries that hit a full disk, and all later ones", async () => {
   const { log, queue, clock, fates, work } = setUp();
   log.fullTimes = 2;
   queue.add(work([entry(1)]));
@@ -188,7 +188,7 @@ Deno.test("AppendQueue.stop() drops what finds no room, and nothing follows it i
   deepStrictEqual([log.calls, fates], [[], []]);
 });
 
-Deno.test("AppendQueue.stop() still writes what finds room", async () => {
+Deno.test("AppendQueue.stop() still writes entries that fit", async () => {
   const { log, queue, fates, work } = setUp();
   queue.add(work([entry(1)]));
   queue.add(work([entry(2)]));
@@ -200,7 +200,7 @@ Deno.test("AppendQueue.stop() still writes what finds room", async () => {
   deepStrictEqual(fates, ["durable 1", "durable 2"]);
 });
 
-Deno.test("AppendQueue writes large entries in pieces, in their order, and again when the disk was full", async () => {
+Deno.test("AppendQueue writes large entries in pieces and in order, and retries after a full disk", async () => {
   const { log, queue, clock, fates, work } = setUp();
   const large = { ...entry(2), payload: new Uint8Array(LARGE_ENTRY_BYTES) };
   log.fullTimes = 1;
@@ -211,7 +211,7 @@ Deno.test("AppendQueue writes large entries in pieces, in their order, and again
   clock.advance(250);
   await settle();
   await settle();
-  // What came meanwhile goes with it.
+  // Entries that arrived meanwhile are written with it.
   deepStrictEqual(log.calls, ["large", "large", "append 1/1,2/1,3/1", "sync"]);
   deepStrictEqual([queue.isDiskFull, queue.isBusy], [false, true]);
   log.syncs[0]?.resolve();

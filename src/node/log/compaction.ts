@@ -1,12 +1,14 @@
 /**
- * Keeps the log bounded: now and then asks the state machine for a durable state, records it in the
- * log as a marker, and lets the log behind it go, but for a tail that spares slow followers a snapshot.
+ * Keeps the log bounded. Periodically takes a snapshot, writes a snapshot record to the log, and
+ * deletes older entries, except for a tail that spares slow followers a snapshot transfer.
  *
- * Order: state durable, then the marker durable, then purge, then old generations.
- * A crash between any two steps leaves a start that finds the newest marker's state and its log.
- * In RAM mode a snapshot copies the database, so it waits until the log has grown by the database's
- * size as well, unless the operator has said how many entries call for one (rule N4); in disk mode it
- * costs one fsync (rule D3).
+ * The order is: make the snapshot durable, make its record durable, purge the log, delete old
+ * generations. After a crash between any two steps, startup finds the latest record's database and
+ * the log that follows it.
+ *
+ * In RAM mode a snapshot copies the database, so it also waits until the log has grown by the
+ * database's size, unless the operator has set an entry count (RAM-mode snapshots, N4). In disk
+ * mode a snapshot costs one fsync (durable applied index, D3).
  */
 import { runInBackground } from "../../base/background.ts";
 import { isCode, OperatingError } from "../../base/errors.ts";
@@ -14,10 +16,10 @@ import { type LogIndex, logIndex } from "../../base/ids.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { LogPort, QueryPort, SnapshotPort } from "../ports.ts";
 
-/** Log that stays behind a snapshot for members that are a little behind, at most. */
+/** The maximum size of the log kept before a snapshot for slightly lagging members. */
 export const TRAILING_LOG_BYTES = 256 * 1024 * 1024;
 
-/** How often, and how far apart, it is looked whether the state holds an entry. Milliseconds. */
+/** The number of polls while waiting for an entry to be applied, and their interval. */
 const APPLIED_LOOKS_MAX = 50;
 const APPLIED_LOOK_MS = 20;
 
@@ -28,15 +30,18 @@ export type CompactionSource =
 
 /** When to compact. */
 export interface CompactionPolicy {
-  /** Entries since the last marker that call for a snapshot (`--raft-snap`). */
+  /** Entries since the last snapshot that trigger a new one (`--raft-snap`). */
   readonly entriesMin: number;
-  /** Whether they are enough in RAM mode too, however large the database is (rule N4): it was asked for. */
+  /**
+   * Set if the operator gave `entriesMin`. It then suffices in RAM mode too, regardless of the
+   * database's size (N4).
+   */
   readonly entriesSuffice?: boolean;
-  /** Bytes of log since the last marker that call for one (`--raft-snap-wal-size`); 0 for never. */
+  /** Log growth since the last snapshot that triggers one (`--raft-snap-wal-size`); 0 for never. */
   readonly bytesMin: number;
-  /** How often the two are looked at (`--raft-snap-int`). Milliseconds. */
+  /** How often the two thresholds are checked (`--raft-snap-int`). */
   readonly intervalMs: number;
-  /** Entries that stay in the log behind a snapshot; fewer where they pass TRAILING_LOG_BYTES. */
+  /** Entries kept in the log before a snapshot; fewer if they exceed TRAILING_LOG_BYTES. */
   readonly trailingEntries: number;
 }
 
@@ -52,10 +57,10 @@ export class Compaction {
   readonly #onFatal: (error: unknown) => void;
   #timer: Timer | undefined;
   #running: Promise<boolean> | undefined;
-  /** Bytes of log that the newest marker left. Not known at a start: then all of the log counts. */
+  /** The log's size after the last snapshot. Unknown at startup, so the whole log counts then. */
   #sizeAtMarker = 0;
   #stopped = false;
-  /** Ends the wait for a copy of the state. */
+  /** Abandons the wait for the database copy. */
   #giveUpCopy = (): void => undefined;
   #snapshotCount = 0;
 
@@ -65,13 +70,13 @@ export class Compaction {
     readonly clock: Clock;
     readonly policy: CompactionPolicy;
     /**
-     * Writes the marker between two appends (rule D6: the log is not touched during an fsync). False: a
-     * newer one came from elsewhere, and nothing was written.
+     * Writes the snapshot record between two appends (no writes during fsync, D6). Resolves to
+     * false, having written nothing, if a newer record exists.
      */
     readonly saveMarker: (marker: LogPort["marker"]) => Promise<boolean>;
-    /** Entries behind it must stay; undefined when nobody needs them. */
+    /** Entries after this index must be retained; undefined if no member needs them. */
     readonly heldIndex?: () => LogIndex | undefined;
-    /** False while the state is not one to keep (rule V2): then the log stays as it is. */
+    /** False in quarantine (V2). The log is then not compacted. */
     readonly isTrusted?: () => boolean;
     readonly onFatal: (error: unknown) => void;
   }) {
@@ -85,12 +90,12 @@ export class Compaction {
     this.#onFatal = options.onFatal;
   }
 
-  /** Snapshots taken since the start. */
+  /** Snapshots taken since the process started. */
   get snapshotCount(): number {
     return this.#snapshotCount;
   }
 
-  /** Looks at the policy from now on, every interval. */
+  /** Starts checking the policy periodically. */
   start(): void {
     this.#timer = this.#clock.startTimer(this.#policy.intervalMs, () => {
       runInBackground(this.#check(), this.#onFatal);
@@ -98,8 +103,9 @@ export class Compaction {
   }
 
   /**
-   * Ends the timer and waits for a snapshot that is being recorded. One that is still being copied is given up: a large
-   * one takes longer than a process may take to stop, and the next start removes what there is of it.
+   * Stops the timer and waits for a snapshot that is being recorded. One that is still being copied
+   * is abandoned: a large copy takes longer than a shutdown may, and the next start removes the
+   * partial file.
    */
   async stop(): Promise<void> {
     this.#stopped = true;
@@ -109,9 +115,9 @@ export class Compaction {
   }
 
   /**
-   * Takes a snapshot now, or joins the one that runs.
-   * @returns false when nothing was applied since the last one.
-   * @throws {OperatingError} `not_ready` once it was stopped; `disk_full`.
+   * Takes a snapshot now, or joins the one in progress.
+   * @returns false if nothing was applied since the last one.
+   * @throws {OperatingError} `not_ready` after `stop`; `disk_full`.
    */
   async snapshot(options: { readonly trailingEntries: number }): Promise<boolean> {
     if (this.#stopped) throw isShutDown();
@@ -122,22 +128,23 @@ export class Compaction {
   }
 
   /**
-   * Lets go of all of the log that a durable state holds, also of what others may need: it is damaged.
-   * Does nothing without room for a copy, or while the state is not one to keep.
+   * Takes a snapshot and deletes all of the log that it covers, even entries that peers may need,
+   * for example because they are corrupt. Does nothing in quarantine or without space for a copy.
    */
   async dropApplied(): Promise<void> {
     if (this.#stopped || !this.#isTrusted()) return;
-    // Whole files go: one begins with this, and the state is to hold what is before it. Writes come all the while.
+    // Only whole segments are deleted. This record starts a new one, and the snapshot must cover
+    // everything before it, while writes keep arriving.
     await ifRoom(this.#saveMarker(this.#log.marker));
     await this.#untilApplied(this.#log.lastIndex);
     if (this.#stopped || !this.#isTrusted()) return;
     await ifRoom(this.snapshot({ trailingEntries: 0 }));
     if (this.#stopped || !this.#isTrusted()) return;
-    // Also when nothing is new, or the snapshot was another's, who keeps more.
+    // Purge even if no snapshot was needed, or if it was another caller's that keeps a tail.
     await this.#log.purge(this.#log.marker.index);
   }
 
-  /** Or not: whoever comes again has another chance. */
+  /** Gives up after APPLIED_LOOKS_MAX polls; a later `dropApplied` tries again. */
   async #untilApplied(index: LogIndex): Promise<void> {
     for (let look = 0; look < APPLIED_LOOKS_MAX && !this.#stopped; look++) {
       if (this.#stateMachine.applied.index >= index) return;
@@ -152,7 +159,7 @@ export class Compaction {
     if (!this.#stopped) this.start();
   }
 
-  /** Large entries are kept by their bytes: a start reads all of the log that there is. */
+  /** Limits the tail by size too, because startup reads the whole log. */
   #trailingEntries(): number {
     const { firstIndex, lastIndex, sizeBytes } = this.#log;
     const entryBytes = sizeBytes / Math.max(1, lastIndex - firstIndex + 1);
@@ -173,7 +180,7 @@ export class Compaction {
   async #snapshot(trailingEntries: number): Promise<boolean> {
     if (!this.#isTrusted()) return false;
     if (this.#stateMachine.applied.index <= this.#log.marker.index) return false;
-    // One for each snapshot: a promise keeps all who have waited for it.
+    // A new promise for each snapshot: a shared one would retain every race that waited on it.
     const { promise: givenUp, resolve } = Promise.withResolvers<undefined>();
     this.#giveUpCopy = () => resolve(undefined);
     const marker = await Promise.race([this.#stateMachine.snapshot(), givenUp]);
@@ -195,8 +202,8 @@ function isShutDown(): OperatingError {
 }
 
 /**
- * Waits for a snapshot, or its marker. A full disk ends it without a change, so that it is due again after the next
- * interval, and so does the end of the node.
+ * Waits for a snapshot or its record, and ignores a full disk and shutdown. Neither changes
+ * anything, and after a full disk the snapshot is due again at the next interval.
  */
 async function ifRoom(snapshot: Promise<boolean>): Promise<void> {
   try {

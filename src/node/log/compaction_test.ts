@@ -16,7 +16,7 @@ interface Parts {
   readonly fatal: unknown[];
 }
 
-/** The state has applied up to `applied`; its database has 1,000 bytes. */
+/** The state machine has applied up to `applied`; its database has 1,000 bytes. */
 function setUp(applied: number, policy: Partial<CompactionPolicy> = {}): Parts {
   const log = new MemoryLog();
   log.entries = Array.from({ length: applied - 1 }, (_, place) => memoryEntry(2 + place));
@@ -46,7 +46,7 @@ async function pass(clock: FakeClock): Promise<void> {
 
 const ALL_STEPS = ["marker 20", "purge 17", "release but 2"];
 
-Deno.test("Compaction.snapshot() records the marker before log and old state go", async () => {
+Deno.test("Compaction.snapshot() writes the snapshot record before deleting the log and old generations", async () => {
   const { compaction, log } = setUp(20);
   ok(await compaction.snapshot({ trailingEntries: 3 }));
   deepStrictEqual([log.calls, log.marker.generation], [ALL_STEPS, 2]);
@@ -54,7 +54,7 @@ Deno.test("Compaction.snapshot() records the marker before log and old state go"
   deepStrictEqual([log.calls, compaction.snapshotCount], [ALL_STEPS, 1]);
 });
 
-Deno.test("Compaction.snapshot() joins the one that runs", async () => {
+Deno.test("Compaction.snapshot() joins the one in progress", async () => {
   const { compaction, stateMachine } = setUp(20);
   const both = [
     compaction.snapshot({ trailingEntries: 3 }),
@@ -63,7 +63,7 @@ Deno.test("Compaction.snapshot() joins the one that runs", async () => {
   deepStrictEqual([await Promise.all(both), stateMachine.snapshotCount], [[true, true], 1]);
 });
 
-Deno.test("Compaction releases nothing when the marker cannot be recorded", async () => {
+Deno.test("Compaction deletes nothing if the snapshot record cannot be written", async () => {
   const { log, stateMachine, clock, fatal } = setUp(20);
   const compaction = new Compaction({
     log,
@@ -95,7 +95,7 @@ Deno.test("Compaction waits for enough entries, and for a log as large as the da
   strictEqual(stateMachine.snapshotCount, 1);
 });
 
-Deno.test("Compaction waits for no more than the entries that were asked for by hand (N4)", async () => {
+Deno.test("Compaction waits only for the entry count if the operator has set it (N4)", async () => {
   const { compaction, stateMachine, log, clock } = setUp(20, { entriesSuffice: true });
   log.sizeBytes = 999;
   compaction.start();
@@ -107,7 +107,7 @@ Deno.test("Compaction waits for no more than the entries that were asked for by 
   strictEqual(early.stateMachine.snapshotCount, 0);
 });
 
-Deno.test("Compaction counts the log's growth since the last marker, and after a start all of it", async () => {
+Deno.test("Compaction counts the log's growth since the last snapshot, and the whole log after a restart", async () => {
   const { compaction, log, stateMachine, clock } = setUp(20);
   compaction.start();
   await pass(clock);
@@ -122,14 +122,14 @@ Deno.test("Compaction counts the log's growth since the last marker, and after a
   strictEqual(stateMachine.snapshotCount, 2);
 });
 
-Deno.test("Compaction is due by bytes alone, where the policy has a limit", async () => {
+Deno.test("Compaction is triggered by size alone if the policy has a size limit", async () => {
   const { compaction, stateMachine, clock } = setUp(3, { bytesMin: 1_500 });
   compaction.start();
   await pass(clock);
   strictEqual(stateMachine.snapshotCount, 1);
 });
 
-Deno.test("Compaction keeps fewer entries behind it where they are large, and all that were asked for by hand", async () => {
+Deno.test("Compaction keeps fewer trailing entries if they are large, unless a count was requested", async () => {
   const { compaction, log, clock } = setUp(21, { trailingEntries: 15 });
   // 20 entries, of which two and a half fit.
   log.sizeBytes = 8 * TRAILING_LOG_BYTES;
@@ -142,7 +142,7 @@ Deno.test("Compaction keeps fewer entries behind it where they are large, and al
   deepStrictEqual(byHand.log.calls.slice(0, 2), ["marker 21", "purge 6"]);
 });
 
-Deno.test("Compaction tries again after the next interval when the disk is full", async () => {
+Deno.test("Compaction retries at the next interval after a full disk", async () => {
   const { compaction, stateMachine, clock, fatal } = setUp(20);
   const { snapshot } = stateMachine;
   stateMachine.snapshot = () => Promise.reject(new OperatingError("disk_full", "full"));
@@ -154,7 +154,7 @@ Deno.test("Compaction tries again after the next interval when the disk is full"
   deepStrictEqual([compaction.snapshotCount, fatal], [1, []]);
 });
 
-Deno.test("Compaction.stop() waits for a snapshot that is recorded, and lets none begin after it", async () => {
+Deno.test("Compaction.stop() waits for a snapshot that is being recorded, and starts no other", async () => {
   const { compaction, log, clock } = setUp(20);
   const purged = Promise.withResolvers<void>();
   const { purge } = log;
@@ -176,7 +176,7 @@ Deno.test("Compaction.stop() waits for a snapshot that is recorded, and lets non
   deepStrictEqual([await running, log.calls, clock.timerCount], [true, ALL_STEPS, 0]);
 });
 
-Deno.test("Compaction.stop() does not wait for a copy of the state, which then changes nothing", async () => {
+Deno.test("Compaction.stop() abandons a database copy, which then has no effect", async () => {
   const { compaction, log, stateMachine } = setUp(20);
   const copied = Promise.withResolvers<void>();
   const { snapshot } = stateMachine;
@@ -193,7 +193,7 @@ Deno.test("Compaction.stop() does not wait for a copy of the state, which then c
   deepStrictEqual(log.calls, []);
 });
 
-Deno.test("Compaction.stop() also ends a look that waits for a busy writer", async () => {
+Deno.test("Compaction.stop() also ends a check that waits for a busy writer", async () => {
   const { compaction, stateMachine, clock, fatal } = setUp(20);
   const busy = Promise.withResolvers<void>();
   stateMachine.statsGate = busy.promise;
@@ -205,10 +205,10 @@ Deno.test("Compaction.stop() also ends a look that waits for a busy writer", asy
   deepStrictEqual([stateMachine.snapshotCount, clock.timerCount, fatal], [0, 0, []]);
 });
 
-Deno.test("Compaction.dropApplied() begins a file, and lets go of what is before it once that is in the state (D2)", async () => {
+Deno.test("Compaction.dropApplied() starts a segment, and deletes the earlier ones once they are applied (D2)", async () => {
   const { compaction, log, stateMachine, clock } = setUp(20);
   const { applied } = stateMachine;
-  // What was written last is on its way to the state.
+  // The last entries written are not applied yet.
   stateMachine.applied = { ...applied, index: logIndex(18) };
   const dropped = compaction.dropApplied();
   await settle();
@@ -217,12 +217,12 @@ Deno.test("Compaction.dropApplied() begins a file, and lets go of what is before
   clock.advance(INTERVAL_MS);
   await dropped;
   deepStrictEqual(log.calls, ["marker 1", "marker 20", "purge 20", "release but 2", "purge 20"]);
-  // Nothing is new, and the log may be damaged behind it.
+  // There is nothing new to snapshot, but the log before the snapshot may be corrupt.
   await compaction.dropApplied();
   deepStrictEqual(log.calls.slice(5), ["marker 20", "purge 20"]);
 });
 
-Deno.test("Compaction.dropApplied() waits for a state that comes to nothing only so long", async () => {
+Deno.test("Compaction.dropApplied() waits only a limited time for stalled apply", async () => {
   const { compaction, log, stateMachine, clock } = setUp(20);
   stateMachine.applied = { ...stateMachine.applied, index: logIndex(18) };
   const dropped = compaction.dropApplied();
@@ -231,7 +231,7 @@ Deno.test("Compaction.dropApplied() waits for a state that comes to nothing only
   deepStrictEqual(log.calls.slice(0, 3), ["marker 1", "marker 18", "purge 18"]);
 });
 
-Deno.test("Compaction.dropApplied() goes on where a full disk has no room for its file (D9)", async () => {
+Deno.test("Compaction.dropApplied() continues when a full disk has no space for a new segment (D9)", async () => {
   const { log, stateMachine, clock, fatal } = setUp(20);
   const compaction = new Compaction({
     log,

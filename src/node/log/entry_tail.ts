@@ -1,20 +1,19 @@
 /**
- * The newest log entries in memory, so that applying what was just appended needs no disk read.
- * Contiguous: holds `[from, to)`. Bounded by bytes: when it grows past its limit it forgets all but the
- * newest entry, however large, and whoever needs older entries reads them from the log.
+ * An in-memory cache of the newest log entries, so that applying them needs no disk read. It holds
+ * the contiguous range `[from, to)`. When it exceeds its size limit, it drops all but the newest
+ * entry, however large, and older entries are read from the log.
  */
 import { assert } from "../../base/assert.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import type { LogEntry } from "../ports.ts";
 
-/** Entries `[from, to)`; see the file's header. */
 export class EntryTail {
   readonly #sizeBytesMax: number;
   #entries: LogEntry[] = [];
   #from: number;
   #sizeBytes = 0;
 
-  /** An empty tail at `from`: the next entry added has this index, or a smaller one that replaces. */
+  /** Creates an empty tail. The first entry added must have index `from` or a smaller one. */
   constructor(options: { readonly from: LogIndex; readonly sizeBytesMax: number }) {
     this.#from = options.from;
     this.#sizeBytesMax = options.sizeBytesMax;
@@ -25,12 +24,12 @@ export class EntryTail {
     return logIndex(this.#from);
   }
 
-  /** Index behind the last entry held. */
+  /** Index after the last entry held. */
   get to(): LogIndex {
     return logIndex(this.#from + this.#entries.length);
   }
 
-  /** Adds entries in order; those held at or behind the first one are replaced (Raft figure 7). */
+  /** Adds entries in order, replacing those from the first one's index on (Raft figure 7). */
   add(entries: readonly LogEntry[]): void {
     const first = entries[0];
     if (first === undefined) return;
@@ -44,7 +43,10 @@ export class EntryTail {
     if (this.#sizeBytes > this.#sizeBytesMax) this.#keepNewest();
   }
 
-  /** Entries from `from`, at most `countMax` and, but for the first, within `sizeBytesMax`. Empty when not held. */
+  /**
+   * Returns at most `countMax` entries of `[from, to)`, within `sizeBytesMax` except for the first.
+   * Empty if `from` is not cached.
+   */
   slice(options: {
     readonly from: LogIndex;
     readonly to: LogIndex;
@@ -68,7 +70,7 @@ export class EntryTail {
     return this.#entries.slice(begin, end);
   }
 
-  /** Entries up to `index` were replaced by a snapshot: the next one follows it. */
+  /** A snapshot has replaced the entries up to `index`; the next entry follows it. */
   skipTo(index: LogIndex): void {
     if (this.to <= index) this.#reset(index + 1);
     else this.dropBefore(logIndex(index + 1));
@@ -82,7 +84,9 @@ export class EntryTail {
     this.#from += count;
   }
 
-  /** One that is larger than all that is kept otherwise would be read back from the disk at once. */
+  /**
+   * Keeps the newest entry even if it exceeds the limit, or it would be reread from disk at once.
+   */
   #keepNewest(): void {
     const newest = this.#entries.at(-1);
     this.#reset(this.to);

@@ -18,7 +18,7 @@ function indexes(entries: readonly LogEntry[]): number[] {
   return entries.map((each) => each.index);
 }
 
-Deno.test("EntryTail.slice() gives what is held and nothing when the range begins before it", () => {
+Deno.test("EntryTail.slice() returns cached entries, and nothing for a range that starts before them", () => {
   const tail = new EntryTail({ from: logIndex(5), sizeBytesMax: 100 });
   tail.add([entry(5), entry(6), entry(7)]);
   deepStrictEqual(indexes(tail.slice({ from: logIndex(5), to: logIndex(8), ...ALL })), [5, 6, 7]);
@@ -27,7 +27,7 @@ Deno.test("EntryTail.slice() gives what is held and nothing when the range begin
   deepStrictEqual(indexes(tail.slice({ from: logIndex(8), to: logIndex(9), ...ALL })), []);
 });
 
-Deno.test("EntryTail.slice() stops at the count and the size, but gives one large entry", () => {
+Deno.test("EntryTail.slice() obeys the count and size limits, but returns one large entry", () => {
   const tail = new EntryTail({ from: logIndex(1), sizeBytesMax: 1000 });
   tail.add([entry(1, { size: 50 }), entry(2, { size: 5 }), entry(3, { size: 5 })]);
   const range = { from: logIndex(1), to: logIndex(4) };
@@ -46,7 +46,7 @@ Deno.test("EntryTail.add() replaces a conflicting suffix, also from before its s
   deepStrictEqual([tail.from, tail.to], [3, 4]);
 });
 
-Deno.test("EntryTail.add() refuses a gap and keeps only the newest past its size", () => {
+Deno.test("EntryTail.add() rejects a gap, and keeps only the newest entry past its size limit", () => {
   const tail = new EntryTail({ from: logIndex(1), sizeBytesMax: 10 });
   throws(() => tail.add([entry(2)]), /gap/);
   tail.add([entry(1, { size: 6 })]);
@@ -54,7 +54,7 @@ Deno.test("EntryTail.add() refuses a gap and keeps only the newest past its size
   deepStrictEqual([tail.from, tail.to], [2, 3]);
 });
 
-Deno.test("EntryTail.dropBefore() keeps the size right", () => {
+Deno.test("EntryTail.dropBefore() updates the size", () => {
   const tail = new EntryTail({ from: logIndex(1), sizeBytesMax: 10 });
   tail.add([entry(1, { size: 6 }), entry(2, { size: 4 })]);
   tail.dropBefore(logIndex(2));

@@ -1,5 +1,5 @@
 /**
- * A log without room gets some back from a snapshot, although entries wait for it.
+ * A snapshot can free space in a full log even while entries are waiting for that space.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
@@ -11,7 +11,7 @@ import {
   writePayload,
 } from "../testing/fakes.ts";
 
-Deno.test("Node.snapshot() does not wait behind entries that wait for the room it makes", async () => {
+Deno.test("Node.snapshot() does not queue behind entries that wait for the space it frees", async () => {
   const log = new MemoryLog();
   const clock = new FakeClock();
   const node = makeTestNode({

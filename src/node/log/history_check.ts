@@ -1,17 +1,17 @@
 /**
- * The first question after a start: do log and state belong together (rule D4)? Every answer but
- * "yes" is final here: this file decides and words it, the caller only obeys.
+ * The startup check (D4): does the database belong to this log? This file makes the decision and
+ * words the errors; the caller only acts on the result.
  */
 import { FatalError } from "../../base/errors.ts";
 import type { AppliedState, LogPort } from "../ports.ts";
 
 /**
- * Compares a state found on disk or in memory with the log. `memory`: the folder of one in memory, which outlives
- * a data directory that is put back from a backup.
- * @returns true when the state is a prefix of the log's history and can be used; false when it is from
- * another history and must be rebuilt from the newest snapshot.
- * @throws {FatalError} when entries are missing that were durable once: the node must not vote or answer
- * (rule D5), and nothing here repairs it.
+ * Compares a database found on disk or in memory with the log. `memory` is the directory of an
+ * in-memory database, which survives when the data directory is restored from a backup.
+ * @returns true if the database reflects a prefix of the log's history and can be used; false if it
+ * is from another history and must be rebuilt from the latest snapshot.
+ * @throws {FatalError} if entries that were once durable are missing. The node must then not vote
+ * or acknowledge (lost log, D5), and nothing here repairs that.
  */
 export async function isOwnHistory(
   state: AppliedState,
@@ -35,7 +35,10 @@ export async function isOwnHistory(
   return chain === state.entryChain && log.term(state.index) === state.term;
 }
 
-/** @throws {FatalError} when a state that cannot be rebuilt is from another history than the log. */
+/**
+ * Checks a database that cannot be rebuilt.
+ * @throws {FatalError} if it is from another history than the log.
+ */
 export async function assertOwnHistory(state: AppliedState, log: LogPort): Promise<void> {
   if (await isOwnHistory(state, log)) return;
   throw new FatalError(

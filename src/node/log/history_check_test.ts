@@ -4,7 +4,7 @@ import type { AppliedState } from "../ports.ts";
 import { assertOwnHistory, isOwnHistory } from "./history_check.ts";
 import { memoryEntry, MemoryLog, MemoryStateMachine } from "../testing/fakes.ts";
 
-/** Entries 5 to 8 of term 3, behind a marker at 4 of term 2. */
+/** Entries 5 to 8 of term 3, after a snapshot record at index 4 of term 2. */
 function compactedLog(): MemoryLog {
   const log = new MemoryLog();
   log.firstIndex = logIndex(5);
@@ -17,15 +17,15 @@ function stateAt(log: MemoryLog, index: number, stateTerm: number): AppliedState
   return { ...new MemoryStateMachine(log, index).applied, term: term(stateTerm) };
 }
 
-Deno.test("isOwnHistory() takes a state whose term and entry chain the log has (D4)", async () => {
+Deno.test("isOwnHistory() accepts a database whose term and entry chain match the log (D4)", async () => {
   const log = compactedLog();
   ok(await isOwnHistory(stateAt(log, 6, 3), log));
   ok(await isOwnHistory(stateAt(log, 8, 3), log));
-  // The marker's own index is the last one known of what was purged.
+  // The snapshot record's index is the only purged index that the log still knows.
   ok(await isOwnHistory(stateAt(log, 4, 2), log));
 });
 
-Deno.test("isOwnHistory() takes no state of another history, nor one whose entries are gone (D4, S3)", async () => {
+Deno.test("isOwnHistory() rejects a database from another history, or whose entries were purged (D4, S3)", async () => {
   const log = compactedLog();
   const state = stateAt(log, 6, 3);
   ok(!(await isOwnHistory({ ...state, term: term(2) }, log)));
@@ -34,14 +34,14 @@ Deno.test("isOwnHistory() takes no state of another history, nor one whose entri
   await rejects(assertOwnHistory({ ...state, term: term(2) }, log), { exitStatus: 65 });
 });
 
-Deno.test("isOwnHistory() refuses to go on when the log ends before the state (D5)", async () => {
+Deno.test("isOwnHistory() fails when the log ends before the database's applied index (D5)", async () => {
   const log = compactedLog();
   const what = { name: "FatalError", exitStatus: 65, message: /entry 9 but the log ends at 8/ };
   await rejects(isOwnHistory(stateAt(log, 9, 3), log), what);
   await rejects(assertOwnHistory(stateAt(log, 9, 3), log), what);
 });
 
-Deno.test("isOwnHistory() says which folder in memory is ahead of a directory from a backup (D5)", async () => {
+Deno.test("isOwnHistory() names the in-memory directory that is ahead of a restored data directory (D5)", async () => {
   const log = compactedLog();
   const message =
     /in memory, \/shm\/x, has applied entry 9 .* ends at 8,.* from a backup, delete \/shm\/x$/;

@@ -1,10 +1,12 @@
 /**
- * The log as the engine sees it: terms from the log's own memory, entries from the tail or from a window that was
- * read back from disk. What is in neither is "unavailable"; the loop then fetches it.
+ * The log as the Raft core sees it. Terms come from the log's in-memory index, and entries from the
+ * tail cache or from a window read back from disk. Other entries are "unavailable" until the event
+ * loop has fetched them.
  *
- * Damage on the way: what is applied is wanted by a slow peer only, and is in the state as well. So it is
- * told of and the peer waits: the damaged part goes from the log, and the peer gets a copy of the state. An entry
- * that is not applied yet is in no state, and this node cannot go on without it: it ends.
+ * A read may find corruption. An applied entry is needed only by a slow peer, and its effects are
+ * in the database, so the corruption is reported and the peer waits: the corrupt part is compacted,
+ * and the peer gets a snapshot. Corruption in an unapplied entry is fatal, because this node cannot
+ * continue without it.
  */
 import { assert } from "../../base/assert.ts";
 import { FatalError } from "../../base/errors.ts";
@@ -17,10 +19,9 @@ import { EntryTail } from "./entry_tail.ts";
 import { MEMBERS_MAX } from "../limits.ts";
 import type { LogEntry, LogPort, PeersPort } from "../ports.ts";
 
-/** Ranges of the log that wait to be read back: one for each slow member, and for apply. */
+/** The maximum number of ranges waiting to be read: enough for each slow member and for apply. */
 const WANTED_RANGES_MAX = 2 * MEMBERS_MAX;
 
-/** See the file's header. */
 export class LogView implements LogStorage {
   readonly #log: LogPort;
   readonly #tail: EntryTail;
@@ -28,7 +29,7 @@ export class LogView implements LogStorage {
   readonly #appliedIndex: () => LogIndex;
   readonly #onDamage: (damage: string) => void;
   #window: EntryTail;
-  /** What the engine missed, by its first index, the oldest question first: a slow peer each, at most. */
+  /** Ranges that the Raft core missed, by first index, oldest first; at most one per slow peer. */
   readonly #wanted = new Map<LogIndex, EntriesRange>();
   #isFetching = false;
 
@@ -37,7 +38,7 @@ export class LogView implements LogStorage {
     readonly tail: EntryTail;
     readonly peers: PeersPort | undefined;
     readonly appliedIndex: () => LogIndex;
-    /** Entries that are applied cannot be read, and why. Comes again while they are asked for. */
+    /** Applied entries are unreadable. Called again each time they are requested. */
     readonly onDamage: (damage: string) => void;
   }) {
     this.#log = options.log;
@@ -68,13 +69,14 @@ export class LogView implements LogStorage {
     return "unavailable";
   }
 
-  /** Entries in memory from `from` on, as many as a batch takes; empty when the first is not there. */
+  /** Returns up to one batch of cached entries; empty if `range.from` is not cached. */
   held(range: EntriesRange): readonly LogEntry[] {
     const options = { ...range, countMax: APPLY_BATCH_ENTRIES_MAX };
     const recent = this.#tail.slice(options);
     if (recent.length > 0) return recent;
     const older = this.#window.slice(options);
-    // Entries may have been replaced since they were read; one term at one index is one entry (Raft 5.3).
+    // Entries may have been replaced since they were read. Index and term identify an entry (Raft
+    // section 5.3).
     return older.every(({ index, term }) => this.#log.term(index) === term) ? older : [];
   }
 
@@ -83,11 +85,13 @@ export class LogView implements LogStorage {
   }
 
   /**
-   * Reads the next range that the engine missed. One after the other: there is one window, and who asks again
-   * while his range is being read must not have it read twice, or reads beget reads without end.
-   * @returns undefined when nothing is missed, or a read is under way; else a promise of the read's end, when
-   * this is to be called again, and whether the engine is to be told. It is not told of damage, or it would
-   * ask again at once: it does when it hears of the peer the next time.
+   * Reads the next range that the Raft core missed. Reads are sequential because there is one
+   * window. A range that is requested again during its read must not be read twice, or reads would
+   * trigger each other forever.
+   * @returns undefined if nothing is missing or a read is in flight. Otherwise a promise that
+   * resolves when the read ends, and this method should be called again. Its value says whether to
+   * notify the core. After corruption it is false, or the core would ask again immediately; it asks
+   * when it next hears from the peer.
    */
   fetchNext(): Promise<boolean> | undefined {
     const [wanted] = this.#wanted.values();
@@ -102,7 +106,7 @@ export class LogView implements LogStorage {
     });
   }
 
-  /** For a peer: nothing that is not applied is read with it. @returns false when there is damage. */
+  /** Fetches applied entries only, for a peer. @returns false if they are corrupt. */
   async #isFetched({ from, to, sizeBytesMax }: EntriesRange): Promise<boolean> {
     const applied = logIndex(this.#appliedIndex() + 1);
     try {
@@ -115,10 +119,10 @@ export class LogView implements LogStorage {
     }
   }
 
-  /** Reads a range into the window, which forgets what it held. */
+  /** Reads a range into the window, replacing its content. */
   async fetch(range: EntriesRange): Promise<void> {
     const sizeBytesMax = Math.min(range.sizeBytesMax, APPLY_BATCH_BYTES_MAX);
-    // The log may have become shorter since the range was asked for.
+    // The log may have been truncated since the range was requested.
     const to = logIndex(Math.min(range.to, this.#log.lastIndex + 1));
     if (to <= range.from) return;
     const entries = await this.#log.read({ from: range.from, to, sizeBytesMax });
@@ -126,13 +130,13 @@ export class LogView implements LogStorage {
     this.#window.add(entries);
   }
 
-  /** Entries up to `index` were replaced by a snapshot. */
+  /** A snapshot has replaced the entries up to `index`. */
   skipTo(index: LogIndex): void {
     this.#tail.skipTo(index);
     this.#window.skipTo(index);
   }
 
-  /** Entries below `index` are not needed any more. */
+  /** Drops cached entries below `index`. */
   dropBefore(index: LogIndex): void {
     this.#tail.dropBefore(index);
     this.#window.dropBefore(index);
@@ -143,12 +147,11 @@ function emptyWindow(from: LogIndex): EntryTail {
   return new EntryTail({ from: logIndex(from), sizeBytesMax: Number.MAX_SAFE_INTEGER });
 }
 
-/** As the log takes it. */
 export function toLogEntry(entry: Entry): LogEntry {
   return { index: entry.index, term: entry.term, kind: entry.kind, payload: payloadOf(entry) };
 }
 
-/** Of an entry that was proposed here, received or read: it has one. */
+/** Every entry that was proposed here, received or read from disk has a payload. */
 export function payloadOf({ payload }: Entry): Uint8Array {
   assert(payload !== undefined, "LogView: an entry without its payload");
   return payload;

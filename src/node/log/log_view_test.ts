@@ -10,11 +10,11 @@ interface Parts {
   readonly log: MemoryLog;
   readonly view: LogView;
   readonly tail: EntryTail;
-  /** What was told of. */
+  /** The corruption that was reported. */
   readonly damage: string[];
 }
 
-/** A log of entries 2 to `last` in term 1, of which the tail in memory has nothing. */
+/** A log of entries 2 to `last` in term 1, with an empty tail cache. */
 function setUp(last: number, { applied = last } = {}): Parts {
   const log = new MemoryLog();
   const tail = new EntryTail({ from: logIndex(last + 1), sizeBytesMax: 1_000_000 });
@@ -50,7 +50,7 @@ function places(answer: EntriesAnswer): string {
     : answer.map(({ index, term }) => `${index}/${term}`).join(" ");
 }
 
-Deno.test("LogView gives entries of the tail at once, and those on disk after a fetch", async () => {
+Deno.test("LogView returns cached entries at once, and those on disk after a fetch", async () => {
   const { log, view, tail } = setUp(4);
   strictEqual(places(view.entries(range(2, 5))), "unavailable");
   await view.fetchNext();
@@ -62,11 +62,11 @@ Deno.test("LogView gives entries of the tail at once, and those on disk after a 
   strictEqual(log.readCount, 1);
 });
 
-Deno.test("LogView.fetchNext() reads one range at a time, each once however often it is asked for", async () => {
+Deno.test("LogView.fetchNext() reads one range at a time, and a repeated request only once", async () => {
   const { log, view } = setUp(9);
   strictEqual(view.entries(range(2, 5)), "unavailable");
   const reading = view.fetchNext();
-  // Each heartbeat's answer asks again.
+  // Each heartbeat response repeats the request.
   for (let answer = 0; answer < 3; answer++) {
     strictEqual(view.entries(range(2, 6)), "unavailable");
     strictEqual(view.entries(range(6, 8)), "unavailable");
@@ -79,7 +79,7 @@ Deno.test("LogView.fetchNext() reads one range at a time, each once however ofte
   deepStrictEqual([view.fetchNext(), log.readCount], [undefined, 2]);
 });
 
-Deno.test("LogView.fetchNext() has two slow readers take turns", async () => {
+Deno.test("LogView.fetchNext() alternates between two slow readers", async () => {
   const { view } = setUp(9);
   const asked = [2, 6];
   const given: number[] = [];
@@ -95,7 +95,7 @@ Deno.test("LogView.fetchNext() has two slow readers take turns", async () => {
   deepStrictEqual(given, [0, 1, 0, 1, 0]);
 });
 
-Deno.test("LogView says what is compacted", () => {
+Deno.test("LogView reports compacted entries", () => {
   const { log, view } = setUp(9);
   log.entries = log.entries.slice(3);
   log.firstIndex = logIndex(5);
@@ -103,7 +103,7 @@ Deno.test("LogView says what is compacted", () => {
   deepStrictEqual([view.fetchNext(), view.firstIndex, view.lastIndex], [undefined, 5, 9]);
 });
 
-Deno.test("LogView gives no entry that was replaced since it was read back (Raft figure 7)", async () => {
+Deno.test("LogView returns no entry that was replaced after it was read (Raft figure 7)", async () => {
   const { log, view } = setUp(6);
   await view.fetch(range(2, 7));
   write(log, { from: 4, to: 8, entryTerm: 2 });
@@ -112,7 +112,7 @@ Deno.test("LogView gives no entry that was replaced since it was read back (Raft
   strictEqual(places(view.entries(range(2, 8))), "2/1 3/1 4/2 5/2 6/2 7/2");
 });
 
-Deno.test("LogView.fetch() asks for nothing that the log has lost since", async () => {
+Deno.test("LogView.fetch() does not read entries that were truncated meanwhile", async () => {
   const { log, view } = setUp(9);
   write(log, { from: 4, to: 5, entryTerm: 2 });
   await view.fetch(range(3, 10));
@@ -121,7 +121,7 @@ Deno.test("LogView.fetch() asks for nothing that the log has lost since", async 
   strictEqual(log.readCount, 1);
 });
 
-Deno.test("LogView.dropBefore() forgets what is applied, skipTo() what a snapshot replaced", async () => {
+Deno.test("LogView.dropBefore() drops applied entries, and skipTo() those that a snapshot replaced", async () => {
   const { view, tail } = setUp(6);
   await view.fetch(range(2, 7));
   view.dropBefore(logIndex(4));
@@ -131,12 +131,12 @@ Deno.test("LogView.dropBefore() forgets what is applied, skipTo() what a snapsho
   deepStrictEqual([tail.from, tail.to], [21, 21]);
 });
 
-Deno.test("LogView.fetchNext() tells of damage in what is applied, and not the engine (D2)", async () => {
+Deno.test("LogView.fetchNext() reports corrupt applied entries without notifying the Raft core (D2)", async () => {
   const { log, view, damage } = setUp(9, { applied: 6 });
   log.damagedIndex = 4;
   strictEqual(view.entries(range(3, 10)), "unavailable");
   deepStrictEqual([await view.fetchNext(), damage], [false, ["entry 4"]]);
-  // Nothing is read until the engine asks again.
+  // Nothing is read until the Raft core asks again.
   deepStrictEqual([view.fetchNext(), log.readCount], [undefined, 1]);
   strictEqual(view.entries(range(5, 7)), "unavailable");
   const isToBeTold = await view.fetchNext();
@@ -145,7 +145,7 @@ Deno.test("LogView.fetchNext() tells of damage in what is applied, and not the e
   strictEqual(view.entries(range(3, 10)), "compacted");
 });
 
-Deno.test("LogView.fetchNext() reads nothing for a peer that is not applied, and damage there is the node's end", async () => {
+Deno.test("LogView.fetchNext() reads no unapplied entries for a peer, and their corruption is fatal", async () => {
   const { log, view, damage } = setUp(9, { applied: 6 });
   log.damagedIndex = 7;
   strictEqual(view.entries(range(3, 10)), "unavailable");

@@ -1,5 +1,5 @@
 /**
- * The marker of the log goes forward, whoever writes one (rule S2).
+ * The log's snapshot record never moves backward (atomic snapshot install, S2).
  */
 import { deepStrictEqual } from "node:assert/strict";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
@@ -11,10 +11,10 @@ import {
   writePayload,
 } from "../testing/fakes.ts";
 
-Deno.test("Node takes no marker back to an older one of the same generation, which the log no longer holds", async () => {
+Deno.test("Node does not replace a snapshot record with an older one of the same generation", async () => {
   const log = new MemoryLog();
   const stateMachine = new MemoryStateMachine(log);
-  // On disk a state has one generation for life.
+  // In disk mode a database keeps its generation.
   stateMachine.snapshot = () =>
     Promise.resolve({ ...stateMachine.applied, generation: log.marker.generation });
   const clock = new FakeClock();
@@ -28,7 +28,7 @@ Deno.test("Node takes no marker back to an older one of the same generation, whi
   log.hang();
   const held = node.write(writePayload(), 0);
   await settle();
-  // Both wait for the log, and the second was begun with the marker before the first.
+  // Both wait for the log. The second was started with the record that precedes the first.
   const snapshot = node.snapshot(undefined);
   await settle();
   const dropped = node.compaction.dropApplied();

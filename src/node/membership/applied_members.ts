@@ -1,6 +1,6 @@
 /**
- * Who votes, who learns, and who they are, as of the last applied entry (rule M1). One kind of entry changes both: the
- * engine's configuration and the table of names and addresses beside it.
+ * The voters and learners and their identities (unique node ids, M1), as of the applied index. One
+ * kind of entry changes both the Raft configuration and the table of names and addresses.
  */
 import { assert } from "../../base/assert.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -21,13 +21,12 @@ import {
 import type { ConfState } from "../../raft/types.ts";
 import type { AppliedState } from "../ports.ts";
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class AppliedMembers {
   #configuration: ConfState;
-  /** Undefined where the state keeps none. */
+  /** Undefined if the database stores no member table. */
   #table: MemberTable | undefined;
 
-  /** Starts with what `state` keeps. */
   constructor(state: Pick<AppliedState, "configuration" | "members">) {
     const configuration = decodeConfiguration(state.configuration);
     assert(configuration !== undefined, "AppliedMembers: the state holds no configuration");
@@ -43,14 +42,17 @@ export class AppliedMembers {
     return this.#table ?? NO_MEMBERS;
   }
 
-  /** Whether `node` is its own quorum, and nobody learns from it. */
+  /** Whether `node` is the only voter and there are no learners. */
   isAlone(node: NodeId): boolean {
     const { voters, votersOutgoing, learners } = this.#configuration;
     return voters.length === 1 && votersOutgoing.length === 0 && learners.length === 0 &&
       voters[0] === node;
   }
 
-  /** What the state is to keep behind an entry with the change `payload`, the next one of its kind. */
+  /**
+   * Computes the configuration and member table to store with `payload`, which must be the next
+   * configuration change.
+   */
   behind(payload: Uint8Array): Pick<AppliedState, "configuration" | "members"> {
     const change = readChange(payload);
     const outcome = changeConfiguration(this.#configuration, change);
@@ -62,19 +64,19 @@ export class AppliedMembers {
     };
   }
 
-  /** The entry with `change` is applied, and the engine has made `configuration` of it. */
+  /** Records that `change` was applied, and that the Raft core derived `configuration` from it. */
   change(change: ConfChange, configuration: ConfState): void {
     this.#table = this.#tableBehind(change, configuration);
     this.#configuration = configuration;
   }
 
-  /** The state is another one. */
+  /** Adopts the membership of an installed snapshot. */
   replace(configuration: ConfState, state: Pick<AppliedState, "members">): void {
     this.#configuration = configuration;
     this.#table = tableOf(state);
   }
 
-  /** Rows that the change brings, without those of who is no member behind it. */
+  /** The table with the change's rows added, and the rows of non-members removed. */
   #tableBehind(change: ConfChange, behind: ConfState): MemberTable | undefined {
     if (this.#table === undefined) return undefined;
     const put = change.context.length === 0 ? NO_MEMBERS : decodeMemberTable(change.context);
@@ -83,7 +85,7 @@ export class AppliedMembers {
   }
 }
 
-/** Reads an entry's change of the configuration. */
+/** Decodes the payload of a configuration change entry. */
 export function readChange(payload: Uint8Array): ConfChange {
   const change = decodeConfChange(payload);
   assert(change !== undefined, "AppliedMembers: a configuration change that nobody can read");

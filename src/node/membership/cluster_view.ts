@@ -1,6 +1,6 @@
 /**
- * The cluster as one member sees it: who belongs to it, who leads, what each says of itself. For pages that
- * show it and for requests that are sent elsewhere; nothing is decided by it.
+ * The cluster as one member sees it: the members, the leader, and what each reports about itself.
+ * Used for status endpoints and to route requests to the leader; it makes no decisions.
  */
 import { unreachable } from "../../base/assert.ts";
 import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
@@ -13,16 +13,16 @@ import { LEADER_WAIT_MS_MAX } from "../limits.ts";
 import type { Membership } from "./membership.ts";
 import type { Node } from "../node.ts";
 
-/** What another node says of itself. */
+/** What another node reports about itself. */
 export interface MemberAnswer {
   readonly apiUrl: string;
   readonly version: string;
   readonly leader: boolean;
 }
 
-/** One member, as it could be reached. */
+/** A member and the result of contacting it. */
 export interface MemberReport {
-  /** Its name. */
+  /** The member's name. */
   readonly id: string;
   readonly address: string;
   readonly voter: boolean;
@@ -31,20 +31,25 @@ export interface MemberReport {
     | { readonly reachable: false; readonly error: string };
 }
 
-/** What the view is made of. */
 export interface ClusterViewOptions {
   readonly node: Node;
   readonly membership: Membership;
   readonly clock: Clock;
   readonly version: string;
-  /** This node is incomplete until there have been so many voters; 1 unless it has begun a cluster that others join. */
+  /**
+   * This node is incomplete until the cluster has had this many voters. It is 1 unless this node
+   * has started a cluster that others are to join.
+   */
   readonly votersMin: number;
-  /** Asks another member. @throws {OperatingError} when it does not answer. */
+  /** Queries another member. @throws {OperatingError} if it does not respond. */
   readonly ask: (
     row: MemberRow,
     options: { readonly timeoutMs: number },
   ) => Promise<MemberAnswer>;
-  /** Has an order carried out by the leader at `row`. @throws {OperatingError} `not_ready`: nothing has reached it. */
+  /**
+   * Sends an operation to the leader.
+   * @throws {OperatingError} `not_ready` if it did not reach the leader.
+   */
   readonly order: (
     leader: MemberRow,
     order: LeaderOrder,
@@ -52,22 +57,22 @@ export interface ClusterViewOptions {
   ) => Promise<void>;
 }
 
-/** What only a leader can do to the cluster. */
+/** A cluster operation that only the leader can perform. */
 export type LeaderOrder =
   | { readonly kind: "remove"; readonly name: string }
   | { readonly kind: "transfer_leader"; readonly to: NodeId | undefined }
   | { readonly kind: "set_time" };
 
-/** How often an order follows a leader that changes. */
+/** The maximum number of attempts for an operation while the leader changes. */
 const ORDER_ATTEMPTS_MAX = 4;
 
 /**
- * How long a node that is complete otherwise waits for extensions of SQLite: they may have been refused before this process
- * began, which only the leader knows.
+ * How long an otherwise complete node waits for its SQLite extensions to be adopted. They may have
+ * been rejected before this process started, which only the leader knows.
  */
 export const EXTENSIONS_MS_MAX = 5_000;
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class ClusterView {
   readonly #options: ClusterViewOptions;
   #hadVoters = false;
@@ -78,29 +83,29 @@ export class ClusterView {
     this.#options = options;
   }
 
-  /** All members, by name. */
+  /** All members, sorted by name. */
   get members(): readonly MemberRow[] {
     const rows = [...this.#options.membership.table.members];
     return rows.sort((left, right) => left.name < right.name ? -1 : 1);
   }
 
-  /** The row of the leader that is known and served by now; undefined while there is none. */
+  /** The leader's row; undefined while no leader is known or this node is not ready. */
   get leader(): MemberRow | undefined {
     return this.#options.node.isReady ? this.#options.membership.leader : undefined;
   }
 
-  /** Whether a member has a vote. */
   isVoter({ nodeId: id }: MemberRow): boolean {
     return allVoters(this.#options.node.loop.configuration).includes(nodeId(id));
   }
 
   /**
-   * Whether this node is all that it is to be: a voter, unless it only reads (rule M5), and among as many as it needs; with
-   * the extensions of SQLite that it was started with, if it is up to it and does not take long.
+   * Whether this node has finished joining. It must be a voter unless it is read-only (ready after
+   * promotion, M5), and the cluster must have had `votersMin` voters. If all members are configured
+   * with new SQLite extensions, it also waits a limited time for those.
    */
   get isComplete(): boolean {
     const { node, membership: { own }, votersMin } = this.#options;
-    // For good: later there may be fewer.
+    // Stays true even if there are fewer voters later.
     this.#hadVoters ||= allVoters(node.loop.configuration).length >= votersMin;
     const isWhole = this.#hadVoters && own !== undefined && (own.isReadOnly || this.isVoter(own));
     if (isWhole) this.#hadExtensions ||= this.#areExtensionsSettled();
@@ -114,12 +119,12 @@ export class ClusterView {
     return !membership.areExtensionsWanted || nowMs >= this.#extensionsUntilMs;
   }
 
-  /** All members with what they say now; those who do not answer in time are in it as well. */
+  /** Queries all members. Those that do not respond in time are included as unreachable. */
   reports(options: { readonly timeoutMs: number }): Promise<readonly MemberReport[]> {
     return Promise.all(this.members.map((row) => this.#report(row, options)));
   }
 
-  /** The leader that is known, with what it says now: also where this node itself is not ready for anybody. */
+  /** Queries the known leader, even if this follower is not ready yet. */
   async leaderReport(options: { readonly timeoutMs: number }): Promise<MemberReport | undefined> {
     const { node, membership } = this.#options;
     const leader = node.isLeader ? this.leader : membership.leader;
@@ -145,17 +150,20 @@ export class ClusterView {
     }
   }
 
-  /** Removes a member, by name, wherever the leader is. @throws {OperatingError} */
+  /** Asks the leader to remove a member by name. @throws {OperatingError} */
   async remove(name: string, options: OrderOptions): Promise<void> {
     await this.#order({ kind: "remove", name }, options);
-    // Whoever asks this node next finds it gone.
+    // Wait until the removal is applied here, so that the client's next request sees it.
     const { clock } = this.#options;
     const untilMs = clock.monotonicMs() + options.timeoutMs;
     const isThere = (): boolean => this.members.some((row) => row.name === name);
     while (isThere() && clock.monotonicMs() < untilMs) await clock.sleep(5);
   }
 
-  /** Has leadership handed over, to the member of that name or to anybody. @throws {OperatingError} */
+  /**
+   * Asks the leader to transfer leadership to the named member, or to any voter.
+   * @throws {OperatingError}
+   */
   async transfer(name: string | undefined, options: OrderOptions): Promise<void> {
     const row = this.members.find((each) => each.name === name);
     if (name !== undefined && row === undefined) {
@@ -165,7 +173,10 @@ export class ClusterView {
     await this.#order({ kind: "transfer_leader", to }, options);
   }
 
-  /** Has the state's time set to that of the voters' clocks, back too (rule T1). @throws {OperatingError} */
+  /**
+   * Asks the leader to set the replicated time (T1) to the voters' clocks, even backward.
+   * @throws {OperatingError}
+   */
   async setTime(options: OrderOptions): Promise<void> {
     await this.#order({ kind: "set_time" }, options);
   }
@@ -180,7 +191,7 @@ export class ClusterView {
         if (node.isLeader) return await this.#carryOut(order);
         return await this.#options.order(leader, order, options);
       } catch (error) {
-        // It leads no more, or nothing has reached it: it may just have died.
+        // The node is no longer the leader, or was not reached and may have just died.
         const isRefused = isCode(error, "not_leader") || isCode(error, "not_ready");
         if (!isRefused || attempt >= ORDER_ATTEMPTS_MAX) throw error;
         await clock.sleep(50);

@@ -8,7 +8,7 @@ import type { Membership } from "./membership.ts";
 import type { Node } from "../node.ts";
 import { settle } from "../testing/fakes.ts";
 
-Deno.test("ClusterView.isComplete waits for extensions, but not for ever", () => {
+Deno.test("ClusterView.isComplete waits a limited time for extensions", () => {
   const clock = new FakeClock();
   const membership = { own: { nodeId: 1, isReadOnly: false }, areExtensionsWanted: true };
   const node = { loop: { configuration: votersOnly([nodeId(1)]) } };
@@ -32,7 +32,7 @@ Deno.test("ClusterView.isComplete waits for extensions, but not for ever", () =>
   ok(other.isComplete);
 });
 
-Deno.test("ClusterView has the next leader carry out what did not reach the one before", async () => {
+Deno.test("ClusterView retries with the next leader an operation that did not reach the previous one", async () => {
   const clock = new FakeClock();
   const membership = { leader: { nodeId: 2 } };
   const asked: number[] = [];
@@ -60,7 +60,7 @@ Deno.test("ClusterView has the next leader carry out what did not reach the one 
   deepStrictEqual(asked, [2, 3]);
 });
 
-Deno.test("ClusterView.leaderReport() says who leads on a node that has yet to catch up", async () => {
+Deno.test("ClusterView.leaderReport() reports the leader on a node that has not caught up yet", async () => {
   const leader = { nodeId: 2, name: "b", raftAddress: "b:4002" };
   const configuration = votersOnly([1, 2].map(nodeId));
   const view = new ClusterView({

@@ -1,22 +1,23 @@
 /**
- * Who waits for a leader, or for another one. They are looked at when who leads may have changed, and at each tick: a
- * timer for each would cost a tenth of a write that is passed on.
+ * Requests waiting for a leader, or for a different leader. They are re-checked on each possible
+ * leadership change and on each tick, because a timer per request would add a tenth to the cost of
+ * a forwarded write.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
 import type { Clock } from "../../os/clock.ts";
 import { NOBODY } from "../../raft/types.ts";
 
-/** What the node knows of its leader. */
+/** What the node knows about the leader. */
 export interface Leadership {
   readonly leaderId: NodeId;
-  /** Whether it can be asked. */
+  /** Whether a leader is available for requests. */
   readonly isKnown: boolean;
-  /** Whether the node stops, and nobody is to wait any more. */
+  /** Whether the node is shutting down, so that requests should stop waiting. */
   readonly isStopping: boolean;
 }
 
-/** See the file's header. Bounded by the requests in flight, which src/http limits. */
+/** Bounded by the number of requests in flight, which src/http limits. */
 export class LeaderWaits {
   readonly #clock: Clock;
   readonly #leadership: () => Leadership;
@@ -28,7 +29,7 @@ export class LeaderWaits {
     this.#leadership = leadership;
   }
 
-  /** Resolves once a leader can be asked, at the latest after `timeoutMs`, then with NOBODY. */
+  /** Resolves to the leader once one is available, or to NOBODY after `timeoutMs`. */
   async untilKnown(timeoutMs: number): Promise<NodeId> {
     const { present } = this;
     if (present !== undefined) return present;
@@ -37,21 +38,24 @@ export class LeaderWaits {
     return isKnown ? leaderId : NOBODY;
   }
 
-  /** Resolves once somebody other than `leader` can be asked, at the latest after `timeoutMs`. */
+  /** Resolves once a leader other than `leader` is available, or after `timeoutMs`. */
   async untilOther(leader: NodeId, timeoutMs: number): Promise<void> {
     const isOther = ({ isKnown, leaderId }: Leadership): boolean => isKnown && leaderId !== leader;
     if (!isOther(this.#leadership())) await this.#until(isOther, timeoutMs);
   }
 
-  /** Who can be asked now, or nobody does any more as the node stops; undefined while there is something to wait for. */
+  /**
+   * The leader if one is available or the node is stopping; undefined if the caller should wait.
+   */
   get present(): NodeId | undefined {
     const { isKnown, isStopping, leaderId } = this.#leadership();
     return isKnown || isStopping ? leaderId : undefined;
   }
 
   /**
-   * Until it is ended, calls `onOther` when somebody other than `leader` leads, and otherwise `onLook` with the
-   * monotonic time: at each tick, and whenever who leads may have changed. @returns what ends it.
+   * Watches `leader`. On each tick and possible leadership change, calls `onOther` if another node
+   * is the leader, and otherwise `onLook` with the monotonic time.
+   * @returns a function that stops watching.
    */
   whileLeading(leader: NodeId, watch: {
     readonly onOther: () => void;
@@ -63,7 +67,7 @@ export class LeaderWaits {
     });
   }
 
-  /** Looks who need not wait any more. */
+  /** Re-checks all waiters. */
   look(): void {
     if (this.#waits.size === 0) return;
     const leadership = this.#leadership();
@@ -81,7 +85,7 @@ export class LeaderWaits {
     endWait();
   }
 
-  /** @returns what ends the wait. */
+  /** @returns a function that removes the waiter. */
   #add(wait: (leadership: Leadership) => void): () => void {
     const number = ++this.#lastNumber;
     this.#waits.set(number, wait);

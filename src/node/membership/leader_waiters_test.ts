@@ -8,7 +8,7 @@ import { settle } from "../testing/fakes.ts";
 const FOLLOWING = { leaderId: nodeId(2), isKnown: true, isStopping: false };
 const ALONE = { leaderId: NOBODY, isKnown: false, isStopping: false };
 
-Deno.test("LeaderWaits.whileLeading() tells of another leader, not of none, until it is ended (E5)", () => {
+Deno.test("LeaderWaits.whileLeading() reports a new leader, but not the lack of one, until it is stopped (E5)", () => {
   const clock = new FakeClock();
   let leadership: Leadership = FOLLOWING;
   const waits = new LeaderWaits(clock, () => leadership);
@@ -30,7 +30,7 @@ Deno.test("LeaderWaits.whileLeading() tells of another leader, not of none, unti
   deepStrictEqual(told, ["first 99", "second 99", "second other"]);
 });
 
-Deno.test("LeaderWaits.untilKnown() ends with a leader that can be asked, with its time, or with the node", async () => {
+Deno.test("LeaderWaits.untilKnown() resolves on an available leader, on timeout or on shutdown", async () => {
   const clock = new FakeClock();
   let leadership: Leadership = ALONE;
   const waits = new LeaderWaits(clock, () => leadership);
@@ -50,7 +50,7 @@ Deno.test("LeaderWaits.untilKnown() ends with a leader that can be asked, with i
   strictEqual(clock.timerCount, 0);
 });
 
-Deno.test("LeaderWaits.untilOther() ends when another one can be asked, or with its time", async () => {
+Deno.test("LeaderWaits.untilOther() resolves on a different available leader or on timeout", async () => {
   const clock = new FakeClock();
   let leadership: Leadership = FOLLOWING;
   const waits = new LeaderWaits(clock, () => leadership);

@@ -1,9 +1,11 @@
 /**
- * What this follower does about evidence that the leader's process has ended (rule E2): it forgets the
- * leader and asks for votes, after a pause by its rank among the other voters, again and again while the
- * evidence stands. Who gathers the evidence is the transport. Nothing of safety rests on it: the check of
- * logs and the one vote per term hold, and evidence that turns out to be false is not believed again for a
- * while. A learner, which no election timeout wakes, also forgets a leader that is silent.
+ * Dead-leader detection (E2) on a follower. The transport collects evidence that the leader's
+ * process has exited. The follower then forgets the leader and campaigns, after a delay that
+ * depends on its rank among the other voters, and repeats that while the evidence stands.
+ *
+ * Safety does not depend on this: the log check and the single vote per term still apply. After
+ * false evidence, further evidence against that process is ignored for a while. A learner has no
+ * election timeout, so it also forgets a silent leader here.
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
@@ -13,34 +15,37 @@ import { NOBODY } from "../../raft/types.ts";
 import { LEADER_SILENCE_MS_MAX } from "../limits.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
-/** Evidence against a process that was false once is not believed again within this time. */
+/** How long evidence against a process is ignored after it has proved false. */
 export const FALSE_EVIDENCE_MS = 30_000;
 
-/** The first pre-vote comes after `rank * EVIDENCE_RANK_MS`, and by chance up to EVIDENCE_SPREAD_MS later. */
+/**
+ * The first pre-vote comes after `rank * EVIDENCE_RANK_MS`, plus a random jitter of up to
+ * EVIDENCE_SPREAD_MS.
+ */
 const EVIDENCE_RANK_MS = 100;
 const EVIDENCE_SPREAD_MS = 50;
 
-/** Each further one comes EVIDENCE_RETRY_MS after the last, and by chance up to EVIDENCE_RETRY_SPREAD_MS later. */
+/** Each retry comes after EVIDENCE_RETRY_MS, plus a jitter of up to EVIDENCE_RETRY_SPREAD_MS. */
 const EVIDENCE_RETRY_MS = 100;
 const EVIDENCE_RETRY_SPREAD_MS = 200;
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class LeaderWatch implements NodeObserver {
   readonly #node: Node;
   readonly #clock: Clock;
   readonly #entropy: Entropy;
-  /** The processes that are gone, by member: their boot nonce. */
+  /** The boot nonces of exited processes, by member. */
   readonly #gone = new Map<NodeId, string>();
-  /** Processes that were said to be gone and were not: until when that is not believed again. */
+  /** Processes that were falsely reported dead, and until when such reports are ignored. */
   readonly #doubtedUntilMs = new Map<string, number>();
-  /** Whom the running election is about. */
+  /** The suspected leader that caused the current election. */
   #suspect: NodeId = NOBODY;
   #timer: Timer | undefined;
   #termSeen = 0;
-  /** Looks at one election without an end; each one that is given up makes the next one's time longer. */
+  /** Polls during one undecided election. Each abandoned election gives the next one more time. */
   #looks = 0;
   #looksMax = 0;
-  /** Whom this node followed at the last tick, and since when. */
+  /** The leader at the last tick, and since when this node has followed it. */
   #followed: NodeId = NOBODY;
   #followedSinceMs = 0;
 
@@ -50,16 +55,16 @@ export class LeaderWatch implements NodeObserver {
     this.#entropy = options.entropy;
   }
 
-  /** A member's process has ended, as its connections show. */
+  /** The transport has evidence that a member's process has exited. */
   onGone(member: NodeId, bootNonce: string): void {
     const doubtedUntilMs = this.#doubtedUntilMs.get(`${member} ${bootNonce}`) ?? 0;
     if (this.#clock.monotonicMs() < doubtedUntilMs) return;
     this.#gone.set(member, bootNonce);
-    // What was known of others before is no evidence against processes that they have now.
+    // Act only on new evidence: an earlier report says nothing about a member's current process.
     if (member === this.#node.leaderId) this.#maybeForget();
   }
 
-  /** A member's process is there; `bootNonce` is the one that it has. */
+  /** A member's process, identified by `bootNonce`, has connected. */
   onBack(member: NodeId, bootNonce: string): void {
     const gone = this.#gone.get(member);
     this.#gone.delete(member);
@@ -76,7 +81,10 @@ export class LeaderWatch implements NodeObserver {
     if (this.#node.leaderId !== NOBODY) this.#endSuspicion();
   }
 
-  /** Who asks a learner for what only a leader has is told that there is none, instead of waiting for one. */
+  /**
+   * Makes a learner forget a silent leader, so that requests which need a leader fail instead of
+   * waiting.
+   */
   onTick(nowMs: number): void {
     const { leaderId, loop, isVoter } = this.#node;
     if (leaderId !== this.#followed) {
@@ -88,7 +96,7 @@ export class LeaderWatch implements NodeObserver {
     if (nowMs - heardMs > LEADER_SILENCE_MS_MAX) loop.forgetLeader();
   }
 
-  /** No more elections from here. */
+  /** Stops starting elections. */
   stop(): void {
     this.#endSuspicion();
     this.#gone.clear();
@@ -117,8 +125,9 @@ export class LeaderWatch implements NodeObserver {
   }
 
   /**
-   * Whether an election is under way that gets its time. Of three voters one is dead: where the other two
-   * stood at the same moment, each has its own vote and none has lost, so nothing but time ends it.
+   * Whether an election in progress should get more time. If one of three voters is dead and the
+   * other two campaign simultaneously, each has its own vote and neither has lost, so only a
+   * timeout ends the election.
    */
   #isUndecided({ term, role }: { readonly term: number; readonly role: string }): boolean {
     if (term !== this.#termSeen) {

@@ -1,6 +1,6 @@
 /**
- * The watch on the leader's process (rule E2), with the real engine: node 1 of three, which follows node 2
- * until that one's process is said to be gone.
+ * Tests dead-leader detection (E2) with the real Raft core. Node 1 of three follows node 2 until
+ * node 2's process is reported dead.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../../base/ids.ts";
@@ -25,11 +25,11 @@ interface Watched {
   readonly watch: LeaderWatch;
   readonly clock: FakeClock;
   readonly sent: Message[];
-  /** Requests for votes that were sent since the last call, to node 3. */
+  /** The vote requests sent to node 3 since the last call. */
   readonly asked: () => VoteRequest[];
 }
 
-/** `self`: 1 or 3, so that the rank among the other voters is 0 or 1; any other number is a learner's. */
+/** `self` is 1 or 3, for rank 0 or 1 among the other voters. Any other id is a learner. */
 async function follow(self = SELF): Promise<Watched> {
   const log = new MemoryLog();
   const stateMachine = new MemoryStateMachine(log);
@@ -114,7 +114,7 @@ async function answer(
   await settle();
 }
 
-Deno.test("LeaderWatch asks for votes at once when the leader's process is gone, and again and again (E2)", async () => {
+Deno.test("LeaderWatch campaigns at once when the leader's process exits, and keeps retrying (E2)", async () => {
   const watched = await follow();
   await tell(watched, "onGone", OTHER, "b3");
   strictEqual(watched.node.leaderId, LEADER, "it is not the one that leads");
@@ -128,7 +128,7 @@ Deno.test("LeaderWatch asks for votes at once when the leader's process is gone,
   watched.watch.stop();
 });
 
-Deno.test("LeaderWatch waits by its rank among the other voters (E2)", async () => {
+Deno.test("LeaderWatch waits according to its rank among the other voters (E2)", async () => {
   const watched = await follow(OTHER);
   await tell(watched, "onGone", LEADER, "b2");
   await pass(watched, 90);
@@ -138,7 +138,7 @@ Deno.test("LeaderWatch waits by its rank among the other voters (E2)", async () 
   watched.watch.stop();
 });
 
-Deno.test("LeaderWatch: a message of the leader ends the election, and evidence that was false is doubted (E2)", async () => {
+Deno.test("LeaderWatch stops campaigning on a message from the leader, and ignores repeated false evidence (E2)", async () => {
   const watched = await follow();
   const { node, watch } = watched;
   await tell(watched, "onGone", LEADER, "b2");
@@ -164,9 +164,9 @@ Deno.test("LeaderWatch: a message of the leader ends the election, and evidence 
   watch.stop();
 });
 
-Deno.test("LeaderWatch does not forget a leader for what was said of its earlier process (E2)", async () => {
+Deno.test("LeaderWatch does not forget a leader because of evidence against its earlier process (E2)", async () => {
   const watched = await follow();
-  // Started anew at once: its new process was never said to be gone, or back.
+  // It restarted immediately: its new process was never reported as dead or as connected.
   await tell(watched, "onGone", LEADER, "b2");
   await heartbeat(watched, 1);
   await tell(watched, "onGone", OTHER, "b3");
@@ -174,7 +174,7 @@ Deno.test("LeaderWatch does not forget a leader for what was said of its earlier
   watched.watch.stop();
 });
 
-Deno.test("LeaderWatch does not wait for a timeout when two stood at the same moment (E2)", async () => {
+Deno.test("LeaderWatch resolves a split vote without waiting for an election timeout (E2)", async () => {
   const watched = await follow();
   const { node, watch } = watched;
   await tell(watched, "onGone", LEADER, "b2");
@@ -187,7 +187,7 @@ Deno.test("LeaderWatch does not wait for a timeout when two stood at the same mo
   ok(request !== undefined);
   strictEqual(request.ballot, "vote");
   strictEqual(node.loop.raft.role, "candidate");
-  // The other has voted for itself: no majority is left, and none is against.
+  // The other node has voted for itself, so there is no majority for or against.
   await answer(watched, request, "refused");
   await pass(watched, 90);
   strictEqual(watched.asked().length, 0, "an election gets its time");
@@ -198,7 +198,7 @@ Deno.test("LeaderWatch does not wait for a timeout when two stood at the same mo
   watch.stop();
 });
 
-Deno.test("LeaderWatch lets another's election go on, once it has voted in it (E2)", async () => {
+Deno.test("LeaderWatch does not disturb an election in which it has voted (E2)", async () => {
   const watched = await follow();
   await tell(watched, "onGone", LEADER, "b2");
   const nothing = { commit: logIndex(0), commitTerm: term(0) };
@@ -218,7 +218,7 @@ Deno.test("LeaderWatch lets another's election go on, once it has voted in it (E
   watched.watch.stop();
 });
 
-Deno.test("LeaderWatch: a learner forgets a leader that is silent, and knows it again when it speaks", async () => {
+Deno.test("LeaderWatch makes a learner forget a silent leader until its next message", async () => {
   const watched = await follow(LEARNER);
   const { node } = watched;
   await pass(watched, LEADER_SILENCE_MS_MAX - 100);

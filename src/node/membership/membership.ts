@@ -1,11 +1,14 @@
 /**
- * Who belongs to the cluster, as its leader changes it: members come as learners, get a vote when they have
- * caught up, and go. One change at a time (M9); what is asked again changes nothing.
+ * Cluster membership, as managed by the leader. Members join as learners, are promoted to voters
+ * once they have caught up, and are removed. Changes run one at a time (M9), and repeating a
+ * request has no further effect.
  *
- * A member is its number and its incarnation (rule M1). Whoever comes under a known name with another
- * incarnation is somebody else: refused while the old one is alive, in its place otherwise, in
- * one joint change (rule D5). The cluster's feature level follows what all of them announce (rule F1).
- * Not here: how a node asks for it (server/bootstrap/join.ts).
+ * A member is identified by its node id and incarnation (unique node ids, M1). A node that joins
+ * under a known name with another incarnation is a different member. It is rejected while the old
+ * one is alive, and otherwise replaces it in one joint change (lost log, D5). The cluster's feature
+ * level (F1) rises to the lowest level that the members announce.
+ *
+ * The joining node's side is in server/bootstrap/join.ts.
  */
 import { runInBackground } from "../../base/background.ts";
 import { type ErrorCode, notLeader, OperatingError } from "../../base/errors.ts";
@@ -24,90 +27,98 @@ import { NOBODY } from "../../raft/types.ts";
 import { MEMBERS_MAX } from "../limits.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
-/** Changes of the members that wait for their turn; past it the next is refused. */
+/** The maximum number of queued membership changes; further ones are rejected. */
 const MEMBER_CHANGES_WAITING_MAX = 64;
 
-/** How often the leader looks for learners to promote and members to reap. */
+/** How often the leader checks for learners to promote and members to reap. */
 export const LOOK_MS = 100;
 
-/** A look that comes later than this tells of this node, which stood still, and not of the others. */
+/** A poll that is later than this means that this node was suspended, not that others were down. */
 const LATE_LOOK_MS = 1_000;
 
-/** The longest pause of a member before it asks again for a new name or address that was refused. */
+/** The maximum backoff before a member retries a rejected change of its name or address. */
 const WISH_PAUSE_MS_MAX = 5_000;
 
-/** How long a newcomer waits for the old owner of its name to count as gone: one without power does after three seconds. */
+/**
+ * How long a joining node waits for the previous owner of its name to be detected as down. After a
+ * power failure that takes three seconds.
+ */
 export const PREDECESSOR_WAIT_MS = 4_000;
 
-/** How long a new member may take to be connected: until then it is no dead one, whose name another may have. */
+/** How long a new member has to connect. Until then it counts as alive and keeps its name. */
 const NEWCOMER_MS = 2_000;
 
-/** How long the removal of a voter waits for others that seem to be gone: a connection may just have broken. */
+/** How long a voter's removal waits for other voters to reconnect after a brief disconnect. */
 const VOTER_WAIT_MS = 1_000;
 
-/** A learner gets its vote once it lacks no more entries than this: they take less time than a heartbeat. */
+/**
+ * A learner is promoted once it lags by at most this many entries, which take less than a heartbeat
+ * interval to replicate.
+ */
 const PROMOTION_LAG_ENTRIES_MAX = 1024;
 
-/** How long a hand-over may take; the engine itself gives up after an election timeout. */
+/** The timeout of a leadership transfer. The Raft core gives up after an election timeout. */
 const TRANSFER_MS_MAX = 1_500;
 
-/** How long a leader that goes waits for somebody to hand over to: three heartbeats. */
+/** How long a leader that steps down waits for an eligible successor: three heartbeats. */
 const SUCCESSOR_MS_MAX = 300;
 
-/** How the refusal of a removed member begins. */
+/** The prefix of the error that a removed member receives. */
 const REMOVED_TEXT = "Removed from the cluster";
 
-/** How long others who want to change members wait for a change of extensions that has begun, at a time. */
+/** How long each membership operation waits for a change of extensions that is in progress. */
 const EXTENSIONS_WAIT_MS = 2_000;
 
-/** Answers to a member's wish for its own row that may stay as they are. */
+/** Errors that may be permanent when a member asks to update its own row. */
 const OWN_REFUSALS: ReadonlySet<ErrorCode> = new Set(["conflict", "internal", "unauthorized"]);
 
-/** Who asks to be a member. */
+/** The row that a node asks to have in the member table. */
 export type JoinWish = Omit<MemberRow, "nodeId">;
 
-/** What the cluster's upkeep needs. */
 export interface MembershipOptions {
   readonly node: Node;
-  /** This member as it is configured now. */
+  /** This member as it is currently configured. */
   readonly self: JoinWish;
   readonly clock: Clock;
-  /** Whether this node has a connection with a member's process. */
+  /** Whether this node is connected to a member's process. */
   readonly isAlive: (member: NodeId) => boolean;
-  /** A member's name and address by its own word, where it is connected; else those of its row. */
+  /** The name and address that a connected member announces; otherwise those of its row. */
   readonly labelsOf: (member: MemberRow) => Pick<MemberRow, "name" | "raftAddress">;
-  /** The feature level that a member's process announced when it was last connected (rule F1). */
+  /** The feature level (F1) that a member announced when it last connected. */
   readonly levelOf: (member: NodeId) => number | undefined;
-  /** The extensions of SQLite that this node's flags name (command/extension_list.ts), and a member's, as it last said. */
+  /**
+   * The SQLite extensions in this node's flags (command/extension_list.ts), and those that a member
+   * last announced.
+   */
   readonly extensions: string;
   readonly extensionsOf: (member: NodeId) => string | undefined;
-  /** The database keeps those that it has. */
+  /** A change of extensions was rejected; the database keeps its current ones. */
   readonly onExtensionsRefused: (reason: string) => void;
-  /** After how long without a connection members are removed; 0 for never. Milliseconds. */
+  /** How long a member may be disconnected before it is removed; 0 for never. */
   readonly reapAfterMs: { readonly voters: number; readonly readOnly: number };
-  /** This follower's row is not what it is configured to be: tell the leader, or a member who may pass it on. */
+  /** Sends this follower's configured row to the leader, or to a member that can forward it. */
   readonly announce: (member: MemberRow) => Promise<void>;
-  /** Its row stays what it is, since that is refused again and again. */
+  /** The update of this node's row was rejected repeatedly, so the row stays outdated. */
   readonly onOwnRefused: (reason: string) => void;
-  /** This node was a member and is none any more. */
+  /** This node was removed from the cluster. */
   readonly onRemoved: () => void;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** See the file's header. One per node; does its upkeep only where it leads. */
+/** One per node. Only the leader promotes and removes members. */
 export class Membership implements NodeObserver {
   readonly #options: MembershipOptions;
   readonly #seenMs = new Map<number, number>();
-  /** When members came that were none when this process started. */
+  /** When each member was added; -Infinity for those that were members at startup. */
   readonly #cameMs = new Map<number, number>();
   #last: Promise<unknown> = Promise.resolve();
   #waiting = 0;
   #nextLookMs = 0;
   #isLooking = false;
-  /** When this node asks again for its own row, and how long it waits after the next refusal. */
+  /** When to retry updating this node's row, and the backoff after the next rejection. */
   #nextWishMs = 0;
   #wishPauseMs = LOOK_MS;
-  /** What was proposed, whether or not it is known to be in the log. */
+  /** The highest feature level proposed, whether or not it is known to be in the log. */
   #levelAsked = 0;
   #refusalTold: string | undefined;
   #wasMember: boolean;
@@ -119,12 +130,12 @@ export class Membership implements NodeObserver {
     this.#tellRefusal();
   }
 
-  /** All members, as of what is applied here. */
+  /** All members, as of the applied index. */
   get table(): MemberTable {
     return this.#options.node.loop.members;
   }
 
-  /** This node's row; undefined while it is no member. */
+  /** This node's row; undefined while it is not a member. */
   get own(): MemberRow | undefined {
     return this.#options.node.loop.members.members.find(({ nodeId }) =>
       nodeId === this.#options.node.id
@@ -138,8 +149,9 @@ export class Membership implements NodeObserver {
   }
 
   /**
-   * A member that was removed must not come back by its old directory, which may hold votes and entries of
-   * a time that went on without it. @throws {OperatingError} `conflict`.
+   * A removed member must not rejoin with its old data directory, whose votes and entries may be
+   * obsolete.
+   * @throws {OperatingError} `conflict`.
    */
   assertNotRemoved(caller: NodeId, incarnation: Uint8Array): void {
     if (caller === NOBODY) return;
@@ -149,10 +161,11 @@ export class Membership implements NodeObserver {
   }
 
   /**
-   * Takes somebody in as a learner, or changes the row of a member. `assertFit` throws for a newcomer who may not come, by
-   * what the cluster is once changes before this one have ended. @returns its number.
-   * @throws {OperatingError} `not_leader`; `conflict` when the name or address belongs to somebody alive, or
-   * its build does not know the cluster's feature level.
+   * Adds a node as a learner, or updates the row of an existing member. `assertFit` throws if a new
+   * node is incompatible with the cluster; it runs after all earlier changes have finished.
+   * @returns the member's node id.
+   * @throws {OperatingError} `not_leader`; `conflict` if the name or address belongs to a live
+   * member, or the node's build does not support the cluster's feature level.
    */
   async join(
     wish: JoinWish,
@@ -161,7 +174,7 @@ export class Membership implements NodeObserver {
   ): Promise<NodeId> {
     await this.#untilPredecessorIsGone(wish);
     return await this.#inTurn(async () => {
-      // Among the changes before may be this very one, which an earlier leader has proposed.
+      // An earlier leader may have proposed this same join, and it may be applied during the wait.
       if (assertFit !== undefined && this.#rowOf(wish) === undefined) await this.#untilSettled();
       const known = this.#rowOf(wish);
       if (known !== undefined) return await this.#update(known, wish);
@@ -172,10 +185,10 @@ export class Membership implements NodeObserver {
   }
 
   /**
-   * Takes a member out, by name; does nothing where there is none of that name. A leader hands over before it goes
-   * itself.
-   * @throws {OperatingError} `not_leader`; `internal` for the last voter, or one without whom nothing could be
-   * written.
+   * Removes the member with this name, if there is one. A leader that is asked to remove itself
+   * transfers leadership first.
+   * @throws {OperatingError} `not_leader`; `internal` for the last voter, or one that is needed for
+   * a quorum.
    */
   remove(name: string): Promise<void> {
     return this.#inTurn(async () => {
@@ -189,8 +202,9 @@ export class Membership implements NodeObserver {
   }
 
   /**
-   * Hands leadership over, to the member named or whoever is most up to date; resolves once somebody else
-   * leads. @throws {OperatingError} with rqlite's words when that cannot be.
+   * Transfers leadership to `to`, or else to the most up-to-date voter. Resolves once this node is
+   * no longer the leader.
+   * @throws {OperatingError} with rqlite's error texts.
    */
   async transfer(to: NodeId | undefined): Promise<void> {
     const { node, clock } = this.#options;
@@ -211,7 +225,8 @@ export class Membership implements NodeObserver {
 
   onTick(nowMs: number): void {
     if (nowMs < this.#nextLookMs || this.#isLooking) return;
-    // Connections broke meanwhile: whoever had one would count as gone for all that time, and be removed.
+    // Connections broke while this node was suspended. Without a reset, those members would count
+    // as down for the whole time, and be reaped.
     if (nowMs > this.#nextLookMs + LATE_LOOK_MS) this.#seenMs.clear();
     this.#nextLookMs = nowMs + LOOK_MS;
     this.#isLooking = true;
@@ -222,7 +237,7 @@ export class Membership implements NodeObserver {
   }
 
   onRoleChanged(): void {
-    // A new leader has seen nobody yet, and must not blame anybody for that.
+    // A new leader has not observed any member yet, and must not count that time as downtime.
     this.#seenMs.clear();
   }
 
@@ -236,7 +251,10 @@ export class Membership implements NodeObserver {
     for (const id of ids) if (!this.#cameMs.has(id)) this.#cameMs.set(id, nowMs);
   }
 
-  /** None of it waits for the rest: a leader that cannot have what it wants for itself still promotes others. */
+  /**
+   * Runs each task even if an earlier one failed: a leader that cannot update its own row still
+   * promotes learners.
+   */
   async #look(nowMs: number): Promise<void> {
     const { node } = this.#options;
     const { own } = this;
@@ -254,7 +272,7 @@ export class Membership implements NodeObserver {
     }
   }
 
-  /** Who is refused asks ever more seldom: what is in the way may go, or never. */
+  /** Updates this node's row, with exponential backoff: the conflict may or may not go away. */
   async #wishOwn(nowMs: number): Promise<void> {
     try {
       await this.#tellOwn();
@@ -270,7 +288,10 @@ export class Membership implements NodeObserver {
     }
   }
 
-  /** A leader that looks for this node at its old address cannot be heard: any other member knows where it is. */
+  /**
+   * A leader that dials this node's old address cannot reach it, so the leader may be unknown here.
+   * Any other connected member can forward the update.
+   */
   async #tellOwn(): Promise<void> {
     const { node, self, isAlive, announce } = this.#options;
     if (node.isLeader) {
@@ -281,7 +302,7 @@ export class Membership implements NodeObserver {
     if (member !== undefined) await announce(member);
   }
 
-  /** Learners that have caught up get their vote, one after the other. */
+  /** Promotes learners that have caught up, one at a time. */
   async #promote(): Promise<void> {
     const { node } = this.#options;
     for (const member of node.loop.raft.status().members) {
@@ -291,8 +312,8 @@ export class Membership implements NodeObserver {
         lag <= PROMOTION_LAG_ENTRIES_MAX;
       if (!isCaughtUp) continue;
       await this.#inTurn(async () => {
-        // It may have been removed in the turn before: then it would vote without a row, and nobody could
-        // take it out again.
+        // The preceding change may have removed it. It would become a voter without a row, which
+        // could never be removed.
         if (!this.#mayVote(member.id)) return;
         await this.#change([{ type: "add_voter", nodeId: member.id }], []);
       });
@@ -303,7 +324,7 @@ export class Membership implements NodeObserver {
     return this.#find((row) => row.nodeId === id)?.isReadOnly === false;
   }
 
-  /** Removes who has been away for longer than `--raft-reap-*` allows. */
+  /** Removes members that have been unreachable for longer than `--raft-reap-*` allows. */
   async #reap(nowMs: number): Promise<void> {
     const { node, isAlive, reapAfterMs } = this.#options;
     for (const row of this.table.members) {
@@ -314,14 +335,14 @@ export class Membership implements NodeObserver {
       const goneMs = this.#goneMs(id, nowMs);
       if (limitMs === 0 || goneMs < limitMs) continue;
       await this.#inTurn(async () => {
-        // It may be back by now, or somebody else have its name.
+        // It may have reconnected by now, or another node may have taken its name.
         const isMember = this.#find((each) => each.nodeId === id) !== undefined;
         if (isMember && !isAlive(id)) await this.#removeMember(row);
       });
     }
   }
 
-  /** How long this leader has not seen a member; 0 when it looks for it the first time. */
+  /** How long this leader has not seen a member; 0 at the first check. */
   #goneMs(id: NodeId, nowMs: number): number {
     const { node, isAlive } = this.#options;
     const seenMs = this.#seenMs.get(id);
@@ -331,8 +352,9 @@ export class Membership implements NodeObserver {
   }
 
   /**
-   * In turn with those who join: what all members know does not change meanwhile. One of another build that is added
-   * by a change which this leader has not applied yet stops at the entry, and harms nothing.
+   * Serialized with joins, so the members' common level cannot change meanwhile. If a change that
+   * this leader has not applied yet adds a member of another build, that member stops at the entry
+   * and does no harm.
    */
   async #raiseLevel(): Promise<void> {
     const { node, levelOf } = this.#options;
@@ -345,18 +367,18 @@ export class Membership implements NodeObserver {
     await node.raiseLevel(common);
   }
 
-  /** Whether the flags of all members name the same extensions, and the database uses others. */
+  /** Whether all members' flags name the same extensions, and the database uses different ones. */
   get areExtensionsWanted(): boolean {
     const { node, extensions, extensionsOf } = this.#options;
     if (node.extensions === extensions) return false;
-    // It would be the same again, and takes long where there are many rows.
+    // A retry would be rejected again, and is slow on a large database.
     if (node.extensionsRefusal !== undefined) return false;
     return this.table.members.every(({ nodeId: id }) =>
       id === node.id || extensionsOf(nodeId(id)) === extensions
     );
   }
 
-  /** In turn with those who join: all members have the files. */
+  /** Serialized with joins, so that all members have the extension files. */
   async #useExtensions(): Promise<void> {
     const { node, extensions } = this.#options;
     await this.#untilSettled();
@@ -366,14 +388,15 @@ export class Membership implements NodeObserver {
   }
 
   /**
-   * A change of extensions may take longer than anybody waits for a write: another one behind it would do all of it again.
-   * @throws {OperatingError} while one goes on.
+   * Waits until all committed entries are applied. A change of extensions may outlast the write
+   * timeout, and proposing another one behind it would repeat all the work.
+   * @throws {OperatingError} while such a change is in progress.
    */
   #untilSettled(): Promise<void> {
     return this.#options.node.confirmRead(EXTENSIONS_WAIT_MS);
   }
 
-  /** Once: also of a change that nobody has waited for. */
+  /** Reports a rejected change of extensions once, even if no caller waited for the change. */
   #tellRefusal(): void {
     const { node: { extensionsRefusal: refusal }, onExtensionsRefused } = this.#options;
     if (refusal !== undefined && refusal !== this.#refusalTold) onExtensionsRefused(refusal);
@@ -386,7 +409,10 @@ export class Membership implements NodeObserver {
     throw new OperatingError("conflict", `Cannot join: ${levelRefusal(needed, level)}`);
   }
 
-  /** Who comes back without its directory right after a power cut finds that its old process still counts as alive. */
+  /**
+   * A node that returns without its data directory right after a power failure finds that its old
+   * process still counts as alive. Waits for that to expire.
+   */
   async #untilPredecessorIsGone(wish: JoinWish): Promise<void> {
     const { node, clock } = this.#options;
     const isKnown = (): boolean => this.#rowOf(wish) !== undefined;
@@ -398,7 +424,7 @@ export class Membership implements NodeObserver {
     }
   }
 
-  /** Whether a member is alive, as far as this leader can know by now. */
+  /** Whether a member is connected, or was added too recently to tell. */
   #isThere(id: NodeId): boolean {
     const { clock, isAlive } = this.#options;
     return isAlive(id) || clock.monotonicMs() - (this.#cameMs.get(id) ?? -Infinity) < NEWCOMER_MS;
@@ -458,8 +484,9 @@ export class Membership implements NodeObserver {
   }
 
   /**
-   * Whether a member has the name or the address of a wish. Not by the table alone: where nodes get new addresses, one may
-   * have that of another, who has not told its own yet.
+   * Whether a member uses the requested name or address. The table alone is not enough: when
+   * addresses are reassigned, a node may get the old address of a member that has not announced its
+   * new one yet.
    */
   #hasLabelOf(row: MemberRow, wish: JoinWish): boolean {
     const { node, self, isAlive, labelsOf } = this.#options;
@@ -482,8 +509,9 @@ export class Membership implements NodeObserver {
   }
 
   /**
-   * Without this voter a majority of the others must be alive: else nothing could be written any more, not even the
-   * removal of the dead. A connection that broke a moment ago is waited for. @throws {OperatingError} `internal`.
+   * Checks that a majority of the other voters is alive. Otherwise nothing could be committed after
+   * the change, not even the removal of the dead voters. Waits briefly for reconnects.
+   * @throws {OperatingError} `internal`.
    */
   async #untilQuorumWithout(id: NodeId): Promise<void> {
     const { node, clock, isAlive } = this.#options;
@@ -520,7 +548,10 @@ export class Membership implements NodeObserver {
     await this.#options.node.changeMembers(change);
   }
 
-  /** Whenever a leader has looked for its quorum, all others count as silent until their next heartbeat. */
+  /**
+   * Waits for an active voter. After each check-quorum round, all followers count as inactive until
+   * their next heartbeat response.
+   */
   async #untilSuccessor(): Promise<NodeId | undefined> {
     const { node, clock, isAlive } = this.#options;
     const untilMs = clock.monotonicMs() + SUCCESSOR_MS_MAX;
@@ -534,7 +565,7 @@ export class Membership implements NodeObserver {
     return found;
   }
 
-  /** The voter that has most of the log, among those heard from. */
+  /** The active voter with the highest match index. */
   #bestSuccessor(): NodeId | undefined {
     const { node } = this.#options;
     const { members } = node.loop.raft.status();
@@ -546,7 +577,7 @@ export class Membership implements NodeObserver {
     return this.table.members.find(isMeant);
   }
 
-  /** One change after the other; bounded. */
+  /** Runs changes one at a time, with a bounded queue. */
   async #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
     if (this.#waiting >= MEMBER_CHANGES_WAITING_MAX) {
       throw new OperatingError("overloaded", "Cannot change members: too many changes wait");
@@ -565,7 +596,7 @@ export class Membership implements NodeObserver {
   }
 }
 
-/** Leadership was lost, another change is under way, or it cannot be: looked at again. */
+/** Ignores lost leadership, a concurrent change or a rejection. The next poll retries. */
 async function ifPossible(work: Promise<void>): Promise<void> {
   try {
     await work;

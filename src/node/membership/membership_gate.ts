@@ -1,10 +1,12 @@
 /**
- * Keeps membership changes and entries that may wait for a verdict apart (rules A4 and D2).
+ * Keeps membership changes apart from entries that may block on a decision (runaway writes, A4).
  *
- * Nobody may campaign before every change that he knows to be committed is applied. Behind an entry that waits for
- * its verdict nothing is applied, and only a leader can propose verdicts: if all nodes stopped in that moment, nobody
- * could ever lead again. So a change is proposed when all of the log is applied, and writes wait until the change is,
- * and until a joint configuration has been left. Verdicts themselves never wait.
+ * A node may not campaign until it has applied every membership change that it knows to be
+ * committed (durable commit index, D2). Nothing is applied after a blocked entry, and only a leader
+ * can propose a decision. If all nodes stopped while a change waited behind a blocked entry, no
+ * leader could ever be elected again. So a change is proposed only when the whole log is applied,
+ * and writes wait until the change is applied and any joint configuration has been left. Decisions
+ * never wait.
  */
 import { notLeader, OperatingError } from "../../base/errors.ts";
 import type { ConfChange } from "../../raft/membership/conf_change.ts";
@@ -12,7 +14,7 @@ import type { RefusalReason } from "../../raft/replication/proposal.ts";
 import type { Raft } from "../../raft/raft.ts";
 import type { Proposal, Proposals } from "../write/proposals.ts";
 
-/** See the file's header. One per event loop. */
+/** One per event loop. */
 export class ChangeGate {
   readonly #raft: Raft;
   #waiting: { readonly change: ConfChange; readonly proposal: Proposal } | undefined;
@@ -21,13 +23,13 @@ export class ChangeGate {
     this.#raft = raft;
   }
 
-  /** Takes a change, until all before it is applied. */
+  /** Holds a change until all earlier entries are applied. */
   add(change: ConfChange, proposal: Proposal): void {
     if (this.#waiting !== undefined) return proposal.reject(refusal("change_pending"));
     this.#waiting = { change, proposal };
   }
 
-  /** Whether writes may not enter the log now. */
+  /** Whether writes must wait before entering the log. */
   get isClosed(): boolean {
     const { role, pendingConfIndex, log, members } = this.#raft.state;
     if (role !== "leader") return false;
@@ -35,7 +37,9 @@ export class ChangeGate {
       members.configuration.autoLeave;
   }
 
-  /** Proposes the change that waits, if its time has come; also where it will be refused. */
+  /**
+   * Proposes the held change once the log is applied, or at once on a non-leader, where it fails.
+   */
   proposeWaiting(proposals: Proposals): void {
     const { role, log } = this.#raft.state;
     if (this.#waiting === undefined) return;
@@ -48,16 +52,16 @@ export class ChangeGate {
   }
 
   /**
-   * The members have changed. A change that waits was made from the old ones, and may give out a number that is taken
-   * by now, or a vote to somebody who is gone. Two processes with one number would be counted as one, and a voter
-   * without a row could never be removed (rule M1).
+   * Rejects the held change, which was computed from the previous membership. It might assign a
+   * node id that is now taken, so that two processes count as one, or promote a removed member,
+   * which could never be removed again (unique node ids, M1).
    */
   onMembersChanged(): void {
     this.#waiting?.proposal.reject(refusal("change_pending"));
     this.#waiting = undefined;
   }
 
-  /** Refuses the change when it has waited for too long; on the monotonic clock. */
+  /** Rejects the held change if its deadline has passed. `nowMs` is monotonic. */
   expire(nowMs: number): void {
     if (this.#waiting === undefined || nowMs < this.#waiting.proposal.queueDeadlineMs) return;
     const { proposal } = this.#waiting;
@@ -65,7 +69,7 @@ export class ChangeGate {
     proposal.reject(new OperatingError("timeout", "timed out enqueuing operation"));
   }
 
-  /** Nothing is proposed here any more: whoever leads next is to be asked. */
+  /** Rejects the held change after a loss of leadership. The caller must ask the next leader. */
   abandon(): void {
     this.#waiting?.proposal.reject(refusal("not_leader"));
     this.#waiting = undefined;

@@ -1,5 +1,5 @@
 /**
- * Membership changes at a leader, with the real engine: what waits for those before it, and what does not.
+ * Tests which membership changes wait for earlier entries, on a leader with the real Raft core.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../../base/ids.ts";
@@ -18,7 +18,7 @@ const SELF = nodeId(1);
 const OTHER = nodeId(2);
 const NOTHING = new Uint8Array(0);
 
-/** Node 1 of two, in its second term; node 2 is the test. */
+/** Node 1 of two, in its second term. The test plays node 2. */
 class Leader {
   readonly sent: Message[] = [];
   readonly loop: EventLoop;
@@ -78,7 +78,7 @@ class Leader {
     await settle();
   }
 
-  /** Node 2 has everything up to `index`. */
+  /** Node 2 acknowledges all entries up to `index`. */
   async acknowledge(index: number): Promise<void> {
     this.loop.receive({
       kind: "append_response",
@@ -105,7 +105,7 @@ class Leader {
   }
 }
 
-/** A newcomer, with the number that is the next one in the table of now. */
+/** A join that uses the current table's next node id. */
 function admission(leader: Leader, name: string): ConfChange {
   const id = nodeId(leader.loop.members.nextNodeId);
   const row = {
@@ -125,12 +125,12 @@ function names(leader: Leader): string[] {
   return leader.loop.members.members.map(({ nodeId, name }) => `${nodeId} ${name}`);
 }
 
-Deno.test("ChangeGate refuses a newcomer whose number another one got while it waited (M1)", async () => {
+Deno.test("ChangeGate rejects a join whose node id was taken while it waited (M1)", async () => {
   const leader = new Leader();
   await leader.elect();
   await leader.acknowledge(2);
   await leader.change("a", admission(leader, "a"));
-  // Nobody knows yet what becomes of it, as after a leader's death or a timeout.
+  // Its outcome is still unknown, as after a leader's crash or a timeout.
   await leader.change("bb", admission(leader, "bb"));
   await leader.acknowledge(3);
   await leader.acknowledge(4);
@@ -141,7 +141,7 @@ Deno.test("ChangeGate refuses a newcomer whose number another one got while it w
   deepStrictEqual(names(leader), ["3 a", "4 bb"]);
 });
 
-Deno.test("ChangeGate refuses a vote for who was removed while it waited (M1)", async () => {
+Deno.test("ChangeGate rejects the promotion of a member that was removed while it waited (M1)", async () => {
   const leader = new Leader();
   await leader.elect();
   await leader.acknowledge(2);
@@ -156,7 +156,7 @@ Deno.test("ChangeGate refuses a vote for who was removed while it waited (M1)", 
   deepStrictEqual(leader.loop.configuration, votersOnly([SELF, OTHER]));
 });
 
-Deno.test("ChangeGate lets a change wait for all before it (D2)", async () => {
+Deno.test("ChangeGate holds a change until all earlier entries are applied (D2)", async () => {
   const leader = new Leader();
   await leader.elect();
   const { sent } = leader;

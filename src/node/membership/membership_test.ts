@@ -1,6 +1,6 @@
 /**
- * The upkeep of a cluster by its leader while others change the same members: what is found before a change has its turn
- * may not hold any more when it has.
+ * Tests the leader's membership maintenance under concurrent changes. A condition that was checked
+ * before a change was queued may no longer hold when it runs.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
@@ -23,15 +23,21 @@ import { settle } from "../testing/fakes.ts";
 
 const REAP_MS = 1_000;
 
-/** Node 1, which leads voter 2 and learner 3, unless it is to follow. A change is applied once it is let through. */
+/**
+ * Node 1, by default the leader of voter 2 and learner 3. The test decides when each change is
+ * applied.
+ */
 class Leader {
   isLeader = true;
-  /** How often it asked for its own row to be changed, which is refused. */
+  /** How often the node asked to update its own row, which is always rejected. */
   askedCount = 0;
   readonly refusals: string[] = [];
-  /** Whether the others were heard from since the last look for a quorum. */
+  /** Whether the others have responded since the last check-quorum round. */
   areHeard = true;
-  /** Those that the database uses, how often others were proposed, and whether all that was is applied. */
+  /**
+   * The database's extensions, how often new ones were proposed, and whether all such proposals are
+   * applied.
+   */
   extensions = "";
   extensionsAsked = 0;
   isSettled = true;
@@ -105,7 +111,7 @@ class Leader {
     });
   }
 
-  /** The oldest change is committed and applied. */
+  /** Commits and applies the oldest pending change. */
   async pass(): Promise<void> {
     this.#proposed.shift()?.();
     await settle();
@@ -155,7 +161,7 @@ function row(id: number, name: string): MemberRow {
   return { nodeId: id, incarnation, name, raftAddress, apiUrl, isReadOnly: false };
 }
 
-Deno.test("Membership gives no vote to a learner that is removed before its promotion has its turn", async () => {
+Deno.test("Membership does not promote a learner that is removed while its promotion is queued", async () => {
   const leader = new Leader();
   const removed = leader.membership.remove("n3");
   await settle();
@@ -166,7 +172,7 @@ Deno.test("Membership gives no vote to a learner that is removed before its prom
   deepStrictEqual(leader.configuration, votersOnly([nodeId(1), nodeId(2)]));
 });
 
-Deno.test("Membership does not reap who has come in the place of a member that was gone", async () => {
+Deno.test("Membership does not reap the replacement of a dead member", async () => {
   const leader = new Leader();
   await leader.tick(0);
   await leader.pass();
@@ -181,7 +187,7 @@ Deno.test("Membership does not reap who has come in the place of a member that w
   deepStrictEqual(leader.names, ["1 n1", "2 n2", "4 n3"]);
 });
 
-Deno.test("Membership does not take who has just come for dead: of two new nodes with one name the first stays", async () => {
+Deno.test("Membership treats a new member as alive, so the first of two nodes with one name stays", async () => {
   const leader = new Leader();
   const first = leader.membership.join(row(4, "n9"), FEATURE_LEVEL);
   const second = rejects(leader.membership.join(row(5, "n9"), FEATURE_LEVEL), /is alive/);
@@ -192,7 +198,7 @@ Deno.test("Membership does not take who has just come for dead: of two new nodes
   deepStrictEqual(leader.names, ["1 n1", "2 n2", "3 n3", "4 n9"]);
 });
 
-Deno.test("Membership looks whether a newcomer fits once the changes before it have ended", async () => {
+Deno.test("Membership checks a joining node's compatibility after earlier changes have finished", async () => {
   const leader = new Leader();
   const first = leader.membership.join(row(4, "n8"), FEATURE_LEVEL);
   const second = leader.membership.join(row(5, "n9"), FEATURE_LEVEL, () => {
@@ -205,10 +211,10 @@ Deno.test("Membership looks whether a newcomer fits once the changes before it h
   deepStrictEqual(leader.names, ["1 n1", "2 n2", "3 n3", "4 n8"]);
 });
 
-Deno.test("Membership.join() knows a newcomer whose first try is applied only during the second: it stood in its own way", async () => {
+Deno.test("Membership.join() recognizes a node whose first attempt is applied during its second", async () => {
   const leader = new Leader();
   const newcomer = row(4, "n9");
-  // An earlier leader has proposed it, and this one applies that while it waits for all before.
+  // An earlier leader proposed the join, and this one applies it while waiting for earlier entries.
   leader.onSettling = () => {
     leader.table = { nextNodeId: 5, members: [...leader.table.members, newcomer] };
     leader.alive.add(4);
@@ -217,7 +223,7 @@ Deno.test("Membership.join() knows a newcomer whose first try is applied only du
   deepStrictEqual(leader.names, ["1 n1", "2 n2", "3 n3", "4 n9"]);
 });
 
-Deno.test("Membership asks once for other extensions, and lets nobody in until that has ended, however long it takes", async () => {
+Deno.test("Membership proposes new extensions once, and admits no node until that has finished", async () => {
   const leader = new Leader();
   await leader.tick(0);
   await leader.pass();
@@ -232,11 +238,11 @@ Deno.test("Membership asks once for other extensions, and lets nobody in until t
   strictEqual(leader.extensionsAsked, 1);
 });
 
-Deno.test("Membership blames nobody for the time in which this node stood still", async () => {
+Deno.test("Membership does not count its own suspension as other members' downtime", async () => {
   const leader = new Leader();
   await leader.tick(0);
   await leader.pass();
-  // It goes on after an hour, and finds that connection broken.
+  // It resumes after an hour, and finds the connection broken.
   leader.alive.delete(3);
   await leader.tick(3_600_000);
   await leader.pass();
@@ -246,7 +252,7 @@ Deno.test("Membership blames nobody for the time in which this node stood still"
   deepStrictEqual(leader.names, ["1 n1", "2 n2"]);
 });
 
-Deno.test("Membership asks ever more seldom for a row that is refused, and says so once", async () => {
+Deno.test("Membership backs off when the update of its row is rejected, and reports that once", async () => {
   const follower = new Leader(row(1, "n2"));
   follower.isLeader = false;
   for (let tick = 0; tick < 600; tick++) await follower.tick(100);
@@ -254,7 +260,7 @@ Deno.test("Membership asks ever more seldom for a row that is refused, and says 
   deepStrictEqual(follower.refusals, ["taken"]);
 });
 
-Deno.test("Membership waits for the connection of a dead process to break before it refuses its successor", async () => {
+Deno.test("Membership waits for a dead process's connection to break before rejecting its replacement", async () => {
   const leader = new Leader();
   const joined = leader.membership.join(row(4, "n3"), FEATURE_LEVEL);
   const refused = rejects(leader.membership.join(row(5, "n2"), FEATURE_LEVEL), /is alive/);
@@ -270,7 +276,7 @@ Deno.test("Membership waits for the connection of a dead process to break before
   deepStrictEqual(leader.names, ["1 n1", "2 n2", "4 n3"]);
 });
 
-Deno.test("Membership.transfer() finds somebody right after the leader has looked for its quorum", async () => {
+Deno.test("Membership.transfer() finds a successor right after a check-quorum round", async () => {
   const leader = new Leader();
   leader.areHeard = false;
   const transferred = leader.membership.transfer(undefined);

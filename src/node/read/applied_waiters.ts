@@ -1,6 +1,6 @@
 /**
- * Waits for the applied index: reads that must not run before this node has applied an index.
- * Each has a deadline on the monotonic clock; all of them end when the node stops.
+ * Reads waiting for this node to apply a given index. Each has a deadline on the monotonic clock,
+ * and all fail when the node stops.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { LogIndex } from "../../base/ids.ts";
@@ -12,12 +12,12 @@ interface Wait {
   readonly reject: (error: OperatingError) => void;
 }
 
-/** See the file's header. Bounded by the requests in flight, which src/http limits. */
+/** Bounded by the number of requests in flight, which src/http limits. */
 export class AppliedWaits {
   readonly #onWait: () => void;
   #waits: Wait[] = [];
 
-  /** `onWait` is called whenever somebody begins to wait. */
+  /** `onWait` is called whenever a read starts waiting. */
   constructor(onWait: () => void) {
     this.#onWait = onWait;
   }
@@ -42,7 +42,7 @@ export class AppliedWaits {
     });
   }
 
-  /** The node has applied up to `index`. */
+  /** Resolves the waits for indexes up to `index`, which is now applied. */
   advance(index: LogIndex): void {
     if (this.#waits.length === 0) return;
     const done = this.#waits.filter((wait) => wait.index <= index);
@@ -51,7 +51,7 @@ export class AppliedWaits {
     for (const wait of done) wait.resolve();
   }
 
-  /** Ends waits whose deadline has passed. */
+  /** Rejects the waits whose deadline has passed. */
   expire(nowMs: number): void {
     const late = this.#waits.filter((wait) => wait.deadlineMs <= nowMs);
     if (late.length === 0) return;
@@ -62,7 +62,7 @@ export class AppliedWaits {
     }
   }
 
-  /** Ends all waits with `error`. */
+  /** Rejects all waits with `error`. */
   abandon(error: OperatingError): void {
     const waits = this.#waits;
     this.#waits = [];

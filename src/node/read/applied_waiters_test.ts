@@ -11,7 +11,7 @@ function waitFor(waits: AppliedWaits, index: number, deadlineMs: number, fates: 
   );
 }
 
-Deno.test("AppliedWaits.advance() ends waits at or below the index, and no others", async () => {
+Deno.test("AppliedWaits.advance() resolves only the waits at or below the index", async () => {
   const waits = new AppliedWaits(() => {});
   const fates: string[] = [];
   for (const index of [5, 3, 4]) waitFor(waits, index, 100, fates);
@@ -26,7 +26,7 @@ Deno.test("AppliedWaits.advance() ends waits at or below the index, and no other
   deepStrictEqual(fates.slice(2), ["5 applied"]);
 });
 
-Deno.test("AppliedWaits.expire() ends waits at their own deadline, in whatever order they came", async () => {
+Deno.test("AppliedWaits.expire() rejects each wait at its own deadline, in any order of arrival", async () => {
   const waits = new AppliedWaits(() => {});
   const fates: string[] = [];
   waitFor(waits, 7, 50, fates);
@@ -42,7 +42,7 @@ Deno.test("AppliedWaits.expire() ends waits at their own deadline, in whatever o
   deepStrictEqual(fates.slice(1), ["7 applied"]);
 });
 
-Deno.test("AppliedWaits.abandon() ends all waits, once", async () => {
+Deno.test("AppliedWaits.abandon() rejects all waits, once", async () => {
   const waits = new AppliedWaits(() => {});
   const fates: string[] = [];
   for (const index of [1, 2]) waitFor(waits, index, 100, fates);

@@ -1,7 +1,7 @@
 /**
- * How old this follower's data may be (`freshness_strict`): since when it has all that its leader had committed.
- * Heartbeats tell how far that is, also to a follower whose log is far behind: what it holds itself says nothing
- * about what it lacks.
+ * The staleness of a follower's data, for `freshness_strict`: the time since it last had everything
+ * that the leader had committed. Heartbeats carry the leader's commit index, because a follower
+ * that is far behind cannot tell from its own log what it lacks.
  */
 import type { LogIndex } from "../../base/ids.ts";
 import type { HeartbeatMessage } from "../../raft/message.ts";
@@ -13,26 +13,26 @@ interface Word {
 
 const NO_WORD: Word = { commit: 0, toldMs: -Infinity };
 
-/** See the file's header. One per node; times are on the monotonic clock, in milliseconds. */
+/** One per node. Times are milliseconds on the monotonic clock. */
 export class DataAge {
   #newest = NO_WORD;
-  /** The oldest one that is not fulfilled: under load the newest never is. */
+  /** The oldest announcement that apply has not reached. Under load it never reaches the newest. */
   #awaited: Word | undefined;
   #completeMs = -Infinity;
 
-  /** The leader's heartbeat has come, while entries up to `appliedIndex` are applied here. */
+  /** Records a heartbeat from the leader, which arrived at `now.ms`. */
   onHeartbeat(
     { commit, leaderCommit }: HeartbeatMessage,
     now: { readonly ms: number; readonly appliedIndex: LogIndex },
   ): void {
-    // A leader of an older build tells only what the receiver holds.
+    // A leader of an older build reports only the commit index within the receiver's log.
     this.#newest = { commit: leaderCommit ?? commit, toldMs: now.ms };
-    // A new leader names the end of its log, which its successor's may never reach.
+    // A new leader announces its last index, which its successor's log may never reach.
     if (this.#newest.commit < (this.#awaited?.commit ?? Infinity)) this.#awaited = this.#newest;
     this.onApplied(now.appliedIndex);
   }
 
-  /** Nothing was missing until now: this node has led. */
+  /** Records that the data was current until `nowMs`, because this node was the leader. */
   onComplete(nowMs: number): void {
     this.#completeMs = nowMs;
   }
@@ -46,7 +46,7 @@ export class DataAge {
     this.#awaited = hasAll ? undefined : this.#newest;
   }
 
-  /** Infinity while the node has never had all of it. */
+  /** Infinity if the node has never been up to date. */
   ageMs(nowMs: number): number {
     return nowMs - this.#completeMs;
   }

@@ -1,8 +1,9 @@
 /**
- * Whether this node may lack what was committed while it took nothing: before its start, long without a leader, while its
- * process stood still, or in quarantine. The first entry of the leader's term does not tell: whoever comes back within
- * the term has that one at once, and maybe nothing behind it. So it asks its leader, and is not ready until it has
- * caught up.
+ * Tracks whether this node may lack entries that were committed during a gap: before it started,
+ * during a long time without a leader, while its process was suspended, or in quarantine. Having an
+ * entry of the leader's term proves nothing, because a node that returns within the term has one
+ * already and may have nothing after it. So the node asks the leader for a read index, and is not
+ * ready until it has caught up.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -10,24 +11,23 @@ import type { NodeId } from "../../base/ids.ts";
 import { NOBODY } from "../../raft/types.ts";
 import { ELECTION_TIMEOUT_MS, LEADER_SILENCE_MS_MAX } from "../limits.ts";
 
-/** What it needs. */
 export interface MissedEntriesOptions {
   readonly node: {
     readonly leaderId: NodeId;
     readonly leaderContactAgeMs: number | undefined;
     confirmRead(timeoutMs: number): Promise<void>;
   };
-  /** `isNone` may be another one. */
+  /** `isNone` may have changed. */
   readonly onChanged: () => void;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class MissedEntries {
   readonly #options: MissedEntriesOptions;
-  /** How often it has taken nothing for too long, the time before its start included. */
+  /** The number of gaps, including the one before startup. */
   #gaps = 1;
-  /** After how many of them it has caught up. */
+  /** The number of gaps after which the node has caught up. */
   #filled = 0;
   #ledTerm = 0;
   #isAsking = false;
@@ -38,19 +38,19 @@ export class MissedEntries {
     this.#options = options;
   }
 
-  /** Whether nothing is missing that was committed in such a time. */
+  /** Whether the node has caught up after every gap. */
   get isNone(): boolean {
     return this.#filled === this.#gaps;
   }
 
-  /** Since when something may be missing, on the monotonic clock; Infinity for nothing. */
+  /** The monotonic time since which entries may be missing; Infinity if none are. */
   get sinceMs(): number {
     return this.isNone ? Infinity : this.#sinceMs;
   }
 
   /**
-   * This node leads, and has all that was committed before its term. Once for each: where it has stood still since,
-   * another one may lead.
+   * This node is the leader, so it has everything committed before its term. That counts once per
+   * term: if it was suspended since, another node may be the leader.
    */
   onLeading(term: number): void {
     if (term === this.#ledTerm) return;
@@ -58,29 +58,37 @@ export class MissedEntries {
     this.#filled = this.#gaps;
   }
 
-  /** Finds out what is missing, and waits for it. What the leader does not answer is to be asked again. */
+  /**
+   * Gets a read index from the leader and waits until it is applied. Call again after a failure.
+   */
   ask(): void {
     if (!this.#isAsking) runInBackground(this.#ask(), this.#options.onFatal);
   }
 
-  /** Nothing has been taken since then, or the state is another one, which may be older. */
+  /**
+   * Records a gap: nothing was received since `sinceMs`, or the database was replaced by one that
+   * may be older.
+   */
   onGap(sinceMs: number): void {
     if (this.isNone) this.#sinceMs = sinceMs;
     this.#gaps += 1;
   }
 
-  /** Called at each tick, and whenever the leader is another one or none. A hand-over takes less. */
+  /**
+   * Records a gap after an election timeout without a leader; a leadership transfer is shorter.
+   * Called on each tick and leader change.
+   */
   look(nowMs: number): void {
     const { leaderId, leaderContactAgeMs: ageMs = Infinity } = this.#options.node;
     if (leaderId === NOBODY && ageMs >= ELECTION_TIMEOUT_MS) this.onGap(nowMs - ageMs);
   }
 
-  /** A tick. One that comes late found a leader still known which others may have replaced meanwhile. */
+  /** A late tick means that this node was suspended, and its leader may have been replaced. */
   tick(nowMs: number): void {
     this.look(nowMs);
     const tickedMs = this.#tickedMs;
     this.#tickedMs = nowMs;
-    // As long as a leader may be silent: on a busy machine nodes would be unready again and again.
+    // As long as a leader may be silent. A shorter limit would make readiness flap on a busy host.
     if (nowMs - tickedMs < LEADER_SILENCE_MS_MAX) return;
     this.onGap(tickedMs);
     this.#options.onChanged();

@@ -3,7 +3,7 @@ import { nodeId } from "../../base/ids.ts";
 import { LEADER_SILENCE_MS_MAX } from "../limits.ts";
 import { MissedEntries } from "./missed_entries.ts";
 
-Deno.test("MissedEntries does not take the word of a leader that has stood still: another one may lead", () => {
+Deno.test("MissedEntries does not trust its own leadership after a suspension", () => {
   const missed = new MissedEntries({
     node: { leaderId: nodeId(1), leaderContactAgeMs: 0, confirmRead: () => Promise.resolve() },
     onChanged: () => {},

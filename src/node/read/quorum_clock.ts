@@ -1,41 +1,45 @@
 /**
- * How long ago a quorum still followed this leader: the beginning of the last round of heartbeats that a
- * majority has answered (rule E4). Measured by this node's monotonic clock alone.
+ * Tracks when a quorum last acknowledged this leader, for weak reads (E4): the send time of the
+ * last heartbeat round to which a majority has responded. Uses only this node's monotonic clock.
  *
- * An answer does not say which heartbeat it is for, so each peer's are taken to answer in order, the oldest
- * first: a lost one only makes the result older than it is. Where heartbeats are forgotten, the round of reads
- * that an answer names tells it from those to what was forgotten. Not here: linearizable reads, which rest on
- * no clock (raft/read/read_index.ts).
+ * A response does not identify its heartbeat, so each peer's responses are matched in order, oldest
+ * first. A lost response only makes the result older, which is safe. After heartbeats have been
+ * forgotten, the read round in a response tells whether it belongs to a forgotten one.
+ *
+ * Linearizable reads use no clock; see raft/read/read_index.ts.
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { ConfState } from "../../raft/types.ts";
 
-/** Heartbeats that leave within so long count as sent with the first of them. Milliseconds. */
+/** Heartbeats sent within this window count as sent at the time of the first. */
 const TOGETHER_MS = 20;
 
 /**
- * Times of heartbeats without an answer that are remembered of each peer; past it all of them count as lost.
- * Together more than an election timeout, however many reads ask for rounds of their own.
+ * The maximum number of unacknowledged send times kept per peer; beyond it, all count as lost. They
+ * span more than an election timeout, however many rounds reads trigger.
  */
 const UNANSWERED_MAX = 64;
 
 interface Peer {
-  /** When heartbeats were sent that have no answer yet, and how many, oldest first. */
+  /** Send times and counts of unacknowledged heartbeats, oldest first. */
   sent: { readonly ms: number; count: number }[];
-  /** Answers to heartbeats that were given up are still to come, so many. */
+  /** The number of responses still expected for discarded heartbeats. */
   ignored: number;
   answeredMs: number;
-  /** The newest round of reads that a heartbeat asked for. */
+  /** The newest read round sent in a heartbeat. */
   round: number;
-  /** Answers of earlier rounds may be to what was forgotten: none counts before one of this round has come. */
+  /**
+   * Responses of earlier rounds may belong to forgotten heartbeats, so none counts until one of
+   * this round has arrived.
+   */
   roundMin: number;
 }
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class QuorumClock {
   readonly #peers = new Map<NodeId, Peer>();
 
-  /** A heartbeat leaves for `to`, with this round of reads; 0 for none. */
+  /** Records a heartbeat to `to` with this read round; 0 for none. */
   sent(to: NodeId, nowMs: number, round: number): void {
     const peer = this.#peer(to);
     peer.round = Math.max(peer.round, round);
@@ -52,7 +56,7 @@ export class QuorumClock {
     peer.sent.push({ ms: nowMs, count: 1 });
   }
 
-  /** An answer has come from `from`, to a heartbeat with this round. */
+  /** Records a response from `from` to a heartbeat with this read round. */
   answered(from: NodeId, round: number): void {
     const peer = this.#peer(from);
     if (round < peer.roundMin) return;
@@ -68,7 +72,10 @@ export class QuorumClock {
     if (oldest.count === 0) peer.sent.shift();
   }
 
-  /** Some of what was sent to `peer` is lost. The rest may still be answered: answers come on a connection of their own. */
+  /**
+   * Some messages to `peer` were lost. Responses to the others may still arrive, because they use a
+   * separate connection.
+   */
   lost(peer: NodeId): void {
     const known = this.#peers.get(peer);
     if (known === undefined) return;
@@ -77,12 +84,15 @@ export class QuorumClock {
     known.roundMin = known.round + 1;
   }
 
-  /** A new term begins: answers to what an earlier one sent must not count in it. */
+  /** Called in a new term, in which responses to earlier heartbeats must not count. */
   reset(): void {
     this.#peers.clear();
   }
 
-  /** When the last round began that majorities of all voters have answered; Infinity for a node alone. */
+  /**
+   * The send time of the last round that a quorum acknowledged (both majorities of a joint
+   * configuration); Infinity for a sole voter.
+   */
   confirmedMs(configuration: ConfState, self: NodeId): number {
     const { voters, votersOutgoing } = configuration;
     return Math.min(this.#majorityMs(voters, self), this.#majorityMs(votersOutgoing, self));

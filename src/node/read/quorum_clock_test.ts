@@ -6,7 +6,7 @@ import { QuorumClock } from "./quorum_clock.ts";
 const [ONE, TWO, THREE] = [nodeId(1), nodeId(2), nodeId(3)] as const;
 const THREE_VOTERS = votersOnly([1, 2, 3]);
 
-Deno.test("confirmedMs() is when the round began that a majority has answered, not when it did (E4)", () => {
+Deno.test("confirmedMs() is the send time of the round that a majority acknowledged, not the response time (E4)", () => {
   const clock = new QuorumClock();
   strictEqual(clock.confirmedMs(THREE_VOTERS, ONE), -Infinity);
   for (const to of [TWO, THREE]) clock.sent(to, 100, 0);
@@ -19,7 +19,7 @@ Deno.test("confirmedMs() is when the round began that a majority has answered, n
   strictEqual(clock.confirmedMs(votersOnly([1, 2, 3, 4, 5]), ONE), 100);
 });
 
-Deno.test("confirmedMs() needs both majorities of a joint configuration, and none of a node alone", () => {
+Deno.test("confirmedMs() needs both majorities of a joint configuration, and none on a single node", () => {
   const clock = new QuorumClock();
   strictEqual(clock.confirmedMs(votersOnly([1]), ONE), Infinity);
   clock.sent(TWO, 5, 0);
@@ -28,7 +28,7 @@ Deno.test("confirmedMs() needs both majorities of a joint configuration, and non
   strictEqual(clock.confirmedMs(joint, ONE), -Infinity);
 });
 
-Deno.test("answers to a round before a lost one never count for a later one", () => {
+Deno.test("responses to a round before a lost one never count for a later one", () => {
   const clock = new QuorumClock();
   for (let round = 0; round <= 64; round++) clock.sent(TWO, round * 100, 0);
   clock.answered(TWO, 0);
@@ -41,7 +41,7 @@ Deno.test("answers to a round before a lost one never count for a later one", ()
   strictEqual(clock.confirmedMs(votersOnly([1, 2]), ONE), -Infinity);
 });
 
-Deno.test("confirmedMs() goes on while reads send more rounds than are answered at a time", () => {
+Deno.test("confirmedMs() advances while reads start rounds faster than they are acknowledged", () => {
   const clock = new QuorumClock();
   const behind = 200;
   for (let round = 0; round < 2000; round++) {
@@ -53,7 +53,7 @@ Deno.test("confirmedMs() goes on while reads send more rounds than are answered 
   }
 });
 
-Deno.test("lost() lets no late answer count for a later heartbeat: the next round of reads is waited for (E4)", () => {
+Deno.test("lost() waits for the next read round, so no late response counts for a later heartbeat (E4)", () => {
   const clock = new QuorumClock();
   const confirmedMs = (): number => clock.confirmedMs(votersOnly([1, 2]), ONE);
   clock.sent(TWO, 100, 1);

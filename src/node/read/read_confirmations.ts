@@ -1,10 +1,13 @@
 /**
- * Reads that wait for the leader's word that nothing newer exists (Raft thesis 6.4). Each question costs a
- * round of messages, so reads that come while one is under way share the next one.
- * Invariant: a read is answered only by a round that was asked after it came. Any such round will do: the
- * engine fixes a round's index, and the heartbeats that confirm it leave, after it was asked. So no read
- * hangs on one message: whatever was lost, a later round answers for it.
- * Not here: timers. What is due is looked at when a read comes, when an answer comes, and with each tick.
+ * Batches ReadIndex requests (Raft thesis 6.4). Each request costs a round of messages, so reads
+ * that arrive while one is in flight share the next.
+ *
+ * Invariant: a read is confirmed only by a round that started after the read arrived. Any such
+ * round is valid, because the Raft core fixes a round's index, and sends the heartbeats that
+ * confirm it, after the round starts. So no read depends on a single message: a later round makes
+ * up for a lost one.
+ *
+ * There are no timers. Due work is checked when a read or a response arrives, and on each tick.
  */
 import { assert } from "../../base/assert.ts";
 import { notLeader, OperatingError } from "../../base/errors.ts";
@@ -12,13 +15,13 @@ import type { LogIndex } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { ReadContext } from "../../raft/types.ts";
 
-/** How long reads wait for the answer to the round that is under way before the next one is asked. */
+/** How long new reads wait for the round in flight before another round starts. */
 export const READ_ROUND_MS = 20;
 
-/** With this many rounds unanswered, the next one is asked only after READ_RETRY_MS. */
+/** With this many rounds in flight, the next one starts only after READ_RETRY_MS. */
 export const READ_ROUNDS_MAX = 8;
 
-/** A round that has no answer after this time counts as lost, and is asked again. */
+/** A round without a response after this time counts as lost, and is retried. */
 export const READ_RETRY_MS = 200;
 
 interface ReadWait {
@@ -27,31 +30,30 @@ interface ReadWait {
   readonly reject: (error: OperatingError) => void;
 }
 
-/** A read and the first round that was asked after it came. */
+/** A read and the first round that started after it arrived. */
 interface AskedRead extends ReadWait {
   readonly round: ReadContext;
 }
 
-/** What the confirmations need of their node. */
 export interface ReadConfirmationsOptions {
   readonly clock: Clock;
-  /** Asks the engine; what comes of it is told to `settle` or `refuse`, or to nobody where it is lost. */
+  /** Calls the Raft core. The outcome goes to `settle` or `refuse`, unless the round is lost. */
   readonly ask: (round: ReadContext) => void;
   /** Resolves once `index` is applied here. */
   readonly untilApplied: (index: LogIndex, deadlineMs: number) => Promise<void>;
 }
 
-/** See the file's header. One per node. Bounded by the requests in flight, which src/http limits. */
+/** One per node. Bounded by the number of requests in flight, which src/http limits. */
 export class ReadConfirmations {
   readonly #options: ReadConfirmationsOptions;
   /** In the order of their rounds. */
   #asked: AskedRead[] = [];
-  /** Reads that the next round is for: it has not been asked. */
+  /** Reads waiting for the next round to start. */
   #gathering: ReadWait[] = [];
   #isAskPlanned = false;
   #lastRound = 0;
   #lastAskedMs = 0;
-  /** No round up to this one is under way any more. */
+  /** No round up to this one is in flight. */
   #endedRound = 0;
   #stopped: OperatingError | undefined;
 
@@ -60,8 +62,8 @@ export class ReadConfirmations {
   }
 
   /**
-   * Resolves when a read begun now may run here.
-   * @throws {OperatingError} `not_leader`, `overloaded`, `timeout`, or what the confirmations were stopped with.
+   * Resolves when a read that starts now may run on this node.
+   * @throws {OperatingError} `not_leader`, `overloaded`, `timeout`, or the error passed to `stop`.
    */
   confirm(timeoutMs: number): Promise<void> {
     if (this.#stopped !== undefined) return Promise.reject(this.#stopped);
@@ -72,7 +74,9 @@ export class ReadConfirmations {
     return promise;
   }
 
-  /** The answer to a round; undefined: it was given up, as the leader is another one or none. */
+  /**
+   * Delivers a round's read index; undefined if the round was dropped because the leader changed.
+   */
   settle(round: ReadContext, index: LogIndex | undefined): void {
     this.#endedRound = Math.max(this.#endedRound, round);
     const next = this.#asked.findIndex((read) => read.round > round);
@@ -83,13 +87,13 @@ export class ReadConfirmations {
     this.#askWhenDue(this.#options.clock.monotonicMs());
   }
 
-  /** The engine has not taken a round; an earlier one may still answer for reads that came before that. */
+  /** The Raft core rejected a round. Reads of earlier rounds may still be confirmed. */
   refuse(round: ReadContext, error: OperatingError): void {
     for (const read of this.#asked) if (read.round === round) read.reject(error);
     this.#asked = this.#asked.filter((read) => read.round !== round);
   }
 
-  /** A tick: apply may stand still and a round may be lost, and time alone ends such waits. */
+  /** Expires deadlines and retries a lost round. Nothing else ends those waits. */
   tick(nowMs: number): void {
     this.#asked = rejectLate(this.#asked, nowMs);
     this.#gathering = rejectLate(this.#gathering, nowMs);
@@ -98,7 +102,7 @@ export class ReadConfirmations {
     if (isLost) this.#planAsk();
   }
 
-  /** Ends all waits with `error`, those to come too. */
+  /** Rejects all current and future waits with `error`. */
   stop(error: OperatingError): void {
     this.#stopped = error;
     for (const read of this.#asked.splice(0)) read.reject(error);
@@ -112,7 +116,7 @@ export class ReadConfirmations {
     if (underWay === 0 || nowMs - this.#lastAskedMs >= waitMs) this.#planAsk();
   }
 
-  /** Never within a call of the engine's, and once for all that comes in a turn. */
+  /** Defers to a microtask, to avoid reentering the Raft core and to start one round per turn. */
   #planAsk(): void {
     if (this.#isAskPlanned) return;
     this.#isAskPlanned = true;
@@ -133,7 +137,7 @@ export class ReadConfirmations {
   }
 }
 
-/** @returns those whose time is not over. */
+/** Rejects the waits whose deadline has passed. @returns the others. */
 function rejectLate<Wait extends ReadWait>(waits: Wait[], nowMs: number): Wait[] {
   const left = waits.filter(({ deadlineMs }) => deadlineMs > nowMs);
   if (left.length === waits.length) return waits;

@@ -1,4 +1,4 @@
-/** Which reads share a round of questions to the leader, what a lost one costs, and what ends their wait. */
+/** Tests which reads share a ReadIndex round, how lost rounds are retried, and how waits end. */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
@@ -14,11 +14,13 @@ import { settle } from "../testing/fakes.ts";
 interface Tested {
   readonly reads: ReadConfirmations;
   readonly asked: number[];
-  /** Begins a read; its name is in `done` once it may run, with the reason where it may not. */
+  /**
+   * Starts a read. Its name is added to `done` when it is confirmed, or with the error if it fails.
+   */
   readonly begin: (name: string) => Promise<void>;
   readonly done: string[];
   readonly applied: number[];
-  /** So much time passes, and a tick. */
+  /** Advances the clock and ticks. */
   readonly pass: (ms: number) => Promise<void>;
 }
 
@@ -53,7 +55,7 @@ function make(onAsk: (reads: ReadConfirmations, round: number) => void = () => {
   return { reads, asked, begin, done, applied, pass };
 }
 
-Deno.test("ReadConfirmations asks once for what comes in one turn, and once for what comes until the answer", async () => {
+Deno.test("ReadConfirmations uses one round for the reads of a turn, and one for those until the response", async () => {
   const { reads, asked, begin, done } = make();
   const turn = [begin("a"), begin("b")];
   await Promise.all(turn);
@@ -69,7 +71,7 @@ Deno.test("ReadConfirmations asks once for what comes in one turn, and once for 
   deepStrictEqual(done, ["a", "b", "c", "d"]);
 });
 
-Deno.test("ReadConfirmations never answers a read with a round that was asked before it came (thesis 6.4)", async () => {
+Deno.test("ReadConfirmations never confirms a read with a round that started before it (thesis 6.4)", async () => {
   const { reads, begin, done, applied } = make();
   await begin("a");
   await begin("late");
@@ -82,7 +84,7 @@ Deno.test("ReadConfirmations never answers a read with a round that was asked be
   deepStrictEqual([done, applied], [["a", "late"], [5, 9]]);
 });
 
-Deno.test("ReadConfirmations lets a round answer for all that came before it, and earlier ones for nothing else", async () => {
+Deno.test("ReadConfirmations lets a round confirm all earlier reads, and an earlier round no later ones", async () => {
   const { reads, asked, begin, done, pass } = make();
   await begin("a");
   await begin("b");
@@ -97,7 +99,7 @@ Deno.test("ReadConfirmations lets a round answer for all that came before it, an
   deepStrictEqual([done, asked], [["a", "b"], [1, 2, 3]]);
 });
 
-Deno.test("ReadConfirmations asks again when a round is lost, and has few under way however long it lasts", async () => {
+Deno.test("ReadConfirmations retries lost rounds, and keeps few in flight during a long outage", async () => {
   const lone = make();
   await lone.begin("a");
   await lone.pass(READ_RETRY_MS - 1);
@@ -124,7 +126,7 @@ Deno.test("ReadConfirmations asks again when a round is lost, and has few under 
   deepStrictEqual(many.done.at(-1), "last");
 });
 
-Deno.test("ReadConfirmations tells of a round that was given up, and asks the next", async () => {
+Deno.test("ReadConfirmations fails the reads of a dropped round, and starts the next", async () => {
   const { reads, asked, begin, done } = make();
   await begin("a");
   await begin("b");
@@ -136,14 +138,14 @@ Deno.test("ReadConfirmations tells of a round that was given up, and asks the ne
   deepStrictEqual(done, ["a: not_leader", "b"]);
 });
 
-Deno.test("ReadConfirmations does not spin when each round is given up at once", async () => {
+Deno.test("ReadConfirmations does not spin when each round is dropped at once", async () => {
   const { asked, begin, done } = make((reads, round) => reads.settle(round, undefined));
   await begin("a");
   await begin("b");
   deepStrictEqual([done, asked], [["a: not_leader", "b: not_leader"], [1, 2]]);
 });
 
-Deno.test("ReadConfirmations refuses the reads of a round that was not taken, not those of earlier ones", async () => {
+Deno.test("ReadConfirmations rejects the reads of a rejected round, but not those of earlier ones", async () => {
   const overloaded = new OperatingError("overloaded", "Too many");
   const { reads, begin, done, pass } = make((refusing, round) => {
     if (round === 2) refusing.refuse(round, overloaded);
@@ -157,7 +159,7 @@ Deno.test("ReadConfirmations refuses the reads of a round that was not taken, no
   deepStrictEqual(done, ["b: overloaded", "a"]);
 });
 
-Deno.test("ReadConfirmations.stop() ends what was asked, what waits, and what comes later", async () => {
+Deno.test("ReadConfirmations.stop() rejects reads in flight, queued reads and later reads", async () => {
   const { reads, asked, begin, done, pass } = make();
   await begin("a");
   await begin("b");

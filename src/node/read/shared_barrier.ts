@@ -1,13 +1,13 @@
 /**
- * What strong reads wait for: an entry without SQL. All reads that come before its turn in the log share one (rule A5).
- * Once it is applied here, so is all that was acknowledged before they came.
+ * The strong-read barrier (A5): a log entry without SQL, shared by all reads that arrive before it
+ * is proposed. Once this node has applied it, it has also applied every write that was acknowledged
+ * before those reads arrived.
  */
 import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
 import type { LogIndex } from "../../base/ids.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import type { WriteOutcome } from "../write/proposals.ts";
 
-/** What the barrier needs of its node. */
 export interface SharedBarrierOptions {
   /** Queues an entry; `onProposed` is called when it leaves the queue. */
   readonly propose: (
@@ -17,17 +17,17 @@ export interface SharedBarrierOptions {
   readonly isStopping: () => boolean;
 }
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class SharedBarrier {
   readonly #options: SharedBarrierOptions;
-  /** The one that is queued and not yet in the log. */
+  /** The barrier that is queued and not yet in the log. */
   #queued: Promise<LogIndex> | undefined;
 
   constructor(options: SharedBarrierOptions) {
     this.#options = options;
   }
 
-  /** Resolves once a barrier begun now or not yet in the log is applied. @throws {OperatingError} */
+  /** Resolves once a new or still queued barrier is applied. @throws {OperatingError} */
   async wait(): Promise<LogIndex> {
     const barrier = this.#queued ?? this.#propose();
     this.#queued = barrier;
@@ -36,7 +36,7 @@ export class SharedBarrier {
     } catch (error) {
       throw this.#failure(error);
     } finally {
-      // One that was refused before it was queued never says that it was proposed.
+      // A barrier that was rejected before it was queued never calls `onProposed`.
       if (this.#queued === barrier) this.#queued = undefined;
     }
   }
@@ -52,7 +52,7 @@ export class SharedBarrier {
     return raftIndex;
   }
 
-  /** What becomes of a barrier changes nothing, so a read that loses one may just be asked again. */
+  /** A barrier changes no data, so an unknown outcome is reported as a retryable error. */
   #failure(error: unknown): unknown {
     if (!isCode(error, "outcome_unknown")) return error;
     const { isLeader, isStopping } = this.#options;

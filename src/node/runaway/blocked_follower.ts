@@ -1,9 +1,10 @@
 /**
- * What a follower does while it is blocked on an entry for which the log holds no decision that it can obey (A4, A4b).
+ * What a follower does while it is blocked on an entry and the log holds no decision that it can
+ * obey (runaway writes, A4; crash-loop breaker, A4b).
  *
- * Replicas count an entry's work differently, so a follower may pass a limit that the leader stays below. It therefore asks the
- * leader, which proposes to run an entry that it has applied. A follower for which the entry is poison cannot run it, and asks
- * for the leader's state instead.
+ * Replicas count an entry's work differently, so a follower may exceed a limit that the leader
+ * stays below. It therefore asks the leader, which proposes to run an entry that it has applied. A
+ * follower for which the entry is poison cannot run it, and requests a snapshot instead.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -13,10 +14,13 @@ import { NOBODY } from "../../raft/types.ts";
 import type { EventLoop } from "../event_loop.ts";
 import type { AskEntryStatus } from "../ports.ts";
 
-/** Time before the first question, and between questions. A decision that is on its way arrives sooner. */
+/** The delay before and between status calls. A decision that is in flight arrives sooner. */
 export const ASK_INTERVAL_MS = 500;
 
-/** After so long without an answer, the leader is taken to be gone, or of a release without the status call. */
+/**
+ * After this long without a response, the leader is assumed to be down, or to run a release without
+ * the status call.
+ */
 export const SILENT_LEADER_MS = 10_000;
 
 export interface BlockedFollowerOptions {
@@ -35,7 +39,7 @@ export class BlockedFollower {
     this.#options = options;
   }
 
-  /** Whether no leader has answered for `SILENT_LEADER_MS`, and none is known. */
+  /** Whether no leader has responded for `SILENT_LEADER_MS`, and none is known. */
   get isLeaderless(): boolean {
     return this.#isLeaderSilent && this.#options.loop().role.leader === NOBODY;
   }
@@ -44,7 +48,7 @@ export class BlockedFollower {
     return this.#options.clock.monotonicMs() - this.#wait.answeredMs >= SILENT_LEADER_MS;
   }
 
-  /** Called on each tick while this node does not lead and is blocked on the entry. */
+  /** Called on each tick while this node is not the leader and is blocked on the entry. */
   onBlocked(index: LogIndex, { isPoison }: { readonly isPoison: boolean }): void {
     const { loop, clock, onFatal } = this.#options;
     const nowMs = clock.monotonicMs();

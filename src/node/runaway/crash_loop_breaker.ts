@@ -1,11 +1,15 @@
 /**
- * The leader's part of the crash-loop breaker (A4b): decides what happens to a poison entry, one that crashed or hung this node.
+ * The leader's part of the crash-loop breaker (A4b): decides what happens to a poison entry, one
+ * that crashed or hung this node.
  *
- * An acknowledged write must never be aborted, so the leader first asks all voters. It aborts the entry when none of them has
- * ever applied it. Voters that do not say so, for example because they are down, are passed over only when they cannot have
- * acknowledged anything: a majority has never applied the entry, and every term since the entry was led by one of that majority.
- * A voter that has applied the entry, or still may, gets the leadership; this node then takes its state as a follower.
- * Not here: finding the entry (state_machine/runaway/crash_records.ts), proposing the decision (decisions.ts).
+ * An acknowledged write must never be aborted, so the leader first polls all voters. It aborts the
+ * entry when none of them has ever applied it. Voters that do not confirm this, for example because
+ * they are down, are ignored only when they cannot have acknowledged anything: a majority has never
+ * applied the entry, and every term since the entry was led by a member of that majority. If a
+ * voter has applied the entry, or still may, leadership is transferred to it, and this node then
+ * gets a snapshot from it.
+ *
+ * state_machine/runaway/crash_records.ts finds the entry; decisions.ts proposes the decision.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -18,10 +22,16 @@ import type { AskEntryStatus, CrashRecordsPort, EntryStatus, LogPort } from "../
 
 const POLL_INTERVAL_MS = 250;
 
-/** How long the leader waits for a voter that is down or behind. It may be restarting after the same crash. */
+/**
+ * How long the leader waits for a voter that is down or behind. It may be restarting after the same
+ * crash.
+ */
 export const ABSENT_WAIT_MS = 10_000;
 
-/** `retry`: the entry may have been acknowledged, and no voter has its effects, so this node runs it again. */
+/**
+ * `retry`: the entry may have been acknowledged, and no voter has its effects, so this node runs it
+ * again.
+ */
 export type BreakerDecision = "wait" | "abort" | "retry";
 
 export interface CrashLoopBreakerOptions {
@@ -29,7 +39,7 @@ export interface CrashLoopBreakerOptions {
   readonly log: Pick<LogPort, "term" | "lastIndex">;
   readonly crashes: CrashRecordsPort;
   readonly clock: Clock;
-  /** Answers for this node, too. */
+  /** Also accepts this node's own id. */
   readonly askEntryStatus: AskEntryStatus;
   readonly onFatal: (error: unknown) => void;
 }
@@ -41,7 +51,9 @@ interface Inquiry {
   readonly sinceMs: number;
   /** Infinity while a poll is in flight. */
   nextPollMs: number;
-  /** The result of the last poll, until it is evaluated. Voters that did not answer are missing. */
+  /**
+   * The result of the last poll, until it is evaluated. Voters that did not respond are missing.
+   */
   statuses: ReadonlyMap<NodeId, EntryStatus> | undefined;
   /** Voters to which a transfer of the leadership was started. */
   readonly offered: Set<NodeId>;
@@ -52,14 +64,20 @@ interface Inquiry {
 export class CrashLoopBreaker {
   readonly #options: CrashLoopBreakerOptions;
   #inquiry: Inquiry | undefined;
-  /** Voters of a release without the status call. Each gets the leadership once for an entry, and decides by its own rules. */
+  /**
+   * Voters of a release without the status call. Each gets the leadership once per entry, and
+   * decides by its own rules.
+   */
   #silent = { index: 0, offered: new Set<NodeId>() };
 
   constructor(options: CrashLoopBreakerOptions) {
     this.#options = options;
   }
 
-  /** Called on each tick while this node leads, has committed in its term, and is blocked on the poison entry. */
+  /**
+   * Called on each tick while this node is the leader, has committed in its term, and is blocked on
+   * the poison entry.
+   */
   decide(index: LogIndex): BreakerDecision {
     const { loop, clock, onFatal } = this.#options;
     const inquiry = this.#inquiryFor(index);
@@ -112,7 +130,7 @@ export class CrashLoopBreaker {
     if (crashes.isAbortForced(index) || having("unapplied").length === voters.length) {
       return "abort";
     }
-    // A voter that waits for a decision makes its own dry run as the leader, and may have more memory.
+    // A blocked voter makes its own dry run as the leader, and may have more memory.
     if (this.#offer(having("blocked"), inquiry.offered)) return "wait";
     const isWaitOver = clock.monotonicMs() - inquiry.sinceMs >= ABSENT_WAIT_MS;
     const hasAllAnswers = having("unapplied").length + having("uncertain").length === voters.length;
@@ -130,7 +148,10 @@ export class CrashLoopBreaker {
     return "wait";
   }
 
-  /** Starts a transfer to the first candidate that is not in `offered`. @returns whether there was one. */
+  /**
+   * Starts a transfer to the first candidate that is not in `offered`.
+   * @returns whether there was one.
+   */
   #offer(candidates: readonly NodeId[], offered: Set<NodeId>): boolean {
     const successor = candidates.find((voter) => !offered.has(voter));
     if (successor === undefined) return false;
@@ -139,7 +160,7 @@ export class CrashLoopBreaker {
     return true;
   }
 
-  /** Voters that take part in Raft, but do not answer the status call. */
+  /** Voters that take part in Raft, but do not respond to the status call. */
   #silentVoters(statuses: ReadonlyMap<NodeId, EntryStatus>): NodeId[] {
     const { members } = this.#options.loop().raft.status();
     return members.filter(({ id, isActive, isLearner }) =>
@@ -147,7 +168,10 @@ export class CrashLoopBreaker {
     ).map(({ id }) => id);
   }
 
-  /** Only a leader acknowledges writes, and each leader that did has entries of its term in this log. */
+  /**
+   * Only a leader acknowledges writes, and each leader that did has entries of its term in this
+   * log.
+   */
   #isUnacknowledged(index: LogIndex, statuses: ReadonlyMap<NodeId, EntryStatus>): boolean {
     const { loop, log } = this.#options;
     const unapplied = [...statuses.values()].filter(({ state }) => state === "unapplied");

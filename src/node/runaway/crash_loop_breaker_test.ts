@@ -13,7 +13,7 @@ import { settle } from "../testing/fakes.ts";
 const POISON = logIndex(7);
 const TICK_MS = 50;
 
-/** `down`: no contact. `silent`: takes part in Raft, but does not know the status call. */
+/** `down`: unreachable. `silent`: takes part in Raft, but lacks the status call. */
 type Voter = EntryStatus["state"] | "down" | "silent";
 
 function onFatal(error: unknown): never {

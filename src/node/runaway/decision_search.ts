@@ -1,9 +1,12 @@
 /**
- * Looks through the committed log for the verdict on a parked entry (rule A4). The first verdict in
- * the log holds, at the first run as in a replay, whoever proposed it. Two additions:
- * - A membership change counts as `run`. It is proposed only when the leader has applied all entries before it (membership/membership_gate.ts),
- *   and no replica could be elected to propose a decision while that change waits behind the entry.
- * - A node that may not obey `run`, because the entry crashes it, searches on for the abort of the crash-loop breaker (A4b).
+ * Searches the committed log for the decision on a blocked entry (runaway writes, A4). The first
+ * decision in the log holds, also during replay, no matter which leader proposed it. There are two
+ * special cases:
+ * - A membership change counts as `run`. It is proposed only when the leader has applied all
+ *   earlier entries (membership/membership_gate.ts), and no replica could be elected to propose a
+ *   decision while that change waits behind the entry.
+ * - A node that may not obey `run`, because the entry crashes it, keeps searching for an abort from
+ *   the crash-loop breaker (A4b).
  */
 import { runInBackground } from "../../base/background.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
@@ -13,7 +16,7 @@ import { decodeCommand } from "../../command/command_decoder.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import type { LogEntry, LogPort } from "../ports.ts";
 
-/** One search, for one parked entry. Ends with `onFound`; `onMissing` may come many times before. */
+/** The search for one blocked entry. It may call `onMissing` many times before `onFound`. */
 export class VerdictSearch {
   readonly #options: {
     readonly parked: { readonly index: LogIndex };
@@ -23,9 +26,9 @@ export class VerdictSearch {
     readonly onMissing: () => void;
     readonly onFatal: (error: unknown) => void;
   };
-  /** The first verdict, while it may not be obeyed. */
+  /** The first decision, while this node may not obey it. */
   #first: VerdictCommand | undefined;
-  /** Everything at or below this index was looked at. */
+  /** Entries up to this index have been searched. */
   #searched: number;
   #target: number;
   #running = false;
@@ -35,7 +38,7 @@ export class VerdictSearch {
     options: {
       readonly parked: { readonly index: LogIndex; readonly timeoutMs: number };
       readonly log: LogPort;
-      /** Whether the time has come for it; asked again with each `advance` while it has not. */
+      /** Whether the decision may be obeyed now. If not, each `advance` asks again. */
       readonly mayObey: (verdict: VerdictCommand) => boolean;
       readonly onFound: (verdict: VerdictCommand) => void;
       readonly onMissing: () => void;
@@ -47,7 +50,7 @@ export class VerdictSearch {
     this.#target = options.parked.index;
   }
 
-  /** The committed log reaches to `target` now; looks through what is new. */
+  /** Searches the newly committed entries, up to `target`. */
   advance(target: LogIndex): void {
     this.#target = Math.max(this.#target, target);
     if (this.#running || this.#hasEnded) return;
@@ -55,7 +58,7 @@ export class VerdictSearch {
     runInBackground(this.#run(), this.#options.onFatal);
   }
 
-  /** Nobody wants to know any more: says nothing from now on, and does not touch the log, which may close. */
+  /** Cancels the search. It makes no more callbacks and stops reading the log, which may close. */
   end(): void {
     this.#hasEnded = true;
   }
@@ -69,7 +72,7 @@ export class VerdictSearch {
         sizeBytesMax: APPLY_BATCH_BYTES_MAX,
       });
       if (this.#hasEnded) return;
-      // The log begins anew behind a snapshot, which is about to take the parked entry's place.
+      // The log has restarted after a snapshot, which is about to supersede the blocked entry.
       if (entries.length === 0) break;
       for (const entry of entries) {
         this.#searched = entry.index;
@@ -87,7 +90,7 @@ export class VerdictSearch {
   }
 }
 
-/** The verdict that `entry` gives on the entry at `index`, if any. Cheap for all other entries. */
+/** Returns the decision that `entry` makes on the entry at `index`, if any. Cheap if none. */
 function verdictOn(index: LogIndex, { kind, payload }: LogEntry): VerdictCommand | undefined {
   if (kind === "conf_change") return { kind: "verdict", index, verdict: "run", reason: "" };
   if (kindByteOf(payload) !== KIND.verdict) return undefined;

@@ -5,7 +5,7 @@ import { encodeCommand } from "../../command/command_encoder.ts";
 import { memoryEntry, MemoryLog, settle, verdictPayload } from "../testing/fakes.ts";
 import { VerdictSearch } from "./decision_search.ts";
 
-/** A search for the verdict on entry 2, in a log that goes on with `payloads`. */
+/** A search for the decision on entry 2, in a log that continues with `payloads`. */
 function setUp(
   payloads: readonly (Uint8Array | undefined)[],
   mayObey = (): boolean => true,
@@ -30,7 +30,7 @@ function setUp(
   return { log, search, said };
 }
 
-Deno.test("VerdictSearch takes the first verdict in the log, whatever stands behind it (A4)", async () => {
+Deno.test("VerdictSearch takes the first decision in the log, regardless of later ones (A4)", async () => {
   const { search, said } = setUp([
     undefined,
     verdictPayload(2, "void"),
@@ -41,7 +41,7 @@ Deno.test("VerdictSearch takes the first verdict in the log, whatever stands beh
   deepStrictEqual(said, ["void 2"]);
 });
 
-Deno.test("VerdictSearch asks again whether a verdict may be obeyed, and takes no later one (A4b)", async () => {
+Deno.test("VerdictSearch asks again whether a decision may be obeyed, and takes no later one (A4b)", async () => {
   let isTime = false;
   const { search, said } = setUp(
     [verdictPayload(2, "run"), verdictPayload(2, "void")],
@@ -66,7 +66,7 @@ Deno.test("VerdictSearch lets the breaker's abort override a run that this node 
   deepStrictEqual(said, ["void 2"]);
 });
 
-Deno.test("VerdictSearch takes a membership change for a verdict to run (A4)", async () => {
+Deno.test("VerdictSearch treats a membership change as a decision to run (A4)", async () => {
   const { log, search, said } = setUp([undefined, new Uint8Array(3)]);
   log.entries = log.entries.map((entry) =>
     entry.index === 4 ? { ...entry, kind: "conf_change" } : entry
@@ -76,7 +76,7 @@ Deno.test("VerdictSearch takes a membership change for a verdict to run (A4)", a
   deepStrictEqual(said, ["run 2"]);
 });
 
-Deno.test("VerdictSearch passes over verdicts on other entries, empty entries and changes", async () => {
+Deno.test("VerdictSearch skips decisions on other entries, empty entries and writes", async () => {
   const { log, search, said } = setUp([
     verdictPayload(9, "void"),
     new Uint8Array(0),
@@ -91,7 +91,7 @@ Deno.test("VerdictSearch passes over verdicts on other entries, empty entries an
   deepStrictEqual(said, ["run 2"]);
 });
 
-Deno.test("VerdictSearch looks no further than what is committed, and says each time that none is there", async () => {
+Deno.test("VerdictSearch stops at the commit index, and reports a missing decision each time", async () => {
   const { search, said } = setUp([undefined, verdictPayload(2, "run")]);
   search.advance(logIndex(3));
   await settle();
@@ -103,7 +103,7 @@ Deno.test("VerdictSearch looks no further than what is committed, and says each 
   deepStrictEqual(said.slice(2), ["run 2"]);
 });
 
-Deno.test("VerdictSearch reads each entry once, and nothing any more once it has found", async () => {
+Deno.test("VerdictSearch reads each entry once, and stops reading after it finds a decision", async () => {
   const { log, search, said } = setUp([undefined, undefined, verdictPayload(2, "run")]);
   const ranges: string[] = [];
   const { read } = log;
@@ -121,7 +121,7 @@ Deno.test("VerdictSearch reads each entry once, and nothing any more once it has
   deepStrictEqual([ranges, said], [["3-4", "4-5", "5-6"], ["missing", "run 2"]]);
 });
 
-Deno.test("VerdictSearch hands on the failure of a disk", async () => {
+Deno.test("VerdictSearch propagates a disk error", async () => {
   const { log, search, said } = setUp([undefined]);
   log.read = () => Promise.reject(new Error("gone"));
   search.advance(logIndex(3));
@@ -129,7 +129,7 @@ Deno.test("VerdictSearch hands on the failure of a disk", async () => {
   deepStrictEqual(said, ["fatal Error: gone"]);
 });
 
-Deno.test("VerdictSearch ends where the log begins anew behind a snapshot: it has nothing to read", async () => {
+Deno.test("VerdictSearch stops where the log has restarted after a snapshot", async () => {
   const { log, search, said } = setUp([undefined, verdictPayload(2, "run")]);
   let reads = 0;
   log.read = () => {

@@ -1,8 +1,10 @@
 /**
- * The leader's part in the verdict on an entry that was parked, since it may never end (rule A4): it tries the entry,
- * and puts what came of it to the log. The first verdict in the log holds, whoever proposed it.
- * Not here: looking for a verdict in the log (decision_search.ts), whether a poison entry may be aborted
- * (crash_loop_breaker.ts), what a follower does meanwhile (blocked_follower.ts).
+ * Decides whether a blocked entry, one that may never finish, is run or aborted (runaway writes,
+ * A4). The leader makes a dry run and proposes the outcome as a decision entry. The first decision
+ * in the log holds, no matter which leader proposed it.
+ *
+ * Related: decision_search.ts finds a decision in the log, crash_loop_breaker.ts decides whether a
+ * poison entry may be aborted, and blocked_follower.ts handles a blocked follower.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -15,32 +17,34 @@ import { CrashLoopBreaker } from "./crash_loop_breaker.ts";
 import type { EventLoop } from "../event_loop.ts";
 import type { ApplyPort, AskEntryStatus, EntryStatus, LogPort } from "../ports.ts";
 
-/** What the verdicts need. */
 export interface VerdictsOptions {
   /** A function, because the loop is constructed after this object. */
   readonly loop: () => EventLoop;
   readonly log: LogPort;
   readonly stateMachine: Pick<ApplyPort, "crashes" | "tryParked">;
   readonly clock: Clock;
-  /** What the smallest of the other members can have, as far as is known; `Infinity` where there is none. */
+  /** The smallest known memory limit among the other members; `Infinity` if there are none. */
   readonly othersMemoryBytes: () => number;
   /** Absent where there are no other members. */
   readonly askEntryStatus?: AskEntryStatus | undefined;
-  /** Puts a verdict before all writes that wait. @throws {OperatingError} when it may not come into the log. */
+  /**
+   * Proposes a decision ahead of all queued writes.
+   * @throws {OperatingError} if it may not have entered the log.
+   */
   readonly propose: (payload: Uint8Array) => Promise<unknown>;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class Verdicts implements DecisionSource {
   readonly #options: VerdictsOptions;
   readonly #follower: BlockedFollower;
   readonly #breaker: CrashLoopBreaker;
-  /** The entry that is being tried, or whose verdict is on its way. */
+  /** The entry whose dry run or decision is in flight. */
   #trying: LogIndex | undefined;
   /** The poison entry that this node runs once more. */
   #retried: LogIndex | undefined;
-  /** The last entry that this node, having applied it, has proposed to run for a follower. */
+  /** The last entry that this node has applied and then proposed to run, for a blocked follower. */
   #confirmed: LogIndex | undefined;
 
   constructor(options: VerdictsOptions) {
@@ -55,23 +59,23 @@ export class Verdicts implements DecisionSource {
     this.#breaker = new CrashLoopBreaker({ ...options, crashes, askEntryStatus });
   }
 
-  /** What is committed holds no verdict on the parked entry that this node obeys. Called again and again while that is so. */
+  /** Called repeatedly while the committed log has no decision that this node may obey. */
   onMissing(parked: Parked): void {
     const { loop, stateMachine, onFatal } = this.#options;
     const { index } = parked;
     const isPoison = !this.mayRun(parked);
     if (loop().role.role !== "leader") {
       this.#follower.onBlocked(index, { isPoison });
-      // Behind a membership change that waits for this entry, no leader can be elected.
+      // No leader can be elected while a membership change waits behind this entry.
       const isUncertain = stateMachine.crashes.poisonState(index) === "uncertain";
       if (isUncertain && this.#follower.isLeaderless) this.#retried = index;
       return;
     }
-    // Only a leader that has committed in its term knows that the log holds no verdict yet.
+    // Only a leader that has committed in its term knows that the log holds no decision yet.
     if (!loop().isOfOwnTerm(loop().hardState.commit) || this.#trying === index) return;
     if (isPoison) {
       const decision = this.#breaker.decide(index);
-      // The next search obeys a verdict to run it; where there is none, the entry gets a dry run.
+      // The next search obeys a decision to run the entry. If there is none, it gets a dry run.
       if (decision === "retry") this.#retried = index;
       if (decision !== "abort") return;
     }
@@ -79,15 +83,16 @@ export class Verdicts implements DecisionSource {
     runInBackground(this.#tryEntry(index), onFatal);
   }
 
-  /** Whether this node obeys a verdict to run the parked entry. */
+  /** Whether this node may obey a decision to run the blocked entry. */
   mayRun({ index }: Parked): boolean {
     return index === this.#retried ||
       this.#options.stateMachine.crashes.poisonState(index) === undefined;
   }
 
   /**
-   * Answers a member that is blocked on the entry. A leader that has applied the entry proposes to run it: it may have needed no
-   * verdict itself. If the log has one already, that one comes first and holds.
+   * Responds to a member that is blocked on the entry. A leader that has applied the entry proposes
+   * to run it, because the leader may have needed no decision itself. If the log already has a
+   * decision, that one comes first and holds.
    */
   onStatusAsked(index: LogIndex): EntryStatus {
     const { loop, onFatal } = this.#options;
@@ -126,7 +131,7 @@ export class Verdicts implements DecisionSource {
     const { ended, reason } = await stateMachine.tryParked(index, {
       othersMemoryBytes: othersMemoryBytes(),
     });
-    // The log had a verdict after all, and another entry is parked.
+    // The log had a decision after all, and another entry is now blocked.
     if (this.#trying !== index) return;
     const verdict = ended ? "run" : "void";
     try {
@@ -134,10 +139,10 @@ export class Verdicts implements DecisionSource {
         encodeCommand({ kind: "verdict", index, verdict, reason: ended ? "" : reason }),
       );
     } catch (error) {
-      // Another leader decides, or the next missing verdict tries again.
+      // Another leader decides, or the next `onMissing` retries.
       if (!(error instanceof OperatingError)) throw error;
     } finally {
-      // While this verdict was on its way the next entry may have been parked.
+      // The next entry may have become blocked while this decision was in flight.
       if (this.#trying === index) this.#trying = undefined;
     }
   }

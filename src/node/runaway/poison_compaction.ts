@@ -1,6 +1,7 @@
 /**
- * Removes poison entries from the log once the state is past them (crash-loop breaker, A4b). A replay, a node that joins and a
- * node that was down then begin from a snapshot, and never run the entry. Only then is the record of the entry dropped.
+ * Removes poison entries from the log once the database is past them (crash-loop breaker, A4b). A
+ * replay, a node that joins and a node that was down then start from a snapshot, and never run the
+ * entry. Only then is the record of the entry dropped.
  */
 import { runInBackground } from "../../base/background.ts";
 import type { LogIndex } from "../../base/ids.ts";

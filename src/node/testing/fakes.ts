@@ -1,7 +1,7 @@
 /**
- * The node's ports in memory, for its tests: a log whose disk can hang or be full, and a state machine
- * that parks, finds the disk full or waits when it is told to. Both check what a node must keep to (order,
- * rules D1 and D6) and fail at once when it does not.
+ * In-memory ports for the node's tests: a log whose disk can hang or be full, and a state machine
+ * that can block on an entry, report a full disk or delay its results. Both assert the node's
+ * obligations: ordering, apply after fsync (D1) and no writes during fsync (D6).
  */
 import { assert } from "../../base/assert.ts";
 import { FatalError, OperatingError } from "../../base/errors.ts";
@@ -27,7 +27,7 @@ import type {
   UsedExtensions,
 } from "../ports.ts";
 
-/** A cluster of node 1 alone. */
+/** The configuration of a cluster with only node 1. */
 export const ALONE: Uint8Array = encodeConfiguration({
   voters: [nodeId(1)],
   votersOutgoing: [],
@@ -51,7 +51,7 @@ export const NO_CRASHES: CrashRecordsPort = {
 /** The extensions of a database that has never used any. */
 export const NO_EXTENSIONS: UsedExtensions = { list: "", refusal: undefined, replacedAt: 0 };
 
-/** A node with the real engine, by itself unless `options` say otherwise; what is fatal to it fails the test. */
+/** A node with the real Raft core, without peers by default. A fatal error fails the test. */
 export function makeTestNode(
   options: Pick<NodeOptions, "log" | "stateMachine" | "clock"> & Partial<NodeOptions>,
 ): Node {
@@ -69,7 +69,7 @@ export function makeTestNode(
   });
 }
 
-/** A log that begins behind the genesis at index 1. */
+/** A log that starts after the genesis at index 1. */
 export class MemoryLog implements LogPort {
   entries: LogEntry[] = [];
   firstIndex = logIndex(2);
@@ -82,12 +82,12 @@ export class MemoryLog implements LogPort {
   };
   hardState: HardState = { term: term(1), vote: nodeId(1), commit: logIndex(1) };
   sizeBytes = 0;
-  /** While set, appends of entries find no room. */
+  /** While set, appending entries fails with `disk_full`. */
   isFull = false;
-  /** What was done to the log, but for syncs and reads. */
+  /** A trace of snapshot records, purges and released generations. */
   readonly calls: string[] = [];
   readCount = 0;
-  /** The entry that cannot be read; 0 for none. */
+  /** The index of an unreadable entry; 0 for none. */
   damagedIndex = 0;
   /** Syncs that were allowed to block the thread. */
   blockingSyncCount = 0;
@@ -99,17 +99,17 @@ export class MemoryLog implements LogPort {
     return logIndex(this.firstIndex - 1 + this.entries.length);
   }
 
-  /** The last index that a crash now would leave. */
+  /** The last index that would survive a crash now. */
   get durableIndex(): number {
     return this.#durable;
   }
 
-  /** From now on syncs do not end. */
+  /** Makes syncs hang. */
   hang(): void {
     this.#hanging = Promise.withResolvers();
   }
 
-  /** Syncs end again, those under way too. */
+  /** Lets syncs complete again, including those in flight. */
   recover(): void {
     this.#hanging?.resolve();
     this.#hanging = undefined;
@@ -203,31 +203,29 @@ export class MemoryLog implements LogPort {
   }
 }
 
-/** Applies nothing in truth: it notes what it was given. The members that a node calls; others throw. */
+/** Records entries instead of applying them. Implements only the members that a node calls. */
 export class MemoryStateMachine {
   applied: AppliedState;
   /** Every entry applied, in order. */
   readonly entries: ApplyEntry[] = [];
-  /** The batches given, as `first-last`. */
+  /** The batches received, as `first-last`. */
   readonly batches: string[] = [];
-  /** Entries that park until they have a verdict. */
+  /** Indexes of entries that block until they have a decision. */
   readonly parks = new Set<number>();
   readonly verdicts: string[] = [];
   crashes = NO_CRASHES;
   extensions = NO_EXTENSIONS;
-  /** Whether queries run. */
   isReading = false;
-  /** Whether it sees room for more. */
   hasRoom = true;
-  /** While set, no batch fits. */
+  /** While set, every batch reports a full disk. */
   isFull = false;
-  /** Whether the parked entry would come to its end. */
+  /** Whether the dry run of a blocked entry finishes. */
   endsParked = true;
   tryCount = 0;
-  /** What the other members have, as it was told for the last try. */
+  /** The other members' memory limit, as passed to the last dry run. */
   triedWithBytes: number | undefined;
   snapshotCount = 0;
-  /** What `stats` waits for. */
+  /** `stats` waits for this promise. */
   statsGate: Promise<void> = Promise.resolve();
   readonly #log: MemoryLog;
   #generation = 1;
@@ -249,12 +247,12 @@ export class MemoryStateMachine {
     return this as unknown as StateMachinePort;
   }
 
-  /** From now on batches are taken and not answered. */
+  /** Accepts batches but withholds their results. */
   hold(): void {
     this.#gate = Promise.withResolvers();
   }
 
-  /** Answers what was held, in order. */
+  /** Delivers the withheld results, in order. */
   release(): void {
     this.#gate?.resolve();
     this.#gate = undefined;
@@ -347,13 +345,13 @@ export function memoryEntry(
   };
 }
 
-/** The payload of a verdict on the entry at `index`. */
+/** The payload of a decision on the entry at `index`. */
 export function verdictPayload(index: number, verdict: "run" | "void"): Uint8Array {
   const reason = verdict === "void" ? "too long" : "";
   return encodeCommand({ kind: "verdict", index: logIndex(index), verdict, reason });
 }
 
-/** Lets everything run that waits for no timer. */
+/** Runs pending microtasks: everything that does not wait for a timer. */
 export async function settle(): Promise<void> {
   for (let turn = 0; turn < 100; turn++) await Promise.resolve();
 }

@@ -1,24 +1,24 @@
 /**
- * When followers hear that entries are committed. Under load the next entries carry it; where none follow,
- * it goes by itself a little later: late enough that a client who writes one thing after another costs each
- * follower one message for a write instead of two, soon enough for those who read there.
+ * Tells followers about a new commit index. Under load the next entries carry it. If none follow,
+ * it is sent separately after a short delay: long enough that sequential writes cost each follower
+ * one message instead of two, and short enough for reads on followers.
  */
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Raft } from "../../raft/raft.ts";
 
-/** How long followers may go without word of a commit that no entries follow. */
+/** How long a commit index may stay unannounced when no entries follow. */
 export const COMMIT_NOTICE_MS = 5;
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class CommitNotice {
   readonly #raft: Pick<Raft, "hasUntoldCommit" | "tellCommit">;
   readonly #clock: Clock;
   readonly #onDue: () => void;
   #timer: Timer | undefined;
-  /** Since when followers lack something; undefined when they do not. */
+  /** Since when a commit index has been unannounced; undefined if none is. */
   #sinceMs: number | undefined;
 
-  /** `onDue` is called when the engine has something to send. */
+  /** `onDue` is called when the Raft core has messages to send. */
   constructor(
     raft: Pick<Raft, "hasUntoldCommit" | "tellCommit">,
     clock: Clock,
@@ -29,7 +29,7 @@ export class CommitNotice {
     this.#onDue = onDue;
   }
 
-  /** A turn of the loop has ended. */
+  /** Called at the end of each turn of the event loop. */
   onTurn(): void {
     if (!this.#raft.hasUntoldCommit) {
       this.#sinceMs = undefined;
@@ -39,20 +39,20 @@ export class CommitNotice {
     if (this.#timer === undefined) this.#wait(COMMIT_NOTICE_MS);
   }
 
-  /** One timer serves many writes: each would cost as much as its message. */
+  /** One timer serves many writes: a timer per write would cost as much as the message it saves. */
   #wait(delayMs: number): void {
     this.#timer = this.#clock.startTimer(delayMs, () => {
       this.#timer = undefined;
       if (this.#sinceMs === undefined) return;
       const leftMs = this.#sinceMs + COMMIT_NOTICE_MS - this.#clock.monotonicMs();
-      // Whole, or what is left by rounding would take for ever to pass.
+      // Round up, or a fractional remainder might never elapse.
       if (leftMs > 0) return this.#wait(Math.ceil(leftMs));
       this.#raft.tellCommit();
       this.#onDue();
     });
   }
 
-  /** No timer runs on. */
+  /** Cancels the timer. */
   stop(): void {
     this.#timer?.cancel();
   }

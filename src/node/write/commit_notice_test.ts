@@ -5,7 +5,10 @@ import { COMMIT_NOTICE_MS, CommitNotice } from "./commit_notice.ts";
 
 const DRIFT = 1.000_037;
 
-/** Runs a little fast, has timers of whole microseconds, as the simulator, and refuses them without end. */
+/**
+ * A slightly fast clock with whole-microsecond timers, like the simulator's. It fails on an endless
+ * series of timers.
+ */
 class DriftingClock extends FakeClock {
   #timers = 0;
 
@@ -20,7 +23,7 @@ class DriftingClock extends FakeClock {
   }
 }
 
-/** An engine whose followers lack what a test says, and hears of it when told. */
+/** A fake Raft core. The test sets whether a commit is unannounced; announcing clears that. */
 class Place {
   readonly clock: FakeClock;
   readonly toldMs: number[] = [];
@@ -44,7 +47,7 @@ class Place {
   }
 }
 
-Deno.test("CommitNotice tells what has waited COMMIT_NOTICE_MS, once", () => {
+Deno.test("CommitNotice announces a commit once, after COMMIT_NOTICE_MS", () => {
   const place = new Place();
   place.turn({ isUntold: true });
   place.clock.advance(COMMIT_NOTICE_MS - 1);
@@ -55,7 +58,7 @@ Deno.test("CommitNotice tells what has waited COMMIT_NOTICE_MS, once", () => {
   strictEqual(place.clock.timerCount, 0);
 });
 
-Deno.test("CommitNotice leaves to entries what they carried, and counts anew for what came later", () => {
+Deno.test("CommitNotice skips a commit that entries have carried, and restarts the delay for a later one", () => {
   const place = new Place();
   place.turn({ isUntold: true });
   place.clock.advance(COMMIT_NOTICE_MS - 1);
@@ -67,7 +70,7 @@ Deno.test("CommitNotice leaves to entries what they carried, and counts anew for
   deepStrictEqual(place.toldMs, [2 * COMMIT_NOTICE_MS - 1]);
 });
 
-Deno.test("CommitNotice comes to an end with a clock whose times are rounded", () => {
+Deno.test("CommitNotice terminates with a clock that rounds its times", () => {
   const place = new Place(new DriftingClock());
   for (let turn = 0; turn < 1000; turn++) {
     place.turn({ isUntold: true });

@@ -1,6 +1,6 @@
 /**
- * What a leader writes into each entry that it proposes: time (rule T1) and chance (rule Q4). They are
- * decided once, here, and are the same for every replica.
+ * Stamps each proposed entry with the replicated time (T1) and a seed for deterministic
+ * `random()` (Q4). The leader chooses both once, so they are the same on every replica.
  */
 import type { LogIndex, NodeId } from "../../base/ids.ts";
 import { stampCommand } from "../../command/command_encoder.ts";
@@ -13,25 +13,25 @@ import type { Proposal } from "./proposals.ts";
 /** Odd, so that 2^64 entries of a batch would have different seeds. */
 const SEED_STEP = 0x9e3779b97f4a7c15n;
 
-/** What the proposed time goes by. */
+/** The inputs for the proposed time. */
 export interface TimeFacts {
-  /** Whose clocks count besides this node's. */
+  /** The other voters, whose clocks count along with this node's. */
   readonly others: readonly NodeId[];
-  /** The time that the state has reached, in milliseconds since 1970, and by which entry. */
+  /** The replicated time at `appliedIndex`, in milliseconds since 1970. */
   readonly stateMs: number;
   readonly appliedIndex: LogIndex;
-  /** Of the log: what is proposed now stands behind it. */
+  /** The log's last index; new proposals follow it. */
   readonly lastIndex: LogIndex;
 }
 
-/** See the file's header. One per event loop. */
+/** One per event loop. */
 export class EntryStamps {
   readonly #clock: Clock;
   readonly #entropy: Entropy;
   readonly #time = new ProposedTime();
   /**
-   * Until this entry is applied the state's time does not count: the log may be about to set it back, and an entry
-   * behind that would take it forward again.
+   * The database's time is ignored until this index is applied. An unapplied entry may set the time
+   * back, and a later entry stamped with the old time would undo that.
    */
   #setBackIndex = 0;
   /** When the last batch was stamped, in whole milliseconds of the monotonic clock. */
@@ -43,22 +43,22 @@ export class EntryStamps {
     this.#stampedMs = Math.floor(options.clock.monotonicMs());
   }
 
-  /** A voter's wall clock, as it has just said it. */
+  /** Records the wall clock that a voter has just reported. */
   heard(voter: NodeId, wallMs: number): void {
     this.#time.heard(voter, { ...this.#now(), wallMs });
   }
 
-  /** This node follows: clocks that it hears from its next election on may have been set since. */
+  /** Called on becoming a follower. The voters' clocks may be reset before its next election. */
   reset(): void {
     this.#time.reset();
   }
 
-  /** This node leads from now on: it has not applied what its log has up to `lastIndex`. */
+  /** Called on becoming the leader, when entries up to `lastIndex` may still be unapplied. */
   lead(lastIndex: LogIndex): void {
     this.#setBackIndex = lastIndex;
   }
 
-  /** How far the time of the state is ahead of the voters' clocks, as far as they are known; milliseconds. */
+  /** How far the replicated time is ahead of the voters' known clocks. */
   aheadMs(facts: TimeFacts): number {
     return this.#time.aheadMs(this.#now(), facts);
   }
@@ -73,7 +73,7 @@ export class EntryStamps {
     }
     const nowMs = Math.min(this.#time.next(now, this.#known(facts)), NOW_MS_END - 1);
     const stampedMs = Math.floor(now.monotonicMs);
-    // For the first of them; no time passes between the others.
+    // Only the first entry gets the elapsed time; no time passes within a batch.
     let elapsedMs = Math.min(stampedMs - this.#stampedMs, ELAPSED_MS_MAX);
     this.#stampedMs = stampedMs;
     const bytes = this.#entropy.bytes(8);

@@ -45,7 +45,7 @@ function stampsOf(
   });
 }
 
-Deno.test("EntryStamps gives a batch one time, the log's clock to its first, and each its own seed", () => {
+Deno.test("EntryStamps gives a batch one time, the elapsed time to its first entry, and each entry its own seed", () => {
   const { stamps, clock } = makeStamps();
   clock.advance(250);
   const batch = [proposal(), proposal(), proposal()];
@@ -62,7 +62,7 @@ Deno.test("EntryStamps gives a batch one time, the log's clock to its first, and
   strictEqual(stampsOf(batch)[0]?.elapsedMs, ELAPSED_MS_MAX);
 });
 
-Deno.test("EntryStamps proposes the median of the clocks that it heard, until the node follows (T1)", () => {
+Deno.test("EntryStamps proposes the median of the reported clocks, until the node becomes a follower (T1)", () => {
   const { stamps, clock } = makeStamps();
   clock.advance(1000);
   const facts = { ...ALONE, others: [nodeId(2), nodeId(3)] };
@@ -77,7 +77,7 @@ Deno.test("EntryStamps proposes the median of the clocks that it heard, until th
   strictEqual(stamps.aheadMs({ ...facts, stateMs: 1000 }), 0);
 });
 
-Deno.test("EntryStamps goes by the voters' clocks alone behind an entry that sets the time, until it is applied (T1)", () => {
+Deno.test("EntryStamps uses only the voters' clocks until an entry that sets the time is applied (T1)", () => {
   const { stamps, clock } = makeStamps();
   const ahead = { ...ALONE, stateMs: 9_000_000, appliedIndex: logIndex(5), lastIndex: logIndex(5) };
   const nowMsOf = (facts: TimeFacts, batch = [proposal()]): number | undefined => {
@@ -97,7 +97,7 @@ Deno.test("EntryStamps goes by the voters' clocks alone behind an entry that set
   strictEqual(nowMsOf(applied), 2000, "the state counts again");
 });
 
-Deno.test("EntryStamps of a new leader goes by no state that its log may set back (T1)", () => {
+Deno.test("EntryStamps on a new leader ignores a replicated time that its log may set back (T1)", () => {
   const { stamps, clock } = makeStamps();
   clock.advance(1000);
   const facts = { ...ALONE, stateMs: 9_000_000, appliedIndex: logIndex(5), lastIndex: logIndex(8) };

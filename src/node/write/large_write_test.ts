@@ -1,5 +1,6 @@
 /**
- * A large write on a disk without room for it is refused before it is proposed (rule A3).
+ * A large write that does not fit on the disk is rejected before it is proposed (error classes,
+ * A3).
  */
 import { rejects, strictEqual } from "node:assert/strict";
 import { LARGE_ENTRY_BYTES } from "../../base/limits.ts";
@@ -12,7 +13,7 @@ import {
   writePayload,
 } from "../testing/fakes.ts";
 
-Deno.test("Node.write() refuses a large write that the disk has no room for, and takes a small one (A3)", async () => {
+Deno.test("Node.write() rejects a large write that does not fit on the disk, and accepts a small one (A3)", async () => {
   const payload = writePayload(`INSERT INTO t VALUES('${"x".repeat(LARGE_ENTRY_BYTES)}')`);
   let freeBytes = 3 * payload.length - 1;
   const log = Object.assign(new MemoryLog(), { freeBytes: () => Promise.resolve(freeBytes) });

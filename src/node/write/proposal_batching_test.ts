@@ -12,7 +12,7 @@ function queued(queuedCount: number): WriteCounts {
   return { queuedCount, placedCount: 0 };
 }
 
-Deno.test("Gathering: who writes one thing after another waits for nobody", () => {
+Deno.test("Gathering never delays a single sequential client", () => {
   const gathering = new Gathering(new FakeClock(), () => undefined);
   for (let write = 0; write < 3; write++) {
     ok(!gathering.isBetterLater(queued(1)));
@@ -20,7 +20,7 @@ Deno.test("Gathering: who writes one thing after another waits for nobody", () =
   }
 });
 
-Deno.test("Gathering: of many that come again together the first waits for the others, not for ever", () => {
+Deno.test("Gathering makes the first write of a burst wait a limited time for the others", () => {
   const clock = new FakeClock();
   let due = 0;
   const gathering = new Gathering(clock, () => due++);
@@ -39,7 +39,7 @@ Deno.test("Gathering: of many that come again together the first waits for the o
   ok(!gathering.isBetterLater(queued(1)), "the others are gone");
 });
 
-Deno.test("Gathering: writes wait behind more that are under way, until they are as many or those are answered", () => {
+Deno.test("Gathering delays writes behind more in flight, until they are as many or those complete", () => {
   const clock = new FakeClock();
   const gathering = new Gathering(clock, () => undefined);
   gathering.onProposed(10);
@@ -50,7 +50,7 @@ Deno.test("Gathering: writes wait behind more that are under way, until they are
   ok(!gathering.isBetterLater(queued(1)));
 });
 
-Deno.test("Gathering: where members are far away writes wait little behind few, and not long behind any number", () => {
+Deno.test("Gathering with distant members waits briefly behind few writes, and a bounded time behind many", () => {
   const waitedMs = (placedCount: number): number => {
     const clock = new FakeClock();
     const gathering = new Gathering(clock, () => undefined);
@@ -67,7 +67,7 @@ Deno.test("Gathering: where members are far away writes wait little behind few, 
   strictEqual(waitedMs(10_000), GATHER_MS_MAX);
 });
 
-Deno.test("Gathering: on a node by itself the first of many waits for the end of the turn, and no time", async () => {
+Deno.test("Gathering on a single node makes the first write of a burst wait only for the end of the turn", async () => {
   let due = 0;
   const gathering = new Gathering(new FakeClock(), () => due++);
   gathering.onProposed(3);

@@ -1,9 +1,9 @@
 /**
- * Writes that wait: first for their turn in the log, then for their result.
+ * Pending writes: first queued for the log, then waiting for their result.
  *
- * The three outcomes are never mixed. `refused`: never proposed, nothing happened. `done`: the state
- * machine's result. `unknown`: proposed, and the answer is lost with the leadership, the deadline or
- * the node; it may still be applied.
+ * A write has exactly one of three outcomes. Rejected: it was never proposed and had no effect.
+ * Done: the state machine returned its result. Unknown: it was proposed, but leadership was lost,
+ * the deadline passed or the node stopped; it may still be applied.
  */
 import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -13,71 +13,73 @@ import { PROPOSALS_IN_FLIGHT_BYTES_MAX, PROPOSALS_IN_FLIGHT_MAX } from "../../ba
 import type { ResultFormat } from "../../command/request.ts";
 import type { EntryResult } from "../ports.ts";
 
-/** What a write answers. */
+/** The result of a write. */
 export interface WriteOutcome {
   /** The results as the text of a JSON array; empty for a barrier. */
   readonly results: string;
-  /** Of the entry; of the first one, when the write was sent again. */
+  /** The entry's index. For a retried write, the index of the original entry. */
   readonly raftIndex: LogIndex;
 }
 
-/** One waiting write. */
+/** One pending write. */
 export interface Proposal {
   readonly payload: Uint8Array;
   readonly format: ResultFormat;
-  /** How long it may wait for its turn in the log; on the monotonic clock, milliseconds. */
+  /** The monotonic deadline for entering the log. */
   readonly queueDeadlineMs: number;
-  /** How long it may wait for its result; not before `queueDeadlineMs`. */
+  /** The monotonic deadline for the result; not before `queueDeadlineMs`. */
   readonly deadlineMs: number;
   readonly resolve: (outcome: WriteOutcome) => void;
   readonly reject: (error: OperatingError) => void;
-  /** Called when the write leaves the queue, for the log or refused. */
+  /** Called when the write leaves the queue, whether it is proposed or rejected. */
   readonly onProposed?: () => void;
-  /** What all others wait for (a verdict, rule A4): goes first, alone, and past all bounds. Small. */
+  /**
+   * Set for a small entry that all others wait for: a decision (runaway writes, A4). It is proposed
+   * first, alone, and regardless of all limits.
+   */
   readonly isUrgent?: boolean;
 }
 
-/** Bounded by count and bytes over both stages; see the file's header. */
+/** The count and size limits apply to queued and proposed writes together. */
 export class Proposals {
   #queue: Proposal[] = [];
   readonly #waiting = new InFlightMap<Proposal>();
   #sizeBytes = 0;
-  /** Of those in the log. */
+  /** The size of the writes that are in the log. */
   #placedBytes = 0;
-  /** No deadline of those in the log is before it. */
+  /** A lower bound on the deadlines of the writes in the log. */
   #dueMs = Infinity;
 
-  /** Writes accepted and not answered. */
+  /** The number of accepted writes without an outcome. */
   get count(): number {
     return this.#queue.length + this.#waiting.size;
   }
 
-  /** Bytes of the writes that wait for their turn in the log. */
+  /** The size of the writes that are not yet in the log. */
   get queuedBytes(): number {
     return this.#sizeBytes - this.#placedBytes;
   }
 
-  /** Writes that wait for their turn in the log. */
+  /** The number of writes that are not yet in the log. */
   get queuedCount(): number {
     return this.#queue.length;
   }
 
-  /** Writes that are in the log, and wait for their result. */
+  /** The number of writes that are in the log and wait for their result. */
   get placedCount(): number {
     return this.#waiting.size;
   }
 
-  /** Whether any wait for their turn. */
   get hasQueued(): boolean {
     return this.#queue.length > 0;
   }
 
-  /** Whether the next of them is what all others wait for. */
+  /** Whether the next queued write is urgent. */
   get hasUrgent(): boolean {
     return this.#queue[0]?.isUrgent === true;
   }
 
-  /** Queues a write. @throws {OperatingError} `overloaded`: refused, the bounds are reached. */
+  /** Queues a write. @throws {OperatingError} `overloaded` if a limit is reached. */
   add(proposal: Proposal): void {
     const full = this.count >= PROPOSALS_IN_FLIGHT_MAX ||
       (this.count > 0 && this.#sizeBytes + proposal.payload.length > PROPOSALS_IN_FLIGHT_BYTES_MAX);
@@ -92,7 +94,10 @@ export class Proposals {
     else this.#queue.push(proposal);
   }
 
-  /** Takes the next writes for the log: at least one if any, within `sizeBytesMax`. They wait from `place` on. */
+  /**
+   * Dequeues the next batch: at least one write if any is queued, and more within `sizeBytesMax`.
+   * The caller must pass each to `place` or `refuse`.
+   */
   takeQueued(sizeBytesMax: number): readonly Proposal[] {
     let bytes = 0;
     let count = 0;
@@ -108,7 +113,7 @@ export class Proposals {
     return all;
   }
 
-  /** The log has taken `proposal` at `index`. */
+  /** Records that `proposal` entered the log at `index`. */
   place(index: LogIndex, proposal: Proposal): void {
     assert(!this.#waiting.has(index), "Proposals.place: index is taken");
     this.#waiting.set(index, proposal);
@@ -116,12 +121,12 @@ export class Proposals {
     this.#dueMs = Math.min(this.#dueMs, proposal.deadlineMs);
   }
 
-  /** Who waits for the entry at `index`, if anyone here does. */
+  /** The local write that waits for the entry at `index`, if any. */
   at(index: LogIndex): Proposal | undefined {
     return this.#waiting.get(index);
   }
 
-  /** Answers the write at `index`, if anyone waits for it. */
+  /** Delivers the result to the write at `index`, if one waits for it. */
   settle(index: LogIndex, result: EntryResult): void {
     const proposal = this.#remove(index);
     if (proposal === undefined) return;
@@ -131,7 +136,7 @@ export class Proposals {
     } else proposal.resolve({ results: result.results, raftIndex: logIndex(result.index) });
   }
 
-  /** Writes that were taken from the queue and could not be proposed: nothing happened. */
+  /** Rejects dequeued writes that could not be proposed. They had no effect. */
   refuse(proposals: readonly Proposal[], error: OperatingError): void {
     for (const proposal of proposals) {
       this.#sizeBytes -= proposal.payload.length;
@@ -140,7 +145,7 @@ export class Proposals {
     }
   }
 
-  /** Refuses what is queued, but for what all others wait for. */
+  /** Rejects all queued writes except urgent ones. */
   refuseQueued(error: OperatingError): void {
     const refused = this.#queue.filter(({ isUrgent }) => isUrgent !== true);
     if (refused.length === 0) return;
@@ -148,7 +153,10 @@ export class Proposals {
     this.refuse(refused, error);
   }
 
-  /** Refuses what is queued. What is in the log behind `committed` gets `unknown`; the result of what is before it will come. */
+  /**
+   * Rejects all queued writes, and fails those in the log after `committed` with an unknown
+   * outcome. Writes up to `committed` still get their results.
+   */
   abandon(options: {
     readonly refused: OperatingError;
     readonly unknown: string;
@@ -164,7 +172,10 @@ export class Proposals {
     }
   }
 
-  /** All up to `index` is applied. Who waits for some of it still will not hear of it: another state took this one's place. */
+  /**
+   * Called once `index` is applied. A write up to it that still waits will get no result, because
+   * the database was replaced; its outcome is unknown.
+   */
   forget(index: LogIndex): void {
     for (;;) {
       const { oldest } = this.#waiting;
@@ -173,7 +184,10 @@ export class Proposals {
     }
   }
 
-  /** Ends waits whose deadline has passed. Those for a turn in the log are in order of acceptance; those for a result are not. */
+  /**
+   * Fails writes whose deadline has passed. Queue deadlines are in order of arrival; result
+   * deadlines are not.
+   */
   expire(nowMs: number): void {
     const due = this.#queue.findIndex((proposal) => proposal.queueDeadlineMs > nowMs);
     const late = this.#queue.splice(0, due < 0 ? this.#queue.length : due);
@@ -190,7 +204,7 @@ export class Proposals {
     }
   }
 
-  /** What becomes of the write at `index` is unknown. */
+  /** Fails the write at `index` with an unknown outcome. */
   #lose(index: number, text: string): void {
     this.#remove(index)?.reject(new OperatingError("outcome_unknown", text));
   }

@@ -4,7 +4,7 @@ import { logIndex } from "../../base/ids.ts";
 import { PROPOSALS_IN_FLIGHT_BYTES_MAX, PROPOSALS_IN_FLIGHT_MAX } from "../../base/limits.ts";
 import { type Proposal, Proposals } from "./proposals.ts";
 
-/** A proposal that writes its fate into `fates`. */
+/** A proposal that records its outcome in `fates`. */
 function proposal(
   fates: string[],
   options: {
@@ -25,7 +25,7 @@ function proposal(
   };
 }
 
-Deno.test("Proposals.settle() answers who waits at the index and nobody else", () => {
+Deno.test("Proposals.settle() resolves only the write at that index", () => {
   const fates: string[] = [];
   const proposals = new Proposals();
   proposals.add(proposal(fates));
@@ -39,7 +39,7 @@ Deno.test("Proposals.settle() answers who waits at the index and nobody else", (
   strictEqual(proposals.count, 0);
 });
 
-Deno.test("Proposals.takeQueued() takes at least one and stops before the size", () => {
+Deno.test("Proposals.takeQueued() takes at least one write, and more within the size limit", () => {
   const proposals = new Proposals();
   for (const size of [50, 5, 5]) proposals.add(proposal([], { size }));
   strictEqual(proposals.takeQueued(10).length, 1);
@@ -47,7 +47,7 @@ Deno.test("Proposals.takeQueued() takes at least one and stops before the size",
   ok(!proposals.hasQueued);
 });
 
-Deno.test("Proposals.abandon() refuses what is queued, leaves open what was proposed, and goes on with what is committed", () => {
+Deno.test("Proposals.abandon() rejects queued writes, reports proposed ones as unknown, and keeps committed ones", () => {
   const fates: string[] = [];
   const proposals = new Proposals();
   for (let count = 0; count < 3; count++) proposals.add(proposal(fates));
@@ -58,20 +58,20 @@ Deno.test("Proposals.abandon() refuses what is queued, leaves open what was prop
   proposals.abandon({ refused, unknown: "lost", committed: logIndex(4) });
   deepStrictEqual(fates, ["not_leader", "outcome_unknown"]);
   proposals.settle(logIndex(3), "[]");
-  // The state was replaced by one that has entry 4.
+  // The database was replaced by one that contains entry 4.
   proposals.forget(logIndex(4));
   deepStrictEqual(fates.slice(2), ["3: []", "outcome_unknown"]);
   strictEqual(proposals.count, 0);
 });
 
-Deno.test("Proposals.expire() says refused before the log and unknown behind it", () => {
+Deno.test("Proposals.expire() rejects queued writes and reports proposed ones as unknown", () => {
   const fates: string[] = [];
   const proposals = new Proposals();
   proposals.add(proposal(fates, { queueDeadlineMs: 5, deadlineMs: 20 }));
   proposals.takeQueued(100).forEach((each) => proposals.place(logIndex(3), each));
   proposals.add(proposal(fates, { queueDeadlineMs: 20, deadlineMs: 99 }));
   proposals.add(proposal(fates, { queueDeadlineMs: 30, deadlineMs: 99 }));
-  // The first has had its turn: only its result is waited for.
+  // The first write is in the log and waits only for its result.
   proposals.expire(19);
   deepStrictEqual(fates, []);
   proposals.expire(20);
@@ -79,7 +79,7 @@ Deno.test("Proposals.expire() says refused before the log and unknown behind it"
   strictEqual(proposals.count, 1);
 });
 
-Deno.test("Proposals.expire() ends a short wait behind a long one, as of a strong read behind a write", () => {
+Deno.test("Proposals.expire() handles a short deadline after a long one, as for a strong read after a write", () => {
   const fates: string[] = [];
   const proposals = new Proposals();
   for (const deadlineMs of [60, 30, 40]) proposals.add(proposal(fates, { deadlineMs }));
@@ -91,7 +91,7 @@ Deno.test("Proposals.expire() ends a short wait behind a long one, as of a stron
   deepStrictEqual(fates, Array(3).fill("outcome_unknown"));
 });
 
-Deno.test("Proposals.add() refuses at the limits of count and bytes, and takes again when room returns", () => {
+Deno.test("Proposals.add() rejects writes at the count and size limits, and accepts them again below", () => {
   const many = new Proposals();
   for (let count = 0; count < PROPOSALS_IN_FLIGHT_MAX; count++) many.add(proposal([], { size: 0 }));
   throws(() => many.add(proposal([], { size: 0 })), { code: "overloaded" });
@@ -105,14 +105,14 @@ Deno.test("Proposals.add() refuses at the limits of count and bytes, and takes a
   large.add(proposal([], { size: 6 }));
 });
 
-Deno.test("Proposals.add() takes what is urgent past all bounds; it goes first, and alone", () => {
+Deno.test("Proposals.add() accepts an urgent write past all limits, to be proposed first and alone", () => {
   const fates: string[] = [];
   const proposals = new Proposals();
   proposals.add(proposal(fates, { size: PROPOSALS_IN_FLIGHT_BYTES_MAX }));
   throws(() => proposals.add(proposal(fates)), { code: "overloaded" });
   const urgent = proposal(fates, { isUrgent: true });
   proposals.add(urgent);
-  // Not compared by content: that of the other one is large.
+  // Not compared by content, because the other payload is large.
   const taken = proposals.takeQueued(2 * PROPOSALS_IN_FLIGHT_BYTES_MAX);
   ok(taken.length === 1 && taken[0] === urgent);
   taken.forEach((each) => proposals.place(logIndex(1), each));

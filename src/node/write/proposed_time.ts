@@ -1,16 +1,16 @@
 /**
- * The time that a leader proposes for its entries (rule T1). Apply only ever moves time forward, so one
- * leader whose clock is a year ahead would take everybody's time there for good: what is proposed is the
- * lower median of the voters' wall clocks, as far as they are known. Where time is ahead of that, it
- * goes on at half speed until the clocks have caught up.
+ * Chooses the replicated time (T1) that a leader proposes for its entries. Apply only moves time
+ * forward, so one leader whose clock is a year ahead would shift every replica permanently. The
+ * leader therefore proposes the lower median of the voters' known wall clocks. While the replicated
+ * time is ahead of that median, it advances at half speed until the clocks catch up.
  *
- * Clocks come with votes and with the answers to heartbeats, so that a leader has a majority's from its first
- * entry on, and are carried on by this node's monotonic clock: late by the way of the answer. No safety
- * property rests on any of this.
+ * Votes and heartbeat responses carry the clocks, so a leader knows a majority of them before its
+ * first entry. It extrapolates them with its monotonic clock, so they lag by the network latency.
+ * No safety property depends on any of this.
  */
 import type { NodeId } from "../../base/ids.ts";
 
-/** Further ahead of the voters' clocks than this is worth an alarm. */
+/** An alarm is raised if the replicated time is further ahead of the voters' clocks than this. */
 export const TIME_AHEAD_MS_MAX = 60_000;
 
 /** This node's two clocks at one moment, in milliseconds. */
@@ -19,31 +19,31 @@ export interface Moment {
   readonly monotonicMs: number;
 }
 
-/** See the file's header. One per event loop. */
+/** One per event loop. */
 export class ProposedTime {
-  /** Of each voter that was heard: its wall clock less this node's monotonic clock. */
+  /** For each voter that has reported: its wall clock minus this node's monotonic clock. */
   readonly #offsets = new Map<NodeId, number>();
   #lastMs = 0;
   #lastAtMs = 0;
 
-  /** A voter's wall clock, as it has just said it. */
+  /** Records the wall clock that a voter has just reported. */
   heard(voter: NodeId, clock: Moment): void {
     this.#offsets.set(voter, clock.wallMs - clock.monotonicMs);
   }
 
-  /** What was heard before the next election is old by then. */
+  /** Forgets the voters' clocks, which would be outdated by the next election. */
   reset(): void {
     this.#offsets.clear();
   }
 
-  /** What it gave before does not count any more: an operator sets the time back. */
+  /** Forgets the last proposed time, because an operator is setting the time back. */
   forget(): void {
     this.#lastMs = 0;
   }
 
   /**
-   * The time to propose now, in whole milliseconds. Never less than what it gave before, until that is forgotten.
-   * `stateMs`: the time that the state has reached.
+   * Returns the time to propose, in whole milliseconds. It never decreases, except after `forget`.
+   * `stateMs` is the database's current replicated time.
    */
   next(
     now: Moment,
@@ -56,7 +56,7 @@ export class ProposedTime {
     return Math.floor(this.#lastMs);
   }
 
-  /** How far the time of the state is ahead of the voters' clocks; 0 when it is not. Milliseconds. */
+  /** How far the replicated time is ahead of the voters' clocks; 0 if it is not. */
   aheadMs(
     now: Moment,
     cluster: { readonly others: readonly NodeId[]; readonly stateMs: number },

@@ -20,7 +20,7 @@ class Clocks {
   }
 }
 
-Deno.test("ProposedTime is the node's own clock where it is alone, and stands still at no jump back", () => {
+Deno.test("ProposedTime follows a single node's clock, and keeps advancing when that jumps back", () => {
   const time = new ProposedTime();
   const clocks = new Clocks();
   const alone = { others: [], stateMs: 0 };
@@ -35,7 +35,7 @@ Deno.test("ProposedTime is the node's own clock where it is alone, and stands st
   strictEqual(time.next(clocks, alone), clocks.wallMs);
 });
 
-Deno.test("ProposedTime is the lower median: one clock that is far off moves nothing (T1)", () => {
+Deno.test("ProposedTime is the lower median, so one wrong clock has no effect (T1)", () => {
   for (const offsetMs of [365 * DAY_MS, -365 * DAY_MS]) {
     const time = new ProposedTime();
     const clocks = new Clocks();
@@ -47,7 +47,7 @@ Deno.test("ProposedTime is the lower median: one clock that is far off moves not
   }
 });
 
-Deno.test("ProposedTime takes the earlier of two clocks, and carries on one that was heard long ago", () => {
+Deno.test("ProposedTime takes the earlier of two clocks, and extrapolates an old report", () => {
   const time = new ProposedTime();
   const clocks = new Clocks();
   time.heard(B, clocks.at(-50));
@@ -58,14 +58,14 @@ Deno.test("ProposedTime takes the earlier of two clocks, and carries on one that
   strictEqual(time.next(clocks, cluster), clocks.wallMs);
 });
 
-Deno.test("ProposedTime does not count who is no voter", () => {
+Deno.test("ProposedTime ignores non-voters", () => {
   const time = new ProposedTime();
   const clocks = new Clocks();
   time.heard(B, clocks.at(-DAY_MS));
   strictEqual(time.next(clocks, { others: [C], stateMs: 0 }), clocks.wallMs);
 });
 
-Deno.test("ProposedTime begins where the state is, tells how far ahead that is, and waits for the clocks", () => {
+Deno.test("ProposedTime starts at the database's time, reports its lead, and waits for the clocks", () => {
   const time = new ProposedTime();
   const clocks = new Clocks();
   const cluster = { others: [], stateMs: clocks.wallMs + DAY_MS };
