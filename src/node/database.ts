@@ -55,7 +55,7 @@ const PASSED_ON: ReadonlySet<number | undefined> = new Set([
 ]);
 
 const QUARANTINED =
-  "Cannot read here: the data of this node differs from that of the others and is being renewed";
+  "Cannot serve reads: this node has diverged from the other replicas and is being re-seeded";
 
 const NO_DIGEST = "0".repeat(16);
 
@@ -249,7 +249,7 @@ export class Database {
     // (feature levels, F1).
     checkCommand(payload);
     if (!PASSED_ON.has(kind)) {
-      throw new OperatingError("bad_request", "Cannot take this kind of command from another node");
+      throw new OperatingError("bad_request", "This kind of command cannot be forwarded by another node");
     }
     return await node.write(payload, format);
   }
@@ -364,7 +364,7 @@ export class Database {
 
   async #forward(kind: "query" | "request", request: QueryRequest): Promise<Answer> {
     const { forwarding } = this.require();
-    assert(forwarding !== undefined, "Database: nobody to forward to");
+    assert(forwarding !== undefined, "Database: forwarding is not configured");
     const { body, leaderTimeoutMs: timeoutMs, credentials, ...rest } = request;
     const bytes = typeof body.text === "string" ? ENCODER.encode(body.text) : body.text;
     const work = { kind, bodyKind: body.kind, request: rest } as const;

@@ -208,7 +208,7 @@ Deno.test("Database.speculate() waits for the next leader, so a transaction surv
   strictEqual(results, "[1]");
 });
 
-Deno.test("Database.execute() retries a promised write with its deduplication id during a long time without a leader (X1)", async () => {
+Deno.test("Database.execute() retries a queued write with its deduplication id during a long time without a leader (X1)", async () => {
   const clock = new FakeClock();
   const attempts: unknown[] = [];
   const waitsMs: number[] = [];

@@ -386,7 +386,7 @@ export class EventLoop {
         return { kind: "normal", size, payload };
       }),
     );
-    assert(outcome.kind !== "forwarded", "EventLoop: the engine forwards, which is off");
+    assert(outcome.kind !== "forwarded", "EventLoop: the Raft core forwarded a proposal");
     if (outcome.kind === "refused") {
       this.proposals.refuse(batch, refusal(outcome.reason));
       return;
@@ -608,6 +608,6 @@ export class EventLoop {
 
 function refusal(reason: RefusalReason): OperatingError {
   return reason === "uncommitted_limit"
-    ? new OperatingError("overloaded", "Cannot accept write: too much is waiting to be committed")
+    ? new OperatingError("overloaded", "Cannot accept write: too much uncommitted data is pending")
     : notLeader();
 }

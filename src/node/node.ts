@@ -595,10 +595,10 @@ export class Node {
 }
 
 function tooManyReads(): OperatingError {
-  return new OperatingError("overloaded", "Cannot confirm read: too many reads wait for it");
+  return new OperatingError("overloaded", "Cannot confirm read: too many reads are pending");
 }
 
 function fullDisk(): OperatingError {
-  const place = "the disk is full, or the memory that the database may take";
+  const place = "the disk is full, or the database has reached its memory limit";
   return new OperatingError("disk_full", `Cannot accept write: ${place}`);
 }

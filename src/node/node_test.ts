@@ -81,7 +81,6 @@ async function pass(clock: FakeClock, byMs: number): Promise<void> {
   }
 }
 
-/** The outcome of a promise; empty while it is pending. */
 /** A leader of three that hears nothing after its election, so nothing is confirmed. */
 async function startLeaderOfThree(): Promise<Parts> {
   const log = new MemoryLog();
@@ -112,6 +111,7 @@ function laterHeartbeat({ loop }: Node): Message {
   return { kind: "heartbeat", ...at, commit: logIndex(0), readRound: 0 };
 }
 
+/** The outcome of a promise; empty while it is pending. */
 function fateOf(promise: Promise<unknown>): string[] {
   const fates: string[] = [];
   promise.then(() => fates.push("done"), (error) => fates.push(error.code ?? String(error)));

@@ -258,7 +258,7 @@ export class Peers implements PeersPort {
     { from, to, term, indexMin }: StateWish,
   ): boolean {
     if (!this.#health.maySendState) {
-      throw new OperatingError("conflict", "Cannot send this state: it may be wrong itself");
+      throw new OperatingError("conflict", "Cannot send a snapshot: this node's database may have diverged");
     }
     const snapshot = this.snapshotToSend(indexMin);
     const held = this.#held;
@@ -283,7 +283,7 @@ export class Peers implements PeersPort {
 
   async stage(snapshot: SnapshotMetadata): Promise<LogMarker> {
     const staged = await this.#stage(snapshot.index);
-    assert(staged.term === snapshot.term, "Peers.stage: the content is of another term");
+    assert(staged.term === snapshot.term, "Peers.stage: the snapshot has another term");
     return staged;
   }
 
@@ -292,7 +292,7 @@ export class Peers implements PeersPort {
     assert(path !== undefined, "Peers.stage: no content");
     this.#received.delete(wanted);
     const staged = await this.#stateMachine.stageFile(path);
-    assert(staged.index === wanted, "Peers.stage: the content is of another entry");
+    assert(staged.index === wanted, "Peers.stage: the snapshot has another index");
     const { index, term, entryChain, configuration, generation } = staged;
     return { index, term, entryChain, configuration, generation };
   }
@@ -319,7 +319,7 @@ export class Peers implements PeersPort {
     try {
       const file = await this.#stateMachine.exportState();
       const configuration = decodeConfiguration(file.configuration);
-      assert(configuration !== undefined, "Peers: a state without configuration");
+      assert(configuration !== undefined, "Peers: the export has no configuration");
       const { index, term } = file;
       this.#held = {
         file,

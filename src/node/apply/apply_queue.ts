@@ -196,7 +196,7 @@ export class ApplyQueue {
    */
   skipTo(index: LogIndex): void {
     assert(this.#inFlight === 0, "ApplyQueue.skipTo: not drained");
-    assert(index > this.#applied, "ApplyQueue.skipTo: the state goes back");
+    assert(index > this.#applied, "ApplyQueue.skipTo: the index is already applied");
     this.#isDraining = false;
     this.#sent = 0;
     this.#search?.end();
@@ -334,7 +334,7 @@ export class ApplyQueue {
 
   #park(parked: Parked): void {
     if (this.#search !== undefined || this.#stopped) return;
-    assert(parked.index === this.#applied + 1, "ApplyQueue: parked at another entry than the next");
+    assert(parked.index === this.#applied + 1, "ApplyQueue: the blocked entry is not the next one");
     this.#search = new VerdictSearch({
       parked,
       log: this.#log,

@@ -196,7 +196,7 @@ export class ForwardedWrites {
     batch.forEach(({ resolve, reject }, place) => {
       const answer = answers[place];
       if (answer === undefined) {
-        reject(new OperatingError("outcome_unknown", "The leader left a write without an answer"));
+        reject(new OperatingError("outcome_unknown", "The leader returned no result for a forwarded write"));
       } else if ("error" in answer) reject(refusalOf(answer));
       else resolve({ results: answer.results, raftIndex: answer.index });
     });
@@ -253,7 +253,7 @@ export async function answerWrites(
     at += sizeBytes;
     try {
       if (payload.length < sizeBytes) {
-        throw new OperatingError("bad_request", "Cannot take write: it is cut short");
+        throw new OperatingError("bad_request", "Cannot accept forwarded write: its payload is truncated");
       }
       const { results, raftIndex: index } = await write(payload, options);
       if (!room.take(results.length)) throw new OperatingError("conflict", NO_RESULTS_ROOM);

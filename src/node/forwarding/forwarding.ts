@@ -109,7 +109,8 @@ export class Forwarding {
   /**
    * Writes an encoded command through the leader, which may be this node by then.
    * `isNamed`: the command carries the client's idempotency key.
-   * `isPromised`: the write waits for a leader until its timeout, not just briefly.
+   * `isPromised`: the client already has its response and cannot retry, so the write waits for a
+   * leader until its timeout, not just briefly.
    * @throws {OperatingError} a rejection, or `outcome_unknown`.
    */
   async write(write: {

@@ -58,7 +58,7 @@ export class ForwardingSession {
    */
   begin(): NamedWrite {
     if (this.#outstanding.size >= FORWARDED_WRITES_MAX) {
-      throw new OperatingError("overloaded", "Cannot pass on write: too many wait for an answer");
+      throw new OperatingError("overloaded", "Cannot forward write: too many forwarded writes are in flight");
     }
     const sequence = ++this.#sequence;
     this.#outstanding.add(sequence);

@@ -19,11 +19,11 @@ export async function isOwnHistory(
   memory?: string,
 ): Promise<boolean> {
   if (state.index > log.lastIndex) {
-    const where = memory === undefined ? "the state" : `the state in memory, ${memory},`;
+    const where = memory === undefined ? "the database" : `the database in memory, ${memory},`;
     const remedy = memory === undefined
       ? "restore the log directory or the whole data directory"
-      : "bring back log/; or, in a cluster, empty the data directory and -join; or, for a node alone that is to " +
-        `go on from a backup, delete ${memory}`;
+      : "restore log/; or, in a cluster, empty the data directory and use -join; or, for a single node to " +
+        `continue from a backup, delete ${memory}`;
     throw new FatalError(
       65,
       `Cannot start: ${where} has applied entry ${state.index} but the log ends at ${log.lastIndex}, ` +
@@ -43,7 +43,7 @@ export async function assertOwnHistory(state: AppliedState, log: LogPort): Promi
   if (await isOwnHistory(state, log)) return;
   throw new FatalError(
     65,
-    `Cannot start: the state at entry ${state.index} is not from this log (entries ${log.firstIndex} ` +
-      `to ${log.lastIndex}); restore both from one backup`,
+    `Cannot start: the database at entry ${state.index} does not match this log (entries ${log.firstIndex} ` +
+      `to ${log.lastIndex}); restore both from the same backup`,
   );
 }

@@ -29,7 +29,7 @@ export class AppliedMembers {
 
   constructor(state: Pick<AppliedState, "configuration" | "members">) {
     const configuration = decodeConfiguration(state.configuration);
-    assert(configuration !== undefined, "AppliedMembers: the state holds no configuration");
+    assert(configuration !== undefined, "AppliedMembers: the database has no configuration");
     this.#configuration = configuration;
     this.#table = tableOf(state);
   }
@@ -80,7 +80,7 @@ export class AppliedMembers {
   #tableBehind(change: ConfChange, behind: ConfState): MemberTable | undefined {
     if (this.#table === undefined) return undefined;
     const put = change.context.length === 0 ? NO_MEMBERS : decodeMemberTable(change.context);
-    assert(put !== undefined, "AppliedMembers: a change whose members nobody can read");
+    assert(put !== undefined, "AppliedMembers: invalid member rows in a change");
     return changeMembers(this.#table, { put: put.members, memberIds: allMembers(behind) });
   }
 }
@@ -88,13 +88,13 @@ export class AppliedMembers {
 /** Decodes the payload of a configuration change entry. */
 export function readChange(payload: Uint8Array): ConfChange {
   const change = decodeConfChange(payload);
-  assert(change !== undefined, "AppliedMembers: a configuration change that nobody can read");
+  assert(change !== undefined, "AppliedMembers: invalid configuration change");
   return change;
 }
 
 function tableOf({ members }: Pick<AppliedState, "members">): MemberTable | undefined {
   if (members === undefined) return undefined;
   const table = decodeMemberTable(members);
-  assert(table !== undefined, "AppliedMembers: the state's members cannot be read");
+  assert(table !== undefined, "AppliedMembers: invalid member table in the database");
   return table;
 }

@@ -1,6 +1,6 @@
 /**
  * Cluster membership, as managed by the leader. Members join as learners, are promoted to voters
- * once they have caught up, and are removed. Changes run one at a time (M9), and repeating a
+ * once they have caught up, and are removed. Changes run one at a time, and repeating a
  * request has no further effect.
  *
  * A member is identified by its node id and incarnation (unique node ids, M1). A node that joins
@@ -451,11 +451,11 @@ export class Membership implements NodeObserver {
       throw new OperatingError(
         "conflict",
         `Cannot join: the ${label} belongs to member ${row.nodeId}, which is alive; ` +
-          "remove that one first, or choose another",
+          "remove that member first, or choose a different one",
       );
     }
     if (members.length - inTheWay.length >= MEMBERS_MAX) {
-      throw new OperatingError("conflict", `Cannot join: there are ${MEMBERS_MAX} members already`);
+      throw new OperatingError("conflict", `Cannot join: the cluster already has the maximum of ${MEMBERS_MAX} members`);
     }
     const id = nodeId(nextNodeId);
     const changes: ConfChangeSingle[] = [{ type: "add_learner", nodeId: id }];
@@ -535,8 +535,8 @@ export class Membership implements NodeObserver {
     const names = this.table.members.filter((row) => gone.includes(nodeId(row.nodeId)));
     return new OperatingError(
       "internal",
-      `Cannot take the vote of member ${id}: the others would be no majority without ` +
-        `${names.map(({ name }) => name).join(", ")}; remove first who is gone`,
+      `Cannot remove or demote voter ${id}: the remaining voters would have no quorum without ` +
+        `${names.map(({ name }) => name).join(", ")}; remove the unreachable members first`,
     );
   }
 
@@ -580,7 +580,7 @@ export class Membership implements NodeObserver {
   /** Runs changes one at a time, with a bounded queue. */
   async #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
     if (this.#waiting >= MEMBER_CHANGES_WAITING_MAX) {
-      throw new OperatingError("overloaded", "Cannot change members: too many changes wait");
+      throw new OperatingError("overloaded", "Cannot change members: too many changes are pending");
     }
     this.#waiting += 1;
     const before = this.#last;

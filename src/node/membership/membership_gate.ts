@@ -88,7 +88,7 @@ function refusal(reason: RefusalReason): OperatingError {
     case "uncommitted_limit":
       return new OperatingError(
         "overloaded",
-        "Cannot change members: another change is on its way",
+        "Cannot change members: another change is in progress",
       );
     default:
       return new OperatingError("conflict", `Cannot change members: ${reason}`);

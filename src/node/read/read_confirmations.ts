@@ -127,7 +127,7 @@ export class ReadConfirmations {
   }
 
   #ask(): void {
-    assert(this.#lastRound < Number.MAX_SAFE_INTEGER, "ReadConfirmations: no number is left");
+    assert(this.#lastRound < Number.MAX_SAFE_INTEGER, "ReadConfirmations: round number overflow");
     this.#lastRound += 1;
     this.#lastAskedMs = this.#options.clock.monotonicMs();
     const round = this.#lastRound;

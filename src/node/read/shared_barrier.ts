@@ -59,7 +59,7 @@ export class SharedBarrier {
     const cause = { cause: error };
     if (isStopping()) return new OperatingError("not_ready", "raft is already shutdown", cause);
     if (!isLeader()) return notLeader(cause);
-    const message = "Cannot confirm read: the log does not get to it in time";
+    const message = "Cannot confirm read: timed out waiting for the barrier entry";
     return new OperatingError("overloaded", message, cause);
   }
 }

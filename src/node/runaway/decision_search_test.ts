@@ -76,7 +76,7 @@ Deno.test("VerdictSearch treats a membership change as a decision to run (A4)", 
   deepStrictEqual(said, ["run 2"]);
 });
 
-Deno.test("VerdictSearch skips decisions on other entries, empty entries and writes", async () => {
+Deno.test("VerdictSearch skips decisions on other entries and empty entries", async () => {
   const { log, search, said } = setUp([
     verdictPayload(9, "void"),
     new Uint8Array(0),

@@ -180,7 +180,7 @@ export class Proposals {
     for (;;) {
       const { oldest } = this.#waiting;
       if (oldest === undefined || oldest.number > index) return;
-      this.#lose(oldest.number, "the result was lost with the state of this node");
+      this.#lose(oldest.number, "the write's result was lost when a snapshot replaced this node's database");
     }
   }
 
@@ -200,7 +200,7 @@ export class Proposals {
     for (let index = this.#waiting.oldest?.number ?? 1; index <= last; index++) {
       const deadlineMs = this.#waiting.get(index)?.deadlineMs ?? Infinity;
       if (deadlineMs > nowMs) this.#dueMs = Math.min(this.#dueMs, deadlineMs);
-      else this.#lose(index, "timed out waiting for the write, which may still happen");
+      else this.#lose(index, "timed out waiting for the write, which may still be applied");
     }
   }
 
