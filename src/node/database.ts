@@ -30,7 +30,7 @@ import {
 import { attachRetryName } from "../command/deduplication.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
 import { NOBODY } from "../raft/types.ts";
-import { answerWrites, type WriteInCall } from "./forwarding/forwarded_writes.ts";
+import { executeWrites, type WriteInCall } from "./forwarding/forwarded_writes.ts";
 import type { ForwardedWork, Forwarding } from "./forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
 import type { ClusterView } from "./membership/cluster_view.ts";
@@ -42,13 +42,13 @@ import type { WriteOutcome } from "./write/proposals.ts";
 const LEADER_ATTEMPTS_MAX = 4;
 
 /** The first id for reads forwarded by other nodes. Local ids count from 1 and never reach it. */
-const FOREIGN_IDS_MIN = 2 ** 52;
+const FORWARDED_IDS_MIN = 2 ** 52;
 
 /**
  * The commands that other nodes may forward. Only the leader itself may propose the rest: a wrong
  * one could stop every node or block all writes.
  */
-const PASSED_ON: ReadonlySet<number | undefined> = new Set([
+const FORWARDABLE_KINDS: ReadonlySet<number | undefined> = new Set([
   KIND.execute,
   KIND.barrier,
   KIND.openSession,
@@ -88,24 +88,24 @@ type ProposedRequest = Pick<
 >;
 
 /** How a read satisfies its consistency level. */
-interface ReadGround {
+interface ReadBasis {
   /** The barrier entry of a strong read; otherwise 0. */
   readonly raftIndex: LogIndex | 0;
   /**
    * The read relies only on this node's belief that it is the leader, which must be checked again
    * after the read (weak reads, E4).
    */
-  readonly isOwnWord: boolean;
+  readonly needsLeaderRecheck: boolean;
 }
 
-const CONFIRMED: ReadGround = { raftIndex: 0, isOwnWord: false };
-const OWN_WORD: ReadGround = { raftIndex: 0, isOwnWord: true };
+const CONFIRMED: ReadBasis = { raftIndex: 0, needsLeaderRecheck: false };
+const UNCONFIRMED: ReadBasis = { raftIndex: 0, needsLeaderRecheck: true };
 
 /** One per process. Call `attach` once the node is open. */
 export class Database {
   #opened: OpenedNode | undefined;
   #hasQueried = false;
-  #lastForeignId = FOREIGN_IDS_MIN;
+  #lastForwardedId = FORWARDED_IDS_MIN;
   /** Reads that wait for another node or for an index, by query id, so they can be canceled. */
   readonly #waiting = new InFlightMap<AbortController>();
 
@@ -183,15 +183,15 @@ export class Database {
     const { format, idempotencyKey, isPromised, leaderTimeoutMs: timeoutMs, credentials } = request;
     if (forwarding === undefined) return node.write(payload, format);
     const isNamed = idempotencyKey !== undefined;
-    const passOn = (): Promise<Answer> =>
+    const forward = (): Promise<Answer> =>
       forwarding.write({ payload, format, isNamed, isPromised, timeoutMs, credentials });
     // A sole voter stays the leader for as long as it runs, so it needs no deduplication.
-    const isSent = !node.isLeader ||
+    const isForwarded = !node.isLeader ||
       isPromised === true && node.loop.configuration.voters.length > 1;
-    if (isSent) return passOn();
+    if (isForwarded) return forward();
     return node.write(payload, format).catch((error) => {
       // The write was not proposed: leadership has moved, or a transfer (E5) is in progress.
-      if (isCode(error, "not_leader")) return passOn();
+      if (isCode(error, "not_leader")) return forward();
       throw error;
     });
   }
@@ -209,27 +209,27 @@ export class Database {
     const write = (
       payload: Uint8Array,
       { format, credentials }: Pick<WriteInCall, "format" | "credentials">,
-    ): Promise<WriteOutcome> => this.#takeWrite(payload, { format, credentials, judge });
+    ): Promise<WriteOutcome> => this.#acceptForwardedWrite(payload, { format, credentials, judge });
     if (work.kind === "execute") return await write(body, work);
     if (work.kind === "executes") {
-      const results = await answerWrites({ writes: work.writes, body }, write);
+      const results = await executeWrites({ writes: work.writes, body }, write);
       return { results, raftIndex: 0 };
     }
     if (!node.isLeader) throw notLeader();
-    const id = ++this.#lastForeignId;
+    const id = ++this.#lastForwardedId;
     const text = body.length > LARGE_BODY_CHARACTERS ? body : UTF8.decode(body);
     const request = { ...work.request, id, body: { kind: work.bodyKind, text } };
     const cancel = (): void => this.cancel(id);
     signal.addEventListener("abort", cancel, { once: true });
     try {
-      return await this.#answerHere(work.kind, request);
+      return await this.#readLocally(work.kind, request);
     } finally {
       signal.removeEventListener("abort", cancel);
     }
   }
 
   /** Validates and proposes a forwarded command. */
-  async #takeWrite(
+  async #acceptForwardedWrite(
     payload: Uint8Array,
     { format, credentials, judge }: Pick<WriteInCall, "format" | "credentials"> & {
       readonly judge: WriteJudge | undefined;
@@ -248,14 +248,17 @@ export class Database {
     // A newer build may have sent a command that would stop every node that cannot decode it
     // (feature levels, F1).
     checkCommand(payload);
-    if (!PASSED_ON.has(kind)) {
-      throw new OperatingError("bad_request", "This kind of command cannot be forwarded by another node");
+    if (!FORWARDABLE_KINDS.has(kind)) {
+      throw new OperatingError(
+        "bad_request",
+        "This kind of command cannot be forwarded by another node",
+      );
     }
     return await node.write(payload, format);
   }
 
   query(request: QueryRequest): Promise<Answer> {
-    return this.#answer("query", request);
+    return this.#read("query", request);
   }
 
   /**
@@ -266,26 +269,26 @@ export class Database {
     // A retry would be classified as a read or a write by the current schema, which may differ from
     // that of the first attempt.
     return request.idempotencyKey === undefined
-      ? this.#answer("request", request)
+      ? this.#read("request", request)
       : this.#write(request, { rows: true });
   }
 
   /** Serves a read locally or through the leader, and retries if leadership changes. */
-  async #answer(kind: "query" | "request", request: QueryRequest): Promise<Answer> {
+  async #read(kind: "query" | "request", request: QueryRequest): Promise<Answer> {
     const { node, forwarding } = this.require();
-    this.#assertTakable(request);
+    this.#assertWellFormed(request);
     for (let attempt = 1;; attempt++) {
       const isFollower = !node.isLeader;
       try {
-        const isElsewhere = forwarding !== undefined && isFollower && this.#isForLeader(request);
-        if (!isElsewhere) return await this.#answerHere(kind, request);
+        const isElsewhere = forwarding !== undefined && isFollower && this.#mustForward(request);
+        if (!isElsewhere) return await this.#readLocally(kind, request);
         return await (kind === "query"
           ? this.#forward(kind, request)
-          : this.#requestOfLeader(request));
+          : this.#forwardMixed(request));
       } catch (error) {
-        const isAgain = forwarding !== undefined && isCode(error, "not_leader") &&
-          await this.#mayAsk(request, { attempt, isFollower });
-        if (!isAgain) throw error;
+        const shouldRetry = forwarding !== undefined && isCode(error, "not_leader") &&
+          await this.#mayRetry(request, { attempt, isFollower });
+        if (!shouldRetry) throw error;
       }
     }
   }
@@ -294,15 +297,17 @@ export class Database {
    * Runs a possible read at its consistency level. Repeats a weak read (E4) if another node may
    * have become the leader meanwhile.
    */
-  async #answerHere(kind: "query" | "request", request: QueryRequest): Promise<Answer> {
+  async #readLocally(kind: "query" | "request", request: QueryRequest): Promise<Answer> {
     const { node, stateMachine } = this.require();
     const unified = kind === "request";
-    this.#assertTrusted();
-    const ground = this.#groundOf(request);
-    const { raftIndex, isOwnWord } = ground instanceof Promise ? await ground : ground;
-    this.#assertTrusted();
-    let outcome = await stateMachine.query(isOwnWord ? copyOf(request) : request, { unified });
-    if (isOwnWord && outcome.kind === "answer" && !node.isFollowed) {
+    this.#assertNotQuarantined();
+    const basis = this.#basisOf(request);
+    const { raftIndex, needsLeaderRecheck } = basis instanceof Promise ? await basis : basis;
+    this.#assertNotQuarantined();
+    let outcome = await stateMachine.query(needsLeaderRecheck ? copyOf(request) : request, {
+      unified,
+    });
+    if (needsLeaderRecheck && outcome.kind === "answer" && !node.hasRecentQuorum) {
       if (typeof outcome.results !== "string") await outcome.results.cancel();
       await node.confirmRead(weakTimeoutMs(request));
       outcome = await stateMachine.query(request, { unified });
@@ -319,7 +324,7 @@ export class Database {
    * once (X1); a read goes to the leader as it is. The classification uses this node's current
    * schema, and the leader repeats it.
    */
-  async #requestOfLeader(request: QueryRequest): Promise<Answer> {
+  async #forwardMixed(request: QueryRequest): Promise<Answer> {
     const { stateMachine } = this.require();
     const outcome = await stateMachine.query(copyOf(request), { unified: true });
     if (outcome.kind === "write") return await this.#propose(outcome.payload, request);
@@ -351,9 +356,9 @@ export class Database {
     const { node } = this.require();
     for (let attempt = 1;; attempt++) {
       try {
-        this.#assertTrusted();
+        this.#assertNotQuarantined();
         await node.confirmRead(timeoutMs);
-        return this.#assertTrusted();
+        return this.#assertNotQuarantined();
       } catch (error) {
         if (!isCode(error, "not_leader") || attempt >= LEADER_ATTEMPTS_MAX) throw error;
         const leaderId = await node.leaderWaits.untilKnown(Math.min(timeoutMs, LEADER_WAIT_MS_MAX));
@@ -395,7 +400,7 @@ export class Database {
    * Whether the read must be forwarded because this node is quarantined. Otherwise the leader is
    * asked only for an index, which costs half as much and is equally consistent.
    */
-  #isForLeader(request: QueryRequest): boolean {
+  #mustForward(request: QueryRequest): boolean {
     return this.#levelOf(request) !== "none" && this.require().node.isQuarantined;
   }
 
@@ -403,7 +408,7 @@ export class Database {
    * Rejects reads in quarantine (V2). A quarantined leader responds `not_leader`: it is about to
    * transfer leadership, and the request is retried with its successor.
    */
-  #assertTrusted(): void {
+  #assertNotQuarantined(): void {
     const { node } = this.require();
     if (!node.isQuarantined) return;
     if (node.isLeader) throw notLeader();
@@ -418,7 +423,7 @@ export class Database {
    * Rejects a malformed request now, so that it does not wait for a leader first.
    * @throws {OperatingError} as `parseStatements`.
    */
-  #assertTakable(request: QueryRequest): void {
+  #assertWellFormed(request: QueryRequest): void {
     const { node } = this.require();
     if (node.leaderId !== NOBODY || this.#levelOf(request) === "none") return;
     if (request.body.text.length <= LARGE_BODY_CHARACTERS) parseStatements(request.body);
@@ -428,7 +433,7 @@ export class Database {
    * Waits briefly for a leader, unless forwarding has already waited.
    * @returns whether a request that failed with `not_leader` may be retried.
    */
-  async #mayAsk(
+  async #mayRetry(
     request: QueryRequest,
     { attempt, isFollower }: { readonly attempt: number; readonly isFollower: boolean },
   ): Promise<boolean> {
@@ -437,7 +442,7 @@ export class Database {
     const isGone = typeof body.text !== "string" && body.text.length === 0;
     if (isGone || attempt >= LEADER_ATTEMPTS_MAX) return false;
     const hasEntry = this.#levelOf(request) === "strong";
-    const hasWaited = isFollower && (hasEntry || this.#isForLeader(request));
+    const hasWaited = isFollower && (hasEntry || this.#mustForward(request));
     const waitMs = hasWaited ? 0 : Math.min(leaderTimeoutMs, LEADER_WAIT_MS_MAX);
     return await this.require().node.leaderWaits.untilKnown(waitMs) !== NOBODY;
   }
@@ -446,7 +451,7 @@ export class Database {
    * Waits until the read's consistency level allows it to run. Returns a promise only if it has to
    * wait.
    */
-  #groundOf(request: QueryRequest): ReadGround | Promise<ReadGround> {
+  #basisOf(request: QueryRequest): ReadBasis | Promise<ReadBasis> {
     const { node } = this.require();
     this.#hasQueried = true;
     if (request.minIndex !== undefined) return this.#waitForIndex(request, request.minIndex);
@@ -456,7 +461,7 @@ export class Database {
         return CONFIRMED;
       case "weak":
         return node.isLeader && node.mayReadWeakly()
-          ? OWN_WORD
+          ? UNCONFIRMED
           : this.#confirm(weakTimeoutMs(request));
       case "linearizable":
         // With learners, one of them may have served committed entries that are not applied here
@@ -472,31 +477,31 @@ export class Database {
   async #waitForIndex(
     request: QueryRequest,
     { index, timeoutMs }: NonNullable<QueryRequest["minIndex"]>,
-  ): Promise<ReadGround> {
+  ): Promise<ReadBasis> {
     const { node } = this.require();
     await this.#cancelable(
       request.id,
       (signal) => node.untilApplied(logIndex(index), timeoutMs, signal),
     );
     const { minIndex: _, ...rest } = request;
-    return await this.#groundOf(rest);
+    return await this.#basisOf(rest);
   }
 
-  async #confirm(timeoutMs: number): Promise<ReadGround> {
+  async #confirm(timeoutMs: number): Promise<ReadBasis> {
     await this.require().node.confirmRead(timeoutMs);
     return CONFIRMED;
   }
 
   /** Waits until this node has applied a barrier entry that follows all acknowledged writes. */
-  async #barrier(request: QueryRequest): Promise<ReadGround> {
+  async #barrier(request: QueryRequest): Promise<ReadBasis> {
     const { node, forwarding } = this.require();
     if (forwarding === undefined || node.isLeader) {
-      return { raftIndex: await node.barrier(), isOwnWord: false };
+      return { raftIndex: await node.barrier(), needsLeaderRecheck: false };
     }
     const timeoutMs = weakTimeoutMs(request);
     const raftIndex = await forwarding.barrier(timeoutMs);
     await node.untilApplied(raftIndex, timeoutMs);
-    return { raftIndex, isOwnWord: false };
+    return { raftIndex, needsLeaderRecheck: false };
   }
 
   /** Returns the open node. @throws {OperatingError} `not_ready` during startup. */

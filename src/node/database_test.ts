@@ -21,7 +21,7 @@ import {
   settle,
   writePayload,
 } from "./testing/fakes.ts";
-import { AppliedWaits } from "./read/applied_waiters.ts";
+import { AppliedWaiters } from "./read/applied_waiters.ts";
 
 /**
  * Records the calls to a leader and its state machine. `follows` gives the result of each quorum
@@ -33,16 +33,16 @@ class Leader {
   #reads = 0;
 
   constructor(follows: boolean[]) {
-    const isFollowed = (): boolean => {
+    const hasRecentQuorum = (): boolean => {
       this.asked.push("look");
       return follows.shift() ?? true;
     };
     const node = {
       isLeader: true,
       automaticLevel: "weak",
-      mayReadWeakly: isFollowed,
-      get isFollowed() {
-        return isFollowed();
+      mayReadWeakly: hasRecentQuorum,
+      get hasRecentQuorum() {
+        return hasRecentQuorum();
       },
       confirmRead: () => {
         this.asked.push("confirm");
@@ -124,7 +124,7 @@ Deno.test("Database.query() runs a linearizable read at once on a single node, b
 });
 
 Deno.test("Database.cancel() ends a read that waits for an index that may never be reached", async () => {
-  const waits = new AppliedWaits(() => {});
+  const waits = new AppliedWaiters(() => {});
   const node = { isLeader: true, untilApplied: waits.until.bind(waits) } as unknown as Node;
   const stateMachine = { cancelQuery: () => {} } as unknown as QueryPort;
   const database = new Database();
@@ -237,7 +237,7 @@ Deno.test("Database.execute() retries a queued write with its deduplication id d
   } as unknown as Node;
   const forwarding = new Forwarding({
     ...{ node, clock, bootNonce: new Uint8Array(8) },
-    calls: { forward: () => Promise.reject(new Error("nobody else leads")) },
+    calls: { forward: () => Promise.reject(new Error("no other leader")) },
     onBug: () => {},
   });
   const database = new Database();

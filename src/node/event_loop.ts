@@ -40,12 +40,12 @@ import type {
 import { AppendQueue } from "./log/append_queue.ts";
 import { AppliedMembers, readChange } from "./membership/applied_members.ts";
 import { type ApplyListener, ApplyQueue, type DecisionSource } from "./apply/apply_queue.ts";
-import { ChangeGate } from "./membership/membership_gate.ts";
+import { MembershipGate } from "./membership/membership_gate.ts";
 import { CommitNotice } from "./write/commit_notice.ts";
 import { DataAge } from "./read/data_age.ts";
-import { EntryStamps, type TimeFacts } from "./write/entry_stamps.ts";
+import { EntryStamps, type TimeInputs } from "./write/entry_stamps.ts";
 import { EntryTail } from "./log/entry_tail.ts";
-import { Gathering } from "./write/proposal_batching.ts";
+import { ProposalBatching } from "./write/proposal_batching.ts";
 import { LogView, payloadOf, toLogEntry } from "./log/log_view.ts";
 import type {
   ApplyEntry,
@@ -107,9 +107,9 @@ export interface EventLoopListener extends ReplicaListener {
 
 export class EventLoop {
   readonly #raft: Raft;
-  readonly #changeGate: ChangeGate;
+  readonly #membershipGate: MembershipGate;
   readonly #commitNotice: CommitNotice;
-  readonly #gathering: Gathering;
+  readonly #batching: ProposalBatching;
   readonly #log: LogPort;
   readonly #stateMachine: EventLoopOptions["stateMachine"];
   readonly #view: LogView;
@@ -171,9 +171,9 @@ export class EventLoop {
       random: () => this.#entropy.below(TWO_TO_32) / TWO_TO_32,
       trace: undefined,
     });
-    this.#changeGate = new ChangeGate(this.#raft);
+    this.#membershipGate = new MembershipGate(this.#raft);
     this.#commitNotice = new CommitNotice(this.#raft, clock, () => this.#scheduleTurn());
-    this.#gathering = new Gathering(clock, () => this.#scheduleTurn());
+    this.#batching = new ProposalBatching(clock, () => this.#scheduleTurn());
   }
 
   /** The Raft core, for reading only. Changes go through the loop's methods. */
@@ -230,10 +230,10 @@ export class EventLoop {
       const { appliedIndex } = this.applyQueue;
       if (message.kind === "heartbeat") this.dataAge.onHeartbeat(message, { ms, appliedIndex });
     }
-    const isAnswer = message.kind === "heartbeat_response" && message.term === this.#raft.term;
-    if (isAnswer) this.quorum.answered(message.from, message.readRound);
+    const isResponse = message.kind === "heartbeat_response" && message.term === this.#raft.term;
+    if (isResponse) this.quorum.answered(message.from, message.readRound);
     if (tellsTime(message) && message.wallMs !== undefined) {
-      this.#stamps.heard(message.from, message.wallMs);
+      this.#stamps.recordClock(message.from, message.wallMs);
     }
     this.#inbox.push(message);
     this.#scheduleTurn();
@@ -249,7 +249,7 @@ export class EventLoop {
 
   /** Proposes a membership change. `proposal` receives the outcome; its payload is ignored. */
   proposeChange(change: ConfChange, proposal: Proposal): void {
-    this.#changeGate.add(change, proposal);
+    this.#membershipGate.add(change, proposal);
     this.#scheduleTurn();
   }
 
@@ -320,7 +320,7 @@ export class EventLoop {
     this.#stopped = true;
     this.#timer?.cancel();
     this.#commitNotice.stop();
-    this.#gathering.stop();
+    this.#batching.stop();
   }
 
   #armTick(): void {
@@ -351,7 +351,7 @@ export class EventLoop {
     for (const message of inbox) this.#raft.step(message);
     const isTick = this.#tickDue;
     if (isTick) this.#tick();
-    this.#changeGate.proposeWaiting(this.proposals);
+    this.#membershipGate.proposeWaiting(this.proposals);
     if (isTick || this.#peers?.slowsWrites !== true) this.#proposeQueued({ isTick });
     while (this.#raft.hasReady()) this.#handle(this.#raft.ready());
     this.#commitNotice.onTurn();
@@ -363,22 +363,22 @@ export class EventLoop {
     this.#raft.tick();
     const nowMs = this.#clock.monotonicMs();
     this.proposals.expire(nowMs);
-    this.#changeGate.expire(nowMs);
+    this.#membershipGate.expire(nowMs);
     if (this.appendQueue.isDiskFull || this.applyQueue.isDiskFull) {
       this.proposals.refuseQueued(
         new OperatingError("disk_full", "Cannot accept write: the disk is full"),
       );
     }
-    this.applyQueue.lookAgain();
+    this.applyQueue.pollDecision();
     this.#listener.onTick(nowMs);
   }
 
   #proposeQueued({ isTick }: { readonly isTick: boolean }): void {
-    if (!this.proposals.hasQueued || this.#isBetterLater({ isTick })) return;
-    if (this.#changeGate.isClosed && !this.proposals.hasUrgent) return;
+    if (!this.proposals.hasQueued || this.#shouldLinger({ isTick })) return;
+    if (this.#membershipGate.isClosed && !this.proposals.hasUrgent) return;
     const batch = this.proposals.takeQueued(APPEND_BATCH_BYTES_MAX);
-    this.#gathering.onProposed(batch.length);
-    this.#stamps.stamp(batch, this.#timeFacts());
+    this.#batching.onProposed(batch.length);
+    this.#stamps.stamp(batch, this.#timeInputs());
     const outcome = this.#raft.propose(
       batch.map(({ payload, isUrgent }) => {
         // Size 0 exempts the entry from the core's limit on proposed but unapplied bytes.
@@ -400,16 +400,17 @@ export class EventLoop {
    * Whether to delay the queued proposals to form a larger batch. Each batch costs two thread
    * switches and an fsync regardless of its size. On a single node, a small batch therefore waits
    * for the batches being applied, for at most one tick, while a large one is synced concurrently.
-   * Otherwise `Gathering` decides for a small batch. Every such wait ends by scheduling a turn.
+   * Otherwise `ProposalBatching` decides for a small batch. Every such wait ends by scheduling a
+   * turn.
    */
-  #isBetterLater({ isTick }: { readonly isTick: boolean }): boolean {
+  #shouldLinger({ isTick }: { readonly isTick: boolean }): boolean {
     if (this.appendQueue.isBusy) return true;
     const isSmall = this.proposals.queuedBytes < BATCH_BYTES_MIN && !this.proposals.hasUrgent;
     if (isTick || !isSmall) return false;
     if (this.isAlone) {
-      return this.applyQueue.isBusy || this.#gathering.isTurnAwaited(this.proposals);
+      return this.applyQueue.isBusy || this.#batching.shouldAwaitEndOfTurn(this.proposals);
     }
-    return this.#gathering.isBetterLater(this.proposals);
+    return this.#batching.shouldLinger(this.proposals);
   }
 
   /** Whether at most one write needs this thread: there are no peers, reads or other writes. */
@@ -419,10 +420,10 @@ export class EventLoop {
 
   /** How far the replicated time is ahead of the voters' clocks, as known to this leader. */
   get timeAheadMs(): number {
-    return this.#stamps.aheadMs(this.#timeFacts());
+    return this.#stamps.aheadMs(this.#timeInputs());
   }
 
-  #timeFacts(): TimeFacts {
+  #timeInputs(): TimeInputs {
     const others = allVoters(this.configuration).filter((id) => id !== this.#raft.id);
     const { index: appliedIndex, timeMs: stateMs = 0 } = this.#stateMachine.applied;
     return { others, stateMs, appliedIndex, lastIndex: this.#raft.state.log.lastIndex };
@@ -468,7 +469,7 @@ export class EventLoop {
       if (message.kind === "heartbeat") {
         this.quorum.sent(message.to, this.#clock.monotonicMs(), message.readRound);
       }
-      this.#peers.send(this.#withFacts(message));
+      this.#peers.send(this.#annotate(message));
     }
   }
 
@@ -476,8 +477,8 @@ export class EventLoop {
    * Adds the wall clock to messages for a leader or candidate (replicated time, T1), and the
    * leader's commit index to heartbeats, so that a follower knows what it lacks.
    */
-  #withFacts(message: Message): Message {
-    if (message.kind === "heartbeat") return { ...message, leaderCommit: this.#commitToTell() };
+  #annotate(message: Message): Message {
+    if (message.kind === "heartbeat") return { ...message, leaderCommit: this.#commitToAnnounce() };
     return tellsTime(message) ? { ...message, wallMs: this.#clock.wallMs() } : message;
   }
 
@@ -485,7 +486,7 @@ export class EventLoop {
    * A new leader does not know its commit index yet (Raft section 8), so it reports its last index:
    * the whole log may be committed.
    */
-  #commitToTell(): LogIndex {
+  #commitToAnnounce(): LogIndex {
     const { term, log } = this.#raft.state;
     return log.termOrZero(log.commit) === term ? log.commit : log.lastIndex;
   }
@@ -518,12 +519,12 @@ export class EventLoop {
   #onSoftState(state: SoftState): void {
     const wasLeader = this.#softState.role === "leader";
     this.#softState = state;
-    if (state.role !== "follower") this.applyQueue.hurry();
+    if (state.role !== "follower") this.applyQueue.endDelay();
     if (!wasLeader) this.quorum.reset();
     if (!wasLeader && state.role === "leader") this.#stamps.lead(this.#raft.state.log.lastIndex);
     if (state.role === "follower") this.#stamps.reset();
     if (wasLeader && state.role !== "leader") {
-      this.#changeGate.abandon();
+      this.#membershipGate.abandon();
       this.proposals.abandon({
         refused: notLeader(),
         unknown: "leadership lost while committing log",
@@ -549,7 +550,7 @@ export class EventLoop {
   #prepareEntry(entry: Entry): ApplyEntry {
     const { format } = this.proposals.at(entry.index) ?? { format: undefined };
     if (entry.kind === "normal") return { ...toLogEntry(entry), format, configuration: undefined };
-    return { ...toLogEntry(entry), format, ...this.#members.behind(payloadOf(entry)) };
+    return { ...toLogEntry(entry), format, ...this.#members.after(payloadOf(entry)) };
   }
 
   #onApplied(entries: readonly ApplyEntry[], outcome: ApplyOutcome): void {
@@ -573,7 +574,7 @@ export class EventLoop {
   #changeConfiguration(entry: ApplyEntry): void {
     const change = readChange(entry.payload);
     this.#members.change(change, this.#raft.applyConfChange(change));
-    if (change.changes.length > 0) this.#changeGate.onMembersChanged();
+    if (change.changes.length > 0) this.#membershipGate.onMembersChanged();
     this.#listener.onMembersChanged?.();
   }
 
@@ -585,8 +586,8 @@ export class EventLoop {
   }
 
   #fetchWanted(): void {
-    const fetched = this.#view.fetchNext()?.then((isToBeTold) => {
-      if (isToBeTold) this.#raft.entriesFetched();
+    const fetched = this.#view.fetchNext()?.then((shouldNotify) => {
+      if (shouldNotify) this.#raft.entriesFetched();
       this.#scheduleTurn();
     });
     if (fetched !== undefined) runInBackground(fetched, (error) => this.#fail(error));

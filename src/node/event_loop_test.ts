@@ -14,11 +14,11 @@ import type { ConfState, Entry } from "../raft/types.ts";
 import { EventLoop, TICK_MS } from "./event_loop.ts";
 import type { LogMarker, PeersPort } from "./ports.ts";
 import {
+  decisionPayload,
   memoryEntry,
   MemoryLog,
   MemoryStateMachine,
   settle,
-  verdictPayload,
   writePayload,
 } from "./testing/fakes.ts";
 
@@ -224,11 +224,11 @@ Deno.test("EventLoop does not count a former leader's requests as leader contact
 Deno.test("EventLoop ignores an older leader's decision entry that is about to be replaced (A4)", async () => {
   const log = new MemoryLog();
   const { commit } = log.hardState;
-  const old = [memoryEntry(2), memoryEntry(3, { payload: verdictPayload(2, "void") })];
+  const old = [memoryEntry(2), memoryEntry(3, { payload: decisionPayload(2, "void") })];
   log.append({ entries: old, hardState: { term: term(1), vote: nodeId(2), commit } });
   await log.sync();
   const { loop, stateMachine, missing } = startFollower(log);
-  stateMachine.parks.add(2);
+  stateMachine.blocking.add(2);
   loop.receive(append({ term: 2, prev: [2, 1], entries: [], commit: 2 }));
   await settle();
   deepStrictEqual(missing.at(-1), 2);
@@ -247,13 +247,13 @@ Deno.test("EventLoop ignores an older leader's decision entry that is about to b
     commitTerm: term(0),
   });
   await settle();
-  const entries = entriesOf(3, 4, [writePayload(), verdictPayload(2, "run")]);
+  const entries = entriesOf(3, 4, [writePayload(), decisionPayload(2, "run")]);
   loop.receive(append({ term: 4, prev: [2, 1], entries, commit: 4 }));
   await settle();
-  deepStrictEqual(stateMachine.verdicts, []);
+  deepStrictEqual(stateMachine.decisions, []);
   log.recover();
   await settle();
-  deepStrictEqual([stateMachine.verdicts, stateMachine.applied.index], [["run 2"], 4]);
+  deepStrictEqual([stateMachine.decisions, stateMachine.applied.index], [["run 2"], 4]);
 });
 
 Deno.test("EventLoop stores each change's own resulting configuration when changes arrive together (D2)", async () => {
@@ -359,15 +359,15 @@ Deno.test("EventLoop after losing leadership returns results of its committed wr
   const { loop, log, stateMachine, clock } = leader;
   await elect(leader);
   stateMachine.hold();
-  const fates: string[] = [];
+  const outcomes: string[] = [];
   for (const name of ["first", "second"]) {
     loop.propose({
       payload: writePayload(),
       format: 0,
       queueDeadlineMs: 1000,
       deadlineMs: 1000,
-      resolve: ({ raftIndex }) => fates.push(`${name} is entry ${raftIndex}`),
-      reject: ({ code }) => fates.push(`${name}: ${code}`),
+      resolve: ({ raftIndex }) => outcomes.push(`${name} is entry ${raftIndex}`),
+      reject: ({ code }) => outcomes.push(`${name}: ${code}`),
     });
     clock.advance(TICK_MS);
     await settle();
@@ -380,10 +380,10 @@ Deno.test("EventLoop after losing leadership returns results of its committed wr
   const entries = entriesOf(4, 3, [writePayload()]);
   loop.receive(append({ term: 3, prev: [3, 2], entries, commit: 4 }));
   await settle();
-  deepStrictEqual(fates, ["second: outcome_unknown"]);
+  deepStrictEqual(outcomes, ["second: outcome_unknown"]);
   stateMachine.release();
   await settle();
-  deepStrictEqual(fates.slice(1), ["first is entry 3"]);
+  deepStrictEqual(outcomes.slice(1), ["first is entry 3"]);
   strictEqual(loop.proposals.count, 0);
 });
 

@@ -17,7 +17,7 @@ import { isVoter } from "../raft/membership/configuration.ts";
 import { type HardState, NOBODY } from "../raft/types.ts";
 import { Compaction, type CompactionPolicy, type CompactionSource } from "./log/compaction.ts";
 import { EventLoop } from "./event_loop.ts";
-import { LeaderWaits } from "./membership/leader_waiters.ts";
+import { LeaderWaiters } from "./membership/leader_waiters.ts";
 import { ELECTION_TIMEOUT_MS } from "./limits.ts";
 import { MissedEntries } from "./read/missed_entries.ts";
 import type {
@@ -33,10 +33,12 @@ import { ReadConfirmations } from "./read/read_confirmations.ts";
 import type { ReplicaListener } from "./integrity/replica_entries.ts";
 import type { ReplicaHealth } from "./integrity/replica_health.ts";
 import { SharedBarrier } from "./read/shared_barrier.ts";
-import { Verdicts } from "./runaway/decisions.ts";
-import { AppliedWaits } from "./read/applied_waiters.ts";
+import { Decisions } from "./runaway/decisions.ts";
+import { AppliedWaiters } from "./read/applied_waiters.ts";
 
-/** How long a write may wait for its result before the client is told that its outcome is unknown. */
+/**
+ * How long a write may wait for its result before the client is told that its outcome is unknown.
+ */
 const WRITE_WAIT_MS_MAX = 60_000;
 
 /** How long a strong read may wait for its barrier entry. */
@@ -89,14 +91,14 @@ export class Node {
   readonly #options: NodeOptions;
   readonly #loop: EventLoop;
   readonly #compaction: Compaction;
-  readonly #verdicts: Verdicts;
-  readonly #waits = new AppliedWaits(() => this.#loop.applyQueue.hurry());
+  readonly #decisions: Decisions;
+  readonly #waits = new AppliedWaiters(() => this.#loop.applyQueue.endDelay());
   readonly #confirmations: ReadConfirmations;
   readonly #barrier: SharedBarrier;
   #ready = false;
   readonly #missed: MissedEntries;
   #onReady: (() => void)[] = [];
-  readonly #leaderWaits: LeaderWaits;
+  readonly #leaderWaits: LeaderWaiters;
   readonly #observers: NodeObserver[] = [];
   #updateTimeMs: number | undefined;
   #strongReadTerm = 0;
@@ -108,14 +110,14 @@ export class Node {
   constructor(options: NodeOptions) {
     this.#options = options;
     const { log, stateMachine, clock, policy, onFatal } = options;
-    this.#leaderWaits = new LeaderWaits(clock, () => ({
+    this.#leaderWaits = new LeaderWaiters(clock, () => ({
       leaderId: this.leaderId,
       isKnown: this.isLeader
         ? this.#ready && this.#loop.raft.state.transferee === NOBODY
         : this.leaderId !== NOBODY,
       isStopping: this.#isStopping,
     }));
-    this.#verdicts = new Verdicts({
+    this.#decisions = new Decisions({
       ...options,
       loop: () => this.#loop,
       othersMemoryBytes: options.othersMemoryBytes ?? (() => Infinity),
@@ -123,7 +125,7 @@ export class Node {
     });
     this.#loop = new EventLoop({
       ...options,
-      decisions: this.#verdicts,
+      decisions: this.#decisions,
       listener: {
         hasReadsWaiting: () => !this.#waits.isEmpty,
         onApplied: (index) => this.#onApplied(index),
@@ -249,7 +251,7 @@ export class Node {
    * Lets requests wait for a leader. This node counts as an available leader only when it is ready
    * and not transferring leadership (E5).
    */
-  get leaderWaits(): Pick<LeaderWaits, "present" | "untilKnown" | "untilOther" | "whileLeading"> {
+  get leaderWaits(): Pick<LeaderWaiters, "present" | "untilKnown" | "untilOther" | "whileLeading"> {
     return this.#leaderWaits;
   }
 
@@ -335,9 +337,9 @@ export class Node {
     // A quarantined leader is about to transfer leadership. Only a healthy successor can give the
     // right result.
     if (this.isQuarantined) return Promise.reject(notLeader());
-    const isAsked = payload.length >= LARGE_ENTRY_BYTES &&
+    const needsSpaceCheck = payload.length >= LARGE_ENTRY_BYTES &&
       this.#options.log.freeBytes !== undefined;
-    return isAsked ? this.#writeLarge(payload, format) : this.#propose({ payload, format });
+    return needsSpaceCheck ? this.#writeLarge(payload, format) : this.#propose({ payload, format });
   }
 
   /**
@@ -442,14 +444,14 @@ export class Node {
    */
   mayReadWeakly(): boolean {
     if (!this.isLeader) throw notLeader();
-    return this.#ready && this.isFollowed;
+    return this.#ready && this.hasRecentQuorum;
   }
 
   /**
    * Whether a quorum has acknowledged this leader within an election timeout. Checked again after a
    * weak read.
    */
-  get isFollowed(): boolean {
+  get hasRecentQuorum(): boolean {
     // The transferee campaigns immediately, and may already have committed writes.
     if (this.#loop.raft.state.transferee !== NOBODY) return false;
     const confirmedMs = this.#loop.quorum.confirmedMs(this.#loop.configuration, this.id);
@@ -475,7 +477,7 @@ export class Node {
 
   /** Responds to a member that is blocked on the entry at `index`. */
   entryStatus(index: LogIndex): EntryStatus {
-    return this.#verdicts.onStatusAsked(index);
+    return this.#decisions.onStatusAsked(index);
   }
 
   /** Takes a snapshot now. @returns false if nothing was applied since the last one. */
@@ -490,7 +492,7 @@ export class Node {
    */
   async stop(): Promise<void> {
     this.#isStopping = true;
-    this.#leaderWaits.look();
+    this.#leaderWaits.poll();
     this.#loop.appendQueue.stop();
     await this.#compaction.stop();
     await this.#loop.stop();
@@ -559,11 +561,11 @@ export class Node {
     const hasOwnTerm = this.leaderId !== NOBODY && this.#loop.isOfOwnTerm(appliedIndex) &&
       !this.isQuarantined;
     if (hasOwnTerm && this.isLeader) this.#missed.onLeading(this.#loop.raft.term);
-    this.#ready = hasOwnTerm && this.#missed.isNone;
+    this.#ready = hasOwnTerm && this.#missed.isCaughtUp;
     if (hasOwnTerm && !this.#ready) this.#missed.ask();
     if (!this.#ready) return;
     for (const resolve of this.#onReady.splice(0)) resolve();
-    this.#leaderWaits.look();
+    this.#leaderWaits.poll();
   }
 
   #onRoleChanged(): void {
@@ -573,9 +575,9 @@ export class Node {
     }
     this.#wasLeader = this.isLeader;
     if (this.isLeader) this.#options.stateMachine.crashes.onLeading(this.#loop.raft.term);
-    this.#missed.look(this.#options.clock.monotonicMs());
+    this.#missed.poll(this.#options.clock.monotonicMs());
     this.#checkReady();
-    this.#leaderWaits.look();
+    this.#leaderWaits.poll();
     for (const observer of this.#observers) observer.onRoleChanged?.();
   }
 
@@ -589,7 +591,7 @@ export class Node {
     this.#missed.tick(nowMs);
     if (!this.#ready) this.#checkReady();
     // No event reports an abandoned leadership transfer, so poll for it.
-    this.#leaderWaits.look();
+    this.#leaderWaits.poll();
     for (const observer of this.#observers) observer.onTick?.(nowMs);
   }
 }

@@ -14,12 +14,12 @@ import type { Message } from "../raft/message.ts";
 import type { Node } from "./node.ts";
 import type { PeersPort } from "./ports.ts";
 import {
+  decisionPayload,
   makeTestNode,
   memoryEntry,
   MemoryLog,
   MemoryStateMachine,
   settle,
-  verdictPayload,
   writePayload,
 } from "./testing/fakes.ts";
 
@@ -112,10 +112,10 @@ function laterHeartbeat({ loop }: Node): Message {
 }
 
 /** The outcome of a promise; empty while it is pending. */
-function fateOf(promise: Promise<unknown>): string[] {
-  const fates: string[] = [];
-  promise.then(() => fates.push("done"), (error) => fates.push(error.code ?? String(error)));
-  return fates;
+function outcomeOf(promise: Promise<unknown>): string[] {
+  const outcomes: string[] = [];
+  promise.then(() => outcomes.push("done"), (error) => outcomes.push(error.code ?? String(error)));
+  return outcomes;
 }
 
 Deno.test("a sync may block the thread for sequential writes, but not during a read or another write", async () => {
@@ -163,7 +163,7 @@ Deno.test("a sync never blocks the thread of a node that has peers", async () =>
 Deno.test("Node.write() resolves only once its entry is durable and applied", async () => {
   const { node, log, stateMachine } = await startReady();
   log.hang();
-  const fate = fateOf(node.write(writePayload(), 0));
+  const fate = outcomeOf(node.write(writePayload(), 0));
   await settle();
   deepStrictEqual([fate, stateMachine.applied.index], [[], 2]);
   stateMachine.hold();
@@ -219,16 +219,16 @@ Deno.test("Node.barrier() that was rejected is not shared with later reads", asy
 Deno.test("Node.barrier() that is lost fails with a retryable error, never an unknown outcome", async () => {
   const { node, stateMachine, clock } = await startReady();
   stateMachine.hold();
-  const late = fateOf(node.barrier());
+  const late = outcomeOf(node.barrier());
   await pass(clock, 31_000);
   deepStrictEqual(late, ["overloaded"]);
-  const stopped = fateOf(node.barrier());
+  const stopped = outcomeOf(node.barrier());
   await settle();
   await node.stop();
   await settle();
   deepStrictEqual(stopped, ["not_ready"]);
   const cluster = await startLeaderOfThree();
-  const lost = fateOf(cluster.node.barrier());
+  const lost = outcomeOf(cluster.node.barrier());
   await settle();
   cluster.node.loop.receive(laterHeartbeat(cluster.node));
   await settle();
@@ -262,7 +262,7 @@ Deno.test("Node.confirmRead() on a follower retries a lost request, and accepts 
     await pass(clock, TICK_MS);
   }
   sent.length = 0;
-  const fate = fateOf(node.confirmRead(5_000));
+  const fate = outcomeOf(node.confirmRead(5_000));
   for (let ms = 0; ms < 500; ms += TICK_MS) {
     node.loop.receive(heartbeat);
     await pass(clock, TICK_MS);
@@ -282,7 +282,7 @@ Deno.test("Node.confirmRead() waits for committed entries, and times out when ap
   stateMachine.hold();
   runInBackground(node.write(writePayload(), 0), () => {});
   await settle();
-  const [short, long] = [fateOf(node.confirmRead(1_000)), fateOf(node.confirmRead(60_000))];
+  const [short, long] = [outcomeOf(node.confirmRead(1_000)), outcomeOf(node.confirmRead(60_000))];
   await pass(clock, 900);
   deepStrictEqual([short, long], [[], []]);
   await pass(clock, 200);
@@ -302,7 +302,7 @@ Deno.test("Node.confirmRead() times out when no entry of the leader's term commi
   log.isFull = true;
   await settle();
   ok(node.isLeader);
-  const fate = fateOf(node.confirmRead(1_000));
+  const fate = outcomeOf(node.confirmRead(1_000));
   await pass(clock, 900);
   deepStrictEqual(fate, []);
   await pass(clock, 200);
@@ -342,12 +342,15 @@ Deno.test("Node.untilApplied() fails when the node stops", async () => {
 Deno.test("Node proposes a decision on a blocked entry, and continues once it is in the log (A4)", async () => {
   for (const ends of [true, false]) {
     const { node, stateMachine } = await startReady();
-    stateMachine.parks.add(3);
-    stateMachine.endsParked = ends;
-    const fates = [fateOf(node.write(writePayload(), 0)), fateOf(node.write(writePayload(), 0))];
+    stateMachine.blocking.add(3);
+    stateMachine.finishesDryRun = ends;
+    const outcomes = [
+      outcomeOf(node.write(writePayload(), 0)),
+      outcomeOf(node.write(writePayload(), 0)),
+    ];
     await settle();
-    deepStrictEqual(stateMachine.verdicts, [ends ? "run 3" : "void 3"]);
-    deepStrictEqual([fates, stateMachine.tryCount], [[["done"], ["done"]], 1]);
+    deepStrictEqual(stateMachine.decisions, [ends ? "run 3" : "void 3"]);
+    deepStrictEqual([outcomes, stateMachine.dryRunCount], [[["done"], ["done"]], 1]);
   }
 });
 
@@ -360,21 +363,21 @@ Deno.test("Node makes the dry run with the smallest member's memory limit (A4)",
   });
   node.start();
   await settle();
-  stateMachine.parks.add(3);
-  const fate = fateOf(node.write(writePayload(), 0));
+  stateMachine.blocking.add(3);
+  const fate = outcomeOf(node.write(writePayload(), 0));
   await settle();
-  deepStrictEqual([fate, stateMachine.triedWithBytes], [["done"], 5]);
+  deepStrictEqual([fate, stateMachine.dryRunMemoryBytes], [["done"], 5]);
 });
 
 Deno.test("Node finds a logged decision after a restart, and makes no dry run (A4)", async () => {
-  const log = usedLog([writePayload(), writePayload(), verdictPayload(2, "void")]);
+  const log = usedLog([writePayload(), writePayload(), decisionPayload(2, "void")]);
   await log.sync();
   const stateMachine = new MemoryStateMachine(log);
-  stateMachine.parks.add(2);
+  stateMachine.blocking.add(2);
   const { node } = makeNode(log, stateMachine);
   node.start();
   await settle();
-  deepStrictEqual([stateMachine.verdicts, stateMachine.tryCount], [["void 2"], 0]);
+  deepStrictEqual([stateMachine.decisions, stateMachine.dryRunCount], [["void 2"], 0]);
   ok(node.isReady);
 });
 
@@ -382,49 +385,49 @@ Deno.test("Node killed between a blocked entry and its decision makes the decisi
   const log = usedLog([writePayload(), writePayload()]);
   await log.sync();
   const stateMachine = new MemoryStateMachine(log);
-  stateMachine.parks.add(2);
+  stateMachine.blocking.add(2);
   const { node, clock } = makeNode(log, stateMachine);
   node.start();
   await pass(clock, ELECTION_MS);
-  deepStrictEqual([stateMachine.verdicts, node.isReady], [["run 2"], true]);
+  deepStrictEqual([stateMachine.decisions, node.isReady], [["run 2"], true]);
 });
 
 Deno.test("Node makes no dry run before committing in its term, as the log may hold the decision (A4)", async () => {
-  const log = usedLog([writePayload(), writePayload(), verdictPayload(2, "void")]);
+  const log = usedLog([writePayload(), writePayload(), decisionPayload(2, "void")]);
   log.hardState = { ...log.hardState, commit: logIndex(3) };
   await log.sync();
   const stateMachine = new MemoryStateMachine(log);
-  stateMachine.parks.add(2);
+  stateMachine.blocking.add(2);
   const { node, clock } = makeNode(log, stateMachine);
   node.start();
   await pass(clock, ELECTION_MS);
-  deepStrictEqual([stateMachine.verdicts, stateMachine.tryCount], [["void 2"], 0]);
+  deepStrictEqual([stateMachine.decisions, stateMachine.dryRunCount], [["void 2"], 0]);
 });
 
 Deno.test("Node proposes a decision even when the write queue is full (A4)", async () => {
   const { node, stateMachine, clock } = await startReady();
-  stateMachine.parks.add(3);
+  stateMachine.blocking.add(3);
   const huge = new Uint8Array(PROPOSALS_IN_FLIGHT_BYTES_MAX);
   huge.set(writePayload());
-  const fate = fateOf(node.write(huge, 0));
+  const fate = outcomeOf(node.write(huge, 0));
   throws(() => node.loop.proposals.add({ ...unheard(), payload: new Uint8Array(1) }), {
     code: "overloaded",
   });
   await pass(clock, 200);
-  deepStrictEqual([stateMachine.verdicts, fate], [["run 3"], ["done"]]);
+  deepStrictEqual([stateMachine.decisions, fate], [["run 3"], ["done"]]);
 });
 
 Deno.test("Node never proposes a membership change after an entry that may block (A4, D2)", async () => {
   const { node, log, stateMachine } = await startReady();
-  stateMachine.parks.add(3);
+  stateMachine.blocking.add(3);
   stateMachine.hold();
-  const first = fateOf(node.write(writePayload(), 0));
+  const first = outcomeOf(node.write(writePayload(), 0));
   await settle();
   const change = { form: "joint", transition: "auto", context: new Uint8Array() } as const;
   const same = { type: "add_voter", nodeId: nodeId(1) } as const;
-  const changed = fateOf(node.changeMembers({ ...change, changes: [same] }));
+  const changed = outcomeOf(node.changeMembers({ ...change, changes: [same] }));
   await rejects(node.changeMembers({ ...change, changes: [same] }), { code: "overloaded" });
-  const second = fateOf(node.write(writePayload(), 0));
+  const second = outcomeOf(node.write(writePayload(), 0));
   await settle();
   strictEqual(log.lastIndex, 3, "the change or the write behind it is in the log");
   stateMachine.release();
@@ -439,23 +442,23 @@ Deno.test("Node never proposes a membership change after an entry that may block
 
 Deno.test("Node retries a rejected decision, with or without traffic (A4)", async () => {
   const { node, stateMachine, clock } = await startReady();
-  stateMachine.parks.add(3);
-  const fate = fateOf(node.write(writePayload(), 0));
+  stateMachine.blocking.add(3);
+  const fate = outcomeOf(node.write(writePayload(), 0));
   const { proposals } = node.loop;
   proposals.add = () => {
     throw new OperatingError("overloaded", "full");
   };
   await settle();
-  deepStrictEqual([stateMachine.verdicts, stateMachine.tryCount], [[], 1]);
+  deepStrictEqual([stateMachine.decisions, stateMachine.dryRunCount], [[], 1]);
   Reflect.deleteProperty(proposals, "add");
   await pass(clock, TICK_MS);
-  deepStrictEqual([stateMachine.verdicts, fate], [["run 3"], ["done"]]);
+  deepStrictEqual([stateMachine.decisions, fate], [["run 3"], ["done"]]);
 });
 
 Deno.test("Node.assertWritable() rejects writes while the database's disk is full, and then recovers (A3)", async () => {
   const { node, stateMachine, clock } = await startReady();
   stateMachine.isFull = true;
-  const fate = fateOf(node.write(writePayload(), 0));
+  const fate = outcomeOf(node.write(writePayload(), 0));
   await settle();
   throws(() => node.assertWritable(), { code: "disk_full" });
   await pass(clock, 1_000);
@@ -470,9 +473,9 @@ Deno.test("Node.assertWritable() rejects writes while the database's disk is ful
 Deno.test("Node rejects queued writes while the log's disk is full, and proposed ones get their results (A3)", async () => {
   const { node, log, clock } = await startReady();
   log.isFull = true;
-  const proposed = fateOf(node.write(writePayload(), 0));
+  const proposed = outcomeOf(node.write(writePayload(), 0));
   await settle();
-  const queued = fateOf(node.write(writePayload(), 0));
+  const queued = outcomeOf(node.write(writePayload(), 0));
   await pass(clock, 2 * TICK_MS);
   deepStrictEqual([proposed, queued], [[], ["disk_full"]]);
   log.isFull = false;
@@ -491,11 +494,11 @@ Deno.test("Node.assertWritable() rejects writes when space is low, before a writ
 Deno.test("Node.stop() completes with a full log disk, and reports unwritten entries as unknown", async () => {
   const { node, log, clock } = await startReady();
   log.isFull = true;
-  const fate = fateOf(node.write(writePayload(), 0));
+  const fate = outcomeOf(node.write(writePayload(), 0));
   await settle();
   throws(() => node.assertWritable(), { code: "disk_full" });
-  const snapshot = fateOf(node.snapshot(undefined));
-  const stopped = fateOf(node.stop());
+  const snapshot = outcomeOf(node.snapshot(undefined));
+  const stopped = outcomeOf(node.stop());
   await pass(clock, 500);
   deepStrictEqual([stopped, fate, snapshot], [["done"], ["outcome_unknown"], ["disk_full"]]);
   strictEqual(log.lastIndex, 2);
@@ -510,13 +513,13 @@ Deno.test("A small write waits while others are applied, for a tick at most; a l
   const { node, log, stateMachine, clock } = await startReady();
   stateMachine.hold();
   for (const payload of [writePayload(), writePayload()]) {
-    fateOf(node.write(payload, 0));
+    outcomeOf(node.write(payload, 0));
     await settle();
   }
   const first = log.lastIndex;
   await pass(clock, TICK_MS);
   strictEqual(log.lastIndex, first + 1, "a tick later");
-  fateOf(node.write(largePayload(), 0));
+  outcomeOf(node.write(largePayload(), 0));
   await settle();
   strictEqual(log.lastIndex, first + 2, "at once");
   await node.stop();
@@ -525,12 +528,12 @@ Deno.test("A small write waits while others are applied, for a tick at most; a l
 Deno.test("Node.stop() rejects queued writes, and reports proposed ones as unknown", async () => {
   const { node, log, stateMachine } = await startReady();
   stateMachine.hold();
-  const applying = fateOf(node.write(writePayload(), 0));
+  const applying = outcomeOf(node.write(writePayload(), 0));
   await settle();
   log.hang();
-  const syncing = fateOf(node.write(largePayload(), 0));
+  const syncing = outcomeOf(node.write(largePayload(), 0));
   await settle();
-  const queued = fateOf(node.write(writePayload(), 0));
+  const queued = outcomeOf(node.write(writePayload(), 0));
   const stopped = node.stop();
   log.recover();
   await stopped;
@@ -568,5 +571,5 @@ Deno.test("Node serves no unconfirmed weak read during a leadership transfer (E4
   await settle();
   ok(node.mayReadWeakly());
   strictEqual(loop.transferLeadership(nodeId(2)), "started");
-  deepStrictEqual([node.mayReadWeakly(), node.isFollowed], [false, false]);
+  deepStrictEqual([node.mayReadWeakly(), node.hasRecentQuorum], [false, false]);
 });

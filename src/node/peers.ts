@@ -59,7 +59,7 @@ export interface StateWish {
   readonly indexMin: LogIndex;
 }
 
-interface Held {
+interface HeldExport {
   readonly file: StateExport;
   readonly metadata: SnapshotMetadata;
   /** Members to which the file is being sent. */
@@ -84,17 +84,17 @@ export class Peers implements PeersPort {
   readonly #onSnapshotLost: (to: NodeId) => void;
   readonly #onNoCopy: ((reason: string) => void) | undefined;
   /** Whether an export failure was reported since the last successful export. */
-  #isNoCopyTold = false;
-  #held: Held | undefined;
+  #isExportFailureReported = false;
+  #held: HeldExport | undefined;
   /** During an export: the applied index at its start. The export's index is at least that. */
   #preparedFrom: LogIndex | undefined;
   #notBeforeMs = 0;
   /** An export was useless because the entries that follow it had been compacted. */
-  #hasMissed = false;
+  #hasOutrunReceiver = false;
   /** Paths of complete, not yet staged snapshots, by index. */
   readonly #received = new Map<LogIndex, string>();
   /** The partial file of an interrupted transfer, kept so that the next attempt can resume. */
-  #cut: { readonly index: LogIndex; readonly path: string } | undefined;
+  #partial: { readonly index: LogIndex; readonly path: string } | undefined;
 
   constructor(options: {
     readonly carrier: PeerCarrier;
@@ -151,14 +151,14 @@ export class Peers implements PeersPort {
   snapshotToSend(indexMin: LogIndex): SnapshotMetadata | undefined {
     if (!this.#health.maySendState) return undefined;
     const held = this.#held;
-    if (held !== undefined && this.#canFollow(held, indexMin)) {
+    if (held !== undefined && this.#isUsable(held, indexMin)) {
       held.usedMs = this.#clock.monotonicMs();
       return held.metadata;
     }
     // A member that accepts no snapshot, for example on a full disk, gains nothing from more log,
     // and must not slow down writes.
     const isTaken = held !== undefined && held.receivers.size + held.installers.size > 0;
-    if (isTaken && this.#log.firstIndex > held.metadata.index + 1) this.#hasMissed = true;
+    if (isTaken && this.#log.firstIndex > held.metadata.index + 1) this.#hasOutrunReceiver = true;
     // An export taken now would be too old.
     const { index: appliedIndex } = this.#stateMachine.applied;
     if (appliedIndex < indexMin) return undefined;
@@ -175,18 +175,21 @@ export class Peers implements PeersPort {
   /** Entries after this index must be retained; undefined if no member needs them. */
   get heldIndex(): LogIndex | undefined {
     if (this.#health.isLogKept && this.#log.sizeBytes <= HELD_LOG_BYTES_MAX) return logIndex(0);
-    const sizeBytesMax = this.#hasMissed ? HELD_LOG_BYTES_AFTER_MISS_MAX : HELD_LOG_BYTES_MAX;
-    return this.#log.sizeBytes > sizeBytesMax ? undefined : this.#copyIndex;
+    const sizeBytesMax = this.#hasOutrunReceiver
+      ? HELD_LOG_BYTES_AFTER_MISS_MAX
+      : HELD_LOG_BYTES_MAX;
+    return this.#log.sizeBytes > sizeBytesMax ? undefined : this.#exportIndex;
   }
 
   /** Whether a receiver can catch up only if writes are throttled. */
   get slowsWrites(): boolean {
     const { sizeBytes } = this.#log;
-    return this.#hasMissed && this.#copyIndex !== undefined && sizeBytes > SLOW_WRITES_LOG_BYTES &&
+    return this.#hasOutrunReceiver && this.#exportIndex !== undefined &&
+      sizeBytes > SLOW_WRITES_LOG_BYTES &&
       sizeBytes <= HELD_LOG_BYTES_AFTER_MISS_MAX;
   }
 
-  get #copyIndex(): LogIndex | undefined {
+  get #exportIndex(): LogIndex | undefined {
     return this.#held?.metadata.index ?? this.#preparedFrom;
   }
 
@@ -196,9 +199,9 @@ export class Peers implements PeersPort {
     for (const [index, unused] of this.#received) {
       if (index <= this.#stateMachine.applied.index) this.#forget(index, unused);
     }
-    if (this.#cut !== undefined && this.#cut.index <= this.#stateMachine.applied.index) {
-      this.#remove(this.#cut.path);
-      this.#cut = undefined;
+    if (this.#partial !== undefined && this.#partial.index <= this.#stateMachine.applied.index) {
+      this.#remove(this.#partial.path);
+      this.#partial = undefined;
     }
     const held = this.#held;
     if (held === undefined || held.receivers.size > 0) return;
@@ -210,7 +213,7 @@ export class Peers implements PeersPort {
     }
     if (nowMs - held.usedMs < EXPORT_IDLE_MS_MAX) return;
     this.#drop(held);
-    this.#hasMissed = false;
+    this.#hasOutrunReceiver = false;
   }
 
   /**
@@ -223,7 +226,7 @@ export class Peers implements PeersPort {
 
   /** An incoming transfer is about to start, and takes ownership of any partial file. */
   onOffered(): void {
-    this.#cut = undefined;
+    this.#partial = undefined;
   }
 
   /**
@@ -231,7 +234,7 @@ export class Peers implements PeersPort {
    * this node catches up from the log first.
    */
   onCut(index: LogIndex, path: string): void {
-    this.#cut = { index, path };
+    this.#partial = { index, path };
   }
 
   /**
@@ -258,7 +261,10 @@ export class Peers implements PeersPort {
     { from, to, term, indexMin }: StateWish,
   ): boolean {
     if (!this.#health.maySendState) {
-      throw new OperatingError("conflict", "Cannot send a snapshot: this node's database may have diverged");
+      throw new OperatingError(
+        "conflict",
+        "Cannot send a snapshot: this node's database may have diverged",
+      );
     }
     const snapshot = this.snapshotToSend(indexMin);
     const held = this.#held;
@@ -306,7 +312,7 @@ export class Peers implements PeersPort {
    * Whether an export is usable. The log must continue where it ends, or the receiver cannot catch
    * up. It must also postdate the last re-seed, because the replaced database may have been wrong.
    */
-  #canFollow({ metadata }: Held, indexMin: LogIndex): boolean {
+  #isUsable({ metadata }: HeldExport, indexMin: LogIndex): boolean {
     return metadata.index >= Math.max(indexMin, this.#health.mark.cleanIndex) &&
       this.#log.firstIndex <= metadata.index + 1;
   }
@@ -328,17 +334,17 @@ export class Peers implements PeersPort {
         installers: new Set(),
         usedMs: this.#clock.monotonicMs(),
       };
-      this.#isNoCopyTold = false;
+      this.#isExportFailureReported = false;
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
-      if (!this.#isNoCopyTold) this.#onNoCopy?.(error.message);
-      this.#isNoCopyTold = true;
+      if (!this.#isExportFailureReported) this.#onNoCopy?.(error.message);
+      this.#isExportFailureReported = true;
       // There is no space for an export now.
       this.#notBeforeMs = this.#clock.monotonicMs() + EXPORT_RETRY_MS;
     }
   }
 
-  #drop(held: Held): void {
+  #drop(held: HeldExport): void {
     this.#held = undefined;
     this.#remove(held.file.path);
   }

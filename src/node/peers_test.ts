@@ -201,7 +201,7 @@ Deno.test("Peers limits the retained log; after outrunning a receiver it retains
   peers.snapshotToSend(FIRST);
   await settle();
   log.sizeBytes = HELD_LOG_BYTES_MAX + 1;
-  strictEqual(peers.heldIndex, undefined, "the next one begins anew");
+  strictEqual(peers.heldIndex, undefined, "the limit is reset for the next export");
 });
 
 Deno.test("Peers does not throttle writes for a member that accepts no snapshot, as on a full disk (N3)", async () => {

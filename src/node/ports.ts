@@ -255,7 +255,7 @@ export interface EntryStatus {
   readonly ledTerms: readonly number[];
 }
 
-/** @throws {OperatingError} when the member does not answer. */
+/** @throws {OperatingError} when the member does not respond. */
 export type AskEntryStatus = (member: NodeId, index: LogIndex) => Promise<EntryStatus>;
 
 /** This node's records for the crash-loop breaker (A4b). They outlive the process. */
@@ -364,7 +364,9 @@ export interface QueryPort {
 /** Manages the database's files: creates, exports and installs snapshots. */
 export interface SnapshotPort {
   readonly applied: AppliedState;
-  /** The database survives a power failure up to here without the log (durable applied index, D3). */
+  /**
+   * The database survives a power failure up to here without the log (durable applied index, D3).
+   */
   readonly durableIndex: LogIndex;
   /**
    * Makes the database durable up to `applied.index` or later. RAM mode copies the file into a new

@@ -80,7 +80,7 @@ export class ApplyQueue {
   /** The database already contains all entries up to here, even if `#applied` is lower. */
   #skipTo = 0;
   #drained: (() => void)[] = [];
-  #isCut = false;
+  #isAtBatchBoundary = false;
   #retry: Timer | undefined;
   readonly #delay: ApplyDelay;
   #isDiskFull = false;
@@ -139,7 +139,7 @@ export class ApplyQueue {
   }
 
   /** Ends the apply delay, because a request waits for committed entries. */
-  hurry(): void {
+  endDelay(): void {
     this.#delay.end();
     this.#pump();
   }
@@ -151,7 +151,7 @@ export class ApplyQueue {
   }
 
   /** Resumes the search for a decision, which reports again if there is none. */
-  lookAgain(): void {
+  pollDecision(): void {
     this.#search?.advance(logIndex(this.#committed));
   }
 
@@ -243,7 +243,7 @@ export class ApplyQueue {
       this.#stopped || this.#isDraining || this.#isHeld || this.#retry !== undefined ||
       this.#search !== undefined || this.#delay.isRunning
     ) return false;
-    if (this.#isCut && this.#inFlight > 0) return false;
+    if (this.#isAtBatchBoundary && this.#inFlight > 0) return false;
     const unsent = this.#backlog.length - this.#sent;
     if (this.#inFlight === 0) return unsent > 0;
     return this.#inFlight < APPLY_BATCHES_IN_FLIGHT_MAX && unsent >= APPLY_AHEAD_ENTRIES_MIN;
@@ -251,7 +251,7 @@ export class ApplyQueue {
 
   #send(): void {
     const batch = this.#nextBatch().map((entry) => this.#listener.prepareEntry(entry));
-    this.#isCut = endsBatch(batch.at(-1));
+    this.#isAtBatchBoundary = endsBatch(batch.at(-1));
     this.#sent += batch.length;
     this.#inFlight += 1;
     const applied = this.#stateMachine.apply(batch).then((outcome) =>
@@ -288,9 +288,9 @@ export class ApplyQueue {
       this.#listener.onApplied(batch, outcome);
       this.#finishItems();
     }
-    if (outcome.parked !== undefined) this.#park(outcome.parked);
+    if (outcome.parked !== undefined) this.#block(outcome.parked);
     if ((outcome.diskFull || outcome.mustDrain) && !this.#stopped) this.#retryLater();
-    this.#resendOnceBack();
+    this.#resendOnceDrained();
     if (this.#inFlight === 0) { for (const resolve of this.#drained.splice(0)) resolve(); }
     this.#pump();
   }
@@ -317,7 +317,7 @@ export class ApplyQueue {
    * Batches sent after a stopping point return unapplied. Once all have returned, sending restarts
    * from that point.
    */
-  #resendOnceBack(): void {
+  #resendOnceDrained(): void {
     const stopped = this.#search !== undefined || this.#retry !== undefined;
     if (!stopped || this.#inFlight > 0) return;
     this.#sent = 0;
@@ -332,7 +332,7 @@ export class ApplyQueue {
     });
   }
 
-  #park(parked: Parked): void {
+  #block(parked: Parked): void {
     if (this.#search !== undefined || this.#stopped) return;
     assert(parked.index === this.#applied + 1, "ApplyQueue: the blocked entry is not the next one");
     this.#search = new VerdictSearch({
@@ -341,7 +341,7 @@ export class ApplyQueue {
       mayObey: ({ verdict }) => verdict === "void" || this.#decisions.mayRun(parked),
       onFound: (verdict) => {
         this.#found = verdict;
-        this.#resendOnceBack();
+        this.#resendOnceDrained();
         this.#pump();
       },
       onMissing: () => this.#decisions.onMissing(parked),

@@ -7,11 +7,11 @@ import type { Entry } from "../../raft/types.ts";
 import { ApplyQueue } from "./apply_queue.ts";
 import { APPLY_DELAY_BYTES_MAX, APPLY_DELAY_MS } from "./apply_delay.ts";
 import {
+  decisionPayload,
   memoryEntry,
   MemoryLog,
   MemoryStateMachine,
   settle,
-  verdictPayload,
 } from "../testing/fakes.ts";
 
 /** The minimum size of a batch that is sent while another is in flight. */
@@ -26,7 +26,7 @@ interface Parts {
   /** Whether a request waits for committed entries; initially true. */
   readonly awaited: { is: boolean };
   /** The queue's callbacks: `applied N`, `item N`, `missing N`. */
-  readonly said: string[];
+  readonly events: string[];
   /** Appends `[next, to]` to the log, durably, and hands it to the queue as one item. */
   readonly give: (
     to: number,
@@ -38,13 +38,13 @@ function setUp(): Parts {
   const log = new MemoryLog();
   const stateMachine = new MemoryStateMachine(log);
   const clock = new FakeClock();
-  const said: string[] = [];
+  const events: string[] = [];
   const awaited = { is: true };
   const queue = new ApplyQueue({
     stateMachine: stateMachine.port,
     log,
     clock,
-    decisions: { mayRun: () => true, onMissing: ({ index }) => said.push(`missing ${index}`) },
+    decisions: { mayRun: () => true, onMissing: ({ index }) => events.push(`missing ${index}`) },
     listener: {
       isAwaited: () => awaited.is,
       prepareEntry: (entry) => ({
@@ -53,9 +53,9 @@ function setUp(): Parts {
         format: 0,
         configuration: undefined,
       }),
-      onApplied: (_entries, { appliedIndex }) => said.push(`applied ${appliedIndex}`),
-      onItemApplied: (item) => said.push(`item ${item.entries.at(-1)?.index}`),
-      onFatal: (error) => said.push(`fatal ${error}`),
+      onApplied: (_entries, { appliedIndex }) => events.push(`applied ${appliedIndex}`),
+      onItemApplied: (item) => events.push(`item ${item.entries.at(-1)?.index}`),
+      onFatal: (error) => events.push(`fatal ${error}`),
     },
   });
   const give: Parts["give"] = async (to, kinds = {}) => {
@@ -69,7 +69,7 @@ function setUp(): Parts {
     queue.add(item);
     queue.advanceCommitted(logIndex(to));
   };
-  return { queue, log, stateMachine, clock, awaited, said, give };
+  return { queue, log, stateMachine, clock, awaited, events, give };
 }
 
 function itemOf(
@@ -97,7 +97,7 @@ function upTo(last: number): number[] {
 }
 
 Deno.test("ApplyQueue applies every entry once and in order, and then reports its item", async () => {
-  const { stateMachine, said, give } = setUp();
+  const { stateMachine, events, give } = setUp();
   stateMachine.hold();
   await give(3);
   await give(20);
@@ -105,8 +105,12 @@ Deno.test("ApplyQueue applies every entry once and in order, and then reports it
   stateMachine.release();
   await settle();
   deepStrictEqual(indexesOf(stateMachine), upTo(60));
-  deepStrictEqual(said.filter((each) => each.startsWith("item")), ["item 3", "item 20", "item 60"]);
-  strictEqual(said.at(-1), "item 60");
+  deepStrictEqual(events.filter((each) => each.startsWith("item")), [
+    "item 3",
+    "item 20",
+    "item 60",
+  ]);
+  strictEqual(events.at(-1), "item 60");
 });
 
 Deno.test("ApplyQueue limits the batches in flight, and does not pipeline small ones", async () => {
@@ -134,7 +138,7 @@ Deno.test("ApplyQueue delays entries for a limited time while no request waits f
   deepStrictEqual(stateMachine.batches, ["2-3"]);
   await settle();
   await give(4);
-  queue.hurry();
+  queue.endDelay();
   deepStrictEqual(stateMachine.batches, ["2-3", "4-4"]);
   await settle();
   await give(5, { 5: new Uint8Array(APPLY_DELAY_BYTES_MAX + 1) });
@@ -174,30 +178,30 @@ Deno.test("ApplyQueue ends a batch after a configuration change, and waits for i
 });
 
 Deno.test("ApplyQueue stops at a blocked entry until its decision is found, then obeys it (A4)", async () => {
-  const { queue, stateMachine, said, give } = setUp();
-  stateMachine.parks.add(4);
+  const { queue, stateMachine, events, give } = setUp();
+  stateMachine.blocking.add(4);
   stateMachine.hold();
   await give(5);
   await give(40);
   stateMachine.release();
   await settle();
-  deepStrictEqual([stateMachine.applied.index, said.at(-1)], [3, "missing 4"]);
+  deepStrictEqual([stateMachine.applied.index, events.at(-1)], [3, "missing 4"]);
   const { length } = stateMachine.batches;
   await give(50);
   await settle();
-  deepStrictEqual([stateMachine.batches.length, stateMachine.verdicts], [length, []]);
-  queue.lookAgain();
+  deepStrictEqual([stateMachine.batches.length, stateMachine.decisions], [length, []]);
+  queue.pollDecision();
   await settle();
-  strictEqual(said.at(-1), "missing 4");
-  await give(52, { 51: verdictPayload(4, "run") });
+  strictEqual(events.at(-1), "missing 4");
+  await give(52, { 51: decisionPayload(4, "run") });
   await settle();
-  deepStrictEqual([stateMachine.verdicts, stateMachine.applied.index], [["run 4"], 52]);
+  deepStrictEqual([stateMachine.decisions, stateMachine.applied.index], [["run 4"], 52]);
   deepStrictEqual(indexesOf(stateMachine), upTo(52));
 });
 
 Deno.test("ApplyQueue obeys a decision only after later batches in flight have returned (A4)", async () => {
   const { stateMachine, give } = setUp();
-  stateMachine.parks.add(2);
+  stateMachine.blocking.add(2);
   const answers: (() => void)[] = [];
   const { apply } = stateMachine;
   stateMachine.apply = async (entries) => {
@@ -205,13 +209,13 @@ Deno.test("ApplyQueue obeys a decision only after later batches in flight have r
     return await apply.call(stateMachine, entries);
   };
   await give(2);
-  await give(40, { 3: verdictPayload(2, "void") });
+  await give(40, { 3: decisionPayload(2, "void") });
   answers[0]?.();
   await settle();
-  deepStrictEqual(stateMachine.verdicts, []);
+  deepStrictEqual(stateMachine.decisions, []);
   answers[1]?.();
   await settle();
-  deepStrictEqual(stateMachine.verdicts, ["void 2"]);
+  deepStrictEqual(stateMachine.decisions, ["void 2"]);
   for (let place = 2; place < answers.length; place++) {
     answers[place]?.();
     await settle();
@@ -220,14 +224,14 @@ Deno.test("ApplyQueue obeys a decision only after later batches in flight have r
 });
 
 Deno.test("ApplyQueue retries after a full disk without repeating or losing entries (A3)", async () => {
-  const { queue, stateMachine, clock, said, give } = setUp();
+  const { queue, stateMachine, clock, events, give } = setUp();
   stateMachine.isFull = true;
   stateMachine.hold();
   await give(3);
   await give(40);
   stateMachine.release();
   await settle();
-  deepStrictEqual([queue.isDiskFull, said, stateMachine.batches.length], [true, [], 2]);
+  deepStrictEqual([queue.isDiskFull, events, stateMachine.batches.length], [true, [], 2]);
   clock.advance(RETRY_MS - 1);
   await settle();
   strictEqual(stateMachine.batches.length, 2);
@@ -241,7 +245,7 @@ Deno.test("ApplyQueue retries after a full disk without repeating or losing entr
 });
 
 Deno.test("ApplyQueue.drain() waits for batches in flight, and sends none until resumeAt() (S2)", async () => {
-  const { queue, stateMachine, said, give } = setUp();
+  const { queue, stateMachine, events, give } = setUp();
   stateMachine.hold();
   await give(2);
   let isDrained = false;
@@ -260,35 +264,39 @@ Deno.test("ApplyQueue.drain() waits for batches in flight, and sends none until 
   queue.resumeAt(logIndex(30));
   await settle();
   deepStrictEqual(stateMachine.batches, ["2-2", "31-40"]);
-  deepStrictEqual(said.filter((each) => each.startsWith("item")), ["item 2", "item 30", "item 40"]);
+  deepStrictEqual(events.filter((each) => each.startsWith("item")), [
+    "item 2",
+    "item 30",
+    "item 40",
+  ]);
 });
 
 Deno.test("ApplyQueue reports the part of an item before a blocked entry, so configuration changes take effect (D2)", async () => {
-  const { stateMachine, said, give } = setUp();
-  stateMachine.parks.add(5);
+  const { stateMachine, events, give } = setUp();
+  stateMachine.blocking.add(5);
   await give(7, { 3: "conf_change" });
   await settle();
   strictEqual(stateMachine.applied.index, 4);
-  deepStrictEqual(said.filter((each) => each.startsWith("item")), ["item 3", "item 4"]);
+  deepStrictEqual(events.filter((each) => each.startsWith("item")), ["item 3", "item 4"]);
 });
 
 Deno.test("ApplyQueue.resumeAt() forgets a blocked entry that the snapshot covers", async () => {
-  const { queue, stateMachine, said, give } = setUp();
-  stateMachine.parks.add(3);
+  const { queue, stateMachine, events, give } = setUp();
+  stateMachine.blocking.add(3);
   await give(10);
   await settle();
-  strictEqual(said.at(-1), "missing 3");
+  strictEqual(events.at(-1), "missing 3");
   await queue.drain();
   stateMachine.applied = { ...stateMachine.applied, index: logIndex(8) };
   queue.resumeAt(logIndex(8));
   await settle();
-  deepStrictEqual([stateMachine.applied.index, stateMachine.verdicts], [10, []]);
+  deepStrictEqual([stateMachine.applied.index, stateMachine.decisions], [10, []]);
 });
 
 Deno.test("ApplyQueue.stop() cancels the decision search and starts no other, as the log is about to close", async () => {
   for (const isParked of [true, false]) {
-    const { queue, log, stateMachine, said, give } = setUp();
-    stateMachine.parks.add(3);
+    const { queue, log, stateMachine, events, give } = setUp();
+    stateMachine.blocking.add(3);
     if (!isParked) stateMachine.hold();
     await give(4);
     await settle();
@@ -296,15 +304,15 @@ Deno.test("ApplyQueue.stop() cancels the decision search and starts no other, as
     log.read = () => Promise.reject(new Error("The log is closed"));
     stateMachine.release();
     await settle();
-    queue.lookAgain();
+    queue.pollDecision();
     queue.advanceCommitted(logIndex(9));
     await settle();
-    deepStrictEqual(said.filter((each) => each.startsWith("fatal")), []);
+    deepStrictEqual(events.filter((each) => each.startsWith("fatal")), []);
   }
 });
 
 Deno.test("ApplyQueue.stop() sends nothing more and leaves no timer", async () => {
-  const { queue, stateMachine, clock, said, give } = setUp();
+  const { queue, stateMachine, clock, events, give } = setUp();
   stateMachine.isFull = true;
   await give(3);
   await settle();
@@ -314,7 +322,7 @@ Deno.test("ApplyQueue.stop() sends nothing more and leaves no timer", async () =
   stateMachine.isFull = false;
   clock.advance(RETRY_MS);
   await settle();
-  deepStrictEqual([said, stateMachine.batches], [[], ["2-3"]]);
+  deepStrictEqual([events, stateMachine.batches], [[], ["2-3"]]);
 });
 
 Deno.test("ApplyQueue.stop() leaves no timer when a batch later reports a full disk", async () => {
@@ -329,7 +337,7 @@ Deno.test("ApplyQueue.stop() leaves no timer when a batch later reports a full d
 });
 
 Deno.test("ApplyQueue.skipTo() skips the entries that a re-seeded database contains, and applies the rest (V2)", async () => {
-  const { queue, stateMachine, said, give } = setUp();
+  const { queue, stateMachine, events, give } = setUp();
   await give(3);
   await settle();
   queue.hold();
@@ -337,17 +345,17 @@ Deno.test("ApplyQueue.skipTo() skips the entries that a re-seeded database conta
   await give(8);
   await settle();
   deepStrictEqual(indexesOf(stateMachine), [2, 3], "held");
-  said.splice(0);
+  events.splice(0);
   await queue.drain();
   stateMachine.applied = { ...stateMachine.applied, index: logIndex(10) };
   queue.skipTo(logIndex(10));
-  deepStrictEqual(said, ["applied 5", "item 5", "applied 8", "item 6", "item 8"]);
+  deepStrictEqual(events, ["applied 5", "item 5", "applied 8", "item 6", "item 8"]);
   queue.release();
   await give(9);
   await give(12);
   await settle();
   deepStrictEqual(indexesOf(stateMachine), [2, 3, 11, 12]);
-  deepStrictEqual(said.slice(5), [
+  deepStrictEqual(events.slice(5), [
     "applied 9",
     "item 9",
     "applied 10",
@@ -362,5 +370,5 @@ Deno.test("ApplyQueue.skipTo() rejects a database that is behind the applied ind
   const { queue, give } = setUp();
   await give(3);
   await settle();
-  throws(() => queue.skipTo(logIndex(3)), /the state goes back/);
+  throws(() => queue.skipTo(logIndex(3)), /the index is already applied/);
 });

@@ -105,13 +105,13 @@ Deno.test("Node.write() times out only while it is queued for the log", async ()
   const clock = new FakeClock();
   const node = startNode(disk, clock);
   await node.untilReady();
-  const fates: string[] = [];
+  const outcomes: string[] = [];
   const write = (name: string): void => {
     const body = { kind: "json", text: '["INSERT INTO t VALUES(1)"]' } as const;
     const payload = encodeExecuteBody({ body, transaction: false, rows: false, timeoutMs: 0 });
     node.write(payload ?? new Uint8Array(), 0).then(
-      ({ results }) => fates.push(`${name}: ${results}`),
-      ({ code, message }) => fates.push(`${name}: ${code}, ${message}`),
+      ({ results }) => outcomes.push(`${name}: ${results}`),
+      ({ code, message }) => outcomes.push(`${name}: ${code}, ${message}`),
     );
   };
   disk.hang();
@@ -119,11 +119,11 @@ Deno.test("Node.write() times out only while it is queued for the log", async ()
   await settle();
   write("behind it");
   await pass(clock, APPLY_TIMEOUT_MS - 50);
-  deepStrictEqual(fates, []);
+  deepStrictEqual(outcomes, []);
   await pass(clock, 50);
-  deepStrictEqual(fates, ["behind it: timeout, timed out enqueuing operation"]);
+  deepStrictEqual(outcomes, ["behind it: timeout, timed out enqueuing operation"]);
   disk.recover();
   await settle();
-  deepStrictEqual(fates.slice(1), ["in the log: [{}]"]);
+  deepStrictEqual(outcomes.slice(1), ["in the log: [{}]"]);
   await node.stop();
 });

@@ -14,7 +14,7 @@ export class PastExtensions implements NodeObserver {
   readonly #options: ConstructorParameters<typeof PastExtensions>[0];
   #nextMs = 0;
   /** Whether old copies were deleted since the log last needed one. */
-  #isTidy = false;
+  #hasRemovedOld = false;
 
   constructor(options: {
     readonly node: Pick<Node, "needsPastExtensions" | "isReady">;
@@ -32,11 +32,11 @@ export class PastExtensions implements NodeObserver {
     if (nowMs < this.#nextMs) return;
     if (!node.needsPastExtensions) {
       // Until the node is ready, it may still replay entries that an earlier process had applied.
-      if (this.#isTidy || !node.isReady) return;
-      this.#isTidy = true;
+      if (this.#hasRemovedOld || !node.isReady) return;
+      this.#hasRemovedOld = true;
       return removeOld();
     }
-    this.#isTidy = false;
+    this.#hasRemovedOld = false;
     this.#nextMs = Infinity;
     const dropping = dropLog().then(() => {
       this.#nextMs = nowMs + PAUSE_MS;

@@ -26,7 +26,7 @@ import { FORWARDED_WRITES_MAX } from "../limits.ts";
 export const FORWARD_CALLS_MAX = 2;
 
 /** How long writes wait behind a larger call, which may contain a slow write. Checked each tick. */
-export const FORWARD_GATHER_MS = 50;
+export const FORWARD_LINGER_MS = 50;
 
 /** Limits on the count and size of the writes in one call. A larger write is sent alone. */
 const FORWARD_WRITES_AT_ONCE_MAX = 1024;
@@ -43,20 +43,20 @@ export interface WriteInCall {
 }
 
 /** Sends one call with several writes. @throws {OperatingError} for all of them. */
-export type CarryWrites = (
+export type SendWrites = (
   leader: NodeId,
   call: { readonly writes: readonly WriteInCall[]; readonly body: Uint8Array },
   options: { readonly timeoutMs: number },
 ) => Promise<Answer>;
 
-/** Watches a leader until the returned function is called (`LeaderWaits.whileLeading`). */
-export type LeaderWatch = (
+/** Watches a leader until the returned function is called (`LeaderWaiters.whileLeading`). */
+export type WatchLeader = (
   leader: NodeId,
-  watch: { readonly onOther: () => void; readonly onLook: (nowMs: number) => void },
+  watch: { readonly onOther: () => void; readonly onPoll: (nowMs: number) => void },
 ) => () => void;
 
 /** The result of one write. */
-export type WriteAnswer =
+export type WriteResult =
   | { readonly results: string; readonly index: number }
   | { readonly code: ErrorCode; readonly error: string };
 
@@ -65,14 +65,14 @@ interface Waiting {
   readonly format: ResultFormat;
   readonly credentials?: string | undefined;
   readonly timeoutMs: number;
-  readonly cameMs: number;
+  readonly arrivedMs: number;
   readonly deadlineMs: number;
   readonly resolve: (answer: Answer) => void;
   readonly reject: (error: unknown) => void;
 }
 
 /** The queued and in-flight writes for one leader. */
-interface Lane {
+interface LeaderQueue {
   waiting: Waiting[];
   /** The writes in flight, grouped by call. */
   readonly sent: Set<readonly Waiting[]>;
@@ -83,15 +83,15 @@ interface Lane {
 /** One per node. */
 export class ForwardedWrites {
   readonly #clock: Clock;
-  readonly #carry: CarryWrites;
-  readonly #whileLeading: LeaderWatch;
+  readonly #carry: SendWrites;
+  readonly #whileLeading: WatchLeader;
   readonly #onBug: (error: unknown) => void;
-  readonly #lanes = new Map<NodeId, Lane>();
+  readonly #queues = new Map<NodeId, LeaderQueue>();
 
   constructor(options: {
     readonly clock: Clock;
-    readonly carry: CarryWrites;
-    readonly whileLeading: LeaderWatch;
+    readonly carry: SendWrites;
+    readonly whileLeading: WatchLeader;
     readonly onBug: (error: unknown) => void;
   }) {
     this.#clock = options.clock;
@@ -110,68 +110,68 @@ export class ForwardedWrites {
       readonly timeoutMs: number;
     },
   ): Promise<Answer> {
-    const lane = this.#lanes.get(leader) ?? this.#open(leader);
+    const queue = this.#queues.get(leader) ?? this.#open(leader);
     const { promise, resolve, reject } = Promise.withResolvers<Answer>();
     const nowMs = this.#clock.monotonicMs();
-    if (lane.waiting.length >= FORWARDED_WRITES_MAX) refuseLate(lane, nowMs);
-    lane.waiting.push({
+    if (queue.waiting.length >= FORWARDED_WRITES_MAX) rejectExpired(queue, nowMs);
+    queue.waiting.push({
       ...write,
-      cameMs: nowMs,
+      arrivedMs: nowMs,
       deadlineMs: nowMs + write.timeoutMs,
       resolve,
       reject,
     });
     // Defer to a microtask, so that other writes of this turn join the call.
-    if (isDue(lane, nowMs) && !lane.isPumpPlanned) {
-      lane.isPumpPlanned = true;
+    if (isDue(queue, nowMs) && !queue.isPumpPlanned) {
+      queue.isPumpPlanned = true;
       queueMicrotask(() => {
-        lane.isPumpPlanned = false;
-        this.#pump(leader, lane);
+        queue.isPumpPlanned = false;
+        this.#pump(leader, queue);
       });
     }
     return promise;
   }
 
-  #open(leader: NodeId): Lane {
+  #open(leader: NodeId): LeaderQueue {
     const endWatch = this.#whileLeading(leader, {
-      onOther: () => this.#forget(leader, lane),
-      onLook: (nowMs) => {
-        endLate(lane, nowMs);
-        if (isDue(lane, nowMs)) this.#pump(leader, lane);
+      onOther: () => this.#forget(leader, queue),
+      onPoll: (nowMs) => {
+        failExpired(queue, nowMs);
+        if (isDue(queue, nowMs)) this.#pump(leader, queue);
       },
     });
-    const lane: Lane = { waiting: [], sent: new Set(), endWatch, isPumpPlanned: false };
-    this.#lanes.set(leader, lane);
-    return lane;
+    const queue: LeaderQueue = { waiting: [], sent: new Set(), endWatch, isPumpPlanned: false };
+    this.#queues.set(leader, queue);
+    return queue;
   }
 
   /** The node is no longer the leader: rejects queued writes, and abandons the calls in flight. */
-  #forget(leader: NodeId, lane: Lane): void {
-    this.#close(leader, lane);
-    for (const { reject } of lane.waiting.splice(0)) reject(notLeader());
-    for (const { reject } of [...lane.sent].flat()) {
+  #forget(leader: NodeId, queue: LeaderQueue): void {
+    this.#close(leader, queue);
+    for (const { reject } of queue.waiting.splice(0)) reject(notLeader());
+    for (const { reject } of [...queue.sent].flat()) {
       reject(new OperatingError("outcome_unknown", "leadership lost while committing log"));
     }
   }
 
-  #close(leader: NodeId, lane: Lane): void {
-    lane.endWatch();
-    if (this.#lanes.get(leader) === lane) this.#lanes.delete(leader);
+  #close(leader: NodeId, queue: LeaderQueue): void {
+    queue.endWatch();
+    if (this.#queues.get(leader) === queue) this.#queues.delete(leader);
   }
 
-  #pump(leader: NodeId, lane: Lane): void {
+  #pump(leader: NodeId, queue: LeaderQueue): void {
     const nowMs = this.#clock.monotonicMs();
-    refuseLate(lane, nowMs);
-    while (isDue(lane, nowMs)) {
-      const batch = take(lane.waiting);
-      lane.sent.add(batch);
+    rejectExpired(queue, nowMs);
+    while (isDue(queue, nowMs)) {
+      const batch = take(queue.waiting);
+      queue.sent.add(batch);
       const call = this.#call(leader, batch).finally(() => {
-        lane.sent.delete(batch);
-        this.#pump(leader, lane);
+        queue.sent.delete(batch);
+        this.#pump(leader, queue);
       });
       runInBackground(call, this.#onBug);
     }
-    if (lane.sent.size === 0) this.#close(leader, lane);
+    if (queue.sent.size === 0) this.#close(leader, queue);
   }
 
   async #call(leader: NodeId, batch: readonly Waiting[]): Promise<void> {
@@ -185,7 +185,7 @@ export class ForwardedWrites {
       at += payload.length;
     }
     const timeoutMs = Math.max(...batch.map((write) => write.timeoutMs));
-    let answers: readonly WriteAnswer[];
+    let answers: readonly WriteResult[];
     try {
       const { results } = await this.#carry(leader, { writes, body }, { timeoutMs });
       answers = JSON.parse(typeof results === "string" ? results : await textOf(results));
@@ -196,7 +196,12 @@ export class ForwardedWrites {
     batch.forEach(({ resolve, reject }, place) => {
       const answer = answers[place];
       if (answer === undefined) {
-        reject(new OperatingError("outcome_unknown", "The leader returned no result for a forwarded write"));
+        reject(
+          new OperatingError(
+            "outcome_unknown",
+            "The leader returned no result for a forwarded write",
+          ),
+        );
       } else if ("error" in answer) reject(refusalOf(answer));
       else resolve({ results: answer.results, raftIndex: answer.index });
     });
@@ -204,26 +209,26 @@ export class ForwardedWrites {
 }
 
 /** Whether the queued writes should be sent now. */
-function isDue({ waiting, sent }: Lane, nowMs: number): boolean {
+function isDue({ waiting, sent }: LeaderQueue, nowMs: number): boolean {
   const [first] = waiting;
   if (first === undefined || sent.size >= FORWARD_CALLS_MAX) return false;
-  if (nowMs - first.cameMs >= FORWARD_GATHER_MS) return true;
+  if (nowMs - first.arrivedMs >= FORWARD_LINGER_MS) return true;
   for (const call of sent) if (call.length > waiting.length) return false;
   return true;
 }
 
 /** Rejects queued writes whose deadline has passed. */
-function refuseLate(lane: Lane, nowMs: number): void {
-  const late = lane.waiting.filter(({ deadlineMs }) => deadlineMs <= nowMs);
+function rejectExpired(queue: LeaderQueue, nowMs: number): void {
+  const late = queue.waiting.filter(({ deadlineMs }) => deadlineMs <= nowMs);
   if (late.length === 0) return;
-  lane.waiting = lane.waiting.filter(({ deadlineMs }) => deadlineMs > nowMs);
+  queue.waiting = queue.waiting.filter(({ deadlineMs }) => deadlineMs > nowMs);
   for (const { reject } of late) reject(new OperatingError("timeout", LATE));
 }
 
 /** Fails all writes whose deadline has passed, whether queued or in flight. */
-function endLate(lane: Lane, nowMs: number): void {
-  refuseLate(lane, nowMs);
-  for (const batch of lane.sent) {
+function failExpired(queue: LeaderQueue, nowMs: number): void {
+  rejectExpired(queue, nowMs);
+  for (const batch of queue.sent) {
     for (const { deadlineMs, reject } of batch) {
       if (deadlineMs <= nowMs) reject(new OperatingError("outcome_unknown", LATE));
     }
@@ -232,13 +237,13 @@ function endLate(lane: Lane, nowMs: number): void {
 
 /** Maps the rejection by a stopping leader to `not_leader`, so the write goes to its successor. */
 function refusalOf(
-  { code, error }: Extract<WriteAnswer, { readonly error: string }>,
+  { code, error }: Extract<WriteResult, { readonly error: string }>,
 ): OperatingError {
   return new OperatingError(code === "not_ready" ? "not_leader" : code, error);
 }
 
 /** Executes a call's writes concurrently on the leader. @returns their results as JSON text. */
-export async function answerWrites(
+export async function executeWrites(
   call: { readonly writes: readonly WriteInCall[]; readonly body: Uint8Array<ArrayBuffer> },
   write: (
     payload: Uint8Array,
@@ -247,13 +252,16 @@ export async function answerWrites(
 ): Promise<string> {
   let at = 0;
   const room = new ResultsRoom();
-  const answers = call.writes.map(async (options): Promise<WriteAnswer> => {
+  const answers = call.writes.map(async (options): Promise<WriteResult> => {
     const { sizeBytes } = options;
     const payload = call.body.subarray(at, at + sizeBytes);
     at += sizeBytes;
     try {
       if (payload.length < sizeBytes) {
-        throw new OperatingError("bad_request", "Cannot accept forwarded write: its payload is truncated");
+        throw new OperatingError(
+          "bad_request",
+          "Cannot accept forwarded write: its payload is truncated",
+        );
       }
       const { results, raftIndex: index } = await write(payload, options);
       if (!room.take(results.length)) throw new OperatingError("conflict", NO_RESULTS_ROOM);

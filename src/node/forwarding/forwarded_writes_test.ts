@@ -5,11 +5,11 @@ import type { Answer } from "../../command/request.ts";
 import { RESULTS_TOGETHER_LENGTH_MAX } from "../../command/results_budget.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import {
-  answerWrites,
+  executeWrites,
   FORWARD_CALLS_MAX,
-  FORWARD_GATHER_MS,
+  FORWARD_LINGER_MS,
   ForwardedWrites,
-  type LeaderWatch,
+  type WatchLeader,
   type WriteInCall,
 } from "./forwarded_writes.ts";
 
@@ -21,7 +21,7 @@ interface Call {
   readonly settle: PromiseWithResolvers<Answer>;
 }
 
-type Watch = Parameters<LeaderWatch>[1];
+type Watch = Parameters<WatchLeader>[1];
 
 function setUp(): {
   readonly writes: ForwardedWrites;
@@ -63,7 +63,7 @@ function turn(): Promise<void> {
 async function answer(call: Call | undefined): Promise<void> {
   if (call === undefined) throw new Error("no such call");
   const body = Uint8Array.from(call.body);
-  const results = await answerWrites({ writes: call.writes, body }, (payload) => {
+  const results = await executeWrites({ writes: call.writes, body }, (payload) => {
     const [byte = 0] = payload;
     if (byte > 9) throw new OperatingError("key_reused", `not ${byte}`);
     return Promise.resolve({ results: `[${byte}]`, raftIndex: byte });
@@ -127,9 +127,9 @@ Deno.test("ForwardedWrites waits only briefly behind a larger call that is stall
   const sent = [send(writes, 1), send(writes, 2)];
   await turn();
   sent.push(send(writes, 3));
-  for (const [passedMs, callCount] of [[FORWARD_GATHER_MS - 1, 1], [1, 2]] as const) {
+  for (const [passedMs, callCount] of [[FORWARD_LINGER_MS - 1, 1], [1, 2]] as const) {
     clock.advance(passedMs);
-    for (const { onLook } of watches) onLook(clock.monotonicMs());
+    for (const { onPoll } of watches) onPoll(clock.monotonicMs());
     strictEqual(calls.length, callCount);
   }
   for (const call of calls) await answer(call);
@@ -202,17 +202,17 @@ Deno.test("ForwardedWrites enforces each write's own deadline within a call", as
   const patient = writes.send(LEADER, { ...write, timeoutMs: 1000 });
   await turn();
   clock.advance(100);
-  for (const { onLook } of watches) onLook(clock.monotonicMs());
+  for (const { onPoll } of watches) onPoll(clock.monotonicMs());
   await rejects(hasty, { code: "outcome_unknown" });
   await answer(calls[0]);
   strictEqual((await patient).raftIndex, 5);
 });
 
-Deno.test("answerWrites() limits the total size of results: twenty of 30 MB would crash the leader", async () => {
+Deno.test("executeWrites() limits the total size of results: twenty of 30 MB would crash the leader", async () => {
   const writes = Array.from({ length: 3 }, () => ({ format: 0, sizeBytes: 0 }));
   const results = JSON.stringify(["x".repeat(RESULTS_TOGETHER_LENGTH_MAX / 2)]);
   const answers = JSON.parse(
-    await answerWrites(
+    await executeWrites(
       { writes, body: new Uint8Array(0) },
       () => Promise.resolve({ results, raftIndex: 1 }),
     ),

@@ -126,19 +126,19 @@ export class Forwarding {
     const options = { format, credentials, isPromised, deadlineMs };
     if (write.isNamed) return await this.#send({ ...options, payload: () => payload.slice() });
     for (let attempt = 0;; attempt++) {
-      if (!this.#session.isOpen) await this.#inTime(this.#session.open(), deadlineMs);
-      const named = this.#session.begin();
+      if (!this.#session.isOpen) await this.#withDeadline(this.#session.open(), deadlineMs);
+      const deduplicated = this.#session.begin();
       try {
         return await this.#send({
           ...options,
-          payload: () => attachRetryName(payload, named.name(format)),
+          payload: () => attachRetryName(payload, deduplicated.name(format)),
         });
       } catch (error) {
         // The write had no effect: it was never proposed with this id, or the session was unknown.
         if (!isCode(error, "session_refused") || attempt > 0) throw error;
         this.#session.forget();
       } finally {
-        named.end();
+        deduplicated.end();
       }
     }
   }
@@ -150,12 +150,12 @@ export class Forwarding {
    * @throws {OperatingError}
    */
   async barrier(timeoutMs: number): Promise<LogIndex> {
-    const barrier = this.#nextBarrier ?? this.#barrierBehind(this.#lastBarrier);
+    const barrier = this.#nextBarrier ?? this.#barrierAfter(this.#lastBarrier);
     this.#nextBarrier = barrier;
-    return await this.#inTime(barrier, this.#deadline(timeoutMs));
+    return await this.#withDeadline(barrier, this.#deadline(timeoutMs));
   }
 
-  async #barrierBehind(before: Promise<unknown>): Promise<LogIndex> {
+  async #barrierAfter(before: Promise<unknown>): Promise<LogIndex> {
     await before;
     const barrier = this.#send({
       payload: () => encodeCommand({ kind: "barrier" }),
@@ -168,7 +168,7 @@ export class Forwarding {
     try {
       return logIndex((await barrier).raftIndex);
     } catch (error) {
-      throw this.#harmless(error);
+      throw this.#asRetryable(error);
     }
   }
 
@@ -234,7 +234,7 @@ export class Forwarding {
       const leftMs = deadlineMs - this.#clock.monotonicMs();
       const leader = this.#presentLeader(leftMs) ??
         await this.#untilLeader(Math.min(leftMs, attempt.leaderWaitMs));
-      if (leader === NOBODY) throw unknown ?? this.#tooLate();
+      if (leader === NOBODY) throw unknown ?? this.#deadlineError();
       try {
         if (leader !== this.#node.id) return await attempt.remote(leader, leftMs);
         if (attempt.local === undefined) throw notLeader();
@@ -272,7 +272,7 @@ export class Forwarding {
     const giveUp = (text: string): void => reject(new OperatingError("outcome_unknown", text));
     const endWatch = this.#node.leaderWaits.whileLeading(leader, {
       onOther: () => giveUp("leadership lost while committing log"),
-      onLook: (nowMs) => {
+      onPoll: (nowMs) => {
         if (nowMs >= deadlineMs) giveUp("timeout waiting for the leader to respond");
       },
     });
@@ -298,7 +298,7 @@ export class Forwarding {
         });
         return;
       } catch (error) {
-        if (!isCode(error, "session_refused") || attempt > 0) throw this.#harmless(error);
+        if (!isCode(error, "session_refused") || attempt > 0) throw this.#asRetryable(error);
       }
       // This node's commit index is behind the previous session. A new barrier comes after it.
       seenIndex = await this.barrier(FORWARD_TIMEOUT_MS_DEFAULT);
@@ -309,15 +309,15 @@ export class Forwarding {
    * Reports an unknown outcome as a plain failure. The entry changes no data, so the read or write
    * that needed it is safe to retry.
    */
-  #harmless(error: unknown): unknown {
-    return isCode(error, "outcome_unknown") ? this.#tooLate() : error;
+  #asRetryable(error: unknown): unknown {
+    return isCode(error, "outcome_unknown") ? this.#deadlineError() : error;
   }
 
   /** Applies one caller's deadline to a shared operation, which continues for the other callers. */
-  async #inTime<T>(shared: Promise<T>, deadlineMs: number): Promise<T> {
+  async #withDeadline<T>(shared: Promise<T>, deadlineMs: number): Promise<T> {
     const { promise, reject } = Promise.withResolvers<never>();
     const leftMs = Math.max(0, deadlineMs - this.#clock.monotonicMs());
-    const timer = this.#clock.startTimer(leftMs, () => reject(this.#tooLate()));
+    const timer = this.#clock.startTimer(leftMs, () => reject(this.#deadlineError()));
     try {
       return await Promise.race([shared, promise]);
     } finally {
@@ -325,7 +325,7 @@ export class Forwarding {
     }
   }
 
-  #tooLate(): OperatingError {
+  #deadlineError(): OperatingError {
     if (this.#node.leaderId === NOBODY) return notLeader();
     return new OperatingError("timeout", "timeout waiting for the leader to respond");
   }

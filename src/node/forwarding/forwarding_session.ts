@@ -11,7 +11,7 @@ import type { ResultFormat } from "../../command/request.ts";
 import { FORWARDED_WRITES_MAX } from "../limits.ts";
 
 /** The id of an outstanding write. */
-export interface NamedWrite {
+export interface DeduplicatedWrite {
   /** The id to attach to the next attempt. */
   name(format: ResultFormat): SessionName;
   /** Releases the id when the caller no longer waits for the result. */
@@ -56,9 +56,12 @@ export class ForwardingSession {
    * Assigns the next id. The session must have been opened.
    * @throws {OperatingError} `overloaded`.
    */
-  begin(): NamedWrite {
+  begin(): DeduplicatedWrite {
     if (this.#outstanding.size >= FORWARDED_WRITES_MAX) {
-      throw new OperatingError("overloaded", "Cannot forward write: too many forwarded writes are in flight");
+      throw new OperatingError(
+        "overloaded",
+        "Cannot forward write: too many forwarded writes are in flight",
+      );
     }
     const sequence = ++this.#sequence;
     this.#outstanding.add(sequence);

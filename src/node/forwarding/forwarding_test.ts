@@ -8,7 +8,7 @@ import type { Clock, Timer } from "../../os/clock.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { NOBODY } from "../../raft/types.ts";
 import { FORWARD_RETRY_MS, Forwarding } from "./forwarding.ts";
-import { LeaderWaits } from "../membership/leader_waiters.ts";
+import { LeaderWaiters } from "../membership/leader_waiters.ts";
 import type { Node } from "../node.ts";
 import { settle, writePayload } from "../testing/fakes.ts";
 
@@ -28,13 +28,13 @@ function follower(clock: Clock): Node {
     leaderWaits: {
       present: LEADER,
       untilOther: (_: number, timeoutMs: number) => clock.sleep(timeoutMs),
-      whileLeading: (_: number, watch: { readonly onLook: (nowMs: number) => void }) => {
-        const look = (): Timer =>
+      whileLeading: (_: number, watch: { readonly onPoll: (nowMs: number) => void }) => {
+        const poll = (): Timer =>
           clock.startTimer(TICK_MS, () => {
-            watch.onLook(clock.monotonicMs());
-            timer = look();
+            watch.onPoll(clock.monotonicMs());
+            timer = poll();
           });
-        let timer = look();
+        let timer = poll();
         return () => timer.cancel();
       },
     },
@@ -43,7 +43,7 @@ function follower(clock: Clock): Node {
 }
 
 /** Forwards a write with an idempotency key. Its attempts fail with `codes`, in order. */
-async function passOn(codes: readonly ErrorCode[]): Promise<number> {
+async function forwardWrite(codes: readonly ErrorCode[]): Promise<number> {
   const clock = new FakeClock();
   let attempts = 0;
   const forwarding = new Forwarding({
@@ -74,15 +74,15 @@ async function passOn(codes: readonly ErrorCode[]): Promise<number> {
 
 Deno.test("Forwarding.write() reports no rejection if an earlier attempt may have succeeded (X1, X2)", async () => {
   for (const code of ["overloaded", "disk_full", "timeout", "keys_full", "not_ready"] as const) {
-    deepStrictEqual(await passOn(["outcome_unknown", code]), 2, code);
-    deepStrictEqual(await passOn(["not_leader", code]), 2, code);
+    deepStrictEqual(await forwardWrite(["outcome_unknown", code]), 2, code);
+    deepStrictEqual(await forwardWrite(["not_leader", code]), 2, code);
   }
 });
 
 Deno.test("Forwarding.write() retries with the next leader as soon as it is known (E5)", async () => {
   const clock = new FakeClock();
   let leaderId = LEADER;
-  const leaderWaits = new LeaderWaits(
+  const leaderWaits = new LeaderWaiters(
     clock,
     () => ({ leaderId, isKnown: true, isStopping: false }),
   );
@@ -112,7 +112,7 @@ Deno.test("Forwarding.write() retries with the next leader as soon as it is know
   await settle();
   deepStrictEqual(asked, [LEADER]);
   leaderId = nodeId(3);
-  leaderWaits.look();
+  leaderWaits.poll();
   await settle();
   deepStrictEqual(asked, [LEADER, leaderId]);
   strictEqual((await answer).raftIndex, 10);

@@ -53,7 +53,7 @@ export class AppendQueue {
   #diskFull = false;
   #isStopping = false;
   /** Entries were dropped, so no later entries may be written. */
-  #isGivenUp = false;
+  #hasDroppedEntries = false;
   #idle: (() => void)[] = [];
   /** The latency of each fsync. */
   readonly syncTimes = new Histogram();
@@ -86,7 +86,7 @@ export class AppendQueue {
 
   /** Queues work, and starts it if the queue is idle. */
   add(work: AppendWork): void {
-    if (this.#isGivenUp || this.#isToBeLost(work)) return;
+    if (this.#hasDroppedEntries || this.#shouldDrop(work)) return;
     this.#waiting.push(work);
     this.#next();
   }
@@ -96,7 +96,7 @@ export class AppendQueue {
    * again with each heartbeat, so hours of queued responses would exhaust memory. Raft tolerates
    * lost messages.
    */
-  #isToBeLost({ entries, hardState }: AppendWork): boolean {
+  #shouldDrop({ entries, hardState }: AppendWork): boolean {
     const last = this.#waiting.at(-1);
     if (!this.#diskFull || entries.length > 0 || last === undefined || "run" in last) return false;
     return last.hardState === hardState;
@@ -109,7 +109,7 @@ export class AppendQueue {
    */
   runExclusive(task: () => Promise<void>, { mayMakeRoom = false } = {}): Promise<void> {
     return new Promise((resolve, reject) => {
-      if (this.#isGivenUp) return reject(fullDisk());
+      if (this.#hasDroppedEntries) return reject(fullDisk());
       const run = (): Promise<void> => task().then(resolve, reject);
       this.#waiting.push({ run, refuse: reject, mayMakeRoom });
       this.#next();
@@ -230,7 +230,7 @@ export class AppendQueue {
   }
 
   #dropAll(): void {
-    this.#isGivenUp = true;
+    this.#hasDroppedEntries = true;
     for (const each of this.#waiting.splice(0)) if ("run" in each) each.refuse(fullDisk());
   }
 }

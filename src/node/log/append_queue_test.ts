@@ -48,7 +48,7 @@ function setUp(): {
   log: RecordingLog;
   queue: AppendQueue;
   clock: FakeClock;
-  fates: string[];
+  outcomes: string[];
   /** Whether nothing else needs the thread. */
   idle: { is: boolean };
   work: (entries: readonly LogEntry[]) => AppendWork;
@@ -57,23 +57,23 @@ function setUp(): {
 } {
   const log = new RecordingLog();
   const clock = new FakeClock();
-  const fates: string[] = [];
+  const outcomes: string[] = [];
   const idle = { is: false };
   const queue = new AppendQueue({
     log: log as unknown as LogPort,
     tail: new EntryTail({ from: logIndex(1), sizeBytesMax: 1000 }),
     clock,
     isIdle: () => idle.is,
-    onFatal: (error) => fates.push(`fatal ${error instanceof Error ? error.message : error}`),
+    onFatal: (error) => outcomes.push(`fatal ${error instanceof Error ? error.message : error}`),
   });
   const work = (entries: readonly LogEntry[]): AppendWork => ({
     entries,
     hardState: HARD_STATE,
     mustSync: true,
-    onDurable: () => fates.push(`durable ${entries.map((each) => each.index)}`),
+    onDurable: () => outcomes.push(`durable ${entries.map((each) => each.index)}`),
   });
   const lazyWork = (): AppendWork => ({ ...work([]), mustSync: false });
-  return { log, queue, clock, fates, idle, work, lazyWork };
+  return { log, queue, clock, outcomes, idle, work, lazyWork };
 }
 
 /** Lets promise reactions run. */
@@ -82,7 +82,7 @@ async function settle(): Promise<void> {
 }
 
 Deno.test("AppendQueue writes nothing while a sync is in flight, then all queued work at once (D6)", async () => {
-  const { log, queue, fates, work } = setUp();
+  const { log, queue, outcomes, work } = setUp();
   queue.add(work([entry(1)]));
   queue.add(work([entry(2)]));
   queue.add(work([entry(3), entry(4)]));
@@ -90,10 +90,10 @@ Deno.test("AppendQueue writes nothing while a sync is in flight, then all queued
   log.syncs[0]?.resolve();
   await settle();
   deepStrictEqual(log.calls, ["append 1/1", "sync", "append 2/1,3/1,4/1", "sync"]);
-  deepStrictEqual(fates, ["durable 1"]);
+  deepStrictEqual(outcomes, ["durable 1"]);
   log.syncs[1]?.resolve();
   await settle();
-  deepStrictEqual(fates, ["durable 1", "durable 2", "durable 3,4"]);
+  deepStrictEqual(outcomes, ["durable 1", "durable 2", "durable 3,4"]);
 });
 
 Deno.test("AppendQueue lets a sync block the thread after eight consecutive idle syncs", async () => {
@@ -121,19 +121,19 @@ Deno.test("AppendQueue joins batches so that a later one replaces the entries it
 });
 
 Deno.test("AppendQueue defers a change of only the commit index to the next write", async () => {
-  const { log, queue, fates, work, lazyWork } = setUp();
+  const { log, queue, outcomes, work, lazyWork } = setUp();
   queue.add(lazyWork());
-  deepStrictEqual([log.calls, fates], [[], ["durable "]]);
+  deepStrictEqual([log.calls, outcomes], [[], ["durable "]]);
   queue.add(work([entry(1)]));
   queue.add(lazyWork());
-  strictEqual(fates.length, 1);
+  strictEqual(outcomes.length, 1);
   log.syncs[0]?.resolve();
   await settle();
-  deepStrictEqual([log.calls.length, fates.length], [2, 3]);
+  deepStrictEqual([log.calls.length, outcomes.length], [2, 3]);
 });
 
 Deno.test("AppendQueue retries the same entries after a full disk, and reports it meanwhile", async () => {
-  const { log, queue, clock, fates, work } = setUp();
+  const { log, queue, clock, outcomes, work } = setUp();
   log.fullTimes = 1;
   queue.add(work([entry(1)]));
   queue.add(work([entry(2)]));
@@ -143,16 +143,16 @@ Deno.test("AppendQueue retries the same entries after a full disk, and reports i
   deepStrictEqual([queue.isDiskFull, log.calls], [false, ["append 1/1,2/1", "sync"]]);
   log.syncs[0]?.resolve();
   await settle();
-  deepStrictEqual(fates, ["durable 1", "durable 2"]);
+  deepStrictEqual(outcomes, ["durable 1", "durable 2"]);
 });
 
 Deno.test("AppendQueue acknowledges nothing when a sync fails", async () => {
-  const { log, queue, fates, work } = setUp();
+  const { log, queue, outcomes, work } = setUp();
   queue.add(work([entry(1)]));
   queue.add(work([entry(2)]));
   log.syncs[0]?.reject(new FatalError(74, "sync refused"));
   await settle();
-  deepStrictEqual(fates, ["fatal sync refused"]);
+  deepStrictEqual(outcomes, ["fatal sync refused"]);
   strictEqual(log.calls.length, 2);
 });
 
@@ -174,7 +174,7 @@ Deno.test("AppendQueue.runExclusive() runs between two writes and passes its err
 });
 
 Deno.test("AppendQueue.stop() drops entries that hit a full disk, and all later ones", async () => {
-  const { log, queue, clock, fates, work } = setUp();
+  const { log, queue, clock, outcomes, work } = setUp();
   log.fullTimes = 2;
   queue.add(work([entry(1)]));
   const marker = queue.runExclusive(() => Promise.resolve());
@@ -185,11 +185,11 @@ Deno.test("AppendQueue.stop() drops entries that hit a full disk, and all later 
   await idle;
   queue.add(work([entry(2)]));
   await rejects(queue.runExclusive(() => Promise.resolve()), { code: "disk_full" });
-  deepStrictEqual([log.calls, fates], [[], []]);
+  deepStrictEqual([log.calls, outcomes], [[], []]);
 });
 
 Deno.test("AppendQueue.stop() still writes entries that fit", async () => {
-  const { log, queue, fates, work } = setUp();
+  const { log, queue, outcomes, work } = setUp();
   queue.add(work([entry(1)]));
   queue.add(work([entry(2)]));
   queue.stop();
@@ -197,11 +197,11 @@ Deno.test("AppendQueue.stop() still writes entries that fit", async () => {
   await settle();
   log.syncs[1]?.resolve();
   await queue.untilIdle();
-  deepStrictEqual(fates, ["durable 1", "durable 2"]);
+  deepStrictEqual(outcomes, ["durable 1", "durable 2"]);
 });
 
 Deno.test("AppendQueue writes large entries in pieces and in order, and retries after a full disk", async () => {
-  const { log, queue, clock, fates, work } = setUp();
+  const { log, queue, clock, outcomes, work } = setUp();
   const large = { ...entry(2), payload: new Uint8Array(LARGE_ENTRY_BYTES) };
   log.fullTimes = 1;
   queue.add(work([entry(1), large]));
@@ -216,7 +216,7 @@ Deno.test("AppendQueue writes large entries in pieces and in order, and retries 
   deepStrictEqual([queue.isDiskFull, queue.isBusy], [false, true]);
   log.syncs[0]?.resolve();
   await settle();
-  deepStrictEqual(fates, ["durable 1,2", "durable 3"]);
+  deepStrictEqual(outcomes, ["durable 1,2", "durable 3"]);
   queue.add(work([{ ...large, index: logIndex(4), payload: large.payload.subarray(1) }]));
   deepStrictEqual(log.calls.slice(4), ["append 4/1", "sync"]);
 });

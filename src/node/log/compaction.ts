@@ -20,8 +20,8 @@ import type { LogPort, QueryPort, SnapshotPort } from "../ports.ts";
 export const TRAILING_LOG_BYTES = 256 * 1024 * 1024;
 
 /** The number of polls while waiting for an entry to be applied, and their interval. */
-const APPLIED_LOOKS_MAX = 50;
-const APPLIED_LOOK_MS = 20;
+const APPLIED_POLLS_MAX = 50;
+const APPLIED_POLL_MS = 20;
 
 /** The part of the state machine that compaction uses. */
 export type CompactionSource =
@@ -58,10 +58,10 @@ export class Compaction {
   #timer: Timer | undefined;
   #running: Promise<boolean> | undefined;
   /** The log's size after the last snapshot. Unknown at startup, so the whole log counts then. */
-  #sizeAtMarker = 0;
+  #sizeAtSnapshot = 0;
   #stopped = false;
   /** Abandons the wait for the database copy. */
-  #giveUpCopy = (): void => undefined;
+  #abandonCopy = (): void => undefined;
   #snapshotCount = 0;
 
   constructor(options: {
@@ -109,9 +109,9 @@ export class Compaction {
    */
   async stop(): Promise<void> {
     this.#stopped = true;
-    this.#giveUpCopy();
+    this.#abandonCopy();
     this.#timer?.cancel();
-    if (this.#running !== undefined) await ifRoom(this.#running);
+    if (this.#running !== undefined) await ignoreDiskFull(this.#running);
   }
 
   /**
@@ -120,7 +120,7 @@ export class Compaction {
    * @throws {OperatingError} `not_ready` after `stop`; `disk_full`.
    */
   async snapshot(options: { readonly trailingEntries: number }): Promise<boolean> {
-    if (this.#stopped) throw isShutDown();
+    if (this.#stopped) throw shutdownError();
     this.#running ??= this.#snapshot(options.trailingEntries).finally(() => {
       this.#running = undefined;
     });
@@ -135,26 +135,26 @@ export class Compaction {
     if (this.#stopped || !this.#isTrusted()) return;
     // Only whole segments are deleted. This record starts a new one, and the snapshot must cover
     // everything before it, while writes keep arriving.
-    await ifRoom(this.#saveMarker(this.#log.marker));
+    await ignoreDiskFull(this.#saveMarker(this.#log.marker));
     await this.#untilApplied(this.#log.lastIndex);
     if (this.#stopped || !this.#isTrusted()) return;
-    await ifRoom(this.snapshot({ trailingEntries: 0 }));
+    await ignoreDiskFull(this.snapshot({ trailingEntries: 0 }));
     if (this.#stopped || !this.#isTrusted()) return;
     // Purge even if no snapshot was needed, or if it was another caller's that keeps a tail.
     await this.#log.purge(this.#log.marker.index);
   }
 
-  /** Gives up after APPLIED_LOOKS_MAX polls; a later `dropApplied` tries again. */
+  /** Gives up after APPLIED_POLLS_MAX polls; a later `dropApplied` tries again. */
   async #untilApplied(index: LogIndex): Promise<void> {
-    for (let look = 0; look < APPLIED_LOOKS_MAX && !this.#stopped; look++) {
+    for (let poll = 0; poll < APPLIED_POLLS_MAX && !this.#stopped; poll++) {
       if (this.#stateMachine.applied.index >= index) return;
-      await this.#clock.sleep(APPLIED_LOOK_MS);
+      await this.#clock.sleep(APPLIED_POLL_MS);
     }
   }
 
   async #check(): Promise<void> {
     if (await this.#isDue() && !this.#stopped) {
-      await ifRoom(this.snapshot({ trailingEntries: this.#trailingEntries() }));
+      await ignoreDiskFull(this.snapshot({ trailingEntries: this.#trailingEntries() }));
     }
     if (!this.#stopped) this.start();
   }
@@ -168,7 +168,7 @@ export class Compaction {
 
   async #isDue(): Promise<boolean> {
     const entries = this.#stateMachine.applied.index - this.#log.marker.index;
-    const bytes = this.#log.sizeBytes - this.#sizeAtMarker;
+    const bytes = this.#log.sizeBytes - this.#sizeAtSnapshot;
     const { entriesMin, bytesMin, entriesSuffice } = this.#policy;
     if (entries === 0) return false;
     if (entriesSuffice === true && entries >= entriesMin) return true;
@@ -181,23 +181,23 @@ export class Compaction {
     if (!this.#isTrusted()) return false;
     if (this.#stateMachine.applied.index <= this.#log.marker.index) return false;
     // A new promise for each snapshot: a shared one would retain every race that waited on it.
-    const { promise: givenUp, resolve } = Promise.withResolvers<undefined>();
-    this.#giveUpCopy = () => resolve(undefined);
-    const marker = await Promise.race([this.#stateMachine.snapshot(), givenUp]);
-    if (marker === undefined) throw isShutDown();
+    const { promise: abandoned, resolve } = Promise.withResolvers<undefined>();
+    this.#abandonCopy = () => resolve(undefined);
+    const marker = await Promise.race([this.#stateMachine.snapshot(), abandoned]);
+    if (marker === undefined) throw shutdownError();
     if (!this.#isTrusted() || !(await this.#saveMarker(marker))) return false;
     const heldIndex = this.#heldIndex() ?? marker.index;
     await this.#log.purge(
       logIndex(Math.max(0, Math.min(marker.index - trailingEntries, heldIndex))),
     );
     await this.#stateMachine.releaseGenerations(marker.generation);
-    this.#sizeAtMarker = this.#log.sizeBytes;
+    this.#sizeAtSnapshot = this.#log.sizeBytes;
     this.#snapshotCount += 1;
     return true;
   }
 }
 
-function isShutDown(): OperatingError {
+function shutdownError(): OperatingError {
   return new OperatingError("not_ready", "raft is already shutdown");
 }
 
@@ -205,7 +205,7 @@ function isShutDown(): OperatingError {
  * Waits for a snapshot or its record, and ignores a full disk and shutdown. Neither changes
  * anything, and after a full disk the snapshot is due again at the next interval.
  */
-async function ifRoom(snapshot: Promise<boolean>): Promise<void> {
+async function ignoreDiskFull(snapshot: Promise<boolean>): Promise<void> {
   try {
     await snapshot;
   } catch (error) {

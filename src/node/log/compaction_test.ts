@@ -226,7 +226,7 @@ Deno.test("Compaction.dropApplied() waits only a limited time for stalled apply"
   const { compaction, log, stateMachine, clock } = setUp(20);
   stateMachine.applied = { ...stateMachine.applied, index: logIndex(18) };
   const dropped = compaction.dropApplied();
-  for (let look = 0; look < 100; look++) await pass(clock);
+  for (let poll = 0; poll < 100; poll++) await pass(clock);
   await dropped;
   deepStrictEqual(log.calls.slice(0, 3), ["marker 1", "marker 18", "purge 18"]);
 });

@@ -99,7 +99,7 @@ export class LogView implements LogStorage {
     this.#isFetching = true;
     const { from } = wanted;
     const isApplied = from <= this.#appliedIndex();
-    const fetched = isApplied ? this.#isFetched(wanted) : this.fetch(wanted).then(() => true);
+    const fetched = isApplied ? this.#fetchApplied(wanted) : this.fetch(wanted).then(() => true);
     return fetched.finally(() => {
       this.#isFetching = false;
       this.#wanted.delete(from);
@@ -107,7 +107,7 @@ export class LogView implements LogStorage {
   }
 
   /** Fetches applied entries only, for a peer. @returns false if they are corrupt. */
-  async #isFetched({ from, to, sizeBytesMax }: EntriesRange): Promise<boolean> {
+  async #fetchApplied({ from, to, sizeBytesMax }: EntriesRange): Promise<boolean> {
     const applied = logIndex(this.#appliedIndex() + 1);
     try {
       await this.fetch({ from, to: applied < to ? applied : to, sizeBytesMax });

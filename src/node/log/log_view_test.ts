@@ -139,8 +139,8 @@ Deno.test("LogView.fetchNext() reports corrupt applied entries without notifying
   // Nothing is read until the Raft core asks again.
   deepStrictEqual([view.fetchNext(), log.readCount], [undefined, 1]);
   strictEqual(view.entries(range(5, 7)), "unavailable");
-  const isToBeTold = await view.fetchNext();
-  deepStrictEqual([isToBeTold, places(view.entries(range(5, 7)))], [true, "5/1 6/1"]);
+  const shouldNotify = await view.fetchNext();
+  deepStrictEqual([shouldNotify, places(view.entries(range(5, 7)))], [true, "5/1 6/1"]);
   log.firstIndex = logIndex(6);
   strictEqual(view.entries(range(3, 10)), "compacted");
 });
@@ -149,8 +149,8 @@ Deno.test("LogView.fetchNext() reads no unapplied entries for a peer, and their 
   const { log, view, damage } = setUp(9, { applied: 6 });
   log.damagedIndex = 7;
   strictEqual(view.entries(range(3, 10)), "unavailable");
-  const isToBeTold = await view.fetchNext();
-  deepStrictEqual([isToBeTold, places(view.entries(range(3, 10)))], [true, "3/1 4/1 5/1 6/1"]);
+  const shouldNotify = await view.fetchNext();
+  deepStrictEqual([shouldNotify, places(view.entries(range(3, 10)))], [true, "3/1 4/1 5/1 6/1"]);
   strictEqual(view.entries(range(7, 10)), "unavailable");
   await rejects(view.fetchNext() ?? Promise.resolve(), FatalError);
   deepStrictEqual(damage, []);

@@ -53,20 +53,20 @@ export class AppliedMembers {
    * Computes the configuration and member table to store with `payload`, which must be the next
    * configuration change.
    */
-  behind(payload: Uint8Array): Pick<AppliedState, "configuration" | "members"> {
+  after(payload: Uint8Array): Pick<AppliedState, "configuration" | "members"> {
     const change = readChange(payload);
     const outcome = changeConfiguration(this.#configuration, change);
-    const behind = outcome.kind === "changed" ? outcome.configuration : this.#configuration;
-    const table = this.#tableBehind(change, behind);
+    const after = outcome.kind === "changed" ? outcome.configuration : this.#configuration;
+    const table = this.#tableAfter(change, after);
     return {
-      configuration: encodeConfiguration(behind),
+      configuration: encodeConfiguration(after),
       members: table && encodeMemberTable(table),
     };
   }
 
   /** Records that `change` was applied, and that the Raft core derived `configuration` from it. */
   change(change: ConfChange, configuration: ConfState): void {
-    this.#table = this.#tableBehind(change, configuration);
+    this.#table = this.#tableAfter(change, configuration);
     this.#configuration = configuration;
   }
 
@@ -77,11 +77,11 @@ export class AppliedMembers {
   }
 
   /** The table with the change's rows added, and the rows of non-members removed. */
-  #tableBehind(change: ConfChange, behind: ConfState): MemberTable | undefined {
+  #tableAfter(change: ConfChange, after: ConfState): MemberTable | undefined {
     if (this.#table === undefined) return undefined;
     const put = change.context.length === 0 ? NO_MEMBERS : decodeMemberTable(change.context);
     assert(put !== undefined, "AppliedMembers: invalid member rows in a change");
-    return changeMembers(this.#table, { put: put.members, memberIds: allMembers(behind) });
+    return changeMembers(this.#table, { put: put.members, memberIds: allMembers(after) });
   }
 }
 

@@ -14,7 +14,7 @@ import type { Membership } from "./membership.ts";
 import type { Node } from "../node.ts";
 
 /** What another node reports about itself. */
-export interface MemberAnswer {
+export interface MemberInfo {
   readonly apiUrl: string;
   readonly version: string;
   readonly leader: boolean;
@@ -27,7 +27,7 @@ export interface MemberReport {
   readonly address: string;
   readonly voter: boolean;
   readonly contact:
-    | (MemberAnswer & { readonly reachable: true; readonly durationMs: number })
+    | (MemberInfo & { readonly reachable: true; readonly durationMs: number })
     | { readonly reachable: false; readonly error: string };
 }
 
@@ -45,26 +45,26 @@ export interface ClusterViewOptions {
   readonly ask: (
     row: MemberRow,
     options: { readonly timeoutMs: number },
-  ) => Promise<MemberAnswer>;
+  ) => Promise<MemberInfo>;
   /**
    * Sends an operation to the leader.
    * @throws {OperatingError} `not_ready` if it did not reach the leader.
    */
   readonly order: (
     leader: MemberRow,
-    order: LeaderOrder,
+    order: LeaderOperation,
     options: OrderOptions,
   ) => Promise<void>;
 }
 
 /** A cluster operation that only the leader can perform. */
-export type LeaderOrder =
+export type LeaderOperation =
   | { readonly kind: "remove"; readonly name: string }
   | { readonly kind: "transfer_leader"; readonly to: NodeId | undefined }
   | { readonly kind: "set_time" };
 
 /** The maximum number of attempts for an operation while the leader changes. */
-const ORDER_ATTEMPTS_MAX = 4;
+const OPERATION_ATTEMPTS_MAX = 4;
 
 /**
  * How long an otherwise complete node waits for its SQLite extensions to be adopted. They may have
@@ -137,16 +137,16 @@ export class ClusterView {
   ): Promise<MemberReport> {
     const { clock, node, version, ask } = this.#options;
     const startedMs = clock.monotonicMs();
-    const facts = { id: row.name, address: row.raftAddress, voter: this.isVoter(row) };
+    const member = { id: row.name, address: row.raftAddress, voter: this.isVoter(row) };
     try {
       const answer = row.nodeId === node.id
         ? { apiUrl: row.apiUrl, version, leader: node.isLeader }
         : await ask(row, options);
       const durationMs = Math.max(clock.monotonicMs() - startedMs, 0.001);
-      return { ...facts, contact: { reachable: true, ...answer, durationMs } };
+      return { ...member, contact: { reachable: true, ...answer, durationMs } };
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
-      return { ...facts, contact: { reachable: false, error: error.message } };
+      return { ...member, contact: { reachable: false, error: error.message } };
     }
   }
 
@@ -156,8 +156,8 @@ export class ClusterView {
     // Wait until the removal is applied here, so that the client's next request sees it.
     const { clock } = this.#options;
     const untilMs = clock.monotonicMs() + options.timeoutMs;
-    const isThere = (): boolean => this.members.some((row) => row.name === name);
-    while (isThere() && clock.monotonicMs() < untilMs) await clock.sleep(5);
+    const isPresent = (): boolean => this.members.some((row) => row.name === name);
+    while (isPresent() && clock.monotonicMs() < untilMs) await clock.sleep(5);
   }
 
   /**
@@ -181,25 +181,25 @@ export class ClusterView {
     await this.#order({ kind: "set_time" }, options);
   }
 
-  async #order(order: LeaderOrder, options: OrderOptions): Promise<void> {
+  async #order(order: LeaderOperation, options: OrderOptions): Promise<void> {
     const { clock, node, membership } = this.#options;
     for (let attempt = 1;; attempt++) {
       await node.leaderWaits.untilKnown(Math.min(options.timeoutMs, LEADER_WAIT_MS_MAX));
       const { leader } = membership;
       if (leader === undefined) throw notLeader();
       try {
-        if (node.isLeader) return await this.#carryOut(order);
+        if (node.isLeader) return await this.#executeLocally(order);
         return await this.#options.order(leader, order, options);
       } catch (error) {
         // The node is no longer the leader, or was not reached and may have just died.
         const isRefused = isCode(error, "not_leader") || isCode(error, "not_ready");
-        if (!isRefused || attempt >= ORDER_ATTEMPTS_MAX) throw error;
+        if (!isRefused || attempt >= OPERATION_ATTEMPTS_MAX) throw error;
         await clock.sleep(50);
       }
     }
   }
 
-  async #carryOut(order: LeaderOrder): Promise<void> {
+  async #executeLocally(order: LeaderOperation): Promise<void> {
     const { node, membership } = this.#options;
     switch (order.kind) {
       case "remove":

@@ -19,8 +19,8 @@ Deno.test("ClusterView.isComplete waits a limited time for extensions", () => {
       clock,
       version: "",
       votersMin: 1,
-      ask: () => Promise.reject(new Error("nobody is there")),
-      order: () => Promise.reject(new Error("nobody is there")),
+      ask: () => Promise.reject(new Error("no peer")),
+      order: () => Promise.reject(new Error("no peer")),
     });
   const view = make();
   ok(!view.isComplete);
@@ -45,7 +45,7 @@ Deno.test("ClusterView retries with the next leader an operation that did not re
     clock,
     version: "",
     votersMin: 1,
-    ask: () => Promise.reject(new Error("nobody is there")),
+    ask: () => Promise.reject(new Error("no peer")),
     order: ({ nodeId: leader }) => {
       asked.push(leader);
       if (leader === 3) return Promise.resolve();
@@ -75,7 +75,7 @@ Deno.test("ClusterView.leaderReport() reports the leader on a node that has not 
     version: "",
     votersMin: 1,
     ask: () => Promise.resolve({ apiUrl: "http://b:4001", version: "", leader: true }),
-    order: () => Promise.reject(new Error("nobody is there")),
+    order: () => Promise.reject(new Error("no peer")),
   });
   strictEqual((await view.leaderReport({ timeoutMs: 1_000 }))?.id, "b");
 });

@@ -18,7 +18,7 @@ export interface Leadership {
 }
 
 /** Bounded by the number of requests in flight, which src/http limits. */
-export class LeaderWaits {
+export class LeaderWaiters {
   readonly #clock: Clock;
   readonly #leadership: () => Leadership;
   readonly #waits = new InFlightMap<(leadership: Leadership) => void>();
@@ -54,21 +54,21 @@ export class LeaderWaits {
 
   /**
    * Watches `leader`. On each tick and possible leadership change, calls `onOther` if another node
-   * is the leader, and otherwise `onLook` with the monotonic time.
+   * is the leader, and otherwise `onPoll` with the monotonic time.
    * @returns a function that stops watching.
    */
   whileLeading(leader: NodeId, watch: {
     readonly onOther: () => void;
-    readonly onLook: (nowMs: number) => void;
+    readonly onPoll: (nowMs: number) => void;
   }): () => void {
     return this.#add(({ leaderId }) => {
       if (leaderId !== leader && leaderId !== NOBODY) watch.onOther();
-      else watch.onLook(this.#clock.monotonicMs());
+      else watch.onPoll(this.#clock.monotonicMs());
     });
   }
 
   /** Re-checks all waiters. */
-  look(): void {
+  poll(): void {
     if (this.#waits.size === 0) return;
     const leadership = this.#leadership();
     for (const wait of this.#waits.items()) wait(leadership);

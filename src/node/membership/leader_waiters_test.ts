@@ -2,72 +2,72 @@ import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { nodeId } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { NOBODY } from "../../raft/types.ts";
-import { type Leadership, LeaderWaits } from "./leader_waiters.ts";
+import { type Leadership, LeaderWaiters } from "./leader_waiters.ts";
 import { settle } from "../testing/fakes.ts";
 
 const FOLLOWING = { leaderId: nodeId(2), isKnown: true, isStopping: false };
 const ALONE = { leaderId: NOBODY, isKnown: false, isStopping: false };
 
-Deno.test("LeaderWaits.whileLeading() reports a new leader, but not the lack of one, until it is stopped (E5)", () => {
+Deno.test("LeaderWaiters.whileLeading() reports a new leader, but not the lack of one, until it is stopped (E5)", () => {
   const clock = new FakeClock();
   let leadership: Leadership = FOLLOWING;
-  const waits = new LeaderWaits(clock, () => leadership);
-  const told: string[] = [];
+  const waits = new LeaderWaiters(clock, () => leadership);
+  const events: string[] = [];
   const watch = (name: string): () => void =>
     waits.whileLeading(nodeId(2), {
-      onOther: () => told.push(`${name} other`),
-      onLook: (nowMs) => told.push(`${name} ${nowMs}`),
+      onOther: () => events.push(`${name} other`),
+      onPoll: (nowMs) => events.push(`${name} ${nowMs}`),
     });
   const endFirst = watch("first");
   watch("second");
   leadership = ALONE;
   clock.advance(99);
-  waits.look();
-  deepStrictEqual(told, ["first 99", "second 99"]);
+  waits.poll();
+  deepStrictEqual(events, ["first 99", "second 99"]);
   endFirst();
   leadership = { ...FOLLOWING, leaderId: nodeId(3) };
-  waits.look();
-  deepStrictEqual(told, ["first 99", "second 99", "second other"]);
+  waits.poll();
+  deepStrictEqual(events, ["first 99", "second 99", "second other"]);
 });
 
-Deno.test("LeaderWaits.untilKnown() resolves on an available leader, on timeout or on shutdown", async () => {
+Deno.test("LeaderWaiters.untilKnown() resolves on an available leader, on timeout or on shutdown", async () => {
   const clock = new FakeClock();
   let leadership: Leadership = ALONE;
-  const waits = new LeaderWaits(clock, () => leadership);
+  const waits = new LeaderWaiters(clock, () => leadership);
   const late = waits.untilKnown(50);
   const patient = waits.untilKnown(1000);
   clock.advance(50);
   strictEqual(await late, NOBODY);
   leadership = FOLLOWING;
-  waits.look();
+  waits.poll();
   strictEqual(await patient, 2);
   strictEqual(await waits.untilKnown(0), 2);
   leadership = ALONE;
   const last = waits.untilKnown(1000);
   leadership = { ...ALONE, isStopping: true };
-  waits.look();
+  waits.poll();
   strictEqual(await last, NOBODY);
   strictEqual(clock.timerCount, 0);
 });
 
-Deno.test("LeaderWaits.untilOther() resolves on a different available leader or on timeout", async () => {
+Deno.test("LeaderWaiters.untilOther() resolves on a different available leader or on timeout", async () => {
   const clock = new FakeClock();
   let leadership: Leadership = FOLLOWING;
-  const waits = new LeaderWaits(clock, () => leadership);
+  const waits = new LeaderWaiters(clock, () => leadership);
   let endedCount = 0;
   const wait = async (timeoutMs: number): Promise<void> => {
     await waits.untilOther(nodeId(2), timeoutMs);
     endedCount += 1;
   };
   const [short, long] = [wait(10), wait(20)];
-  for (leadership of [FOLLOWING, ALONE]) waits.look();
+  for (leadership of [FOLLOWING, ALONE]) waits.poll();
   await settle();
   strictEqual(endedCount, 0);
   clock.advance(10);
   await short;
   strictEqual(endedCount, 1);
   leadership = { ...FOLLOWING, leaderId: nodeId(3) };
-  waits.look();
+  waits.poll();
   await Promise.all([long, wait(20)]);
   strictEqual(endedCount, 3);
 });

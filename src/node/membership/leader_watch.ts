@@ -37,14 +37,14 @@ export class LeaderWatch implements NodeObserver {
   /** The boot nonces of exited processes, by member. */
   readonly #gone = new Map<NodeId, string>();
   /** Processes that were falsely reported dead, and until when such reports are ignored. */
-  readonly #doubtedUntilMs = new Map<string, number>();
+  readonly #ignoredUntilMs = new Map<string, number>();
   /** The suspected leader that caused the current election. */
   #suspect: NodeId = NOBODY;
   #timer: Timer | undefined;
   #termSeen = 0;
   /** Polls during one undecided election. Each abandoned election gives the next one more time. */
-  #looks = 0;
-  #looksMax = 0;
+  #polls = 0;
+  #pollsMax = 0;
   /** The leader at the last tick, and since when this node has followed it. */
   #followed: NodeId = NOBODY;
   #followedSinceMs = 0;
@@ -57,8 +57,8 @@ export class LeaderWatch implements NodeObserver {
 
   /** The transport has evidence that a member's process has exited. */
   onGone(member: NodeId, bootNonce: string): void {
-    const doubtedUntilMs = this.#doubtedUntilMs.get(`${member} ${bootNonce}`) ?? 0;
-    if (this.#clock.monotonicMs() < doubtedUntilMs) return;
+    const ignoredUntilMs = this.#ignoredUntilMs.get(`${member} ${bootNonce}`) ?? 0;
+    if (this.#clock.monotonicMs() < ignoredUntilMs) return;
     this.#gone.set(member, bootNonce);
     // Act only on new evidence: an earlier report says nothing about a member's current process.
     if (member === this.#node.leaderId) this.#maybeForget();
@@ -71,10 +71,10 @@ export class LeaderWatch implements NodeObserver {
     if (this.#suspect === member) this.#endSuspicion();
     if (gone !== bootNonce) return;
     const nowMs = this.#clock.monotonicMs();
-    for (const [key, untilMs] of this.#doubtedUntilMs) {
-      if (untilMs <= nowMs) this.#doubtedUntilMs.delete(key);
+    for (const [key, untilMs] of this.#ignoredUntilMs) {
+      if (untilMs <= nowMs) this.#ignoredUntilMs.delete(key);
     }
-    this.#doubtedUntilMs.set(`${member} ${bootNonce}`, nowMs + FALSE_EVIDENCE_MS);
+    this.#ignoredUntilMs.set(`${member} ${bootNonce}`, nowMs + FALSE_EVIDENCE_MS);
   }
 
   onRoleChanged(): void {
@@ -107,8 +107,8 @@ export class LeaderWatch implements NodeObserver {
     if (!loop.forgetLeader()) return;
     this.#suspect = leaderId;
     this.#termSeen = loop.raft.term;
-    this.#looks = 0;
-    this.#looksMax = 0;
+    this.#polls = 0;
+    this.#pollsMax = 0;
     const others = allVoters(loop.configuration).filter((id) => id !== leaderId);
     const rank = Math.max(0, others.indexOf(this.#node.id));
     this.#campaignIn(rank * EVIDENCE_RANK_MS + this.#entropy.below(EVIDENCE_SPREAD_MS));
@@ -132,14 +132,14 @@ export class LeaderWatch implements NodeObserver {
   #isUndecided({ term, role }: { readonly term: number; readonly role: string }): boolean {
     if (term !== this.#termSeen) {
       this.#termSeen = term;
-      this.#looks = 0;
+      this.#polls = 0;
       return true;
     }
     if (role !== "candidate") return false;
-    this.#looks += 1;
-    if (this.#looks <= this.#looksMax) return true;
-    this.#looks = 0;
-    this.#looksMax += 1;
+    this.#polls += 1;
+    if (this.#polls <= this.#pollsMax) return true;
+    this.#polls = 0;
+    this.#pollsMax += 1;
     return false;
   }
 

@@ -100,7 +100,7 @@ async function pass({ clock }: Watched, ms: number): Promise<void> {
 async function answer(
   { node }: Watched,
   { ballot, term: inTerm }: VoteRequest,
-  verdict: "granted" | "refused",
+  outcome: "granted" | "refused",
 ): Promise<void> {
   const nothing = { commit: logIndex(0), commitTerm: term(0) };
   const envelope = { from: OTHER, to: node.id, term: inTerm };
@@ -108,7 +108,7 @@ async function answer(
     kind: "vote_response",
     ...envelope,
     ballot,
-    isGranted: verdict === "granted",
+    isGranted: outcome === "granted",
     ...nothing,
   });
   await settle();

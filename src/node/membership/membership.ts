@@ -31,13 +31,13 @@ import type { Node, NodeObserver } from "../node.ts";
 const MEMBER_CHANGES_WAITING_MAX = 64;
 
 /** How often the leader checks for learners to promote and members to reap. */
-export const LOOK_MS = 100;
+export const POLL_MS = 100;
 
 /** A poll that is later than this means that this node was suspended, not that others were down. */
-const LATE_LOOK_MS = 1_000;
+const LATE_POLL_MS = 1_000;
 
 /** The maximum backoff before a member retries a rejected change of its name or address. */
-const WISH_PAUSE_MS_MAX = 5_000;
+const OWN_UPDATE_BACKOFF_MS_MAX = 5_000;
 
 /**
  * How long a joining node waits for the previous owner of its name to be detected as down. After a
@@ -73,12 +73,12 @@ const EXTENSIONS_WAIT_MS = 2_000;
 const OWN_REFUSALS: ReadonlySet<ErrorCode> = new Set(["conflict", "internal", "unauthorized"]);
 
 /** The row that a node asks to have in the member table. */
-export type JoinWish = Omit<MemberRow, "nodeId">;
+export type JoinRequest = Omit<MemberRow, "nodeId">;
 
 export interface MembershipOptions {
   readonly node: Node;
   /** This member as it is currently configured. */
-  readonly self: JoinWish;
+  readonly self: JoinRequest;
   readonly clock: Clock;
   /** Whether this node is connected to a member's process. */
   readonly isAlive: (member: NodeId) => boolean;
@@ -110,24 +110,24 @@ export class Membership implements NodeObserver {
   readonly #options: MembershipOptions;
   readonly #seenMs = new Map<number, number>();
   /** When each member was added; -Infinity for those that were members at startup. */
-  readonly #cameMs = new Map<number, number>();
+  readonly #addedMs = new Map<number, number>();
   #last: Promise<unknown> = Promise.resolve();
   #waiting = 0;
-  #nextLookMs = 0;
-  #isLooking = false;
+  #nextPollMs = 0;
+  #isPolling = false;
   /** When to retry updating this node's row, and the backoff after the next rejection. */
-  #nextWishMs = 0;
-  #wishPauseMs = LOOK_MS;
+  #nextOwnUpdateMs = 0;
+  #ownUpdateBackoffMs = POLL_MS;
   /** The highest feature level proposed, whether or not it is known to be in the log. */
   #levelAsked = 0;
-  #refusalTold: string | undefined;
+  #reportedRefusal: string | undefined;
   #wasMember: boolean;
 
   constructor(options: MembershipOptions) {
     this.#options = options;
     this.#wasMember = this.own !== undefined;
-    for (const row of this.table.members) this.#cameMs.set(row.nodeId, -Infinity);
-    this.#tellRefusal();
+    for (const row of this.table.members) this.#addedMs.set(row.nodeId, -Infinity);
+    this.#reportRefusal();
   }
 
   /** All members, as of the applied index. */
@@ -161,26 +161,29 @@ export class Membership implements NodeObserver {
   }
 
   /**
-   * Adds a node as a learner, or updates the row of an existing member. `assertFit` throws if a new
-   * node is incompatible with the cluster; it runs after all earlier changes have finished.
+   * Adds a node as a learner, or updates the row of an existing member. `assertCompatible` throws
+   * if a new node is incompatible with the cluster; it runs after all earlier changes have
+   * finished.
    * @returns the member's node id.
    * @throws {OperatingError} `not_leader`; `conflict` if the name or address belongs to a live
    * member, or the node's build does not support the cluster's feature level.
    */
   async join(
-    wish: JoinWish,
+    request: JoinRequest,
     featureLevel: number,
-    assertFit?: () => void,
+    assertCompatible?: () => void,
   ): Promise<NodeId> {
-    await this.#untilPredecessorIsGone(wish);
-    return await this.#inTurn(async () => {
+    await this.#untilPredecessorIsGone(request);
+    return await this.#serialize(async () => {
       // An earlier leader may have proposed this same join, and it may be applied during the wait.
-      if (assertFit !== undefined && this.#rowOf(wish) === undefined) await this.#untilSettled();
-      const known = this.#rowOf(wish);
-      if (known !== undefined) return await this.#update(known, wish);
+      if (assertCompatible !== undefined && this.#rowOf(request) === undefined) {
+        await this.#untilSettled();
+      }
+      const known = this.#rowOf(request);
+      if (known !== undefined) return await this.#update(known, request);
       this.#assertLevel(featureLevel);
-      assertFit?.();
-      return await this.#admit(wish);
+      assertCompatible?.();
+      return await this.#admit(request);
     });
   }
 
@@ -191,7 +194,7 @@ export class Membership implements NodeObserver {
    * a quorum.
    */
   remove(name: string): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       const row = this.#find((each) => each.name === name);
       if (row === undefined) {
         if (!this.#options.node.isLeader) throw notLeader();
@@ -224,16 +227,16 @@ export class Membership implements NodeObserver {
   }
 
   onTick(nowMs: number): void {
-    if (nowMs < this.#nextLookMs || this.#isLooking) return;
+    if (nowMs < this.#nextPollMs || this.#isPolling) return;
     // Connections broke while this node was suspended. Without a reset, those members would count
     // as down for the whole time, and be reaped.
-    if (nowMs > this.#nextLookMs + LATE_LOOK_MS) this.#seenMs.clear();
-    this.#nextLookMs = nowMs + LOOK_MS;
-    this.#isLooking = true;
-    const look = this.#look(nowMs).finally(() => {
-      this.#isLooking = false;
+    if (nowMs > this.#nextPollMs + LATE_POLL_MS) this.#seenMs.clear();
+    this.#nextPollMs = nowMs + POLL_MS;
+    this.#isPolling = true;
+    const poll = this.#poll(nowMs).finally(() => {
+      this.#isPolling = false;
     });
-    runInBackground(look, this.#options.onFatal);
+    runInBackground(poll, this.#options.onFatal);
   }
 
   onRoleChanged(): void {
@@ -247,44 +250,48 @@ export class Membership implements NodeObserver {
     this.#wasMember ||= isMember;
     const nowMs = this.#options.clock.monotonicMs();
     const ids = new Set(this.table.members.map((row) => row.nodeId));
-    for (const id of this.#cameMs.keys()) if (!ids.has(id)) this.#cameMs.delete(id);
-    for (const id of ids) if (!this.#cameMs.has(id)) this.#cameMs.set(id, nowMs);
+    for (const id of this.#addedMs.keys()) if (!ids.has(id)) this.#addedMs.delete(id);
+    for (const id of ids) if (!this.#addedMs.has(id)) this.#addedMs.set(id, nowMs);
   }
 
   /**
    * Runs each task even if an earlier one failed: a leader that cannot update its own row still
    * promotes learners.
    */
-  async #look(nowMs: number): Promise<void> {
+  async #poll(nowMs: number): Promise<void> {
     const { node } = this.#options;
     const { own } = this;
-    this.#tellRefusal();
-    if (own !== undefined && !isAsWished(own, this.#options.self) && nowMs >= this.#nextWishMs) {
-      await ifPossible(this.#wishOwn(nowMs));
+    this.#reportRefusal();
+    if (
+      own !== undefined && !rowMatches(own, this.#options.self) && nowMs >= this.#nextOwnUpdateMs
+    ) {
+      await ignoreRejection(this.#updateOwnRow(nowMs));
     }
-    if (node.isReady && node.isLeader) await ifPossible(this.#promote());
-    if (node.isReady && node.isLeader) await ifPossible(this.#reap(nowMs));
+    if (node.isReady && node.isLeader) await ignoreRejection(this.#promote());
+    if (node.isReady && node.isLeader) await ignoreRejection(this.#reap(nowMs));
     if (node.isReady && node.isLeader && node.featureLevel < FEATURE_LEVEL) {
-      await ifPossible(this.#inTurn(() => this.#raiseLevel()));
+      await ignoreRejection(this.#serialize(() => this.#raiseLevel()));
     }
     if (node.isReady && node.isLeader && this.areExtensionsWanted) {
-      await ifPossible(this.#inTurn(() => this.#useExtensions()));
+      await ignoreRejection(this.#serialize(() => this.#useExtensions()));
     }
   }
 
   /** Updates this node's row, with exponential backoff: the conflict may or may not go away. */
-  async #wishOwn(nowMs: number): Promise<void> {
+  async #updateOwnRow(nowMs: number): Promise<void> {
     try {
-      await this.#tellOwn();
-      this.#wishPauseMs = LOOK_MS;
+      await this.#sendOwnRow();
+      this.#ownUpdateBackoffMs = POLL_MS;
     } catch (error) {
       const isRefused = error instanceof OperatingError &&
         OWN_REFUSALS.has(error.code);
       if (!isRefused) throw error;
-      this.#nextWishMs = nowMs + this.#wishPauseMs;
-      if (this.#wishPauseMs === WISH_PAUSE_MS_MAX) return;
-      this.#wishPauseMs = Math.min(2 * this.#wishPauseMs, WISH_PAUSE_MS_MAX);
-      if (this.#wishPauseMs === WISH_PAUSE_MS_MAX) this.#options.onOwnRefused(error.message);
+      this.#nextOwnUpdateMs = nowMs + this.#ownUpdateBackoffMs;
+      if (this.#ownUpdateBackoffMs === OWN_UPDATE_BACKOFF_MS_MAX) return;
+      this.#ownUpdateBackoffMs = Math.min(2 * this.#ownUpdateBackoffMs, OWN_UPDATE_BACKOFF_MS_MAX);
+      if (this.#ownUpdateBackoffMs === OWN_UPDATE_BACKOFF_MS_MAX) {
+        this.#options.onOwnRefused(error.message);
+      }
     }
   }
 
@@ -292,7 +299,7 @@ export class Membership implements NodeObserver {
    * A leader that dials this node's old address cannot reach it, so the leader may be unknown here.
    * Any other connected member can forward the update.
    */
-  async #tellOwn(): Promise<void> {
+  async #sendOwnRow(): Promise<void> {
     const { node, self, isAlive, announce } = this.#options;
     if (node.isLeader) {
       if (node.isReady) await this.join(self, FEATURE_LEVEL);
@@ -311,7 +318,7 @@ export class Membership implements NodeObserver {
       const isCaughtUp = member.isActive && member.state === "replicate" &&
         lag <= PROMOTION_LAG_ENTRIES_MAX;
       if (!isCaughtUp) continue;
-      await this.#inTurn(async () => {
+      await this.#serialize(async () => {
         // The preceding change may have removed it. It would become a voter without a row, which
         // could never be removed.
         if (!this.#mayVote(member.id)) return;
@@ -334,7 +341,7 @@ export class Membership implements NodeObserver {
         : reapAfterMs.readOnly;
       const goneMs = this.#goneMs(id, nowMs);
       if (limitMs === 0 || goneMs < limitMs) continue;
-      await this.#inTurn(async () => {
+      await this.#serialize(async () => {
         // It may have reconnected by now, or another node may have taken its name.
         const isMember = this.#find((each) => each.nodeId === id) !== undefined;
         if (isMember && !isAlive(id)) await this.#removeMember(row);
@@ -384,7 +391,7 @@ export class Membership implements NodeObserver {
     await this.#untilSettled();
     if (!this.areExtensionsWanted) return;
     await node.useExtensions(extensions);
-    this.#tellRefusal();
+    this.#reportRefusal();
   }
 
   /**
@@ -397,10 +404,10 @@ export class Membership implements NodeObserver {
   }
 
   /** Reports a rejected change of extensions once, even if no caller waited for the change. */
-  #tellRefusal(): void {
+  #reportRefusal(): void {
     const { node: { extensionsRefusal: refusal }, onExtensionsRefused } = this.#options;
-    if (refusal !== undefined && refusal !== this.#refusalTold) onExtensionsRefused(refusal);
-    this.#refusalTold = refusal;
+    if (refusal !== undefined && refusal !== this.#reportedRefusal) onExtensionsRefused(refusal);
+    this.#reportedRefusal = refusal;
   }
 
   #assertLevel(level: number): void {
@@ -413,73 +420,78 @@ export class Membership implements NodeObserver {
    * A node that returns without its data directory right after a power failure finds that its old
    * process still counts as alive. Waits for that to expire.
    */
-  async #untilPredecessorIsGone(wish: JoinWish): Promise<void> {
+  async #untilPredecessorIsGone(request: JoinRequest): Promise<void> {
     const { node, clock } = this.#options;
-    const isKnown = (): boolean => this.#rowOf(wish) !== undefined;
-    const isThere = (): boolean =>
-      this.#inTheWayOf(wish).some(({ nodeId: id }) => id !== node.id && this.#isThere(nodeId(id)));
+    const isKnown = (): boolean => this.#rowOf(request) !== undefined;
+    const isPresent = (): boolean =>
+      this.#conflictsOf(request).some(({ nodeId: id }) =>
+        id !== node.id && this.#isPresent(nodeId(id))
+      );
     const untilMs = clock.monotonicMs() + PREDECESSOR_WAIT_MS;
-    while (node.isLeader && !isKnown() && isThere() && clock.monotonicMs() < untilMs) {
-      await clock.sleep(LOOK_MS);
+    while (node.isLeader && !isKnown() && isPresent() && clock.monotonicMs() < untilMs) {
+      await clock.sleep(POLL_MS);
     }
   }
 
   /** Whether a member is connected, or was added too recently to tell. */
-  #isThere(id: NodeId): boolean {
+  #isPresent(id: NodeId): boolean {
     const { clock, isAlive } = this.#options;
-    return isAlive(id) || clock.monotonicMs() - (this.#cameMs.get(id) ?? -Infinity) < NEWCOMER_MS;
+    return isAlive(id) || clock.monotonicMs() - (this.#addedMs.get(id) ?? -Infinity) < NEWCOMER_MS;
   }
 
-  #rowOf({ incarnation }: JoinWish): MemberRow | undefined {
+  #rowOf({ incarnation }: JoinRequest): MemberRow | undefined {
     return this.#find((row) => isSameIdentity(row.incarnation, incarnation));
   }
 
-  #inTheWayOf(wish: JoinWish): readonly MemberRow[] {
+  #conflictsOf(request: JoinRequest): readonly MemberRow[] {
     return this.table.members.filter((row) =>
-      row.name === wish.name || row.raftAddress === wish.raftAddress
+      row.name === request.name || row.raftAddress === request.raftAddress
     );
   }
 
-  async #admit(wish: JoinWish): Promise<NodeId> {
+  async #admit(request: JoinRequest): Promise<NodeId> {
     const { node } = this.#options;
     if (!node.isLeader) throw notLeader();
     const { nextNodeId, members } = this.table;
-    const inTheWay = this.#inTheWayOf(wish);
-    for (const row of inTheWay) {
-      if (row.nodeId !== node.id && !this.#isThere(nodeId(row.nodeId))) continue;
-      const label = row.name === wish.name ? `name ${row.name}` : `address ${row.raftAddress}`;
+    const conflicts = this.#conflictsOf(request);
+    for (const row of conflicts) {
+      if (row.nodeId !== node.id && !this.#isPresent(nodeId(row.nodeId))) continue;
+      const label = row.name === request.name ? `name ${row.name}` : `address ${row.raftAddress}`;
       throw new OperatingError(
         "conflict",
         `Cannot join: the ${label} belongs to member ${row.nodeId}, which is alive; ` +
           "remove that member first, or choose a different one",
       );
     }
-    if (members.length - inTheWay.length >= MEMBERS_MAX) {
-      throw new OperatingError("conflict", `Cannot join: the cluster already has the maximum of ${MEMBERS_MAX} members`);
+    if (members.length - conflicts.length >= MEMBERS_MAX) {
+      throw new OperatingError(
+        "conflict",
+        `Cannot join: the cluster already has the maximum of ${MEMBERS_MAX} members`,
+      );
     }
     const id = nodeId(nextNodeId);
     const changes: ConfChangeSingle[] = [{ type: "add_learner", nodeId: id }];
-    for (const row of inTheWay) changes.push({ type: "remove", nodeId: nodeId(row.nodeId) });
-    await this.#change(changes, [{ ...wish, nodeId: id }]);
+    for (const row of conflicts) changes.push({ type: "remove", nodeId: nodeId(row.nodeId) });
+    await this.#change(changes, [{ ...request, nodeId: id }]);
     return id;
   }
 
-  async #update(known: MemberRow, wish: JoinWish): Promise<NodeId> {
+  async #update(known: MemberRow, request: JoinRequest): Promise<NodeId> {
     const { node } = this.#options;
     if (!node.isLeader) throw notLeader();
     const id = nodeId(known.nodeId);
-    const other = this.#find((row) => row.nodeId !== id && this.#hasLabelOf(row, wish));
+    const other = this.#find((row) => row.nodeId !== id && this.#hasLabelOf(row, request));
     if (other !== undefined) {
       throw new OperatingError(
         "conflict",
         `Cannot change member ${id}: its name or address belongs to member ${other.nodeId}`,
       );
     }
-    if (isAsWished(known, wish)) return id;
-    const isDemoted = wish.isReadOnly && isVoter(node.loop.configuration, id);
+    if (rowMatches(known, request)) return id;
+    const isDemoted = request.isReadOnly && isVoter(node.loop.configuration, id);
     if (isDemoted) await this.#untilQuorumWithout(id);
     const type = isDemoted ? "add_learner" : "update";
-    await this.#change([{ type, nodeId: id }], [{ ...wish, nodeId: id }]);
+    await this.#change([{ type, nodeId: id }], [{ ...request, nodeId: id }]);
     return id;
   }
 
@@ -488,12 +500,12 @@ export class Membership implements NodeObserver {
    * addresses are reassigned, a node may get the old address of a member that has not announced its
    * new one yet.
    */
-  #hasLabelOf(row: MemberRow, wish: JoinWish): boolean {
+  #hasLabelOf(row: MemberRow, request: JoinRequest): boolean {
     const { node, self, isAlive, labelsOf } = this.#options;
     const isSelf = row.nodeId === node.id;
-    if (!isSelf && !isAlive(nodeId(row.nodeId))) return row.name === wish.name;
+    if (!isSelf && !isAlive(nodeId(row.nodeId))) return row.name === request.name;
     const { name, raftAddress } = isSelf ? self : labelsOf(row);
-    return name === wish.name || raftAddress === wish.raftAddress;
+    return name === request.name || raftAddress === request.raftAddress;
   }
 
   async #removeMember(row: MemberRow): Promise<void> {
@@ -526,7 +538,7 @@ export class Membership implements NodeObserver {
     const untilMs = clock.monotonicMs() + VOTER_WAIT_MS;
     while (voters.includes(id) && gone.length * 2 >= others.length) {
       if (clock.monotonicMs() >= untilMs) throw this.#neededVoter(id, gone);
-      await clock.sleep(LOOK_MS);
+      await clock.sleep(POLL_MS);
       gone = findGone();
     }
   }
@@ -555,10 +567,10 @@ export class Membership implements NodeObserver {
   async #untilSuccessor(): Promise<NodeId | undefined> {
     const { node, clock, isAlive } = this.#options;
     const untilMs = clock.monotonicMs() + SUCCESSOR_MS_MAX;
-    const isAnyThere = (): boolean =>
+    const isAnyAlive = (): boolean =>
       node.loop.configuration.voters.some((each) => each !== node.id && isAlive(each));
     let found = this.#bestSuccessor();
-    while (found === undefined && isAnyThere() && clock.monotonicMs() < untilMs) {
+    while (found === undefined && isAnyAlive() && clock.monotonicMs() < untilMs) {
       await clock.sleep(2);
       found = this.#bestSuccessor();
     }
@@ -573,12 +585,12 @@ export class Membership implements NodeObserver {
     return able.sort((left, right) => right.match - left.match)[0]?.id;
   }
 
-  #find(isMeant: (row: MemberRow) => boolean): MemberRow | undefined {
-    return this.table.members.find(isMeant);
+  #find(matches: (row: MemberRow) => boolean): MemberRow | undefined {
+    return this.table.members.find(matches);
   }
 
   /** Runs changes one at a time, with a bounded queue. */
-  async #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
+  async #serialize<Result>(work: () => Promise<Result>): Promise<Result> {
     if (this.#waiting >= MEMBER_CHANGES_WAITING_MAX) {
       throw new OperatingError("overloaded", "Cannot change members: too many changes are pending");
     }
@@ -597,7 +609,7 @@ export class Membership implements NodeObserver {
 }
 
 /** Ignores lost leadership, a concurrent change or a rejection. The next poll retries. */
-async function ifPossible(work: Promise<void>): Promise<void> {
+async function ignoreRejection(work: Promise<void>): Promise<void> {
   try {
     await work;
   } catch (error) {
@@ -605,7 +617,7 @@ async function ifPossible(work: Promise<void>): Promise<void> {
   }
 }
 
-function isAsWished(row: MemberRow, wish: JoinWish): boolean {
-  return row.name === wish.name && row.raftAddress === wish.raftAddress &&
-    row.apiUrl === wish.apiUrl && row.isReadOnly === wish.isReadOnly;
+function rowMatches(row: MemberRow, request: JoinRequest): boolean {
+  return row.name === request.name && row.raftAddress === request.raftAddress &&
+    row.apiUrl === request.apiUrl && row.isReadOnly === request.isReadOnly;
 }

@@ -15,7 +15,7 @@ import type { Raft } from "../../raft/raft.ts";
 import type { Proposal, Proposals } from "../write/proposals.ts";
 
 /** One per event loop. */
-export class ChangeGate {
+export class MembershipGate {
   readonly #raft: Raft;
   #waiting: { readonly change: ConfChange; readonly proposal: Proposal } | undefined;
 

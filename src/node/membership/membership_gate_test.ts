@@ -22,7 +22,7 @@ const NOTHING = new Uint8Array(0);
 class Leader {
   readonly sent: Message[] = [];
   readonly loop: EventLoop;
-  readonly fates: string[] = [];
+  readonly outcomes: string[] = [];
 
   constructor() {
     const log = new MemoryLog();
@@ -97,8 +97,8 @@ class Leader {
       format: 0,
       queueDeadlineMs: 10_000,
       deadlineMs: 10_000,
-      resolve: ({ raftIndex }) => void this.fates.push(`${name} is entry ${raftIndex}`),
-      reject: ({ code }) => void this.fates.push(`${name}: ${code}`),
+      resolve: ({ raftIndex }) => void this.outcomes.push(`${name} is entry ${raftIndex}`),
+      reject: ({ code }) => void this.outcomes.push(`${name}: ${code}`),
     };
     this.loop.proposeChange(change, proposal);
     await settle();
@@ -125,7 +125,7 @@ function names(leader: Leader): string[] {
   return leader.loop.members.members.map(({ nodeId, name }) => `${nodeId} ${name}`);
 }
 
-Deno.test("ChangeGate rejects a join whose node id was taken while it waited (M1)", async () => {
+Deno.test("MembershipGate rejects a join whose node id was taken while it waited (M1)", async () => {
   const leader = new Leader();
   await leader.elect();
   await leader.acknowledge(2);
@@ -135,13 +135,13 @@ Deno.test("ChangeGate rejects a join whose node id was taken while it waited (M1
   await leader.acknowledge(3);
   await leader.acknowledge(4);
   deepStrictEqual(names(leader), ["3 a"]);
-  deepStrictEqual(leader.fates, ["bb: overloaded", "a is entry 3"]);
+  deepStrictEqual(leader.outcomes, ["bb: overloaded", "a is entry 3"]);
   await leader.change("bb", admission(leader, "bb"));
   await leader.acknowledge(4);
   deepStrictEqual(names(leader), ["3 a", "4 bb"]);
 });
 
-Deno.test("ChangeGate rejects the promotion of a member that was removed while it waited (M1)", async () => {
+Deno.test("MembershipGate rejects the promotion of a member that was removed while it waited (M1)", async () => {
   const leader = new Leader();
   await leader.elect();
   await leader.acknowledge(2);
@@ -152,11 +152,11 @@ Deno.test("ChangeGate rejects the promotion of a member that was removed while i
   await leader.change("removal", { ...form, changes: [{ type: "remove", nodeId: a }] });
   await leader.change("vote", { ...form, changes: [{ type: "add_voter", nodeId: a }] });
   for (const index of [4, 5, 6]) await leader.acknowledge(index);
-  deepStrictEqual(leader.fates, ["a is entry 3", "vote: overloaded", "removal is entry 4"]);
+  deepStrictEqual(leader.outcomes, ["a is entry 3", "vote: overloaded", "removal is entry 4"]);
   deepStrictEqual(leader.loop.configuration, votersOnly([SELF, OTHER]));
 });
 
-Deno.test("ChangeGate holds a change until all earlier entries are applied (D2)", async () => {
+Deno.test("MembershipGate holds a change until all earlier entries are applied (D2)", async () => {
   const leader = new Leader();
   await leader.elect();
   const { sent } = leader;
@@ -167,5 +167,5 @@ Deno.test("ChangeGate holds a change until all earlier entries are applied (D2)"
   await leader.acknowledge(2);
   ok(sent.some(isChange));
   await leader.acknowledge(3);
-  deepStrictEqual(leader.fates, ["a is entry 3"]);
+  deepStrictEqual(leader.outcomes, ["a is entry 3"]);
 });

@@ -17,7 +17,7 @@ import type { ConfChange } from "../../raft/membership/conf_change.ts";
 import { allMembers, votersOnly } from "../../raft/membership/configuration.ts";
 import { changeSimply } from "../../raft/membership/configuration_changer.ts";
 import type { ConfState } from "../../raft/types.ts";
-import { LOOK_MS, Membership, PREDECESSOR_WAIT_MS } from "./membership.ts";
+import { Membership, POLL_MS, PREDECESSOR_WAIT_MS } from "./membership.ts";
 import type { Node } from "../node.ts";
 import { settle } from "../testing/fakes.ts";
 
@@ -247,7 +247,7 @@ Deno.test("Membership does not count its own suspension as other members' downti
   await leader.tick(3_600_000);
   await leader.pass();
   deepStrictEqual(leader.names, ["1 n1", "2 n2", "3 n3"]);
-  for (let looked = 0; looked <= REAP_MS; looked += LOOK_MS) await leader.tick(LOOK_MS);
+  for (let looked = 0; looked <= REAP_MS; looked += POLL_MS) await leader.tick(POLL_MS);
   await leader.pass();
   deepStrictEqual(leader.names, ["1 n1", "2 n2"]);
 });
@@ -265,7 +265,7 @@ Deno.test("Membership waits for a dead process's connection to break before reje
   const joined = leader.membership.join(row(4, "n3"), FEATURE_LEVEL);
   const refused = rejects(leader.membership.join(row(5, "n2"), FEATURE_LEVEL), /is alive/);
   const pass = async (): Promise<void> => {
-    leader.clock.advance(LOOK_MS);
+    leader.clock.advance(POLL_MS);
     await settle();
   };
   while (leader.clock.monotonicMs() < 3_000) await pass();

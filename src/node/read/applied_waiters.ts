@@ -13,7 +13,7 @@ interface Wait {
 }
 
 /** Bounded by the number of requests in flight, which src/http limits. */
-export class AppliedWaits {
+export class AppliedWaiters {
   readonly #onWait: () => void;
   #waits: Wait[] = [];
 
@@ -28,7 +28,8 @@ export class AppliedWaits {
 
   /**
    * Resolves once `advance` has reached `index`.
-   * @throws {OperatingError} `timeout` when `deadlineMs` passes first, `canceled` when `signal` aborts.
+   * @throws {OperatingError} `timeout` when `deadlineMs` passes first, `canceled` when `signal`
+   * aborts.
    */
   until(index: LogIndex, deadlineMs: number, signal?: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {

@@ -6,18 +6,18 @@
 import type { LogIndex } from "../../base/ids.ts";
 import type { HeartbeatMessage } from "../../raft/message.ts";
 
-interface Word {
+interface Announcement {
   readonly commit: number;
-  readonly toldMs: number;
+  readonly receivedMs: number;
 }
 
-const NO_WORD: Word = { commit: 0, toldMs: -Infinity };
+const NO_ANNOUNCEMENT: Announcement = { commit: 0, receivedMs: -Infinity };
 
 /** One per node. Times are milliseconds on the monotonic clock. */
 export class DataAge {
-  #newest = NO_WORD;
+  #newest = NO_ANNOUNCEMENT;
   /** The oldest announcement that apply has not reached. Under load it never reaches the newest. */
-  #awaited: Word | undefined;
+  #awaited: Announcement | undefined;
   #completeMs = -Infinity;
 
   /** Records a heartbeat from the leader, which arrived at `now.ms`. */
@@ -26,7 +26,7 @@ export class DataAge {
     now: { readonly ms: number; readonly appliedIndex: LogIndex },
   ): void {
     // A leader of an older build reports only the commit index within the receiver's log.
-    this.#newest = { commit: leaderCommit ?? commit, toldMs: now.ms };
+    this.#newest = { commit: leaderCommit ?? commit, receivedMs: now.ms };
     // A new leader announces its last index, which its successor's log may never reach.
     if (this.#newest.commit < (this.#awaited?.commit ?? Infinity)) this.#awaited = this.#newest;
     this.onApplied(now.appliedIndex);
@@ -41,8 +41,8 @@ export class DataAge {
   onApplied(index: LogIndex): void {
     if (this.#awaited === undefined || index < this.#awaited.commit) return;
     const hasAll = index >= this.#newest.commit;
-    const { toldMs } = hasAll ? this.#newest : this.#awaited;
-    this.#completeMs = Math.max(this.#completeMs, toldMs);
+    const { receivedMs } = hasAll ? this.#newest : this.#awaited;
+    this.#completeMs = Math.max(this.#completeMs, receivedMs);
     this.#awaited = hasAll ? undefined : this.#newest;
   }
 

@@ -17,7 +17,7 @@ export interface MissedEntriesOptions {
     readonly leaderContactAgeMs: number | undefined;
     confirmRead(timeoutMs: number): Promise<void>;
   };
-  /** `isNone` may have changed. */
+  /** `isCaughtUp` may have changed. */
   readonly onChanged: () => void;
   readonly onFatal: (error: unknown) => void;
 }
@@ -39,13 +39,13 @@ export class MissedEntries {
   }
 
   /** Whether the node has caught up after every gap. */
-  get isNone(): boolean {
+  get isCaughtUp(): boolean {
     return this.#filled === this.#gaps;
   }
 
   /** The monotonic time since which entries may be missing; Infinity if none are. */
   get sinceMs(): number {
-    return this.isNone ? Infinity : this.#sinceMs;
+    return this.isCaughtUp ? Infinity : this.#sinceMs;
   }
 
   /**
@@ -70,7 +70,7 @@ export class MissedEntries {
    * may be older.
    */
   onGap(sinceMs: number): void {
-    if (this.isNone) this.#sinceMs = sinceMs;
+    if (this.isCaughtUp) this.#sinceMs = sinceMs;
     this.#gaps += 1;
   }
 
@@ -78,14 +78,14 @@ export class MissedEntries {
    * Records a gap after an election timeout without a leader; a leadership transfer is shorter.
    * Called on each tick and leader change.
    */
-  look(nowMs: number): void {
+  poll(nowMs: number): void {
     const { leaderId, leaderContactAgeMs: ageMs = Infinity } = this.#options.node;
     if (leaderId === NOBODY && ageMs >= ELECTION_TIMEOUT_MS) this.onGap(nowMs - ageMs);
   }
 
   /** A late tick means that this node was suspended, and its leader may have been replaced. */
   tick(nowMs: number): void {
-    this.look(nowMs);
+    this.poll(nowMs);
     const tickedMs = this.#tickedMs;
     this.#tickedMs = nowMs;
     // As long as a leader may be silent. A shorter limit would make readiness flap on a busy host.

@@ -12,7 +12,7 @@ Deno.test("MissedEntries does not trust its own leadership after a suspension", 
   const seen: boolean[] = [];
   const lead = (term: number): void => {
     missed.onLeading(term);
-    seen.push(missed.isNone);
+    seen.push(missed.isCaughtUp);
   };
   lead(2);
   missed.tick(0);

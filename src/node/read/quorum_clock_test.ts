@@ -32,7 +32,11 @@ Deno.test("responses to a round before a lost one never count for a later one", 
   const clock = new QuorumClock();
   for (let round = 0; round <= 64; round++) clock.sent(TWO, round * 100, 0);
   clock.answered(TWO, 0);
-  strictEqual(clock.confirmedMs(votersOnly([1, 2]), ONE), -Infinity, "65 rounds without an answer");
+  strictEqual(
+    clock.confirmedMs(votersOnly([1, 2]), ONE),
+    -Infinity,
+    "65 rounds without a response",
+  );
   for (let late = 1; late < 64; late++) clock.answered(TWO, 0);
   strictEqual(clock.confirmedMs(votersOnly([1, 2]), ONE), -Infinity);
   clock.answered(TWO, 0);
@@ -62,7 +66,7 @@ Deno.test("lost() waits for the next read round, so no late response counts for 
   clock.sent(TWO, 2000, 1);
   clock.answered(TWO, 1);
   clock.answered(TWO, 0);
-  strictEqual(confirmedMs(), -Infinity, "answers to what left before");
+  strictEqual(confirmedMs(), -Infinity, "responses to earlier heartbeats");
   clock.sent(TWO, 2100, 2);
   clock.sent(TWO, 2200, 0);
   clock.answered(TWO, 0);

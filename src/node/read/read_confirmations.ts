@@ -49,7 +49,7 @@ export class ReadConfirmations {
   /** In the order of their rounds. */
   #asked: AskedRead[] = [];
   /** Reads waiting for the next round to start. */
-  #gathering: ReadWait[] = [];
+  #queued: ReadWait[] = [];
   #isAskPlanned = false;
   #lastRound = 0;
   #lastAskedMs = 0;
@@ -69,7 +69,7 @@ export class ReadConfirmations {
     if (this.#stopped !== undefined) return Promise.reject(this.#stopped);
     const nowMs = this.#options.clock.monotonicMs();
     const { promise, resolve, reject } = Promise.withResolvers<void>();
-    this.#gathering.push({ deadlineMs: nowMs + timeoutMs, resolve, reject });
+    this.#queued.push({ deadlineMs: nowMs + timeoutMs, resolve, reject });
     this.#askWhenDue(nowMs);
     return promise;
   }
@@ -95,8 +95,8 @@ export class ReadConfirmations {
 
   /** Expires deadlines and retries a lost round. Nothing else ends those waits. */
   tick(nowMs: number): void {
-    this.#asked = rejectLate(this.#asked, nowMs);
-    this.#gathering = rejectLate(this.#gathering, nowMs);
+    this.#asked = rejectExpired(this.#asked, nowMs);
+    this.#queued = rejectExpired(this.#queued, nowMs);
     this.#askWhenDue(nowMs);
     const isLost = this.#asked.length > 0 && nowMs - this.#lastAskedMs >= READ_RETRY_MS;
     if (isLost) this.#planAsk();
@@ -106,14 +106,14 @@ export class ReadConfirmations {
   stop(error: OperatingError): void {
     this.#stopped = error;
     for (const read of this.#asked.splice(0)) read.reject(error);
-    for (const read of this.#gathering.splice(0)) read.reject(error);
+    for (const read of this.#queued.splice(0)) read.reject(error);
   }
 
   #askWhenDue(nowMs: number): void {
-    if (this.#gathering.length === 0) return;
-    const underWay = this.#lastRound - this.#endedRound;
-    const waitMs = underWay < READ_ROUNDS_MAX ? READ_ROUND_MS : READ_RETRY_MS;
-    if (underWay === 0 || nowMs - this.#lastAskedMs >= waitMs) this.#planAsk();
+    if (this.#queued.length === 0) return;
+    const inFlight = this.#lastRound - this.#endedRound;
+    const waitMs = inFlight < READ_ROUNDS_MAX ? READ_ROUND_MS : READ_RETRY_MS;
+    if (inFlight === 0 || nowMs - this.#lastAskedMs >= waitMs) this.#planAsk();
   }
 
   /** Defers to a microtask, to avoid reentering the Raft core and to start one round per turn. */
@@ -122,7 +122,7 @@ export class ReadConfirmations {
     this.#isAskPlanned = true;
     queueMicrotask(() => {
       this.#isAskPlanned = false;
-      if (this.#asked.length + this.#gathering.length > 0) this.#ask();
+      if (this.#asked.length + this.#queued.length > 0) this.#ask();
     });
   }
 
@@ -131,14 +131,14 @@ export class ReadConfirmations {
     this.#lastRound += 1;
     this.#lastAskedMs = this.#options.clock.monotonicMs();
     const round = this.#lastRound;
-    for (const read of this.#gathering) this.#asked.push({ ...read, round });
-    this.#gathering = [];
+    for (const read of this.#queued) this.#asked.push({ ...read, round });
+    this.#queued = [];
     this.#options.ask(round);
   }
 }
 
 /** Rejects the waits whose deadline has passed. @returns the others. */
-function rejectLate<Wait extends ReadWait>(waits: Wait[], nowMs: number): Wait[] {
+function rejectExpired<Wait extends ReadWait>(waits: Wait[], nowMs: number): Wait[] {
   const left = waits.filter(({ deadlineMs }) => deadlineMs > nowMs);
   if (left.length === waits.length) return waits;
   for (const { deadlineMs, reject } of waits) {

@@ -158,7 +158,7 @@ Deno.test("BlockedFollower asks its leader again and again, and needs no snapsho
   deepStrictEqual(counts, { questions: 3, snapshots: 0 });
 });
 
-Deno.test("BlockedFollower takes the state of a leader that has applied its poison entry, or does not answer (A4b)", async () => {
+Deno.test("BlockedFollower requests a snapshot from a leader that has applied its poison entry or is silent (A4b)", async () => {
   const snapshots = async (leader: Voter, durationMs: number): Promise<number> =>
     (await follow({ leader, isPoison: true, durationMs })).snapshots;
   strictEqual(await snapshots("applied", 4 * ASK_INTERVAL_MS), 1);

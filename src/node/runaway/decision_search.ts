@@ -76,7 +76,7 @@ export class VerdictSearch {
       if (entries.length === 0) break;
       for (const entry of entries) {
         this.#searched = entry.index;
-        const verdict = verdictOn(this.#options.parked.index, entry);
+        const verdict = decisionOn(this.#options.parked.index, entry);
         if (verdict === undefined) continue;
         if (this.#first !== undefined) {
           if (verdict.reason === CRASH_REASON) return onFound(verdict);
@@ -91,7 +91,7 @@ export class VerdictSearch {
 }
 
 /** Returns the decision that `entry` makes on the entry at `index`, if any. Cheap if none. */
-function verdictOn(index: LogIndex, { kind, payload }: LogEntry): VerdictCommand | undefined {
+function decisionOn(index: LogIndex, { kind, payload }: LogEntry): VerdictCommand | undefined {
   if (kind === "conf_change") return { kind: "verdict", index, verdict: "run", reason: "" };
   if (kindByteOf(payload) !== KIND.verdict) return undefined;
   const command = decodeCommand(payload);

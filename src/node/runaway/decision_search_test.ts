@@ -2,7 +2,7 @@ import { deepStrictEqual } from "node:assert/strict";
 import { logIndex } from "../../base/ids.ts";
 import { CRASH_REASON } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
-import { memoryEntry, MemoryLog, settle, verdictPayload } from "../testing/fakes.ts";
+import { decisionPayload, memoryEntry, MemoryLog, settle } from "../testing/fakes.ts";
 import { VerdictSearch } from "./decision_search.ts";
 
 /** A search for the decision on entry 2, in a log that continues with `payloads`. */
@@ -12,99 +12,99 @@ function setUp(
 ): {
   readonly log: MemoryLog;
   readonly search: VerdictSearch;
-  readonly said: string[];
+  readonly events: string[];
 } {
   const log = new MemoryLog();
   log.entries = [undefined, ...payloads].map((payload, place) =>
     memoryEntry(2 + place, payload === undefined ? {} : { payload })
   );
-  const said: string[] = [];
+  const events: string[] = [];
   const search = new VerdictSearch({
     parked: { index: logIndex(2), timeoutMs: 0 },
     log,
     mayObey,
-    onFound: ({ index, verdict }) => said.push(`${verdict} ${index}`),
-    onMissing: () => said.push("missing"),
-    onFatal: (error) => said.push(`fatal ${error}`),
+    onFound: ({ index, verdict }) => events.push(`${verdict} ${index}`),
+    onMissing: () => events.push("missing"),
+    onFatal: (error) => events.push(`fatal ${error}`),
   });
-  return { log, search, said };
+  return { log, search, events };
 }
 
 Deno.test("VerdictSearch takes the first decision in the log, regardless of later ones (A4)", async () => {
-  const { search, said } = setUp([
+  const { search, events } = setUp([
     undefined,
-    verdictPayload(2, "void"),
-    verdictPayload(2, "run"),
+    decisionPayload(2, "void"),
+    decisionPayload(2, "run"),
   ]);
   search.advance(logIndex(5));
   await settle();
-  deepStrictEqual(said, ["void 2"]);
+  deepStrictEqual(events, ["void 2"]);
 });
 
 Deno.test("VerdictSearch asks again whether a decision may be obeyed, and takes no later one (A4b)", async () => {
   let isTime = false;
-  const { search, said } = setUp(
-    [verdictPayload(2, "run"), verdictPayload(2, "void")],
+  const { search, events } = setUp(
+    [decisionPayload(2, "run"), decisionPayload(2, "void")],
     () => isTime,
   );
   for (const target of [3, 4]) {
     search.advance(logIndex(target));
     await settle();
   }
-  deepStrictEqual(said, ["missing", "missing"]);
+  deepStrictEqual(events, ["missing", "missing"]);
   isTime = true;
   search.advance(logIndex(4));
   search.advance(logIndex(4));
-  deepStrictEqual(said.slice(2), ["run 2"]);
+  deepStrictEqual(events.slice(2), ["run 2"]);
 });
 
 Deno.test("VerdictSearch lets the breaker's abort override a run that this node may not obey (A4b)", async () => {
   const abort = encodeCommand({ kind: "verdict", index: 2, verdict: "void", reason: CRASH_REASON });
-  const { search, said } = setUp([verdictPayload(2, "run"), abort], () => false);
+  const { search, events } = setUp([decisionPayload(2, "run"), abort], () => false);
   search.advance(logIndex(4));
   await settle();
-  deepStrictEqual(said, ["void 2"]);
+  deepStrictEqual(events, ["void 2"]);
 });
 
 Deno.test("VerdictSearch treats a membership change as a decision to run (A4)", async () => {
-  const { log, search, said } = setUp([undefined, new Uint8Array(3)]);
+  const { log, search, events } = setUp([undefined, new Uint8Array(3)]);
   log.entries = log.entries.map((entry) =>
     entry.index === 4 ? { ...entry, kind: "conf_change" } : entry
   );
   search.advance(logIndex(4));
   await settle();
-  deepStrictEqual(said, ["run 2"]);
+  deepStrictEqual(events, ["run 2"]);
 });
 
 Deno.test("VerdictSearch skips decisions on other entries and empty entries", async () => {
-  const { log, search, said } = setUp([
-    verdictPayload(9, "void"),
+  const { log, search, events } = setUp([
+    decisionPayload(9, "void"),
     new Uint8Array(0),
-    verdictPayload(2, "void"),
-    verdictPayload(2, "run"),
+    decisionPayload(2, "void"),
+    decisionPayload(2, "run"),
   ]);
   log.entries = log.entries.map((entry) =>
     entry.index === 5 ? { ...entry, kind: "conf_change" } : entry
   );
   search.advance(logIndex(6));
   await settle();
-  deepStrictEqual(said, ["run 2"]);
+  deepStrictEqual(events, ["run 2"]);
 });
 
 Deno.test("VerdictSearch stops at the commit index, and reports a missing decision each time", async () => {
-  const { search, said } = setUp([undefined, verdictPayload(2, "run")]);
+  const { search, events } = setUp([undefined, decisionPayload(2, "run")]);
   search.advance(logIndex(3));
   await settle();
   search.advance(logIndex(3));
   await settle();
-  deepStrictEqual(said, ["missing", "missing"]);
+  deepStrictEqual(events, ["missing", "missing"]);
   search.advance(logIndex(4));
   await settle();
-  deepStrictEqual(said.slice(2), ["run 2"]);
+  deepStrictEqual(events.slice(2), ["run 2"]);
 });
 
 Deno.test("VerdictSearch reads each entry once, and stops reading after it finds a decision", async () => {
-  const { log, search, said } = setUp([undefined, undefined, verdictPayload(2, "run")]);
+  const { log, search, events } = setUp([undefined, undefined, decisionPayload(2, "run")]);
   const ranges: string[] = [];
   const { read } = log;
   log.read = (options) => {
@@ -118,19 +118,19 @@ Deno.test("VerdictSearch reads each entry once, and stops reading after it finds
   await settle();
   search.advance(logIndex(5));
   await settle();
-  deepStrictEqual([ranges, said], [["3-4", "4-5", "5-6"], ["missing", "run 2"]]);
+  deepStrictEqual([ranges, events], [["3-4", "4-5", "5-6"], ["missing", "run 2"]]);
 });
 
 Deno.test("VerdictSearch propagates a disk error", async () => {
-  const { log, search, said } = setUp([undefined]);
+  const { log, search, events } = setUp([undefined]);
   log.read = () => Promise.reject(new Error("gone"));
   search.advance(logIndex(3));
   await settle();
-  deepStrictEqual(said, ["fatal Error: gone"]);
+  deepStrictEqual(events, ["fatal Error: gone"]);
 });
 
 Deno.test("VerdictSearch stops where the log has restarted after a snapshot", async () => {
-  const { log, search, said } = setUp([undefined, verdictPayload(2, "run")]);
+  const { log, search, events } = setUp([undefined, decisionPayload(2, "run")]);
   let reads = 0;
   log.read = () => {
     reads += 1;
@@ -138,5 +138,5 @@ Deno.test("VerdictSearch stops where the log has restarted after a snapshot", as
   };
   search.advance(logIndex(4));
   await settle();
-  deepStrictEqual([said, reads], [["missing"], 1]);
+  deepStrictEqual([events, reads], [["missing"], 1]);
 });

@@ -17,7 +17,7 @@ import { CrashLoopBreaker } from "./crash_loop_breaker.ts";
 import type { EventLoop } from "../event_loop.ts";
 import type { ApplyPort, AskEntryStatus, EntryStatus, LogPort } from "../ports.ts";
 
-export interface VerdictsOptions {
+export interface DecisionsOptions {
   /** A function, because the loop is constructed after this object. */
   readonly loop: () => EventLoop;
   readonly log: LogPort;
@@ -36,18 +36,18 @@ export interface VerdictsOptions {
 }
 
 /** One per node. */
-export class Verdicts implements DecisionSource {
-  readonly #options: VerdictsOptions;
+export class Decisions implements DecisionSource {
+  readonly #options: DecisionsOptions;
   readonly #follower: BlockedFollower;
   readonly #breaker: CrashLoopBreaker;
   /** The entry whose dry run or decision is in flight. */
-  #trying: LogIndex | undefined;
+  #deciding: LogIndex | undefined;
   /** The poison entry that this node runs once more. */
   #retried: LogIndex | undefined;
   /** The last entry that this node has applied and then proposed to run, for a blocked follower. */
   #confirmed: LogIndex | undefined;
 
-  constructor(options: VerdictsOptions) {
+  constructor(options: DecisionsOptions) {
     this.#options = options;
     const { crashes } = options.stateMachine;
     const askEntryStatus = (member: NodeId, index: LogIndex): Promise<EntryStatus> => {
@@ -72,15 +72,15 @@ export class Verdicts implements DecisionSource {
       return;
     }
     // Only a leader that has committed in its term knows that the log holds no decision yet.
-    if (!loop().isOfOwnTerm(loop().hardState.commit) || this.#trying === index) return;
+    if (!loop().isOfOwnTerm(loop().hardState.commit) || this.#deciding === index) return;
     if (isPoison) {
       const decision = this.#breaker.decide(index);
       // The next search obeys a decision to run the entry. If there is none, it gets a dry run.
       if (decision === "retry") this.#retried = index;
       if (decision !== "abort") return;
     }
-    this.#trying = index;
-    runInBackground(this.#tryEntry(index), onFatal);
+    this.#deciding = index;
+    runInBackground(this.#dryRunAndDecide(index), onFatal);
   }
 
   /** Whether this node may obey a decision to run the blocked entry. */
@@ -126,13 +126,13 @@ export class Verdicts implements DecisionSource {
     }
   }
 
-  async #tryEntry(index: LogIndex): Promise<void> {
+  async #dryRunAndDecide(index: LogIndex): Promise<void> {
     const { stateMachine, propose, othersMemoryBytes } = this.#options;
     const { ended, reason } = await stateMachine.tryParked(index, {
       othersMemoryBytes: othersMemoryBytes(),
     });
     // The log had a decision after all, and another entry is now blocked.
-    if (this.#trying !== index) return;
+    if (this.#deciding !== index) return;
     const verdict = ended ? "run" : "void";
     try {
       await propose(
@@ -143,7 +143,7 @@ export class Verdicts implements DecisionSource {
       if (!(error instanceof OperatingError)) throw error;
     } finally {
       // The next entry may have become blocked while this decision was in flight.
-      if (this.#trying === index) this.#trying = undefined;
+      if (this.#deciding === index) this.#deciding = undefined;
     }
   }
 }

@@ -120,7 +120,7 @@ export class MemoryLog implements LogPort {
   }
 
   append(options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState }): void {
-    assert(!this.#isSyncing, "MemoryLog: written during a sync (rule D6)");
+    assert(!this.#isSyncing, "MemoryLog: written during a sync (D6)");
     const { entries, hardState } = options;
     if (entries.length > 0 && this.isFull) throw new OperatingError("disk_full", "full");
     const first = entries[0];
@@ -161,7 +161,7 @@ export class MemoryLog implements LogPort {
   async saveMarker(
     options: { readonly marker: LogMarker; readonly hardState: HardState },
   ): Promise<void> {
-    assert(!this.#isSyncing, "MemoryLog: marker during a sync (rule D6)");
+    assert(!this.#isSyncing, "MemoryLog: snapshot record during a sync (D6)");
     const { marker, hardState } = options;
     this.calls.push(`marker ${marker.index}`);
     if (marker.index > this.lastIndex) {
@@ -174,7 +174,7 @@ export class MemoryLog implements LogPort {
   }
 
   purge(index: LogIndex): Promise<void> {
-    assert(index <= this.marker.index, "MemoryLog: purges what no state holds");
+    assert(index <= this.marker.index, "MemoryLog: purges past the snapshot");
     this.calls.push(`purge ${index}`);
     return Promise.resolve();
   }
@@ -211,8 +211,8 @@ export class MemoryStateMachine {
   /** The batches received, as `first-last`. */
   readonly batches: string[] = [];
   /** Indexes of entries that block until they have a decision. */
-  readonly parks = new Set<number>();
-  readonly verdicts: string[] = [];
+  readonly blocking = new Set<number>();
+  readonly decisions: string[] = [];
   crashes = NO_CRASHES;
   extensions = NO_EXTENSIONS;
   isReading = false;
@@ -220,10 +220,10 @@ export class MemoryStateMachine {
   /** While set, every batch reports a full disk. */
   isFull = false;
   /** Whether the dry run of a blocked entry finishes. */
-  endsParked = true;
-  tryCount = 0;
+  finishesDryRun = true;
+  dryRunCount = 0;
   /** The other members' memory limit, as passed to the last dry run. */
-  triedWithBytes: number | undefined;
+  dryRunMemoryBytes: number | undefined;
   snapshotCount = 0;
   /** `stats` waits for this promise. */
   statsGate: Promise<void> = Promise.resolve();
@@ -268,13 +268,13 @@ export class MemoryStateMachine {
     let parked: ApplyOutcome["parked"];
     for (const entry of entries) {
       if (this.isFull || entry.index !== this.applied.index + 1) break;
-      if (this.parks.has(entry.index) && !this.#obeyed.has(entry.index)) {
+      if (this.blocking.has(entry.index) && !this.#obeyed.has(entry.index)) {
         parked = { index: entry.index, timeoutMs: 0 };
         break;
       }
       assert(
         entry.index <= this.#log.durableIndex,
-        "MemoryStateMachine: not durable yet (rule D1)",
+        "MemoryStateMachine: not durable yet (D1)",
       );
       this.entries.push(entry);
       this.applied = {
@@ -297,13 +297,13 @@ export class MemoryStateMachine {
     _index: LogIndex,
     options?: { readonly othersMemoryBytes: number },
   ): Promise<{ readonly ended: boolean; readonly reason: string }> {
-    this.tryCount += 1;
-    this.triedWithBytes = options?.othersMemoryBytes;
-    return Promise.resolve({ ended: this.endsParked, reason: "too long" });
+    this.dryRunCount += 1;
+    this.dryRunMemoryBytes = options?.othersMemoryBytes;
+    return Promise.resolve({ ended: this.finishesDryRun, reason: "too long" });
   }
 
   verdict(options: { readonly index: LogIndex; readonly verdict: "run" | "void" }): void {
-    this.verdicts.push(`${options.verdict} ${options.index}`);
+    this.decisions.push(`${options.verdict} ${options.index}`);
     this.#obeyed.add(options.index);
   }
 
@@ -346,7 +346,7 @@ export function memoryEntry(
 }
 
 /** The payload of a decision on the entry at `index`. */
-export function verdictPayload(index: number, verdict: "run" | "void"): Uint8Array {
+export function decisionPayload(index: number, verdict: "run" | "void"): Uint8Array {
   const reason = verdict === "void" ? "too long" : "";
   return encodeCommand({ kind: "verdict", index: logIndex(index), verdict, reason });
 }

@@ -26,12 +26,12 @@ class DriftingClock extends FakeClock {
 /** A fake Raft core. The test sets whether a commit is unannounced; announcing clears that. */
 class Place {
   readonly clock: FakeClock;
-  readonly toldMs: number[] = [];
+  readonly receivedMs: number[] = [];
   readonly raft = {
     hasUntoldCommit: false,
     tellCommit: (): void => {
       this.raft.hasUntoldCommit = false;
-      this.toldMs.push(this.clock.monotonicMs());
+      this.receivedMs.push(this.clock.monotonicMs());
     },
   };
   readonly notice: CommitNotice;
@@ -52,9 +52,9 @@ Deno.test("CommitNotice announces a commit once, after COMMIT_NOTICE_MS", () => 
   place.turn({ isUntold: true });
   place.clock.advance(COMMIT_NOTICE_MS - 1);
   place.turn({ isUntold: true });
-  deepStrictEqual(place.toldMs, []);
+  deepStrictEqual(place.receivedMs, []);
   place.clock.advance(10 * COMMIT_NOTICE_MS);
-  deepStrictEqual(place.toldMs, [COMMIT_NOTICE_MS]);
+  deepStrictEqual(place.receivedMs, [COMMIT_NOTICE_MS]);
   strictEqual(place.clock.timerCount, 0);
 });
 
@@ -65,9 +65,9 @@ Deno.test("CommitNotice skips a commit that entries have carried, and restarts t
   place.turn({ isUntold: false });
   place.turn({ isUntold: true });
   place.clock.advance(COMMIT_NOTICE_MS - 1);
-  deepStrictEqual(place.toldMs, []);
+  deepStrictEqual(place.receivedMs, []);
   place.clock.advance(1);
-  deepStrictEqual(place.toldMs, [2 * COMMIT_NOTICE_MS - 1]);
+  deepStrictEqual(place.receivedMs, [2 * COMMIT_NOTICE_MS - 1]);
 });
 
 Deno.test("CommitNotice terminates with a clock that rounds its times", () => {
@@ -79,7 +79,7 @@ Deno.test("CommitNotice terminates with a clock that rounds its times", () => {
     place.turn({ isUntold: true });
     place.clock.advance(3 * COMMIT_NOTICE_MS);
   }
-  strictEqual(place.toldMs.length, 1000);
+  strictEqual(place.receivedMs.length, 1000);
 });
 
 Deno.test("CommitNotice.stop() leaves no timer", () => {

@@ -14,7 +14,7 @@ import type { Proposal } from "./proposals.ts";
 const SEED_STEP = 0x9e3779b97f4a7c15n;
 
 /** The inputs for the proposed time. */
-export interface TimeFacts {
+export interface TimeInputs {
   /** The other voters, whose clocks count along with this node's. */
   readonly others: readonly NodeId[];
   /** The replicated time at `appliedIndex`, in milliseconds since 1970. */
@@ -44,8 +44,8 @@ export class EntryStamps {
   }
 
   /** Records the wall clock that a voter has just reported. */
-  heard(voter: NodeId, wallMs: number): void {
-    this.#time.heard(voter, { ...this.#now(), wallMs });
+  recordClock(voter: NodeId, wallMs: number): void {
+    this.#time.recordClock(voter, { ...this.#now(), wallMs });
   }
 
   /** Called on becoming a follower. The voters' clocks may be reset before its next election. */
@@ -59,19 +59,19 @@ export class EntryStamps {
   }
 
   /** How far the replicated time is ahead of the voters' known clocks. */
-  aheadMs(facts: TimeFacts): number {
-    return this.#time.aheadMs(this.#now(), facts);
+  aheadMs(inputs: TimeInputs): number {
+    return this.#time.aheadMs(this.#now(), inputs);
   }
 
   /** Stamps the payloads of one batch in place. Their seeds differ by an odd constant. */
-  stamp(batch: readonly Proposal[], facts: TimeFacts): void {
+  stamp(batch: readonly Proposal[], inputs: TimeInputs): void {
     const now = this.#now();
     const setBack = batch.findLastIndex(({ payload }) => kindByteOf(payload) === KIND.setTime);
     if (setBack >= 0) {
-      this.#setBackIndex = facts.lastIndex + 1 + setBack;
+      this.#setBackIndex = inputs.lastIndex + 1 + setBack;
       this.#time.forget();
     }
-    const nowMs = Math.min(this.#time.next(now, this.#known(facts)), NOW_MS_END - 1);
+    const nowMs = Math.min(this.#time.next(now, this.#known(inputs)), NOW_MS_END - 1);
     const stampedMs = Math.floor(now.monotonicMs);
     // Only the first entry gets the elapsed time; no time passes within a batch.
     let elapsedMs = Math.min(stampedMs - this.#stampedMs, ELAPSED_MS_MAX);
@@ -86,8 +86,8 @@ export class EntryStamps {
     }
   }
 
-  #known(facts: TimeFacts): TimeFacts {
-    return facts.appliedIndex < this.#setBackIndex ? { ...facts, stateMs: 0 } : facts;
+  #known(inputs: TimeInputs): TimeInputs {
+    return inputs.appliedIndex < this.#setBackIndex ? { ...inputs, stateMs: 0 } : inputs;
   }
 
   #now(): Moment {

@@ -4,10 +4,10 @@ import { decodeCommand } from "../../command/command_decoder.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { ELAPSED_MS_MAX } from "../../command/command_format.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import { EntryStamps, type TimeFacts } from "./entry_stamps.ts";
+import { EntryStamps, type TimeInputs } from "./entry_stamps.ts";
 import type { Proposal } from "./proposals.ts";
 
-const ALONE: TimeFacts = {
+const ALONE: TimeInputs = {
   others: [],
   stateMs: 0,
   appliedIndex: logIndex(0),
@@ -66,12 +66,12 @@ Deno.test("EntryStamps proposes the median of the reported clocks, until the nod
   const { stamps, clock } = makeStamps();
   clock.advance(1000);
   const facts = { ...ALONE, others: [nodeId(2), nodeId(3)] };
-  stamps.heard(nodeId(2), 900);
-  stamps.heard(nodeId(3), 5_000_000);
+  stamps.recordClock(nodeId(2), 900);
+  stamps.recordClock(nodeId(3), 5_000_000);
   const batch = [proposal()];
   stamps.stamp(batch, facts);
   strictEqual(stampsOf(batch)[0]?.nowMs, 1000);
-  stamps.heard(nodeId(3), 700);
+  stamps.recordClock(nodeId(3), 700);
   strictEqual(stamps.aheadMs({ ...facts, stateMs: 1000 }), 100);
   stamps.reset();
   strictEqual(stamps.aheadMs({ ...facts, stateMs: 1000 }), 0);
@@ -80,7 +80,7 @@ Deno.test("EntryStamps proposes the median of the reported clocks, until the nod
 Deno.test("EntryStamps uses only the voters' clocks until an entry that sets the time is applied (T1)", () => {
   const { stamps, clock } = makeStamps();
   const ahead = { ...ALONE, stateMs: 9_000_000, appliedIndex: logIndex(5), lastIndex: logIndex(5) };
-  const nowMsOf = (facts: TimeFacts, batch = [proposal()]): number | undefined => {
+  const nowMsOf = (facts: TimeInputs, batch = [proposal()]): number | undefined => {
     stamps.stamp(batch, facts);
     return stampsOf(batch.slice(0, 1))[0]?.nowMs;
   };

@@ -4,25 +4,25 @@
  * writes.
  *
  * Clients that got their results together write again together, but the first of them arrives
- * alone. It waits, for at most GATHER_MS, until the batch is as large as the previous one. A batch
+ * alone. It waits, for at most LINGER_MS, until the batch is as large as the previous one. A batch
  * also does not immediately follow larger ones in flight, which would split the clients into ever
  * more groups. They settle into two groups, one replicating while the other accumulates. A single
  * client never waits.
  *
- * A single node responds in less than GATHER_MS, so there the first write waits only for requests
+ * A single node responds in less than LINGER_MS, so there the first write waits only for requests
  * that have already arrived.
  */
 import type { Clock, Timer } from "../../os/clock.ts";
 
 /** The length of one wait for more writes. */
-export const GATHER_MS = 2;
+export const LINGER_MS = 2;
 
 /**
- * Queued writes may wait one GATHER_MS per this many writes in flight, up to GATHER_MS_MAX, because
+ * Queued writes may wait one LINGER_MS per this many writes in flight, up to LINGER_MS_MAX, because
  * the other members may be far away.
  */
-export const GATHER_WRITES_PER_WAIT = 4;
-export const GATHER_MS_MAX = 10;
+export const LINGER_WRITES_PER_WAIT = 4;
+export const LINGER_MS_MAX = 10;
 
 /** The leader's pending writes. */
 export interface WriteCounts {
@@ -33,7 +33,7 @@ export interface WriteCounts {
 }
 
 /** One per node. */
-export class Gathering {
+export class ProposalBatching {
   readonly #clock: Clock;
   readonly #onDue: () => void;
   #lastCount = 0;
@@ -48,14 +48,14 @@ export class Gathering {
   }
 
   /** Whether the queued writes should wait for more. Call again when writes arrive or complete. */
-  isBetterLater(counts: WriteCounts): boolean {
-    if (this.#waitCount * GATHER_MS >= this.#waitMsMax(counts)) return false;
-    this.#timer ??= this.#clock.startTimer(GATHER_MS, this.#onWaited);
+  shouldLinger(counts: WriteCounts): boolean {
+    if (this.#waitCount * LINGER_MS >= this.#waitMsMax(counts)) return false;
+    this.#timer ??= this.#clock.startTimer(LINGER_MS, this.#onWaited);
     return true;
   }
 
   /** For a single node: whether to wait until this thread has handled all pending input. */
-  isTurnAwaited({ queuedCount }: WriteCounts): boolean {
+  shouldAwaitEndOfTurn({ queuedCount }: WriteCounts): boolean {
     if (this.#waitCount > 0 || queuedCount >= this.#lastCount) return false;
     this.#timer ??= this.#clock.atEndOfTurn(this.#onWaited);
     return true;
@@ -81,7 +81,7 @@ export class Gathering {
   };
 
   #waitMsMax({ queuedCount, placedCount }: WriteCounts): number {
-    if (queuedCount >= placedCount) return queuedCount >= this.#lastCount ? 0 : GATHER_MS;
-    return Math.min(Math.ceil(placedCount / GATHER_WRITES_PER_WAIT) * GATHER_MS, GATHER_MS_MAX);
+    if (queuedCount >= placedCount) return queuedCount >= this.#lastCount ? 0 : LINGER_MS;
+    return Math.min(Math.ceil(placedCount / LINGER_WRITES_PER_WAIT) * LINGER_MS, LINGER_MS_MAX);
   }
 }

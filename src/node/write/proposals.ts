@@ -180,7 +180,10 @@ export class Proposals {
     for (;;) {
       const { oldest } = this.#waiting;
       if (oldest === undefined || oldest.number > index) return;
-      this.#lose(oldest.number, "the write's result was lost when a snapshot replaced this node's database");
+      this.#lose(
+        oldest.number,
+        "the write's result was lost when a snapshot replaced this node's database",
+      );
     }
   }
 

@@ -4,9 +4,9 @@ import { logIndex } from "../../base/ids.ts";
 import { PROPOSALS_IN_FLIGHT_BYTES_MAX, PROPOSALS_IN_FLIGHT_MAX } from "../../base/limits.ts";
 import { type Proposal, Proposals } from "./proposals.ts";
 
-/** A proposal that records its outcome in `fates`. */
+/** A proposal that records its outcome in `outcomes`. */
 function proposal(
-  fates: string[],
+  outcomes: string[],
   options: {
     readonly size?: number;
     readonly queueDeadlineMs?: number;
@@ -20,22 +20,22 @@ function proposal(
     format: 0,
     queueDeadlineMs: options.queueDeadlineMs ?? 1000,
     deadlineMs: options.deadlineMs ?? 1000,
-    resolve: (outcome) => fates.push(`${outcome.raftIndex}: ${outcome.results}`),
-    reject: (error) => fates.push(error.code),
+    resolve: (outcome) => outcomes.push(`${outcome.raftIndex}: ${outcome.results}`),
+    reject: (error) => outcomes.push(error.code),
   };
 }
 
 Deno.test("Proposals.settle() resolves only the write at that index", () => {
-  const fates: string[] = [];
+  const outcomes: string[] = [];
   const proposals = new Proposals();
-  proposals.add(proposal(fates));
-  proposals.add(proposal(fates));
+  proposals.add(proposal(outcomes));
+  proposals.add(proposal(outcomes));
   const taken = proposals.takeQueued(1000);
   taken.forEach((each, place) => proposals.place(logIndex(7 + place), each));
   proposals.settle(logIndex(6), "[]");
   proposals.settle(logIndex(8), "[{}]");
   proposals.settle(logIndex(7), { error: "no" });
-  deepStrictEqual(fates, ["8: [{}]", "internal"]);
+  deepStrictEqual(outcomes, ["8: [{}]", "internal"]);
   strictEqual(proposals.count, 0);
 });
 
@@ -48,47 +48,47 @@ Deno.test("Proposals.takeQueued() takes at least one write, and more within the 
 });
 
 Deno.test("Proposals.abandon() rejects queued writes, reports proposed ones as unknown, and keeps committed ones", () => {
-  const fates: string[] = [];
+  const outcomes: string[] = [];
   const proposals = new Proposals();
-  for (let count = 0; count < 3; count++) proposals.add(proposal(fates));
+  for (let count = 0; count < 3; count++) proposals.add(proposal(outcomes));
   const taken = proposals.takeQueued(100);
   taken.forEach((each, place) => proposals.place(logIndex(3 + place), each));
-  proposals.add(proposal(fates));
+  proposals.add(proposal(outcomes));
   const refused = new OperatingError("not_leader", "gone");
   proposals.abandon({ refused, unknown: "lost", committed: logIndex(4) });
-  deepStrictEqual(fates, ["not_leader", "outcome_unknown"]);
+  deepStrictEqual(outcomes, ["not_leader", "outcome_unknown"]);
   proposals.settle(logIndex(3), "[]");
   // The database was replaced by one that contains entry 4.
   proposals.forget(logIndex(4));
-  deepStrictEqual(fates.slice(2), ["3: []", "outcome_unknown"]);
+  deepStrictEqual(outcomes.slice(2), ["3: []", "outcome_unknown"]);
   strictEqual(proposals.count, 0);
 });
 
 Deno.test("Proposals.expire() rejects queued writes and reports proposed ones as unknown", () => {
-  const fates: string[] = [];
+  const outcomes: string[] = [];
   const proposals = new Proposals();
-  proposals.add(proposal(fates, { queueDeadlineMs: 5, deadlineMs: 20 }));
+  proposals.add(proposal(outcomes, { queueDeadlineMs: 5, deadlineMs: 20 }));
   proposals.takeQueued(100).forEach((each) => proposals.place(logIndex(3), each));
-  proposals.add(proposal(fates, { queueDeadlineMs: 20, deadlineMs: 99 }));
-  proposals.add(proposal(fates, { queueDeadlineMs: 30, deadlineMs: 99 }));
+  proposals.add(proposal(outcomes, { queueDeadlineMs: 20, deadlineMs: 99 }));
+  proposals.add(proposal(outcomes, { queueDeadlineMs: 30, deadlineMs: 99 }));
   // The first write is in the log and waits only for its result.
   proposals.expire(19);
-  deepStrictEqual(fates, []);
+  deepStrictEqual(outcomes, []);
   proposals.expire(20);
-  deepStrictEqual(fates, ["timeout", "outcome_unknown"]);
+  deepStrictEqual(outcomes, ["timeout", "outcome_unknown"]);
   strictEqual(proposals.count, 1);
 });
 
 Deno.test("Proposals.expire() handles a short deadline after a long one, as for a strong read after a write", () => {
-  const fates: string[] = [];
+  const outcomes: string[] = [];
   const proposals = new Proposals();
-  for (const deadlineMs of [60, 30, 40]) proposals.add(proposal(fates, { deadlineMs }));
+  for (const deadlineMs of [60, 30, 40]) proposals.add(proposal(outcomes, { deadlineMs }));
   proposals.takeQueued(100).forEach((each, at) => proposals.place(logIndex(3 + 2 * at), each));
   for (const [nowMs, count] of [[29, 3], [30, 2], [39, 2], [40, 1], [59, 1], [60, 0]] as const) {
     proposals.expire(nowMs);
     strictEqual(proposals.count, count, `at ${nowMs}`);
   }
-  deepStrictEqual(fates, Array(3).fill("outcome_unknown"));
+  deepStrictEqual(outcomes, Array(3).fill("outcome_unknown"));
 });
 
 Deno.test("Proposals.add() rejects writes at the count and size limits, and accepts them again below", () => {
@@ -106,11 +106,11 @@ Deno.test("Proposals.add() rejects writes at the count and size limits, and acce
 });
 
 Deno.test("Proposals.add() accepts an urgent write past all limits, to be proposed first and alone", () => {
-  const fates: string[] = [];
+  const outcomes: string[] = [];
   const proposals = new Proposals();
-  proposals.add(proposal(fates, { size: PROPOSALS_IN_FLIGHT_BYTES_MAX }));
-  throws(() => proposals.add(proposal(fates)), { code: "overloaded" });
-  const urgent = proposal(fates, { isUrgent: true });
+  proposals.add(proposal(outcomes, { size: PROPOSALS_IN_FLIGHT_BYTES_MAX }));
+  throws(() => proposals.add(proposal(outcomes)), { code: "overloaded" });
+  const urgent = proposal(outcomes, { isUrgent: true });
   proposals.add(urgent);
   // Not compared by content, because the other payload is large.
   const taken = proposals.takeQueued(2 * PROPOSALS_IN_FLIGHT_BYTES_MAX);

@@ -27,7 +27,7 @@ export class ProposedTime {
   #lastAtMs = 0;
 
   /** Records the wall clock that a voter has just reported. */
-  heard(voter: NodeId, clock: Moment): void {
+  recordClock(voter: NodeId, clock: Moment): void {
     this.#offsets.set(voter, clock.wallMs - clock.monotonicMs);
   }
 
@@ -50,8 +50,8 @@ export class ProposedTime {
     cluster: { readonly others: readonly NodeId[]; readonly stateMs: number },
   ): number {
     const elapsedMs = Math.max(0, now.monotonicMs - this.#lastAtMs);
-    const goneOnMs = Math.max(this.#lastMs + elapsedMs / 2, cluster.stateMs);
-    this.#lastMs = Math.max(goneOnMs, this.#medianMs(now, cluster.others));
+    const advancedMs = Math.max(this.#lastMs + elapsedMs / 2, cluster.stateMs);
+    this.#lastMs = Math.max(advancedMs, this.#medianMs(now, cluster.others));
     this.#lastAtMs = now.monotonicMs;
     return Math.floor(this.#lastMs);
   }

@@ -40,8 +40,8 @@ Deno.test("ProposedTime is the lower median, so one wrong clock has no effect (T
     const time = new ProposedTime();
     const clocks = new Clocks();
     const truth = clocks.wallMs;
-    time.heard(B, { wallMs: truth + 7, monotonicMs: clocks.monotonicMs });
-    time.heard(C, { wallMs: truth + 9, monotonicMs: clocks.monotonicMs });
+    time.recordClock(B, { wallMs: truth + 7, monotonicMs: clocks.monotonicMs });
+    time.recordClock(C, { wallMs: truth + 9, monotonicMs: clocks.monotonicMs });
     const proposed = time.next(clocks.at(offsetMs), { others: [B, C], stateMs: 0 });
     strictEqual(proposed - truth, offsetMs > 0 ? 9 : 7);
   }
@@ -50,7 +50,7 @@ Deno.test("ProposedTime is the lower median, so one wrong clock has no effect (T
 Deno.test("ProposedTime takes the earlier of two clocks, and extrapolates an old report", () => {
   const time = new ProposedTime();
   const clocks = new Clocks();
-  time.heard(B, clocks.at(-50));
+  time.recordClock(B, clocks.at(-50));
   clocks.pass(5000);
   const cluster = { others: [B, C], stateMs: 0 };
   strictEqual(time.next(clocks, cluster), clocks.wallMs - 50);
@@ -61,7 +61,7 @@ Deno.test("ProposedTime takes the earlier of two clocks, and extrapolates an old
 Deno.test("ProposedTime ignores non-voters", () => {
   const time = new ProposedTime();
   const clocks = new Clocks();
-  time.heard(B, clocks.at(-DAY_MS));
+  time.recordClock(B, clocks.at(-DAY_MS));
   strictEqual(time.next(clocks, { others: [C], stateMs: 0 }), clocks.wallMs);
 });
 
