@@ -1,28 +1,30 @@
 /**
- * Composition only: argv -> command -> run -> exit status. A first argument that is a flag or a path
- * means `serve`, as rqlited takes it. Commands are imported when they are asked for, so that the
- * shell does not load the database. What each command does stands in src/cli/.
+ * The entry point: picks a command from the arguments, runs it and exits with its status. A first
+ * argument that is a flag or a path implies `serve`, as with rqlited. Commands (src/cli/) are
+ * imported lazily, so that the shell does not load the database.
  */
 import { crash } from "./src/server/crash.ts";
 import { print } from "./src/cli/print.ts";
 
-/** Oldest runtime that has all of the HTTP/2 interface that peers need. */
+/** The oldest Deno with all the HTTP/2 features that the peer transport needs. */
 const DENO_VERSION_MIN = [2, 9] as const;
 
-/** What somebody may look for as a command: as words, they must not become data directories. */
+/** Words that users may try as commands, with a hint. They must not be taken for data directories. */
 const ELSEWHERE: ReadonlyMap<string | undefined, string> = new Map([
-  ["backup", "type .backup FILE in dust shell"],
-  ["restore", "type .restore FILE in dust shell"],
+  ["backup", "use .backup FILE in dust shell"],
+  ["restore", "use .restore FILE in dust shell"],
   ["boot", "send the file to POST /boot"],
 ]);
 
-/** What a process was started with. */
 interface Invocation {
   readonly argv: readonly string[];
   readonly environment: Readonly<Record<string, string>>;
 }
 
-/** `deno task start -- --on-disk` hands over the dashes too: the flag would be the name of a data directory. */
+/**
+ * Removes the `--` that `deno task start -- --on-disk` passes through. Otherwise the flag after it
+ * would be parsed as the data directory.
+ */
 function withoutDashes(argv: readonly string[]): readonly string[] {
   const [first, second] = argv;
   if (first === "--") return argv.slice(1);
@@ -93,7 +95,7 @@ if (import.meta.main) {
     );
     Deno.exit(1);
   }
-  // Local time is a fact of the machine; replicas must not compute with it.
+  // Time zones differ between machines, and replicas must compute identical results.
   Deno.env.set("TZ", "UTC");
   addEventListener("error", (event) => crash(event.error));
   addEventListener("unhandledrejection", (event) => crash(event.reason));

@@ -1,8 +1,10 @@
 /**
- * `dust check DATA_DIR`: looks at the data of a node that does not run, and changes nothing. The report goes to
- * stdout, progress to stderr. Exit status: 0 nothing is damaged, 1 something is, and of sysexits.h 64 for what cannot
- * be read on the command line, 66 no data directory, 74 the disk refuses, 75 the node runs
- * or has a recovery to finish, 77 the files are another user's.
+ * `dust check DATA_DIR`: verifies the data directory of a stopped node without modifying it. The
+ * report goes to stdout, progress to stderr.
+ *
+ * Exit status: 0 no damage, 1 damage found, and from sysexits.h: 64 usage error, 66 no data
+ * directory, 74 I/O error, 75 the node is running or has an unfinished recovery, 77 the files
+ * belong to another user.
  */
 import { FatalError } from "../base/errors.ts";
 import { switchFlag, textFlag } from "../config/flag.ts";
@@ -15,32 +17,32 @@ import { print } from "./print.ts";
 
 const CHECK = "Check";
 
-/** Flags of every command that looks at data directories. */
+/** Flags shared by the commands that inspect data directories. */
 export const LOOK_FLAGS = {
-  "json": switchFlag({ group: CHECK, meaning: "One line of JSON for each directory" }),
+  "json": switchFlag({ group: CHECK, meaning: "Print one line of JSON per directory" }),
   "ram-dir": textFlag({
     group: CHECK,
     placeholder: "DIR",
     initial: "/dev/shm",
-    meaning: "Where the node kept its file in memory",
+    meaning: "Directory in which the node kept its in-memory database",
   }),
   "sqlite-lib": textFlag({
     group: CHECK,
     placeholder: "FILE",
-    meaning: "Another libsqlite3",
-    defaultText: "the pinned one",
+    meaning: "Path of an alternative libsqlite3",
+    defaultText: "the pinned build",
   }),
 } as const;
 
 const EXIT_USAGE = 64;
 const EXIT_FORBIDDEN = 77;
 
-/** Between two lines of progress; the first one comes so late, too. */
+/** The interval between progress lines, and the delay before the first one. */
 const PROGRESS_MS = 2_000;
 
 const USAGE = "Usage: dust check [flags] DATA_DIR";
 
-/** Checks a directory. @returns the exit status. */
+/** Runs the command. @returns the exit status. */
 export async function check(argv: readonly string[]): Promise<number> {
   const parsed = parseFlags(LOOK_FLAGS, { argv, environment: {}, environmentPrefix: undefined });
   if (parsed.kind === "help") return print(Deno.stdout, help(), 0);
@@ -56,7 +58,7 @@ export async function check(argv: readonly string[]): Promise<number> {
   });
 }
 
-/** Looks at one directory. @throws {InspectionRefusal} @throws {FatalError} */
+/** Inspects one directory, printing progress. @throws {InspectionRefusal} @throws {FatalError} */
 export async function look(
   directory: string,
   values: { readonly "ram-dir": string; readonly "sqlite-lib": string },
@@ -76,7 +78,7 @@ export async function look(
   return await inspect({ directory, library: sqlite.library, ramDirectory, onProgress, onLong });
 }
 
-/** Runs a command, and prints an expected failure as one line. @returns its exit status. */
+/** Runs a command and prints an expected failure as one line. @returns the exit status. */
 export async function orRefused(command: () => Promise<number>): Promise<number> {
   try {
     return await command();
@@ -95,7 +97,7 @@ function isForbidden(error: unknown): error is Error {
   return error instanceof Deno.errors.PermissionDenied || code === "EACCES" || code === "EPERM";
 }
 
-/** What cannot be read on a command line. @returns the exit status. */
+/** Prints a usage error. @returns the exit status. */
 export function refuseUsage(message: string, usage: string): number {
   return print(Deno.stderr, `${message}\n${usage}\n`, EXIT_USAGE);
 }
@@ -103,14 +105,15 @@ export function refuseUsage(message: string, usage: string): number {
 function help(): string {
   return `${USAGE}
 
-Looks at the data of a node that does not run, and changes nothing: every frame of the log, the state
-that it names (pages, schema, records), whether both belong together, and what else lies about.
-With frames in the state's -wal it reads a copy, made in TMPDIR. SQLite's pages have no checksums: a
-byte that changed inside a value is seen in the snapshot of a database in memory, which has one, and
-not in a file of --on-disk.
+Verifies the data directory of a stopped node without modifying it: every frame of the Raft log, the
+database that the log refers to (pages, schema, records), whether the two belong together, and any
+leftover files. If the database's -wal file contains frames, a copy made in TMPDIR is checked.
 
-Exit status: 0 nothing is damaged, 1 something is, 64 usage, 66 no data, 74 I/O error, 75 the node runs,
-or has a recovery to finish, 77 the files are another user's.
+SQLite pages have no checksums. A changed byte inside a value is detected in the snapshot of an
+in-memory database, which has a checksum, but not in an --on-disk database.
+
+Exit status: 0 no damage, 1 damage found, 64 usage error, 66 no data, 74 I/O error, 75 the node is
+running or has an unfinished recovery, 77 the files belong to another user.
 
 ${formatFlags(LOOK_FLAGS)}`;
 }

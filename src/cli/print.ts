@@ -1,13 +1,14 @@
 /**
- * What a command prints for its user. A node uses server/output.ts instead: it must go on serving where nobody reads.
+ * Output of the command-line tools. A node uses server/output.ts instead, because it must keep
+ * serving when its output is closed.
  */
 
-/** As of a process that SIGPIPE has ended. */
+/** The status of a process killed by SIGPIPE. */
 const EXIT_BROKEN_PIPE = 141;
 
 /**
- * Prints all of a text; ends the process without a word when nobody reads it any more, as before `head`.
- * @returns `status`, so that a command can end with it.
+ * Writes all of `text`. Exits silently if the pipe is closed, as when piping into `head`.
+ * @returns `status`, for the command to return.
  */
 export function print(stream: typeof Deno.stdout, text: string, status = 0): number {
   const bytes = new TextEncoder().encode(text);

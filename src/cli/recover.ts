@@ -1,10 +1,14 @@
 /**
- * `dust recover DATA_DIR|REPORT...`: shows how far each of the nodes that are left is, who has the newest log, and what
- * going on with them would lose; with --write-peers it writes the raft/peers.json that the nodes obey at their next
- * start (server/recovery/quorum_recovery.ts). Reports are what --json printed on other machines; there the same file is yours to write.
- * Where all states are known to be wrong, --trust lets one node go on with its own all the same.
- * Of a node by itself --cut-log keeps what its damaged log has before the damage (server/recovery/log_repair.ts).
- * Until then nothing is changed. Exit status as `dust check`; 1 also for what is refused.
+ * `dust recover DATA_DIR|REPORT...`: shows the log position of each surviving node, which one has
+ * the newest log, and what recovering with these nodes would lose. A REPORT is the output of --json
+ * from another machine. Nothing is modified unless one of these flags is given:
+ *
+ * - `--write-peers` writes the raft/peers.json that the nodes act on at their next start
+ *   (server/recovery/quorum_recovery.ts). On other machines the operator writes the same file.
+ * - `--trust` makes one node's database authoritative when every replica is known to be wrong.
+ * - `--cut-log` truncates a single node's log at the damage (server/recovery/log_repair.ts).
+ *
+ * Exit statuses are those of `dust check`; a refused request also exits with 1.
  */
 import { FatalError } from "../base/errors.ts";
 import { listFlag, switchFlag, textFlag } from "../config/flag.ts";
@@ -38,35 +42,34 @@ const RECOVER_FLAGS = {
     group: RECOVERY,
     placeholder: "ADDR,...",
     meaning:
-      "Write raft/peers.json with these nodes, by Raft address or as name=host:port, into each " +
-      "directory given that is one of theirs",
+      "Write raft/peers.json listing these nodes (Raft address or name=host:port) into each " +
+      "given directory that belongs to one of them",
   }),
   "cut-log": switchFlag({
     group: RECOVERY,
-    meaning: "For a node by itself whose log is damaged: go on with what is before the damage",
+    meaning: "Truncate the damaged log of a single-node cluster at the first damage",
   }),
   "trust": textFlag({
     group: RECOVERY,
     placeholder: "NODE",
-    meaning:
-      "Where no node has a right state: let this one go on with its own; the others take that",
+    meaning: "If no node has a healthy database, keep this node's and re-seed the others from it",
   }),
   "accept-data-loss": textFlag({
     group: RECOVERY,
     placeholder: "WORDS",
-    meaning: "The words that a refusal names",
+    meaning: "Confirm possible data loss with the exact phrase that the command printed",
   }),
   ...LOOK_FLAGS,
 } as const;
 
 const USAGE = "Usage: dust recover [flags] DATA_DIR|REPORT...";
 
-/** What an operand was. */
+/** The result of inspecting one operand. */
 interface Looked {
   readonly report: NodeReport;
-  /** On this machine; undefined for a report from elsewhere. */
+  /** Undefined for a report from another machine. */
   readonly directory: string | undefined;
-  /** Where the data is, in words: nodes on several machines mostly have it at one path. */
+  /** The location for display. A path alone is ambiguous: most machines use the same one. */
   readonly place: string;
 }
 
@@ -80,21 +83,24 @@ export async function recover(argv: readonly string[]): Promise<number> {
   const listed = values["write-peers"];
   const accepted = values["accept-data-loss"];
   if (parsed.given.has("write-peers") && listed.length === 0) {
-    return refuseUsage("-write-peers names no node", USAGE);
+    return refuseUsage("-write-peers requires at least one node", USAGE);
   }
   const trusted = values.trust;
   if (trusted !== "" && listed.length > 0) {
-    return refuseUsage("-trust and -write-peers are two steps: give one of them", USAGE);
+    return refuseUsage("-trust and -write-peers cannot be combined", USAGE);
   }
   if (values["cut-log"]) {
     const [directory, excess] = operands;
     if (directory === undefined || excess !== undefined || trusted !== "" || listed.length > 0) {
-      return refuseUsage("-cut-log is for one data directory, and goes with no other step", USAGE);
+      return refuseUsage(
+        "-cut-log takes one data directory and cannot be combined with -trust or -write-peers",
+        USAGE,
+      );
     }
     return await orRefused(() => cutLog(directory, { ...values, accepted }));
   }
   if (accepted !== "" && listed.length === 0 && trusted === "") {
-    return refuseUsage("-accept-data-loss goes with -write-peers, -trust or -cut-log", USAGE);
+    return refuseUsage("-accept-data-loss requires -write-peers, -trust or -cut-log", USAGE);
   }
   return await orRefused(async () => {
     const looked: Looked[] = [];
@@ -148,13 +154,13 @@ async function lookAt(
   }
   const report = parseReport(await Deno.readTextFile(operand));
   if (report === undefined) {
-    throw new InspectionRefusal(66, `Cannot use ${operand}: it is no report of dust check --json`);
+    throw new InspectionRefusal(66, `Cannot use ${operand}: not a report from dust check --json`);
   }
   const place = `${report.directory} on the machine of ${operand}`;
   return { report, directory: undefined, place };
 }
 
-/** From the next start on the node's state counts as right. */
+/** Marks the chosen node's database as healthy, effective at its next start. */
 async function trust(
   looked: readonly Looked[],
   request: { readonly name: string; readonly accepted: string },
@@ -164,13 +170,15 @@ async function trust(
   const { name } = request;
   const chosen = looked.find(({ report }) => nameOf(report) === name);
   if (chosen?.directory === undefined || chosen.report.log === null) {
-    const text = `fatal: Cannot recover: ${name} is on another machine; say the same there, with ` +
-      "the reports of the others\n";
+    const text =
+      `fatal: Cannot recover: ${name} is on another machine; run this command there, with ` +
+      "the reports of the other nodes\n";
     return print(Deno.stderr, text, 1);
   }
   const { log } = chosen.report;
   await trustState({ dataDirectory: chosen.directory, ...log });
-  const text = `${name} goes on with its state. Start all nodes: the others take it from there.\n`;
+  const text =
+    `${name} keeps its database. Start all nodes: the others will be re-seeded from it.\n`;
   return print(Deno.stdout, text, 0);
 }
 
@@ -193,12 +201,12 @@ async function writePeers(
     say(
       `On ${
         missing.join(", ")
-      } write this into raft/peers.json of the data directory: ${text.trim()}`,
+      } write this to raft/peers.json in the data directory: ${text.trim()}`,
     );
   }
   say(
-    "Now start all of them. The others of the old cluster must not be started on their old data: a majority of them would be " +
-      "the old cluster again, and take writes that the new one never has.",
+    "Now start all listed nodes. Do not start any other node of the old cluster on its old data: a majority of them would " +
+      "revive the old cluster and accept writes that the new one never receives.",
   );
   return 0;
 }
@@ -206,15 +214,17 @@ async function writePeers(
 function help(): string {
   return `${USAGE}
 
-For a cluster that has lost its majority for good. Shows how far each of the nodes that are left is, who
-has the newest log, and what going on without the others would lose. Give the directories of all nodes that
-are left; for those on other machines, files with what dust check --json prints there.
+Recovers a cluster that has permanently lost its quorum. Shows the log position of each surviving
+node, which one has the newest log, and what recovering without the other nodes would lose. Pass the
+data directories of all surviving nodes. For a node on another machine, pass a file with the output
+of dust check --json from that machine.
 
-Also for a cluster that serves nobody since all of its nodes are in quarantine: nobody has a right state then,
-and --trust says whose goes on.
+If every node is quarantined, the cluster has no healthy replica and serves no requests. --trust
+selects the node whose database is kept.
 
-A node by itself whose log is damaged goes on with what is before the damage, or with its state where that has
-more, after --cut-log: it names the last entry that is kept, and changes nothing before that is accepted.
+If the log of a single-node cluster is damaged, --cut-log keeps the entries before the damage, or
+the database if that is further ahead. It prints the last entry that would be kept, and changes
+nothing until the loss is confirmed with --accept-data-loss.
 
 ${formatFlags(RECOVER_FLAGS)}`;
 }

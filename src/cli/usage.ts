@@ -1,6 +1,6 @@
 /**
- * `dust --help`: which commands there are, then the flags of a node, since that is what most people
- * look for. The other commands have a help text of their own.
+ * `dust --help`: the list of commands, followed by the flags of `serve`, which most users are
+ * looking for. The other commands have their own help.
  */
 import { serveHelp } from "../config/config.ts";
 
@@ -8,12 +8,12 @@ const COMMANDS = `Dust: a replicated SQL database in one executable.
 
   dust [serve] [flags] DATA_DIR    Run a node
   dust shell [options]             Open an SQL shell on a running node
-  dust bench [options]             Put load on a running node and measure it
-  dust check DATA_DIR              Look at the data of a stopped node, and change nothing
-  dust recover DATA_DIR...         Go on when a majority is lost for good
+  dust bench [options]             Benchmark a running node
+  dust check DATA_DIR              Verify the data of a stopped node (read-only)
+  dust recover DATA_DIR...         Recover a cluster that has permanently lost its quorum
   dust --version                   Print the version
 
-Ask each command for its own help: dust shell --help, dust check --help.
+Each command has its own help, for example: dust shell --help, dust check --help.
 `;
 
 /** The whole text, ending in a newline. */

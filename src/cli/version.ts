@@ -1,10 +1,10 @@
 /**
- * `dust --version`: the version line of this very process.
+ * `dust --version`: the version line of the running process.
  */
 import { versionLine } from "../config/version.ts";
 import { SOURCE } from "../sqlite/build/pinned_build.ts";
 
-/** Without a newline. The SQLite named is the pinned one, which a node says when it runs on another. */
+/** Has no trailing newline. Names the pinned SQLite version; a node logs it if it uses another. */
 export function processVersion(): string {
   return versionLine({
     os: Deno.build.os,

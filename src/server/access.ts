@@ -1,7 +1,7 @@
 /**
- * The users of this node (`--auth`), and what other nodes ask for in somebody's name, judged by them: orders
- * and requests of clients that were passed on, and nodes that want to be members. Where there are no users
- * everything is allowed. Who is a node at all is the transport's to judge.
+ * Loads this node's users (`--auth`) and authorizes peer requests made on behalf of a user:
+ * forwarded reads, writes and administrative requests, and requests to join. Without users,
+ * everything is allowed. Authenticating the peer itself is the job of the transport.
  */
 import { parseUsers } from "../auth/user_file.ts";
 import type { Permission } from "../auth/permission.ts";
@@ -12,7 +12,7 @@ import type { Config } from "../config/config.ts";
 import type { WriteJudge } from "../node/database.ts";
 import type { ForwardRequest, JoinRequest, PeerRequest } from "../transport/rpc/peer_calls.ts";
 
-/** What a client needs for an order, and what it is told without. */
+/** The permissions that each administrative request needs, and the error without them. */
 const ORDERS = {
   remove: { permissions: ["remove"], refusal: "remote remove node not authorized" },
   transfer_leader: { permissions: ["leader-ops"], refusal: "remote stepdown not authorized" },
@@ -32,42 +32,42 @@ const REQUEST: Needed = {
   refusal: "remote Request not authorized",
 };
 
-/** See the file's header. What asserts something throws `unauthorized`. */
+/** The `assert` methods throw an `OperatingError` with the code `unauthorized`. */
 export class Access {
-  /** Undefined where everybody may do everything. */
+  /** Undefined if authentication is disabled. */
   readonly users: Users | undefined;
-  /** The `Authorization` by which this node joins others (`--join-as`); undefined for none. */
+  /** The `Authorization` value with which this node joins a cluster (`--join-as`), if any. */
   readonly credentials: string | undefined;
-  /** Before each write that was passed on; undefined where there are no users. */
+  /** Authorizes one forwarded write. Undefined if authentication is disabled. */
   readonly judgeWrite: WriteJudge | undefined;
 
-  /** @throws {FatalError} (1) when `joinAs` is nobody by whose name a node can join. */
+  /** @throws {FatalError} (1) if `joinAs` is not a user that a node can join as. */
   constructor(users: Users | undefined, joinAs: string | undefined) {
     this.users = users;
     this.credentials = joinAs === undefined ? undefined : users?.authorizationOf(joinAs);
     this.judgeWrite = users === undefined ? undefined : async (credentials, { hasRows }) => {
-      // What /db/load takes arrives as a write like others, and whoever may load may write anything by it.
+      // /db/load is forwarded as an ordinary write, and a user who may load can write anything.
       if (!hasRows && await users.allows(credentials, ["load"])) return;
       await users.assertAllows(credentials, hasRows ? REQUEST : EXECUTE);
     };
   }
 
-  /** Before an order is carried out. */
+  /** Authorizes a forwarded administrative request. */
   async assertOrder(
     { kind, credentials }: Extract<PeerRequest, { readonly kind: keyof typeof ORDERS }>,
   ): Promise<void> {
     await this.users?.assertAllows(credentials, ORDERS[kind]);
   }
 
-  /** Before reads are answered for a client; its writes are judged one by one. */
+  /** Authorizes a forwarded read. Writes are authorized one by one, by `judgeWrite`. */
   async assertRead({ work, credentials }: ForwardRequest): Promise<void> {
     if (work.kind !== "query" && work.kind !== "request") return;
     await this.users?.assertAllows(credentials, work.kind === "query" ? QUERY : REQUEST);
   }
 
   /**
-   * Before somebody is let in; `known` is its row where it is a member, which may change its name and address,
-   * but not get a vote that it was refused.
+   * Authorizes a join request. `known` is the node's membership row, if it has one: a member may
+   * change its name and address without permission, but a read replica may not become a voter.
    */
   async assertJoin(request: JoinRequest, known: MemberRow | undefined): Promise<void> {
     const { isReadOnly, credentials } = request;
@@ -76,19 +76,19 @@ export class Access {
     await this.#assertMember(credentials, permission);
   }
 
-  /** Before this node promises itself to a new cluster. */
+  /** Authorizes a request for this node's bootstrap promise. */
   async assertPledge(credentials: string | undefined): Promise<void> {
     await this.#assertMember(credentials, "join");
   }
 
   async #assertMember(credentials: string | undefined, permission: Permission): Promise<void> {
     const refusal =
-      `Cannot join: this cluster wants -join-as and a user with permission ${permission}`;
+      `Cannot join: this cluster requires -join-as with a user that has permission ${permission}`;
     await this.users?.assertAllows(credentials, { permissions: [permission], refusal });
   }
 }
 
-/** Reads the file of `--auth`, if there is one. @throws {FatalError} (1) that names it, and the place in it. */
+/** Reads the `--auth` file, if any. @throws {FatalError} (1) naming the file and the position. */
 export async function loadAccess({ http, cluster }: Config): Promise<Access> {
   const path = http.usersPath;
   const users = path === undefined ? undefined : new Users(parseUsers(await read(path), path));
@@ -100,6 +100,6 @@ async function read(path: string): Promise<string> {
     return new TextDecoder("utf-8", { fatal: true }).decode(await Deno.readFile(path));
   } catch (error) {
     if (!(error instanceof Error)) throw error;
-    throw new FatalError(1, `Cannot read ${path}, the file of -auth: ${error.message}`);
+    throw new FatalError(1, `Cannot read the -auth file ${path}: ${error.message}`);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * An open node with everything that makes it part of a cluster: peers, membership, the watch on the leader, forwarding
- * of requests. Composition only.
+ * Wires an open node to the components that make it part of a cluster: peers, membership, dead-leader
+ * detection, request forwarding, integrity checks and operator warnings.
  */
 import { notLeader, OperatingError } from "../base/errors.ts";
 import { type LogIndex, type NodeId, nodeId } from "../base/ids.ts";
@@ -41,21 +41,20 @@ import type { Logger } from "../telemetry/logger.ts";
 
 const IDENTIFY = { kind: "identify" } as const;
 
-/** How long a member's question to the leader about itself may take. */
+/** Timeout of the request with which a member updates its own membership record. */
 const ANNOUNCE_TIMEOUT_MS = 5_000;
 
-/** How long a member may take to say where it stands with an entry. */
+/** Timeout for asking a member about the status of a log entry. */
 const STATUS_TIMEOUT_MS = 2_000;
 
 const NO_LEADER =
-  "There is no leader, so nothing can be written: a majority of the voters has to be up and connected; where they are " +
-  "lost for good, dust recover says how to go on";
+  "No leader, so writes are unavailable: a majority of the voters must be up and connected; if they are " +
+  "permanently lost, run dust recover";
 
 const NOT_REACHED =
-  "No leader reaches this node, though it reaches all others: they look for it at the address that it advertises, for " +
-  "which its certificate must be. Their logs say what is wrong";
+  "No leader has contacted this node, although it can reach all other members: check that its advertised address is " +
+  "reachable and matches its certificate, and see the other members' logs";
 
-/** What a cluster node is made of. */
 export interface ClusterNodeOptions {
   readonly config: Config;
   readonly data: OpenedData;
@@ -66,17 +65,16 @@ export interface ClusterNodeOptions {
   readonly trailingEntries: number;
   /** See `ClusterViewOptions`. */
   readonly votersMin: number;
-  /** This node is no longer a member. */
+  /** Called when this node is removed from the cluster. */
   readonly onRemoved: () => void;
   /** Whether `onRemoved` was called. */
   readonly isRemoved: () => boolean;
-  /** The time of the database is so many milliseconds ahead of the voters' clocks. */
+  /** Called when the replicated time is `aheadMs` ahead of the voters' clocks. */
   readonly onTimeAhead: (aheadMs: number) => void;
   readonly logger: Logger;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** See the file's header. */
 export class ClusterNode {
   readonly node: Node;
   readonly peers: Peers;
@@ -89,9 +87,9 @@ export class ClusterNode {
   readonly stateScrubber: StateScrubber;
   readonly database: Database;
   readonly port: PeerPort;
-  /** How the cluster began, for those who join. */
+  /** The cluster's encoded initial state, which is sent to joining nodes. */
   readonly genesis: Uint8Array;
-  /** Its first members. */
+  /** The cluster's initial members. */
   readonly founders: readonly MemberRow[];
 
   constructor(options: ClusterNodeOptions) {
@@ -115,7 +113,7 @@ export class ClusterNode {
         this.node.loop.reportSnapshot({ peer: to, outcome: "failed" });
       },
       onNoCopy: (reason) =>
-        options.logger.warn("Members that need a snapshot get none", { reason }),
+        options.logger.warn("Cannot create a snapshot for members that need one", { reason }),
       onFatal,
     });
     this.node = makeNode(options, { peers: this.peers, health });
@@ -138,7 +136,7 @@ export class ClusterNode {
         const said = await port.call<"identify">(port.addressOf(row), IDENTIFY, { timeoutMs });
         const { apiUrl, version, name, incarnation } = said.identity;
         if (!isSameIdentity(incarnation, row.incarnation)) {
-          const text = `${port.addressOf(row)} is ${name} with another data directory`;
+          const text = `${port.addressOf(row)} is ${name} with a different data directory`;
           throw new OperatingError("conflict", text);
         }
         return { apiUrl, version, leader: said.leader?.nodeId === row.nodeId };
@@ -164,13 +162,13 @@ export class ClusterNode {
     port.setMembers(this.node.loop.members);
   }
 
-  /** Whether others belong to the cluster, so that they must reach this node from the start. */
+  /** Whether the cluster has other members. If so, the peer port must open at startup. */
   get hasPeers(): boolean {
     return this.node.loop.members.members.some((row) => nodeId(row.nodeId) !== this.node.id);
   }
 }
 
-/** What drops the log before it is due, because no node is to replay it. */
+/** Observers that compact the log early, to drop entries that no node should replay. */
 function makeEarlyCompactions(
   { config: { dataDirectory }, data, port, clock, onFatal }: ClusterNodeOptions,
   node: Node,
@@ -191,7 +189,7 @@ function makeEarlyCompactions(
   ];
 }
 
-/** All other members, and why those without a connection have none. */
+/** All other members, each with the reason if it is not connected. */
 function otherMembers(port: PeerPort, node: Node): readonly SeenMember[] {
   const others = node.loop.members.members.filter((row) => row.nodeId !== port.identity.nodeId);
   return others.map((row) => {
@@ -199,11 +197,11 @@ function otherMembers(port: PeerPort, node: Node): readonly SeenMember[] {
     const address = port.addressOf(row);
     if (port.isConnected(nodeId(row.nodeId))) return { name, address, reason: undefined };
     const peer = port.peers().find((each) => each.nodeId === row.nodeId);
-    return { name, address, reason: peer?.lastError || "no answer" };
+    return { name, address, reason: peer?.lastError || "no response" };
   });
 }
 
-/** What warns the operator in the log. */
+/** Observers that log warnings and leader changes for the operator. */
 function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObserver[] {
   const { port, logger, isRemoved } = options;
   const others = (): readonly SeenMember[] => otherMembers(port, node);
@@ -211,8 +209,8 @@ function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObser
     new MemberAlarm({
       members: others,
       warn: ({ name, address, reason }) => {
-        if (reason === undefined) logger.warn("A member is back", { name, address });
-        else logger.warn("A member cannot be reached", { name, address, reason });
+        if (reason === undefined) logger.warn("Member is reachable again", { name, address });
+        else logger.warn("Member is unreachable", { name, address, reason });
       },
     }),
     new TimeAlarm({ node, warn: options.onTimeAhead }),
@@ -221,9 +219,9 @@ function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObser
       node,
       clock: options.clock,
       tell: ({ leaderId, leaderlessMs }) => {
-        // Who has just joined does not know the members yet.
+        // Undefined on a node that has just joined and does not know the members yet.
         const leader = node.loop.members.members.find((row) => row.nodeId === leaderId)?.name;
-        logger.info("Has a leader", { leader, term: node.loop.raft.term, leaderlessMs });
+        logger.info("Cluster has a leader", { leader, term: node.loop.raft.term, leaderlessMs });
       },
     }),
     new LeaderlessAlarm({
@@ -232,7 +230,8 @@ function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObser
       warn: () => {
         const missing = others().filter(({ reason }) => reason !== undefined)
           .map(({ name, address, reason }) => `${name} at ${address}: ${reason}`).join("; ");
-        // With a wrong -raft-adv-addr, or a certificate for another host, nothing is lost, and dust recover would do harm.
+        // With a wrong -raft-adv-addr or a certificate for another host no member is lost, and
+        // suggesting dust recover would do harm.
         if (missing !== "") logger.warn(NO_LEADER, { missing });
         else logger.warn(NOT_REACHED, { advertised: port.identity.raftAddress });
       },
@@ -246,8 +245,8 @@ function tellRoom(change: "full" | "has_room", { config, logger }: ClusterNodeOp
     data: config.dataDirectory,
     ...(mode === "ram" && ramDirectory !== undefined ? { memory: ramDirectory } : {}),
   };
-  if (change === "full") logger.error("This node has no room left for writes", facts);
-  else logger.warn("This node has room for writes again", facts);
+  if (change === "full") logger.error("Out of disk space; this node cannot accept writes", facts);
+  else logger.warn("Disk space is available again; this node can accept writes", facts);
 }
 
 function makeNode(
@@ -296,8 +295,9 @@ function makeScrubber(
     heal: () => node.compaction.dropApplied(),
     clock,
     intervalMs: config.storage.scrubIntervalMs,
-    onFound: (damage) => logger.error("The log is damaged: what is applied of it goes", { damage }),
-    onHealed: () => logger.warn("The damaged part of the log is gone"),
+    onFound: (damage) =>
+      logger.error("Raft log corruption detected; compacting the applied prefix", { damage }),
+    onHealed: () => logger.warn("Corrupt part of the Raft log removed"),
     onFatal,
   });
 }
@@ -312,7 +312,7 @@ function makeStateScrubber(
     scan: () => stateMachine.scan(),
     renewCopy: async () => {
       if (await node.snapshot(undefined)) return;
-      // A snapshot needs an entry that the last one lacks: where nobody writes, this adds one.
+      // A snapshot needs an entry newer than the last snapshot. On an idle cluster, add one.
       await node.barrier();
       await node.snapshot(undefined);
     },
@@ -320,8 +320,8 @@ function makeStateScrubber(
     mayGiveUp: async () => cluster.hasPeers && await cluster.replicas.quarantine.mayGiveUp(),
     clock,
     intervalMs: config.storage.scrubIntervalMs,
-    onFound: (damage) => logger.error("The state's file is damaged", { damage }),
-    onHealed: () => logger.warn("The state's file is sound again"),
+    onFound: (damage) => logger.error("Database file corruption detected", { damage }),
+    onHealed: () => logger.warn("Database file is intact again"),
     onFatal,
   });
 }
@@ -338,14 +338,16 @@ function makeMembership(options: ClusterNodeOptions, node: Node): Membership {
     extensions: port.identity.extensions ?? NO_EXTENSIONS,
     extensionsOf: (member) => port.peers().find(({ nodeId: id }) => id === member)?.extensions,
     onExtensionsRefused: (reason) =>
-      logger.error("The database keeps the SQLite extensions that it has", { reason }),
+      logger.error("Cannot change the SQLite extensions; the database keeps its current ones", {
+        reason,
+      }),
     reapAfterMs: config.cluster.reapAfterMs,
     announce: async (member) => {
       const timeoutMs = ANNOUNCE_TIMEOUT_MS;
       await port.call<"join">(port.addressOf(member), joinRequest(port, config), { timeoutMs });
     },
     onOwnRefused: (reason) =>
-      logger.warn("The cluster knows this node by what it was before", { reason }),
+      logger.warn("Cannot update this node's membership record", { reason }),
     onRemoved: options.onRemoved,
     onFatal,
   });
@@ -374,7 +376,7 @@ function wishOf(port: PeerPort, config: Config): Omit<MemberRow, "nodeId"> {
   return { name, incarnation, raftAddress, apiUrl, isReadOnly: config.cluster.isReadOnly };
 }
 
-/** What did not reach the leader may go to the next one: nothing happened. */
+/** A request that never reached the leader fails with `not_leader`, so it can be retried safely. */
 function leaderCalls(port: PeerPort): LeaderCalls {
   return {
     forward: async (

@@ -1,6 +1,7 @@
 /**
- * Ends the process after an error that must not be survived: prints it with its causes, and exits with the status of
- * its kind. `Deno.serve` and gRPC turn a thrown error into an answer, so their outermost handlers call this.
+ * Exits the process after an unrecoverable error: prints the error with its cause and picks the exit
+ * status from its kind. `Deno.serve` and gRPC would turn a thrown error into a response, so their
+ * outermost handlers call `crash`.
  */
 import { AssertionError } from "../base/assert.ts";
 import { FatalError, isDiskFailure, isNoRoom, messageOf, OperatingError } from "../base/errors.ts";
@@ -8,21 +9,21 @@ import { SqliteError } from "../sqlite/errors.ts";
 import { sqliteFailed } from "../state_machine/fatal_reply.ts";
 import { tell } from "./output.ts";
 
-/** EX_SOFTWARE: a bug of ours. */
+/** EX_SOFTWARE: a bug in Dust. */
 const EXIT_BUG = 70;
 
-/** EX_IOERR: what the machine refuses. */
+/** EX_IOERR: a failure of the disk or the operating system. */
 const EXIT_MACHINE = 74;
 
-/** Errors of the file system that are the machine's, not bugs of Dust. */
+/** File system errors that are caused by the environment, not by a bug in Dust. */
 const MACHINE_CODES: ReadonlySet<unknown> = new Set([
   ...["EACCES", "EPERM", "EROFS", "ENOTDIR", "ELOOP", "EMFILE", "ENFILE"],
 ]);
 
-/** Some of these errors name no path: most often somebody has run the node as root for once. */
-const FORBIDDEN = "; all in the data directory has to belong to the user that runs the node";
+/** Some EACCES errors name no path. The usual cause is that the node was once run as root. */
+const FORBIDDEN = "; all files in the data directory must belong to the user that runs the node";
 
-/** 1 for what the operator can mend, a FatalError's own status, 74 for the machine's, 70 for everything unforeseen. */
+/** A FatalError's own status; 1 for an OperatingError, 74 for a system error, 70 for the rest. */
 export function exitStatusOf(caught: unknown): number {
   const error = inOurWords(caught);
   if (error instanceof FatalError) return error.exitStatus;
@@ -30,11 +31,11 @@ export function exitStatusOf(caught: unknown): number {
   return isOfMachine(error) ? EXIT_MACHINE : EXIT_BUG;
 }
 
-/** One sentence for the operator's errors; name, stack and causes for our own. Ends in a newline. */
+/** One sentence for an expected error; name, stack and cause for a bug. Ends with a newline. */
 export function describeError(caught: unknown): string {
   const error = inOurWords(caught);
   if (error instanceof FatalError || error instanceof OperatingError) {
-    // Many a message has its cause's words already.
+    // Many messages already quote their cause.
     const isSaid = error.cause instanceof Error && error.message.includes(error.cause.message);
     return `fatal: ${error.message}${isSaid ? "" : describeCause(error.cause)}\n`;
   }
@@ -48,13 +49,13 @@ export function describeError(caught: unknown): string {
   return `fatal: ${isBug ? "this is a bug in Dust" : "unexpected error"}: ${text}${cause}\n`;
 }
 
-/** Prints `error` to stderr and ends the process at once: no cleanup, as after a power cut. */
+/** Prints `error` to stderr and exits immediately, without cleanup, as in a power failure. */
 export function crash(error: unknown): never {
   tell(Deno.stderr, describeError(error));
   Deno.exit(exitStatusOf(error));
 }
 
-/** An error of SQLite that nobody has dealt with is no operator's, as in threads (state_machine/fatal_reply.ts). */
+/** Classifies an unhandled SQLite error as worker threads do (state_machine/fatal_reply.ts). */
 function inOurWords(error: unknown): unknown {
   return error instanceof SqliteError ? sqliteFailed("go on", error) : error;
 }

@@ -4,7 +4,7 @@ import { FatalError, OperatingError } from "../base/errors.ts";
 import { ResultCode, SqliteError } from "../sqlite/errors.ts";
 import { describeError, exitStatusOf } from "./crash.ts";
 
-Deno.test("exitStatusOf() tells bugs, lost ground and the operator's errors apart", () => {
+Deno.test("exitStatusOf() distinguishes bugs, fatal errors and operating errors", () => {
   strictEqual(exitStatusOf(new AssertionError("x")), 70);
   strictEqual(exitStatusOf(new TypeError("x")), 70);
   strictEqual(exitStatusOf("x"), 70);
@@ -34,7 +34,7 @@ Deno.test("describeError() is one sentence for operators, and a stack for bugs",
   strictEqual(describeError("text"), "fatal: unexpected error: text\n");
 });
 
-Deno.test("what the machine refuses is its sentence, not a bug", () => {
+Deno.test("a system error is reported as one sentence, not as a bug", () => {
   const message = "EACCES: permission denied, mkdir 'data/state/live'";
   const refused = Object.assign(new Error(message), { code: "EACCES" });
   strictEqual(
@@ -42,7 +42,7 @@ Deno.test("what the machine refuses is its sentence, not a bug", () => {
     `fatal: ${message}; all in the data directory has to belong to the user that runs the node\n`,
   );
   strictEqual(exitStatusOf(refused), 74);
-  // The runtime gives this one no code.
+  // Deno sets no code on this error.
   const failed = new Error("Input/output error (os error 5)");
   strictEqual(exitStatusOf(failed), 74);
   const unknown = Object.assign(new Error("refused"), { code: "ECONNREFUSED" });
@@ -50,7 +50,7 @@ Deno.test("what the machine refuses is its sentence, not a bug", () => {
   strictEqual(exitStatusOf(unknown), 70);
 });
 
-Deno.test("an error of SQLite that nobody has dealt with is the disk's, not the operator's", () => {
+Deno.test("an unhandled SQLite I/O error is reported as a disk failure, not as an operating error", () => {
   const error = new SqliteError(ResultCode.IOERR_WRITE, "disk I/O error", -1);
   strictEqual(describeError(error), "fatal: Cannot go on: SQLite reported 778: disk I/O error\n");
   strictEqual(exitStatusOf(error), 74);

@@ -1,7 +1,7 @@
 /**
- * Implements the HTTP API's port for status and administration, and connects the background services
- * to the database. Node status comes from `NodeReport`; process status is added here. Reads and
- * writes do not pass through this class: the HTTP API calls `database` directly.
+ * Implements the HTTP API's port for status and administration, and connects the background
+ * services to the database. Node status comes from `NodeReport`; process status is added here.
+ * Reads and writes do not pass through this class: the HTTP API calls `database` directly.
  */
 import type { AutoBackup } from "../backup/auto_backup.ts";
 import { assert } from "../base/assert.ts";
@@ -25,16 +25,16 @@ import type { Upkeep } from "../maintenance/scheduler.ts";
 import { UpkeptDatabase } from "./services/maintenance.ts";
 import { gauge } from "../telemetry/prometheus.ts";
 
-/** How long an automatic backup waits until this node has everything that was acknowledged. */
+/** How long an automatic backup waits for this node to apply all acknowledged writes. */
 const CATCH_UP_MS_MAX = 30_000;
 
-/** What a part of the node says of itself. */
+/** A component that contributes to /status and /metrics. */
 export interface PartReport {
   facts(): FactTree;
   metricsText(): string;
 }
 
-/** One per process; serves from the first moment, the node is attached when it is open. */
+/** One per process. Serves from startup on; the node is attached once it is open. */
 export class DatabaseService implements AdminPort {
   readonly database = new Database();
   readonly #identity: NodeIdentity;
@@ -42,14 +42,14 @@ export class DatabaseService implements AdminPort {
   readonly #report: NodeReport;
   readonly #clock: Clock;
   readonly #startedMs: number;
-  /** When the last backup was made; undefined for never. */
+  /** When the last backup was made; undefined if there was none. */
   #backupMs: number | undefined;
   #peers: (() => FactTree) | undefined;
   #replicas: PartReport | undefined;
   #autoBackup: PartReport | undefined;
   #changeFeed: PartReport | undefined;
   #upkeep: Upkeep | undefined;
-  /** When the database was last written to, as of the node's start. */
+  /** The time of the last write before the node started. */
   #openedMs = 0;
   #scrubbers: { readonly log: PartReport; readonly state: PartReport } | undefined;
 
@@ -57,7 +57,7 @@ export class DatabaseService implements AdminPort {
     readonly identity: NodeIdentity;
     readonly discovery: Pick<Discovery, "facts">;
     readonly clock: Clock;
-    /** Aborted when the process is told to stop. */
+    /** Aborted when the process receives a stop signal. */
     readonly stop: AbortSignal;
   }) {
     this.#identity = options.identity;
@@ -73,17 +73,17 @@ export class DatabaseService implements AdminPort {
     });
   }
 
-  /** What `/status` shows of the connections to other nodes. */
+  /** Adds the peer connections to /status. */
   setPeers(peers: () => FactTree): void {
     this.#peers = peers;
   }
 
-  /** What `/status` and `/metrics` show of the comparison with other nodes' states. */
+  /** Adds the replica consistency checks to /status and /metrics. */
   setReplicas(replicas: PartReport): void {
     this.#replicas = replicas;
   }
 
-  /** Has automatic backups made until `stop`, and shown by `/status` and `/metrics`. */
+  /** Runs automatic backups until `stop`, and adds them to /status and /metrics. */
   async backUp(
     autoBackup: AutoBackup,
     { clusterId, stop }: { readonly clusterId: Uint8Array; readonly stop: AbortSignal },
@@ -100,7 +100,7 @@ export class DatabaseService implements AdminPort {
     }, stop);
   }
 
-  /** Has changes sent on until `stop`, and shown by `/status` and `/metrics`. */
+  /** Delivers change events until `stop`, and adds CDC to /status and /metrics. */
   async sendChanges(feed: ChangeFeed, stop: AbortSignal): Promise<void> {
     this.#changeFeed = feed;
     await feed.run({
@@ -119,18 +119,18 @@ export class DatabaseService implements AdminPort {
     }, stop);
   }
 
-  /** Has the database kept up until `stop`, and shown by `/status` and `/metrics`. */
+  /** Runs periodic maintenance until `stop`, and adds it to /status and /metrics. */
   async keepUp(upkeep: Upkeep, stop: AbortSignal): Promise<void> {
     this.#upkeep = upkeep;
     await upkeep.run(new UpkeptDatabase(this.database), { openedMs: this.#openedMs, stop });
   }
 
-  /** What they show of the log and of the state's file, which are read again. */
+  /** Adds the scrubbers of the log and of the database file to /status and /metrics. */
   setScrubbers(scrubbers: { readonly log: PartReport; readonly state: PartReport }): void {
     this.#scrubbers = scrubbers;
   }
 
-  /** From now on requests are served. To be called before the node starts, while its writer is idle. */
+  /** Starts serving requests. Call this before the node starts, while its writer is idle. */
   async attach(opened: OpenedNode): Promise<void> {
     await this.#report.stats(opened);
     this.#openedMs = opened.stateMachine.applied.timeMs ?? 0;
@@ -212,10 +212,10 @@ export class DatabaseService implements AdminPort {
     if (node.isLeader || ownLevel === "none") return undefined;
     const leaderId = await node.leaderWaits.untilKnown(Math.min(timeoutMs, LEADER_WAIT_MS_MAX));
     if (leaderId === node.id) return undefined;
-    // One that was just elected answers as soon as it can.
+    // Redirect even to a newly elected leader: it responds as soon as it is ready.
     const leader = cluster?.members.find((member) => member.nodeId === leaderId);
     if (leader === undefined) throw notLeader();
-    // Where all nodes say one address, as behind a load balancer, it would lead back here, again and again.
+    // If all nodes advertise one address, as behind a load balancer, a redirect would loop.
     return leader.apiUrl === this.#identity.apiUrl ? undefined : leader.apiUrl;
   }
 
@@ -237,7 +237,7 @@ export class DatabaseService implements AdminPort {
     await (cluster === undefined ? node.setTime() : cluster.setTime(options));
   }
 
-  /** Whether /readyz would say so, as far as it is known at once. */
+  /** The result of /readyz, as far as it is known without waiting. */
   get isReady(): boolean {
     return this.#report.isReady;
   }
@@ -254,7 +254,7 @@ export class DatabaseService implements AdminPort {
     return await node.snapshot(trailing) ? "taken" : "nothing_new";
   }
 
-  /** Go's names for memory: dashboards for rqlite have them. */
+  /** Memory figures use Go's names, which dashboards for rqlite expect. */
   variables(): { readonly [name: string]: FactTree } {
     const { heapTotal, heapUsed, rss } = Deno.memoryUsage();
     const { opened } = this.database;

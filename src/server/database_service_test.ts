@@ -25,7 +25,7 @@ const PARTS = {
   stop: new AbortController().signal,
 };
 
-Deno.test("status() tells the uptime as Go writes durations, as rqlite's does (13.1)", async () => {
+Deno.test("status() formats the uptime as a Go duration, like rqlite (13.1)", async () => {
   const clock = new FakeClock();
   const service = new DatabaseService({ ...PARTS, clock });
   clock.advance(3_690_500);
@@ -33,7 +33,7 @@ Deno.test("status() tells the uptime as Go writes durations, as rqlite's does (1
   deepStrictEqual(Object.entries(node ?? {}).at(-1), ["uptime", "1h1m30.5s"]);
 });
 
-Deno.test("hasLeader() waits while one is elected, for as long as other requests do", async () => {
+Deno.test("hasLeader() waits for an election as long as other requests do", async () => {
   const clock = new FakeClock();
   const service = new DatabaseService({ ...PARTS, clock });
   const waitsMs: number[] = [];
@@ -49,7 +49,7 @@ Deno.test("hasLeader() waits while one is elected, for as long as other requests
   deepStrictEqual(waitsMs, [LEADER_WAIT_MS_MAX, 100]);
 });
 
-Deno.test("leaderUrlFor() sends nobody to where he is: nodes behind a load balancer have one address", async () => {
+Deno.test("leaderUrlFor() does not redirect to this node's own address, as shared behind a load balancer", async () => {
   const urlOf = (apiUrl: string): Promise<string | undefined> => {
     const service = new DatabaseService({ ...PARTS, clock: new FakeClock() });
     const leaderWaits = { untilKnown: () => Promise.resolve(1) };

@@ -1,5 +1,6 @@
 /**
- * The port for clients: its certificate, and the server that can do what the configuration asks for.
+ * The client port: loads its TLS certificate and starts the HTTP server implementation that supports
+ * the configured features.
  */
 import { FatalError } from "../base/errors.ts";
 import { isLoopback } from "../config/address.ts";
@@ -13,27 +14,30 @@ import type { TlsFiles, TlsMaterial } from "../transport/tls/tls_files.ts";
 import { crash } from "./crash.ts";
 import type { Parts } from "./node_start.ts";
 
-/** Flags whose value may be a URL or settings with a secret in them, and what is shown instead. */
+/** Flags whose value (a URL or inline settings) may contain a secret, and its replacement. */
 const SECRET_FLAG = /^--?(?:cdc|disco)-config$/;
 const SECRET_ARGUMENT = /^(--?(?:cdc|disco)-config=).*/s;
 const HIDDEN = "...";
 
-/** The certificate for clients, if there is to be one. @throws {FatalError} (1) when it cannot be used, or has run out. */
+/** Loads the HTTPS certificate, if any. @throws {FatalError} (1) if it is invalid or expired. */
 export async function loadHttpTls({ http }: Config, clock: Clock): Promise<TlsFiles | undefined> {
   if (http.tls === undefined) return undefined;
-  // Loaded only for HTTPS.
+  // Imported lazily: only HTTPS needs it.
   const { loadMaterial, TlsFiles } = await import("../transport/tls/tls_files.ts");
   const paths = { ...http.tls, caPath: http.clientCertificates?.caPath };
-  const words = { name: "HTTP port", refusal: "clients refuse this node" };
+  const words = { name: "HTTP port", refusal: "clients will reject this node" };
   const files = new TlsFiles({ paths, words, material: await loadMaterial(paths) });
   if (Date.parse(files.validTo) > clock.wallMs()) return files;
   throw new FatalError(
     1,
-    `Cannot use ${paths.certificatePath}: it has run out on ${files.validTo}`,
+    `Cannot use ${paths.certificatePath}: the certificate expired on ${files.validTo}`,
   );
 }
 
-/** With a certificate that is renewed when its files change. @returns undefined when it cannot listen there, which is logged. */
+/**
+ * Starts the HTTP server, which reloads its certificate when the files change.
+ * @returns undefined, after logging the error, if the address cannot be bound.
+ */
 export async function listenForClients(
   parts: Parts,
   tls: TlsFiles | undefined,
@@ -51,7 +55,7 @@ export async function listenForClients(
   }
 }
 
-/** The program's arguments for clients, who see less than those who can list this machine's processes. */
+/** Redacts the command line for API clients, which are trusted less than local users of `ps`. */
 export function withoutSecrets(args: readonly string[]): readonly string[] {
   return args.map((each, at) =>
     SECRET_FLAG.test(args[at - 1] ?? "") ? HIDDEN : each.replace(SECRET_ARGUMENT, `$1${HIDDEN}`)
@@ -83,12 +87,12 @@ async function startServer(
   const { host: hostname, port } = http.listen;
   const options = { api, hostname, port, certificate, clock, crash };
   if (http.clientCertificates === undefined && !http.takesUpgrades) return startHttpServer(options);
-  // Loaded only where it is needed.
+  // Imported lazily: only client certificates and protocol upgrades need it.
   const { startNodeServer } = await import("../http/server/nodejs_server.ts");
   return await startNodeServer({ ...options, clients: http.clientCertificates });
 }
 
-/** @returns undefined where others can use the API anyway. */
+/** The host names that browsers may use. Undefined if the API is open to other hosts or origins. */
 function ownHosts({ listen, advertised, allowOrigin }: Config["http"]): string[] | undefined {
   if (!isLoopback(listen) || allowOrigin === "*") return undefined;
   const allowed = URL.parse(allowOrigin ?? "")?.hostname ?? "localhost";

@@ -1,7 +1,7 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { withoutSecrets } from "./http_port.ts";
 
-Deno.test("withoutSecrets() leaves out what may hold a password or token, however the flag is written", () => {
+Deno.test("withoutSecrets() redacts values that may contain a password or token, in every flag syntax", () => {
   const store = '{"address": "consul:8500",\n"token": "hush"}';
   const args = ["-cdc-config", "https://me:hush@a", `--disco-config=${store}`, "--auth=a", "data"];
   const shown = ["-cdc-config", "...", "--disco-config=...", "--auth=a", "data"];

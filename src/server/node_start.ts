@@ -1,6 +1,7 @@
 /**
- * The start of a node: opens its data directory, or creates it (alone, by joining a cluster, or by forming one), then
- * starts the node with its peers and attaches it to the HTTP API. shutdown.ts stops it.
+ * Node startup: opens the data directory or initializes it (as a single node, by joining a cluster,
+ * or by bootstrapping one), then starts the node with its peers and attaches it to the HTTP API.
+ * shutdown.ts stops it.
  */
 import { runInBackground } from "../base/background.ts";
 import { FatalError, OperatingError } from "../base/errors.ts";
@@ -51,60 +52,62 @@ import {
   retirePeersFile,
 } from "./recovery/quorum_recovery.ts";
 
-/** Entries kept behind a snapshot, as a share of `--raft-snap` (rqlite's 1.25). */
+/** Log entries kept after a snapshot, as a multiple of `--raft-snap` (1.25, as in rqlite). */
 const TRAILING_SHARE = 1.25;
 
 const BOOT_NONCE_BYTES = 8;
 
-/** Pause before each round of asking the addresses of -join who is there. */
+/** The pause before each round of probing the discovered addresses, and the timeout of a probe. */
 const FIND_MS = 1_000;
 
-/** Rounds even with a leader: others may start later, and a single node opens its port only when it is called. */
+/**
+ * Probe rounds that run even if there is a leader: peers may start later, and a single node opens
+ * its port only on the first connection.
+ */
 const LOOKS_MIN = 5;
 
 const NOBODY_TO_EXPECT =
-  "Cannot start: -bootstrap-expect needs the Raft addresses of all nodes in -join, or -disco-mode";
-const NOBODY_TO_READ_FROM = "Cannot start: a node with -raft-non-voter has to -join others";
+  "Cannot start: -bootstrap-expect requires -join with the Raft addresses of all nodes, or -disco-mode";
+const NOBODY_TO_READ_FROM = "Cannot start: -raft-non-voter requires -join";
 const WRONG_STATE =
-  "Cannot recover: this node is in quarantine, since its state is wrong; list only the others in raft/peers.json, " +
-  "or delete state/replica to begin with its state as it is";
+  "Cannot recover: this node is quarantined because its database is wrong; list only the other nodes in raft/peers.json, " +
+  "or delete state/replica to recover from this database as it is";
 
 const WAITS_FOR_OTHERS =
-  "Has the data of a backup, and is ready once as many nodes as -bootstrap-expect says have it and may vote";
+  "Backup restored; waiting until -bootstrap-expect nodes have replicated it and become voters";
 
 const OTHER_CLUSTER =
-  "A node where this one looks for others belongs to another cluster than this one, and each takes writes that the other " +
-  "lacks: stop all nodes of the wrong one, save what they have, and start them with -join and empty data directories";
+  "A discovered node belongs to a different cluster, and the two clusters accept writes independently" +
+  ": stop all nodes of the wrong cluster, back up their data, and restart them with -join and empty data directories";
 
-/** What a process has before it has a node. */
+/** The components that exist before the node does. */
 export interface Parts {
   readonly config: Config;
   readonly access: Access;
   readonly discovery: Discovery;
-  /** The same, where nodes register in a store; undefined elsewhere. */
+  /** The same object as `discovery` if nodes register in etcd or Consul; otherwise undefined. */
   readonly registration: Registration | undefined;
   readonly service: DatabaseService;
   readonly clock: DenoClock;
   readonly logger: Logger;
-  /** Aborted when the process is told to stop. */
+  /** Aborted when the process receives a stop signal. */
   readonly stop: AbortSignal;
-  /** Path of the library that this process uses. */
+  /** Path of the SQLite library that this process uses. */
   readonly sqliteLibrary: string;
-  /** What decides how SQL computes here (rule Q16). */
+  /** The build fingerprint (Q16). */
   readonly fingerprint: string;
-  /** Of SQLite, that the flags name (command/extension_list.ts). */
+  /** The configured SQLite extensions, in the format of command/extension_list.ts. */
   readonly extensions: string;
 }
 
-/** A node that runs. */
 export interface Running {
-  /** It turned out that this node was removed, before it was ready. */
+  /** Whether the node learned, before it became ready, that it had been removed. */
   readonly isRemoved: boolean;
   readonly cluster: ClusterNode;
   readonly data: OpenedData;
 }
 
-/** One start; see the file's header. */
+/** One attempt to start the node. */
 export class NodeStart {
   readonly #parts: Parts;
   readonly #entropy = new DenoEntropy();
@@ -114,9 +117,9 @@ export class NodeStart {
   #port: PeerPort | undefined;
   #cluster: ClusterNode | undefined;
   #wasRemoved = false;
-  /** After the loss of a majority: Raft address of the node that began the new cluster, which this one joins. */
+  /** In quorum recovery: the Raft address of the node that created the new cluster, to be joined. */
   #winner: string | undefined;
-  /** How many have to be voters before this node is ready: all that wait for the data with which it has begun. */
+  /** Voters required for readiness. Above 1 while others must still replicate a restored backup. */
   #votersMin = 1;
 
   constructor(parts: Parts) {
@@ -133,7 +136,7 @@ export class NodeStart {
     });
   }
 
-  /** @returns the node, ready unless it was told to stop; undefined when that came before it was open. */
+  /** @returns the node, which is ready unless stopped; undefined if stopped before it was open. */
   async run(): Promise<Running | undefined> {
     const { config, stop } = this.#parts;
     const opening = this.#maybeRecover().then(() => stop.aborted ? undefined : this.#open());
@@ -144,7 +147,10 @@ export class NodeStart {
     return await this.#goUp(data);
   }
 
-  /** Only a node that began its cluster with a backup, alone, still needs to know of the others (rule M5). */
+  /**
+   * Deletes the bootstrap promise, unless this node created the cluster alone from a backup. Then it
+   * is not ready until the other nodes have been promoted to voters (M5).
+   */
   async #settlePledge({ clusterId }: Pick<Birth, "clusterId">): Promise<void> {
     const { config: { dataDirectory: path, cluster, autoRestorePath }, logger } = this.#parts;
     const isAwaited = autoRestorePath !== undefined &&
@@ -173,7 +179,7 @@ export class NodeStart {
     });
   }
 
-  /** For the first state of a cluster that begins with this node. @returns undefined when it is to have no data. */
+  /** Fills a new cluster's initial database from a backup. @returns undefined to start it empty. */
   async #restore(marker: LogMarker): Promise<LogMarker | undefined> {
     const {
       config: { autoRestorePath, dataDirectory, nodeId },
@@ -183,13 +189,16 @@ export class NodeStart {
       extensions,
     } = this.#parts;
     if (autoRestorePath === undefined) return marker;
-    // Loaded only where there is something to restore.
+    // Imported lazily: only -auto-restore needs it.
     const { restoreBackup } = await import("./services/auto_restore.ts");
     const target = { dataDirectory, sqliteLibrary, marker, extensions };
     return await restoreBackup(autoRestorePath, { ...target, nodeId, clock, logger });
   }
 
-  /** Rule M3: with an operator's list, this node begins a new cluster, or sets `#winner` to join the one that does. */
+  /**
+   * Runs quorum recovery (M3) if raft/peers.json exists. This node either creates the new cluster or
+   * sets `#winner` to the node that does.
+   */
   async #maybeRecover(): Promise<void> {
     const { config, clock } = this.#parts;
     const fileSystem = this.#fileSystem;
@@ -222,7 +231,7 @@ export class NodeStart {
       );
     }
     const data = await this.#open();
-    // The others would set their data aside and take this.
+    // The other nodes could archive their data and copy this wrong database.
     if (data.health.mark.quarantine !== undefined) throw new FatalError(1, WRONG_STATE);
     const winner = await this.#findWinner(data, peers);
     if (winner.isSelf) {
@@ -238,7 +247,7 @@ export class NodeStart {
     await this.#yield();
   }
 
-  /** Compares this node's log with those of all listed peers. @returns the one that is furthest. */
+  /** Compares this node's log with those of all listed peers. @returns the most up-to-date node. */
   async #findWinner(
     { log }: OpenedData,
     peers: readonly ListedPeer[],
@@ -255,7 +264,7 @@ export class NodeStart {
       `${id} at ${address}`
     );
     if (others.length > 0) {
-      logger.warn("Recovers the cluster once all of raft/peers.json are up", {
+      logger.warn("Quorum recovery is waiting for all nodes in raft/peers.json to start", {
         others: others.join(),
       });
     }
@@ -266,7 +275,7 @@ export class NodeStart {
     return winner;
   }
 
-  /** Sets this node's data aside, so that it joins the new cluster. A start after a crash in between finishes it. */
+  /** Archives this node's data so that it joins the new cluster. Resumed at startup after a crash. */
   async #yield(): Promise<void> {
     const { config, clock, logger } = this.#parts;
     const fileSystem = this.#fileSystem;
@@ -278,7 +287,7 @@ export class NodeStart {
     });
   }
 
-  /** What moves a directory's data is for one process at a time, too: another one may be at it, or run on the data. */
+  /** Runs `work` under the directory lock: another process may be moving or using the same data. */
   async #alone(work: () => Promise<void>): Promise<void> {
     const { dataDirectory } = this.#parts.config;
     const lock = await this.#fileSystem.lockDirectory(dataDirectory);
@@ -289,7 +298,7 @@ export class NodeStart {
     }
   }
 
-  /** For an empty directory: begins a cluster, forms one with others, or joins one. @throws {FatalError} */
+  /** Creates, bootstraps or joins a cluster for an empty directory. @throws {FatalError} */
   async #birth(incarnation: Uint8Array): Promise<Birth> {
     const { config, registration, clock, logger, stop } = this.#parts;
     const { bootstrapExpect, isReadOnly } = config.cluster;
@@ -301,11 +310,11 @@ export class NodeStart {
       return this.#begin({ clusterId: this.#entropy.bytes(INCARNATION_BYTES), incarnation });
     }
     const port = this.#makePort({ clusterId: undefined, nodeId: NOBODY, incarnation });
-    // The one that begins the new cluster may need long for its state, and this node has nothing else to do.
+    // Retry forever: the node that creates the cluster may take long to prepare its database.
     const isPatient = winner !== undefined || config.autoRestorePath !== undefined;
     const attemptsMax = isPatient ? Infinity : config.cluster.joinAttempts;
     const tools = { config, port, clock, logger, stop, others, attemptsMax };
-    // Under a name there may be others, or this node alone.
+    // With DNS discovery even -bootstrap-expect 1 must look for others: the name may list members.
     const isForming = winner === undefined &&
       bootstrapExpect > (config.cluster.discovery === undefined ? 1 : 0);
     const birth = registration !== undefined && winner === undefined
@@ -317,7 +326,7 @@ export class NodeStart {
     return birth;
   }
 
-  /** As the first member of a cluster. */
+  /** Creates a cluster with this node as its only member. */
   #begin(identity: { readonly clusterId: Uint8Array; readonly incarnation: Uint8Array }): Birth {
     const { config } = this.#parts;
     const { nodeId: name, raftAddress, apiUrl } = nodeIdentity(config);
@@ -325,13 +334,13 @@ export class NodeStart {
     return firstBirth({ ...identity, foreignKeys, member: { name, raftAddress, apiUrl } });
   }
 
-  /** Begins the cluster if this node is the one that registers first, or joins it (rule M6). */
+  /** Key-based discovery (M6): the node that registers first creates the cluster; the others join. */
   async #register(
     tools: Parameters<typeof joinCluster>[0],
     registration: Registration,
   ): Promise<Birth> {
     const { port, config } = tools;
-    // Before the others count on this node.
+    // Make sure that the port can be opened before other nodes depend on this one.
     await port.open();
     const { incarnation } = port.identity;
     if (!config.cluster.isReadOnly && await registration.mayBegin(incarnation)) {
@@ -365,7 +374,7 @@ export class NodeStart {
       onRemoved: () => this.#removal.resolve(),
       isRemoved: () => this.#wasRemoved,
       onTimeAhead: (aheadMs) =>
-        logger.warn("The time of the database is ahead of the clocks; POST /time takes it back", {
+        logger.warn("Replicated time is ahead of the voters' clocks; POST /time resets it", {
           aheadMs: `${aheadMs}`,
         }),
       logger,
@@ -393,8 +402,8 @@ export class NodeStart {
   }
 
   /**
-   * Asks where others may be who is there, a few times, and for as long as there is no leader: when all nodes have
-   * new addresses since their last run, those in the state lead nowhere.
+   * Probes the discovered addresses a few times, and for as long as there is no leader. If all nodes
+   * have new addresses since their last run, the addresses in the member table are stale.
    */
   async #findMembers({ node, port }: ClusterNode): Promise<void> {
     const { discovery, clock, logger, stop } = this.#parts;
@@ -409,22 +418,22 @@ export class NodeStart {
           strangers.add(address);
           logger.error(OTHER_CLUSTER, { address, name });
         } catch (error) {
-          // Nobody is there, or not yet.
+          // No node is listening there, or not yet.
           if (!(error instanceof OperatingError)) throw error;
         }
       }
     }
   }
 
-  /** A removed member stops taking part. Its data stays, for the operator. */
+  /** A removed member stops participating. Its data is kept for the operator. */
   async #onRemoved(): Promise<void> {
     const { config, logger, stop } = this.#parts;
     this.#wasRemoved = true;
     await markRemoved(this.#fileSystem, config.dataDirectory);
     const text = "This node was removed from the cluster: " +
-      "started again with -join it comes back as a new member";
+      "restart it with -join to rejoin as a new member";
     logger.warn(text, { node: config.nodeId });
-    // A second signal would end a stop that is under way, which may be why it was removed.
+    // A second signal would cut short a shutdown in progress, which may itself be the cause.
     if (config.raft.stopsWhenRemoved && !stop.aborted) Deno.kill(Deno.pid, "SIGTERM");
   }
 
@@ -464,13 +473,13 @@ export class NodeStart {
   }
 }
 
-/** Whether a node is of another cluster than `own`; one without data is of none. */
+/** Whether `clusterId` is a different cluster's. A node without data belongs to no cluster. */
 function isOfAnother(clusterId: Uint8Array | undefined, own: LocalIdentity): boolean {
   return clusterId !== undefined && own.clusterId !== undefined &&
     !isSameIdentity(clusterId, own.clusterId);
 }
 
-/** Nothing while the name has no addresses, which the next look may find. */
+/** Returns no addresses if the lookup fails; a later round may succeed. */
 async function findNow(discovery: Discovery): Promise<readonly string[]> {
   try {
     return await discovery.find();
@@ -498,7 +507,6 @@ function peerFacts(peer: PeerStatus): FactTree {
   };
 }
 
-/** Who a node is, as its configuration says. */
 export function nodeIdentity(config: Config): NodeIdentity {
   return {
     nodeId: config.nodeId,
@@ -512,7 +520,7 @@ export function nodeIdentity(config: Config): NodeIdentity {
   };
 }
 
-/** Resolves once the process is told to stop. */
+/** Resolves when the process receives a stop signal. */
 export function untilStopped(stop: AbortSignal): Promise<undefined> {
   return new Promise((resolve) => {
     if (stop.aborted) resolve(undefined);

@@ -1,7 +1,7 @@
 import { ok, strictEqual } from "node:assert/strict";
 import { tell } from "./output.ts";
 
-Deno.test("tell() writes all of a text, however little the stream takes at once", () => {
+Deno.test("tell() writes the whole text despite short writes", () => {
   const written: number[] = [];
   const writeSync = (bytes: Uint8Array): number => {
     written.push(...bytes.subarray(0, 2));
@@ -11,7 +11,7 @@ Deno.test("tell() writes all of a text, however little the stream takes at once"
   strictEqual(new TextDecoder().decode(new Uint8Array(written)), "Zürich");
 });
 
-Deno.test("tell() does not throw where the stream leads to a full disk or a reader that is gone", () => {
+Deno.test("tell() does not throw on a full disk or a closed pipe", () => {
   const writeSync = (): number => {
     throw new Deno.errors.BrokenPipe("Broken pipe");
   };

@@ -1,6 +1,6 @@
 /**
- * Answers requests of other nodes, and passes events of the transport to the parts of this node. Until the node is
- * open only requests that need no state are answered.
+ * Handles RPCs from other nodes and dispatches transport events to this node's components. Until
+ * the node is open, only requests that do not need the database are served.
  */
 import { notLeader, OperatingError } from "../base/errors.ts";
 import { logIndex, type NodeId, nodeId } from "../base/ids.ts";
@@ -40,24 +40,24 @@ import type { Access } from "./access.ts";
 import type { PeerPort } from "./peer_port.ts";
 import type { RecoveryRound } from "./recovery/quorum_recovery.ts";
 
-/** How long the leader may take over a join request that is passed on to it. */
+/** Timeout of a join request that is forwarded to the leader. */
 const RELAY_TIMEOUT_MS = 10_000;
 
-/** How long other members may take to hear the new address of one. */
+/** Timeout for notifying other members of a member's new address. */
 const PASS_ON_TIMEOUT_MS = 1_000;
 
-const NOT_RECOVERING = "This node does not recover a cluster: it has no raft/peers.json";
+const NOT_RECOVERING = "This node is not in quorum recovery: it has no raft/peers.json";
 
-/** The same refusal of the same node is logged once in so long. */
+/** The same refusal for the same node is logged at most once per interval. */
 const REFUSAL_LOG_MS = 60_000;
 
-/** See the file's header. One per process. */
+/** One per process. */
 export class NodeServices implements PeerServices {
   readonly #config: Config;
   readonly #logger: Logger;
   readonly #fileSystem: FileSystem;
   readonly #monotonicMs: () => number;
-  /** Takes an error that is a bug: the process must end. */
+  /** Called with an error that is a bug; exits the process. */
   readonly onBug: (error: unknown) => void;
   readonly #onRemoved: () => void;
   readonly #access: Access;
@@ -73,7 +73,7 @@ export class NodeServices implements PeerServices {
     readonly fileSystem: FileSystem;
     readonly monotonicMs: () => number;
     readonly access: Access;
-    /** Others say that this node was removed. */
+    /** Called when a peer reports that this node was removed. */
     readonly onRemoved: () => void;
     readonly crash: (error: unknown) => void;
   }) {
@@ -86,22 +86,22 @@ export class NodeServices implements PeerServices {
     this.onBug = options.crash;
   }
 
-  /** The port by which this node asks others. */
+  /** Sets the port for outgoing RPCs. */
   setPort(port: PeerPort): void {
     this.#port = port;
   }
 
-  /** This node is about to form a cluster with others. */
+  /** Called before this node bootstraps a cluster with others. */
   setForming(forming: Forming): void {
     this.#forming = forming;
   }
 
-  /** While set, this node compares its log with those of others after the loss of a majority (rule M3). */
+  /** Set while this node compares log positions with its peers in quorum recovery (M3). */
   setRecovery(recovery: RecoveryRound | undefined): void {
     this.#recovery = recovery;
   }
 
-  /** The node is open. */
+  /** Called once the node is open. */
   attach(cluster: ClusterNode): void {
     this.#cluster = cluster;
   }
@@ -136,7 +136,7 @@ export class NodeServices implements PeerServices {
 
   onDuplicate(member: NodeId): void {
     this.#logger.error(
-      "Two processes have one identity: a data directory was copied, stop one of them",
+      "Two processes have the same node identity: a data directory was copied; stop one of them",
       {
         member,
       },
@@ -144,16 +144,16 @@ export class NodeServices implements PeerServices {
   }
 
   onRefused(member: NodeId, reason: string): void {
-    // Node ids are never reused, so whoever says so has applied the removal.
+    // Node ids are never reused, so a peer that reports this has applied the removal.
     const own = this.#port?.identity.nodeId;
     if (own !== undefined && reason.startsWith(`Node ${own} was removed from the cluster`)) {
       this.#onRemoved();
     }
-    this.#warnOnce("No connection with a node", { member, reason });
+    this.#warnOnce("Peer connection refused", { member, reason });
   }
 
   onSnapshotRefused(member: NodeId, reason: string): void {
-    this.#warnOnce("Cannot take the data that this node lacks", { member, reason });
+    this.#warnOnce("Cannot receive the snapshot that this node needs", { member, reason });
   }
 
   #warnOnce(
@@ -241,7 +241,10 @@ export class NodeServices implements PeerServices {
     const { clusterId } = this.#requirePort().identity;
     if (clusterId !== undefined) return { kind: "member", clusterId };
     if (this.#forming === undefined) {
-      throw new OperatingError("not_ready", "Cannot pledge: this node forms no cluster");
+      throw new OperatingError(
+        "not_ready",
+        "Cannot give a bootstrap promise: this node is not bootstrapping",
+      );
     }
     await this.#access.assertPledge(request.credentials);
     return await this.#forming.pledge(request);
@@ -262,15 +265,16 @@ export class NodeServices implements PeerServices {
     };
   }
 
-  /** The leader lets the node join; others pass the request on to it, once. */
+  /** The leader admits the node. A follower forwards the request to the leader, once. */
   async #join(request: JoinRequest, { caller }: CallContext): Promise<JoinAnswer> {
-    // A member that only has a new name or address asks as who it is, and has its data.
+    // A member that only changed its name or address calls with its node id, and still has data.
     if (caller.nodeId === NOBODY) this.#recovery?.hearJoiner(request.name);
     const { node, membership, genesis, founders } = this.#require();
     const port = this.#requirePort();
     const founder = founders.find((row) => isSameIdentity(row.incarnation, request.incarnation));
     if (founder !== undefined && caller.nodeId === NOBODY) {
-      // It has pledged, but does not know yet that the cluster exists. There is no leader until a quorum knows.
+      // An initial member that gave its bootstrap promise but does not know yet that the cluster
+      // exists. Respond without a leader: none can be elected until a quorum knows.
       const { clusterId } = port.identity;
       if (clusterId === undefined) throw new OperatingError("not_ready", "store not open");
       return { kind: "join", clusterId, nodeId: nodeId(founder.nodeId), genesis };
@@ -278,7 +282,7 @@ export class NodeServices implements PeerServices {
     const known = membership.table.members.find((row) =>
       isSameIdentity(row.incarnation, request.incarnation)
     );
-    // Whatever the answer: other nodes must find it, and its address may be new.
+    // Record the address whatever the outcome: it may be new, and peers must reach the member.
     if (known !== undefined) port.heardOf({ ...known, raftAddress: request.raftAddress });
     if (!node.isLeader) {
       const { leader } = membership;
@@ -296,14 +300,14 @@ export class NodeServices implements PeerServices {
     if (!isFittingFingerprint(theirs, { ours, allowsOtherSqlite })) {
       throw new OperatingError(
         "conflict",
-        `Cannot join: ${request.name} computes with ${theirs}, this cluster with ${ours}; ` +
+        `Cannot join: ${request.name} has build fingerprint ${theirs}, but this cluster has ${ours}; ` +
           fingerprintRemedy(theirs, ours),
       );
     }
     await this.#access.assertJoin(request, known);
     const { name, incarnation, raftAddress, apiUrl, isReadOnly } = request;
     const wish = { name, incarnation, raftAddress, apiUrl, isReadOnly };
-    // The caller's number is the joiner's own only if nobody passed the request on.
+    // The caller's node id is that of the joining node only if the request was not forwarded.
     if (isSameIdentity(caller.incarnation, incarnation)) {
       membership.assertNotRemoved(caller.nodeId, incarnation);
     }
@@ -313,8 +317,8 @@ export class NodeServices implements PeerServices {
   }
 
   /**
-   * When all nodes have new addresses, each may know only the address of this one, so that none reaches a majority.
-   * This tells the others where `request` comes from; their answers do not matter.
+   * Notifies the other members of the address in `request`, ignoring their responses. When all nodes
+   * have new addresses, each may know only this node's, and none could reach a majority otherwise.
    */
   async #passOn(request: JoinRequest): Promise<void> {
     const port = this.#requirePort();
@@ -343,7 +347,7 @@ export class NodeServices implements PeerServices {
     return { kind: "forward", answer };
   }
 
-  /** Whether a member removes itself, not for a client: that needs no permission. */
+  /** Whether a member is removing itself, not acting for a client. That needs no permission. */
   #isLeaving({ incarnation }: RemoteIdentity, { name, credentials }: RemoveRequest): boolean {
     return credentials === undefined &&
       this.#require().membership.table.members.some((row) =>
@@ -362,10 +366,13 @@ export class NodeServices implements PeerServices {
   }
 }
 
-/** What the database uses, a newcomer must have. @throws {OperatingError} `conflict`; `not_ready` while it needs more. */
+/**
+ * Checks that a joining node has every SQLite extension that the database uses.
+ * @throws {OperatingError} `conflict` if not; `not_ready` while the log still needs older ones.
+ */
 function assertExtensions({ name, extensions }: JoinRequest, node: Node): void {
   if (node.needsPastExtensions) {
-    throw new OperatingError("not_ready", "the cluster still replaces its SQLite extensions");
+    throw new OperatingError("not_ready", "the cluster is still replacing its SQLite extensions");
   }
   const { extensions: used } = node;
   const known = new Set(extensions.split("\n"));
@@ -373,7 +380,7 @@ function assertExtensions({ name, extensions }: JoinRequest, node: Node): void {
   if (missing.length === 0) return;
   throw new OperatingError(
     "conflict",
-    `Cannot join: ${name} lacks SQLite extensions that this cluster uses; start it with the -extensions-path ` +
-      `of the others: ${missing.join(", ")}`,
+    `Cannot join: ${name} lacks SQLite extensions that this cluster uses; start it with the same -extensions-path ` +
+      `as the other nodes: ${missing.join(", ")}`,
   );
 }

@@ -1,7 +1,9 @@
 /**
- * The peer port of one process. A single node does not load gRPC, which costs 20 MB: it only listens, and the first
- * connection ("knock") is closed and makes it open the real port a moment later. A node with peers opens it at the
- * start. Messages sent before that are dropped, as by a broken connection.
+ * The process's port for traffic between nodes.
+ *
+ * A single node does not load gRPC, which costs 20 MB. It listens on a plain socket instead; the
+ * first incoming connection is closed and triggers opening the real port. A node with peers opens
+ * the real port at startup. Messages sent before that are dropped, as on a broken connection.
  */
 import { type NodeId, nodeId } from "../base/ids.ts";
 import { runInBackground } from "../base/background.ts";
@@ -21,9 +23,8 @@ import type { PeerNetwork } from "../transport/peer_network.ts";
 import type { PeerServices } from "../transport/peer_services.ts";
 import type { PeerStatus } from "../transport/peer_status.ts";
 
-const NOBODY_NOW = "Nobody can join this node now";
+const NOBODY_NOW = "Cannot open the peer port; other nodes cannot join for now";
 
-/** What the port is made of. */
 export interface PeerPortOptions {
   readonly config: Config;
   readonly identity: LocalIdentity;
@@ -31,11 +32,11 @@ export interface PeerPortOptions {
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly logger: Logger;
-  /** The `Authorization` by which this node joins others (`--join-as`); undefined for none. */
+  /** The `Authorization` value with which this node joins a cluster (`--join-as`), if any. */
   readonly credentials: string | undefined;
 }
 
-/** See the file's header. One per process. */
+/** One per process. */
 export class PeerPort implements PeerCarrier {
   readonly #options: PeerPortOptions;
   #identity: LocalIdentity;
@@ -51,12 +52,12 @@ export class PeerPort implements PeerCarrier {
     this.#identity = options.identity;
   }
 
-  /** What this node says of itself. */
+  /** The identity that this node presents to peers. */
   get identity(): LocalIdentity {
     return this.#identity;
   }
 
-  /** As in PeerPortOptions. */
+  /** See `PeerPortOptions.credentials`. */
   get credentials(): string | undefined {
     return this.#options.credentials;
   }
@@ -66,25 +67,25 @@ export class PeerPort implements PeerCarrier {
     return this.#isClosed;
   }
 
-  /** Opens the port for good, once. @throws {OperatingError} `conflict` when the address cannot be had. */
+  /** Opens the real port. Idempotent. @throws {OperatingError} `conflict` if it cannot listen. */
   open(): Promise<PeerNetwork> {
     this.#opening ??= this.#open();
     return this.#opening;
   }
 
-  /** Opens it when somebody connects. When the address is taken, the node only warns, and serves clients. */
+  /** Opens the port on the first connection. If the address is in use, only logs a warning. */
   openOnKnock(): void {
     const { config, logger } = this.#options;
     const { listen } = config.raft;
     const refusal = exposureOf(config);
     if (refusal !== undefined) {
-      logger.warn("Nobody can join this node", { reason: refusal });
+      logger.warn("Other nodes cannot join this node", { reason: refusal });
       return;
     }
     try {
       this.#knock = Deno.listen({ hostname: listen.host, port: listen.port });
     } catch (error) {
-      logger.warn("Nobody can join this node: cannot listen for others", {
+      logger.warn("Other nodes cannot join this node: cannot listen on the peer port", {
         address: listen.text,
         error: asError(error),
       });
@@ -95,13 +96,13 @@ export class PeerPort implements PeerCarrier {
     if (!this.#hasLookedAtFiles) runInBackground(this.#lookAtFiles(), onBug);
   }
 
-  /** This node has become a member. Once. */
+  /** Called once, when this node becomes a member. */
   setMember(member: { readonly clusterId: Uint8Array; readonly nodeId: NodeId }): void {
     this.#identity = { ...this.#identity, ...member };
     this.#network?.setMember(member);
   }
 
-  /** The members are these now. */
+  /** Updates the set of peers from the member table. */
   setMembers(table: MemberTable): void {
     this.#table = table;
     const { nodeId: self } = this.#identity;
@@ -127,50 +128,49 @@ export class PeerPort implements PeerCarrier {
   }
 
   cancelSnapshot(to: NodeId): void {
-    this.#network?.cancelSnapshot(to, "The state that is sent may be wrong");
+    this.#network?.cancelSnapshot(to, "Snapshot canceled: the sender's database may have diverged");
   }
 
-  /** Asks another node. @throws {OperatingError} as `PeerNetwork.call`. */
+  /** Sends an RPC to another node. @throws {OperatingError} as `PeerNetwork.call` does. */
   async call<Kind extends PeerRequest["kind"]>(
     address: string,
     request: Extract<PeerRequest, { readonly kind: Kind }>,
     options: { readonly timeoutMs: number; readonly signal?: AbortSignal },
   ): Promise<PeerAnswers[Kind]> {
     const network = await this.open();
-    // On the wire it is a whole number.
+    // The wire format takes an integer.
     const timeoutMs = Math.max(1, Math.ceil(options.timeoutMs));
     return await network.call<Kind>(address, request, { ...options, timeoutMs });
   }
 
-  /** A member's name and address as it said them itself, which may be newer than its row. */
+  /** The name and address that the member itself last reported, which may be newer than `row`. */
   labelsOf(row: MemberRow): Pick<MemberRow, "name" | "raftAddress"> {
     const { name = row.name, address = row.raftAddress } =
       this.#network?.labelsOf(nodeId(row.nodeId)) ?? {};
     return { name, raftAddress: address };
   }
 
-  /** Where a member is reached. */
   addressOf(row: MemberRow): string {
     return this.labelsOf(row).raftAddress;
   }
 
-  /** Where a leader is reached, which may have joined after what is known here; undefined when it was removed. */
+  /** Also works for a leader not yet in the local member table. Undefined if it was removed. */
   addressOfLeader(leader: NodeId): string | undefined {
     return this.#network?.labelsOf(leader)?.address;
   }
 
-  /** What the port's health service says from now on; nothing before the port is open. */
+  /** Sets the status of the gRPC health service. Has no effect before the port is open. */
   setServing(state: { readonly isServing: boolean }): void {
     this.#network?.setServing(state);
   }
 
-  /** A member has said where it is. */
+  /** Records the address that a member has reported. */
   heardOf(member: Pick<MemberRow, "nodeId" | "incarnation" | "raftAddress">): void {
     const { clusterId } = this.#identity;
     this.#network?.heardOf({ ...member, clusterId, nodeId: nodeId(member.nodeId) });
   }
 
-  /** Asks whoever is at `address` who it is: a member that is looked for elsewhere is dialled there from now on. */
+  /** Identifies the node at `address`. If it is a member that moved, it is dialed there from now on. */
   async lookAt(
     address: string,
     options: { readonly timeoutMs: number },
@@ -180,17 +180,17 @@ export class PeerPort implements PeerCarrier {
     return identity;
   }
 
-  /** Whether there is a connection to a member's process. */
+  /** Whether the control connection to a member is up. */
   isConnected(member: NodeId): boolean {
     return this.peers().some(({ nodeId, control }) => nodeId === member && control.isConnected);
   }
 
-  /** Figures of each peer. */
+  /** Connection status and counters of each peer. */
   peers(): readonly PeerStatus[] {
     return this.#network?.peers() ?? [];
   }
 
-  /** Ends it; a leader has handed over before. */
+  /** A leader should transfer leadership before calling this. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#knock?.close();
@@ -223,7 +223,10 @@ export class PeerPort implements PeerCarrier {
     return network;
   }
 
-  /** At the start, while somebody reads the log: who comes later is told nothing but that the connection has ended. */
+  /**
+   * Validates the TLS files at startup, while the operator is watching the log. A node that connects
+   * later would see only a closed connection.
+   */
   async #lookAtFiles(): Promise<void> {
     this.#hasLookedAtFiles = true;
     try {
@@ -238,7 +241,7 @@ export class PeerPort implements PeerCarrier {
     try {
       (await listener.accept()).close();
     } catch {
-      // Closed, or opened for good, before anybody came. Else somebody has come, and may have gone at once.
+      // Done if the listener was closed on purpose. Otherwise a peer connected and left at once.
       if (this.#isClosed || this.#knock !== listener) return;
     }
     try {
@@ -246,7 +249,7 @@ export class PeerPort implements PeerCarrier {
     } catch (error) {
       const isExpected = error instanceof OperatingError || error instanceof FatalError;
       if (!isExpected) throw error;
-      // Certificates may be half written. Whoever connects must not end a node that serves clients.
+      // Certificates may be half written. A connection must not crash a node that serves clients.
       this.#options.logger.warn(NOBODY_NOW, { error });
       this.#opening = undefined;
       if (!this.#isClosed) this.openOnKnock();
@@ -262,12 +265,12 @@ async function loadTls(
   return await PeerTls.load(settings);
 }
 
-/** Why the port must not be opened: anybody who reaches it could read and write all data. */
+/** The reason not to open the port, if any: unauthenticated peers could read and write all data. */
 function exposureOf(config: Config): string | undefined {
   const { listen } = config.raft;
   const { tls, allowsInsecurePeers } = config.cluster;
   if (allowsInsecurePeers || isLoopback(listen) || tls?.verifiesClients === true) return undefined;
-  return `Cannot open the peer port on ${listen.text}: others than this machine reach it, and nothing ` +
-    "shows who they are; give -node-cert, -node-key and -node-verify-client, or --insecure-peers " +
-    "where the network is private";
+  return `Cannot open the peer port on ${listen.text}: it is reachable from other machines and peers are not ` +
+    "authenticated; set -node-cert, -node-key and -node-verify-client, or --insecure-peers " +
+    "on a private network";
 }

@@ -12,13 +12,13 @@ import {
 } from "../transport/testing/fixtures.ts";
 import { PeerPort } from "./peer_port.ts";
 
-/** A port that nobody has; it may be taken again at once. */
+/** A currently free port; another process may take it at any time. */
 function freePort(): number {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   return listener.addr.port;
 }
 
-/** A port of a node alone; `tell` hears of bugs and of what is logged. */
+/** The peer port of a single node. `tell` receives bugs and log lines. */
 function openPort(argv: readonly string[], tell: (event: string) => void): PeerPort {
   const outcome = parseConfig({ argv: [...argv, "data"], environment: {} });
   if (outcome.kind !== "run") throw new Error(JSON.stringify(outcome));
@@ -42,7 +42,7 @@ function openPort(argv: readonly string[], tell: (event: string) => void): PeerP
   });
 }
 
-Deno.test("PeerPort.openOnKnock() tells of certificates that cannot be read, outlives a knock, and hears the next", async () => {
+Deno.test("PeerPort.openOnKnock() logs unreadable certificates, survives a connection and accepts the next", async () => {
   const port = freePort();
   const events: string[] = [];
   const argv = ["-raft-addr", `127.0.0.1:${port}`, "-node-cert", "/none", "-node-key", "/none"];
@@ -56,14 +56,14 @@ Deno.test("PeerPort.openOnKnock() tells of certificates that cannot be read, out
   await peers.close();
 });
 
-Deno.test("PeerPort.openOnKnock() opens the port for who connects and is gone at once, as port checks are", async () => {
+Deno.test("PeerPort.openOnKnock() opens the port after a connection that closes at once, like a port check", async () => {
   const port = freePort();
   const events: string[] = [];
   const peers = openPort(["-raft-addr", `127.0.0.1:${port}`], (event) => events.push(event));
   peers.openOnKnock();
   const knock = `import { connect } from "node:net";
     const socket = connect(${port}, "127.0.0.1", () => socket.resetAndDestroy());`;
-  // Meanwhile this thread stands still: the connection is gone before it is looked at.
+  // This thread is blocked meanwhile, so the connection is closed before it is accepted.
   const { success } = new Deno.Command(Deno.execPath(), { args: ["eval", knock] }).outputSync();
   ok(success);
   await using networks = new TestNetworks();

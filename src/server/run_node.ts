@@ -1,10 +1,13 @@
 /**
- * `dust serve`: builds a node from its configuration, runs it until it is told to stop, and takes it
- * apart in the opposite order. The HTTP port opens first, so that scripts which poll /status find it
- * while log and state are still being recovered; only SQLite is waited for, which the first start of a
- * source tree compiles.
- * A stop is heeded at every moment. Before the node is open nothing needs an orderly end: what opening
- * writes is made for a crash at any line (server/data_directory/data_directory.ts), and nobody has been promised anything.
+ * The lifecycle of a node: builds it from its configuration, runs it until a stop signal arrives,
+ * and shuts it down (shutdown.ts).
+ *
+ * The HTTP port opens first, so that scripts can poll /status while the log and the database are
+ * still being recovered. It waits only for SQLite, which a source checkout compiles on first start.
+ *
+ * A stop signal is honored at any time. Until the node is open there is nothing to shut down:
+ * opening the data directory is crash-safe at every step (data_directory/data_directory.ts), and no
+ * request has been acknowledged.
  */
 import type { AutoBackup } from "../backup/auto_backup.ts";
 import type { ChangeFeed } from "../cdc/change_feed.ts";
@@ -34,7 +37,7 @@ import { close, shutDown } from "./shutdown.ts";
 import { sqliteFingerprint } from "./sqlite_fingerprint.ts";
 import { tell } from "./output.ts";
 
-/** How often a node that joins checks whether it may vote. */
+/** How often a joining node checks whether it has been promoted to voter. */
 const COMPLETE_LOOK_MS = 50;
 
 /** Runs a node until SIGINT or SIGTERM. @returns the exit status. */
@@ -56,7 +59,7 @@ export async function runNode(
     const manager = new ServiceManager({
       environment,
       clock,
-      onFailure: (reason) => logger.warn("Cannot tell the service manager", { reason }),
+      onFailure: (reason) => logger.warn("Cannot notify the service manager", { reason }),
     });
     return await runUntilStopped({ config, clock, logger, stop }, manager);
   } catch (error) {
@@ -95,7 +98,7 @@ async function runUntilStopped(
   if (server === undefined) return 1;
   let running = await new NodeStart(parts).run();
   if (running?.isRemoved === true && discovery.isGiven) {
-    // Found out at the start: whoever says -join again means to come back (rule M4).
+    // The node learned of its removal during startup. With -join it rejoins as a new member (M4).
     await close(running, { logger, clock });
     running = await new NodeStart(parts).run();
   }
@@ -115,8 +118,8 @@ async function runUntilStopped(
       runInBackground(backups, crash);
     }
     if (!running.isRemoved && !stop.aborted) {
-      manager.ready(`Serves ${nodeIdentity(config).apiUrl}`);
-      // Whoever reads the changes there expects nothing else.
+      manager.ready(`Serving ${nodeIdentity(config).apiUrl}`);
+      // When change events go to stdout, their consumer expects nothing else there.
       const stream = changeFeed?.place === "stdout" ? Deno.stderr : Deno.stdout;
       tell(stream, banner(config, running.data));
     }
@@ -135,7 +138,7 @@ async function openBackups(
 ): Promise<AutoBackup | undefined> {
   const { autoBackupPath: path, nodeId, dataDirectory } = config;
   if (path === undefined) return undefined;
-  // Loaded only where there are to be some.
+  // Imported lazily: most nodes have no automatic backups.
   const { openAutoBackup } = await import("./services/backups.ts");
   return await openAutoBackup(path, { nodeId, dataDirectory, clock, logger });
 }
@@ -148,27 +151,30 @@ async function openChanges(
   const { changeEndpoint, nodeId } = config;
   if (changeEndpoint === undefined) return undefined;
   if (!library.isPinned) {
-    throw new FatalError(1, "Flag -cdc-config needs Dust's own build of SQLite");
+    throw new FatalError(1, "Flag -cdc-config requires Dust's own build of SQLite");
   }
-  // Loaded only where somebody wants to hear of changes.
+  // Imported lazily: most nodes do not use CDC.
   const { openChangeFeed } = await import("./services/cdc.ts");
   return await openChangeFeed(changeEndpoint, { nodeId, clock, logger });
 }
 
-/** Where the mode of discovery is a key in a store. @throws {FatalError} (1) when the settings cannot be used. */
+/**
+ * Sets up discovery through etcd or Consul. @returns undefined in the other discovery modes.
+ * @throws {FatalError} (1) if the settings are invalid.
+ */
 async function openRegistration(
   { config, ...tools }: Pick<Parts, "config" | "clock" | "logger" | "stop">,
 ): Promise<Registration | undefined> {
   const { discovery } = config.cluster;
   if (discovery?.mode !== "etcd-kv" && discovery?.mode !== "consul-kv") return undefined;
-  // Loaded only where they are used.
+  // Imported lazily: only these two modes need them.
   const { openSharedKey } = await import("../discovery/store_settings.ts");
   const { Registration } = await import("./bootstrap/registration.ts");
   const key = await openSharedKey(discovery);
   return new Registration({ ...tools, key, mode: discovery.mode, self: nodeIdentity(config) });
 }
 
-/** @returns the list of those that the flags name. */
+/** Installs the SQLite extensions of `-extensions-path`. @returns their list. */
 async function openExtensions(
   { storage: { extensionPaths }, dataDirectory }: Config,
   library: Library,
@@ -179,7 +185,7 @@ async function openExtensions(
   return await installExtensions(extensionPaths, { dataDirectory, fileSystem, library });
 }
 
-/** Waits until a node that joins may vote (rule M5), unless it is a read replica or is told to stop. */
+/** Waits for a joining node's promotion to voter (M5). A read replica or a stopping node does not. */
 async function untilComplete(
   { cluster, isRemoved }: Running,
   { clock, stop }: { readonly clock: DenoClock; readonly stop: AbortSignal },
@@ -189,7 +195,7 @@ async function untilComplete(
   }
 }
 
-/** Aborts at the first signal; a second one ends the process at once. */
+/** Aborts on the first SIGINT or SIGTERM. A second signal exits immediately. */
 function stopSignal(logger: Logger): AbortSignal {
   const stop = new AbortController();
   for (const signal of ["SIGINT", "SIGTERM"] as const) {
@@ -209,7 +215,7 @@ function banner(config: Config, { stateMachine }: OpenedData): string {
   return [
     `Dust ${DUST_VERSION} is ready: ${apiUrl}, data in ${config.dataDirectory} (${config.storage.mode} mode)`,
     `Applied up to entry ${stateMachine.applied.index}.`,
-    "In a browser, that address is a console. A first query in a terminal:",
+    "Open that address in a browser for the console, or try a first query in a terminal:",
     "",
     `  ${curl} '${url}/db/execute' -d '["CREATE TABLE IF NOT EXISTS note(id INTEGER PRIMARY KEY, text)", ["INSERT INTO note(text) VALUES(?)", "hello"]]'`,
     `  ${curl} -G '${url}/db/query' --data-urlencode 'q=SELECT * FROM note'`,

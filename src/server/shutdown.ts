@@ -1,5 +1,5 @@
 /**
- * Orderly shutdown of a node, in the reverse order of startup. Every step has a time limit.
+ * Orderly shutdown of a node, within a fixed time limit.
  */
 import { OperatingError } from "../base/errors.ts";
 import type { Config } from "../config/config.ts";
@@ -9,21 +9,21 @@ import type { Logger } from "../telemetry/logger.ts";
 import type { OpenedData } from "./data_directory/data_directory.ts";
 import type { Running } from "./node_start.ts";
 
-/** How long a stop may take before the process ends anyway: init systems and scripts give it 10 s. */
+/** The process exits after this long regardless: init systems and scripts allow it 10 s. */
 const SHUTDOWN_MS_MAX = 9_500;
 
-/** How long requests in flight may take to be answered once a stop has begun. */
+/** How long in-flight requests may take to finish once shutdown has begun. */
 const DRAIN_MS_MAX = 5_000;
 
-/** How long the state may take to close after that: the writer may be in a write without end. */
+/** How long closing the database may take after that: the writer may be in an endless write. */
 const STATE_CLOSE_MS_MAX = 2_000;
 
-/** How long leaving the cluster, or handing over, may take. */
+/** The limit for flushing the CDC position, and for each step of leaving the cluster. */
 const LEAVE_MS_MAX = 2_000;
 
 /**
- * Opposite order of the start. Requests in flight are answered first, within their time, in which a backup takes back
- * what it has stored in part.
+ * Stops the node in the reverse order of startup. In-flight requests are drained first; during that
+ * time a running backup removes its partial upload.
  */
 export async function shutDown(options: {
   readonly config: Config;
@@ -36,15 +36,15 @@ export async function shutDown(options: {
 }): Promise<void> {
   const { config, running, server, changes, services, logger, clock } = options;
   const limit = clock.startTimer(SHUTDOWN_MS_MAX, () => {
-    logger.error("Cannot stop in time: ending the process");
+    logger.error("Shutdown timed out; exiting");
     Deno.exit(1);
   });
-  // The log hears which changes have arrived while this node leads: the next leader would send them again.
+  // Record the CDC delivery position while still leader, or the next leader resends those events.
   await Promise.race([changes, clock.sleep(LEAVE_MS_MAX)]);
   if (running !== undefined) await ifPossible(handOver(running, config), logger);
   await Promise.race([Promise.all([server.shutdown(), ...services]), clock.sleep(DRAIN_MS_MAX)]);
   if (running !== undefined) {
-    // Not before: what is in flight may need the leader, who talks to members alone.
+    // Only after draining: in-flight requests may need the leader, which serves members only.
     if (config.raft.leavesOnShutdown) await ifPossible(leave(running, config), logger);
     await close(running, { logger, clock });
   }
@@ -52,7 +52,7 @@ export async function shutDown(options: {
   logger.info("Stopped");
 }
 
-/** All but the HTTP port. */
+/** Closes everything except the HTTP port. */
 export async function close(
   { cluster, data }: Running,
   tools: { readonly logger: Logger; readonly clock: DenoClock },
@@ -67,14 +67,14 @@ export async function close(
   data.lock.release();
 }
 
-/** A leader does it while it still answers, so that the cluster has no leader for one round trip at most. */
+/** Runs while the leader still serves, so the cluster is leaderless for one round trip at most. */
 async function handOver({ cluster }: Running, { raft }: Config): Promise<void> {
   const { node, membership, hasPeers } = cluster;
   const isMeant = raft.leavesOnShutdown || raft.stepsDownOnShutdown;
   if (hasPeers && node.isLeader && isMeant) await membership.transfer(undefined);
 }
 
-/** Has this node removed from the cluster, unless nobody else leads it. */
+/** Asks the leader to remove this node. Does nothing unless another node is the leader. */
 async function leave({ cluster }: Running, { nodeId: name }: Config): Promise<void> {
   const { node, membership, port, hasPeers } = cluster;
   if (!hasPeers) return;
@@ -90,11 +90,13 @@ async function ifPossible(farewell: Promise<void>, logger: Logger): Promise<void
     await farewell;
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
-    logger.warn("Cannot take leave of the cluster", { reason: error.message });
+    logger.warn("Leadership transfer or self-removal failed during shutdown", {
+      reason: error.message,
+    });
   }
 }
 
-/** A writer that does not finish in time is left in its transaction, as by a crash: the log has everything. */
+/** A writer that does not finish in time is abandoned mid-transaction; the log can replay it. */
 async function closeState(
   { stateMachine }: OpenedData,
   { logger, clock }: { readonly logger: Logger; readonly clock: DenoClock },
@@ -104,5 +106,9 @@ async function closeState(
     closing,
     clock.sleep(STATE_CLOSE_MS_MAX).then(() => false),
   ]);
-  if (!isClosed) logger.warn("A long write is left unfinished: the next start begins it anew");
+  if (!isClosed) {
+    logger.warn(
+      "Stopping with a long write unfinished; it will be applied again at the next start",
+    );
+  }
 }

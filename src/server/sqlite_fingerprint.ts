@@ -1,7 +1,8 @@
 /**
- * What decides how SQL computes, in a line of text: two nodes of one cluster must have the same (rule Q16).
- * The version of the runtime is part of it, since functions of mathematics are V8's (rule Q2), and so are
- * our own limits and policy, which are constants of the build (fault S30).
+ * The build fingerprint (Q16): one line that identifies everything that affects SQL results. All
+ * nodes of a cluster must have the same one. It includes the V8 version, because SQL math functions
+ * are V8's (portable math, Q2), and Dust's limits and SQL policy, which are constants of the build
+ * (fault S30).
  */
 import { crc32c } from "../base/crc32c.ts";
 import type { Library } from "../sqlite/library.ts";
@@ -9,7 +10,6 @@ import { recipeHash } from "../sqlite/build/pinned_build.ts";
 import { meaningDigest } from "../state_machine/determinism/apply_semantics.ts";
 import { makeFingerprint } from "../transport/fingerprint.ts";
 
-/** The line for a library in this runtime. */
 export function sqliteFingerprint(library: Library): string {
   const options = [...library.compileOptions].sort().join("\n");
   const build = library.isPinned ? `pinned ${recipeHash().slice(0, 12)}` : "system";

@@ -1,19 +1,18 @@
 /**
- * How long things take, counted in buckets, in the text that Prometheus reads. What is counted once costs a
- * few comparisons.
+ * A latency histogram with fixed buckets, for Prometheus. An observation costs a few comparisons.
  */
 import type { Labels, Sample } from "./prometheus.ts";
 
-/** Upper bounds, in milliseconds: from an fsync of a good disk to a request that was nearly given up. */
+/** Upper bounds of the buckets: from an fsync on a fast disk to a request close to its timeout. */
 const BOUNDS_MS = [0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];
 
-/** Durations of one kind, since the process started. */
+/** Accumulates durations for the life of the process. */
 export class Histogram {
-  /** One for each bound, and the last for what takes longer than all. */
+  /** One count per bound, plus one for durations above all bounds. */
   readonly #counts = new Array<number>(BOUNDS_MS.length + 1).fill(0);
   #sumMs = 0;
 
-  /** Counts one that took `durationMs`, at least 0. */
+  /** `durationMs` must not be negative. */
   observe(durationMs: number): void {
     let place = 0;
     while (durationMs > (BOUNDS_MS[place] ?? Infinity)) place += 1;

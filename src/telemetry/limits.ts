@@ -1,6 +1,6 @@
 /**
- * Bounds of the telemetry room: a log line may not grow with the input.
+ * Limits of the telemetry module: the length of a log line must not grow with its input.
  */
 
-/** Characters of one message or field that are logged; the rest is cut, and the cut is shown. */
+/** The maximum characters logged per message or field. Longer text is visibly truncated. */
 export const LOGGED_TEXT_LENGTH_MAX = 2048;

@@ -1,8 +1,7 @@
 /**
- * Text from outside made fit for a log line: SQL, user names and peers' messages may hold line
- * breaks, terminal commands or characters that turn the reading direction, and must not be able to
- * forge a line or to hide one. Invariant: what comes out has no control character, no line separator
- * and no lone surrogate.
+ * Sanitizes untrusted text for log lines. SQL, user names and peer messages may contain line breaks,
+ * terminal escape sequences or bidirectional overrides, which must not be able to forge or hide a
+ * line. Invariant: the output has no control character, line separator or lone surrogate.
  */
 import { LOGGED_TEXT_LENGTH_MAX } from "./limits.ts";
 
@@ -10,18 +9,18 @@ import { LOGGED_TEXT_LENGTH_MAX } from "./limits.ts";
 const UNSAFE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Cs}]/gu;
 const NEEDS_QUOTES = /[\s"=\\]|^$/;
 
-/** `text` with each unsafe character as \n, \r, \t or \u001b; a backslash stays as it is. */
+/** Escapes unsafe characters in the forms \n, \r, \t and \u001b. Backslashes are unchanged. */
 export function escapeControls(text: string): string {
   return text.replace(UNSAFE, escapeCharacter);
 }
 
-/** As `escapeControls`, and cut behind `LOGGED_TEXT_LENGTH_MAX` characters. */
+/** Like `escapeControls`, and truncates after `LOGGED_TEXT_LENGTH_MAX` characters. */
 export function fitText(text: string): string {
   if (text.length <= LOGGED_TEXT_LENGTH_MAX) return escapeControls(text);
   return `${escapeControls(text.slice(0, LOGGED_TEXT_LENGTH_MAX))}... (${text.length} characters)`;
 }
 
-/** As `fitText`, and in double quotes where a reader could not see its end otherwise. */
+/** Like `fitText`, and adds double quotes if the end of the value would be ambiguous. */
 export function quoteValue(text: string): string {
   if (!NEEDS_QUOTES.test(text)) return fitText(text);
   return `"${fitText(text.replaceAll("\\", "\\\\").replaceAll('"', '\\"'))}"`;

@@ -1,43 +1,43 @@
 /**
- * Structured log lines: a level, the component that speaks, a constant message, and named fields.
- * Text, for people: `2026-11-23T01:51:16.123Z WARN  [log] Segment is full index=7 path="/a b"`.
- * JSON, for machines: {"time":...,"level":...,"component":...,"message":...,"index":7}, one a line.
- * Invariant: one call writes at most one line, whatever its arguments hold (log_text.ts).
- * Not here: where lines go (the sink) and what time it is; both are handed in.
+ * Structured logging. A line has a level, a component, a constant message and named fields.
+ *
+ * Text: `2026-11-23T01:51:16.123Z WARN  [log] Segment is full index=7 path="/a b"`
+ * JSON: {"time":...,"level":...,"component":...,"message":...,"index":7}, one object per line
+ *
+ * Invariant: one call writes at most one line, whatever its arguments contain (log_text.ts). The
+ * caller provides the sink and the clock.
  */
 import { messageOf } from "../base/errors.ts";
 import { fitText, quoteValue } from "./log_text.ts";
 
-/** From the gravest to the most talkative. */
+/** From most to least severe. */
 export type LogLevel = "ERROR" | "WARN" | "INFO" | "DEBUG";
 
-/** How lines look. */
 export type LogFormat = "text" | "json";
 
-/** Facts beside the message; undefined ones are left out. An Error is shown as its message. */
+/** Undefined fields are omitted. An Error is logged as its message. */
 export type LogFields = Readonly<
   Record<string, string | number | bigint | boolean | Error | undefined>
 >;
 
-/** What a logger is made of. */
 export interface LoggerOptions {
-  /** The least level that is written. */
+  /** The least severe level that is written. */
   readonly level: LogLevel;
   readonly format: LogFormat;
-  /** Part of the program, such as `http`. */
+  /** The subsystem, such as `http`. */
   readonly component: string;
-  /** Takes one line with its newline. Must not throw. */
+  /** Receives one line, including its newline. Must not throw. */
   readonly sink: (line: string) => void;
-  /** Milliseconds since 1970. */
+  /** Unix time in milliseconds. */
   readonly wallClockMs: () => number;
 }
 
 const RANK: Readonly<Record<LogLevel, number>> = { ERROR: 0, WARN: 1, INFO: 2, DEBUG: 3 };
 const LEVEL_WIDTH = 5;
-/** Names of the JSON line's own members; a field of that name gets an underscore. */
+/** The keys of a JSON line itself. A field with such a name gets a trailing underscore. */
 const RESERVED: ReadonlySet<string> = new Set(["time", "level", "component", "message"]);
 
-/** Writes lines of one component. Immutable; `forComponent` makes siblings. */
+/** The immutable logger of one component. */
 export class Logger {
   readonly #options: LoggerOptions;
   readonly #rankMax: number;
@@ -47,22 +47,22 @@ export class Logger {
     this.#rankMax = RANK[options.level];
   }
 
-  /** A logger of another component with the same sink. */
+  /** A logger with the same settings for another component. */
   forComponent(component: string): Logger {
     return new Logger({ ...this.#options, component });
   }
 
-  /** Whether `level` is written: ask before collecting facts that cost something. */
+  /** Whether `level` is written. Check this before computing expensive fields. */
   isOn(level: LogLevel): boolean {
     return RANK[level] <= this.#rankMax;
   }
 
-  /** Something failed that an operator must look at. */
+  /** A failure that needs an operator's attention. */
   error(message: string, fields: LogFields = {}): void {
     this.#write("ERROR", message, fields);
   }
 
-  /** Something is wrong that Dust goes on with. */
+  /** A problem that Dust can keep running with. */
   warn(message: string, fields: LogFields = {}): void {
     this.#write("WARN", message, fields);
   }
@@ -72,7 +72,7 @@ export class Logger {
     this.#write("INFO", message, fields);
   }
 
-  /** For the hunt for a bug. */
+  /** Details for debugging. */
   debug(message: string, fields: LogFields = {}): void {
     this.#write("DEBUG", message, fields);
   }

@@ -15,7 +15,7 @@ function recorder(options: Partial<LoggerOptions> = {}): { lines: string[]; logg
   return { lines, logger };
 }
 
-Deno.test("Logger writes one line for people: time, level, component, message, fields", () => {
+Deno.test("Logger writes one text line: time, level, component, message, fields", () => {
   const { lines, logger } = recorder();
   logger.info("Segment is full", {
     index: 7,
@@ -35,7 +35,7 @@ Deno.test("Logger writes one line for people: time, level, component, message, f
   ]);
 });
 
-Deno.test("Logger writes one JSON object a line", () => {
+Deno.test("Logger writes one JSON object per line", () => {
   const { lines, logger } = recorder({ format: "json" });
   logger.warn("Slow", { tookMs: 12.5, isLeader: true, message: "twice", big: 1n, gone: undefined });
   deepStrictEqual(lines.map((line) => JSON.parse(line)), [{
@@ -51,7 +51,7 @@ Deno.test("Logger writes one JSON object a line", () => {
   ok(lines[0]?.endsWith("}\n"));
 });
 
-Deno.test("Logger leaves out what is below its level", () => {
+Deno.test("Logger omits messages below its level", () => {
   const written = (level: LogLevel): string[] => {
     const { lines, logger } = recorder({ level });
     logger.error("e");
@@ -67,7 +67,7 @@ Deno.test("Logger leaves out what is below its level", () => {
   ok(logger.isOn("INFO") && !logger.isOn("DEBUG"));
 });
 
-Deno.test("Logger cannot be made to write a second line or a terminal command (X18)", () => {
+Deno.test("Logger cannot be made to write a second line or a terminal escape sequence (X18)", () => {
   const hostile =
     "a\r\n2026 ERROR [x] forged\u001b[2J\u0007\u009b31m\u2028\u2029\u202e\u0085\u{e0001}\ud800";
   for (const format of ["text", "json"] as const) {
@@ -83,7 +83,7 @@ Deno.test("Logger cannot be made to write a second line or a terminal command (X
   strictEqual(lines[0]?.slice(37), 'm name="say \\"hi\\" \\\\n\\n="\n');
 });
 
-Deno.test("Logger cuts what is too long, and says so", () => {
+Deno.test("Logger truncates long text and marks the truncation", () => {
   const { lines, logger } = recorder();
   const limit = LOGGED_TEXT_LENGTH_MAX;
   logger.info("m", { at: "x".repeat(limit), over: "y".repeat(limit + 1) });

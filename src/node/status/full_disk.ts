@@ -1,20 +1,21 @@
 /**
- * What a node does about its own disk when that stays full (rule A3): it tells the operator, and a leader hands over,
- * since it refuses the writes of all nodes while others may have room. Whoever is next in the order of ids gets it, so
- * that all are tried where several are full; where all are, leadership goes round once and then rests for a while.
+ * Reacts to a disk that stays full (error classes, A3). The node logs it, and a leader transfers
+ * leadership, because it rejects the whole cluster's writes while other nodes may have space. The
+ * target is the next node in id order, so that all are tried if several are full. If all are full,
+ * leadership goes around once and then pauses.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { majoritySize } from "../../raft/membership/quorum.ts";
 import { NOBODY } from "../../raft/types.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
-/** How long a disk may be full before anything is done about it. */
+/** How long the disk must be full before the node reacts. */
 export const FULL_DISK_PATIENCE_MS = 3_000;
 
-/** Pause before a leader hands over once more. */
+/** The minimum interval between leadership transfers by this node. */
 export const FULL_DISK_HAND_OVER_AGAIN_MS = 60_000;
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class FullDisk implements NodeObserver {
   readonly #node: Node;
   readonly #tell: (change: "full" | "has_room") => void;
@@ -47,11 +48,11 @@ export class FullDisk implements NodeObserver {
     const { raft } = this.#node.loop;
     if (!this.#node.isLeader || raft.state.transferee !== NOBODY) return;
     const { id, lastIndex, configuration, members } = raft.status();
-    // Who has no room for entries either is behind.
+    // A member whose disk is also full cannot append, so it lags and is excluded here.
     const able = members.filter((member) =>
       member.id !== id && member.isActive && !member.isLearner && member.match === lastIndex
     ).map((member): NodeId => member.id);
-    // This node may find no room for its vote: without it the others have to be enough.
+    // This node may be unable to persist its vote, so the others must be a majority without it.
     const { voters, votersOutgoing } = configuration;
     if (votersOutgoing.length > 0 || able.length < majoritySize(voters)) return;
     const successor = able.find((each) => each > id) ?? able[0];

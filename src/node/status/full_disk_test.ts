@@ -1,5 +1,5 @@
 /**
- * A leader whose disk stays full while others have room (rule A3).
+ * A leader whose disk stays full while other nodes have space (error classes, A3).
  */
 import { deepStrictEqual } from "node:assert/strict";
 import { logIndex, type NodeId, nodeId, term } from "../../base/ids.ts";
@@ -15,7 +15,7 @@ import { makeTestNode, MemoryLog, MemoryStateMachine, settle } from "../testing/
 const SELF = nodeId(2);
 const TICK_MS = 50;
 
-/** Node 2 leads; the others, which are the test, grant all and have all, but for those in `behind`. */
+/** Node 2 as leader. The simulated peers grant every vote and are caught up, except for `behind`. */
 class Leader {
   readonly told: string[] = [];
   readonly stateMachine: MemoryStateMachine;
@@ -46,7 +46,7 @@ class Leader {
     this.#node.start();
   }
 
-  /** @returns to whom it has handed over meanwhile. */
+  /** Advances time. @returns the targets of leadership transfers during that time. */
   async pass(durationMs: number): Promise<readonly number[]> {
     const successors: number[] = [];
     for (let ms = 0; ms < durationMs; ms += TICK_MS) {
@@ -78,14 +78,14 @@ class Leader {
   }
 }
 
-Deno.test("A leader whose disk stays full hands over to the next that has everything, and again only after a while", async () => {
+Deno.test("A leader whose disk stays full transfers leadership to the next caught-up node, and retries only after a pause", async () => {
   const leader = new Leader([1, 2, 3, 4, 5]);
   leader.behind.add(nodeId(3));
   deepStrictEqual(await leader.pass(5_000), []);
   leader.stateMachine.hasRoom = false;
   deepStrictEqual(await leader.pass(FULL_DISK_PATIENCE_MS), [], "it may be over in a moment");
   deepStrictEqual(await leader.pass(1_000), [4]);
-  // It did not take over: this node still leads.
+  // The target did not take over, so this node is still the leader.
   deepStrictEqual(await leader.pass(FULL_DISK_HAND_OVER_AGAIN_MS - 2_000), []);
   deepStrictEqual(await leader.pass(2_000), [4]);
   leader.stateMachine.hasRoom = true;
@@ -93,7 +93,7 @@ Deno.test("A leader whose disk stays full hands over to the next that has everyt
   deepStrictEqual(leader.told, ["full", "has_room"]);
 });
 
-Deno.test("A leader keeps its part while the others could not elect anybody without its vote", async () => {
+Deno.test("A leader keeps leadership if the others could not elect a leader without its vote", async () => {
   const leader = new Leader([1, 2]);
   await leader.pass(5_000);
   leader.stateMachine.hasRoom = false;

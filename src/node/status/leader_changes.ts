@@ -1,26 +1,25 @@
 /**
- * Tells the operator who leads, whenever that is somebody new or the same one anew, and for how long this node knew of no
- * leader before. Not here: a node that stays without one (leaderless_alarm.ts).
+ * Reports each new or re-elected leader, and how long this node had no leader before.
+ * leaderless_alarm.ts covers a node that stays without one.
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
 import { NOBODY } from "../../raft/types.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
-/** A leader that this node has learned of. */
 export interface LeaderChange {
   readonly leaderId: NodeId;
-  /** Since it has lost the last one, or has started. Whole milliseconds. */
+  /** Whole milliseconds since this node lost the previous leader, or since it started. */
   readonly leaderlessMs: number;
 }
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class LeaderChanges implements NodeObserver {
   readonly #node: Pick<Node, "leaderId">;
   readonly #clock: Clock;
   readonly #tell: (change: LeaderChange) => void;
   #leaderId: NodeId = NOBODY;
-  /** Since when `#leaderId` is what it is. */
+  /** When `#leaderId` last changed. */
   #sinceMs: number;
 
   constructor(options: {

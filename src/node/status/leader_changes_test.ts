@@ -4,7 +4,7 @@ import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { NOBODY } from "../../raft/types.ts";
 import { type LeaderChange, LeaderChanges } from "./leader_changes.ts";
 
-Deno.test("LeaderChanges tells of each leader once, with the time that there was none before", () => {
+Deno.test("LeaderChanges reports each leader once, with the preceding leaderless time", () => {
   const clock = new FakeClock();
   const node = { leaderId: NOBODY };
   const told: LeaderChange[] = [];

@@ -1,22 +1,22 @@
 /**
- * Tells the operator of a node that has had no leader for a while, and again as long as that lasts: it takes no writes
- * then, and nothing but its log says why.
+ * Warns repeatedly while a node has no leader. Such a node accepts no writes, and only its log
+ * explains why.
  */
 import { NOBODY } from "../../raft/types.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
-/** Time without a leader until the first warning, and from one warning to the next. */
+/** The time without a leader before the first warning, and the interval between later ones. */
 export const LEADERLESS_ALARM_MS = 10_000;
 export const LEADERLESS_ALARM_AGAIN_MS = 60_000;
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class LeaderlessAlarm implements NodeObserver {
   readonly #node: Pick<Node, "leaderId">;
   readonly #isRemoved: () => boolean;
   readonly #warn: () => void;
   #nextMs: number | undefined;
 
-  /** @param options `isRemoved`: whether this node is no member any more, which has no leader and misses none. */
+  /** @param options `isRemoved` suppresses the warning: a removed node expects no leader. */
   constructor(
     options: {
       readonly node: Pick<Node, "leaderId">;

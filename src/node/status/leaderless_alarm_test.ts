@@ -7,7 +7,7 @@ import {
   LeaderlessAlarm,
 } from "./leaderless_alarm.ts";
 
-Deno.test("LeaderlessAlarm warns after a while without a leader, seldom again, and anew once there was one", () => {
+Deno.test("LeaderlessAlarm warns after a delay, repeats at a longer interval, and resets when there is a leader", () => {
   const node = { leaderId: NOBODY };
   let count = 0;
   let isRemoved = false;

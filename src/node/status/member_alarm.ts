@@ -1,28 +1,28 @@
 /**
- * Tells the operator of members that this node has not reached for a while, why, and when they are back. A cluster goes on
- * without one of them, so that nobody might notice until the next is lost.
+ * Warns when a member has been unreachable for a while, and again when it returns. A cluster keeps
+ * working without one member, so the loss could otherwise go unnoticed until the next one.
  */
 import type { NodeObserver } from "../node.ts";
 
-/** How often members are looked at. */
+/** The interval between checks of the members. */
 const LOOK_MS = 1_000;
 
-/** How long one may be away until it is told. */
+/** How long a member must be unreachable before the warning. */
 export const MEMBER_ALARM_MS = 10_000;
 
 /** Another member, as this node sees it. */
 export interface SeenMember {
   readonly name: string;
   readonly address: string;
-  /** Why it is not reached; undefined when it is. */
+  /** Why the member is unreachable; undefined if it is connected. */
   readonly reason: string | undefined;
 }
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class MemberAlarm implements NodeObserver {
   readonly #members: () => readonly SeenMember[];
   readonly #warn: (member: SeenMember) => void;
-  /** Since when each is away; Infinity once that was told. */
+  /** When each member became unreachable; Infinity once that has been reported. */
   #awayMs: ReadonlyMap<string, number> = new Map();
   #nextMs = -Infinity;
 

@@ -1,8 +1,8 @@
-/** When the log tells of a member that is away. */
+/** When an unreachable member is logged. */
 import { deepStrictEqual } from "node:assert/strict";
 import { MEMBER_ALARM_MS, MemberAlarm, type SeenMember } from "./member_alarm.ts";
 
-Deno.test("MemberAlarm tells once of a member that stays away, and of its return, and not of a restart", () => {
+Deno.test("MemberAlarm reports a lasting outage once, and the recovery, but not a quick restart", () => {
   const told: (string | undefined)[] = [];
   let members: readonly SeenMember[] = [];
   const alarm = new MemberAlarm({
@@ -25,7 +25,7 @@ Deno.test("MemberAlarm tells once of a member that stays away, and of its return
   see(92_000, undefined);
   deepStrictEqual(told, ["b expired", "b undefined"]);
   see(93_000, "refused");
-  // It was removed.
+  // The member was removed.
   members = [];
   alarm.onTick(200_000);
   deepStrictEqual(told.length, 2);

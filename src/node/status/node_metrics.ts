@@ -1,6 +1,6 @@
 /**
- * The node's numbers in Prometheus' text format. Read when asked for: nothing is counted twice, and
- * the hot paths keep only the numbers that they need themselves.
+ * The node's Prometheus metrics. Values are read on each scrape, so nothing is counted twice and the
+ * hot paths maintain only the numbers that they need anyway.
  */
 import { nodeId } from "../../base/ids.ts";
 import { counter, gauge, metricText } from "../../telemetry/prometheus.ts";
@@ -8,7 +8,7 @@ import type { OpenedNode } from "../database.ts";
 import type { EventLoop } from "../event_loop.ts";
 import type { NodeReport } from "./node_report.ts";
 
-/** All metrics of an open node; only that it is closed while it opens. */
+/** While the node is still opening, the only metric is `dust_store_open`. */
 export async function nodeMetricsText(
   opened: OpenedNode | undefined,
   report: NodeReport,
@@ -20,8 +20,8 @@ export async function nodeMetricsText(
   const stats = await report.stats(opened);
   return [
     gauge("dust_store_open", 1, "Whether the node is open"),
-    gauge("dust_ready", report.isReady ? 1 : 0, "Whether the node serves requests"),
-    gauge("dust_raft_is_leader", node.isLeader ? 1 : 0, "Whether the node leads"),
+    gauge("dust_ready", report.isReady ? 1 : 0, "Whether the node is ready to serve requests"),
+    gauge("dust_raft_is_leader", node.isLeader ? 1 : 0, "Whether the node is the leader"),
     gauge("dust_raft_term", loop.raft.term, "Current term"),
     gauge("dust_raft_commit_index", loop.hardState.commit, "Commit index"),
     gauge("dust_raft_applied_index", loop.applyQueue.appliedIndex, "Applied index"),
@@ -30,9 +30,9 @@ export async function nodeMetricsText(
     gauge(
       "dust_time_ahead_seconds",
       loop.timeAheadMs / 1000,
-      "Time of the state ahead of the voters' clocks",
+      "How far the replicated time is ahead of the voters' clocks",
     ),
-    gauge("dust_log_bytes", log.logBytes, "Bytes of all log segments"),
+    gauge("dust_log_bytes", log.logBytes, "Total size of the Raft log segments"),
     metricText({
       name: "dust_log_sync_seconds",
       type: "histogram",
@@ -41,15 +41,15 @@ export async function nodeMetricsText(
     }),
     memberMetricsText(loop),
     counter("dust_snapshots_total", compaction.snapshotCount, "Snapshots taken"),
-    gauge("dust_writes_in_flight", loop.proposals.count, "Writes accepted and not answered"),
+    gauge("dust_writes_in_flight", loop.proposals.count, "Writes accepted and not yet completed"),
     gauge("dust_queries_in_flight", stats.queriesInFlight, "Queries running or waiting"),
-    gauge("dust_database_bytes", stats.databaseBytes, "Bytes of the database file"),
-    gauge("dust_database_wal_bytes", stats.walBytes, "Bytes of the database's WAL"),
+    gauge("dust_database_bytes", stats.databaseBytes, "Size of the database file"),
+    gauge("dust_database_wal_bytes", stats.walBytes, "Size of the database's WAL"),
     gauge("dust_readers", stats.readers, "Reader threads"),
   ].join("");
 }
 
-/** How far each other member's log has come, which only the leader knows. */
+/** The match index of each other member, which only the leader knows. */
 function memberMetricsText({ raft, members, role }: EventLoop): string {
   if (role.role !== "leader") return "";
   const samples = members.members.filter((row) => row.nodeId !== raft.id).map((row) => ({
@@ -61,7 +61,7 @@ function memberMetricsText({ raft, members, role }: EventLoop): string {
   return metricText({ name: "dust_raft_match_index", type: "gauge", help, samples });
 }
 
-/** What is known of this node's state beside those of others (rules V1, V2). */
+/** Metrics of the consistency check (V1) and of quarantine (V2). */
 export function replicaMetricsText(
   facts: {
     readonly alarmCount: number;
@@ -74,36 +74,40 @@ export function replicaMetricsText(
 ): string {
   const { isQuarantined, isUndecided } = facts;
   return [
-    counter("dust_replica_alarms_total", facts.alarmCount, "Alarms about states that differ"),
-    gauge("dust_replica_compared_index", facts.comparedIndex, "Index of the last comparison"),
+    counter("dust_replica_alarms_total", facts.alarmCount, "Replica divergence alarms"),
+    gauge(
+      "dust_replica_compared_index",
+      facts.comparedIndex,
+      "Log index of the last consistency check",
+    ),
     gauge(
       "dust_replica_comparisons_missed",
       facts.missedCount,
-      "Comparisons in a row without this node",
+      "Consecutive consistency checks that this node missed",
     ),
-    gauge("dust_replica_diverged", facts.divergedCount, "Members whose state differs"),
-    gauge("dust_replica_quarantined", isQuarantined ? 1 : 0, "Whether this node's state is wrong"),
+    gauge("dust_replica_diverged", facts.divergedCount, "Members whose database has diverged"),
+    gauge("dust_replica_quarantined", isQuarantined ? 1 : 0, "Whether this node is quarantined"),
     gauge(
       "dust_replica_undecided",
       isUndecided ? 1 : 0,
-      "Whether nobody knows whose state is right",
+      "Whether replicas differ and no majority agrees",
     ),
   ].join("");
 }
 
-/** What reading the log again has found. */
+/** Metrics of the log scrubber. */
 export function scrubMetricsText(
   facts: { readonly isDamaged: boolean; readonly passCount: number },
 ): string {
-  return gauge("dust_log_damaged", facts.isDamaged ? 1 : 0, "Whether the log is damaged") +
-    counter("dust_log_scrubs_total", facts.passCount, "How often the whole log was read again");
+  return gauge("dust_log_damaged", facts.isDamaged ? 1 : 0, "Whether the Raft log is corrupt") +
+    counter("dust_log_scrubs_total", facts.passCount, "Completed scrubs of the Raft log");
 }
 
-/** What reading the state's file again has found. */
+/** Metrics of the database file scrubber. */
 export function scanMetricsText(
   facts: { readonly isDamaged: boolean; readonly passCount: number },
 ): string {
-  const help = "Whether the state's file is damaged";
+  const help = "Whether the database file is corrupt";
   return gauge("dust_state_damaged", facts.isDamaged ? 1 : 0, help) +
-    counter("dust_state_scans_total", facts.passCount, "How often the state's file was read again");
+    counter("dust_state_scans_total", facts.passCount, "Completed scrubs of the database file");
 }

@@ -1,6 +1,6 @@
 /**
- * What the node says of itself: /status, /nodes, /readyz, as facts; src/http turns them into text.
- * Works while the node is still opening: then the store is closed and nothing is ready.
+ * Collects the data for /status, /nodes and /readyz; src/http formats it. Also works while the node
+ * is still opening, when the store is reported as closed and not ready.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { extensionNames } from "../../command/extension_list.ts";
@@ -15,10 +15,10 @@ import type { StateMachineStats } from "../ports.ts";
 import { STRANDED_ADVICE } from "../integrity/quarantine_census.ts";
 import { type MemberStatus, type NodeFacts, storeStatus } from "./store_status.ts";
 
-/** How long a status page waits for fresh facts of a busy writer. */
+/** How long a status request waits for fresh stats from a busy writer. */
 const STATS_WAIT_MS_MAX = 200;
 
-/** Shows that a reader answers. Ids of clients are positive; several probes may be in flight. */
+/** Checks that a reader responds. Client ids are positive; several probes may be in flight. */
 const PROBE: QueryRequest = {
   id: 0,
   body: { kind: "sql", text: "SELECT 1" },
@@ -31,7 +31,7 @@ const PROBE: QueryRequest = {
   linearizableTimeoutMs: 0,
 };
 
-/** What clients call the parts in a term. */
+/** Raft roles as /status names them. */
 const STATES = {
   leader: "Leader",
   follower: "Follower",
@@ -39,7 +39,7 @@ const STATES = {
   pre_candidate: "Candidate",
 } as const;
 
-/** Who this node is, from its configuration. */
+/** This node's identity and snapshot settings, from its configuration. */
 export interface NodeIdentity {
   readonly nodeId: string;
   /** `host:port` for peers. */
@@ -53,7 +53,7 @@ export interface NodeIdentity {
   readonly trailingEntries: number;
 }
 
-/** Why a node is not ready, or that it is. */
+/** Whether the node is ready, and if not, why. */
 export type ReadinessReport =
   | { readonly state: "ready" }
   | { readonly state: "no_leader" }
@@ -63,7 +63,6 @@ export type ReadinessReport =
   | { readonly state: "sync_failed"; readonly error: string }
   | { readonly state: "database_failed"; readonly error: string };
 
-/** See the file's header. */
 export class NodeReport {
   readonly #identity: NodeIdentity;
   readonly #opened: () => OpenedNode | undefined;
@@ -76,10 +75,10 @@ export class NodeReport {
   constructor(options: {
     readonly identity: NodeIdentity;
     readonly opened: () => OpenedNode | undefined;
-    /** Whether any query has come since the start. */
+    /** Whether any query has arrived since startup. */
     readonly hasQueried: () => boolean;
     readonly clock: Clock;
-    /** Aborted when the process is told to stop: it refuses new connections from then on, or in a moment. */
+    /** Aborted on a stop signal, after which the process soon refuses new connections. */
     readonly stop: AbortSignal;
   }) {
     this.#identity = options.identity;
@@ -97,8 +96,8 @@ export class NodeReport {
   }
 
   /**
-   * Facts of the state machine. While its writer is busy with one long statement they are those of the
-   * last time; so somebody must have asked once, before the node starts.
+   * Returns the state machine's stats, or the previous ones while the writer is busy with a long
+   * statement. It must therefore be called once before the node starts.
    */
   async stats({ stateMachine }: Pick<OpenedNode, "stateMachine">): Promise<StateMachineStats> {
     this.#asking ??= stateMachine.stats().then((stats) => {
@@ -115,7 +114,7 @@ export class NodeReport {
     return await promise.finally(() => timer.cancel());
   }
 
-  /** All members, or those with a vote. @throws {OperatingError} `not_ready` while the node opens. */
+  /** All members, or only the voters. @throws {OperatingError} `not_ready` while the node opens. */
   async nodes(
     options: { readonly timeoutMs: number; readonly nonVoters: boolean },
   ): Promise<readonly MemberReport[]> {
@@ -141,7 +140,7 @@ export class NodeReport {
     }];
   }
 
-  /** The member that leads; undefined when none is known, or it does not answer, or the node still opens. */
+  /** Undefined if no leader is known, the leader does not respond, or this node is still opening. */
   async leader(options: { readonly timeoutMs: number }): Promise<MemberReport | undefined> {
     const opened = this.#opened();
     if (opened === undefined) return undefined;
@@ -151,13 +150,13 @@ export class NodeReport {
     return leader?.contact.reachable && leader.contact.leader ? leader : undefined;
   }
 
-  /** What `readiness` says, as far as it is known without asking a thread or another node. */
+  /** The result of `readiness`, as far as it is known without asking a thread or another node. */
   get isReady(): boolean {
     const opened = this.#opened();
     return opened !== undefined && this.#obstacleOf(opened) === undefined;
   }
 
-  /** Whether requests would be served now; with `sync`, once this node has what is committed now. */
+  /** Whether the node can serve. With `sync`, first waits until it has applied all that is committed. */
   async readiness(
     options: { readonly sync: boolean; readonly timeoutMs: number },
   ): Promise<ReadinessReport> {
@@ -172,8 +171,8 @@ export class NodeReport {
       }
       if (error !== undefined) return { state: "sync_failed", error: error.message };
     }
-    // Before the first query no reader runs, and asking would start one for nothing: that the node is
-    // ready means that the database has just taken an entry of this term.
+    // No reader runs before the first query, and a probe would start one needlessly: being ready
+    // already implies that the database has applied an entry of this term.
     if (!this.#hasQueried()) return { state: "ready" };
     const error = await failureOf(opened.stateMachine.query(PROBE, { unified: false }));
     return error === undefined
@@ -181,7 +180,7 @@ export class NodeReport {
       : { state: "database_failed", error: error.message };
   }
 
-  /** Why an open node serves nobody, as far as it knows by itself; undefined: it serves. */
+  /** Why an open node cannot serve, from local knowledge only; undefined if it can. */
   #obstacleOf({ node, cluster }: OpenedNode): ReadinessReport | undefined {
     if (node.isStranded) return { state: "stranded", error: STRANDED_ADVICE };
     if (node.leaderId === NOBODY) return { state: "no_leader" };
@@ -197,7 +196,7 @@ export class NodeReport {
     const { raft } = loop;
     const identity = this.#identity;
     const own = { id: identity.nodeId, addr: identity.raftAddress, voter: true };
-    // Scripts wait until they see a leader here, and count on a node that is ready then.
+    // Scripts wait for a leader to appear here and then assume that the node is ready.
     const leader = cluster === undefined
       ? (node.isReady ? own : undefined)
       : memberOf(cluster.isComplete ? cluster.leader : undefined, cluster);
@@ -236,7 +235,7 @@ function memberOf(row: MemberRow | undefined, cluster: ClusterView): MemberStatu
   return { id: row.name, addr: row.raftAddress, voter: cluster.isVoter(row) };
 }
 
-/** An expected failure, or undefined when there was none. */
+/** The `OperatingError` with which `task` rejects; undefined if it succeeds. */
 async function failureOf(task: Promise<unknown>): Promise<OperatingError | undefined> {
   try {
     await task;

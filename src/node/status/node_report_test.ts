@@ -18,7 +18,7 @@ const STATS: StateMachineStats = {
   foreignKeys: false,
 };
 
-/** A report of a node whose writer answers one question after the other, when the test says so. */
+/** A report for a node whose writer completes each stats request when the test allows it. */
 function setUp(): {
   report: NodeReport;
   clock: FakeClock;
@@ -49,7 +49,7 @@ function setUp(): {
   return { report, clock, stateMachine, answers };
 }
 
-Deno.test("NodeReport.stats() gives the last facts while the writer is busy, and asks only once", async () => {
+Deno.test("NodeReport.stats() returns the previous stats while the writer is busy, and asks only once", async () => {
   const { report, clock, stateMachine, answers } = setUp();
   const first = report.stats({ stateMachine });
   answers[0]?.(STATS);
@@ -71,7 +71,7 @@ Deno.test("NodeReport.stats() gives the last facts while the writer is busy, and
   strictEqual(clock.timerCount, 0);
 });
 
-Deno.test("NodeReport.store() says that the store is closed while the node opens", async () => {
+Deno.test("NodeReport.store() reports a closed store while the node opens", async () => {
   const { report } = setUp();
   strictEqual(JSON.stringify(await report.store()), '{"open":false}');
 });

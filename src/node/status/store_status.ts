@@ -1,6 +1,6 @@
 /**
- * The `store` part of /status, from facts of the node, the log and the state machine. Names and
- * shapes are what clients, the web console and test suites read.
+ * Builds the `store` section of /status from the status of the node, the log and the state machine.
+ * Clients, the web console and test suites depend on these names and shapes.
  */
 import { formatDuration } from "../../base/duration.ts";
 import type { StateMachineStats } from "../ports.ts";
@@ -13,7 +13,7 @@ export interface MemberStatus {
   readonly voter: boolean;
 }
 
-/** What the node's loop knows. Times in milliseconds since 1970; undefined for never. */
+/** The status known to the event loop. Times are Unix milliseconds; undefined means never. */
 export interface NodeFacts {
   readonly nodeId: string;
   readonly raftAddress: string;
@@ -21,10 +21,10 @@ export interface NodeFacts {
   readonly state: "Leader" | "Follower" | "Candidate" | "Shutdown";
   readonly isVoter: boolean;
   readonly ready: boolean;
-  /** Of SQLite, by name. */
+  /** The names of the SQLite extensions in use. */
   readonly extensions: readonly string[];
   readonly leader: { readonly addr: string; readonly nodeId: string };
-  /** 0 on the leader; undefined for never. */
+  /** 0 on the leader; undefined if there has been no contact. */
   readonly leaderContactAgeMs: number | undefined;
   readonly members: readonly MemberStatus[];
   readonly term: number;
@@ -38,7 +38,7 @@ export interface NodeFacts {
   readonly snapshotIndex: number;
   readonly snapshotTerm: number;
   readonly snapshotGeneration: number;
-  /** Snapshots taken since the start. */
+  /** Snapshots taken since startup. */
   readonly snapshotCount: number;
   readonly strongReadTerm: number;
   readonly updateTimeMs: number | undefined;
@@ -51,7 +51,7 @@ export interface NodeFacts {
 
 const NEVER = "0001-01-01T00:00:00Z";
 
-/** Bytes for people: `1.2 MB`, as the contract's `_friendly` members have it. */
+/** A human-readable size such as `1.2 MB`, for the `_friendly` fields. */
 function friendlySize(bytes: number): string {
   const units = ["B", "kB", "MB", "GB", "TB"];
   let value = bytes;
@@ -63,7 +63,6 @@ function friendlySize(bytes: number): string {
   return `${unit === 0 ? value : value.toFixed(1)} ${units[unit]}`;
 }
 
-/** @see the header */
 export function storeStatus(facts: NodeFacts, stats: StateMachineStats): Record<string, unknown> {
   const { policy } = facts;
   return {
@@ -129,7 +128,7 @@ function contactText(ageMs: number | undefined): string {
   return ageMs === undefined ? "never" : formatDuration(ageMs);
 }
 
-/** The pragmas are literal: test suites compare them, and Dust behaves as they say. */
+/** The pragma values are constants: test suites compare them, and Dust behaves as they describe. */
 function sqliteStatus(
   stats: StateMachineStats,
   { extensions }: Pick<NodeFacts, "extensions">,

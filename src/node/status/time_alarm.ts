@@ -1,14 +1,14 @@
 /**
- * Tells the operator of a leader whose state is far ahead of the voters' clocks (rule T1): a clock was
- * wrong once, and the time of the database goes on at half speed until the clocks have caught up.
+ * Warns on the leader when the replicated time (T1) is far ahead of the voters' clocks. That happens
+ * after a clock was wrong; the replicated time then advances at half speed until the clocks catch up.
  */
 import type { Node, NodeObserver } from "../node.ts";
 import { TIME_AHEAD_MS_MAX } from "../write/proposed_time.ts";
 
-/** Between two alarms, and how often it is looked. Milliseconds. */
+/** The interval between checks, and so between warnings. */
 const ALARM_MS = 60_000;
 
-/** See the file's header. One per node. */
+/** One per node. */
 export class TimeAlarm implements NodeObserver {
   readonly #node: Node;
   readonly #warn: (aheadMs: number) => void;

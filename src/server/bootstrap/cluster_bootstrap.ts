@@ -1,12 +1,16 @@
 /**
- * How N empty nodes become one cluster (`--bootstrap-expect N`, rule M2). All of them look for others
- * (discovery/discovery.ts) until they see N nodes without data, themselves among them. The one with the lowest name proposes a
- * cluster; each of the others gives it a durable pledge, one at a time, which only its proposer can release.
- * With all pledges the proposer begins the cluster; whoever is pledged asks it how that began. A node that
- * belongs to a cluster already turns forming into joining. So do those above the N lowest, where more come up at once.
+ * Bootstrap (M2): how N empty nodes become one cluster (`--bootstrap-expect N`).
  *
- * DATA_DIR/raft/pledge.json: {"clusterId": hex, "proposer": name, "isOwn": boolean, "isJoin": boolean},
- * from the pledge to the birth; where a backup is restored, until the others have its data.
+ * Each node polls the discovered addresses (discovery/discovery.ts) until it sees N nodes without
+ * data, including itself. The node with the lowest name proposes a cluster. Each of the others gives
+ * it a durable bootstrap promise; a node holds one promise at a time, and only the proposer can
+ * release it. With all promises the proposer creates the cluster, and the others fetch its initial
+ * state with a join request. A node joins instead of bootstrapping if it finds a member of an
+ * existing cluster, or if more than N nodes start at once and it is not among the N lowest names.
+ *
+ * The promise is stored in DATA_DIR/raft/pledge.json until the data directory is initialized or,
+ * when a backup is restored, until the other nodes have replicated it:
+ * {"clusterId": hex, "proposer": name, "isOwn": boolean, "isJoin": boolean}
  */
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
@@ -30,29 +34,28 @@ import type { Discovery } from "../../discovery/discovery.ts";
 import { assertNoHttp, birthOf, joinRequest } from "./join.ts";
 import type { PeerPort } from "../peer_port.ts";
 
-/** Between two looks at the others. */
+/** The interval between polls of the other nodes. */
 const LOOK_MS = 200;
 const CALL_TIMEOUT_MS = 2_000;
 
-/** How long the log says nothing of those that are not there: they may be started one after the other. */
+/** Missing nodes are not logged for this long: they may be started one after another. */
 const QUIET_MS = 10_000;
 
 const TAKEN =
-  "is pledged to another node's proposal; if that node is gone for good, remove raft/pledge.json from " +
-  "its data directory";
+  "has given its bootstrap promise to another node; if that node is permanently gone, remove raft/pledge.json from " +
+  "the promising node's data directory";
 
-/** A promise that was given. */
+/** A bootstrap promise: this node's commitment to one cluster id. */
 interface Pledge {
   readonly clusterId: Uint8Array;
-  /** Name of the node that proposed, or of the member that was asked to be let in. */
+  /** The name of the proposer, or of the member that received this node's join request. */
   readonly proposer: string;
-  /** Whether it is this node's own proposal, to be made again. */
+  /** Whether this node is the proposer, and so must repeat the proposal after a restart. */
   readonly isOwn: boolean;
-  /** Whether it only asked to be let in: no majority counts on it, so it may ask another cluster. */
+  /** Whether this is only a join request. No quorum depends on it, so another may replace it. */
   readonly isJoin: boolean;
 }
 
-/** What forming needs. */
 export interface FormingOptions {
   readonly config: Config;
   readonly port: Pick<PeerPort, "identity" | "credentials" | "call" | "open">;
@@ -64,23 +67,23 @@ export interface FormingOptions {
   readonly stop: AbortSignal;
 }
 
-/** See the file's header. One per process, until it is a member. */
+/** One per process, used until the node is a member. */
 export class Forming {
   readonly #options: FormingOptions;
   readonly #path: string;
   #pledge: Pledge | undefined;
   #lastTurn: Promise<unknown> = Promise.resolve();
-  /** Addresses of all who may be pledged to this node's own proposal. */
+  /** Addresses of all nodes that may have promised to this node's proposal. */
   readonly #asked = new Set<string>();
   /** Why there is no cluster yet, for the log and the final error. */
   #obstacle = "";
-  /** Why this node's last proposal came to nothing, which is in the log. */
+  /** Why this node's last proposal failed. Already logged. */
   #refusal = "";
-  /** Why addresses did not answer at the last look, one by one. */
+  /** The error for each address that did not respond in the last poll. */
   #unanswered: readonly string[] = [];
   /** When this node gives up. */
   #untilMs = 0;
-  /** How often a member was asked to let this node in. */
+  /** The number of join requests sent, to rotate among the members. */
   #joinCount = 0;
 
   constructor(options: FormingOptions) {
@@ -89,8 +92,8 @@ export class Forming {
   }
 
   /**
-   * Ends as a member. @throws {FatalError} (1) when that does not come to be in time.
-   * @throws {OperatingError} `conflict` when the peer port cannot be opened, so that nobody will ever come.
+   * Resolves once this node is a member. @throws {FatalError} (1) on timeout.
+   * @throws {OperatingError} `conflict` if the peer port cannot be opened.
    */
   async form(): Promise<Birth> {
     const { config, port, clock, stop, logger } = this.#options;
@@ -108,15 +111,15 @@ export class Forming {
       if (!isTold && clock.monotonicMs() - startedMs >= QUIET_MS) {
         isTold = true;
         const facts = { expected: bootstrapExpect, reason: this.#obstacle };
-        logger.warn("Waits for others to form a cluster with", facts);
+        logger.warn("Waiting for other nodes to bootstrap the cluster", facts);
       }
       await clock.sleep(LOOK_MS);
     }
-    const text = `Cannot form a cluster of ${bootstrapExpect} nodes in time: ${this.#obstacle}`;
+    const text = `Timed out bootstrapping a cluster of ${bootstrapExpect} nodes: ${this.#obstacle}`;
     throw new FatalError(1, text);
   }
 
-  /** Looks at the others, and does what is its part. @returns undefined when it has to look again. */
+  /** Polls the other nodes, then proposes or joins. @returns undefined if it must be retried. */
   async #attempt(): Promise<Birth | undefined> {
     let addresses: readonly string[];
     try {
@@ -132,31 +135,35 @@ export class Forming {
     return member === undefined ? await this.#propose(others) : await this.#join(member);
   }
 
-  /** Why the nodes that answer cannot form a cluster yet. */
+  /** Why the responding nodes cannot bootstrap a cluster yet. */
   #obstacleOf(others: readonly IdentifyAnswer[]): string {
     const names = others.map(({ identity }) => identity.name);
     const all = [this.#options.port.identity.name, ...names];
     const twice = all.find((name, place) => all.indexOf(name) < place);
     if (twice !== undefined) {
-      return `several nodes are called ${twice}; give each a -node-id of its own`;
+      return `several nodes are named ${twice}; give each a unique -node-id`;
     }
     const present = names.length === 0
-      ? "nobody else has answered"
-      : `besides this node there are ${names.join()}`;
+      ? "no other node has responded"
+      : `other nodes found: ${names.join()}`;
     const [lowest] = all.toSorted();
-    // All are there, and each waits for the one that should begin.
+    // All nodes are up, and are waiting for the one that should propose.
     const isIdle = this.#areEnough(all.length) && lowest !== all[0];
-    const idle = `${lowest} has the lowest name and proposes no cluster: start it with the same ` +
+    const idle =
+      `${lowest} has the lowest name but is not proposing a cluster: start it with the same ` +
       "-bootstrap-expect and -join";
     return [present, ...(isIdle ? [idle] : []), ...this.#unanswered].join("; ");
   }
 
-  /** Another node proposes. */
+  /** Handles another node's request for a bootstrap promise. */
   async pledge({ clusterId, members }: PledgeRequest): Promise<PledgeAnswer["outcome"]> {
     const { incarnation } = this.#options.port.identity;
     const [proposer] = members;
     if (!members.some((each) => isSameIdentity(each.incarnation, incarnation))) {
-      throw new OperatingError("conflict", "Cannot pledge: this node is not among the members");
+      throw new OperatingError(
+        "conflict",
+        "Cannot give a bootstrap promise: this node is not among the proposed members",
+      );
     }
     const held = await this.#pledgeTo({
       clusterId,
@@ -167,7 +174,7 @@ export class Forming {
     return held === undefined ? { kind: "pledged" } : { kind: "taken", clusterId: held.clusterId };
   }
 
-  /** The proposer of `clusterId` has given up. */
+  /** Releases the promise for `clusterId`, whose proposer has given up. */
   async abort(clusterId: Uint8Array): Promise<void> {
     await this.#inTurn(async () => {
       if (this.#pledge === undefined || !isSameIdentity(this.#pledge.clusterId, clusterId)) return;
@@ -175,7 +182,7 @@ export class Forming {
     });
   }
 
-  /** All others that answer, by name. */
+  /** All other nodes that respond, sorted by name. */
   async #look(addresses: readonly string[]): Promise<readonly IdentifyAnswer[]> {
     const { port } = this.#options;
     const found = new Map<string, IdentifyAnswer>();
@@ -188,7 +195,7 @@ export class Forming {
         if (isSameIdentity(incarnation, port.identity.incarnation)) return;
         found.set(incarnation.toHex(), answer);
       } catch (error) {
-        // Not there yet.
+        // The node is not up yet.
         if (!(error instanceof OperatingError)) throw error;
         assertNoHttp(address, error);
         unanswered.push(error.message);
@@ -202,8 +209,8 @@ export class Forming {
   }
 
   /**
-   * A node that has data, another one each time. Those that know a leader come first: one that was removed, or does
-   * not reach the leader, lets nobody join. @returns undefined when none has data.
+   * Picks a node that has data, rotating on each call. Nodes that know a leader are preferred: one
+   * that was removed or cannot reach the leader admits no one. @returns undefined if none has data.
    */
   #memberToAsk(others: readonly IdentifyAnswer[]): IdentifyAnswer | undefined {
     const members = others.filter(({ hasData }) => hasData);
@@ -212,19 +219,22 @@ export class Forming {
     return able.length === 0 ? undefined : able[this.#joinCount++ % able.length];
   }
 
-  /** @returns undefined while it cannot be had. @throws {FatalError} when this node is pledged elsewhere. */
+  /**
+   * @returns undefined if joining is not possible yet.
+   * @throws {FatalError} if this node has promised to another cluster, or is rejected for good.
+   */
   async #join({ identity }: IdentifyAnswer): Promise<Birth | undefined> {
     const { config, port, clock, logger } = this.#options;
     const { clusterId, raftAddress, name } = identity;
-    // From the question on: a member of one cluster must not be counted on by another proposer.
+    // Promise before asking: no other proposer may count on a node that might be a member already.
     const pledged = clusterId === undefined
       ? undefined
       : await this.#pledgeTo({ clusterId, proposer: name, isOwn: false, isJoin: true });
     if (pledged !== undefined) {
       throw new FatalError(
         1,
-        `Cannot join the cluster of ${name}: this node is pledged to another one, which ` +
-          `${pledged.proposer} proposed; remove ${this.#path} if that one never came to be`,
+        `Cannot join the cluster of ${name}: this node has given its bootstrap promise to another cluster, proposed by ` +
+          `${pledged.proposer}; remove ${this.#path} if that cluster was never created`,
       );
     }
     try {
@@ -236,19 +246,21 @@ export class Forming {
       if (error.code === "conflict" || error.code === "unauthorized") {
         throw new FatalError(1, error.message, { cause: error });
       }
-      // It answers, and opens its data, or fills that from a backup, which takes as long as there is of it.
+      // The member is up but still opening its data or restoring a backup, which may take long.
       if (error.code === "not_ready") {
         this.#untilMs = clock.monotonicMs() + config.cluster.bootstrapTimeoutMs;
       }
-      this.#obstacle = `${name} has data already, and does not let this node in: ${error.message}`;
+      this.#obstacle = `${name} already has data but has not admitted this node: ${error.message}`;
       logger.info("Cannot join yet", { member: name, reason: error.message });
       return undefined;
     }
   }
 
   /**
-   * A cluster that begins with a backup begins with one node. Where this one is another of the first, all are empty, and must
-   * not become a majority: they would take writes, and their next automatic backup would replace the one that was meant.
+   * Checks that the cluster was created from the backup, if this node has `-auto-restore`. Such a
+   * cluster starts with one member. If this node is another initial member, all are empty and must
+   * not reach a quorum: they would accept writes, and their next automatic backup would overwrite
+   * the one that was to be restored.
    */
   #restored(birth: Birth): Birth {
     const { config, port } = this.#options;
@@ -259,18 +271,18 @@ export class Forming {
     if (config.autoRestorePath === undefined || !isFirst) return birth;
     throw new FatalError(
       1,
-      `Cannot restore a backup: ${first?.name} has begun the cluster without one; give all nodes -auto-restore and empty ` +
+      `Cannot restore a backup: ${first?.name} created the cluster without one; start all nodes with -auto-restore and empty ` +
         "data directories",
     );
   }
 
-  /** Proposes, when all are there and it is this node's part. @returns undefined when it was not to be. */
+  /** Proposes a cluster if enough nodes are up and this one is first. @returns undefined otherwise. */
   async #propose(others: readonly IdentifyAnswer[]): Promise<Birth | undefined> {
     const { config, port, entropy } = this.#options;
     if (!this.#areEnough(others.length + 1)) return undefined;
     const known = this.#pledge?.isOwn === true ? this.#pledge.clusterId : undefined;
     const all = [port.identity, ...others.map(({ identity }) => identity)];
-    // What was proposed is gone on with, also where a lower name has come up: some may be pledged to it.
+    // Keep an existing proposal even if a lower name has appeared: nodes may have promised to it.
     if (known === undefined) all.sort((left, right) => left.name < right.name ? -1 : 1);
     const members = all.slice(0, config.cluster.bootstrapExpect)
       .map(({ name, incarnation, raftAddress, apiUrl }) => {
@@ -289,8 +301,9 @@ export class Forming {
   }
 
   /**
-   * More than are expected will do only where those left out could not be a cluster of their own by now. And one is
-   * enough by itself only where nobody is left out: who does not answer may be a member that starts again.
+   * More nodes than expected are acceptable only if those left out could not have bootstrapped a
+   * cluster of their own. A single node is enough only if no address is left out: one that does not
+   * respond may be a member that is restarting.
    */
   #areEnough(count: number): boolean {
     const { bootstrapExpect } = this.#options.config.cluster;
@@ -299,7 +312,7 @@ export class Forming {
       (count >= bootstrapExpect && leftOut < bootstrapExpect);
   }
 
-  /** @returns undefined when somebody is pledged elsewhere, or not to be reached. */
+  /** @returns undefined if a member has promised elsewhere or is unreachable. */
   async #begin({ clusterId, members, own }: {
     readonly clusterId: Uint8Array;
     readonly members: readonly PledgedMember[];
@@ -308,13 +321,18 @@ export class Forming {
     const { config, logger, port: { credentials } } = this.#options;
     const refusal = await this.#collect({ kind: "pledge", clusterId, members, credentials });
     if (refusal === undefined) return foundingBirth({ clusterId, members, own, config });
-    if (refusal !== this.#refusal) logger.warn("Cannot form a cluster yet", { reason: refusal });
+    if (refusal !== this.#refusal) {
+      logger.warn("Cannot bootstrap the cluster yet", { reason: refusal });
+    }
     this.#obstacle = refusal;
     this.#refusal = refusal;
     return undefined;
   }
 
-  /** Asks all for their pledge. @returns why not; then all who may have given theirs are released. */
+  /**
+   * Asks every member for its promise. If one refuses, releases all that may have given theirs.
+   * @returns the reason for failure; undefined on success.
+   */
   async #collect(request: PledgeRequest): Promise<string | undefined> {
     const { port } = this.#options;
     const options = { timeoutMs: CALL_TIMEOUT_MS };
@@ -325,10 +343,10 @@ export class Forming {
       try {
         const { outcome } = await port.call<"pledge">(member.raftAddress, request, options);
         if (outcome.kind === "taken") refusal = `${member.name} ${TAKEN}`;
-        if (outcome.kind === "member") refusal = `${member.name} is a member elsewhere`;
+        if (outcome.kind === "member") refusal = `${member.name} is a member of another cluster`;
       } catch (error) {
         if (!(error instanceof OperatingError)) throw error;
-        // It may be pledged or not: it stays so, and is asked again for the same cluster.
+        // The node may or may not have promised. Keep the proposal and ask again with the same id.
         return `${member.name}: ${error.message}`;
       }
       if (refusal !== undefined) break;
@@ -340,7 +358,7 @@ export class Forming {
         await port.call(address, { kind: "abort_pledge", clusterId }, options);
       } catch (error) {
         if (!(error instanceof OperatingError)) throw error;
-        // Not known to be released: so this proposal stays, and is made again.
+        // The node may still hold its promise, so keep the proposal and repeat it.
         return refusal;
       }
     }
@@ -350,9 +368,9 @@ export class Forming {
   }
 
   /**
-   * Pledges this node, durably, unless it is pledged to another cluster. One after the other, since each of two
-   * proposers that ask at the same moment would else find it free.
-   * @returns the pledge that holds already, to another cluster.
+   * Durably records a promise, unless this node has promised to another cluster. Calls are
+   * serialized; otherwise two simultaneous proposers would both find the node free.
+   * @returns the existing promise to another cluster, if there is one.
    */
   #pledgeTo(pledge: Pledge): Promise<Pledge | undefined> {
     return this.#inTurn(async () => {
@@ -365,9 +383,10 @@ export class Forming {
   }
 
   /**
-   * Whether a pledge binds no more. That to be let in never does. And a cluster that begins with a backup is nothing yet
-   * without all of its members: who proposes another one under the same name has lost its disk while it restored, and
-   * nobody else would ever release the others.
+   * Whether `next` may replace `held`. One join request may replace another. Also, a cluster that is
+   * restored from a backup serves nothing until it has all its members: a proposer that proposes a
+   * new one under the same name lost its disk during the restore, and no other node would ever
+   * release the promises.
    */
   #isFree(held: Pledge, next: Pledge): boolean {
     const isProposedAgain = this.#options.config.autoRestorePath !== undefined && !held.isOwn &&
@@ -387,7 +406,7 @@ export class Forming {
     }
   }
 
-  /** Durable before anybody is told. */
+  /** The promise must be durable before any peer learns of it. */
   async #keep(pledge: Pledge): Promise<void> {
     const text = JSON.stringify({ ...pledge, clusterId: pledge.clusterId.toHex() });
     await replaceSmallFile(this.#options.fileSystem, { path: this.#path, text });
@@ -403,7 +422,7 @@ export class Forming {
   }
 }
 
-/** For a node that is a member now: an old pledge must not keep it from joining another cluster later. */
+/** Deletes a member's promise, which would otherwise keep it from joining another cluster later. */
 export async function forgetPledge(fileSystem: FileSystem, path: string): Promise<void> {
   const pledge = pledgePath(path);
   if (!(await fileSystem.exists(pledge))) return;
@@ -412,8 +431,8 @@ export async function forgetPledge(fileSystem: FileSystem, path: string): Promis
 }
 
 /**
- * Whether a node has begun this cluster with others, and has not forgotten its proposal since: then it may be the only
- * one that has the data. @throws {FatalError} (65)
+ * Whether this node proposed `clusterId` and still holds that proposal. If so, it may be the only
+ * node that has the data. @throws {FatalError} (65) if the file is corrupt.
  */
 export async function hasProposed(
   fileSystem: FileSystem,
@@ -440,14 +459,14 @@ function pledgePath(dataDirectory: string): string {
   return joinPath(joinPath(dataDirectory, "raft"), "pledge.json");
 }
 
-/** The cluster that all have pledged themselves to, as its proposer begins it. */
+/** The proposer's initial state for the cluster that all members have promised to. */
 function foundingBirth({ clusterId, members, own, config }: {
   readonly clusterId: Uint8Array;
   readonly members: readonly PledgedMember[];
   readonly own: number;
   readonly config: Config;
 }): Birth {
-  // What a backup fills is this node's state: the others join, and take it over.
+  // A backup is restored into this node's database only. The other nodes join and copy it.
   const isAlone = members.length === 1 || config.autoRestorePath !== undefined;
   const founders = isAlone ? members.slice(own, own + 1) : members;
   const rows = founders.map((member, place) => {

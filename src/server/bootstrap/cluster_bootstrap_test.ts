@@ -1,6 +1,6 @@
 /**
- * Pledges (rule M2): a node gives one at a time, keeps it through a crash, and is let go by its proposer alone.
- * Without any of these two clusters could come to be out of the same nodes.
+ * Bootstrap promises (M2): a node holds one at a time, keeps it across a crash, and is released only
+ * by the proposer. Without any one of these, the same nodes could bootstrap two clusters.
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { FatalError, OperatingError } from "../../base/errors.ts";
@@ -62,7 +62,7 @@ async function emptyDisk(): Promise<SimFileSystem> {
   return disk;
 }
 
-/** Node b, on a disk; whom it calls answers by `answer`. */
+/** Node b on `disk`. Its RPCs are served by `answer`. */
 function node(
   fileSystem: SimFileSystem,
   options: {
@@ -71,7 +71,7 @@ function node(
     readonly clock?: FakeClock;
     readonly open?: FormingOptions["port"]["open"];
     readonly sink?: (line: string) => void;
-    /** Addresses of others under a name, and no others are expected. */
+    /** Addresses returned by DNS discovery; the node then expects no other nodes. */
     readonly found?: readonly string[];
     readonly flags?: readonly string[];
   } = {},
@@ -109,7 +109,7 @@ function node(
   });
 }
 
-/** A process that starts on what the one before has left: reads its pledge, and is told to stop. */
+/** A process restarted on `disk`: it reads its promise and is then stopped. */
 async function restarted(disk: SimFileSystem): Promise<Forming> {
   const forming = node(disk, { stop: AbortSignal.abort() });
   await rejects(forming.form(), FatalError);
@@ -120,7 +120,7 @@ function taken(clusterId: Uint8Array): PledgeAnswer["outcome"] {
   return { kind: "taken", clusterId };
 }
 
-Deno.test("Forming.pledge() gives one of two proposers that ask at the same moment its pledge (M2)", async () => {
+Deno.test("Forming.pledge() promises to only one of two simultaneous proposers (M2)", async () => {
   const forming = node(await emptyDisk());
   const outcomes = await Promise.all([
     forming.pledge(proposal(ONE, "a")),
@@ -130,14 +130,14 @@ Deno.test("Forming.pledge() gives one of two proposers that ask at the same mome
   deepStrictEqual(await forming.pledge(proposal(ONE, "a")), { kind: "pledged" }, "asked again");
 });
 
-Deno.test("Forming.pledge() is kept through a power cut once it is given (M2)", async () => {
+Deno.test("Forming.pledge() survives a power failure (M2)", async () => {
   const disk = await emptyDisk();
   deepStrictEqual(await node(disk).pledge(proposal(ONE, "a")), { kind: "pledged" });
   const after = disk.afterPowerCut(() => 0);
   deepStrictEqual(await (await restarted(after)).pledge(proposal(TWO, "c")), taken(ONE));
 });
 
-Deno.test("Forming.pledge() is free again when its proposer has lost its disk before it could restore the backup", async () => {
+Deno.test("Forming.pledge() can be replaced if the proposer lost its disk before restoring the backup", async () => {
   for (
     const [flags, outcome] of [[["--auto-restore", "f"], { kind: "pledged" }], [
       [],
@@ -151,7 +151,7 @@ Deno.test("Forming.pledge() is free again when its proposer has lost its disk be
   }
 });
 
-Deno.test("Forming.abort() lets go of its own cluster's pledge only, durably (M2)", async () => {
+Deno.test("Forming.abort() durably releases only the promise for the given cluster (M2)", async () => {
   const disk = await emptyDisk();
   const forming = node(disk);
   await forming.pledge(proposal(ONE, "a"));
@@ -162,13 +162,13 @@ Deno.test("Forming.abort() lets go of its own cluster's pledge only, durably (M2
   deepStrictEqual(await next.pledge(proposal(TWO, "c")), { kind: "pledged" });
 });
 
-Deno.test("Forming.pledge() is refused to a proposal without this node", async () => {
+Deno.test("Forming.pledge() rejects a proposal that does not include this node", async () => {
   const forming = node(await emptyDisk());
   const request = { ...proposal(ONE, "a"), members: [identity("a"), identity("c")] };
   await rejects(forming.pledge(request), { code: "conflict" });
 });
 
-Deno.test("Forming.form(): who asks a cluster to be let in is nobody else's any more, also after a crash (M2)", async () => {
+Deno.test("Forming.form(): a node that has asked to join promises to no other proposer, even after a crash (M2)", async () => {
   const disk = await emptyDisk();
   let asked = 0;
   const joined = Promise.withResolvers<void>();
@@ -188,7 +188,7 @@ Deno.test("Forming.form(): who asks a cluster to be let in is nobody else's any 
       }
       asked += 1;
       joined.resolve();
-      // The answer never comes: the node may be a member, and does not know.
+      // The response never arrives: the node may be a member without knowing it.
       return new Promise(() => undefined);
     },
   });
@@ -200,11 +200,11 @@ Deno.test("Forming.form(): who asks a cluster to be let in is nobody else's any 
   deepStrictEqual(await next.pledge(proposal(TWO, "c")), taken(ONE));
 });
 
-Deno.test("Forming.form() begins with the lowest names where more nodes are up than are expected (M2)", async () => {
+Deno.test("Forming.form() picks the lowest names if more nodes are up than expected (M2)", async () => {
   const pledged: string[] = [];
   const forming = node(await emptyDisk(), {
     answer: (address, { kind }) => {
-      // Whoever is at a's address has the highest name.
+      // The node at a's address has the highest name.
       const name = address.replace("a:1", "e").replace(":1", "");
       if (kind === "identify") return { kind, identity: identity(name), hasData: false };
       pledged.push(name);
@@ -216,7 +216,7 @@ Deno.test("Forming.form() begins with the lowest names where more nodes are up t
   deepStrictEqual([pledged, nodeId], [["c", "d"], 1]);
 });
 
-Deno.test("Forming.form() begins alone where a backup is restored, so that the others take its data over", async () => {
+Deno.test("Forming.form() creates the cluster alone when restoring a backup, so that the others copy its data", async () => {
   const pledged: string[] = [];
   const forming = node(await emptyDisk(), {
     flags: ["--auto-restore", "restore.json"],
@@ -233,7 +233,7 @@ Deno.test("Forming.form() begins alone where a backup is restored, so that the o
   deepStrictEqual([pledged, isAlone], [["c", "d"], true]);
 });
 
-Deno.test("Forming.form() does not go on without the backup where the node that begins knows of none", async () => {
+Deno.test("Forming.form() fails if the proposer created the cluster without the backup", async () => {
   const row = (name: string, id: number): MemberRow => {
     return { ...identity(name), nodeId: id, isReadOnly: false };
   };
@@ -260,7 +260,7 @@ Deno.test("Forming.form() does not go on without the backup where the node that 
   );
 });
 
-Deno.test("Forming.form() waits for a member as long as that opens its data, or restores a backup", async () => {
+Deno.test("Forming.form() keeps waiting while a member opens its data or restores a backup", async () => {
   const clock = new FakeClock();
   const forming = node(await emptyDisk(), {
     clock,
@@ -280,7 +280,7 @@ Deno.test("Forming.form() waits for a member as long as that opens its data, or 
   strictEqual((await formed).nodeId, 5);
 });
 
-Deno.test("Forming.form() begins alone only where nobody else may be: a member that starts again is silent (M2)", async () => {
+Deno.test("Forming.form() starts alone only if no address is silent, since that may be a restarting member (M2)", async () => {
   strictEqual((await node(await emptyDisk(), { found: [] }).form()).genesis.members.nextNodeId, 2);
   const clock = new FakeClock();
   const formed = rejects(
@@ -295,8 +295,8 @@ Deno.test("Forming.form() begins alone only where nobody else may be: a member t
 });
 
 /**
- * Node b proposes to c and d; before d can answer it is gone for a moment, and a comes up, whose name is lower.
- * @returns how it ends, and who was let go of by then.
+ * Node b proposes to c and d. Node d is briefly down before it responds, and a, with a lower name,
+ * starts. @returns the resulting members and the nodes that were released.
  */
 async function overtaken(
   a: PledgeAnswer["outcome"],
@@ -333,17 +333,17 @@ async function overtaken(
   return { members: await formed, released };
 }
 
-Deno.test("Forming.form() goes on with a proposal that some are pledged to when a lower name comes up (M2)", async () => {
+Deno.test("Forming.form() keeps a proposal that has promises when a lower name appears (M2)", async () => {
   const { members, released } = await overtaken({ kind: "pledged" });
   deepStrictEqual([members, released], [["b", "a", "c"], []]);
 });
 
-Deno.test("Forming.form() lets go of all who may be pledged to a proposal that is given up (M2)", async () => {
+Deno.test("Forming.form() releases every node that may have promised to an abandoned proposal (M2)", async () => {
   const { members, released } = await overtaken(taken(TWO));
   deepStrictEqual([members, released.toSorted()], [[], ["a", "c", "d"]]);
 });
 
-Deno.test("Forming.form() says once what to do about a node that is pledged to one which is gone", async () => {
+Deno.test("Forming.form() logs once what to do about a node that promised to a lost proposer", async () => {
   const clock = new FakeClock();
   const lines: string[] = [];
   const forming = node(await emptyDisk(), {
@@ -365,18 +365,18 @@ Deno.test("Forming.form() says once what to do about a node that is pledged to o
   strictEqual(lines.filter((line) => line.includes("Cannot form a cluster yet")).length, 1);
 });
 
-Deno.test("Forming.form() says at once that the peer port cannot be opened, instead of waiting for others", async () => {
+Deno.test("Forming.form() fails immediately if the peer port cannot be opened", async () => {
   const open = (): Promise<never> => Promise.reject(new OperatingError("conflict", "in use"));
   await rejects(node(await emptyDisk(), { open }).form(), { message: "in use" });
 });
 
-Deno.test("Forming.form() says that two nodes have one name, which keeps them from forming a cluster", async () => {
+Deno.test("Forming.form() reports duplicate node names, which prevent bootstrap", async () => {
   const clock = new FakeClock();
   const forming = node(await emptyDisk(), {
     clock,
     answer: (address, { kind }) => {
       if (address === "b:1") return undefined;
-      // The last one has been given the name of the first.
+      // The last node has the same name as the first.
       const incarnation = bytes(address.charCodeAt(0));
       return { kind, identity: { ...identity("a"), incarnation }, hasData: false };
     },
@@ -392,7 +392,7 @@ Deno.test("Forming.form() says that two nodes have one name, which keeps them fr
   await formed;
 });
 
-Deno.test("Forming.form() says who is there, and who is not, in its log after a while and at its end", async () => {
+Deno.test("Forming.form() reports present and missing nodes in a delayed warning and in its final error", async () => {
   const clock = new FakeClock();
   const lines: string[] = [];
   const forming = node(await emptyDisk(), {
@@ -413,7 +413,7 @@ Deno.test("Forming.form() says who is there, and who is not, in its log after a 
   match(lines[0] ?? "", /WARN .* Waits for others .* there are a; nobody is there/);
 });
 
-Deno.test("Forming.form() says who should begin and does not, as a node that was told another number", async () => {
+Deno.test("Forming.form() names the node that should propose but does not, as with a different -bootstrap-expect", async () => {
   const clock = new FakeClock();
   const forming = node(await emptyDisk(), {
     clock,
@@ -430,14 +430,14 @@ Deno.test("Forming.form() says who should begin and does not, as a node that was
   await formed;
 });
 
-Deno.test("Forming.form() asks one member after the other to be let in: some run on though they were removed", async () => {
+Deno.test("Forming.form() rotates join requests among members, since removed ones may still be running", async () => {
   const asked: string[] = [];
   const clock = new FakeClock();
   const forming = node(await emptyDisk(), {
     clock,
     answer: (address, { kind }) => {
       const name = address.replace(":1", "");
-      // The first has none, and the second one that is gone.
+      // The first member knows no leader, and the second knows one that is gone.
       const leader = name === "a" ? undefined : { nodeId: nodeId(1) };
       if (kind === "identify") {
         return { kind, identity: identity(name, ONE), leader, hasData: true };
@@ -457,7 +457,7 @@ Deno.test("Forming.form() asks one member after the other to be let in: some run
   strictEqual((await formed).nodeId, 5);
 });
 
-Deno.test("Forming.form() joins a cluster that has no leader yet, though one that was given up is asked first", async () => {
+Deno.test("Forming.form() joins a cluster that has no leader yet, even if an abandoned one is asked first", async () => {
   const clock = new FakeClock();
   const asked: string[] = [];
   const forming = node(await emptyDisk(), {
@@ -483,7 +483,7 @@ Deno.test("Forming.form() joins a cluster that has no leader yet, though one tha
   deepStrictEqual(asked, ["a", "d"]);
 });
 
-Deno.test("Forming.form() joins the cluster that was begun anew after the one that it had asked lost its majority (M3)", async () => {
+Deno.test("Forming.form() joins the recovered cluster after the one it first asked lost its quorum (M3)", async () => {
   const genesis = encodeGenesis({
     configuration: encodeConfiguration(votersOnly([nodeId(1)])),
     members: { nextNodeId: 2, members: [] },

@@ -1,8 +1,8 @@
 /**
- * How an empty node becomes a member of a cluster that exists (`--join`): it asks at all addresses of others,
- * round after round, and is told its number and how the cluster began. What is repeated changes nothing,
- * since its incarnation is kept from before the first question (data_directory/data_directory.ts).
- * Not here: what the leader makes of it (node/membership/membership.ts).
+ * How an empty node joins an existing cluster (`--join`). It tries every discovered address, in
+ * rounds, until it receives its node id and the cluster's initial state. Repeating the request is
+ * harmless, because the node's incarnation is stored before the first one
+ * (data_directory/data_directory.ts). The leader's side is in node/membership/membership.ts.
  */
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
@@ -16,26 +16,24 @@ import type { Discovery } from "../../discovery/discovery.ts";
 import type { PeerPort } from "../peer_port.ts";
 
 /**
- * How long an address is asked again within a round while it only says "not yet", and how far apart. One that is silent
- * has used that up with the first question: the others must not wait for it any longer.
+ * How long, and at what interval, one address is retried within a round after transient errors. An
+ * address that times out uses this up with its first request, so it delays the others no further.
  */
 const KNOCKING_MS_MAX = 3_000;
 const KNOCK_PAUSE_MS = 100;
 
-/** What joining needs. */
 export interface JoinOptions {
   readonly config: Config;
   readonly port: PeerPort;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly stop: AbortSignal;
-  /** Whom to ask. */
+  /** Provides the addresses to try. */
   readonly others: Pick<Discovery, "find">;
-  /** How many rounds of that. */
+  /** The maximum number of rounds. */
   readonly attemptsMax: number;
 }
 
-/** The request of this node. */
 export function joinRequest(
   port: Pick<PeerPort, "identity" | "credentials">,
   config: Config,
@@ -57,8 +55,8 @@ export function joinRequest(
 }
 
 /**
- * Joins, in so many rounds as it may take. @throws {FatalError} (1) with the last answer when nobody takes
- * this node in, at once when an answer will not change.
+ * @throws {FatalError} (1) with the last error if no member admits this node within `attemptsMax`
+ * rounds, or immediately if the rejection is permanent.
  */
 export async function joinCluster(options: JoinOptions): Promise<Birth> {
   const { config, clock, stop, attemptsMax } = options;
@@ -72,10 +70,10 @@ export async function joinCluster(options: JoinOptions): Promise<Birth> {
   throw new FatalError(1, `Cannot join a cluster after ${attemptsMax} rounds: ${last}`);
 }
 
-/** One round. @returns the answer, or why there is none yet, which is logged. @throws {FatalError} */
+/** Runs one round. @returns the response, or the last error, which is logged. @throws {FatalError} */
 async function askAll(options: JoinOptions, round: number): Promise<JoinAnswer | string> {
   const { others, logger } = options;
-  let last = "nobody answered";
+  let last = "no node responded";
   try {
     for (const address of await others.find()) {
       const outcome = await ask(options, address);
@@ -84,7 +82,7 @@ async function askAll(options: JoinOptions, round: number): Promise<JoinAnswer |
       logger.warn("Cannot join yet", { address, round, reason: outcome });
     }
   } catch (error) {
-    // They cannot be looked up.
+    // The address lookup failed.
     if (!(error instanceof OperatingError)) throw error;
     last = error.message;
     logger.warn("Cannot join yet", { round, reason: last });
@@ -92,7 +90,7 @@ async function askAll(options: JoinOptions, round: number): Promise<JoinAnswer |
   return last;
 }
 
-/** @returns the answer, or why there is none yet. @throws {FatalError} */
+/** @returns the response, or the last transient error. @throws {FatalError} */
 async function ask(
   { config, port, clock, stop }: JoinOptions,
   address: string,
@@ -117,7 +115,7 @@ async function ask(
   return reason;
 }
 
-/** Throws when an HTTP server answered: most likely the address is that of a node's API. @throws {FatalError} (1) */
+/** @throws {FatalError} (1) if an HTTP server responded: most likely a node's API address. */
 export function assertNoHttp(address: string, { message }: OperatingError): void {
   if (!message.includes("Received HTTP status code")) return;
   throw new FatalError(
@@ -126,13 +124,13 @@ export function assertNoHttp(address: string, { message }: OperatingError): void
   );
 }
 
-/** What a member is made from, as the cluster has answered. @throws {FatalError} (1) */
+/** Decodes a new member's initial state from the join response. @throws {FatalError} (1) */
 export function birthOf({ clusterId, nodeId, genesis: bytes }: JoinAnswer): Birth {
   const genesis = decodeGenesis(bytes);
   if (genesis === undefined) {
     throw new FatalError(
       1,
-      "Cannot join: the cluster began in a way that this version cannot read",
+      "Cannot join: this version cannot read the cluster's initial state",
     );
   }
   return { clusterId, nodeId, genesis, isAlone: false };

@@ -1,6 +1,6 @@
 /**
- * How long a node that joins goes on asking: as often as configured, or for as long as it takes where there is
- * nothing else that it could do (rule M3).
+ * How long a joining node retries: for the configured number of rounds, or indefinitely when it has
+ * no alternative, as in quorum recovery (M3).
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
@@ -10,13 +10,13 @@ import { Logger } from "../../telemetry/logger.ts";
 import { fixedAddresses } from "../../discovery/discovery.ts";
 import { joinCluster, type JoinOptions } from "./join.ts";
 
-/** Joins at addresses of which none takes this node in. */
+/** Tries to join through addresses that never admit this node. */
 async function join({ clock, others, attemptsMax, call, message = /./ }: {
   readonly clock: FakeClock;
   readonly others: JoinOptions["others"];
   readonly attemptsMax: number;
   readonly call: (address: string) => Promise<never>;
-  /** With which it ends. */
+  /** The expected error. */
   readonly message?: RegExp;
 }): Promise<void> {
   const outcome = parseConfig({ argv: ["--join", "a:1", "/data"], environment: {} });
@@ -48,7 +48,7 @@ async function join({ clock, others, attemptsMax, call, message = /./ }: {
   await refused;
 }
 
-/** Joins a node that is not ready for so many questions, and then refuses. @returns how often it was asked. */
+/** Joins a node that is not ready for `questions` requests, then rejects. @returns the requests sent. */
 async function questionsTo(questions: number, attemptsMax: number): Promise<number> {
   let asked = 0;
   const call = (): Promise<never> => {
@@ -60,13 +60,13 @@ async function questionsTo(questions: number, attemptsMax: number): Promise<numb
   return asked;
 }
 
-Deno.test("joinCluster() gives up after its rounds, or never where it may not", async () => {
+Deno.test("joinCluster() gives up after the configured rounds, or never if they are unlimited", async () => {
   const round = await questionsTo(Infinity, 1);
   strictEqual(await questionsTo(Infinity, 3), 3 * round);
   strictEqual(await questionsTo(20 * round, Infinity), 20 * round + 1);
 });
 
-Deno.test("joinCluster() asks the next address after one that is silent", async () => {
+Deno.test("joinCluster() tries the next address after one that does not respond", async () => {
   const clock = new FakeClock();
   const asked: string[] = [];
   const call = async (address: string): Promise<never> => {
@@ -79,7 +79,7 @@ Deno.test("joinCluster() asks the next address after one that is silent", async 
   deepStrictEqual(asked, ["a:1", "b:1"]);
 });
 
-Deno.test("joinCluster() ends with the reason why the others could not be looked up", async () => {
+Deno.test("joinCluster() fails with the error of the address lookup", async () => {
   await join({
     clock: new FakeClock(),
     others: { find: () => Promise.reject(new OperatingError("not_ready", "no such name")) },

@@ -1,11 +1,12 @@
 /**
- * Nodes that find each other by one key of etcd or Consul (`--disco-mode`), which says where a member of their cluster
- * is. It is rqlite's, with the cluster added: {"id": name, "api_addr": URL, "addr": Raft address, "cluster": hex}.
+ * Key-based discovery (M6): nodes find each other through one key in etcd or Consul (`--disco-mode`)
+ * that holds a member's address. The value is rqlite's, plus the cluster id:
+ * {"id": name, "api_addr": URL, "addr": Raft address, "cluster": hex}
  *
- * Of several empty nodes the one that creates the key begins the cluster, and the others join it (rule M6). The cluster
- * gets the incarnation of that node as its id: it is durable before the key is there, so that a node that ended too
- * early knows its own registration, and begins after all. Who leads keeps the key up to date. Nobody replaces that of
- * another cluster.
+ * Among several empty nodes, the one that creates the key creates the cluster, and the others join
+ * it. That node's incarnation becomes the cluster id. It is durable before the key is written, so a
+ * node that crashes in between recognizes its own registration and still creates the cluster. The
+ * leader keeps the key up to date. No node overwrites the key of another cluster.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { FactTree } from "../../telemetry/status_tree.ts";
@@ -18,26 +19,25 @@ import type { Logger } from "../../telemetry/logger.ts";
 import type { Discovery } from "../../discovery/discovery.ts";
 import type { PeerPort } from "../peer_port.ts";
 
-/** Between two looks at the key. */
+/** The interval between polls of the key. */
 const LOOK_MS = 2_000;
 
 /**
- * How long there must be no key until an empty node creates it. A store may have lost it, and the leader of a cluster
- * that runs needs a look to write it again.
+ * How long the key must be missing before an empty node creates it. The store may have lost the key,
+ * and the leader of a running cluster needs one poll to write it again.
  */
 const MISSING_MS_MIN = 3 * LOOK_MS;
 
-/** How long a registered node may take to say who it is. */
+/** Timeout for identifying the registered node. */
 const ANSWER_MS_MAX = 2_000;
 
-const NO_STORE =
-  "The store by which nodes find each other cannot be used for now: this one goes on, and tries again";
+const NO_STORE = "The discovery store is unavailable; this node keeps running and will retry";
 
 const OTHER_CLUSTER =
-  "The key by which nodes find this cluster is another's: give each a -disco-key of its own, or delete the key if that " +
-  "one is gone for good";
+  "The discovery key belongs to another cluster: give each cluster its own -disco-key, or delete the key if that " +
+  "cluster is permanently gone";
 
-/** What the key says. */
+/** The parsed value of the key. */
 interface Registered {
   readonly name: string;
   readonly address: string;
@@ -46,7 +46,6 @@ interface Registered {
   readonly value: SharedValue;
 }
 
-/** What a registration needs. */
 export interface RegistrationOptions {
   readonly key: SharedKey;
   readonly mode: string;
@@ -63,13 +62,13 @@ export interface RegisteredMember {
   readonly port: Pick<PeerPort, "identity" | "isClosed" | "lookAt">;
 }
 
-/** See the file's header. One per process. All that asks the store rejects with `not_ready` while it cannot be used. */
+/** One per process. Lookups reject with `not_ready` while the store is unavailable. */
 export class Registration implements Discovery {
   readonly isGiven = true;
   readonly #options: RegistrationOptions;
   #addresses: readonly string[] = [];
   #lastError = "";
-  /** The cluster that was found in this one's place, and told of. */
+  /** The id of the other cluster found in the key, so that it is logged only once. */
   #stranger = "";
 
   constructor(options: RegistrationOptions) {
@@ -77,8 +76,8 @@ export class Registration implements Discovery {
   }
 
   /**
-   * Whether this node, which has no data, is the one that begins the cluster. Waits for the store, for as long as it
-   * takes; false once it is told to stop.
+   * Whether this node, which has no data, should create the cluster. Waits indefinitely for the
+   * store; returns false on a stop signal.
    */
   async mayBegin(incarnation: Uint8Array): Promise<boolean> {
     const { clock, stop } = this.#options;
@@ -99,27 +98,29 @@ export class Registration implements Discovery {
     return false;
   }
 
-  /** Whoever is registered, whether there or not; this node, maybe. */
+  /** The registered address, whether reachable or not. It may be this node's own. */
   async find(): Promise<readonly string[]> {
     const found = await this.#read();
     return found === undefined ? [] : [found.address];
   }
 
   /**
-   * As `find`, for a node that joins: its address may be somebody else's by now. @throws {OperatingError} `not_ready`
-   * when nobody of the registered cluster is there.
+   * Like `find`, for a joining node: verifies the address, which another node may have by now.
+   * @throws {OperatingError} `not_ready` if no member of the registered cluster is there.
    */
   async findMember(port: Pick<PeerPort, "lookAt">): Promise<readonly string[]> {
     const { place } = this.#options.key;
     const found = await this.#read();
-    if (found === undefined) throw new OperatingError("not_ready", `There is no key ${place} yet`);
+    if (found === undefined) {
+      throw new OperatingError("not_ready", `Discovery key ${place} does not exist yet`);
+    }
     const { name, address } = found;
     const absence = await absenceOf(found, port);
     if (absence === undefined) return [address];
     throw new OperatingError(
       "not_ready",
-      `The cluster of ${name} at ${address} is registered, and not there: ${absence}; if all of its nodes are gone ` +
-        `for good, delete the key ${place}`,
+      `The cluster of ${name} at ${address} is registered but unreachable: ${absence}; if all of its nodes are ` +
+        `permanently gone, delete the key ${place}`,
     );
   }
 
@@ -132,7 +133,7 @@ export class Registration implements Discovery {
       try {
         if (member.node.isLeader || this.#isLost(member)) await this.#renew(member);
       } catch (error) {
-        // It was logged, and the next look comes.
+        // Already logged; the next poll retries.
         if (!(error instanceof OperatingError)) throw error;
       }
     }
@@ -144,7 +145,7 @@ export class Registration implements Discovery {
     return { mode, key: key.place, ...last };
   }
 
-  /** Whether there is no leader, and the others do not know where this node is: all may have new addresses. */
+  /** Whether there is no leader and this node's address has changed, as those of all nodes may have. */
   #isLost({ node, membership }: RegisteredMember): boolean {
     const own = membership.table.members.find(({ nodeId }) => nodeId === node.id);
     return membership.leader === undefined && own !== undefined &&
@@ -164,7 +165,7 @@ export class Registration implements Discovery {
       return;
     }
     if (found?.value.text === this.#textFor(cluster)) return;
-    // Those without a leader meet at one of them.
+    // Leaderless nodes meet at whichever of them is registered, as long as it is reachable.
     const isMeeting = found !== undefined && !node.isLeader;
     if (isMeeting && await absenceOf(found, port) === undefined) return;
     await this.#write(found, cluster);
@@ -180,7 +181,7 @@ export class Registration implements Discovery {
     return value;
   }
 
-  /** @returns false when somebody else was faster. */
+  /** @returns false if another node changed the key first. */
   #write(before: Registered | undefined, cluster: string): Promise<boolean> {
     return this.#ask(() => this.#options.key.replace(before?.value, this.#textFor(cluster)));
   }
@@ -206,7 +207,7 @@ export class Registration implements Discovery {
   }
 }
 
-/** @throws {Error} for what no node of Dust has written: it is not this one's to replace. */
+/** @throws {Error} if the value was not written by Dust, in which case it must not be replaced. */
 function parseRegistered(value: SharedValue): Registered {
   try {
     const { id, addr, cluster } = Object(JSON.parse(value.text));
@@ -216,17 +217,19 @@ function parseRegistered(value: SharedValue): Registered {
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
   }
-  throw new Error("it is another program's; delete it, or choose another -disco-key");
+  throw new Error("it belongs to another program; delete it, or choose another -disco-key");
 }
 
-/** @returns why a registered member cannot be found where it should be; undefined when it is there. */
+/** @returns why the registered cluster is not at its address; undefined if it is. */
 async function absenceOf(
   { address, cluster }: Registered,
   port: Pick<PeerPort, "lookAt">,
 ): Promise<string | undefined> {
   try {
     const { name, clusterId } = await port.lookAt(address, { timeoutMs: ANSWER_MS_MAX });
-    return clusterId?.toHex() === cluster ? undefined : `${name} at that address is not of it`;
+    return clusterId?.toHex() === cluster
+      ? undefined
+      : `${name} at that address is not a member of it`;
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
     return error.message;

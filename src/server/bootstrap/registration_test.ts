@@ -1,5 +1,5 @@
 /**
- * Who begins a cluster where nodes find each other by a key of etcd or Consul (rule M6), and who keeps that key.
+ * Key-based discovery (M6): which node creates the cluster, and which node maintains the key.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
@@ -14,7 +14,7 @@ import { type RegisteredMember, Registration } from "./registration.ts";
 const [ONE, TWO] = [bytes(1), bytes(2)];
 const LOOK_MS = 2_000;
 
-/** A store of one key. */
+/** An in-memory store with a single key. */
 class MemoryKey implements SharedKey {
   readonly place = "/k/leader in memory";
   value: SharedValue | undefined;
@@ -31,20 +31,20 @@ class MemoryKey implements SharedKey {
     return Promise.resolve(isUnchanged);
   }
 
-  /** Who is registered, and in which cluster. */
+  /** The registered node and its cluster. */
   get holder(): string {
     const { id, addr, cluster } = JSON.parse(this.value?.text ?? "{}");
     return `${id} ${addr} ${cluster?.slice(0, 2)}`;
   }
 }
 
-/** A machine with some nodes, which share a key and a clock. */
+/** Several nodes that share a key and a clock. */
 class Place {
   readonly key = new MemoryKey();
   readonly clock = new FakeClock();
   readonly log: string[] = [];
   readonly #stop = new AbortController();
-  /** Clusters of the nodes that answer, by their addresses. */
+  /** The cluster id of each responding node, by address. */
   readonly up = new Map<string, Uint8Array | undefined>();
 
   registration(name: string, address = `${name}:1`): Registration {
@@ -90,7 +90,7 @@ class Place {
     await new Promise((resolve) => setTimeout(resolve, 0));
   }
 
-  /** Ends all that waits. */
+  /** Stops all pending waits. */
   async end(): Promise<void> {
     this.#stop.abort();
     await this.pass(1);
@@ -101,7 +101,7 @@ function bytes(fill: number): Uint8Array {
   return new Uint8Array(16).fill(fill);
 }
 
-Deno.test("Registration.mayBegin(): one of two empty nodes begins, also after a crash; one that lost its disk does not (M6)", async () => {
+Deno.test("Registration.mayBegin(): one of two empty nodes creates the cluster, also after a crash, but not after losing its disk (M6)", async () => {
   const place = new Place();
   const both = Promise.all([
     place.registration("a").mayBegin(ONE),
@@ -114,7 +114,7 @@ Deno.test("Registration.mayBegin(): one of two empty nodes begins, also after a 
   deepStrictEqual(await Promise.all(again), [true, false]);
 });
 
-Deno.test("Registration.mayBegin() gives a cluster time to come back to a store that has lost its key (M6)", async () => {
+Deno.test("Registration.mayBegin() gives a running cluster time to rewrite a key that the store lost (M6)", async () => {
   const place = new Place();
   const empty = place.registration("b").mayBegin(TWO);
   await place.pass(1);
@@ -134,7 +134,7 @@ Deno.test("Registration.mayBegin() gives a cluster time to come back to a store 
   await kept;
 });
 
-Deno.test("Registration.keep() follows the leader, and leaves the key to another cluster and another program (M6)", async () => {
+Deno.test("Registration.keep() follows the leader and does not overwrite the key of another cluster or program (M6)", async () => {
   const place = new Place();
   const leads = true;
   const kept = [place.registration("a").keep(place.member(ONE, { address: "a:1", leads }))];
@@ -162,7 +162,7 @@ Deno.test("Registration.keep() follows the leader, and leaves the key to another
   await Promise.all(kept);
 });
 
-Deno.test("Registration.keep() gives members that all have new addresses one place to meet", async () => {
+Deno.test("Registration.keep() provides one meeting address when all members have new addresses", async () => {
   const place = new Place();
   const leads = false;
   const text = JSON.stringify({ id: "a", addr: "a:1", cluster: ONE.toHex() });
@@ -185,7 +185,7 @@ Deno.test("Registration.keep() gives members that all have new addresses one pla
   await Promise.all(kept);
 });
 
-Deno.test("Registration.findMember() sends nobody to an address that another cluster has by now", async () => {
+Deno.test("Registration.findMember() rejects an address that now belongs to another cluster", async () => {
   const place = new Place();
   const registration = place.registration("b");
   const port = { lookAt: place.lookAt };

@@ -1,15 +1,17 @@
 /**
- * Opens a data directory, and keeps it locked while the process lives: the log is recovered, then the state opened.
- * An empty directory is created first ("birth"). The order makes a crash at any line harmless: write the file BIRTH,
- * then the state of generation 1, with the data of a backup where there is one, then the log that names it, then remove
- * BIRTH. So a state without a log is an unfinished birth if BIRTH is there, and begins anew; without BIRTH the log was
- * lost, and the start is refused.
- * Log and state must fit each other (rule D4, node/log/history_check.ts).
+ * Opens a data directory and keeps it locked for the life of the process. The log is recovered
+ * first, then the database is opened; the two must pass the startup check (D4,
+ * node/log/history_check.ts).
+ *
+ * An empty directory is initialized in an order that is crash-safe at every step: create the file
+ * BIRTH, create database generation 1 (from a backup, if configured), create the log that refers to
+ * it, and remove BIRTH. A database without a log is therefore an unfinished initialization if BIRTH
+ * exists, and initialization starts over. Without BIRTH the log was lost, and startup is refused.
  *
  *     DATA_DIR/log/      segments (src/log)
  *     DATA_DIR/state/    GENERATION/db.sqlite (src/state_machine)
- *     DATA_DIR/REMOVED   this member was removed; its log and state go to removed-TIME/ when it comes back
- *     DATA_DIR/raft/     peers.json of an operator, when a majority is lost
+ *     DATA_DIR/REMOVED   this member was removed; on rejoining, log/ and state/ move to removed-TIME/
+ *     DATA_DIR/raft/     the operator's peers.json, for quorum recovery
  */
 import { runInBackground } from "../../base/background.ts";
 import { FatalError } from "../../base/errors.ts";
@@ -40,65 +42,64 @@ import type { Logger } from "../../telemetry/logger.ts";
 import { saveLostFrames } from "./wal_rewrite.ts";
 import { membersByLog } from "../recovery/members_in_log.ts";
 
-/** How to open a data directory. */
 export interface OpenDataOptions {
   readonly path: string;
   readonly mode: "ram" | "disk";
   readonly ramDirectory: string | undefined;
   readonly readers: number;
   readonly foreignKeys: boolean;
-  /** The poison entry that the operator wants aborted; 0 for none. */
+  /** The index of the poison entry that the operator wants aborted; 0 for none. */
   readonly abortIndex: number;
   readonly sqliteLibrary: string | undefined;
   readonly fileSystem: FileSystem;
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly logger: Logger;
-  /** Asked when the directory is empty: which cluster this is to be a member of, and how that one began. */
+  /** Called for an empty directory, to obtain this node's cluster and its initial state. */
   readonly birth: (incarnation: Uint8Array) => Promise<Birth>;
-  /** May put data into the first state of a cluster that begins with this node; undefined: it could not. */
+  /** May restore a backup into a cluster that this node creates. Undefined if that failed. */
   readonly restore: (marker: LogMarker) => Promise<LogMarker | undefined>;
-  /** Whether a member that was removed may come back as a new one, its old data set aside (rule M4). */
+  /** Whether a removed member may archive its data and rejoin as a new member (M4). */
   readonly mayBeginAnew: boolean;
-  /** Asked before a damaged state leaves the next start in quarantine (rule V2). */
+  /** Whether a corrupt database may put this node in quarantine (V2) at its next start. */
   readonly mayQuarantine: () => Promise<boolean>;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** What a new member is made from. */
+/** What is needed to initialize the data directory of a new member. */
 export interface Birth {
   readonly clusterId: Uint8Array;
-  /** The engine's number of this member (rule M1). */
+  /** This member's unique node id (M1) in the Raft core. */
   readonly nodeId: NodeId;
   readonly genesis: Genesis;
-  /** Whether the cluster begins with this node alone, so that whoever joins takes over what it has. */
+  /** Whether this node is the only initial member, so that all others copy its database. */
   readonly isAlone: boolean;
 }
 
-/** What a node runs on. Close in the order: state machine, log, lock. */
+/** An open data directory. Close in this order: state machine, log, lock. */
 export interface OpenedData {
   readonly log: SegmentedLog;
   readonly stateMachine: StateMachine;
-  /** What is known of this state's health (rule V2). */
+  /** The database's durable quarantine status (V2). */
   readonly health: HealthFile;
   readonly lock: DirectoryLock;
 }
 
 const FIRST_NODE_ID = nodeId(1);
 
-/** Exists from before the first file of a birth until its last is durable. */
+/** Exists from before initialization writes its first file until the last one is durable. */
 const BIRTH_MARK = "BIRTH";
 
-/** Exists once this member was removed. */
+/** Exists once this member has been removed. */
 const REMOVED_MARK = "REMOVED";
 
 const LAST_STATE =
-  "The state on disk is damaged, and the others are in quarantine: the next start goes on with what can be read of it";
+  "The database on disk is corrupt and the other replicas are quarantined; the next start will use what is still readable";
 
-/** Files of other programs that keep a database in such a directory: never to be mixed with ours. */
+/** Files of other database programs. A directory that contains one is never used. */
 const FOREIGN_NAMES = ["raft.db", "db.sqlite", "clean_snapshot", "member", "snap"];
 
-/** @throws {FatalError} when the directory cannot be used; nothing of it was changed then. */
+/** @throws {FatalError} if the directory cannot be used; it is unchanged in that case. */
 export async function openDataDirectory(options: OpenDataOptions): Promise<OpenedData> {
   const { fileSystem, path } = options;
   await fileSystem.makeDirectory(path);
@@ -137,17 +138,17 @@ async function openLocked(
 }
 
 /**
- * Records that this member was removed, and must not come back as the same one. Repeating it changes nothing.
+ * Records that this member was removed and must not return under the same identity. Idempotent.
  * @throws {FatalError}
  */
 export async function markRemoved(fileSystem: FileSystem, path: string): Promise<void> {
   const mark = joinPath(path, REMOVED_MARK);
   if (!(await fileSystem.exists(mark))) fileSystem.createSync(mark).close();
-  // Also one that is there: the process may have ended before it was durable.
+  // Sync even if the file exists: the process may have crashed before it was durable.
   await fileSystem.syncDirectory(path);
 }
 
-/** As `beginAnew`, at once, for data that is not open. */
+/** Marks this member as removed and archives its data. The data must not be open. */
 export async function setDataAside(
   options: Pick<OpenDataOptions, "fileSystem" | "path" | "clock" | "logger">,
 ): Promise<void> {
@@ -155,7 +156,7 @@ export async function setDataAside(
   await beginAnew({ ...options, mayBeginAnew: true });
 }
 
-/** Sets the data of a removed member aside. A crash in between leaves the mark, and what is left goes next. */
+/** Archives a removed member's data. After a crash REMOVED remains, and the next start resumes. */
 async function beginAnew(
   { fileSystem, path, clock, logger, mayBeginAnew }: Pick<
     OpenDataOptions,
@@ -165,7 +166,7 @@ async function beginAnew(
   if (!mayBeginAnew) {
     throw new FatalError(
       1,
-      `Cannot start on ${path}: this node was removed from its cluster; give -join to come back as a ` +
+      `Cannot start on ${path}: this node was removed from its cluster; use -join to rejoin as a ` +
         "new member, or choose an empty directory",
     );
   }
@@ -179,7 +180,7 @@ async function beginAnew(
   await fileSystem.syncDirectory(path);
   await fileSystem.remove(joinPath(path, REMOVED_MARK));
   await fileSystem.syncDirectory(path);
-  logger.warn("The data of the removed member is set aside", { archive });
+  logger.warn("Archived the data of the removed member", { archive });
 }
 
 async function assertOurs(fileSystem: FileSystem, path: string): Promise<void> {
@@ -200,13 +201,13 @@ async function assertOurs(fileSystem: FileSystem, path: string): Promise<void> {
 function foreign(path: string, name: string): FatalError {
   return new FatalError(
     1,
-    `Cannot use data directory ${path}: it holds ${name} of another program; choose an empty directory`,
+    `Cannot use data directory ${path}: it contains ${name}, which belongs to another program; choose an empty directory`,
   );
 }
 
 /**
- * Marks a birth before anything of it is there, so that a state without a log can be told from one whose
- * log was lost: the first is begun anew, the second would be erased by that.
+ * Creates BIRTH before anything else, to distinguish an unfinished initialization from a database
+ * whose log was lost. Starting over is right for the first and would erase the second.
  */
 async function beginBirth(fileSystem: FileSystem, path: string): Promise<void> {
   const mark = joinPath(path, BIRTH_MARK);
@@ -214,15 +215,15 @@ async function beginBirth(fileSystem: FileSystem, path: string): Promise<void> {
   if (await fileSystem.exists(joinPath(path, "state"))) {
     throw new FatalError(
       65,
-      `Cannot open data directory ${path}: its state is there and its log is gone; ` +
-        "bring back log/; dust check says what else can be done",
+      `Cannot open data directory ${path}: the database exists but the Raft log is missing; ` +
+        "restore log/, or run dust check for other options",
     );
   }
   fileSystem.createSync(mark).close();
   await fileSystem.syncDirectory(path);
 }
 
-/** From here on a missing log means damage. */
+/** After this, a missing log means data loss. */
 async function endBirth(fileSystem: FileSystem, path: string): Promise<void> {
   const mark = joinPath(path, BIRTH_MARK);
   if (!(await fileSystem.exists(mark))) return;
@@ -238,7 +239,7 @@ async function openLog(
     return await SegmentedLog.open(logOptions);
   } catch (error) {
     if (error instanceof LogDamageError) {
-      logger.error("The log cannot be used: dust check says what can be done", { path });
+      logger.error("The Raft log is unusable; run dust check for recovery options", { path });
     }
     throw error;
   }
@@ -261,16 +262,16 @@ async function createLog(
       genesis,
     });
   const empty = await begin();
-  // What could not be filled may hold a part.
+  // A failed restore may have left partial data, so the database is created again.
   const marker = isAlone ? await options.restore(empty) ?? await begin() : empty;
-  options.logger.info("New data directory", { path });
+  options.logger.info("Initializing a new data directory", { path });
   const identity = { clusterId, nodeId, incarnation };
   return await SegmentedLog.create({ ...logOptions, identity, marker });
 }
 
 /**
- * The incarnation, stored in the file BIRTH before any other node hears of it: after a crash a joiner asks again as
- * the same node.
+ * Returns the incarnation, which is stored in BIRTH before any peer learns it. After a crash, a
+ * joining node therefore repeats its request under the same identity.
  */
 async function bornIncarnation(options: OpenDataOptions): Promise<Uint8Array> {
   const { fileSystem, path, entropy } = options;
@@ -289,7 +290,7 @@ function opened(fileSystem: FileSystem, path: string): Disposable & { readonly f
   return { file, [Symbol.dispose]: () => file.close() };
 }
 
-/** The birth of a cluster's first member. */
+/** The initial state of a cluster with a single member. */
 export function firstBirth(
   { clusterId, incarnation, foreignKeys, member }: {
     readonly clusterId: Uint8Array;
@@ -313,8 +314,9 @@ export function firstBirth(
 }
 
 /**
- * A state on disk that turns out to be damaged has no other copy here: the next start begins in quarantine, and
- * takes the state of the cluster's leader (rule V2). In memory it is built anew.
+ * Handles a fatal error of the state machine. A corrupt on-disk database has no other local copy, so
+ * the next start begins in quarantine (V2) and is re-seeded from the leader. An in-memory database
+ * is simply rebuilt.
  */
 function crashAfterMark(
   error: unknown,
@@ -330,14 +332,14 @@ function crashAfterMark(
   runInBackground(marked.finally(() => onFatal(error)), onFatal);
 }
 
-/** Durable when it resolves: the next start serves nothing of this state, and takes the leader's (rule V2). */
+/** Durably sets quarantine (V2): the next start serves no reads until the leader re-seeds it. */
 async function quarantine(health: HealthFile): Promise<void> {
   await health.save({ ...health.mark, quarantine: { index: 0, verdictIndex: 0 } });
 }
 
 /**
- * The copy on disk is damaged, and memory has nothing any more. In a cluster the leader's state replaces it; a single
- * node must not start on it.
+ * Handles a corrupt snapshot on disk when no in-memory database is available. In a cluster the node
+ * is re-seeded from the leader; a single node must refuse to start.
  */
 async function onDamagedCopy(
   { path, damage, identity, appliedIndex }: DamagedCopy,
@@ -348,18 +350,21 @@ async function onDamagedCopy(
   const { members } = await membersByLog(log, { identity, appliedIndex });
   if (members.length < 2) {
     const memory = mode === "disk"
-      ? "start without --on-disk, as memory may have it still; or "
+      ? "start without --on-disk, in case the database is still in memory; or "
       : "";
     throw new FatalError(
       65,
-      `Cannot start: ${path} is damaged: ${damage}. It is the only copy of what the log no longer holds: ${memory}put ` +
-        "back a backup of the whole directory, or delete the file named checksum beside it to go on with it as it is",
+      `Cannot start: ${path} is damaged: ${damage}. It is the only copy of the data compacted from the log: ${memory}restore ` +
+        "a backup of the whole directory, or delete the file named checksum next to it to use it as it is",
     );
   }
-  logger.warn("The copy of the state is damaged: nobody is served, and the leader's is taken", {
-    path,
-    damage,
-  });
+  logger.warn(
+    "The database snapshot is corrupt; serving no requests until re-seeded from the leader",
+    {
+      path,
+      damage,
+    },
+  );
   await quarantine(health);
 }
 

@@ -1,6 +1,6 @@
 /**
- * What a member that was removed leaves behind (rule M4), and in which order: a power cut may undo all names that no
- * sync has made durable, each on its own.
+ * The files of a removed member that rejoins (M4), and the order of the changes: a power failure may
+ * undo any directory entry that has not been synced, independently of the others.
  */
 import { deepStrictEqual, ok, rejects } from "node:assert/strict";
 import { SimFileSystem, SimulatedCrash } from "../../../tests/sim/sim_file_system.ts";
@@ -9,7 +9,7 @@ import type { FileSystem } from "../../os/files/file_system.ts";
 import { Logger } from "../../telemetry/logger.ts";
 import { markRemoved, setDataAside } from "./data_directory.ts";
 
-Deno.test("setDataAside() takes the mark away once the data is away for good: else the member would be back as who it was", async () => {
+Deno.test("setDataAside() deletes REMOVED only after the data is durably archived, so the old identity cannot return", async () => {
   const calls: string[] = [];
   const note = (name: string) => (path: string): Promise<void> => {
     calls.push(`${name} ${path}`);
@@ -41,7 +41,7 @@ Deno.test("setDataAside() takes the mark away once the data is away for good: el
   ]);
 });
 
-Deno.test("markRemoved() makes a mark durable that a process which ended has left", async () => {
+Deno.test("markRemoved() syncs a REMOVED file left by a crashed process", async () => {
   const disk = new SimFileSystem();
   await disk.makeDirectory("/data");
   await disk.syncDirectory("/");

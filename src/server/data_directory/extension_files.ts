@@ -1,7 +1,8 @@
 /**
- * The files of `-extensions-path`: SQLite extensions by themselves, in folders, or in `.zip` and `.tar.gz` archives. They
- * are copied to the data directory, from where the state machine loads them (state_machine/extensions/extensions.ts): the flag may name
- * others one day, and the database still need these.
+ * Installs the SQLite extensions of `-extensions-path`, given as files, directories, or `.zip` and
+ * `.tar.gz` archives. They are copied into the data directory, and the state machine loads them from
+ * there (state_machine/extensions/extensions.ts), because the flag may change while the database
+ * still needs the old ones.
  */
 import { createHash } from "node:crypto";
 import { FatalError, OperatingError } from "../../base/errors.ts";
@@ -21,17 +22,16 @@ import {
   loadListed,
 } from "../../state_machine/extensions/extensions.ts";
 
-/** All files together, unpacked: more is no set of extensions. */
+/** The limit on the total unpacked size of an archive; far above any real set of extensions. */
 const FILE_BYTES_MAX = 512 * 1024 * 1024;
 
-/** How shared objects begin: ELF, and Mach-O in its four forms. */
+/** Magic numbers of shared objects: ELF, and the four forms of Mach-O. */
 const OBJECT_HEADS = ["7f454c46", "cffaedfe", "cefaedfe", "cafebabe", "feedfacf"];
 const ZIP_HEAD = "504b0304";
 const GZIP_HEAD = "1f8b";
 const HEAD_BYTES = 4;
 
-const NOT_PINNED =
-  "Cannot use -extensions-path: this SQLite is not the build that Dust is tested with";
+const NOT_PINNED = "Flag -extensions-path requires Dust's own build of SQLite";
 
 interface FoundFile {
   readonly name: string;
@@ -39,9 +39,9 @@ interface FoundFile {
 }
 
 /**
- * Copies the extensions to the data directory, durably, and has SQLite load each once.
- * @returns their list, as the log has it (command/extension_list.ts).
- * @throws {FatalError} (1) when a path has none, two files have one name, or SQLite cannot use one.
+ * Durably copies the extensions to the data directory, and test-loads each one.
+ * @returns their list, in the format used in the log (command/extension_list.ts).
+ * @throws {FatalError} (1) if a path has no extension, two files share a name, or one fails to load.
  */
 export async function installExtensions(
   paths: readonly string[],
@@ -57,31 +57,37 @@ export async function installExtensions(
   for (const { name, bytes } of files) {
     const sha256 = createHash("sha256").update(bytes).digest("hex");
     const other = extensions.get(name);
-    if (other !== undefined && other.sha256 !== sha256) throw refusal(name, "another has its name");
-    if (!isExtensionName(name)) throw refusal(name, "letters, digits and . _ + - make its name");
+    if (other !== undefined && other.sha256 !== sha256) {
+      throw refusal(name, "another extension has the same name");
+    }
+    if (!isExtensionName(name)) {
+      throw refusal(name, "its name may contain only letters, digits and . _ + -");
+    }
     extensions.set(name, { name, sha256 });
-    if (extensions.size > EXTENSIONS_MAX) throw refusal(name, `${EXTENSIONS_MAX} are the most`);
+    if (extensions.size > EXTENSIONS_MAX) {
+      throw refusal(name, `at most ${EXTENSIONS_MAX} extensions are allowed`);
+    }
     const path = extensionPath(dataDirectory, { name, sha256 });
     if (!isThere(path, sha256)) {
       await fileSystem.makeDirectory(parentPath(path));
       await replaceFile(fileSystem, { path, bytes });
     }
-    // What has not been named for long is removed one day.
+    // Refresh the timestamp: extensions that have not been configured for long are deleted.
     await Deno.utime(parentPath(path), new Date(), new Date());
   }
   const list = formatExtensions([...extensions.values()]);
   loadListed(library, { dataDirectory, list });
-  // Which ones the database uses, its state says.
+  // Unload them again: the replicated database determines which extensions are in use.
   loadExtensions(library, []);
   return list;
 }
 
-/** The shared objects that a path stands for. */
+/** The shared objects in a file, directory or archive. */
 async function findObjects(path: string): Promise<readonly FoundFile[]> {
   try {
     const files = (await Deno.stat(path)).isDirectory ? await readFolder(path) : await unpack(path);
     const objects = files.filter(({ bytes }) => OBJECT_HEADS.includes(headOf(bytes)));
-    if (objects.length === 0) throw new OperatingError("bad_request", "there is none in it");
+    if (objects.length === 0) throw new OperatingError("bad_request", "no shared library found");
     return objects.map(({ name, bytes }) => ({ name: fileName(name), bytes }));
   } catch (error) {
     if (!(error instanceof Error)) throw error;
@@ -89,7 +95,7 @@ async function findObjects(path: string): Promise<readonly FoundFile[]> {
   }
 }
 
-/** Those in the folders of a folder do not count, nor what links to one: Kubernetes mounts files that way. */
+/** Skips subdirectories and links to them, which Kubernetes creates when it mounts files. */
 async function readFolder(path: string): Promise<readonly FoundFile[]> {
   const files: FoundFile[] = [];
   for await (const { name } of Deno.readDir(path)) {
@@ -106,7 +112,7 @@ async function unpack(path: string): Promise<readonly FoundFile[]> {
   return head.startsWith(GZIP_HEAD) ? await untar(bytes) : [{ name: path, bytes }];
 }
 
-/** The libraries are loaded only where there is an archive. */
+/** The archive libraries are imported lazily. */
 async function unzip(archive: Uint8Array): Promise<readonly FoundFile[]> {
   const { unzipSync } = await import("fflate");
   let size = 0;
@@ -133,7 +139,9 @@ async function untar(archive: Uint8Array<ArrayBuffer>): Promise<readonly FoundFi
 }
 
 function assertSize(sizeBytes: number): void {
-  if (sizeBytes > FILE_BYTES_MAX) throw new OperatingError("too_large", "it is too large");
+  if (sizeBytes > FILE_BYTES_MAX) {
+    throw new OperatingError("too_large", "the unpacked archive is too large");
+  }
 }
 
 function headOf(bytes: Uint8Array): string {
@@ -145,5 +153,5 @@ function fileName(path: string): string {
 }
 
 function refusal(path: string, reason: string): FatalError {
-  return new FatalError(1, `Cannot use ${path} of -extensions-path: ${reason}`);
+  return new FatalError(1, `Cannot use ${path} from -extensions-path: ${reason}`);
 }

@@ -18,7 +18,7 @@ function install(folder: TemporaryFolder, ...paths: string[]): Promise<string> {
   return installExtensions(paths, { dataDirectory: folder.file("data"), fileSystem, library });
 }
 
-Deno.test("installExtensions() takes files, folders and archives, and gives the same list for each", async () => {
+Deno.test("installExtensions() returns the same list for files, directories and archives", async () => {
   using folder = new TemporaryFolder();
   const path = compileExtension(folder.path, "!");
   const bytes = Deno.readFileSync(path);
@@ -41,7 +41,7 @@ Deno.test("installExtensions() takes files, folders and archives, and gives the 
   deepStrictEqual(extensionNames(list), ["shout.so"]);
 });
 
-Deno.test("removeOldExtensions() leaves what is named, or was not long ago", async () => {
+Deno.test("removeOldExtensions() keeps extensions that are listed or were recently configured", async () => {
   using folder = new TemporaryFolder();
   const [old, used, late] = [
     await install(folder, compileExtension(folder.path, "1")),
@@ -52,13 +52,13 @@ Deno.test("removeOldExtensions() leaves what is named, or was not long ago", asy
   const folderOf = (list: string): string => `${dataDirectory}/extensions/${list.slice(9, -1)}`;
   const [nowMs, longAgo] = [Date.now(), new Date(Date.now() - 40 * 24 * 3_600_000)];
   for (const list of [old, used, late]) Deno.utimeSync(folderOf(list), longAgo, longAgo);
-  // The flags name it again.
+  // The extension is configured again.
   await install(folder, folder.file("shout.so"));
   removeOldExtensions(dataDirectory, { lists: [used, ""], nowMs });
   deepStrictEqual([old, used, late].map((list) => existsSync(folderOf(list))), [false, true, true]);
 });
 
-Deno.test("installExtensions() refuses what is none, and says why", async () => {
+Deno.test("installExtensions() rejects invalid extensions with the reason", async () => {
   using folder = new TemporaryFolder();
   const file = (name: string, bytes: Uint8Array): string => {
     Deno.writeFileSync(folder.file(name), bytes);

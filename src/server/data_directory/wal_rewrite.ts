@@ -1,16 +1,20 @@
 /**
- * Frames of a `-wal` that the disk may have lost, written once more before SQLite reads them.
+ * Rewrites a `-wal` file before SQLite reads it, in case the disk lost some of its frames.
  *
- * After a sync that failed, the page cache shows what the disk never got, and counts it as clean (fault D7). A checkpoint
- * would bring it into the database, and sync nothing of the `-wal`. After a power cut in that moment older frames lie
- * over newer pages, and entries are applied twice.
+ * After a failed fsync, the page cache holds data that never reached the disk and treats it as clean
+ * (fault D7). A checkpoint would copy that data into the database without syncing the `-wal`. After
+ * a power failure at that point, older frames would shadow newer pages, and entries would be applied
+ * twice.
  */
 import { makeTailDurable } from "../../log/tail_repair.ts";
 import type { FileSystem } from "../../os/files/file_system.ts";
 
 const PIECE_BYTES = 4 * 1024 * 1024;
 
-/** Makes the `-wal` of a database durable, if it has one. Nobody has the database open (rule S1). @throws {FatalError} */
+/**
+ * Makes the database's `-wal` durable, if it has one. No connection may be open, because SQLite owns
+ * its files (S1). @throws {FatalError}
+ */
 export async function saveLostFrames(fileSystem: FileSystem, databasePath: string): Promise<void> {
   const path = `${databasePath}-wal`;
   if (!(await fileSystem.exists(path))) return;

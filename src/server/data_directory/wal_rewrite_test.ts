@@ -5,7 +5,7 @@ import { saveLostFrames } from "./wal_rewrite.ts";
 
 const PATH = "/db.sqlite";
 
-Deno.test("saveLostFrames() brings to the disk what a failed sync has left in the page cache", async () => {
+Deno.test("saveLostFrames() persists frames that a failed fsync left only in the page cache", async () => {
   const disk = new SimFileSystem();
   const frames = new SimEntropy(1).bytes(5_000_000);
   const file = disk.createSync(`${PATH}-wal`);
@@ -19,7 +19,7 @@ Deno.test("saveLostFrames() brings to the disk what a failed sync has left in th
   deepStrictEqual(next.afterPowerCut(() => 0).contentOf(`${PATH}-wal`), frames);
 });
 
-Deno.test("saveLostFrames() does nothing where there is no -wal", async () => {
+Deno.test("saveLostFrames() does nothing without a -wal file", async () => {
   const disk = new SimFileSystem();
   await saveLostFrames(disk, PATH);
   deepStrictEqual(await disk.listFiles("/"), []);

@@ -1,8 +1,10 @@
 /**
- * Looks at the data directory of a node that does not run, as a start would, and changes nothing: the log is recovered
- * on a file system that forgets what is written, the state is read where it lies or from a copy. The lock is held
- * meanwhile, so a node that runs is refused, and none can start.
- * Not here: what the state's file holds (state_machine/integrity/state_inspection.ts), the words of the report.
+ * Inspects the data directory of a stopped node as a start would, without modifying it. The log is
+ * recovered on a file system that discards writes; the database is read in place or from a copy. The
+ * directory lock is held throughout, so a running node is refused and none can start.
+ *
+ * state_machine/integrity/state_inspection.ts checks the database file, and inspection_report.ts
+ * formats the report.
  */
 import { entryChainText } from "../../base/entry_chain.ts";
 import { FatalError } from "../../base/errors.ts";
@@ -35,21 +37,20 @@ import {
 import { membersByLog } from "./members_in_log.ts";
 import { isHalfRefounded, readPeersFile } from "./quorum_recovery.ts";
 
-/** What a look needs. */
 export interface InspectionOptions {
   readonly directory: string;
   readonly library: Library;
-  /** Where live files in memory lie. */
+  /** The directory of in-memory databases. */
   readonly ramDirectory: string;
-  /** Hears what is being looked at, a few words each time, and often. */
+  /** Called frequently with a short progress message. */
   readonly onProgress: (text: string) => void;
-  /** Hears of what takes long without a word meanwhile, before it begins. */
+  /** Called before a long step that reports no progress. */
   readonly onLong: (text: string) => void;
 }
 
 /**
- * A directory cannot be checked: no data there (66), a node runs on it or has a recovery to finish (75), or another
- * user owns it (77).
+ * A directory cannot be checked: it has no data (66), its node is running or has an unfinished
+ * recovery (75), or another user owns it (77).
  */
 export class InspectionRefusal extends Error {
   override readonly name = "InspectionRefusal";
@@ -61,8 +62,8 @@ export class InspectionRefusal extends Error {
 }
 
 /**
- * Looks at everything in a data directory.
- * @throws {InspectionRefusal} @throws {FatalError} (74) when the disk refuses, or has no room for a copy.
+ * @throws {InspectionRefusal}
+ * @throws {FatalError} (74) on an I/O error, or if there is no space for a copy.
  */
 export async function inspect(options: InspectionOptions): Promise<NodeReport> {
   await assertDataDirectory(options.directory);
@@ -77,16 +78,16 @@ async function assertDataDirectory(path: string): Promise<void> {
     names = (await Array.fromAsync(Deno.readDir(path))).map(({ name }) => name);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound || error instanceof Deno.errors.NotADirectory) {
-      throw new InspectionRefusal(66, `Cannot check ${path}: there is no such directory`);
+      throw new InspectionRefusal(66, `Cannot check ${path}: no such directory`);
     }
     throw error;
   }
   if (["log", "state", "BIRTH", "recovery"].some((name) => names.includes(name))) return;
-  const what = names.length === 0 ? "it is empty" : "it holds no log and no state";
-  throw new InspectionRefusal(66, `Cannot check ${path}: ${what}, so it is no node's data`);
+  const what = names.length === 0 ? "it is empty" : "it contains no log and no database";
+  throw new InspectionRefusal(66, `Cannot check ${path}: ${what}, so it is not a data directory`);
 }
 
-/** Takes the lock that is there. Without its file no node has ever run here, and making it would be a change. */
+/** Locks LOCK if it exists. If not, no node has run here, and creating it would be a modification. */
 async function holdLock(path: string): Promise<Disposable> {
   let file: Deno.FsFile;
   try {
@@ -98,15 +99,18 @@ async function holdLock(path: string): Promise<Disposable> {
   const exclusive = true;
   if (file.tryLockSync(exclusive)) return file;
   file.close();
-  throw new InspectionRefusal(75, `Cannot check ${path}: a node runs on it; stop the node first`);
+  throw new InspectionRefusal(
+    75,
+    `Cannot check ${path}: it is in use by a running node; stop the node first`,
+  );
 }
 
-/** In the middle of a recovery old and new data lie beside each other, and look like damage. */
+/** During a recovery, old and new data exist side by side and would be reported as damage. */
 async function assertOneHistory(path: string): Promise<void> {
   if (!(await isHalfRefounded(new DenoFileSystem(), path))) return;
   throw new InspectionRefusal(
     75,
-    `Cannot check ${path}: a recovery of it did not come to its end; start the node, which finishes it`,
+    `Cannot check ${path}: a recovery was interrupted; start the node to finish it`,
   );
 }
 
@@ -134,7 +138,8 @@ class Inspection {
       this.#lookAtMemory();
       await this.#lookAtRest(log);
       const isDamaged = this.#parts.some(({ status }) => status === "damaged");
-      // An operator's list is no data of the node: a slip in it must not cost what may be the last copy.
+      // Checked after `isDamaged` is computed: a typo in peers.json must not lead the operator to
+      // discard what may be the last copy of the data.
       await this.#lookAtPeersFile();
       const report: Omit<NodeReport, "advice"> = {
         format: REPORT_FORMAT,
@@ -214,13 +219,13 @@ class Inspection {
     }
     if (found.state === undefined) return null;
     const { identity, record: { appliedIndex } } = found.state;
-    // Two histories have no members in common to be sure of.
+    // If the log does not match the database, its membership changes cannot be applied to it.
     const known = problem === undefined ? log : undefined;
     const members = await membersByLog(known, { identity, appliedIndex });
     return { cluster: identity.clusterId.toHex(), appliedIndex, ...members };
   }
 
-  /** Rules D4, S2 and S3. */
+  /** Applies the startup check (D4), atomic snapshot install (S2) and hash chain (S3) rules. */
   async #problemWithHistory(
     { state }: StateInspection,
     log: SegmentedLog,
@@ -360,7 +365,7 @@ function reportedLog(log: SegmentedLog): ReportedLog {
   };
 }
 
-/** Bytes for people. */
+/** A human-readable size. */
 function sizeText(bytes: number): string {
   if (bytes < 10_000) return `${bytes} bytes`;
   return bytes < 10_000_000 ? `${Math.round(bytes / 1000)} kB` : `${Math.round(bytes / 1e6)} MB`;

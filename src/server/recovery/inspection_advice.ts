@@ -1,10 +1,11 @@
 /**
- * What an operator can do about a report. The others of a cluster have everything that was acknowledged, so a damaged
- * member is replaced, never mended; a node by itself has the only copy, so nothing is removed before it is safe.
+ * The advice in a `dust check` report. In a cluster the other members have every acknowledged write,
+ * so a damaged member is replaced, never repaired. A single node has the only copy, so the advice
+ * never removes anything before the data is safe.
  */
 import type { NodeReport } from "./inspection_report.ts";
 
-/** Sentences, in the order of doing; none when nothing needs to be done. */
+/** The steps to take, in order. Empty if the node is intact. */
 export function adviceFor(report: Omit<NodeReport, "advice">): readonly string[] {
   if (report.verdict === "whole") return [];
   const { directory, state } = report;

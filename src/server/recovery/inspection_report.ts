@@ -1,9 +1,10 @@
 /**
- * What a look at a stopped node's data directory found, as `dust check --json` prints it and `dust recover` takes it
- * from other machines. One JSON object, format 1; null stands for what could not be read.
+ * The result of inspecting a stopped node's data directory. `dust check --json` prints it as one
+ * JSON object (format 1), and `dust recover` reads it for nodes on other machines. A null stands for
+ * something that could not be read.
  */
 
-/** How a part is. A note is worth knowing and needs nothing done. */
+/** A `note` is informational and requires no action. */
 export type PartStatus = "ok" | "note" | "damaged";
 
 /** One line of the report. */
@@ -11,13 +12,13 @@ export interface PartReport {
   readonly part: string;
   readonly status: PartStatus;
   readonly text: string;
-  /** Where the damage is. */
+  /** The damaged file. */
   readonly file: string | null;
-  /** Bytes from the file's beginning; null when nobody can tell. */
+  /** The byte offset of the damage; null if unknown. */
   readonly offset: number | null;
 }
 
-/** A member of the cluster, by the end of the log. */
+/** A member of the cluster, as of the last log entry. */
 export interface ReportedMember {
   readonly nodeId: number;
   readonly name: string;
@@ -25,7 +26,6 @@ export interface ReportedMember {
   readonly isVoter: boolean;
 }
 
-/** What the log says. */
 export interface ReportedLog {
   readonly cluster: string;
   readonly incarnation: string;
@@ -40,47 +40,45 @@ export interface ReportedLog {
   readonly generation: number;
 }
 
-/** What the state says. */
 export interface ReportedState {
   readonly cluster: string;
   readonly appliedIndex: number;
   readonly members: readonly ReportedMember[];
-  /** The ids that majorities are reckoned from; more than one list while the members change. */
+  /** The voter sets that each need a majority. There are several during a membership change. */
   readonly voters: readonly (readonly number[])[];
 }
 
-/** The whole report. */
 export interface NodeReport {
   readonly format: typeof REPORT_FORMAT;
   readonly directory: string;
-  /** `amnesic`: what was durable is missing, so the node must never vote again as who it was (rule D5). */
+  /** `amnesic`: durable data is missing (lost log, D5), so this identity must never vote again. */
   readonly verdict: "whole" | "damaged" | "amnesic";
   readonly isRemoved: boolean;
-  /** Its state is known to be wrong: the next start takes the leader's (rule V2). Its log is as good as any. */
+  /** In quarantine (V2): the database is wrong and will be re-seeded. The log is still valid. */
   readonly isQuarantined: boolean;
-  /** Whether log and state can be read to their ends and belong together, right or wrong. */
+  /** Whether the log and the database are fully readable and match, even if the data is wrong. */
   readonly isLegible: boolean;
   readonly log: ReportedLog | null;
   readonly state: ReportedState | null;
   readonly parts: readonly PartReport[];
-  /** What to do, a sentence each; none when all is well. */
+  /** The steps to take, one sentence each. Empty if the node is intact. */
   readonly advice: readonly string[];
 }
 
-/** The format that is written, and the only one that is read. */
+/** The format version that is written, and the only one that is accepted. */
 export const REPORT_FORMAT = 1;
 
-/** The node's own name, where its directory tells. */
+/** The node's name, if its data reveals it. */
 export function nameOf({ log, state }: Pick<NodeReport, "log" | "state">): string | undefined {
   return state?.members.find(({ nodeId }) => nodeId === log?.nodeId)?.name;
 }
 
-/** Whose report it is, for messages. */
+/** How messages refer to the node: by name, or else by directory. */
 export function titleOf(report: NodeReport): string {
   return nameOf(report) ?? report.directory;
 }
 
-/** The report in a JSON text; undefined when it is none of this format. */
+/** @returns undefined if `text` is not a JSON report of this format. */
 export function parseReport(text: string): NodeReport | undefined {
   let value: unknown;
   try {
@@ -108,7 +106,7 @@ function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-/** The report for people: one line for each part, then what to do. */
+/** The human-readable report: one line per part, followed by the advice. */
 export function reportText(report: NodeReport): string {
   const lines = report.parts.map(({ part, status, text, file, offset }) => {
     const place = file === null ? "" : `${file}${offset === null ? "" : ` at offset ${offset}`}: `;

@@ -1,12 +1,15 @@
 /**
- * `dust recover --cut-log DATA_DIR`: a node by itself whose log is damaged goes on with what it has before the damage.
- * The state, or what memory still has of it, may have more: then it goes on with that, and an empty log.
- * What there was is set aside as a whole, in one step that a start goes on with after a crash (quorum_recovery.ts). That start
- * begins a new cluster: others may have joined behind the damage, and must not take the node for who it was (rule D5).
+ * `dust recover --cut-log DATA_DIR`: repairs a single node's damaged log by keeping the intact
+ * prefix. If the database, on disk or in memory, is ahead of that prefix, the node keeps the database
+ * and gets an empty log.
  *
- *   applied by the state      kept of the log              lost
- *   no more than the prefix   the prefix                   what is behind the prefix
- *   more than the prefix      nothing: it begins anew      what is behind the state
+ * The old data is archived as a whole, in a switch that startup resumes after a crash
+ * (quorum_recovery.ts). The next start creates a new cluster: nodes may have joined after the damaged
+ * entry, and they must not accept this node under its old identity (lost log, D5).
+ *
+ *   the database has applied    log that is kept    what is lost
+ *   at most the prefix          the prefix          entries after the prefix
+ *   more than the prefix        none                entries after the applied index
  */
 import { FatalError } from "../../base/errors.ts";
 import { logIndex, nodeId } from "../../base/ids.ts";
@@ -40,42 +43,40 @@ import {
   removeFolder,
 } from "./quorum_recovery.ts";
 
-/** What a repair needs. */
 export interface LogRepairOptions {
   readonly directory: string;
   readonly library: Library;
-  /** Where live files in memory lie. */
+  /** The directory of in-memory databases. */
   readonly ramDirectory: string;
   readonly clock: Clock;
-  /** The operator's words that accept the loss; empty when there were none. */
+  /** The value of `--accept-data-loss`; empty if not given. */
   readonly accepted: string;
-  /** Hears of what takes long. */
+  /** Called before a long step. */
   readonly onLong: (text: string) => void;
 }
 
-/** What came of it, in words. */
+/** The result, with a message for the operator. */
 export interface LogRepairOutcome {
   readonly kind: "repaired" | "refused";
   readonly text: string;
 }
 
-/** Of a state that comes from memory: it takes the place of all others. */
+/** The generation of a database rescued from memory, which replaces all other generations. */
 const RESCUED_GENERATION = 1;
 
-const UNFINISHED =
-  "an earlier recovery of it did not come to its end: start the node, which finishes it";
-const UNBORN = "it was never born to the end: start the node, which begins anew";
-const WHOLE = "its log is whole, so there is nothing to cut";
+const UNFINISHED = "an earlier recovery was interrupted: start the node to finish it";
+const UNBORN = "its initialization was interrupted: start the node to initialize it again";
+const WHOLE = "its log is intact, so there is nothing to cut";
 const WITH_OTHERS =
-  "it is not alone in its cluster: the others have everything, so start it empty, with -join";
+  "its cluster has other members, which have all the data: start it with an empty directory and -join";
 
-/** See the file's header. @throws {FatalError} @throws {OperatingError} `disk_full`: nothing has changed. */
+/** @throws {FatalError} @throws {OperatingError} `disk_full`, in which case nothing was changed. */
 export async function repairLog(options: LogRepairOptions): Promise<LogRepairOutcome> {
   const { directory, accepted } = options;
   const fileSystem = new DenoFileSystem();
   const lock = await fileSystem.lockDirectory(directory);
   try {
-    // What that has made may be the only copy by now of what memory held.
+    // The interrupted recovery may hold the only remaining copy of the in-memory database.
     if (await isHalfRefounded(fileSystem, directory)) return { kind: "refused", text: UNFINISHED };
     const prefix = await readLogPrefix({ fileSystem, directory: joinPath(directory, "log") });
     try {
@@ -87,13 +88,13 @@ export async function repairLog(options: LogRepairOptions): Promise<LogRepairOut
       if (found === undefined) return { kind: "refused", text: WITH_OTHERS };
       const words = `lose what was written behind entry ${found.keptIndex}`;
       if (words !== accepted) {
-        const text = `${prefix.damage.message}; what is behind it cannot be read. To go on ` +
-          `without: --accept-data-loss="${words}"`;
+        const text = `${prefix.damage.message}; later entries cannot be read. To proceed ` +
+          `without them, add --accept-data-loss="${words}"`;
         return { kind: "refused", text };
       }
       await replaceLog(options, { prefix, found });
       const text =
-        `The log ends at entry ${found.keptIndex}. What there was is set aside in recovered-*.`;
+        `The log now ends at entry ${found.keptIndex}. The old data is archived in recovered-*.`;
       return { kind: "repaired", text };
     } finally {
       await prefix.log?.close();
@@ -103,21 +104,21 @@ export async function repairLog(options: LogRepairOptions): Promise<LogRepairOut
   }
 }
 
-/** What the node goes on with. */
+/** The data that survives the repair. */
 interface Kept {
-  /** In the data directory. */
+  /** The database in the data directory. */
   readonly state: StateInspection;
-  /** The file in memory, where that has more than log and state together. */
+  /** The path of the in-memory database, if it is ahead of both the log prefix and `state`. */
   readonly memory: string | undefined;
   readonly marker: LogMarker;
   readonly identity: LogIdentity;
   readonly self: ListedPeer;
-  /** Whether the state follows from the log's prefix. */
+  /** Whether the log prefix reaches the database's applied index and matches it. */
   readonly isInLog: boolean;
   readonly keptIndex: number;
 }
 
-/** Undefined when there are other members. @throws {FatalError} when the state cannot be read. */
+/** Undefined if the cluster has other members. @throws {FatalError} if the database is unreadable. */
 async function lookAtState(
   { directory: dataDirectory, library, ramDirectory, onLong }: LogRepairOptions,
   { log }: LogPrefix,
@@ -126,10 +127,10 @@ async function lookAtState(
   const onProgress = (): void => undefined;
   const state = inspectState(library, { dataDirectory, generation, onLong, onProgress });
   if (state.state === undefined || state.damages.length > 0) {
-    const reason = state.damages[0]?.reason ?? "it says nothing";
+    const reason = state.damages[0]?.reason ?? "it has no state record";
     throw new FatalError(
       65,
-      `Cannot recover: the state ${state.path} is damaged, too: ${reason}; put back a backup`,
+      `Cannot recover: the database ${state.path} is also damaged: ${reason}; restore a backup`,
     );
   }
   const { record, identity } = state.state;
@@ -147,7 +148,7 @@ async function lookAtState(
   const keptIndex = isInLog ? log.lastIndex : applied.index;
   const memory = findMemoryState(library, { ramDirectory, dataDirectory, clusterId, incarnation });
   if (memory !== undefined && memory.record.appliedIndex > keptIndex) {
-    // Its indexes were made with these: without them it would pass for damaged.
+    // Its indexes may depend on these extensions; without them it would appear corrupt.
     loadListed(library, { dataDirectory, list: memory.record.extensions });
     const marker = { ...appliedState(memory), generation: RESCUED_GENERATION };
     const more = { marker, isInLog: false, keptIndex: marker.index };
@@ -157,14 +158,14 @@ async function lookAtState(
   return { state, memory: undefined, marker, identity: owner, self, isInLog, keptIndex };
 }
 
-/** Makes the new log beside the old one, then has them change places. */
+/** Builds the new log next to the old one, then switches to it. */
 async function replaceLog(
   { directory: path, clock, library }: LogRepairOptions,
   { prefix, found }: { readonly prefix: LogPrefix; readonly found: Kept },
 ): Promise<void> {
   const fileSystem = new DenoFileSystem();
   const { marker, identity, isInLog, state, memory } = found;
-  // Nothing but the state may have its entries from now on.
+  // From now on the database may be the only copy of some entries, so make it durable.
   await saveLostFrames(fileSystem, state.path);
   if (state.hasWal) syncState(library, state.path);
   const folder = joinPath(path, "recovery");
@@ -177,7 +178,7 @@ async function replaceLog(
   if (isInLog) {
     await prefix.copyTo(directory);
     const log = await SegmentedLog.open({ fileSystem, directory });
-    // That of a later snapshot was behind the damage.
+    // The record of a later snapshot was lost with the damaged part.
     if (log.marker.generation !== marker.generation) {
       const { hardState } = log;
       const commit = logIndex(Math.max(hardState.commit, marker.index));

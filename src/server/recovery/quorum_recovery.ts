@@ -1,12 +1,16 @@
 /**
- * Recovery of a cluster that lost its majority for good (rule M3). The operator puts DATA_DIR/raft/peers.json on each
- * node that is left: `[{"id": name, "address": "host:port"}, ...]`. These nodes tell each other how far their logs go.
- * The one that is furthest, the winner, applies its log and begins a new cluster alone, with a new id. The others set
- * their data aside and join it as new members. All other nodes belong to the old cluster, and are refused.
+ * Quorum recovery (M3): rebuilds a cluster that has permanently lost its majority.
  *
- * A crash at any line is harmless. The winner prepares DATA_DIR/recovery, and touches nothing else before the file
- * READY is there; then each start finishes the switch. The others keep the winner's address in DATA_DIR/raft/winner
- * until they are members, so that they never begin a cluster of their own. peers.json is peers.info afterwards.
+ * The operator puts DATA_DIR/raft/peers.json on each surviving node:
+ * `[{"id": name, "address": "host:port"}, ...]`. These nodes exchange their last log positions. The
+ * most up-to-date one, the winner, applies its whole log and creates a single-node cluster with a
+ * new id. The others archive their data and join it as new members. Unlisted nodes still belong to
+ * the old cluster and are rejected.
+ *
+ * Every step is crash-safe. The winner prepares DATA_DIR/recovery and changes nothing else until the
+ * file READY exists there; from then on, any start completes the switch. The others keep the
+ * winner's address in DATA_DIR/raft/winner until they are members, so that they never create a
+ * cluster of their own. Once used, peers.json is renamed to peers.info.
  */
 import { assert } from "../../base/assert.ts";
 import { FatalError, OperatingError } from "../../base/errors.ts";
@@ -30,30 +34,28 @@ import type { Logger } from "../../telemetry/logger.ts";
 import type { OpenedData } from "../data_directory/data_directory.ts";
 import type { PeerPort } from "../peer_port.ts";
 
-/** Between two rounds of telling the others. */
+/** The interval between rounds of sending this node's log position. */
 const TELL_MS = 200;
 const CALL_TIMEOUT_MS = 2_000;
 
-/** How long the others may take to come up in recovery. */
+/** How long to wait for the other listed nodes to start. */
 const RECOVERY_MS_MAX = 120_000;
 
-/** A node that is left, as the operator lists it. */
+/** An entry of peers.json. */
 export interface ListedPeer {
   readonly id: string;
   readonly address: string;
 }
 
-/** How far a node's log goes. */
+/** The term and index of a node's last log entry. */
 export interface LogEnd {
   readonly name: string;
   readonly term: number;
   readonly index: number;
 }
 
-/** By which others are asked. */
 export type RecoveryPort = Pick<PeerPort, "identity" | "call">;
 
-/** What recovery works with. */
 export interface RecoveryOptions {
   readonly path: string;
   readonly name: string;
@@ -67,7 +69,7 @@ export interface RecoveryOptions {
   readonly stop: AbortSignal;
 }
 
-/** The list of an operator; undefined when there is none. @throws {FatalError} (1) when it cannot be used. */
+/** Reads raft/peers.json; undefined if it does not exist. @throws {FatalError} (1) if invalid. */
 export async function readPeersFile(
   fileSystem: FileSystem,
   dataDirectory: string,
@@ -77,7 +79,7 @@ export async function readPeersFile(
   if (text === undefined) return undefined;
   const peers = parsePeers(text);
   if (peers === undefined) {
-    throw new FatalError(1, `Cannot use ${path}: it is no list of {"id": ..., "address": ...}`);
+    throw new FatalError(1, `Cannot use ${path}: expected a list of {"id": ..., "address": ...}`);
   }
   return peers;
 }
@@ -100,12 +102,12 @@ function parsePeers(text: string): readonly ListedPeer[] | undefined {
   return peers;
 }
 
-/** Learns how far the others' logs go, and tells them of this one's. */
+/** Exchanges log positions with the other listed nodes to determine the winner. */
 export class RecoveryRound {
   readonly #own: LogEnd;
   readonly #others: readonly ListedPeer[];
   readonly #known = new Map<string, LogEnd>();
-  /** Those that have no data any more, since they wait for this node to go on. */
+  /** Nodes that have already archived their data and are waiting to join this one. */
   readonly #joining = new Set<string>();
 
   constructor(options: { readonly own: LogEnd; readonly peers: readonly ListedPeer[] }) {
@@ -113,13 +115,13 @@ export class RecoveryRound {
     this.#others = options.peers.filter(({ id }) => id !== options.own.name);
   }
 
-  /** Another node says how far its log goes. @throws {OperatingError} `bad_request`: it is not listed here. */
+  /** Records a peer's log position. @throws {OperatingError} `bad_request` if it is not listed. */
   hear(bytes: Uint8Array): void {
     const end = parseEnd(new TextDecoder().decode(bytes));
     if (!this.#others.some(({ id }) => id === end?.name) || end === undefined) {
       throw new OperatingError(
         "bad_request",
-        `Cannot recover: ${end?.name ?? "whoever asks"} is not in peers.json here`,
+        `Cannot recover: ${end?.name ?? "the caller"} is not in this node's peers.json`,
       );
     }
     this.#known.set(end.name, end);
@@ -127,8 +129,8 @@ export class RecoveryRound {
   }
 
   /**
-   * A node without data asks to join this one. If it is listed, it chose this one before this process began, and will
-   * not say again how far its log went.
+   * Records a join request from a node without data. If it is listed, it chose this node as the
+   * winner before this process started, and will not send its log position again.
    */
   hearJoiner(name: string): void {
     this.#known.delete(name);
@@ -136,8 +138,8 @@ export class RecoveryRound {
   }
 
   /**
-   * Ends when all know of all, or when one of them has begun the new cluster already.
-   * @returns the one that is furthest. @throws {FatalError} (1) when they do not come up in time.
+   * Resolves when all positions have been exchanged, or a peer has already created the new cluster.
+   * @returns the winner. @throws {FatalError} (1) if the listed nodes do not start in time.
    */
   async settle(
     port: RecoveryPort,
@@ -154,7 +156,7 @@ export class RecoveryRound {
       const isComplete = this.#others.every(({ id }) =>
         this.#joining.has(id) || (told.has(id) && this.#known.has(id))
       );
-      // Also when it is: what others are told last is still on its way, and none of them may wait for it in vain.
+      // Sleep even when complete: the last responses are still in flight, and peers wait for them.
       await clock.sleep(TELL_MS);
       if (isComplete) return this.#furthest();
     }
@@ -164,7 +166,7 @@ export class RecoveryRound {
       1,
       `Cannot recover: ${
         missing.join(", ")
-      } of peers.json did not come up; start all of them, or list only those left`,
+      } in peers.json did not start; start all listed nodes, or list only the surviving ones`,
     );
   }
 
@@ -188,8 +190,8 @@ export class RecoveryRound {
   }
 
   /**
-   * It is of another cluster: the new one, if it is whom the list means. Else this node's data must stay: the
-   * address may be wrong, or this node's own.
+   * A peer of another cluster is the winner only if it is the node that peers.json names. Otherwise
+   * this node must keep its data: the address may be wrong, or may be this node's own.
    */
   async #assertFounded(port: RecoveryPort, { id, address }: ListedPeer): Promise<void> {
     let reason: string;
@@ -202,7 +204,7 @@ export class RecoveryRound {
       if (!(error instanceof OperatingError)) throw error;
       reason = error.message;
     }
-    throw new FatalError(1, `Cannot recover: ${id} of peers.json cannot be asked: ${reason}`);
+    throw new FatalError(1, `Cannot recover: cannot verify ${id} from peers.json: ${reason}`);
   }
 
   #furthest(): ListedPeer & { readonly isSelf: boolean } {
@@ -217,7 +219,7 @@ export class RecoveryRound {
   }
 }
 
-/** @returns undefined for what is none. */
+/** @returns undefined if `text` is malformed. */
 function parseEnd(text: string): LogEnd | undefined {
   try {
     const { name, term, index } = Object(JSON.parse(text));
@@ -230,13 +232,13 @@ function parseEnd(text: string): LogEnd | undefined {
   }
 }
 
-/** Begins the new cluster of this node alone, from all that its log holds; `data` is closed behind it. */
+/** Creates a new single-node cluster from every entry in this node's log, and closes `data`. */
 export async function refound(options: RecoveryOptions, data: OpenedData): Promise<void> {
   const { path, name, raftAddress, apiUrl, entropy, fileSystem, logger } = options;
   const { log, stateMachine } = data;
   await applyAll(data);
   const old = decodeGenesis(stateMachine.genesis);
-  assert(old !== undefined, "refound: a state that does not say how its cluster began");
+  assert(old !== undefined, "refound: the database has no readable genesis");
   const exported = await stateMachine.exportState();
   const { foreignKeys } = await stateMachine.stats();
   const clusterId = entropy.bytes(INCARNATION_BYTES);
@@ -276,17 +278,20 @@ export async function refound(options: RecoveryOptions, data: OpenedData): Promi
   await fileSystem.syncDirectory(folder);
   await finishRefounding(options);
   data.lock.release();
-  logger.warn("A new cluster begins with this node alone", { index, cluster: clusterId.toHex() });
+  logger.warn("Quorum recovery created a new cluster with this node as its only member", {
+    index,
+    cluster: clusterId.toHex(),
+  });
 }
 
-/** Whether a crash came before the last step: what the directory holds is then not what the next start goes on with. */
+/** Whether a crash interrupted the switch. If so, the next start replaces log/ and state/. */
 export async function isHalfRefounded(fileSystem: FileSystem, path: string): Promise<boolean> {
   return await fileSystem.exists(joinPath(joinPath(path, "recovery"), READY));
 }
 
 /**
- * The last step, gone on with after a crash. Without READY what a crash has left is removed: it can be as large as the
- * database. The caller holds the directory's lock.
+ * Switches to the recovered log and database; resumable after a crash. Without READY it deletes the
+ * partial work instead, which can be as large as the database. The caller holds the directory lock.
  */
 export async function finishRefounding(
   { path, fileSystem, clock }: Pick<RecoveryOptions, "path" | "fileSystem" | "clock">,
@@ -297,25 +302,26 @@ export async function finishRefounding(
   await fileSystem.makeDirectory(archive);
   for (const name of ["state", "log"]) {
     const made = joinPath(folder, name);
-    // What was moved before a crash is not moved again.
+    // Already moved before a crash.
     if (!(await fileSystem.exists(made))) continue;
     const present = joinPath(path, name);
     if (await fileSystem.exists(present)) await fileSystem.rename(present, joinPath(archive, name));
     await fileSystem.rename(made, present);
   }
-  // Copied, not moved: whoever goes on here once more must still find that there is one.
+  // Copied, not moved: a repeat of this step after a crash must still find the file.
   const next = await readSmallFile(fileSystem, joinPath(folder, PEERS_NAME));
   if (next === undefined) await retirePeersFile(fileSystem, path);
   else await replaceSmallFile(fileSystem, { path: peersPath(path), text: next });
   await fileSystem.syncDirectory(archive);
   await fileSystem.syncDirectory(path);
-  // First of what goes, and durably: with it back, the next start would take its own list for the one that was used.
+  // Remove READY first, and durably. If it reappeared, the next start would retire a new peers.json
+  // as if it had been used.
   fileSystem.removeSync(joinPath(folder, READY));
   await fileSystem.syncDirectory(folder);
   await removeFolder(folder);
 }
 
-/** Durable when it resolves: this node joins the one at `address`, and nobody else. */
+/** Durably records that this node must join the node at `address` and no other. */
 export async function keepWinner(
   fileSystem: FileSystem,
   { path, address }: { readonly path: string; readonly address: string },
@@ -323,7 +329,7 @@ export async function keepWinner(
   await replaceSmallFile(fileSystem, { path: winnerPath(path), text: address });
 }
 
-/** Where the node is that this one has to join; undefined when there is none. */
+/** The address of the winner that this node must join, if any. */
 export async function readWinner(
   fileSystem: FileSystem,
   path: string,
@@ -331,14 +337,14 @@ export async function readWinner(
   return await readSmallFile(fileSystem, winnerPath(path));
 }
 
-/** This node is a member; durable when it resolves. */
+/** Durably deletes the winner's address once this node is a member. */
 export async function forgetWinner(fileSystem: FileSystem, path: string): Promise<void> {
   if (!(await fileSystem.exists(winnerPath(path)))) return;
   fileSystem.removeSync(winnerPath(path));
   await fileSystem.syncDirectory(joinPath(path, "raft"));
 }
 
-/** Renames the operator's list once it has been used. */
+/** Renames peers.json to peers.info once it has been used. */
 export async function retirePeersFile(fileSystem: FileSystem, path: string): Promise<void> {
   if (!(await fileSystem.exists(peersPath(path)))) return;
   const folder = joinPath(path, "raft");
@@ -346,10 +352,10 @@ export async function retirePeersFile(fileSystem: FileSystem, path: string): Pro
   await fileSystem.syncDirectory(folder);
 }
 
-/** Exists in the folder `recovery` once that is complete: then its content replaces the old log and state. */
+/** Marks DATA_DIR/recovery as complete: its contents must replace the old log and database. */
 export const READY = "READY";
 
-/** The operator's list; in the folder `recovery`, one for the next start. */
+/** The operator's list of nodes. In DATA_DIR/recovery, it is the list for the next start. */
 export const PEERS_NAME = "peers.json";
 
 function winnerPath(dataDirectory: string): string {
@@ -360,20 +366,20 @@ function peersPath(dataDirectory: string): string {
   return joinPath(joinPath(dataDirectory, "raft"), PEERS_NAME);
 }
 
-/** What the log holds behind the state becomes state, committed or not: that is what recovery means. */
+/** Applies all remaining log entries, committed or not, as quorum recovery requires. */
 async function applyAll({ log, stateMachine }: OpenedData): Promise<void> {
   for (;;) {
     const from = logIndex(stateMachine.applied.index + 1);
     if (from > log.lastIndex) return;
     const to = logIndex(log.lastIndex + 1);
     const entries = await log.read({ from, to, sizeBytesMax: APPLY_BATCH_BYTES_MAX });
-    // What follows a change of extensions is run by other threads, and a suspect of a crash runs alone.
+    // Entries after an extension change run on new threads; one suspected of a crash runs alone.
     const cut = entries.findIndex((entry) =>
       isExtensionsEntry(entry) || stateMachine.crashes.isSuspect(entry.index)
     );
     const batch = entries.slice(0, cut < 0 ? undefined : Math.max(cut, 1)).map(
       (entry): ApplyEntry => {
-        // Members of the old cluster: nothing of them goes on.
+        // The old cluster's membership is discarded.
         return { ...entry, format: undefined, configuration: undefined };
       },
     );
@@ -384,7 +390,10 @@ async function applyAll({ log, stateMachine }: OpenedData): Promise<void> {
   }
 }
 
-/** The log's verdict holds, since clients may have been answered by it. Without one, this node decides alone. */
+/**
+ * Decides whether to run or abort a blocked entry. A decision in the log holds, because clients may
+ * have seen its outcome. Without one, this node decides by a dry run.
+ */
 async function decide(
   parked: Parked,
   { log, stateMachine }: Pick<OpenedData, "log" | "stateMachine">,
@@ -401,7 +410,7 @@ async function decide(
   return { index, verdict: ended ? "run" : "void", reason };
 }
 
-/** Removes a folder with all that is in it; one that is missing is fine. */
+/** Removes a directory recursively. A missing directory is not an error. */
 export async function removeFolder(path: string): Promise<void> {
   try {
     await Deno.remove(path, { recursive: true });

@@ -1,5 +1,5 @@
 /**
- * Whom a node takes for the one that goes on (rule M3): its own data is set aside on that word.
+ * How a node picks the winner of quorum recovery (M3). It archives its own data on that basis.
  */
 import { deepStrictEqual, rejects, strictEqual, throws } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
@@ -20,7 +20,7 @@ import {
 const PEERS = [{ id: "a", address: "h:1" }, { id: "b", address: "h:2" }];
 const CLUSTER = new Uint8Array(16);
 
-/** What node a makes of node b, which refuses it as one of another cluster and says that it is `name`. */
+/** Runs node a against a peer that rejects it as a foreign cluster and identifies as `name`. */
 function settle(name: string | undefined): ReturnType<RecoveryRound["settle"]> {
   const round = new RecoveryRound({ own: { name: "a", term: 1, index: 5 }, peers: PEERS });
   const port = {
@@ -35,21 +35,21 @@ function settle(name: string | undefined): ReturnType<RecoveryRound["settle"]> {
   return round.settle(port, { clock: new FakeClock(), stop: new AbortController().signal });
 }
 
-Deno.test("RecoveryRound.settle() takes a listed node of another cluster for the one that goes on", async () => {
+Deno.test("RecoveryRound.settle() accepts a listed node of another cluster as the winner", async () => {
   deepStrictEqual(await settle("b"), { id: "b", address: "h:2", isSelf: false });
 });
 
-Deno.test("RecoveryRound.settle() fails when whoever refuses is not the one listed, or is this node itself", async () => {
+Deno.test("RecoveryRound.settle() fails if the rejecting node is not the listed one, or is this node", async () => {
   await rejects(settle("stranger"), { name: "FatalError", message: /h:2 is stranger/ });
   await rejects(settle(undefined), { name: "FatalError", message: /Cannot listen/ });
 });
 
-/** Lets promises go on. */
+/** Lets pending promises run. */
 function turn(): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, 0));
 }
 
-Deno.test("RecoveryRound.settle() answers whom it has heard before it ends, so that nobody waits in vain", async () => {
+Deno.test("RecoveryRound.settle() responds to its peers before it resolves, so that none keeps waiting", async () => {
   const clock = new FakeClock();
   const rounds = ["a", "b"].map((name, index) => {
     return new RecoveryRound({ own: { name, term: 1, index }, peers: PEERS });
@@ -63,7 +63,7 @@ Deno.test("RecoveryRound.settle() answers whom it has heard before it ends, so t
       const place = PEERS.findIndex((peer) => peer.address === address);
       if (!settled.includes(PEERS[place]?.id ?? "")) rounds[place]?.hear(genesis);
       await clock.sleep(answerMs);
-      // Whoever has settled closes its port.
+      // A node that has settled closes its port.
       if (!settled.includes(PEERS[place]?.id ?? "")) return;
       throw new OperatingError("not_ready", "Cannot get an answer");
     };
@@ -82,7 +82,7 @@ Deno.test("RecoveryRound.settle() answers whom it has heard before it ends, so t
   await Promise.all(both);
 });
 
-Deno.test("RecoveryRound.hear() refuses what is no log's end, and whoever is not listed", () => {
+Deno.test("RecoveryRound.hear() rejects malformed log positions and unlisted nodes", () => {
   const round = new RecoveryRound({ own: { name: "a", term: 1, index: 5 }, peers: PEERS });
   for (
     const text of [
@@ -98,7 +98,7 @@ Deno.test("RecoveryRound.hear() refuses what is no log's end, and whoever is not
   round.hear(new TextEncoder().encode('{"name":"b","term":1,"index":1}'));
 });
 
-Deno.test("forgetWinner() holds through a power cut: the next list would set this node's data aside for that one", async () => {
+Deno.test("forgetWinner() survives a power failure, or the next recovery would defer to the old winner", async () => {
   const fileSystem = new SimFileSystem();
   await fileSystem.makeDirectory("/data");
   await fileSystem.makeDirectory("/data/raft");
@@ -114,7 +114,7 @@ const CHANGES: ReadonlySet<string | symbol> = new Set([
   ...["createSync", "makeDirectory", "removeSync", "remove", "rename", "syncDirectory"],
 ]);
 
-/** The machine's files, for a process that is killed after so many changes. */
+/** The real file system, for a process that is killed after `changes` modifications. */
 function killedAfter(changes: number): FileSystem {
   let left = changes;
   return new Proxy(new DenoFileSystem(), {
@@ -128,7 +128,7 @@ function killedAfter(changes: number): FileSystem {
   });
 }
 
-/** A directory whose recovery is ready; `next` is the list that it has for the start behind it. */
+/** A directory with a prepared recovery. `next` is its peers.json for the following start. */
 function readyToFinish(folder: TemporaryFolder, next: string | undefined): string {
   const path = folder.file("data");
   for (const [place, text] of [[path, "old"], [`${path}/recovery`, "new"]]) {
@@ -144,7 +144,7 @@ function readyToFinish(folder: TemporaryFolder, next: string | undefined): strin
   return path;
 }
 
-Deno.test("finishRefounding() removes what was never ready, and touches nothing else", async () => {
+Deno.test("finishRefounding() deletes a recovery without READY and changes nothing else", async () => {
   using folder = new TemporaryFolder();
   const path = readyToFinish(folder, undefined);
   Deno.removeSync(`${path}/recovery/READY`);
@@ -156,7 +156,7 @@ Deno.test("finishRefounding() removes what was never ready, and touches nothing 
 
 for (const next of [undefined, "next"]) {
   const list = next === undefined ? "a list that was used" : "a list for the next start";
-  Deno.test(`finishRefounding() comes to the same end wherever it was killed before, with ${list}`, async () => {
+  Deno.test(`finishRefounding() gives the same result after a crash at any step, with ${list}`, async () => {
     let isKilled = true;
     for (let changes = 0; isKilled; changes++) {
       using folder = new TemporaryFolder();

@@ -9,6 +9,7 @@ import { replaceSmallFile } from "../../os/files/small_file.ts";
 import { removeCopyChecksum } from "../../state_machine/storage/copy_checksum.ts";
 import { InspectionRefusal } from "./inspection.ts";
 
+/** Lifts the node's quarantine and drops its snapshot checksum, for `--trust`. */
 export async function trustState(
   { dataDirectory, generation, lastIndex }: {
     readonly dataDirectory: string;
@@ -22,14 +23,14 @@ export async function trustState(
     removeCopyChecksum({ dataDirectory, generation });
     const directory = joinPath(dataDirectory, "state");
     const health = await HealthFile.open({ fileSystem, directory });
-    // Verdicts in the log, which the next start reads again, are about the state that was not trusted.
+    // The next start replays the log's consistency check results, which predate this decision.
     await health.save({ cleanIndex: lastIndex, quarantine: undefined });
   } finally {
     lock.release();
   }
 }
 
-/** Durable when it resolves. @returns its path. */
+/** Durably writes raft/peers.json. @returns its path. */
 export async function writePeersFile(directory: string, text: string): Promise<string> {
   const fileSystem = new DenoFileSystem();
   const lock = await fileSystem.lockDirectory(directory);
@@ -44,19 +45,22 @@ export async function writePeersFile(directory: string, text: string): Promise<s
   }
 }
 
-/** What root writes the node could not open. @throws {InspectionRefusal} (77) when the node has another user. */
+/**
+ * Checks that this process runs as the node's user: the node could not open files written by root.
+ * @throws {InspectionRefusal} (77) otherwise.
+ */
 export async function assertOwn(directory: string | undefined): Promise<void> {
   if (directory === undefined) return;
-  // The directory itself may have been made for the node; this the node has made.
+  // An administrator may have created the data directory, but the node itself created log/.
   const uid = (await factsOf(joinPath(directory, "log")))?.uid ?? null;
   if (uid === null || uid === Deno.uid()) return;
   throw new InspectionRefusal(
     77,
-    `Cannot recover ${directory}: the node could not read what this user writes; run as the node's: sudo -u '#${uid}' dust recover ...`,
+    `Cannot recover ${directory}: the node could not read files written by this user; run as the node's user: sudo -u '#${uid}' dust recover ...`,
   );
 }
 
-/** @returns undefined where there is nothing. */
+/** @returns undefined if the path does not exist. */
 export async function factsOf(path: string): Promise<Deno.FileInfo | undefined> {
   try {
     return await Deno.stat(path);

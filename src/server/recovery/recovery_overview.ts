@@ -13,7 +13,6 @@ import {
   wordsOfTrust,
 } from "./recovery_plan.ts";
 
-/** The nodes as a table, and what can be done. */
 export function overview(reports: readonly NodeReport[]): string {
   const rows = [
     [
@@ -53,62 +52,64 @@ export function overview(reports: readonly NodeReport[]): string {
   const damaged = reports.filter((report) => !isUsable(report)).flatMap((report) =>
     wordsFor(report, { hasOthers })
   );
-  // Of one directory nobody can say here whether there are others that have its data.
+  // With a single directory it is unknown whether other nodes have its data: give general advice.
   const advice = reports.length === 1 ? reports.flatMap(adviceFor) : [];
   const words = advice.length > 0 ? advice.map((sentence) => `  ${sentence}`) : planWords(plan);
   const resorts = lastResorts(reports).flatMap((report) => trustWords(reports, report));
   return `${[...table, "", ...damaged, ...words, ...resorts].join("\n")}\n`;
 }
 
-/** What is wrong with a node that cannot take part, and what becomes of it where others go on. */
+/** Explains why a node cannot take part, and what to do with it if others can recover. */
 function wordsFor(
   report: NodeReport,
   { hasOthers }: { readonly hasOthers: boolean },
 ): readonly string[] {
   const title = titleOf(report);
   const word = stateWord(report);
-  if (word === "removed") return [`${title} was removed from its cluster and has no say.`];
+  if (word === "removed") return [`${title} was removed from its cluster and does not count.`];
   if (word === "quarantined") {
     return [
-      `${title} is in quarantine: its state is wrong, and no cluster begins with it.`,
+      `${title} is in quarantine: its database is wrong and cannot be used for a new cluster.`,
     ];
   }
   const damage = report.parts.find(({ status }) => status === "damaged");
   const reason = damage === undefined ? "" : `: ${damage.file ?? damage.part}: ${damage.text}`;
   const first = `${title} is ${report.verdict}${reason}.`;
   if (!hasOthers) return [first];
-  const never = report.verdict === "amnesic" ? "It must never vote again as who it was. " : "";
+  const never = report.verdict === "amnesic"
+    ? "It must never vote again under its old identity. "
+    : "";
   return [
     first,
-    `  ${never}Move ${report.directory} aside; once the others run, start it empty, with -join.`,
+    `  ${never}Move ${report.directory} aside; once the other nodes are running, start it with an empty directory and -join.`,
   ];
 }
 
 function trustWords(reports: readonly NodeReport[], report: NodeReport): readonly string[] {
   const words = wordsOfTrust(reports, report);
   return [
-    `To have ${titleOf(report)} go on with its state as it is, and the others take that:`,
+    `To keep the database of ${titleOf(report)} as it is and re-seed the other nodes from it:`,
     `  dust recover --trust ${titleOf(report)} --accept-data-loss="${words}" DATA_DIR...`,
   ];
 }
 
 function planWords(plan: RecoveryPlan): readonly string[] {
-  if (plan.kind === "impossible") return [`No recovery with these: ${plan.reason}.`];
+  if (plan.kind === "impossible") return [`Cannot recover with these nodes: ${plan.reason}.`];
   const newest = titleOf(plan.newest);
   const first = `The newest log is that of ${newest}: entry ${plan.newest.log?.lastIndex ?? 0}.`;
   if (plan.kind === "not_needed") {
     return [
       first,
-      "A majority of the voters is here: start the nodes. Nothing needs to be recovered.",
+      "A majority of the voters survives: start the nodes. No recovery is needed.",
     ];
   }
   const words = acceptanceOf(plan, undefined);
   const loss = words === undefined
-    ? ["Fewer than a majority are missing: it has all that was acknowledged."]
+    ? ["Fewer than a majority are missing, so that log has every acknowledged write."]
     : [
       `A majority of the voters cannot be read (${plan.missing.join(", ")}), so writes that were`,
-      `acknowledged behind that entry may be lost. If one of them can be brought back, do that first.`,
+      `acknowledged after that entry may be lost. If one of them can be brought back, do that first.`,
     ];
   const flag = words === undefined ? "" : ` --accept-data-loss="${words}"`;
-  return [first, ...loss, `To go on: dust recover --write-peers ADDR,...${flag} DATA_DIR...`];
+  return [first, ...loss, `To recover: dust recover --write-peers ADDR,...${flag} DATA_DIR...`];
 }

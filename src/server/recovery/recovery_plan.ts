@@ -1,23 +1,24 @@
 /**
- * Whether a cluster can go on with the nodes that are left, and what would be lost (rules D5, M3). Pure.
+ * Pure functions that decide whether quorum recovery (M3) is possible with the surviving nodes, and
+ * what it would lose.
  *
- * What was acknowledged is on a majority of the voters. So when fewer than a majority are missing, the newest log of
- * the others has all of it (Raft paper 5.4.1); otherwise the missing ones may have had more, and nobody can tell. A
- * node that forgot what it promised (amnesic), or is damaged, counts as missing: nothing can be read from it.
+ * Every acknowledged write is on a majority of the voters. If fewer than a majority are missing, the
+ * newest surviving log has all of them (Raft paper, 5.4.1). Otherwise the missing nodes may have had
+ * more, and there is no way to know. A node that is damaged or has lost its log (amnesia, D5) counts
+ * as missing, because nothing can be read from it.
  */
 import { nameOf, type NodeReport, titleOf } from "./inspection_report.ts";
 
-/** A line of raft/peers.json. */
+/** An entry of raft/peers.json. */
 export interface PeerLine {
   readonly id: string;
   readonly address: string;
 }
 
-/** What can be done. */
 export type RecoveryPlan =
-  /** A majority is there: starting the nodes is all it takes. */
+  /** A majority survives: starting the nodes is enough. */
   | { readonly kind: "not_needed"; readonly newest: NodeReport }
-  /** `missing` are voters nobody can read from; `isLossy` when they may have had what nobody else has. */
+  /** `missing` are the unreadable voters; `isLossy` if they may have had writes no survivor has. */
   | {
     readonly kind: "possible";
     readonly newest: NodeReport;
@@ -26,12 +27,12 @@ export type RecoveryPlan =
   }
   | { readonly kind: "impossible"; readonly reason: string };
 
-/** What an operator says about the newest and the missing. */
+/** The peers.json to write, or the reason why the operator's request is refused. */
 export type PeersOutcome =
   | { readonly kind: "write"; readonly peers: readonly PeerLine[] }
   | { readonly kind: "refused"; readonly reason: string };
 
-/** Whose log is furthest, as the nodes themselves settle it when they start; only of whole ones. */
+/** The usable node with the most up-to-date log, in the order that the nodes use at startup. */
 export function newestOf(reports: readonly NodeReport[]): NodeReport | undefined {
   return reports.filter(isUsable).sort((left, right) =>
     lastTerm(right) - lastTerm(left) || lastIndex(right) - lastIndex(left) ||
@@ -39,7 +40,7 @@ export function newestOf(reports: readonly NodeReport[]): NodeReport | undefined
   )[0];
 }
 
-/** Judges the nodes that are left, one report for each. */
+/** Takes one report per surviving node. */
 export function planRecovery(reports: readonly NodeReport[]): RecoveryPlan {
   const clusters = new Set(reports.flatMap(({ log }) => log === null ? [] : [log.cluster]));
   if (clusters.size > 1) {
@@ -47,11 +48,11 @@ export function planRecovery(reports: readonly NodeReport[]): RecoveryPlan {
   }
   const ids = reports.flatMap(({ log }) => log === null ? [] : [log.nodeId]);
   if (new Set(ids).size < ids.length) {
-    return { kind: "impossible", reason: "two of the directories are of the same node" };
+    return { kind: "impossible", reason: "two of the directories belong to the same node" };
   }
   const newest = newestOf(reports);
   if (newest === undefined) {
-    return { kind: "impossible", reason: "none of the nodes is whole; put back a backup" };
+    return { kind: "impossible", reason: "no node has intact data; restore a backup" };
   }
   const halves = newest.state?.voters ?? [];
   const votingIds = new Set(reports.filter(isVoting).map(({ log }) => log?.nodeId));
@@ -72,7 +73,7 @@ export function planRecovery(reports: readonly NodeReport[]): RecoveryPlan {
   return { kind: "possible", newest, missing, isLossy };
 }
 
-/** The words that accept a loss; undefined when there is none to accept. */
+/** The phrase that `--accept-data-loss` must match; undefined if nothing would be lost. */
 export function acceptanceOf(
   plan: RecoveryPlan,
   peers: readonly PeerLine[] | undefined,
@@ -88,8 +89,8 @@ export function acceptanceOf(
 }
 
 /**
- * The lines of peers.json, if they may be written. Each of `listed` is `host:port` of a member, or `name=host:port`.
- * Only nodes that were looked at can be listed; a loss has to be accepted in the words of `acceptanceOf`.
+ * Validates `--write-peers`. Each of `listed` is a member's `host:port`, or `name=host:port`. Only
+ * inspected nodes can be listed, and a possible loss must be confirmed with `acceptanceOf`'s phrase.
  */
 export function peersFor(
   reports: readonly NodeReport[],
@@ -98,17 +99,23 @@ export function peersFor(
   const plan = planRecovery(reports);
   if (plan.kind === "impossible") return { kind: "refused", reason: plan.reason };
   if (plan.kind === "not_needed") {
-    return { kind: "refused", reason: "a majority is there, so start the nodes and write nothing" };
+    return {
+      kind: "refused",
+      reason: "a majority survives, so no peers.json is needed; start the nodes",
+    };
   }
   const peers: PeerLine[] = [];
   for (const text of request.listed) {
     const peer = peerOf(text, plan.newest);
     if (peer === undefined) {
-      return { kind: "refused", reason: `${text} is no member's address; say name=host:port` };
+      return {
+        kind: "refused",
+        reason: `${text} is not the address of a member; use name=host:port`,
+      };
     }
     const report = reports.find((each) => nameOf(each) === peer.id);
     if (report === undefined) {
-      return { kind: "refused", reason: `${peer.id} was not looked at; give its directory too` };
+      return { kind: "refused", reason: `${peer.id} was not inspected; pass its directory too` };
     }
     if (!isUsable(report)) {
       return {
@@ -125,40 +132,40 @@ export function peersFor(
   if (words === undefined || words === request.accepted) return { kind: "write", peers };
   return {
     kind: "refused",
-    reason: `writes that were acknowledged may be lost; if that is what you want: ` +
+    reason: `acknowledged writes may be lost; to proceed, add ` +
       `--accept-data-loss="${words}"`,
   };
 }
 
 /**
- * Whether the node called `name` may go on with its state though that is known to be wrong: only where no other one is
- * right, and in words that say so.
- * @returns what is against it; undefined when nothing is.
+ * Validates `--trust`. The node called `name` may keep a database that is known to be wrong only if
+ * no other node has a healthy one, and the operator has confirmed it with the required phrase.
+ * @returns the reason to refuse; undefined if the request is valid.
  */
 export function reasonAgainstTrust(
   reports: readonly NodeReport[],
   { name, accepted }: { readonly name: string; readonly accepted: string },
 ): string | undefined {
   const report = reports.find((each) => nameOf(each) === name);
-  if (report === undefined) return `${name} was not looked at; give its directory too`;
+  if (report === undefined) return `${name} was not inspected; pass its directory too`;
   const right = reports.filter(isUsable);
   if (right.length > 0) {
     return `${
       right.map(titleOf).join(", ")
-    } has a right state, which the others take from it; start all of them`;
+    } has a healthy database, from which the others will be re-seeded; start all nodes`;
   }
   if (!isLegible(report)) {
     return `${name} is ${
       stateWord(report)
-    }, and cannot be read to its end; choose another, or put back a backup`;
+    } and cannot be read completely; choose another node, or restore a backup`;
   }
   const words = wordsOfTrust(reports, report);
   if (words === accepted) return undefined;
-  return `the data that the others take over from ${name} may be wrong; if that is what you want: ` +
+  return `the data that the other nodes will copy from ${name} may be wrong; to proceed, add ` +
     `--accept-data-loss="${words}"`;
 }
 
-/** Those whose state could go on though it is known to be wrong, the newest first; none while another one is right. */
+/** The candidates for `--trust`, newest first. Empty if any node has a healthy database. */
 export function lastResorts(reports: readonly NodeReport[]): readonly NodeReport[] {
   if (reports.some(isUsable)) return [];
   return reports.filter(isLegible).sort((left, right) =>
@@ -166,7 +173,7 @@ export function lastResorts(reports: readonly NodeReport[]): readonly NodeReport
   );
 }
 
-/** What an operator who trusts it has to say. */
+/** The phrase that `--accept-data-loss` must match to trust the node of `report`. */
 export function wordsOfTrust(reports: readonly NodeReport[], report: NodeReport): string {
   const names = new Set(reports.map(nameOf));
   const unseen = report.state?.members.filter((member) =>
@@ -182,18 +189,18 @@ function isLegible(report: NodeReport): boolean {
   return report.isLegible && !report.isRemoved && report.verdict !== "amnesic";
 }
 
-/** Whether a new cluster can begin with it: it votes, and its state is not known to be wrong. */
+/** Whether a new cluster can be created from the node: it can vote and is not quarantined. */
 export function isUsable(report: NodeReport): boolean {
   return isVoting(report) && !report.isQuarantined;
 }
 
-/** Whether it votes once it is started: whole, and not taken out of its cluster. */
+/** Whether the node can vote once started: its data is intact and it was not removed. */
 function isVoting(report: NodeReport): boolean {
   return report.verdict === "whole" && report.log !== null && report.state !== null &&
     !report.isRemoved;
 }
 
-/** How a node is, in a word. */
+/** The node's condition in one word. */
 export function stateWord(report: NodeReport): string {
   if (report.verdict !== "whole") return report.verdict;
   return report.isRemoved ? "removed" : report.isQuarantined ? "quarantined" : "whole";

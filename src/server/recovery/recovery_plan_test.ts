@@ -1,5 +1,5 @@
 /**
- * Who is newest, what would be lost, and which lists are refused.
+ * Which log is newest, what a recovery would lose, and which requests are refused.
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { nameOf, type NodeReport, parseReport, REPORT_FORMAT } from "./inspection_report.ts";
@@ -14,7 +14,7 @@ import {
 
 const NAMES = ["a", "b", "c", "d", "e"];
 
-/** A node's report in a cluster of so many voters. */
+/** The report of one node in a cluster with `of` voters. */
 function report(
   name: string,
   facts: {
@@ -60,7 +60,7 @@ function report(
   };
 }
 
-Deno.test("newestOf() goes by the term of the last entry before its index, and by whole nodes only", () => {
+Deno.test("newestOf() orders by last term, then last index, and considers only intact nodes", () => {
   const reports = [
     report("a", { of: 3, last: 90, lastTerm: 4 }),
     report("b", { of: 3, last: 70 }),
@@ -69,14 +69,14 @@ Deno.test("newestOf() goes by the term of the last entry before its index, and b
   strictEqual(newestOf(reports)?.directory, "/data/b");
 });
 
-Deno.test("planRecovery() says that nothing is needed while a majority is there", () => {
+Deno.test("planRecovery() needs no recovery while a majority survives", () => {
   const reports = [report("a", { of: 3, last: 9 }), report("b", { of: 3, last: 8 })];
   strictEqual(planRecovery(reports).kind, "not_needed");
   const outcome = peersFor(reports, { listed: ["a:4002"], accepted: "" });
   strictEqual(outcome.kind, "refused");
 });
 
-Deno.test("planRecovery() sees a loss exactly when the missing are a majority of either half", () => {
+Deno.test("planRecovery() reports a loss exactly when a majority of either voter set is missing", () => {
   const lossy = (reports: readonly NodeReport[]): string => {
     const plan = planRecovery(reports);
     if (plan.kind !== "possible") return plan.kind;
@@ -91,7 +91,7 @@ Deno.test("planRecovery() sees a loss exactly when the missing are a majority of
   strictEqual(lossy([...four, ahead]), "loss");
 });
 
-Deno.test("planRecovery() counts a node in quarantine as a voter, and begins no cluster with it (V2)", () => {
+Deno.test("planRecovery() counts a quarantined node as a voter but does not recover from it (V2)", () => {
   const wrong = report("a", { of: 3, last: 9, isQuarantined: true });
   const right = report("b", { of: 3, last: 8 });
   strictEqual(planRecovery([wrong, right]).kind, "not_needed");
@@ -105,7 +105,7 @@ Deno.test("planRecovery() counts a node in quarantine as a voter, and begins no 
   match(outcome.kind === "refused" ? outcome.reason : "", /a is quarantined/);
 });
 
-Deno.test("planRecovery() refuses directories of two clusters, twice the same node, and none whole", () => {
+Deno.test("planRecovery() refuses two clusters, a duplicate node, and a set without an intact node", () => {
   const a = report("a", { of: 3, last: 9 });
   const other = report("b", { of: 3, last: 9 });
   const foreign = {
@@ -119,7 +119,7 @@ Deno.test("planRecovery() refuses directories of two clusters, twice the same no
   }
 });
 
-Deno.test("peersFor() writes after the very words, and refuses who is unknown, unseen, unfit, twice", () => {
+Deno.test("peersFor() requires the exact phrase and refuses unknown, uninspected, unusable and duplicate nodes", () => {
   const reports = [
     report("a", { of: 5, last: 9 }),
     report("b", { of: 5, last: 7 }),
@@ -137,7 +137,7 @@ Deno.test("peersFor() writes after the very words, and refuses who is unknown, u
   match(refusal(["d:4002"]), /not looked at/);
   match(refusal(["c:4002"]), /amnesic/);
   match(refusal(["a:4002", "a=new:4002"]), /twice/);
-  // Without the newest log more is lost than those words say.
+  // Leaving out the newest log loses more than that phrase confirms.
   match(refusal(["b:4002"]), /lose what only c, d, e, a had/);
   deepStrictEqual(peersFor(reports, { listed: ["a:4002", "b=new:4002"], accepted: words }), {
     kind: "write",
@@ -145,7 +145,7 @@ Deno.test("peersFor() writes after the very words, and refuses who is unknown, u
   });
 });
 
-Deno.test("reasonAgainstTrust() lets a wrong state go on only where none is right, in words that say so (V2)", () => {
+Deno.test("reasonAgainstTrust() allows a wrong database only if none is healthy and the phrase matches (V2)", () => {
   const wrong = { of: 3, last: 9, isQuarantined: true };
   const [a, b] = [report("a", wrong), report("b", { ...wrong, last: 10 })];
   const words = "go on with what a holds, right or wrong";
@@ -155,7 +155,7 @@ Deno.test("reasonAgainstTrust() lets a wrong state go on only where none is righ
   match(trust(all), new RegExp(`--accept-data-loss="${words}"`));
   strictEqual(trust(all, words), "trusted");
   deepStrictEqual(lastResorts(all).map(nameOf), ["b", "a", "c"]);
-  // Who was not seen may have a right one.
+  // A node that was not inspected may have a healthy database.
   match(trust([a, b], words), /right or wrong, without looking at c"/);
   match(trust([a, b], words, "c"), /c was not looked at/);
   const right = report("c", { of: 3, last: 3 });
@@ -165,7 +165,7 @@ Deno.test("reasonAgainstTrust() lets a wrong state go on only where none is righ
   match(trust([a, b, torn], words, "c"), /c is damaged, and cannot be read/);
 });
 
-Deno.test("parseReport() takes what was printed, and nothing else", () => {
+Deno.test("parseReport() accepts a printed report and nothing else", () => {
   const whole = report("a", { of: 3, last: 9 });
   deepStrictEqual(parseReport(JSON.stringify(whole)), whole);
   for (const text of ["", "{}", "[]", '{"format":2}', JSON.stringify({ ...whole, log: {} })]) {

@@ -1,6 +1,7 @@
 /**
- * Automatic restore (`--auto-restore`): a new cluster begins with the data of a backup. That is fetched and put into the
- * first state before the node is open: until then nobody reads or writes here, and after a crash it begins anew.
+ * Automatic restore (`--auto-restore`): initializes a new cluster from a backup. The backup is
+ * downloaded and loaded into the initial database before the node opens, so no client can read or
+ * write in the meantime. After a crash the restore starts over.
  */
 import { backupName, parseRestoreSettings, type RestoreSettings } from "../../backup/settings.ts";
 import { type BackupStorage, NotFoundError, UnansweredError } from "../../backup/storage.ts";
@@ -20,16 +21,18 @@ import type { Logger } from "../../telemetry/logger.ts";
 import { storageFor } from "./backups.ts";
 import { readSettings } from "../../os/deno_settings_file.ts";
 
-/** What the backup is called until the state has all of it. */
+/** The file name of the downloaded backup until it is fully loaded. */
 const FETCHED_NAME = "backup.sqlite";
 
-/** Pause until a storage is asked again that did not answer. */
+/** The delay before retrying a failed download. */
 const RETRY_MS = 5_000;
 
-/** Attempts before `continue_on_failure` accepts an error that is not known to be transient, such as 403 or a proxy's 404. */
+/**
+ * Attempts before `continue_on_failure` accepts an error that is not known to be transient, such as
+ * a 403 or a proxy's 404.
+ */
 const ATTEMPTS_MAX = 3;
 
-/** What a restore needs. */
 export interface RestoreOptions extends Omit<FillOptions, "from"> {
   readonly nodeId: string;
   readonly clock: Clock;
@@ -37,9 +40,9 @@ export interface RestoreOptions extends Omit<FillOptions, "from"> {
 }
 
 /**
- * Fills the first state of a new cluster, as the flag's file at `path` says.
- * @returns the marker to begin the log with; undefined when the cluster is to begin without data.
- * @throws {FatalError} (1) with what is wrong, unless the file says that it may begin so.
+ * Fills the initial database of a new cluster, using the settings file at `path`.
+ * @returns the snapshot record that starts the log; undefined if the cluster is to start empty.
+ * @throws {FatalError} (1) if the restore fails, unless the settings have `continue_on_failure`.
  */
 export async function restoreBackup(
   path: string,
@@ -47,28 +50,28 @@ export async function restoreBackup(
 ): Promise<LogMarker | undefined> {
   const text = await readSettings(path, "-auto-restore");
   const settings = parseRestoreSettings(text, Deno.env.toObject());
-  // Nothing else here needs the disk yet.
+  // Nothing else needs the disk yet, so no space is reserved.
   const tools = { nodeId, clock, assertRoom: () => undefined };
   const storage = await storageFor(settings.storage, tools);
   const { place } = storage;
-  // A backup that was whole when a crash came would take the room of this one.
+  // A download left by a crash would take up the space that this one needs.
   removeTransfers(target.dataDirectory);
   const folder = makeIncoming(target.dataDirectory);
-  logger.warn("Restores a backup, and serves nobody until it has all of it", { place });
+  logger.warn("Restoring a backup; no requests are served until it is complete", { place });
   try {
     const here = await storageFor({ type: "file", folder, name: FETCHED_NAME }, tools);
     const bytes = await fetchBackup({ settings, storage, here }, { clock, logger });
     const marker = await fillState({ ...target, from: here.place });
-    logger.warn("The cluster begins with the data of a backup", { place, bytes });
+    logger.warn("Cluster initialized from a backup", { place, bytes });
     return marker;
   } catch (error) {
     if (!(error instanceof Error) || error instanceof AssertionError) throw error;
     const reason = error.message;
-    // With a larger disk all of it could be had.
+    // A full disk is always fatal: a larger disk would allow a complete restore.
     if (!settings.continuesOnFailure || isCode(error, "disk_full")) {
       throw new FatalError(1, `Cannot restore ${place}: ${reason}`, { cause: error });
     }
-    logger.error("Cannot restore a backup: the cluster begins without data", { place, reason });
+    logger.error("Cannot restore the backup; starting the cluster without data", { place, reason });
     return undefined;
   } finally {
     await removeUnused(folder);
@@ -76,8 +79,9 @@ export async function restoreBackup(
 }
 
 /**
- * Asks until the timeout where the storage does not answer: a node may start before its network does, and a cluster would
- * begin without data for that. @returns the size of the database file, which is `here` then.
+ * Downloads the backup into `here`. An unreachable storage is retried until the timeout: a node may
+ * start before its network, which must not result in an empty cluster.
+ * @returns the size of the database file.
  */
 async function fetchBackup({ settings, storage, here }: {
   readonly settings: RestoreSettings;
@@ -98,14 +102,14 @@ async function fetchBackup({ settings, storage, here }: {
       if (!(error instanceof UnansweredError)) attemptsLeft -= 1;
       if (attemptsLeft === 0) throw error;
       reason = error.message;
-      logger.warn("Cannot fetch the backup, and tries again", { place: storage.place, reason });
+      logger.warn("Cannot download the backup; retrying", { place: storage.place, reason });
     }
   }
 }
 
 function lateError({ timeoutMs }: RestoreSettings, reason: string): Error {
-  const text = `it has not come within ${
+  const text = `the download did not finish within ${
     formatDuration(timeoutMs)
-  }, the timeout of -auto-restore's file`;
+  }, the timeout in the -auto-restore file`;
   return new Error(reason === "" ? text : `${text}: ${reason}`);
 }

@@ -1,5 +1,5 @@
 /**
- * Automatic backups of this process: from the flag's file to what makes them.
+ * Builds the automatic backup service from the `-auto-backup` file.
  */
 import { AutoBackup } from "../../backup/auto_backup.ts";
 import { FolderStorage, type FolderTools } from "../../backup/folder_storage.ts";
@@ -12,7 +12,7 @@ import { assertBackupRoom } from "../../state_machine/backup/backup_space.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { readSettings } from "../../os/deno_settings_file.ts";
 
-/** As the file at `path` says. @throws {FatalError} (1) when it cannot be used. */
+/** @throws {FatalError} (1) if the file at `path` is unreadable or invalid. */
 export async function openAutoBackup(
   path: string,
   { nodeId, dataDirectory, ...tools }: Pick<Config, "nodeId" | "dataDirectory"> & {
@@ -22,13 +22,13 @@ export async function openAutoBackup(
 ): Promise<AutoBackup> {
   const text = await readSettings(path, "-auto-backup");
   const settings = parseBackupSettings(text, Deno.env.toObject());
-  // The folder may be on the disk that log and database need to go on.
+  // The backup directory may be on the disk whose free space the log and the database need.
   const assertRoom = (sizeBytes: number): void => assertBackupRoom(dataDirectory, sizeBytes);
   const storage = await storageFor(settings.storage, { nodeId, assertRoom, clock: tools.clock });
   return new AutoBackup({ ...tools, settings, storage });
 }
 
-/** Opens nothing yet. */
+/** Creates the storage client without opening any file or connection. */
 export async function storageFor(
   settings: StorageSettings,
   tools: Pick<FolderTools, "nodeId" | "assertRoom"> & { readonly clock: Clock },
@@ -36,7 +36,7 @@ export async function storageFor(
   if (settings.type === "file") {
     return new FolderStorage(settings, { ...tools, fileSystem: new DenoFileSystem() });
   }
-  // Loaded only where backups go to S3.
+  // Imported lazily: only S3 backups need it.
   const { S3Storage } = await import("../../backup/s3_storage.ts");
   return new S3Storage(settings, tools.clock);
 }

@@ -1,5 +1,5 @@
 /**
- * Change data capture of this process: from the flag to what sends the changes.
+ * Builds the change data capture (CDC) feed from the `-cdc-config` flag.
  */
 import { ChangeFeed, type Destination } from "../../cdc/change_feed.ts";
 import { HttpDestination } from "../../cdc/http_destination.ts";
@@ -21,7 +21,7 @@ import { readSettings } from "../../os/deno_settings_file.ts";
 
 const FLAG = "-cdc-config";
 
-/** As `flag` says: a URL, `stdout`, or the path of a file. @throws {FatalError} (1) when it cannot be used. */
+/** `flag` is a URL, `stdout` or the path of a file. @throws {FatalError} (1) if it is invalid. */
 export async function openChangeFeed(
   flag: string,
   { nodeId, ...tools }: Pick<Config, "nodeId"> & { readonly clock: Clock; readonly logger: Logger },
@@ -41,7 +41,7 @@ async function destinationOf({ endpoint, timeoutMs, tls }: FeedSettings): Promis
   return { place: STDOUT, send: print };
 }
 
-/** Not at once: whoever reads may be slow, and the node must not wait. */
+/** Writes asynchronously, so that a slow consumer does not block the node. */
 async function print(body: string): Promise<void> {
   const bytes = new TextEncoder().encode(`${body}\n`);
   for (let done = 0; done < bytes.length;) done += await Deno.stdout.write(bytes.subarray(done));

@@ -1,5 +1,5 @@
 /**
- * What `tls` in the file of -cdc-config does: whom the node believes, and who it is itself.
+ * The `tls` settings of the -cdc-config file: server verification and the client certificate.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import type { ChangeFeed } from "../../cdc/change_feed.ts";
@@ -16,7 +16,7 @@ const SERVER = makeTestCertificate({
   hosts: ["webhook.example.com"],
 });
 
-/** An endpoint whose certificate is for another name, and files. */
+/** An endpoint whose certificate is for a different host name, and a directory for files. */
 class Setup implements AsyncDisposable {
   readonly #folder = new TemporaryFolder();
   readonly #server: Deno.HttpServer<Deno.NetAddr>;
@@ -47,7 +47,7 @@ class Setup implements AsyncDisposable {
     return await openChangeFeed(path, { nodeId: "a", clock: new DenoClock(), logger });
   }
 
-  /** Sends one change. @returns why it did not arrive. */
+  /** Sends one change event. @returns the error if it was not delivered. */
   async send(tls: { readonly [member: string]: unknown }): Promise<unknown> {
     const feed = await this.open(tls);
     const stop = new AbortController();
@@ -68,7 +68,7 @@ class Setup implements AsyncDisposable {
   }
 }
 
-Deno.test("openChangeFeed() believes an endpoint by its authority and name, unless it is told to believe any", async () => {
+Deno.test("openChangeFeed() verifies the endpoint's CA and name unless verification is disabled", async () => {
   await using setup = new Setup();
   const ca = setup.file("ca.pem", AUTHORITY.certificate);
   const named = { ca_cert_file: ca, server_name: "webhook.example.com" };
@@ -79,7 +79,7 @@ Deno.test("openChangeFeed() believes an endpoint by its authority and name, unle
   strictEqual(setup.receivedCount, 2);
 });
 
-Deno.test("openChangeFeed() names the file in PEM that it cannot use", async () => {
+Deno.test("openChangeFeed() names the PEM file that it cannot use", async () => {
   await using setup = new Setup();
   const bad = setup.file("bad.pem", "nothing");
   const certificate = setup.file("own.pem", SERVER.certificate);

@@ -1,13 +1,13 @@
 /**
- * The database of this node as upkeep (src/upkeep) uses it while the node leads: reads on its own data, writes like a
- * client's.
+ * Adapts this node's database for the maintenance scheduler (src/maintenance), which runs on the
+ * leader. Reads are local; writes are replicated like a client's.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Answer, ExecuteRequest, QueryRequest } from "../../command/request.ts";
 import type { Database } from "../../node/database.ts";
 import type { UpkeepSource } from "../../maintenance/scheduler.ts";
 
-/** Not a client's: those count from 1. */
+/** Cannot collide with a client's request: their ids start at 1. */
 const REQUEST_ID = 0;
 
 const WRITE = { transaction: false, format: 0, timeoutMs: 0 } as const satisfies Partial<
@@ -18,7 +18,7 @@ const READ = {
   id: REQUEST_ID,
   transaction: false,
   format: 0,
-  // So nothing is begun where no majority is left that could take a write.
+  // A weak read fails without a quorum, so no job starts whose write could not commit.
   level: "weak",
   freshnessMs: 0,
   freshnessStrict: false,
@@ -30,7 +30,6 @@ interface Result {
   readonly error?: string;
 }
 
-/** See the file's header. */
 export class UpkeptDatabase implements UpkeepSource {
   readonly #database: Database;
 
@@ -58,7 +57,7 @@ export class UpkeptDatabase implements UpkeepSource {
   }
 
   async write(statements: readonly string[]): Promise<void> {
-    // Another leader, to which this would be passed on, has its own work.
+    // Do not forward the write: a new leader runs its own maintenance.
     this.#database.require().node.assertWritable();
     const results = await resultsOf(
       this.#database.execute({ ...WRITE, body: bodyOf(statements) }),

@@ -1,6 +1,6 @@
 /**
- * Comparing this node's state with the others', and replacing a wrong one (rules V1, V2): composition, log messages,
- * and facts for /status.
+ * Wires up the consistency check (V1), which compares this node's database with the other replicas,
+ * and quarantine (V2), which replaces a diverged one. Also holds their log messages and status.
  */
 import { FatalError, notLeader, OperatingError } from "../../base/errors.ts";
 import { logIndex, type NodeId } from "../../base/ids.ts";
@@ -20,16 +20,16 @@ import type { Logger } from "../../telemetry/logger.ts";
 import type { ReportDigestRequest } from "../../transport/rpc/peer_calls.ts";
 import type { PeerPort } from "../peer_port.ts";
 
-/** How often the members' states are compared (rule V1). */
+/** The interval between consistency checks (V1). */
 const COMPARE_INTERVAL_MS = 20_000;
 
-/** How long members are waited for once the leader has its own digest. */
+/** How long the leader waits for the members' digests once it has its own. */
 const COMPARE_WAIT_MS = 15_000;
 
-/** How long a call about the state of a replica may take. */
+/** Timeout for reporting a digest or requesting a snapshot. */
 const REPLICA_CALL_MS_MAX = 5_000;
 
-/** How long another voter may take to say whether it is in quarantine. */
+/** Timeout for asking another voter whether it is quarantined. */
 const CENSUS_CALL_MS_MAX = 1_000;
 
 const TIMES = { intervalMs: COMPARE_INTERVAL_MS, waitMs: COMPARE_WAIT_MS };
@@ -37,20 +37,19 @@ const CENSUS_TIMEOUT = { timeoutMs: CENSUS_CALL_MS_MAX };
 const REPORT_TIMEOUT = { timeoutMs: REPLICA_CALL_MS_MAX };
 
 const UNDECIDED_STOP =
-  "Cannot go on: replicas differ, nobody knows which of them is right, and --on-divergence=stop was given; " +
-  "start the nodes with --on-divergence=serve to read what each of them holds";
+  "Stopping because of --on-divergence=stop: replicas have diverged and no majority agrees on the data; " +
+  "start the nodes with --on-divergence=serve to read the data of each one";
 
 const QUARANTINED =
-  "This node's state differs from the others': it serves no reads until it is renewed";
+  "This node's database differs from the other replicas; it is quarantined and serves no reads until it is re-seeded";
 
 const MISSED =
-  "This node's state was not compared with the others' for minutes: it is too large for the writes that come " +
-  "meanwhile and the room that is left beside it";
+  "This node has missed consistency checks for minutes: its database is too large for the current write rate " +
+  "and the available free space";
 
 const GIVEN_UP =
-  "This node serves reads again though its state differed: no majority is left that could be right";
+  "This node is serving reads again although its database diverged: no healthy majority is left";
 
-/** What it is made of. */
 export interface ReplicasOptions {
   readonly node: Node;
   readonly peers: Peers;
@@ -61,12 +60,12 @@ export interface ReplicasOptions {
   readonly store: HealthFile;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** What a node does that differs from others when nobody knows who is right. */
+  /** What a node does when replicas diverge and no majority agrees. */
   readonly onDivergence: "serve" | "stop";
   readonly onFatal: (error: unknown) => void;
 }
 
-/** See the file's header. One per node; made before it starts. */
+/** One per node. Must be created before the node starts. */
 export class Replicas {
   readonly watch: ReplicaWatch;
   readonly quarantine: Quarantine;
@@ -104,21 +103,24 @@ export class Replicas {
     }
   }
 
-  /** A member's report. @throws {OperatingError} `not_leader`. */
+  /** Handles a member's digest report. @throws {OperatingError} `not_leader`. */
   hear(from: NodeId, { index, resultChain, content }: ReportDigestRequest): void {
     if (!this.#options.node.isLeader) throw notLeader();
     this.watch.hear(from, { index: logIndex(index), resultChain, content } satisfies StateDigest);
   }
 
-  /** A member wants this leader's state. @throws {OperatingError} `not_leader`, `not_ready`, `conflict`. */
+  /**
+   * Handles a member's request to be re-seeded from this leader's database.
+   * @throws {OperatingError} `not_leader`, `not_ready`, `conflict`.
+   */
   async sendState(to: NodeId, indexMin: number): Promise<void> {
     const { node, peers } = this.#options;
     if (!node.isLeader) throw notLeader();
-    // Nobody writes: without another entry the copy would be no further than the member is.
+    // On an idle cluster, add an entry: the snapshot would not be ahead of the member otherwise.
     if (node.appliedIndex < indexMin) await node.barrier();
     const { term } = node.loop.raft;
     const isSent = peers.maybeSendState({ from: node.id, to, term, indexMin: logIndex(indexMin) });
-    if (!isSent) throw new OperatingError("not_ready", "The copy of the state is being made");
+    if (!isSent) throw new OperatingError("not_ready", "The snapshot is still being created");
   }
 
   /** For /status. */
@@ -186,8 +188,9 @@ export class Replicas {
   #tellChange(change: QuarantineChange): void {
     const { logger } = this.#options;
     const facts = { index: String(change.index) };
-    if (change.kind === "left") logger.warn("The state of this node was renewed", facts);
-    else if (change.kind === "given_up") logger.error(GIVEN_UP, facts);
+    if (change.kind === "left") {
+      logger.warn("This node's database was re-seeded from a snapshot", facts);
+    } else if (change.kind === "given_up") logger.error(GIVEN_UP, facts);
     else if (change.kind === "stranded") logger.error(STRANDED_ADVICE, facts);
     else logger.error(QUARANTINED, facts);
   }
@@ -199,7 +202,7 @@ export class Replicas {
       case "differs":
         return logger.error("Replicas differ", { index, digests: textOf(alarm.digests) });
       case "results":
-        return logger.error("Replicas came to one content by different results", {
+        return logger.error("Replicas have the same data but produced different write results", {
           index,
           chains: textOf(alarm.chains),
         });
@@ -209,7 +212,7 @@ export class Replicas {
           members: this.#namesOf(alarm.members).join(" "),
         });
       case "undecided":
-        return logger.error("Replicas differ, and nobody knows which of them is right", { index });
+        return logger.error("Replicas differ, and no majority agrees on the data", { index });
     }
   }
 }
