@@ -9,8 +9,10 @@ import { print } from "./src/cli/print.ts";
 /** The oldest Deno with all the HTTP/2 features that the peer transport needs. */
 const DENO_VERSION_MIN = [2, 9] as const;
 
-/** Words that users may try as commands, with a hint. They must not be taken for data directories. */
-const ELSEWHERE: ReadonlyMap<string | undefined, string> = new Map([
+/**
+ * Words that users may try as commands, with a hint. They must not be taken for data directories.
+ */
+const COMMAND_HINTS: ReadonlyMap<string | undefined, string> = new Map([
   ["backup", "use .backup FILE in dust shell"],
   ["restore", "use .restore FILE in dust shell"],
   ["boot", "send the file to POST /boot"],
@@ -68,7 +70,7 @@ async function run({ argv, environment }: Invocation): Promise<number> {
       return print(Deno.stderr, `${processVersion()}\n`);
     }
     default: {
-      const instead = ELSEWHERE.get(first);
+      const instead = COMMAND_HINTS.get(first);
       if (instead !== undefined) {
         const text = `No such command: dust ${first}; ${instead}`;
         return print(Deno.stderr, `${text} (for a data directory of that name: ./${first})\n`, 2);
@@ -79,14 +81,14 @@ async function run({ argv, environment }: Invocation): Promise<number> {
   }
 }
 
-function isOldRuntime(): boolean {
+function isOldDeno(): boolean {
   const [major = 0, minor = 0] = Deno.version.deno.split(".").map(Number);
   const [majorMin, minorMin] = DENO_VERSION_MIN;
   return major < majorMin || (major === majorMin && minor < minorMin);
 }
 
 if (import.meta.main) {
-  if (isOldRuntime()) {
+  if (isOldDeno()) {
     print(
       Deno.stderr,
       `Dust needs Deno ${

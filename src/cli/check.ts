@@ -11,14 +11,14 @@ import { switchFlag, textFlag } from "../config/flag.ts";
 import { formatFlags } from "../config/flag_help.ts";
 import { parseFlags } from "../config/flag_parser.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
-import { inspect, InspectionRefusal } from "../server/recovery/inspection.ts";
+import { inspect, InspectionError } from "../server/recovery/inspection.ts";
 import { type NodeReport, reportText } from "../server/recovery/inspection_report.ts";
 import { print } from "./print.ts";
 
 const CHECK = "Check";
 
 /** Flags shared by the commands that inspect data directories. */
-export const LOOK_FLAGS = {
+export const INSPECTION_FLAGS = {
   "json": switchFlag({ group: CHECK, meaning: "Print one line of JSON per directory" }),
   "ram-dir": textFlag({
     group: CHECK,
@@ -44,22 +44,26 @@ const USAGE = "Usage: dust check [flags] DATA_DIR";
 
 /** Runs the command. @returns the exit status. */
 export async function check(argv: readonly string[]): Promise<number> {
-  const parsed = parseFlags(LOOK_FLAGS, { argv, environment: {}, environmentPrefix: undefined });
+  const parsed = parseFlags(INSPECTION_FLAGS, {
+    argv,
+    environment: {},
+    environmentPrefix: undefined,
+  });
   if (parsed.kind === "help") return print(Deno.stdout, help(), 0);
-  if (parsed.kind === "wrong") return refuseUsage(parsed.message, USAGE);
+  if (parsed.kind === "wrong") return usageError(parsed.message, USAGE);
   const [directory, excess] = parsed.operands;
-  if (directory === undefined) return refuseUsage("No data directory given", USAGE);
-  if (excess !== undefined) return refuseUsage(`Unexpected argument: ${excess}`, USAGE);
-  return await orRefused(async () => {
-    const report = await look(directory, parsed.values);
+  if (directory === undefined) return usageError("No data directory given", USAGE);
+  if (excess !== undefined) return usageError(`Unexpected argument: ${excess}`, USAGE);
+  return await runReportingErrors(async () => {
+    const report = await inspectDirectory(directory, parsed.values);
     const text = parsed.values.json ? `${JSON.stringify(report)}\n` : reportText(report);
     const isDamaged = report.parts.some(({ status }) => status === "damaged");
     return print(Deno.stdout, text, isDamaged ? 1 : 0);
   });
 }
 
-/** Inspects one directory, printing progress. @throws {InspectionRefusal} @throws {FatalError} */
-export async function look(
+/** Inspects one directory, printing progress. @throws {InspectionError} @throws {FatalError} */
+export async function inspectDirectory(
   directory: string,
   values: { readonly "ram-dir": string; readonly "sqlite-lib": string },
 ): Promise<NodeReport> {
@@ -79,7 +83,7 @@ export async function look(
 }
 
 /** Runs a command and prints an expected failure as one line. @returns the exit status. */
-export async function orRefused(command: () => Promise<number>): Promise<number> {
+export async function runReportingErrors(command: () => Promise<number>): Promise<number> {
   try {
     return await command();
   } catch (error) {
@@ -87,7 +91,7 @@ export async function orRefused(command: () => Promise<number>): Promise<number>
       const text = `fatal: Cannot read: ${error.message}; run as the node's user\n`;
       return print(Deno.stderr, text, EXIT_FORBIDDEN);
     }
-    if (!(error instanceof InspectionRefusal || error instanceof FatalError)) throw error;
+    if (!(error instanceof InspectionError || error instanceof FatalError)) throw error;
     return print(Deno.stderr, `fatal: ${error.message}\n`, error.exitStatus);
   }
 }
@@ -98,7 +102,7 @@ function isForbidden(error: unknown): error is Error {
 }
 
 /** Prints a usage error. @returns the exit status. */
-export function refuseUsage(message: string, usage: string): number {
+export function usageError(message: string, usage: string): number {
   return print(Deno.stderr, `${message}\n${usage}\n`, EXIT_USAGE);
 }
 
@@ -115,5 +119,5 @@ in-memory database, which has a checksum, but not in an --on-disk database.
 Exit status: 0 no damage, 1 damage found, 64 usage error, 66 no data, 74 I/O error, 75 the node is
 running or has an unfinished recovery, 77 the files belong to another user.
 
-${formatFlags(LOOK_FLAGS)}`;
+${formatFlags(INSPECTION_FLAGS)}`;
 }

@@ -16,20 +16,20 @@ import { formatFlags } from "../config/flag_help.ts";
 import { parseFlags } from "../config/flag_parser.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
-import { look, LOOK_FLAGS, orRefused, refuseUsage } from "./check.ts";
-import { InspectionRefusal } from "../server/recovery/inspection.ts";
+import { inspectDirectory, INSPECTION_FLAGS, runReportingErrors, usageError } from "./check.ts";
+import { InspectionError } from "../server/recovery/inspection.ts";
 import { nameOf, type NodeReport, parseReport } from "../server/recovery/inspection_report.ts";
 import { repairLog } from "../server/recovery/log_repair.ts";
 import { print } from "./print.ts";
 import {
-  assertOwn,
-  factsOf,
+  assertSameUser,
+  statIfExists,
   trustState,
   writePeersFile,
 } from "../server/recovery/recovery_files.ts";
 import { overview } from "../server/recovery/recovery_overview.ts";
 import {
-  type PeerLine,
+  type PeerEntry,
   peersFor,
   planRecovery,
   reasonAgainstTrust,
@@ -59,13 +59,13 @@ const RECOVER_FLAGS = {
     placeholder: "WORDS",
     meaning: "Confirm possible data loss with the exact phrase that the command printed",
   }),
-  ...LOOK_FLAGS,
+  ...INSPECTION_FLAGS,
 } as const;
 
 const USAGE = "Usage: dust recover [flags] DATA_DIR|REPORT...";
 
 /** The result of inspecting one operand. */
-interface Looked {
+interface InspectedOperand {
   readonly report: NodeReport;
   /** Undefined for a report from another machine. */
   readonly directory: string | undefined;
@@ -77,57 +77,57 @@ interface Looked {
 export async function recover(argv: readonly string[]): Promise<number> {
   const parsed = parseFlags(RECOVER_FLAGS, { argv, environment: {}, environmentPrefix: undefined });
   if (parsed.kind === "help") return print(Deno.stdout, help(), 0);
-  if (parsed.kind === "wrong") return refuseUsage(parsed.message, USAGE);
+  if (parsed.kind === "wrong") return usageError(parsed.message, USAGE);
   const { values, operands } = parsed;
-  if (operands.length === 0) return refuseUsage("No data directory given", USAGE);
+  if (operands.length === 0) return usageError("No data directory given", USAGE);
   const listed = values["write-peers"];
   const accepted = values["accept-data-loss"];
   if (parsed.given.has("write-peers") && listed.length === 0) {
-    return refuseUsage("-write-peers requires at least one node", USAGE);
+    return usageError("-write-peers requires at least one node", USAGE);
   }
   const trusted = values.trust;
   if (trusted !== "" && listed.length > 0) {
-    return refuseUsage("-trust and -write-peers cannot be combined", USAGE);
+    return usageError("-trust and -write-peers cannot be combined", USAGE);
   }
   if (values["cut-log"]) {
     const [directory, excess] = operands;
     if (directory === undefined || excess !== undefined || trusted !== "" || listed.length > 0) {
-      return refuseUsage(
+      return usageError(
         "-cut-log takes one data directory and cannot be combined with -trust or -write-peers",
         USAGE,
       );
     }
-    return await orRefused(() => cutLog(directory, { ...values, accepted }));
+    return await runReportingErrors(() => cutLog(directory, { ...values, accepted }));
   }
   if (accepted !== "" && listed.length === 0 && trusted === "") {
-    return refuseUsage("-accept-data-loss requires -write-peers, -trust or -cut-log", USAGE);
+    return usageError("-accept-data-loss requires -write-peers, -trust or -cut-log", USAGE);
   }
-  return await orRefused(async () => {
-    const looked: Looked[] = [];
-    for (const operand of operands) looked.push(await lookAt(operand, values));
+  return await runReportingErrors(async () => {
+    const inspected: InspectedOperand[] = [];
+    for (const operand of operands) inspected.push(await inspectOperand(operand, values));
     if (trusted !== "" || listed.length > 0) {
-      for (const { directory } of looked) await assertOwn(directory);
+      for (const { directory } of inspected) await assertSameUser(directory);
     }
-    const reports = looked.map(({ report }) => report);
+    const reports = inspected.map(({ report }) => report);
     const text = values.json
       ? reports.map((report) => `${JSON.stringify(report)}\n`).join("")
-      : overview(looked.map(({ report, place }) => ({ ...report, directory: place })));
+      : overview(inspected.map(({ report, place }) => ({ ...report, directory: place })));
     print(Deno.stdout, text, 0);
-    if (trusted !== "") return await trust(looked, { name: trusted, accepted });
+    if (trusted !== "") return await trust(inspected, { name: trusted, accepted });
     if (listed.length === 0) return planRecovery(reports).kind === "impossible" ? 1 : 0;
     const outcome = peersFor(reports, { listed, accepted });
     if (outcome.kind === "refused") {
       return print(Deno.stderr, `fatal: Cannot recover: ${outcome.reason}\n`, 1);
     }
-    return await writePeers(looked, { peers: outcome.peers, isQuiet: values.json });
+    return await writePeers(inspected, { peers: outcome.peers, isQuiet: values.json });
   });
 }
 
 async function cutLog(
   directory: string,
-  { accepted, ...values }: Parameters<typeof look>[1] & { readonly accepted: string },
+  { accepted, ...values }: Parameters<typeof inspectDirectory>[1] & { readonly accepted: string },
 ): Promise<number> {
-  await assertOwn(directory);
+  await assertSameUser(directory);
   const { signal } = new AbortController();
   const sqlite = await prepareLibrary({ path: values["sqlite-lib"], signal });
   if (sqlite === undefined) throw new FatalError(1, "Cannot recover: stopped");
@@ -144,17 +144,17 @@ async function cutLog(
     : print(Deno.stderr, `fatal: Cannot recover ${directory}: ${text}\n`, 1);
 }
 
-async function lookAt(
+async function inspectOperand(
   operand: string,
-  values: Parameters<typeof look>[1],
-): Promise<Looked> {
-  const facts = await factsOf(operand);
-  if (facts?.isFile !== true) {
-    return { report: await look(operand, values), directory: operand, place: operand };
+  values: Parameters<typeof inspectDirectory>[1],
+): Promise<InspectedOperand> {
+  const info = await statIfExists(operand);
+  if (info?.isFile !== true) {
+    return { report: await inspectDirectory(operand, values), directory: operand, place: operand };
   }
   const report = parseReport(await Deno.readTextFile(operand));
   if (report === undefined) {
-    throw new InspectionRefusal(66, `Cannot use ${operand}: not a report from dust check --json`);
+    throw new InspectionError(66, `Cannot use ${operand}: not a report from dust check --json`);
   }
   const place = `${report.directory} on the machine of ${operand}`;
   return { report, directory: undefined, place };
@@ -162,13 +162,13 @@ async function lookAt(
 
 /** Marks the chosen node's database as healthy, effective at its next start. */
 async function trust(
-  looked: readonly Looked[],
+  inspected: readonly InspectedOperand[],
   request: { readonly name: string; readonly accepted: string },
 ): Promise<number> {
-  const reason = reasonAgainstTrust(looked.map(({ report }) => report), request);
+  const reason = reasonAgainstTrust(inspected.map(({ report }) => report), request);
   if (reason !== undefined) return print(Deno.stderr, `fatal: Cannot recover: ${reason}\n`, 1);
   const { name } = request;
-  const chosen = looked.find(({ report }) => nameOf(report) === name);
+  const chosen = inspected.find(({ report }) => nameOf(report) === name);
   if (chosen?.directory === undefined || chosen.report.log === null) {
     const text =
       `fatal: Cannot recover: ${name} is on another machine; run this command there, with ` +
@@ -183,8 +183,8 @@ async function trust(
 }
 
 async function writePeers(
-  looked: readonly Looked[],
-  { peers, isQuiet }: { readonly peers: readonly PeerLine[]; readonly isQuiet: boolean },
+  inspected: readonly InspectedOperand[],
+  { peers, isQuiet }: { readonly peers: readonly PeerEntry[]; readonly isQuiet: boolean },
 ): Promise<number> {
   const say = (text: string): void => {
     print(isQuiet ? Deno.stderr : Deno.stdout, `${text}\n`, 0);
@@ -193,7 +193,7 @@ async function writePeers(
   const missing: string[] = [];
   say("");
   for (const { id } of peers) {
-    const directory = looked.find(({ report }) => nameOf(report) === id)?.directory;
+    const directory = inspected.find(({ report }) => nameOf(report) === id)?.directory;
     if (directory === undefined) missing.push(id);
     else say(`written: ${await writePeersFile(directory, text)}`);
   }

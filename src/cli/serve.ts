@@ -2,7 +2,7 @@
  * `dust serve`: parses the flags and the environment, then runs a node (server/run_node.ts).
  */
 import { parseConfig } from "../config/config.ts";
-import { tell } from "../server/output.ts";
+import { tryWrite } from "../server/output.ts";
 import { runNode } from "../server/run_node.ts";
 import { processVersion } from "./version.ts";
 
@@ -17,13 +17,13 @@ export async function serve(
   const outcome = parseConfig({ argv, environment });
   switch (outcome.kind) {
     case "version":
-      tell(Deno.stderr, `${processVersion()}\n`);
+      tryWrite(Deno.stderr, `${processVersion()}\n`);
       return 0;
     case "help":
-      tell(Deno.stdout, outcome.text);
+      tryWrite(Deno.stdout, outcome.text);
       return 0;
     case "refused":
-      tell(Deno.stderr, `${outcome.text}\n`);
+      tryWrite(Deno.stderr, `${outcome.text}\n`);
       return outcome.status;
     case "run":
       return await runNode(outcome, environment);

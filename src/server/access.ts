@@ -13,21 +13,21 @@ import type { WriteJudge } from "../node/database.ts";
 import type { ForwardRequest, JoinRequest, PeerRequest } from "../transport/rpc/peer_calls.ts";
 
 /** The permissions that each administrative request needs, and the error without them. */
-const ORDERS = {
+const ADMIN_REQUESTS = {
   remove: { permissions: ["remove"], refusal: "remote remove node not authorized" },
   transfer_leader: { permissions: ["leader-ops"], refusal: "remote stepdown not authorized" },
   set_time: { permissions: ["leader-ops"], refusal: "remote time not authorized" },
   snapshot_now: { permissions: ["snapshot"], refusal: "remote snapshot not authorized" },
-} as const satisfies Partial<Record<PeerRequest["kind"], Needed>>;
+} as const satisfies Partial<Record<PeerRequest["kind"], Requirement>>;
 
-interface Needed {
+interface Requirement {
   readonly permissions: readonly Permission[];
   readonly refusal: string;
 }
 
-const EXECUTE: Needed = { permissions: ["execute"], refusal: "remote Execute not authorized" };
-const QUERY: Needed = { permissions: ["query"], refusal: "remote query not authorized" };
-const REQUEST: Needed = {
+const EXECUTE: Requirement = { permissions: ["execute"], refusal: "remote Execute not authorized" };
+const QUERY: Requirement = { permissions: ["query"], refusal: "remote query not authorized" };
+const REQUEST: Requirement = {
   permissions: ["query", "execute"],
   refusal: "remote Request not authorized",
 };
@@ -39,13 +39,13 @@ export class Access {
   /** The `Authorization` value with which this node joins a cluster (`--join-as`), if any. */
   readonly credentials: string | undefined;
   /** Authorizes one forwarded write. Undefined if authentication is disabled. */
-  readonly judgeWrite: WriteJudge | undefined;
+  readonly authorizeWrite: WriteJudge | undefined;
 
   /** @throws {FatalError} (1) if `joinAs` is not a user that a node can join as. */
   constructor(users: Users | undefined, joinAs: string | undefined) {
     this.users = users;
     this.credentials = joinAs === undefined ? undefined : users?.authorizationOf(joinAs);
-    this.judgeWrite = users === undefined ? undefined : async (credentials, { hasRows }) => {
+    this.authorizeWrite = users === undefined ? undefined : async (credentials, { hasRows }) => {
       // /db/load is forwarded as an ordinary write, and a user who may load can write anything.
       if (!hasRows && await users.allows(credentials, ["load"])) return;
       await users.assertAllows(credentials, hasRows ? REQUEST : EXECUTE);
@@ -53,14 +53,14 @@ export class Access {
   }
 
   /** Authorizes a forwarded administrative request. */
-  async assertOrder(
-    { kind, credentials }: Extract<PeerRequest, { readonly kind: keyof typeof ORDERS }>,
+  async authorizeAdmin(
+    { kind, credentials }: Extract<PeerRequest, { readonly kind: keyof typeof ADMIN_REQUESTS }>,
   ): Promise<void> {
-    await this.users?.assertAllows(credentials, ORDERS[kind]);
+    await this.users?.assertAllows(credentials, ADMIN_REQUESTS[kind]);
   }
 
-  /** Authorizes a forwarded read. Writes are authorized one by one, by `judgeWrite`. */
-  async assertRead({ work, credentials }: ForwardRequest): Promise<void> {
+  /** Authorizes a forwarded read. Writes are authorized one by one, by `authorizeWrite`. */
+  async authorizeRead({ work, credentials }: ForwardRequest): Promise<void> {
     if (work.kind !== "query" && work.kind !== "request") return;
     await this.users?.assertAllows(credentials, work.kind === "query" ? QUERY : REQUEST);
   }
@@ -69,7 +69,7 @@ export class Access {
    * Authorizes a join request. `known` is the node's membership row, if it has one: a member may
    * change its name and address without permission, but a read replica may not become a voter.
    */
-  async assertJoin(request: JoinRequest, known: MemberRow | undefined): Promise<void> {
+  async authorizeJoin(request: JoinRequest, known: MemberRow | undefined): Promise<void> {
     const { isReadOnly, credentials } = request;
     if (known !== undefined && (isReadOnly || !known.isReadOnly)) return;
     const permission = isReadOnly ? "join-read-only" : "join";
@@ -77,7 +77,7 @@ export class Access {
   }
 
   /** Authorizes a request for this node's bootstrap promise. */
-  async assertPledge(credentials: string | undefined): Promise<void> {
+  async authorizePromise(credentials: string | undefined): Promise<void> {
     await this.#assertMember(credentials, "join");
   }
 

@@ -1,6 +1,6 @@
 /**
- * Wires an open node to the components that make it part of a cluster: peers, membership, dead-leader
- * detection, request forwarding, integrity checks and operator warnings.
+ * Wires an open node to the components that make it part of a cluster: peers, membership,
+ * dead-leader detection, request forwarding, integrity checks and operator warnings.
  */
 import { notLeader, OperatingError } from "../base/errors.ts";
 import { type LogIndex, type NodeId, nodeId } from "../base/ids.ts";
@@ -17,7 +17,7 @@ import { FullDisk } from "../node/status/full_disk.ts";
 import { type ForwardedWork, Forwarding, type LeaderCalls } from "../node/forwarding/forwarding.ts";
 import { LeaderChanges } from "../node/status/leader_changes.ts";
 import { LeaderlessAlarm } from "../node/status/leaderless_alarm.ts";
-import { MemberAlarm, type SeenMember } from "../node/status/member_alarm.ts";
+import { MemberAlarm, type MemberReachability } from "../node/status/member_alarm.ts";
 import { LeaderWatch } from "../node/membership/leader_watch.ts";
 import { LogScrubber } from "../node/integrity/log_scrubber.ts";
 import { Membership } from "../node/membership/membership.ts";
@@ -36,7 +36,7 @@ import { removeOldExtensions } from "../state_machine/extensions/extensions.ts";
 import type { OpenedData } from "./data_directory/data_directory.ts";
 import { joinRequest } from "./bootstrap/join.ts";
 import type { PeerPort } from "./peer_port.ts";
-import { Replicas } from "./services/replica_integrity.ts";
+import { ReplicaIntegrity } from "./services/replica_integrity.ts";
 import type { Logger } from "../telemetry/logger.ts";
 
 const IDENTIFY = { kind: "identify" } as const;
@@ -51,7 +51,7 @@ const NO_LEADER =
   "No leader, so writes are unavailable: a majority of the voters must be up and connected; if they are " +
   "permanently lost, run dust recover";
 
-const NOT_REACHED =
+const NOT_CONTACTED =
   "No leader has contacted this node, although it can reach all other members: check that its advertised address is " +
   "reachable and matches its certificate, and see the other members' logs";
 
@@ -82,7 +82,7 @@ export class ClusterNode {
   readonly leaderWatch: LeaderWatch;
   readonly forwarding: Forwarding;
   readonly view: ClusterView;
-  readonly replicas: Replicas;
+  readonly replicas: ReplicaIntegrity;
   readonly scrubber: LogScrubber;
   readonly stateScrubber: StateScrubber;
   readonly database: Database;
@@ -133,20 +133,20 @@ export class ClusterNode {
       version: DUST_VERSION,
       votersMin: options.votersMin,
       ask: async (row, { timeoutMs }) => {
-        const said = await port.call<"identify">(port.addressOf(row), IDENTIFY, { timeoutMs });
-        const { apiUrl, version, name, incarnation } = said.identity;
+        const response = await port.call<"identify">(port.addressOf(row), IDENTIFY, { timeoutMs });
+        const { apiUrl, version, name, incarnation } = response.identity;
         if (!isSameIdentity(incarnation, row.incarnation)) {
           const text = `${port.addressOf(row)} is ${name} with a different data directory`;
           throw new OperatingError("conflict", text);
         }
-        return { apiUrl, version, leader: said.leader?.nodeId === row.nodeId };
+        return { apiUrl, version, leader: response.leader?.nodeId === row.nodeId };
       },
       order: async (leader, order, { timeoutMs, credentials }) => {
         const request = { ...order, credentials };
         await port.call(port.addressOf(leader), request, { timeoutMs });
       },
     });
-    this.replicas = makeReplicas(options, { node: this.node, peers: this.peers, health });
+    this.replicas = makeReplicaIntegrity(options, { node: this.node, peers: this.peers, health });
     this.scrubber = makeScrubber(options, this.node);
     this.stateScrubber = makeStateScrubber(options, this);
     const { membership, leaderWatch, peers, scrubber } = this;
@@ -190,7 +190,7 @@ function makeEarlyCompactions(
 }
 
 /** All other members, each with the reason if it is not connected. */
-function otherMembers(port: PeerPort, node: Node): readonly SeenMember[] {
+function otherMembers(port: PeerPort, node: Node): readonly MemberReachability[] {
   const others = node.loop.members.members.filter((row) => row.nodeId !== port.identity.nodeId);
   return others.map((row) => {
     const { name } = row;
@@ -204,7 +204,7 @@ function otherMembers(port: PeerPort, node: Node): readonly SeenMember[] {
 /** Observers that log warnings and leader changes for the operator. */
 function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObserver[] {
   const { port, logger, isRemoved } = options;
-  const others = (): readonly SeenMember[] => otherMembers(port, node);
+  const others = (): readonly MemberReachability[] => otherMembers(port, node);
   return [
     new MemberAlarm({
       members: others,
@@ -214,11 +214,11 @@ function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObser
       },
     }),
     new TimeAlarm({ node, warn: options.onTimeAhead }),
-    new FullDisk({ node, tell: (change) => tellRoom(change, options) }),
+    new FullDisk({ node, onChange: (change) => logDiskSpace(change, options) }),
     new LeaderChanges({
       node,
       clock: options.clock,
-      tell: ({ leaderId, leaderlessMs }) => {
+      onChange: ({ leaderId, leaderlessMs }) => {
         // Undefined on a node that has just joined and does not know the members yet.
         const leader = node.loop.members.members.find((row) => row.nodeId === leaderId)?.name;
         logger.info("Cluster has a leader", { leader, term: node.loop.raft.term, leaderlessMs });
@@ -233,20 +233,20 @@ function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObser
         // With a wrong -raft-adv-addr or a certificate for another host no member is lost, and
         // suggesting dust recover would do harm.
         if (missing !== "") logger.warn(NO_LEADER, { missing });
-        else logger.warn(NOT_REACHED, { advertised: port.identity.raftAddress });
+        else logger.warn(NOT_CONTACTED, { advertised: port.identity.raftAddress });
       },
     }),
   ];
 }
 
-function tellRoom(change: "full" | "has_room", { config, logger }: ClusterNodeOptions): void {
+function logDiskSpace(change: "full" | "has_space", { config, logger }: ClusterNodeOptions): void {
   const { mode, ramDirectory } = config.storage;
-  const facts = {
+  const fields = {
     data: config.dataDirectory,
     ...(mode === "ram" && ramDirectory !== undefined ? { memory: ramDirectory } : {}),
   };
-  if (change === "full") logger.error("Out of disk space; this node cannot accept writes", facts);
-  else logger.warn("Disk space is available again; this node can accept writes", facts);
+  if (change === "full") logger.error("Out of disk space; this node cannot accept writes", fields);
+  else logger.warn("Disk space is available again; this node can accept writes", fields);
 }
 
 function makeNode(
@@ -330,7 +330,7 @@ function makeMembership(options: ClusterNodeOptions, node: Node): Membership {
   const { config, port, clock, logger, onFatal } = options;
   return new Membership({
     node,
-    self: wishOf(port, config),
+    self: desiredMemberRow(port, config),
     clock,
     isAlive: (member) => port.isConnected(member),
     labelsOf: (member) => port.labelsOf(member),
@@ -353,12 +353,12 @@ function makeMembership(options: ClusterNodeOptions, node: Node): Membership {
   });
 }
 
-function makeReplicas(
+function makeReplicaIntegrity(
   options: ClusterNodeOptions,
   parts: { readonly node: Node; readonly peers: Peers; readonly health: ReplicaHealth },
-): Replicas {
+): ReplicaIntegrity {
   const { config, data, port, clock, logger, onFatal } = options;
-  return new Replicas({
+  return new ReplicaIntegrity({
     ...parts,
     port,
     log: data.log,
@@ -371,7 +371,7 @@ function makeReplicas(
   });
 }
 
-function wishOf(port: PeerPort, config: Config): Omit<MemberRow, "nodeId"> {
+function desiredMemberRow(port: PeerPort, config: Config): Omit<MemberRow, "nodeId"> {
   const { name, incarnation, raftAddress, apiUrl } = port.identity;
   return { name, incarnation, raftAddress, apiUrl, isReadOnly: config.cluster.isReadOnly };
 }

@@ -1,22 +1,22 @@
 /**
- * Exits the process after an unrecoverable error: prints the error with its cause and picks the exit
- * status from its kind. `Deno.serve` and gRPC would turn a thrown error into a response, so their
- * outermost handlers call `crash`.
+ * Exits the process after an unrecoverable error: prints the error with its cause and picks the
+ * exit status from its kind. `Deno.serve` and gRPC would turn a thrown error into a response, so
+ * their outermost handlers call `crash`.
  */
 import { AssertionError } from "../base/assert.ts";
 import { FatalError, isDiskFailure, isNoRoom, messageOf, OperatingError } from "../base/errors.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 import { sqliteFailed } from "../state_machine/fatal_reply.ts";
-import { tell } from "./output.ts";
+import { tryWrite } from "./output.ts";
 
 /** EX_SOFTWARE: a bug in Dust. */
 const EXIT_BUG = 70;
 
 /** EX_IOERR: a failure of the disk or the operating system. */
-const EXIT_MACHINE = 74;
+const EXIT_SYSTEM = 74;
 
 /** File system errors that are caused by the environment, not by a bug in Dust. */
-const MACHINE_CODES: ReadonlySet<unknown> = new Set([
+const SYSTEM_ERROR_CODES: ReadonlySet<unknown> = new Set([
   ...["EACCES", "EPERM", "EROFS", "ENOTDIR", "ELOOP", "EMFILE", "ENFILE"],
 ]);
 
@@ -25,21 +25,21 @@ const FORBIDDEN = "; all files in the data directory must belong to the user tha
 
 /** A FatalError's own status; 1 for an OperatingError, 74 for a system error, 70 for the rest. */
 export function exitStatusOf(caught: unknown): number {
-  const error = inOurWords(caught);
+  const error = classifySqliteError(caught);
   if (error instanceof FatalError) return error.exitStatus;
   if (error instanceof OperatingError) return 1;
-  return isOfMachine(error) ? EXIT_MACHINE : EXIT_BUG;
+  return isSystemError(error) ? EXIT_SYSTEM : EXIT_BUG;
 }
 
 /** One sentence for an expected error; name, stack and cause for a bug. Ends with a newline. */
 export function describeError(caught: unknown): string {
-  const error = inOurWords(caught);
+  const error = classifySqliteError(caught);
   if (error instanceof FatalError || error instanceof OperatingError) {
     // Many messages already quote their cause.
-    const isSaid = error.cause instanceof Error && error.message.includes(error.cause.message);
-    return `fatal: ${error.message}${isSaid ? "" : describeCause(error.cause)}\n`;
+    const quotesCause = error.cause instanceof Error && error.message.includes(error.cause.message);
+    return `fatal: ${error.message}${quotesCause ? "" : describeCause(error.cause)}\n`;
   }
-  if (isOfMachine(error)) {
+  if (isSystemError(error)) {
     const isForbidden = "code" in error && error.code === "EACCES";
     return `fatal: ${error.message}${isForbidden ? FORBIDDEN : ""}\n`;
   }
@@ -51,18 +51,18 @@ export function describeError(caught: unknown): string {
 
 /** Prints `error` to stderr and exits immediately, without cleanup, as in a power failure. */
 export function crash(error: unknown): never {
-  tell(Deno.stderr, describeError(error));
+  tryWrite(Deno.stderr, describeError(error));
   Deno.exit(exitStatusOf(error));
 }
 
 /** Classifies an unhandled SQLite error as worker threads do (state_machine/fatal_reply.ts). */
-function inOurWords(error: unknown): unknown {
+function classifySqliteError(error: unknown): unknown {
   return error instanceof SqliteError ? sqliteFailed("go on", error) : error;
 }
 
-function isOfMachine(error: unknown): error is Error {
+function isSystemError(error: unknown): error is Error {
   if (isDiskFailure(error) || isNoRoom(error)) return true;
-  return error instanceof Error && "code" in error && MACHINE_CODES.has(error.code);
+  return error instanceof Error && "code" in error && SYSTEM_ERROR_CODES.has(error.code);
 }
 
 function describeCause(cause: unknown): string {

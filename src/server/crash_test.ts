@@ -39,7 +39,7 @@ Deno.test("a system error is reported as one sentence, not as a bug", () => {
   const refused = Object.assign(new Error(message), { code: "EACCES" });
   strictEqual(
     describeError(refused),
-    `fatal: ${message}; all in the data directory has to belong to the user that runs the node\n`,
+    `fatal: ${message}; all files in the data directory must belong to the user that runs the node\n`,
   );
   strictEqual(exitStatusOf(refused), 74);
   // Deno sets no code on this error.

@@ -22,14 +22,14 @@ import { type NodeIdentity, NodeReport } from "../node/status/node_report.ts";
 import { nodeMetricsText } from "../node/status/node_metrics.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Upkeep } from "../maintenance/scheduler.ts";
-import { UpkeptDatabase } from "./services/maintenance.ts";
+import { MaintainedDatabase } from "./services/maintenance.ts";
 import { gauge } from "../telemetry/prometheus.ts";
 
 /** How long an automatic backup waits for this node to apply all acknowledged writes. */
 const CATCH_UP_MS_MAX = 30_000;
 
 /** A component that contributes to /status and /metrics. */
-export interface PartReport {
+export interface StatusSource {
   facts(): FactTree;
   metricsText(): string;
 }
@@ -45,13 +45,13 @@ export class DatabaseService implements AdminPort {
   /** When the last backup was made; undefined if there was none. */
   #backupMs: number | undefined;
   #peers: (() => FactTree) | undefined;
-  #replicas: PartReport | undefined;
-  #autoBackup: PartReport | undefined;
-  #changeFeed: PartReport | undefined;
+  #replicas: StatusSource | undefined;
+  #autoBackup: StatusSource | undefined;
+  #changeFeed: StatusSource | undefined;
   #upkeep: Upkeep | undefined;
   /** The time of the last write before the node started. */
   #openedMs = 0;
-  #scrubbers: { readonly log: PartReport; readonly state: PartReport } | undefined;
+  #scrubbers: { readonly log: StatusSource; readonly state: StatusSource } | undefined;
 
   constructor(options: {
     readonly identity: NodeIdentity;
@@ -79,12 +79,12 @@ export class DatabaseService implements AdminPort {
   }
 
   /** Adds the replica consistency checks to /status and /metrics. */
-  setReplicas(replicas: PartReport): void {
+  setReplicas(replicas: StatusSource): void {
     this.#replicas = replicas;
   }
 
   /** Runs automatic backups until `stop`, and adds them to /status and /metrics. */
-  async backUp(
+  async runBackups(
     autoBackup: AutoBackup,
     { clusterId, stop }: { readonly clusterId: Uint8Array; readonly stop: AbortSignal },
   ): Promise<void> {
@@ -101,7 +101,7 @@ export class DatabaseService implements AdminPort {
   }
 
   /** Delivers change events until `stop`, and adds CDC to /status and /metrics. */
-  async sendChanges(feed: ChangeFeed, stop: AbortSignal): Promise<void> {
+  async runChangeFeed(feed: ChangeFeed, stop: AbortSignal): Promise<void> {
     this.#changeFeed = feed;
     await feed.run({
       appliedIndex: () => {
@@ -120,13 +120,13 @@ export class DatabaseService implements AdminPort {
   }
 
   /** Runs periodic maintenance until `stop`, and adds it to /status and /metrics. */
-  async keepUp(upkeep: Upkeep, stop: AbortSignal): Promise<void> {
+  async runMaintenance(upkeep: Upkeep, stop: AbortSignal): Promise<void> {
     this.#upkeep = upkeep;
-    await upkeep.run(new UpkeptDatabase(this.database), { openedMs: this.#openedMs, stop });
+    await upkeep.run(new MaintainedDatabase(this.database), { openedMs: this.#openedMs, stop });
   }
 
   /** Adds the scrubbers of the log and of the database file to /status and /metrics. */
-  setScrubbers(scrubbers: { readonly log: PartReport; readonly state: PartReport }): void {
+  setScrubbers(scrubbers: { readonly log: StatusSource; readonly state: StatusSource }): void {
     this.#scrubbers = scrubbers;
   }
 
@@ -186,10 +186,10 @@ export class DatabaseService implements AdminPort {
         : { last_backup_time: new Date(this.#backupMs).toISOString() }),
       mux: { addr: raftAddress, handlers: "0", timeout: "30s", tls: "disabled" },
       network: { interfaces: networkInterfaces() },
-      node: this.#nodeFacts(),
-      os: osFacts(),
-      runtime: runtimeFacts(),
-      store: { ...store, ...this.#scrubFacts(), ...this.#upkeep?.facts() },
+      node: this.#processStatus(),
+      os: osStatus(),
+      runtime: runtimeStatus(),
+      store: { ...store, ...this.#scrubStatus(), ...this.#upkeep?.facts() },
     };
   }
 
@@ -277,13 +277,13 @@ export class DatabaseService implements AdminPort {
       processMetricsText(this.#startedMs);
   }
 
-  #scrubFacts(): { readonly [key: string]: FactTree } {
+  #scrubStatus(): { readonly [key: string]: FactTree } {
     const scrubbers = this.#scrubbers;
     if (scrubbers === undefined) return {};
     return { scrub: scrubbers.log.facts(), state_scan: scrubbers.state.facts() };
   }
 
-  #nodeFacts(): { readonly [key: string]: FactTree } {
+  #processStatus(): { readonly [key: string]: FactTree } {
     const nowMs = this.#clock.wallMs();
     return {
       current_time: new Date(nowMs).toISOString(),
@@ -293,7 +293,7 @@ export class DatabaseService implements AdminPort {
   }
 }
 
-function osFacts(): { readonly [key: string]: FactTree } {
+function osStatus(): { readonly [key: string]: FactTree } {
   return {
     executable: Deno.execPath(),
     hostname: Deno.hostname(),
@@ -303,7 +303,7 @@ function osFacts(): { readonly [key: string]: FactTree } {
   };
 }
 
-function runtimeFacts(): { readonly [key: string]: FactTree } {
+function runtimeStatus(): { readonly [key: string]: FactTree } {
   return {
     GOARCH: Deno.build.arch,
     GOMAXPROCS: navigator.hardwareConcurrency,

@@ -1,6 +1,6 @@
 /**
- * The client port: loads its TLS certificate and starts the HTTP server implementation that supports
- * the configured features.
+ * The client port: loads its TLS certificate and starts the HTTP server implementation that
+ * supports the configured features.
  */
 import { FatalError } from "../base/errors.ts";
 import { isLoopback } from "../config/address.ts";
@@ -12,7 +12,7 @@ import type { Clock } from "../os/clock.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
 import type { TlsFiles, TlsMaterial } from "../transport/tls/tls_files.ts";
 import { crash } from "./crash.ts";
-import type { Parts } from "./node_start.ts";
+import type { NodeParts } from "./node_start.ts";
 
 /** Flags whose value (a URL or inline settings) may contain a secret, and its replacement. */
 const SECRET_FLAG = /^--?(?:cdc|disco)-config$/;
@@ -39,7 +39,7 @@ export async function loadHttpTls({ http }: Config, clock: Clock): Promise<TlsFi
  * @returns undefined, after logging the error, if the address cannot be bound.
  */
 export async function listenForClients(
-  parts: Parts,
+  parts: NodeParts,
   tls: TlsFiles | undefined,
 ): Promise<HttpServer | undefined> {
   const { config: { http }, clock, logger } = parts;
@@ -63,7 +63,7 @@ export function withoutSecrets(args: readonly string[]): readonly string[] {
 }
 
 async function startServer(
-  { config: { http, ...config }, access, service, clock }: Parts,
+  { config: { http, ...config }, access, service, clock }: NodeParts,
   certificate: ServerCertificate | undefined,
 ): Promise<HttpServer> {
   const api = new HttpApi({

@@ -26,54 +26,54 @@ import type { Access } from "./access.ts";
 import { ClusterNode } from "./cluster_node.ts";
 import { crash } from "./crash.ts";
 import {
-  type Birth,
-  firstBirth,
+  archiveData,
+  type Initialization,
   markRemoved,
   openDataDirectory,
   type OpenedData,
-  setDataAside,
+  singleNodeInitialization,
 } from "./data_directory/data_directory.ts";
 import type { DatabaseService } from "./database_service.ts";
 import { type Discovery, fixedAddresses } from "../discovery/discovery.ts";
-import { forgetPledge, Forming, hasProposed } from "./bootstrap/cluster_bootstrap.ts";
+import { ClusterBootstrap, deletePromise, hasProposed } from "./bootstrap/cluster_bootstrap.ts";
 import { joinCluster } from "./bootstrap/join.ts";
-import { NodeServices } from "./peer_handlers.ts";
+import { PeerHandlers } from "./peer_handlers.ts";
 import { PeerPort } from "./peer_port.ts";
 import type { Registration } from "./bootstrap/registration.ts";
 import {
-  finishRefounding,
-  forgetWinner,
-  keepWinner,
+  createRecoveredCluster,
+  deleteWinner,
+  finishRecovery,
   type ListedPeer,
   readPeersFile,
   readWinner,
   RecoveryRound,
-  refound,
   retirePeersFile,
+  saveWinner,
 } from "./recovery/quorum_recovery.ts";
 
 /** Log entries kept after a snapshot, as a multiple of `--raft-snap` (1.25, as in rqlite). */
-const TRAILING_SHARE = 1.25;
+const TRAILING_FACTOR = 1.25;
 
 const BOOT_NONCE_BYTES = 8;
 
 /** The pause before each round of probing the discovered addresses, and the timeout of a probe. */
-const FIND_MS = 1_000;
+const PROBE_MS = 1_000;
 
 /**
  * Probe rounds that run even if there is a leader: peers may start later, and a single node opens
  * its port only on the first connection.
  */
-const LOOKS_MIN = 5;
+const PROBE_ROUNDS_MIN = 5;
 
-const NOBODY_TO_EXPECT =
+const BOOTSTRAP_NEEDS_PEERS =
   "Cannot start: -bootstrap-expect requires -join with the Raft addresses of all nodes, or -disco-mode";
-const NOBODY_TO_READ_FROM = "Cannot start: -raft-non-voter requires -join";
-const WRONG_STATE =
+const NON_VOTER_NEEDS_JOIN = "Cannot start: -raft-non-voter requires -join";
+const CANNOT_RECOVER_QUARANTINED =
   "Cannot recover: this node is quarantined because its database is wrong; list only the other nodes in raft/peers.json, " +
   "or delete state/replica to recover from this database as it is";
 
-const WAITS_FOR_OTHERS =
+const WAITING_FOR_VOTERS =
   "Backup restored; waiting until -bootstrap-expect nodes have replicated it and become voters";
 
 const OTHER_CLUSTER =
@@ -81,7 +81,7 @@ const OTHER_CLUSTER =
   ": stop all nodes of the wrong cluster, back up their data, and restart them with -join and empty data directories";
 
 /** The components that exist before the node does. */
-export interface Parts {
+export interface NodeParts {
   readonly config: Config;
   readonly access: Access;
   readonly discovery: Discovery;
@@ -100,7 +100,7 @@ export interface Parts {
   readonly extensions: string;
 }
 
-export interface Running {
+export interface RunningNode {
   /** Whether the node learned, before it became ready, that it had been removed. */
   readonly isRemoved: boolean;
   readonly cluster: ClusterNode;
@@ -109,23 +109,25 @@ export interface Running {
 
 /** One attempt to start the node. */
 export class NodeStart {
-  readonly #parts: Parts;
+  readonly #parts: NodeParts;
   readonly #entropy = new DenoEntropy();
   readonly #fileSystem = new DenoFileSystem();
-  readonly #services: NodeServices;
+  readonly #services: PeerHandlers;
   readonly #removal = Promise.withResolvers<void>();
   #port: PeerPort | undefined;
   #cluster: ClusterNode | undefined;
   #wasRemoved = false;
-  /** In quorum recovery: the Raft address of the node that created the new cluster, to be joined. */
+  /**
+   * In quorum recovery: the Raft address of the node that created the new cluster, to be joined.
+   */
   #winner: string | undefined;
   /** Voters required for readiness. Above 1 while others must still replicate a restored backup. */
   #votersMin = 1;
 
-  constructor(parts: Parts) {
+  constructor(parts: NodeParts) {
     this.#parts = parts;
     const { config, access, logger, clock } = parts;
-    this.#services = new NodeServices({
+    this.#services = new PeerHandlers({
       config,
       access,
       logger,
@@ -137,27 +139,27 @@ export class NodeStart {
   }
 
   /** @returns the node, which is ready unless stopped; undefined if stopped before it was open. */
-  async run(): Promise<Running | undefined> {
+  async run(): Promise<RunningNode | undefined> {
     const { config, stop } = this.#parts;
     const opening = this.#maybeRecover().then(() => stop.aborted ? undefined : this.#open());
     const data = await Promise.race([opening, untilStopped(stop)]);
     if (data === undefined) return undefined;
-    await forgetWinner(this.#fileSystem, config.dataDirectory);
-    await this.#settlePledge(data.log.identity);
-    return await this.#goUp(data);
+    await deleteWinner(this.#fileSystem, config.dataDirectory);
+    await this.#settlePromise(data.log.identity);
+    return await this.#startNode(data);
   }
 
   /**
-   * Deletes the bootstrap promise, unless this node created the cluster alone from a backup. Then it
-   * is not ready until the other nodes have been promoted to voters (M5).
+   * Deletes the bootstrap promise, unless this node created the cluster alone from a backup. Then
+   * it is not ready until the other nodes have been promoted to voters (M5).
    */
-  async #settlePledge({ clusterId }: Pick<Birth, "clusterId">): Promise<void> {
+  async #settlePromise({ clusterId }: Pick<Initialization, "clusterId">): Promise<void> {
     const { config: { dataDirectory: path, cluster, autoRestorePath }, logger } = this.#parts;
     const isAwaited = autoRestorePath !== undefined &&
       await hasProposed(this.#fileSystem, { path, clusterId });
-    if (!isAwaited) return await forgetPledge(this.#fileSystem, path);
+    if (!isAwaited) return await deletePromise(this.#fileSystem, path);
     this.#votersMin = cluster.bootstrapExpect;
-    logger.warn(WAITS_FOR_OTHERS, { voters: this.#votersMin });
+    logger.warn(WAITING_FOR_VOTERS, { voters: this.#votersMin });
   }
 
   #open(): Promise<OpenedData> {
@@ -171,9 +173,9 @@ export class NodeStart {
       clock,
       entropy: this.#entropy,
       logger,
-      birth: (incarnation) => this.#birth(incarnation),
+      initialization: (incarnation) => this.#initialize(incarnation),
       restore: (marker) => this.#restore(marker),
-      mayBeginAnew: discovery.isGiven || this.#winner !== undefined,
+      mayRejoin: discovery.isGiven || this.#winner !== undefined,
       mayQuarantine: async () => await this.#cluster?.replicas.quarantine.mayBegin() ?? true,
       onFatal: crash,
     });
@@ -196,15 +198,15 @@ export class NodeStart {
   }
 
   /**
-   * Runs quorum recovery (M3) if raft/peers.json exists. This node either creates the new cluster or
-   * sets `#winner` to the node that does.
+   * Runs quorum recovery (M3) if raft/peers.json exists. This node either creates the new cluster
+   * or sets `#winner` to the node that does.
    */
   async #maybeRecover(): Promise<void> {
     const { config, clock } = this.#parts;
     const fileSystem = this.#fileSystem;
     const path = config.dataDirectory;
     if (await fileSystem.exists(joinPath(path, "recovery"))) {
-      await this.#alone(() => finishRefounding({ path, fileSystem, clock }));
+      await this.#withDirectoryLock(() => finishRecovery({ path, fileSystem, clock }));
     }
     this.#winner = await readWinner(fileSystem, path);
     const peers = await readPeersFile(fileSystem, path);
@@ -223,7 +225,7 @@ export class NodeStart {
         `Cannot recover: raft/peers.json lists ${names}, and this is ${name}`,
       );
     }
-    if (this.#winner !== undefined) return await this.#yield();
+    if (this.#winner !== undefined) return await this.#deferToWinner();
     if (!(await fileSystem.exists(joinPath(path, "log")))) {
       throw new FatalError(
         1,
@@ -232,19 +234,24 @@ export class NodeStart {
     }
     const data = await this.#open();
     // The other nodes could archive their data and copy this wrong database.
-    if (data.health.mark.quarantine !== undefined) throw new FatalError(1, WRONG_STATE);
+    if (data.health.mark.quarantine !== undefined) {
+      throw new FatalError(1, CANNOT_RECOVER_QUARANTINED);
+    }
     const winner = await this.#findWinner(data, peers);
     if (winner.isSelf) {
       const tools = { fileSystem, clock, entropy: this.#entropy, logger, stop };
-      await refound({ ...tools, path, name, raftAddress, apiUrl, sqliteLibrary }, data);
+      await createRecoveredCluster(
+        { ...tools, path, name, raftAddress, apiUrl, sqliteLibrary },
+        data,
+      );
       return;
     }
     await data.stateMachine.close();
     await data.log.close();
     data.lock.release();
-    await keepWinner(fileSystem, { path, address: winner.address });
+    await saveWinner(fileSystem, { path, address: winner.address });
     this.#winner = winner.address;
-    await this.#yield();
+    await this.#deferToWinner();
   }
 
   /** Compares this node's log with those of all listed peers. @returns the most up-to-date node. */
@@ -275,20 +282,22 @@ export class NodeStart {
     return winner;
   }
 
-  /** Archives this node's data so that it joins the new cluster. Resumed at startup after a crash. */
-  async #yield(): Promise<void> {
+  /**
+   * Archives this node's data so that it joins the new cluster. Resumed at startup after a crash.
+   */
+  async #deferToWinner(): Promise<void> {
     const { config, clock, logger } = this.#parts;
     const fileSystem = this.#fileSystem;
     const path = config.dataDirectory;
-    await this.#alone(async () => {
+    await this.#withDirectoryLock(async () => {
       await markRemoved(fileSystem, path);
       await retirePeersFile(fileSystem, path);
-      await setDataAside({ fileSystem, path, clock, logger });
+      await archiveData({ fileSystem, path, clock, logger });
     });
   }
 
   /** Runs `work` under the directory lock: another process may be moving or using the same data. */
-  async #alone(work: () => Promise<void>): Promise<void> {
+  async #withDirectoryLock(work: () => Promise<void>): Promise<void> {
     const { dataDirectory } = this.#parts.config;
     const lock = await this.#fileSystem.lockDirectory(dataDirectory);
     try {
@@ -299,66 +308,77 @@ export class NodeStart {
   }
 
   /** Creates, bootstraps or joins a cluster for an empty directory. @throws {FatalError} */
-  async #birth(incarnation: Uint8Array): Promise<Birth> {
+  async #initialize(incarnation: Uint8Array): Promise<Initialization> {
     const { config, registration, clock, logger, stop } = this.#parts;
     const { bootstrapExpect, isReadOnly } = config.cluster;
     const winner = this.#winner;
     const others = winner === undefined ? this.#parts.discovery : fixedAddresses([winner]);
     if (!others.isGiven) {
-      if (bootstrapExpect > 1) throw new FatalError(1, NOBODY_TO_EXPECT);
-      if (isReadOnly) throw new FatalError(1, NOBODY_TO_READ_FROM);
-      return this.#begin({ clusterId: this.#entropy.bytes(INCARNATION_BYTES), incarnation });
+      if (bootstrapExpect > 1) throw new FatalError(1, BOOTSTRAP_NEEDS_PEERS);
+      if (isReadOnly) throw new FatalError(1, NON_VOTER_NEEDS_JOIN);
+      return this.#createCluster({
+        clusterId: this.#entropy.bytes(INCARNATION_BYTES),
+        incarnation,
+      });
     }
     const port = this.#makePort({ clusterId: undefined, nodeId: NOBODY, incarnation });
     // Retry forever: the node that creates the cluster may take long to prepare its database.
-    const isPatient = winner !== undefined || config.autoRestorePath !== undefined;
-    const attemptsMax = isPatient ? Infinity : config.cluster.joinAttempts;
+    const retriesForever = winner !== undefined || config.autoRestorePath !== undefined;
+    const attemptsMax = retriesForever ? Infinity : config.cluster.joinAttempts;
     const tools = { config, port, clock, logger, stop, others, attemptsMax };
     // With DNS discovery even -bootstrap-expect 1 must look for others: the name may list members.
-    const isForming = winner === undefined &&
+    const isBootstrapping = winner === undefined &&
       bootstrapExpect > (config.cluster.discovery === undefined ? 1 : 0);
-    const birth = registration !== undefined && winner === undefined
+    const initialization = registration !== undefined && winner === undefined
       ? await this.#register(tools, registration)
-      : isForming
+      : isBootstrapping
       ? await this.#form(tools)
       : await joinCluster(tools);
-    port.setMember(birth);
-    return birth;
+    port.setMember(initialization);
+    return initialization;
   }
 
   /** Creates a cluster with this node as its only member. */
-  #begin(identity: { readonly clusterId: Uint8Array; readonly incarnation: Uint8Array }): Birth {
+  #createCluster(
+    identity: { readonly clusterId: Uint8Array; readonly incarnation: Uint8Array },
+  ): Initialization {
     const { config } = this.#parts;
     const { nodeId: name, raftAddress, apiUrl } = nodeIdentity(config);
     const { foreignKeys } = config.storage;
-    return firstBirth({ ...identity, foreignKeys, member: { name, raftAddress, apiUrl } });
+    return singleNodeInitialization({
+      ...identity,
+      foreignKeys,
+      member: { name, raftAddress, apiUrl },
+    });
   }
 
-  /** Key-based discovery (M6): the node that registers first creates the cluster; the others join. */
+  /**
+   * Key-based discovery (M6): the node that registers first creates the cluster; the others join.
+   */
   async #register(
     tools: Parameters<typeof joinCluster>[0],
     registration: Registration,
-  ): Promise<Birth> {
+  ): Promise<Initialization> {
     const { port, config } = tools;
     // Make sure that the port can be opened before other nodes depend on this one.
     await port.open();
     const { incarnation } = port.identity;
-    if (!config.cluster.isReadOnly && await registration.mayBegin(incarnation)) {
-      return this.#begin({ clusterId: incarnation, incarnation });
+    if (!config.cluster.isReadOnly && await registration.shouldCreateCluster(incarnation)) {
+      return this.#createCluster({ clusterId: incarnation, incarnation });
     }
     const others = { find: () => registration.findMember(port) };
     return await joinCluster({ ...tools, others });
   }
 
-  async #form(tools: Parameters<typeof joinCluster>[0]): Promise<Birth> {
+  async #form(tools: Parameters<typeof joinCluster>[0]): Promise<Initialization> {
     const machine = { entropy: this.#entropy, fileSystem: this.#fileSystem };
-    const forming = new Forming({ ...tools, ...machine });
-    this.#services.setForming(forming);
-    const birth = await forming.form();
-    return birth;
+    const bootstrap = new ClusterBootstrap({ ...tools, ...machine });
+    this.#services.setBootstrap(bootstrap);
+    const initialization = await bootstrap.form();
+    return initialization;
   }
 
-  async #goUp(data: OpenedData): Promise<Running> {
+  async #startNode(data: OpenedData): Promise<RunningNode> {
     const { config, discovery, registration, service, clock, logger, stop } = this.#parts;
     const { clusterId, incarnation, nodeId: id } = data.log.identity;
     const port = this.#port ?? this.#makePort({ clusterId, nodeId: nodeId(id), incarnation });
@@ -386,12 +406,12 @@ export class NodeStart {
     this.#services.attach(cluster);
     const { node, forwarding, view } = cluster;
     await service.attach({ node, stateMachine: data.stateMachine, forwarding, cluster: view });
-    service.setPeers(() => port.peers().map(peerFacts));
+    service.setPeers(() => port.peers().map(peerStatusTree));
     service.setReplicas(cluster.replicas);
     service.setScrubbers({ log: cluster.scrubber, state: cluster.stateScrubber });
     node.observe({ onTick: () => port.setServing({ isServing: service.isReady }) });
     if (cluster.hasPeers || discovery.isGiven) await port.open();
-    else port.openOnKnock();
+    else port.openOnFirstConnection();
     node.start();
     runInBackground(this.#findMembers(cluster), crash);
     if (registration !== undefined) runInBackground(registration.keep(cluster), crash);
@@ -402,20 +422,20 @@ export class NodeStart {
   }
 
   /**
-   * Probes the discovered addresses a few times, and for as long as there is no leader. If all nodes
-   * have new addresses since their last run, the addresses in the member table are stale.
+   * Probes the discovered addresses a few times, and for as long as there is no leader. If all
+   * nodes have new addresses since their last run, the addresses in the member table are stale.
    */
   async #findMembers({ node, port }: ClusterNode): Promise<void> {
     const { discovery, clock, logger, stop } = this.#parts;
-    const strangers = new Set<string>();
-    for (let look = 1; look <= LOOKS_MIN || node.leaderId === NOBODY; look++) {
-      await clock.sleep(FIND_MS);
+    const reported = new Set<string>();
+    for (let round = 1; round <= PROBE_ROUNDS_MIN || node.leaderId === NOBODY; round++) {
+      await clock.sleep(PROBE_MS);
       for (const address of await findNow(discovery)) {
         if (stop.aborted || port.isClosed) return;
         try {
-          const { name, clusterId } = await port.lookAt(address, { timeoutMs: FIND_MS });
-          if (strangers.has(address) || !isOfAnother(clusterId, port.identity)) continue;
-          strangers.add(address);
+          const { name, clusterId } = await port.identify(address, { timeoutMs: PROBE_MS });
+          if (reported.has(address) || !isOtherCluster(clusterId, port.identity)) continue;
+          reported.add(address);
           logger.error(OTHER_CLUSTER, { address, name });
         } catch (error) {
           // No node is listening there, or not yet.
@@ -474,7 +494,7 @@ export class NodeStart {
 }
 
 /** Whether `clusterId` is a different cluster's. A node without data belongs to no cluster. */
-function isOfAnother(clusterId: Uint8Array | undefined, own: LocalIdentity): boolean {
+function isOtherCluster(clusterId: Uint8Array | undefined, own: LocalIdentity): boolean {
   return clusterId !== undefined && own.clusterId !== undefined &&
     !isSameIdentity(clusterId, own.clusterId);
 }
@@ -489,7 +509,7 @@ async function findNow(discovery: Discovery): Promise<readonly string[]> {
   }
 }
 
-function peerFacts(peer: PeerStatus): FactTree {
+function peerStatusTree(peer: PeerStatus): FactTree {
   return {
     address: peer.address,
     bulk_connected: peer.bulk.isConnected,
@@ -529,5 +549,5 @@ export function untilStopped(stop: AbortSignal): Promise<undefined> {
 }
 
 function trailingEntries(config: Config): number {
-  return Math.floor(config.raft.snapshotEntries * TRAILING_SHARE);
+  return Math.floor(config.raft.snapshotEntries * TRAILING_FACTOR);
 }

@@ -4,7 +4,7 @@
  */
 
 /** Never throws. @returns whether all of `text` was written. */
-export function tell(stream: Pick<typeof Deno.stderr, "writeSync">, text: string): boolean {
+export function tryWrite(stream: Pick<typeof Deno.stderr, "writeSync">, text: string): boolean {
   const bytes = new TextEncoder().encode(text);
   try {
     for (let done = 0; done < bytes.length;) done += stream.writeSync(bytes.subarray(done));

@@ -35,16 +35,16 @@ import type {
   SnapshotTransferOutcome,
 } from "../transport/peer_services.ts";
 import type { ClusterNode } from "./cluster_node.ts";
-import type { Forming } from "./bootstrap/cluster_bootstrap.ts";
+import type { ClusterBootstrap } from "./bootstrap/cluster_bootstrap.ts";
 import type { Access } from "./access.ts";
 import type { PeerPort } from "./peer_port.ts";
 import type { RecoveryRound } from "./recovery/quorum_recovery.ts";
 
 /** Timeout of a join request that is forwarded to the leader. */
-const RELAY_TIMEOUT_MS = 10_000;
+const FORWARD_JOIN_TIMEOUT_MS = 10_000;
 
 /** Timeout for notifying other members of a member's new address. */
-const PASS_ON_TIMEOUT_MS = 1_000;
+const ADDRESS_NOTICE_TIMEOUT_MS = 1_000;
 
 const NOT_RECOVERING = "This node is not in quorum recovery: it has no raft/peers.json";
 
@@ -52,7 +52,7 @@ const NOT_RECOVERING = "This node is not in quorum recovery: it has no raft/peer
 const REFUSAL_LOG_MS = 60_000;
 
 /** One per process. */
-export class NodeServices implements PeerServices {
+export class PeerHandlers implements PeerServices {
   readonly #config: Config;
   readonly #logger: Logger;
   readonly #fileSystem: FileSystem;
@@ -64,7 +64,7 @@ export class NodeServices implements PeerServices {
   readonly #loggedMs = new Map<string, number>();
   #port: PeerPort | undefined;
   #cluster: ClusterNode | undefined;
-  #forming: Forming | undefined;
+  #bootstrap: ClusterBootstrap | undefined;
   #recovery: RecoveryRound | undefined;
 
   constructor(options: {
@@ -92,8 +92,8 @@ export class NodeServices implements PeerServices {
   }
 
   /** Called before this node bootstraps a cluster with others. */
-  setForming(forming: Forming): void {
-    this.#forming = forming;
+  setBootstrap(bootstrap: ClusterBootstrap): void {
+    this.#bootstrap = bootstrap;
   }
 
   /** Set while this node compares log positions with its peers in quorum recovery (M3). */
@@ -200,19 +200,19 @@ export class NodeServices implements PeerServices {
       case "join":
         return await this.#join(request, context);
       case "remove":
-        if (!this.#isLeaving(caller, request)) await access.assertOrder(request);
+        if (!this.#isLeaving(caller, request)) await access.authorizeAdmin(request);
         await this.#require().membership.remove(request.name);
         return { kind: "done" };
       case "transfer_leader":
-        await access.assertOrder(request);
+        await access.authorizeAdmin(request);
         await this.#require().membership.transfer(request.to);
         return { kind: "done" };
       case "set_time":
-        await access.assertOrder(request);
+        await access.authorizeAdmin(request);
         await this.#require().node.setTime();
         return { kind: "done" };
       case "snapshot_now":
-        await access.assertOrder(request);
+        await access.authorizeAdmin(request);
         await this.#require().node.snapshot(undefined);
         return { kind: "done" };
       case "report_digest":
@@ -226,28 +226,28 @@ export class NodeServices implements PeerServices {
       case "forward":
         return await this.#forward(request, context);
       case "pledge":
-        return { kind: "pledge", outcome: await this.#pledge(request) };
+        return { kind: "pledge", outcome: await this.#givePromise(request) };
       case "form":
         if (this.#recovery === undefined) throw new OperatingError("not_ready", NOT_RECOVERING);
         this.#recovery.hear(request.genesis);
         return { kind: "done" };
       case "abort_pledge":
-        await this.#forming?.abort(request.clusterId);
+        await this.#bootstrap?.abort(request.clusterId);
         return { kind: "done" };
     }
   }
 
-  async #pledge(request: PledgeRequest): Promise<PledgeAnswer["outcome"]> {
+  async #givePromise(request: PledgeRequest): Promise<PledgeAnswer["outcome"]> {
     const { clusterId } = this.#requirePort().identity;
     if (clusterId !== undefined) return { kind: "member", clusterId };
-    if (this.#forming === undefined) {
+    if (this.#bootstrap === undefined) {
       throw new OperatingError(
         "not_ready",
         "Cannot give a bootstrap promise: this node is not bootstrapping",
       );
     }
-    await this.#access.assertPledge(request.credentials);
-    return await this.#forming.pledge(request);
+    await this.#access.authorizePromise(request.credentials);
+    return await this.#bootstrap.promise(request);
   }
 
   #identify(): IdentifyAnswer {
@@ -268,7 +268,7 @@ export class NodeServices implements PeerServices {
   /** The leader admits the node. A follower forwards the request to the leader, once. */
   async #join(request: JoinRequest, { caller }: CallContext): Promise<JoinAnswer> {
     // A member that only changed its name or address calls with its node id, and still has data.
-    if (caller.nodeId === NOBODY) this.#recovery?.hearJoiner(request.name);
+    if (caller.nodeId === NOBODY) this.#recovery?.recordJoiner(request.name);
     const { node, membership, genesis, founders } = this.#require();
     const port = this.#requirePort();
     const founder = founders.find((row) => isSameIdentity(row.incarnation, request.incarnation));
@@ -288,10 +288,10 @@ export class NodeServices implements PeerServices {
       const { leader } = membership;
       if (leader === undefined || node.leaderId === NOBODY) {
         const isOwn = isSameIdentity(caller.incarnation, request.incarnation);
-        if (known !== undefined && isOwn) await this.#passOn(request);
+        if (known !== undefined && isOwn) await this.#announceAddress(request);
         throw notLeader();
       }
-      const timeoutMs = RELAY_TIMEOUT_MS;
+      const timeoutMs = FORWARD_JOIN_TIMEOUT_MS;
       return await port.call<"join">(port.addressOf(leader), request, { timeoutMs });
     }
     const { clusterId, sqliteFingerprint: ours, allowsOtherSqlite } = port.identity;
@@ -304,7 +304,7 @@ export class NodeServices implements PeerServices {
           fingerprintRemedy(theirs, ours),
       );
     }
-    await this.#access.assertJoin(request, known);
+    await this.#access.authorizeJoin(request, known);
     const { name, incarnation, raftAddress, apiUrl, isReadOnly } = request;
     const wish = { name, incarnation, raftAddress, apiUrl, isReadOnly };
     // The caller's node id is that of the joining node only if the request was not forwarded.
@@ -317,10 +317,11 @@ export class NodeServices implements PeerServices {
   }
 
   /**
-   * Notifies the other members of the address in `request`, ignoring their responses. When all nodes
-   * have new addresses, each may know only this node's, and none could reach a majority otherwise.
+   * Notifies the other members of the address in `request`, ignoring their responses. When all
+   * nodes have new addresses, each may know only this node's, and none could reach a majority
+   * otherwise.
    */
-  async #passOn(request: JoinRequest): Promise<void> {
+  async #announceAddress(request: JoinRequest): Promise<void> {
     const port = this.#requirePort();
     const { members } = this.#require().membership.table;
     const others = members.filter((row) =>
@@ -328,7 +329,9 @@ export class NodeServices implements PeerServices {
     );
     await Promise.all(others.map(async (row) => {
       try {
-        await port.call<"join">(port.addressOf(row), request, { timeoutMs: PASS_ON_TIMEOUT_MS });
+        await port.call<"join">(port.addressOf(row), request, {
+          timeoutMs: ADDRESS_NOTICE_TIMEOUT_MS,
+        });
       } catch (error) {
         if (!(error instanceof OperatingError)) throw error;
       }
@@ -338,8 +341,8 @@ export class NodeServices implements PeerServices {
   async #forward(request: ForwardRequest, { signal }: CallContext): Promise<ForwardAnswer> {
     const { database } = this.#require();
     const { work, body } = request;
-    await this.#access.assertRead(request);
-    const judge = this.#access.judgeWrite;
+    await this.#access.authorizeRead(request);
+    const judge = this.#access.authorizeWrite;
     const answer = await database.carryOut(work, body as Uint8Array<ArrayBuffer>, {
       signal,
       judge,

@@ -23,7 +23,7 @@ import type { PeerNetwork } from "../transport/peer_network.ts";
 import type { PeerServices } from "../transport/peer_services.ts";
 import type { PeerStatus } from "../transport/peer_status.ts";
 
-const NOBODY_NOW = "Cannot open the peer port; other nodes cannot join for now";
+const CANNOT_OPEN = "Cannot open the peer port; other nodes cannot join for now";
 
 export interface PeerPortOptions {
   readonly config: Config;
@@ -42,10 +42,10 @@ export class PeerPort implements PeerCarrier {
   #identity: LocalIdentity;
   #network: PeerNetwork | undefined;
   #opening: Promise<PeerNetwork> | undefined;
-  #knock: Deno.Listener | undefined;
+  #placeholder: Deno.Listener | undefined;
   #table: MemberTable | undefined;
   #isClosed = false;
-  #hasLookedAtFiles = false;
+  #hasValidatedTlsFiles = false;
 
   constructor(options: PeerPortOptions) {
     this.#options = options;
@@ -74,16 +74,16 @@ export class PeerPort implements PeerCarrier {
   }
 
   /** Opens the port on the first connection. If the address is in use, only logs a warning. */
-  openOnKnock(): void {
+  openOnFirstConnection(): void {
     const { config, logger } = this.#options;
     const { listen } = config.raft;
-    const refusal = exposureOf(config);
+    const refusal = insecureReason(config);
     if (refusal !== undefined) {
       logger.warn("Other nodes cannot join this node", { reason: refusal });
       return;
     }
     try {
-      this.#knock = Deno.listen({ hostname: listen.host, port: listen.port });
+      this.#placeholder = Deno.listen({ hostname: listen.host, port: listen.port });
     } catch (error) {
       logger.warn("Other nodes cannot join this node: cannot listen on the peer port", {
         address: listen.text,
@@ -92,8 +92,8 @@ export class PeerPort implements PeerCarrier {
       return;
     }
     const { onBug } = this.#options.services;
-    runInBackground(this.#waitForKnock(this.#knock), onBug);
-    if (!this.#hasLookedAtFiles) runInBackground(this.#lookAtFiles(), onBug);
+    runInBackground(this.#waitForFirstConnection(this.#placeholder), onBug);
+    if (!this.#hasValidatedTlsFiles) runInBackground(this.#validateTlsFiles(), onBug);
   }
 
   /** Called once, when this node becomes a member. */
@@ -170,8 +170,10 @@ export class PeerPort implements PeerCarrier {
     this.#network?.heardOf({ ...member, clusterId, nodeId: nodeId(member.nodeId) });
   }
 
-  /** Identifies the node at `address`. If it is a member that moved, it is dialed there from now on. */
-  async lookAt(
+  /**
+   * Identifies the node at `address`. If it is a member that moved, it is dialed there from now on.
+   */
+  async identify(
     address: string,
     options: { readonly timeoutMs: number },
   ): Promise<RemoteIdentity> {
@@ -193,15 +195,15 @@ export class PeerPort implements PeerCarrier {
   /** A leader should transfer leadership before calling this. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#knock?.close();
+    this.#placeholder?.close();
     await this.#network?.close();
   }
 
   async #open(): Promise<PeerNetwork> {
-    this.#knock?.close();
-    this.#knock = undefined;
+    this.#placeholder?.close();
+    this.#placeholder = undefined;
     const { config, services, clock, entropy, logger } = this.#options;
-    const refusal = exposureOf(config);
+    const refusal = insecureReason(config);
     if (refusal !== undefined) throw new OperatingError("conflict", refusal);
     const { PeerNetwork: Network } = await import("../transport/peer_network.ts");
     const network = new Network({
@@ -224,25 +226,25 @@ export class PeerPort implements PeerCarrier {
   }
 
   /**
-   * Validates the TLS files at startup, while the operator is watching the log. A node that connects
-   * later would see only a closed connection.
+   * Validates the TLS files at startup, while the operator is watching the log. A node that
+   * connects later would see only a closed connection.
    */
-  async #lookAtFiles(): Promise<void> {
-    this.#hasLookedAtFiles = true;
+  async #validateTlsFiles(): Promise<void> {
+    this.#hasValidatedTlsFiles = true;
     try {
       await loadTls(this.#options.config.cluster.tls);
     } catch (error) {
       if (!(error instanceof FatalError)) throw error;
-      this.#options.logger.warn(NOBODY_NOW, { error });
+      this.#options.logger.warn(CANNOT_OPEN, { error });
     }
   }
 
-  async #waitForKnock(listener: Deno.Listener): Promise<void> {
+  async #waitForFirstConnection(listener: Deno.Listener): Promise<void> {
     try {
       (await listener.accept()).close();
     } catch {
       // Done if the listener was closed on purpose. Otherwise a peer connected and left at once.
-      if (this.#isClosed || this.#knock !== listener) return;
+      if (this.#isClosed || this.#placeholder !== listener) return;
     }
     try {
       await this.open();
@@ -250,9 +252,9 @@ export class PeerPort implements PeerCarrier {
       const isExpected = error instanceof OperatingError || error instanceof FatalError;
       if (!isExpected) throw error;
       // Certificates may be half written. A connection must not crash a node that serves clients.
-      this.#options.logger.warn(NOBODY_NOW, { error });
+      this.#options.logger.warn(CANNOT_OPEN, { error });
       this.#opening = undefined;
-      if (!this.#isClosed) this.openOnKnock();
+      if (!this.#isClosed) this.openOnFirstConnection();
     }
   }
 }
@@ -266,7 +268,7 @@ async function loadTls(
 }
 
 /** The reason not to open the port, if any: unauthenticated peers could read and write all data. */
-function exposureOf(config: Config): string | undefined {
+function insecureReason(config: Config): string | undefined {
   const { listen } = config.raft;
   const { tls, allowsInsecurePeers } = config.cluster;
   if (allowsInsecurePeers || isLoopback(listen) || tls?.verifiesClients === true) return undefined;

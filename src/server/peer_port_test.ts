@@ -18,15 +18,15 @@ function freePort(): number {
   return listener.addr.port;
 }
 
-/** The peer port of a single node. `tell` receives bugs and log lines. */
-function openPort(argv: readonly string[], tell: (event: string) => void): PeerPort {
+/** The peer port of a single node. `report` receives bugs and log lines. */
+function openPort(argv: readonly string[], report: (event: string) => void): PeerPort {
   const outcome = parseConfig({ argv: [...argv, "data"], environment: {} });
   if (outcome.kind !== "run") throw new Error(JSON.stringify(outcome));
   return new PeerPort({
     config: outcome.config,
     identity: identityOf(1),
     services: recordingServices({ messages: [], events: [] }, {
-      onBug: (error) => tell(`bug ${error}`),
+      onBug: (error) => report(`bug ${error}`),
       answer: (() => Promise.resolve({ kind: "done" })) as unknown as PeerServices["answer"],
     }),
     clock: new DenoClock(),
@@ -35,32 +35,32 @@ function openPort(argv: readonly string[], tell: (event: string) => void): PeerP
       level: "WARN",
       format: "text",
       component: "test",
-      sink: (line) => tell(String(line)),
+      sink: (line) => report(String(line)),
       wallClockMs: () => 0,
     }),
     credentials: undefined,
   });
 }
 
-Deno.test("PeerPort.openOnKnock() logs unreadable certificates, survives a connection and accepts the next", async () => {
+Deno.test("PeerPort.openOnFirstConnection() logs unreadable certificates, survives a connection and accepts the next", async () => {
   const port = freePort();
   const events: string[] = [];
   const argv = ["-raft-addr", `127.0.0.1:${port}`, "-node-cert", "/none", "-node-key", "/none"];
   const peers = openPort(argv, (event) => events.push(event));
-  peers.openOnKnock();
+  peers.openOnFirstConnection();
   for (const words of [1, 2, 3]) {
     if (words > 1) (await Deno.connect({ hostname: "127.0.0.1", port })).close();
     await until(() => events.length >= words, "a word about it");
-    match(events.at(-1) ?? "", /Nobody can join this node now.*none/);
+    match(events.at(-1) ?? "", /other nodes cannot join for now.*none/);
   }
   await peers.close();
 });
 
-Deno.test("PeerPort.openOnKnock() opens the port after a connection that closes at once, like a port check", async () => {
+Deno.test("PeerPort.openOnFirstConnection() opens the port after a connection that closes at once, like a port check", async () => {
   const port = freePort();
   const events: string[] = [];
   const peers = openPort(["-raft-addr", `127.0.0.1:${port}`], (event) => events.push(event));
-  peers.openOnKnock();
+  peers.openOnFirstConnection();
   const knock = `import { connect } from "node:net";
     const socket = connect(${port}, "127.0.0.1", () => socket.resetAndDestroy());`;
   // This thread is blocked meanwhile, so the connection is closed before it is accepted.

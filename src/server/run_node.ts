@@ -29,16 +29,22 @@ import { crash, describeError, exitStatusOf } from "./crash.ts";
 import type { OpenedData } from "./data_directory/data_directory.ts";
 import { DatabaseService } from "./database_service.ts";
 import { openDiscovery } from "../discovery/discovery.ts";
-import { forgetPledge } from "./bootstrap/cluster_bootstrap.ts";
+import { deletePromise } from "./bootstrap/cluster_bootstrap.ts";
 import { listenForClients, loadHttpTls } from "./http_port.ts";
-import { nodeIdentity, NodeStart, type Parts, type Running, untilStopped } from "./node_start.ts";
+import {
+  nodeIdentity,
+  type NodeParts,
+  NodeStart,
+  type RunningNode,
+  untilStopped,
+} from "./node_start.ts";
 import type { Registration } from "./bootstrap/registration.ts";
-import { close, shutDown } from "./shutdown.ts";
+import { closeNode, shutDown } from "./shutdown.ts";
 import { sqliteFingerprint } from "./sqlite_fingerprint.ts";
-import { tell } from "./output.ts";
+import { tryWrite } from "./output.ts";
 
 /** How often a joining node checks whether it has been promoted to voter. */
-const COMPLETE_LOOK_MS = 50;
+const PROMOTION_POLL_MS = 50;
 
 /** Runs a node until SIGINT or SIGTERM. @returns the exit status. */
 export async function runNode(
@@ -50,7 +56,7 @@ export async function runNode(
     level: config.log.level,
     format: config.log.format,
     component: "dust",
-    sink: (line) => tell(Deno.stderr, line),
+    sink: (line) => tryWrite(Deno.stderr, line),
     wallClockMs: () => clock.wallMs(),
   });
   for (const notice of notices) logger.warn(notice);
@@ -63,13 +69,13 @@ export async function runNode(
     });
     return await runUntilStopped({ config, clock, logger, stop }, manager);
   } catch (error) {
-    tell(Deno.stderr, describeError(error));
+    tryWrite(Deno.stderr, describeError(error));
     return exitStatusOf(error);
   }
 }
 
 async function runUntilStopped(
-  { config, clock, logger, stop }: Pick<Parts, "config" | "clock" | "logger" | "stop">,
+  { config, clock, logger, stop }: Pick<NodeParts, "config" | "clock" | "logger" | "stop">,
   manager: ServiceManager,
 ): Promise<number> {
   const access = await loadAccess(config);
@@ -79,7 +85,7 @@ async function runUntilStopped(
   const registration = await openRegistration({ config, clock, logger, stop });
   const discovery = registration ?? await openDiscovery(config, new DenoNameService());
   const autoBackup = await openBackups({ config, clock, logger });
-  const changeFeed = await openChanges({ config, clock, logger, library: sqlite.library });
+  const changeFeed = await openCdc({ config, clock, logger, library: sqlite.library });
   const service = new DatabaseService({ clock, identity: nodeIdentity(config), discovery, stop });
   const parts = {
     config,
@@ -99,42 +105,42 @@ async function runUntilStopped(
   let running = await new NodeStart(parts).run();
   if (running?.isRemoved === true && discovery.isGiven) {
     // The node learned of its removal during startup. With -join it rejoins as a new member (M4).
-    await close(running, { logger, clock });
+    await closeNode(running, { logger, clock });
     running = await new NodeStart(parts).run();
   }
   const upkeep = new Upkeep({ ...config.upkeep, clock, logger });
-  let [backups, changes, keeping] = [Promise.resolve(), Promise.resolve(), Promise.resolve()];
+  let [backups, changes, maintaining] = [Promise.resolve(), Promise.resolve(), Promise.resolve()];
   if (running !== undefined) {
     if (changeFeed !== undefined) {
-      changes = service.sendChanges(changeFeed, stop);
+      changes = service.runChangeFeed(changeFeed, stop);
       runInBackground(changes, crash);
     }
-    keeping = service.keepUp(upkeep, stop);
-    runInBackground(keeping, crash);
-    await untilComplete(running, { clock, stop });
-    if (!stop.aborted) await forgetPledge(new DenoFileSystem(), config.dataDirectory);
+    maintaining = service.runMaintenance(upkeep, stop);
+    runInBackground(maintaining, crash);
+    await untilPromoted(running, { clock, stop });
+    if (!stop.aborted) await deletePromise(new DenoFileSystem(), config.dataDirectory);
     if (autoBackup !== undefined) {
-      backups = service.backUp(autoBackup, { ...running.data.log.identity, stop });
+      backups = service.runBackups(autoBackup, { ...running.data.log.identity, stop });
       runInBackground(backups, crash);
     }
     if (!running.isRemoved && !stop.aborted) {
       manager.ready(`Serving ${nodeIdentity(config).apiUrl}`);
       // When change events go to stdout, their consumer expects nothing else there.
       const stream = changeFeed?.place === "stdout" ? Deno.stderr : Deno.stdout;
-      tell(stream, banner(config, running.data));
+      tryWrite(stream, banner(config, running.data));
     }
   }
   await untilStopped(stop);
   manager.stopping();
   tls?.close();
-  const services = [backups, keeping];
+  const services = [backups, maintaining];
   await shutDown({ config, running, server, changes, services, logger, clock });
   manager.close();
   return 0;
 }
 
 async function openBackups(
-  { config, clock, logger }: Pick<Parts, "config" | "clock" | "logger">,
+  { config, clock, logger }: Pick<NodeParts, "config" | "clock" | "logger">,
 ): Promise<AutoBackup | undefined> {
   const { autoBackupPath: path, nodeId, dataDirectory } = config;
   if (path === undefined) return undefined;
@@ -143,8 +149,8 @@ async function openBackups(
   return await openAutoBackup(path, { nodeId, dataDirectory, clock, logger });
 }
 
-async function openChanges(
-  { config, clock, logger, library }: Pick<Parts, "config" | "clock" | "logger"> & {
+async function openCdc(
+  { config, clock, logger, library }: Pick<NodeParts, "config" | "clock" | "logger"> & {
     readonly library: Library;
   },
 ): Promise<ChangeFeed | undefined> {
@@ -163,7 +169,7 @@ async function openChanges(
  * @throws {FatalError} (1) if the settings are invalid.
  */
 async function openRegistration(
-  { config, ...tools }: Pick<Parts, "config" | "clock" | "logger" | "stop">,
+  { config, ...tools }: Pick<NodeParts, "config" | "clock" | "logger" | "stop">,
 ): Promise<Registration | undefined> {
   const { discovery } = config.cluster;
   if (discovery?.mode !== "etcd-kv" && discovery?.mode !== "consul-kv") return undefined;
@@ -185,13 +191,15 @@ async function openExtensions(
   return await installExtensions(extensionPaths, { dataDirectory, fileSystem, library });
 }
 
-/** Waits for a joining node's promotion to voter (M5). A read replica or a stopping node does not. */
-async function untilComplete(
-  { cluster, isRemoved }: Running,
+/**
+ * Waits for a joining node's promotion to voter (M5). A read replica or a stopping node does not.
+ */
+async function untilPromoted(
+  { cluster, isRemoved }: RunningNode,
   { clock, stop }: { readonly clock: DenoClock; readonly stop: AbortSignal },
 ): Promise<void> {
   while (!stop.aborted && !isRemoved && !cluster.view.isComplete) {
-    await clock.sleep(COMPLETE_LOOK_MS);
+    await clock.sleep(PROMOTION_POLL_MS);
   }
 }
 

@@ -7,7 +7,7 @@ import type { HttpServer } from "../http/server/server.ts";
 import type { DenoClock } from "../os/deno_clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import type { OpenedData } from "./data_directory/data_directory.ts";
-import type { Running } from "./node_start.ts";
+import type { RunningNode } from "./node_start.ts";
 
 /** The process exits after this long regardless: init systems and scripts allow it 10 s. */
 const SHUTDOWN_MS_MAX = 9_500;
@@ -27,7 +27,7 @@ const LEAVE_MS_MAX = 2_000;
  */
 export async function shutDown(options: {
   readonly config: Config;
-  readonly running: Running | undefined;
+  readonly running: RunningNode | undefined;
   readonly server: HttpServer;
   readonly changes: Promise<void>;
   readonly services: readonly Promise<void>[];
@@ -41,20 +41,20 @@ export async function shutDown(options: {
   });
   // Record the CDC delivery position while still leader, or the next leader resends those events.
   await Promise.race([changes, clock.sleep(LEAVE_MS_MAX)]);
-  if (running !== undefined) await ifPossible(handOver(running, config), logger);
+  if (running !== undefined) await warnOnFailure(transferLeadership(running, config), logger);
   await Promise.race([Promise.all([server.shutdown(), ...services]), clock.sleep(DRAIN_MS_MAX)]);
   if (running !== undefined) {
     // Only after draining: in-flight requests may need the leader, which serves members only.
-    if (config.raft.leavesOnShutdown) await ifPossible(leave(running, config), logger);
-    await close(running, { logger, clock });
+    if (config.raft.leavesOnShutdown) await warnOnFailure(leave(running, config), logger);
+    await closeNode(running, { logger, clock });
   }
   limit.cancel();
   logger.info("Stopped");
 }
 
 /** Closes everything except the HTTP port. */
-export async function close(
-  { cluster, data }: Running,
+export async function closeNode(
+  { cluster, data }: RunningNode,
   tools: { readonly logger: Logger; readonly clock: DenoClock },
 ): Promise<void> {
   cluster.leaderWatch.stop();
@@ -68,14 +68,14 @@ export async function close(
 }
 
 /** Runs while the leader still serves, so the cluster is leaderless for one round trip at most. */
-async function handOver({ cluster }: Running, { raft }: Config): Promise<void> {
+async function transferLeadership({ cluster }: RunningNode, { raft }: Config): Promise<void> {
   const { node, membership, hasPeers } = cluster;
-  const isMeant = raft.leavesOnShutdown || raft.stepsDownOnShutdown;
-  if (hasPeers && node.isLeader && isMeant) await membership.transfer(undefined);
+  const isEnabled = raft.leavesOnShutdown || raft.stepsDownOnShutdown;
+  if (hasPeers && node.isLeader && isEnabled) await membership.transfer(undefined);
 }
 
 /** Asks the leader to remove this node. Does nothing unless another node is the leader. */
-async function leave({ cluster }: Running, { nodeId: name }: Config): Promise<void> {
+async function leave({ cluster }: RunningNode, { nodeId: name }: Config): Promise<void> {
   const { node, membership, port, hasPeers } = cluster;
   if (!hasPeers) return;
   await node.leaderWaits.untilKnown(LEAVE_MS_MAX);
@@ -85,9 +85,9 @@ async function leave({ cluster }: Running, { nodeId: name }: Config): Promise<vo
   await port.call<"remove">(port.addressOf(leader), removal, { timeoutMs: LEAVE_MS_MAX });
 }
 
-async function ifPossible(farewell: Promise<void>, logger: Logger): Promise<void> {
+async function warnOnFailure(step: Promise<void>, logger: Logger): Promise<void> {
   try {
-    await farewell;
+    await step;
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
     logger.warn("Leadership transfer or self-removal failed during shutdown", {

@@ -1,7 +1,7 @@
 /**
- * Sanitizes untrusted text for log lines. SQL, user names and peer messages may contain line breaks,
- * terminal escape sequences or bidirectional overrides, which must not be able to forge or hide a
- * line. Invariant: the output has no control character, line separator or lone surrogate.
+ * Sanitizes untrusted text for log lines. SQL, user names and peer messages may contain line
+ * breaks, terminal escape sequences or bidirectional overrides, which must not be able to forge or
+ * hide a line. Invariant: the output has no control character, line separator or lone surrogate.
  */
 import { LOGGED_TEXT_LENGTH_MAX } from "./limits.ts";
 
@@ -15,15 +15,15 @@ export function escapeControls(text: string): string {
 }
 
 /** Like `escapeControls`, and truncates after `LOGGED_TEXT_LENGTH_MAX` characters. */
-export function fitText(text: string): string {
+export function sanitizeText(text: string): string {
   if (text.length <= LOGGED_TEXT_LENGTH_MAX) return escapeControls(text);
   return `${escapeControls(text.slice(0, LOGGED_TEXT_LENGTH_MAX))}... (${text.length} characters)`;
 }
 
-/** Like `fitText`, and adds double quotes if the end of the value would be ambiguous. */
+/** Like `sanitizeText`, and adds double quotes if the end of the value would be ambiguous. */
 export function quoteValue(text: string): string {
-  if (!NEEDS_QUOTES.test(text)) return fitText(text);
-  return `"${fitText(text.replaceAll("\\", "\\\\").replaceAll('"', '\\"'))}"`;
+  if (!NEEDS_QUOTES.test(text)) return sanitizeText(text);
+  return `"${sanitizeText(text.replaceAll("\\", "\\\\").replaceAll('"', '\\"'))}"`;
 }
 
 function escapeCharacter(character: string): string {

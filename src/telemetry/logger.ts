@@ -8,7 +8,7 @@
  * caller provides the sink and the clock.
  */
 import { messageOf } from "../base/errors.ts";
-import { fitText, quoteValue } from "./log_text.ts";
+import { quoteValue, sanitizeText } from "./log_text.ts";
 
 /** From most to least severe. */
 export type LogLevel = "ERROR" | "WARN" | "INFO" | "DEBUG";
@@ -97,7 +97,7 @@ function textLine({ time, level, component, message, fields }: Line): string {
   const pairs = Object.entries(fields)
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => ` ${name}=${quoteValue(plainText(value))}`);
-  return `${time} ${level.padEnd(LEVEL_WIDTH)} [${component}] ${fitText(message)}${
+  return `${time} ${level.padEnd(LEVEL_WIDTH)} [${component}] ${sanitizeText(message)}${
     pairs.join("")
   }\n`;
 }
@@ -107,7 +107,7 @@ function jsonLine({ time, level, component, message, fields }: Line): string {
     time,
     level,
     component,
-    message: fitText(message),
+    message: sanitizeText(message),
   };
   for (const [name, value] of Object.entries(fields)) {
     const member = RESERVED.has(name) ? `${name}_` : name;
@@ -115,7 +115,7 @@ function jsonLine({ time, level, component, message, fields }: Line): string {
       ? value
       : value === undefined
       ? undefined
-      : fitText(plainText(value));
+      : sanitizeText(plainText(value));
   }
   return `${JSON.stringify(object)}\n`;
 }

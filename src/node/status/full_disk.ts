@@ -10,41 +10,41 @@ import { NOBODY } from "../../raft/types.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
 /** How long the disk must be full before the node reacts. */
-export const FULL_DISK_PATIENCE_MS = 3_000;
+export const FULL_DISK_GRACE_MS = 3_000;
 
 /** The minimum interval between leadership transfers by this node. */
-export const FULL_DISK_HAND_OVER_AGAIN_MS = 60_000;
+export const FULL_DISK_TRANSFER_INTERVAL_MS = 60_000;
 
 /** One per node. */
 export class FullDisk implements NodeObserver {
   readonly #node: Node;
-  readonly #tell: (change: "full" | "has_room") => void;
+  readonly #onChange: (change: "full" | "has_space") => void;
   #sinceMs: number | undefined;
-  #isTold = false;
-  #nextHandOverMs = 0;
+  #isReported = false;
+  #nextTransferMs = 0;
 
   constructor(
-    options: { readonly node: Node; readonly tell: (change: "full" | "has_room") => void },
+    options: { readonly node: Node; readonly onChange: (change: "full" | "has_space") => void },
   ) {
     this.#node = options.node;
-    this.#tell = options.tell;
+    this.#onChange = options.onChange;
   }
 
   onTick(nowMs: number): void {
     if (this.#node.hasRoom) {
       this.#sinceMs = undefined;
-      if (this.#isTold) this.#tell("has_room");
-      this.#isTold = false;
+      if (this.#isReported) this.#onChange("has_space");
+      this.#isReported = false;
       return;
     }
     this.#sinceMs ??= nowMs;
-    if (nowMs - this.#sinceMs < FULL_DISK_PATIENCE_MS) return;
-    if (!this.#isTold) this.#tell("full");
-    this.#isTold = true;
-    if (nowMs >= this.#nextHandOverMs) this.#maybeHandOver(nowMs);
+    if (nowMs - this.#sinceMs < FULL_DISK_GRACE_MS) return;
+    if (!this.#isReported) this.#onChange("full");
+    this.#isReported = true;
+    if (nowMs >= this.#nextTransferMs) this.#maybeTransferLeadership(nowMs);
   }
 
-  #maybeHandOver(nowMs: number): void {
+  #maybeTransferLeadership(nowMs: number): void {
     const { raft } = this.#node.loop;
     if (!this.#node.isLeader || raft.state.transferee !== NOBODY) return;
     const { id, lastIndex, configuration, members } = raft.status();
@@ -57,7 +57,7 @@ export class FullDisk implements NodeObserver {
     if (votersOutgoing.length > 0 || able.length < majoritySize(voters)) return;
     const successor = able.find((each) => each > id) ?? able[0];
     if (successor === undefined) return;
-    this.#nextHandOverMs = nowMs + FULL_DISK_HAND_OVER_AGAIN_MS;
+    this.#nextTransferMs = nowMs + FULL_DISK_TRANSFER_INTERVAL_MS;
     this.#node.loop.transferLeadership(successor);
   }
 }

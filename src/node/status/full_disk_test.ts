@@ -7,7 +7,7 @@ import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { productionConfig } from "../../raft/config.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import type { Message } from "../../raft/message.ts";
-import { FULL_DISK_HAND_OVER_AGAIN_MS, FULL_DISK_PATIENCE_MS, FullDisk } from "./full_disk.ts";
+import { FULL_DISK_GRACE_MS, FULL_DISK_TRANSFER_INTERVAL_MS, FullDisk } from "./full_disk.ts";
 import type { Node } from "../node.ts";
 import type { PeersPort } from "../ports.ts";
 import { makeTestNode, MemoryLog, MemoryStateMachine, settle } from "../testing/fakes.ts";
@@ -15,7 +15,9 @@ import { makeTestNode, MemoryLog, MemoryStateMachine, settle } from "../testing/
 const SELF = nodeId(2);
 const TICK_MS = 50;
 
-/** Node 2 as leader. The simulated peers grant every vote and are caught up, except for `behind`. */
+/**
+ * Node 2 as leader. The simulated peers grant every vote and are caught up, except for `behind`.
+ */
 class Leader {
   readonly told: string[] = [];
   readonly stateMachine: MemoryStateMachine;
@@ -41,7 +43,7 @@ class Leader {
       peers: peers as PeersPort,
     });
     this.#node.observe(
-      new FullDisk({ node: this.#node, tell: (change) => this.told.push(change) }),
+      new FullDisk({ node: this.#node, onChange: (change) => this.told.push(change) }),
     );
     this.#node.start();
   }
@@ -83,14 +85,14 @@ Deno.test("A leader whose disk stays full transfers leadership to the next caugh
   leader.behind.add(nodeId(3));
   deepStrictEqual(await leader.pass(5_000), []);
   leader.stateMachine.hasRoom = false;
-  deepStrictEqual(await leader.pass(FULL_DISK_PATIENCE_MS), [], "it may be over in a moment");
+  deepStrictEqual(await leader.pass(FULL_DISK_GRACE_MS), [], "it may be over in a moment");
   deepStrictEqual(await leader.pass(1_000), [4]);
   // The target did not take over, so this node is still the leader.
-  deepStrictEqual(await leader.pass(FULL_DISK_HAND_OVER_AGAIN_MS - 2_000), []);
+  deepStrictEqual(await leader.pass(FULL_DISK_TRANSFER_INTERVAL_MS - 2_000), []);
   deepStrictEqual(await leader.pass(2_000), [4]);
   leader.stateMachine.hasRoom = true;
-  deepStrictEqual(await leader.pass(FULL_DISK_HAND_OVER_AGAIN_MS + 1_000), []);
-  deepStrictEqual(leader.told, ["full", "has_room"]);
+  deepStrictEqual(await leader.pass(FULL_DISK_TRANSFER_INTERVAL_MS + 1_000), []);
+  deepStrictEqual(leader.told, ["full", "has_space"]);
 });
 
 Deno.test("A leader keeps leadership if the others could not elect a leader without its vote", async () => {

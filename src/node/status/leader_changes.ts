@@ -17,7 +17,7 @@ export interface LeaderChange {
 export class LeaderChanges implements NodeObserver {
   readonly #node: Pick<Node, "leaderId">;
   readonly #clock: Clock;
-  readonly #tell: (change: LeaderChange) => void;
+  readonly #onChange: (change: LeaderChange) => void;
   #leaderId: NodeId = NOBODY;
   /** When `#leaderId` last changed. */
   #sinceMs: number;
@@ -25,11 +25,11 @@ export class LeaderChanges implements NodeObserver {
   constructor(options: {
     readonly node: Pick<Node, "leaderId">;
     readonly clock: Clock;
-    readonly tell: (change: LeaderChange) => void;
+    readonly onChange: (change: LeaderChange) => void;
   }) {
     this.#node = options.node;
     this.#clock = options.clock;
-    this.#tell = options.tell;
+    this.#onChange = options.onChange;
     this.#sinceMs = options.clock.monotonicMs();
   }
 
@@ -40,6 +40,6 @@ export class LeaderChanges implements NodeObserver {
     const leaderlessMs = this.#leaderId === NOBODY ? Math.round(nowMs - this.#sinceMs) : 0;
     this.#leaderId = leaderId;
     this.#sinceMs = nowMs;
-    if (leaderId !== NOBODY) this.#tell({ leaderId, leaderlessMs });
+    if (leaderId !== NOBODY) this.#onChange({ leaderId, leaderlessMs });
   }
 }

@@ -8,7 +8,7 @@ Deno.test("LeaderChanges reports each leader once, with the preceding leaderless
   const clock = new FakeClock();
   const node = { leaderId: NOBODY };
   const told: LeaderChange[] = [];
-  const changes = new LeaderChanges({ node, clock, tell: (change) => told.push(change) });
+  const changes = new LeaderChanges({ node, clock, onChange: (change) => told.push(change) });
   for (const leader of [2, 2, 0, 0, 2, 3]) {
     clock.advance(10);
     node.leaderId = nodeId(leader);

@@ -7,7 +7,7 @@ import type { Node, NodeObserver } from "../node.ts";
 
 /** The time without a leader before the first warning, and the interval between later ones. */
 export const LEADERLESS_ALARM_MS = 10_000;
-export const LEADERLESS_ALARM_AGAIN_MS = 60_000;
+export const LEADERLESS_ALARM_REPEAT_MS = 60_000;
 
 /** One per node. */
 export class LeaderlessAlarm implements NodeObserver {
@@ -36,7 +36,7 @@ export class LeaderlessAlarm implements NodeObserver {
     }
     this.#nextMs ??= nowMs + LEADERLESS_ALARM_MS;
     if (nowMs < this.#nextMs) return;
-    this.#nextMs = nowMs + LEADERLESS_ALARM_AGAIN_MS;
+    this.#nextMs = nowMs + LEADERLESS_ALARM_REPEAT_MS;
     this.#warn();
   }
 }

@@ -2,8 +2,8 @@ import { strictEqual } from "node:assert/strict";
 import { nodeId } from "../../base/ids.ts";
 import { NOBODY } from "../../raft/types.ts";
 import {
-  LEADERLESS_ALARM_AGAIN_MS,
   LEADERLESS_ALARM_MS,
+  LEADERLESS_ALARM_REPEAT_MS,
   LeaderlessAlarm,
 } from "./leaderless_alarm.ts";
 
@@ -18,7 +18,7 @@ Deno.test("LeaderlessAlarm warns after a delay, repeats at a longer interval, an
   alarm.onTick(LEADERLESS_ALARM_MS);
   alarm.onTick(LEADERLESS_ALARM_MS + 1);
   strictEqual(count, 1);
-  const againMs = LEADERLESS_ALARM_MS + LEADERLESS_ALARM_AGAIN_MS;
+  const againMs = LEADERLESS_ALARM_MS + LEADERLESS_ALARM_REPEAT_MS;
   alarm.onTick(againMs);
   strictEqual(count, 2);
   node.leaderId = nodeId(2);

@@ -5,13 +5,13 @@
 import type { NodeObserver } from "../node.ts";
 
 /** The interval between checks of the members. */
-const LOOK_MS = 1_000;
+const CHECK_INTERVAL_MS = 1_000;
 
 /** How long a member must be unreachable before the warning. */
 export const MEMBER_ALARM_MS = 10_000;
 
 /** Another member, as this node sees it. */
-export interface SeenMember {
+export interface MemberReachability {
   readonly name: string;
   readonly address: string;
   /** Why the member is unreachable; undefined if it is connected. */
@@ -20,16 +20,16 @@ export interface SeenMember {
 
 /** One per node. */
 export class MemberAlarm implements NodeObserver {
-  readonly #members: () => readonly SeenMember[];
-  readonly #warn: (member: SeenMember) => void;
+  readonly #members: () => readonly MemberReachability[];
+  readonly #warn: (member: MemberReachability) => void;
   /** When each member became unreachable; Infinity once that has been reported. */
-  #awayMs: ReadonlyMap<string, number> = new Map();
+  #unreachableSinceMs: ReadonlyMap<string, number> = new Map();
   #nextMs = -Infinity;
 
   /** @param options `warn` is called with a reason, and without one when the member is back. */
   constructor(options: {
-    readonly members: () => readonly SeenMember[];
-    readonly warn: (member: SeenMember) => void;
+    readonly members: () => readonly MemberReachability[];
+    readonly warn: (member: MemberReachability) => void;
   }) {
     this.#members = options.members;
     this.#warn = options.warn;
@@ -37,15 +37,17 @@ export class MemberAlarm implements NodeObserver {
 
   onTick(nowMs: number): void {
     if (nowMs < this.#nextMs) return;
-    this.#nextMs = nowMs + LOOK_MS;
-    const awayMs = new Map<string, number>();
+    this.#nextMs = nowMs + CHECK_INTERVAL_MS;
+    const unreachableSinceMs = new Map<string, number>();
     for (const member of this.#members()) {
-      const sinceMs = this.#awayMs.get(member.name) ?? nowMs;
-      const isTold = sinceMs === Infinity;
+      const sinceMs = this.#unreachableSinceMs.get(member.name) ?? nowMs;
+      const isReported = sinceMs === Infinity;
       const isLate = nowMs - sinceMs >= MEMBER_ALARM_MS;
-      if (member.reason === undefined ? isTold : isLate) this.#warn(member);
-      if (member.reason !== undefined) awayMs.set(member.name, isLate ? Infinity : sinceMs);
+      if (member.reason === undefined ? isReported : isLate) this.#warn(member);
+      if (member.reason !== undefined) {
+        unreachableSinceMs.set(member.name, isLate ? Infinity : sinceMs);
+      }
     }
-    this.#awayMs = awayMs;
+    this.#unreachableSinceMs = unreachableSinceMs;
   }
 }

@@ -1,10 +1,10 @@
 /** When an unreachable member is logged. */
 import { deepStrictEqual } from "node:assert/strict";
-import { MEMBER_ALARM_MS, MemberAlarm, type SeenMember } from "./member_alarm.ts";
+import { MEMBER_ALARM_MS, MemberAlarm, type MemberReachability } from "./member_alarm.ts";
 
 Deno.test("MemberAlarm reports a lasting outage once, and the recovery, but not a quick restart", () => {
   const told: (string | undefined)[] = [];
-  let members: readonly SeenMember[] = [];
+  let members: readonly MemberReachability[] = [];
   const alarm = new MemberAlarm({
     members: () => members,
     warn: ({ name, reason }) => void told.push(`${name} ${reason}`),

@@ -1,6 +1,6 @@
 /**
- * The node's Prometheus metrics. Values are read on each scrape, so nothing is counted twice and the
- * hot paths maintain only the numbers that they need anyway.
+ * The node's Prometheus metrics. Values are read on each scrape, so nothing is counted twice and
+ * the hot paths maintain only the numbers that they need anyway.
  */
 import { nodeId } from "../../base/ids.ts";
 import { counter, gauge, metricText } from "../../telemetry/prometheus.ts";
@@ -63,7 +63,7 @@ function memberMetricsText({ raft, members, role }: EventLoop): string {
 
 /** Metrics of the consistency check (V1) and of quarantine (V2). */
 export function replicaMetricsText(
-  facts: {
+  stats: {
     readonly alarmCount: number;
     readonly comparedIndex: number;
     readonly missedCount: number;
@@ -72,20 +72,20 @@ export function replicaMetricsText(
     readonly isUndecided: boolean;
   },
 ): string {
-  const { isQuarantined, isUndecided } = facts;
+  const { isQuarantined, isUndecided } = stats;
   return [
-    counter("dust_replica_alarms_total", facts.alarmCount, "Replica divergence alarms"),
+    counter("dust_replica_alarms_total", stats.alarmCount, "Replica divergence alarms"),
     gauge(
       "dust_replica_compared_index",
-      facts.comparedIndex,
+      stats.comparedIndex,
       "Log index of the last consistency check",
     ),
     gauge(
       "dust_replica_comparisons_missed",
-      facts.missedCount,
+      stats.missedCount,
       "Consecutive consistency checks that this node missed",
     ),
-    gauge("dust_replica_diverged", facts.divergedCount, "Members whose database has diverged"),
+    gauge("dust_replica_diverged", stats.divergedCount, "Members whose database has diverged"),
     gauge("dust_replica_quarantined", isQuarantined ? 1 : 0, "Whether this node is quarantined"),
     gauge(
       "dust_replica_undecided",
@@ -97,17 +97,17 @@ export function replicaMetricsText(
 
 /** Metrics of the log scrubber. */
 export function scrubMetricsText(
-  facts: { readonly isDamaged: boolean; readonly passCount: number },
+  stats: { readonly isDamaged: boolean; readonly passCount: number },
 ): string {
-  return gauge("dust_log_damaged", facts.isDamaged ? 1 : 0, "Whether the Raft log is corrupt") +
-    counter("dust_log_scrubs_total", facts.passCount, "Completed scrubs of the Raft log");
+  return gauge("dust_log_damaged", stats.isDamaged ? 1 : 0, "Whether the Raft log is corrupt") +
+    counter("dust_log_scrubs_total", stats.passCount, "Completed scrubs of the Raft log");
 }
 
 /** Metrics of the database file scrubber. */
 export function scanMetricsText(
-  facts: { readonly isDamaged: boolean; readonly passCount: number },
+  stats: { readonly isDamaged: boolean; readonly passCount: number },
 ): string {
   const help = "Whether the database file is corrupt";
-  return gauge("dust_state_damaged", facts.isDamaged ? 1 : 0, help) +
-    counter("dust_state_scans_total", facts.passCount, "Completed scrubs of the database file");
+  return gauge("dust_state_damaged", stats.isDamaged ? 1 : 0, help) +
+    counter("dust_state_scans_total", stats.passCount, "Completed scrubs of the database file");
 }

@@ -13,7 +13,7 @@ import { LEADER_SILENCE_MS_MAX } from "../limits.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { StateMachineStats } from "../ports.ts";
 import { STRANDED_ADVICE } from "../integrity/quarantine_census.ts";
-import { type MemberStatus, type NodeFacts, storeStatus } from "./store_status.ts";
+import { type MemberStatus, type NodeStatus, storeStatus } from "./store_status.ts";
 
 /** How long a status request waits for fresh stats from a busy writer. */
 const STATS_WAIT_MS_MAX = 200;
@@ -92,7 +92,7 @@ export class NodeReport {
   async store(): Promise<Record<string, unknown>> {
     const opened = this.#opened();
     if (opened === undefined) return { open: false };
-    return storeStatus(this.#facts(opened), await this.stats(opened));
+    return storeStatus(this.#status(opened), await this.stats(opened));
   }
 
   /**
@@ -140,7 +140,9 @@ export class NodeReport {
     }];
   }
 
-  /** Undefined if no leader is known, the leader does not respond, or this node is still opening. */
+  /**
+   * Undefined if no leader is known, the leader does not respond, or this node is still opening.
+   */
   async leader(options: { readonly timeoutMs: number }): Promise<MemberReport | undefined> {
     const opened = this.#opened();
     if (opened === undefined) return undefined;
@@ -156,7 +158,10 @@ export class NodeReport {
     return opened !== undefined && this.#obstacleOf(opened) === undefined;
   }
 
-  /** Whether the node can serve. With `sync`, first waits until it has applied all that is committed. */
+  /**
+   * Whether the node can serve. With `sync`, first waits until it has applied all that is
+   * committed.
+   */
   async readiness(
     options: { readonly sync: boolean; readonly timeoutMs: number },
   ): Promise<ReadinessReport> {
@@ -191,7 +196,7 @@ export class NodeReport {
     return cluster?.isComplete === false ? { state: "store_not_ready" } : undefined;
   }
 
-  #facts({ node, cluster }: OpenedNode): NodeFacts {
+  #status({ node, cluster }: OpenedNode): NodeStatus {
     const { loop, compaction } = node;
     const { raft } = loop;
     const identity = this.#identity;

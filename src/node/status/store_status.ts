@@ -14,7 +14,7 @@ export interface MemberStatus {
 }
 
 /** The status known to the event loop. Times are Unix milliseconds; undefined means never. */
-export interface NodeFacts {
+export interface NodeStatus {
   readonly nodeId: string;
   readonly raftAddress: string;
   readonly dataDirectory: string;
@@ -63,64 +63,64 @@ function friendlySize(bytes: number): string {
   return `${unit === 0 ? value : value.toFixed(1)} ${units[unit]}`;
 }
 
-export function storeStatus(facts: NodeFacts, stats: StateMachineStats): Record<string, unknown> {
-  const { policy } = facts;
+export function storeStatus(status: NodeStatus, stats: StateMachineStats): Record<string, unknown> {
+  const { policy } = status;
   return {
-    addr: facts.raftAddress,
+    addr: status.raftAddress,
     db_applied_index: stats.lastWriteIndex,
     db_conf: { fk_constraints: stats.foreignKeys },
-    dir: facts.dataDirectory,
-    dir_size: facts.logBytes + stats.databaseBytes,
-    dir_size_friendly: friendlySize(facts.logBytes + stats.databaseBytes),
-    fsm_index: facts.appliedIndex,
-    fsm_term: facts.appliedTerm,
-    fsm_update_time: facts.updateTimeMs === undefined
+    dir: status.dataDirectory,
+    dir_size: status.logBytes + stats.databaseBytes,
+    dir_size_friendly: friendlySize(status.logBytes + stats.databaseBytes),
+    fsm_index: status.appliedIndex,
+    fsm_term: status.appliedTerm,
+    fsm_update_time: status.updateTimeMs === undefined
       ? NEVER
-      : new Date(facts.updateTimeMs).toISOString(),
-    leader: { addr: facts.leader.addr, node_id: facts.leader.nodeId },
-    node_id: facts.nodeId,
-    nodes: facts.members.map(({ id, addr, voter }) => ({
+      : new Date(status.updateTimeMs).toISOString(),
+    leader: { addr: status.leader.addr, node_id: status.leader.nodeId },
+    node_id: status.nodeId,
+    nodes: status.members.map(({ id, addr, voter }) => ({
       id,
       addr,
       suffrage: voter ? "voter" : "nonvoter",
     })),
     open: true,
-    raft: raftStatus(facts),
-    ready: facts.ready,
+    raft: raftStatus(status),
+    ready: status.ready,
     snapshot_interval: formatDuration(policy.snapshotIntervalMs),
     snapshot_store: {
-      dir: `${facts.dataDirectory}/state`,
+      dir: `${status.dataDirectory}/state`,
       dir_size: stats.databaseBytes,
-      snapshots: [`${facts.snapshotTerm}-${facts.snapshotIndex}-${facts.snapshotGeneration}`],
+      snapshots: [`${status.snapshotTerm}-${status.snapshotIndex}-${status.snapshotGeneration}`],
     },
     snapshot_threshold: policy.snapshotThreshold,
-    sqlite3: sqliteStatus(stats, facts),
-    strong_read_term: facts.strongReadTerm,
+    sqlite3: sqliteStatus(stats, status),
+    strong_read_term: status.strongReadTerm,
     trailing_logs: policy.trailingLogs,
   };
 }
 
-function raftStatus(facts: NodeFacts): Record<string, unknown> {
-  const configuration = facts.members.map(({ id, addr, voter }) =>
+function raftStatus(status: NodeStatus): Record<string, unknown> {
+  const configuration = status.members.map(({ id, addr, voter }) =>
     `{Suffrage:${voter ? "Voter" : "Nonvoter"} ID:${id} Address:${addr}}`
   );
   return {
-    applied_index: facts.appliedIndex,
-    commit_index: facts.commitIndex,
-    first_log_index: facts.firstLogIndex,
-    fsm_pending: facts.commitIndex - facts.appliedIndex,
-    last_contact: facts.state === "Leader" ? 0 : contactText(facts.leaderContactAgeMs),
-    last_log_index: facts.lastLogIndex,
-    last_log_term: facts.lastLogTerm,
-    last_snapshot_index: facts.snapshotIndex,
-    last_snapshot_term: facts.snapshotTerm,
+    applied_index: status.appliedIndex,
+    commit_index: status.commitIndex,
+    first_log_index: status.firstLogIndex,
+    fsm_pending: status.commitIndex - status.appliedIndex,
+    last_contact: status.state === "Leader" ? 0 : contactText(status.leaderContactAgeMs),
+    last_log_index: status.lastLogIndex,
+    last_log_term: status.lastLogTerm,
+    last_snapshot_index: status.snapshotIndex,
+    last_snapshot_term: status.snapshotTerm,
     latest_configuration: `[${configuration.join(" ")}]`,
-    log_size: facts.logBytes,
-    log_size_friendly: friendlySize(facts.logBytes),
-    num_peers: facts.members.length - 1,
-    state: facts.state,
-    term: facts.term,
-    voter: facts.isVoter,
+    log_size: status.logBytes,
+    log_size_friendly: friendlySize(status.logBytes),
+    num_peers: status.members.length - 1,
+    state: status.state,
+    term: status.term,
+    voter: status.isVoter,
   };
 }
 
@@ -131,7 +131,7 @@ function contactText(ageMs: number | undefined): string {
 /** The pragma values are constants: test suites compare them, and Dust behaves as they describe. */
 function sqliteStatus(
   stats: StateMachineStats,
-  { extensions }: Pick<NodeFacts, "extensions">,
+  { extensions }: Pick<NodeStatus, "extensions">,
 ): Record<string, unknown> {
   const pragmas = {
     busy_timeout: "5000",

@@ -1,6 +1,7 @@
 /**
- * Warns on the leader when the replicated time (T1) is far ahead of the voters' clocks. That happens
- * after a clock was wrong; the replicated time then advances at half speed until the clocks catch up.
+ * Warns on the leader when the replicated time (T1) is far ahead of the voters' clocks. That
+ * happens after a clock was wrong; the replicated time then advances at half speed until the clocks
+ * catch up.
  */
 import type { Node, NodeObserver } from "../node.ts";
 import { TIME_AHEAD_MS_MAX } from "../write/proposed_time.ts";

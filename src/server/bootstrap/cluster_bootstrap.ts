@@ -2,11 +2,12 @@
  * Bootstrap (M2): how N empty nodes become one cluster (`--bootstrap-expect N`).
  *
  * Each node polls the discovered addresses (discovery/discovery.ts) until it sees N nodes without
- * data, including itself. The node with the lowest name proposes a cluster. Each of the others gives
- * it a durable bootstrap promise; a node holds one promise at a time, and only the proposer can
- * release it. With all promises the proposer creates the cluster, and the others fetch its initial
- * state with a join request. A node joins instead of bootstrapping if it finds a member of an
- * existing cluster, or if more than N nodes start at once and it is not among the N lowest names.
+ * data, including itself. The node with the lowest name proposes a cluster. Each of the others
+ * gives it a durable bootstrap promise; a node holds one promise at a time, and only the proposer
+ * can release it. With all promises the proposer creates the cluster, and the others fetch its
+ * initial state with a join request. A node joins instead of bootstrapping if it finds a member of
+ * an existing cluster, or if more than N nodes start at once and it is not among the N lowest
+ * names.
  *
  * The promise is stored in DATA_DIR/raft/pledge.json until the data directory is initialized or,
  * when a backup is restored, until the other nodes have replicated it:
@@ -29,13 +30,13 @@ import type {
   PledgedMember,
   PledgeRequest,
 } from "../../transport/rpc/peer_calls.ts";
-import type { Birth } from "../data_directory/data_directory.ts";
+import type { Initialization } from "../data_directory/data_directory.ts";
 import type { Discovery } from "../../discovery/discovery.ts";
-import { assertNoHttp, birthOf, joinRequest } from "./join.ts";
+import { assertNoHttp, initializationFrom, joinRequest } from "./join.ts";
 import type { PeerPort } from "../peer_port.ts";
 
 /** The interval between polls of the other nodes. */
-const LOOK_MS = 200;
+const POLL_MS = 200;
 const CALL_TIMEOUT_MS = 2_000;
 
 /** Missing nodes are not logged for this long: they may be started one after another. */
@@ -46,7 +47,7 @@ const TAKEN =
   "the promising node's data directory";
 
 /** A bootstrap promise: this node's commitment to one cluster id. */
-interface Pledge {
+interface BootstrapPromise {
   readonly clusterId: Uint8Array;
   /** The name of the proposer, or of the member that received this node's join request. */
   readonly proposer: string;
@@ -56,7 +57,7 @@ interface Pledge {
   readonly isJoin: boolean;
 }
 
-export interface FormingOptions {
+export interface ClusterBootstrapOptions {
   readonly config: Config;
   readonly port: Pick<PeerPort, "identity" | "credentials" | "call" | "open">;
   readonly others: Pick<Discovery, "find">;
@@ -68,11 +69,11 @@ export interface FormingOptions {
 }
 
 /** One per process, used until the node is a member. */
-export class Forming {
-  readonly #options: FormingOptions;
+export class ClusterBootstrap {
+  readonly #options: ClusterBootstrapOptions;
   readonly #path: string;
-  #pledge: Pledge | undefined;
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  #promise: BootstrapPromise | undefined;
+  #lastSerialized: Promise<unknown> = Promise.resolve();
   /** Addresses of all nodes that may have promised to this node's proposal. */
   readonly #asked = new Set<string>();
   /** Why there is no cluster yet, for the log and the final error. */
@@ -86,41 +87,41 @@ export class Forming {
   /** The number of join requests sent, to rotate among the members. */
   #joinCount = 0;
 
-  constructor(options: FormingOptions) {
+  constructor(options: ClusterBootstrapOptions) {
     this.#options = options;
-    this.#path = pledgePath(options.config.dataDirectory);
+    this.#path = promisePath(options.config.dataDirectory);
   }
 
   /**
    * Resolves once this node is a member. @throws {FatalError} (1) on timeout.
    * @throws {OperatingError} `conflict` if the peer port cannot be opened.
    */
-  async form(): Promise<Birth> {
+  async form(): Promise<Initialization> {
     const { config, port, clock, stop, logger } = this.#options;
     const { bootstrapExpect, bootstrapTimeoutMs } = config.cluster;
-    await this.#inTurn(async () => {
-      this.#pledge = await readPledge(this.#options.fileSystem, this.#path);
+    await this.#serialized(async () => {
+      this.#promise = await readPromise(this.#options.fileSystem, this.#path);
     });
     await port.open();
     const startedMs = clock.monotonicMs();
     this.#untilMs = startedMs + bootstrapTimeoutMs;
-    let isTold = false;
+    let isReported = false;
     while (!stop.aborted && clock.monotonicMs() < this.#untilMs) {
-      const birth = await this.#attempt();
-      if (birth !== undefined) return birth;
-      if (!isTold && clock.monotonicMs() - startedMs >= QUIET_MS) {
-        isTold = true;
-        const facts = { expected: bootstrapExpect, reason: this.#obstacle };
-        logger.warn("Waiting for other nodes to bootstrap the cluster", facts);
+      const initialization = await this.#attempt();
+      if (initialization !== undefined) return initialization;
+      if (!isReported && clock.monotonicMs() - startedMs >= QUIET_MS) {
+        isReported = true;
+        const fields = { expected: bootstrapExpect, reason: this.#obstacle };
+        logger.warn("Waiting for other nodes to bootstrap the cluster", fields);
       }
-      await clock.sleep(LOOK_MS);
+      await clock.sleep(POLL_MS);
     }
     const text = `Timed out bootstrapping a cluster of ${bootstrapExpect} nodes: ${this.#obstacle}`;
     throw new FatalError(1, text);
   }
 
   /** Polls the other nodes, then proposes or joins. @returns undefined if it must be retried. */
-  async #attempt(): Promise<Birth | undefined> {
+  async #attempt(): Promise<Initialization | undefined> {
     let addresses: readonly string[];
     try {
       addresses = await this.#options.others.find();
@@ -129,7 +130,7 @@ export class Forming {
       this.#obstacle = error.message;
       return undefined;
     }
-    const others = await this.#look(addresses);
+    const others = await this.#poll(addresses);
     this.#obstacle = this.#obstacleOf(others);
     const member = this.#memberToAsk(others);
     return member === undefined ? await this.#propose(others) : await this.#join(member);
@@ -156,7 +157,7 @@ export class Forming {
   }
 
   /** Handles another node's request for a bootstrap promise. */
-  async pledge({ clusterId, members }: PledgeRequest): Promise<PledgeAnswer["outcome"]> {
+  async promise({ clusterId, members }: PledgeRequest): Promise<PledgeAnswer["outcome"]> {
     const { incarnation } = this.#options.port.identity;
     const [proposer] = members;
     if (!members.some((each) => isSameIdentity(each.incarnation, incarnation))) {
@@ -165,7 +166,7 @@ export class Forming {
         "Cannot give a bootstrap promise: this node is not among the proposed members",
       );
     }
-    const held = await this.#pledgeTo({
+    const held = await this.#promiseTo({
       clusterId,
       proposer: proposer?.name ?? "",
       isOwn: false,
@@ -176,14 +177,16 @@ export class Forming {
 
   /** Releases the promise for `clusterId`, whose proposer has given up. */
   async abort(clusterId: Uint8Array): Promise<void> {
-    await this.#inTurn(async () => {
-      if (this.#pledge === undefined || !isSameIdentity(this.#pledge.clusterId, clusterId)) return;
+    await this.#serialized(async () => {
+      if (this.#promise === undefined || !isSameIdentity(this.#promise.clusterId, clusterId)) {
+        return;
+      }
       await this.#release();
     });
   }
 
   /** All other nodes that respond, sorted by name. */
-  async #look(addresses: readonly string[]): Promise<readonly IdentifyAnswer[]> {
+  async #poll(addresses: readonly string[]): Promise<readonly IdentifyAnswer[]> {
     const { port } = this.#options;
     const found = new Map<string, IdentifyAnswer>();
     const unanswered: string[] = [];
@@ -223,24 +226,24 @@ export class Forming {
    * @returns undefined if joining is not possible yet.
    * @throws {FatalError} if this node has promised to another cluster, or is rejected for good.
    */
-  async #join({ identity }: IdentifyAnswer): Promise<Birth | undefined> {
+  async #join({ identity }: IdentifyAnswer): Promise<Initialization | undefined> {
     const { config, port, clock, logger } = this.#options;
     const { clusterId, raftAddress, name } = identity;
     // Promise before asking: no other proposer may count on a node that might be a member already.
-    const pledged = clusterId === undefined
+    const promised = clusterId === undefined
       ? undefined
-      : await this.#pledgeTo({ clusterId, proposer: name, isOwn: false, isJoin: true });
-    if (pledged !== undefined) {
+      : await this.#promiseTo({ clusterId, proposer: name, isOwn: false, isJoin: true });
+    if (promised !== undefined) {
       throw new FatalError(
         1,
         `Cannot join the cluster of ${name}: this node has given its bootstrap promise to another cluster, proposed by ` +
-          `${pledged.proposer}; remove ${this.#path} if that cluster was never created`,
+          `${promised.proposer}; remove ${this.#path} if that cluster was never created`,
       );
     }
     try {
       const options = { timeoutMs: config.cluster.connectTimeoutMs };
       const answer = await port.call<"join">(raftAddress, joinRequest(port, config), options);
-      return this.#restored(birthOf(answer));
+      return this.#restored(initializationFrom(answer));
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       if (error.code === "conflict" || error.code === "unauthorized") {
@@ -262,13 +265,13 @@ export class Forming {
    * not reach a quorum: they would accept writes, and their next automatic backup would overwrite
    * the one that was to be restored.
    */
-  #restored(birth: Birth): Birth {
+  #restored(initialization: Initialization): Initialization {
     const { config, port } = this.#options;
-    const [first, ...others] = birth.genesis.members.members;
+    const [first, ...others] = initialization.genesis.members.members;
     const isFirst = others.some((row) =>
       isSameIdentity(row.incarnation, port.identity.incarnation)
     );
-    if (config.autoRestorePath === undefined || !isFirst) return birth;
+    if (config.autoRestorePath === undefined || !isFirst) return initialization;
     throw new FatalError(
       1,
       `Cannot restore a backup: ${first?.name} created the cluster without one; start all nodes with -auto-restore and empty ` +
@@ -276,11 +279,14 @@ export class Forming {
     );
   }
 
-  /** Proposes a cluster if enough nodes are up and this one is first. @returns undefined otherwise. */
-  async #propose(others: readonly IdentifyAnswer[]): Promise<Birth | undefined> {
+  /**
+   * Proposes a cluster if enough nodes are up and this one is first.
+   * @returns undefined otherwise.
+   */
+  async #propose(others: readonly IdentifyAnswer[]): Promise<Initialization | undefined> {
     const { config, port, entropy } = this.#options;
     if (!this.#areEnough(others.length + 1)) return undefined;
-    const known = this.#pledge?.isOwn === true ? this.#pledge.clusterId : undefined;
+    const known = this.#promise?.isOwn === true ? this.#promise.clusterId : undefined;
     const all = [port.identity, ...others.map(({ identity }) => identity)];
     // Keep an existing proposal even if a lower name has appeared: nodes may have promised to it.
     if (known === undefined) all.sort((left, right) => left.name < right.name ? -1 : 1);
@@ -296,7 +302,7 @@ export class Forming {
     }
     const clusterId = known ?? entropy.bytes(INCARNATION_BYTES);
     const proposal = { clusterId, proposer: port.identity.name, isOwn: true, isJoin: false };
-    if (await this.#pledgeTo(proposal) !== undefined) return undefined;
+    if (await this.#promiseTo(proposal) !== undefined) return undefined;
     return await this.#begin({ clusterId, members, own });
   }
 
@@ -317,10 +323,10 @@ export class Forming {
     readonly clusterId: Uint8Array;
     readonly members: readonly PledgedMember[];
     readonly own: number;
-  }): Promise<Birth | undefined> {
+  }): Promise<Initialization | undefined> {
     const { config, logger, port: { credentials } } = this.#options;
     const refusal = await this.#collect({ kind: "pledge", clusterId, members, credentials });
-    if (refusal === undefined) return foundingBirth({ clusterId, members, own, config });
+    if (refusal === undefined) return proposerInitialization({ clusterId, members, own, config });
     if (refusal !== this.#refusal) {
       logger.warn("Cannot bootstrap the cluster yet", { reason: refusal });
     }
@@ -372,32 +378,32 @@ export class Forming {
    * serialized; otherwise two simultaneous proposers would both find the node free.
    * @returns the existing promise to another cluster, if there is one.
    */
-  #pledgeTo(pledge: Pledge): Promise<Pledge | undefined> {
-    return this.#inTurn(async () => {
-      const held = this.#pledge;
-      if (held !== undefined && isSameIdentity(held.clusterId, pledge.clusterId)) return undefined;
-      if (held !== undefined && !this.#isFree(held, pledge)) return held;
-      await this.#keep(pledge);
+  #promiseTo(promise: BootstrapPromise): Promise<BootstrapPromise | undefined> {
+    return this.#serialized(async () => {
+      const held = this.#promise;
+      if (held !== undefined && isSameIdentity(held.clusterId, promise.clusterId)) return undefined;
+      if (held !== undefined && !this.#isFree(held, promise)) return held;
+      await this.#save(promise);
       return undefined;
     });
   }
 
   /**
-   * Whether `next` may replace `held`. One join request may replace another. Also, a cluster that is
-   * restored from a backup serves nothing until it has all its members: a proposer that proposes a
-   * new one under the same name lost its disk during the restore, and no other node would ever
+   * Whether `next` may replace `held`. One join request may replace another. Also, a cluster that
+   * is restored from a backup serves nothing until it has all its members: a proposer that proposes
+   * a new one under the same name lost its disk during the restore, and no other node would ever
    * release the promises.
    */
-  #isFree(held: Pledge, next: Pledge): boolean {
+  #isFree(held: BootstrapPromise, next: BootstrapPromise): boolean {
     const isProposedAgain = this.#options.config.autoRestorePath !== undefined && !held.isOwn &&
       held.proposer === next.proposer;
     return isProposedAgain || (held.isJoin && next.isJoin);
   }
 
-  async #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
-    const before = this.#lastTurn;
+  async #serialized<Result>(work: () => Promise<Result>): Promise<Result> {
+    const before = this.#lastSerialized;
     const { promise, resolve } = Promise.withResolvers<void>();
-    this.#lastTurn = promise;
+    this.#lastSerialized = promise;
     await before;
     try {
       return await work();
@@ -407,15 +413,15 @@ export class Forming {
   }
 
   /** The promise must be durable before any peer learns of it. */
-  async #keep(pledge: Pledge): Promise<void> {
-    const text = JSON.stringify({ ...pledge, clusterId: pledge.clusterId.toHex() });
+  async #save(promise: BootstrapPromise): Promise<void> {
+    const text = JSON.stringify({ ...promise, clusterId: promise.clusterId.toHex() });
     await replaceSmallFile(this.#options.fileSystem, { path: this.#path, text });
-    this.#pledge = pledge;
+    this.#promise = promise;
   }
 
   async #release(): Promise<void> {
     const { fileSystem, config } = this.#options;
-    this.#pledge = undefined;
+    this.#promise = undefined;
     if (!(await fileSystem.exists(this.#path))) return;
     fileSystem.removeSync(this.#path);
     await fileSystem.syncDirectory(joinPath(config.dataDirectory, "raft"));
@@ -423,10 +429,10 @@ export class Forming {
 }
 
 /** Deletes a member's promise, which would otherwise keep it from joining another cluster later. */
-export async function forgetPledge(fileSystem: FileSystem, path: string): Promise<void> {
-  const pledge = pledgePath(path);
-  if (!(await fileSystem.exists(pledge))) return;
-  fileSystem.removeSync(pledge);
+export async function deletePromise(fileSystem: FileSystem, path: string): Promise<void> {
+  const promise = promisePath(path);
+  if (!(await fileSystem.exists(promise))) return;
+  fileSystem.removeSync(promise);
   await fileSystem.syncDirectory(joinPath(path, "raft"));
 }
 
@@ -438,11 +444,14 @@ export async function hasProposed(
   fileSystem: FileSystem,
   { path, clusterId }: { readonly path: string; readonly clusterId: Uint8Array },
 ): Promise<boolean> {
-  const pledge = await readPledge(fileSystem, pledgePath(path));
-  return pledge?.isOwn === true && isSameIdentity(pledge.clusterId, clusterId);
+  const promise = await readPromise(fileSystem, promisePath(path));
+  return promise?.isOwn === true && isSameIdentity(promise.clusterId, clusterId);
 }
 
-async function readPledge(fileSystem: FileSystem, path: string): Promise<Pledge | undefined> {
+async function readPromise(
+  fileSystem: FileSystem,
+  path: string,
+): Promise<BootstrapPromise | undefined> {
   const text = await readSmallFile(fileSystem, path);
   if (text === undefined) return undefined;
   try {
@@ -455,17 +464,17 @@ async function readPledge(fileSystem: FileSystem, path: string): Promise<Pledge 
   }
 }
 
-function pledgePath(dataDirectory: string): string {
+function promisePath(dataDirectory: string): string {
   return joinPath(joinPath(dataDirectory, "raft"), "pledge.json");
 }
 
 /** The proposer's initial state for the cluster that all members have promised to. */
-function foundingBirth({ clusterId, members, own, config }: {
+function proposerInitialization({ clusterId, members, own, config }: {
   readonly clusterId: Uint8Array;
   readonly members: readonly PledgedMember[];
   readonly own: number;
   readonly config: Config;
-}): Birth {
+}): Initialization {
   // A backup is restored into this node's database only. The other nodes join and copy it.
   const isAlone = members.length === 1 || config.autoRestorePath !== undefined;
   const founders = isAlone ? members.slice(own, own + 1) : members;

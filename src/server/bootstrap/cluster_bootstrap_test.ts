@@ -1,6 +1,6 @@
 /**
- * Bootstrap promises (M2): a node holds one at a time, keeps it across a crash, and is released only
- * by the proposer. Without any one of these, the same nodes could bootstrap two clusters.
+ * Bootstrap promises (M2): a node holds one at a time, keeps it across a crash, and is released
+ * only by the proposer. Without any one of these, the same nodes could bootstrap two clusters.
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { FatalError, OperatingError } from "../../base/errors.ts";
@@ -17,7 +17,7 @@ import { encodeConfiguration, votersOnly } from "../../raft/membership/configura
 import { NOBODY } from "../../raft/types.ts";
 import { SimFileSystem } from "../../../tests/sim/sim_file_system.ts";
 import { fixedAddresses } from "../../discovery/discovery.ts";
-import { Forming, type FormingOptions } from "./cluster_bootstrap.ts";
+import { ClusterBootstrap, type ClusterBootstrapOptions } from "./cluster_bootstrap.ts";
 
 const FLAGS = ["--bootstrap-expect", "3", "--join", "a:1,b:1,c:1,d:1", "--node-id", "b", "/data"];
 const [ONE, TWO] = [bytes(1), bytes(2)];
@@ -69,13 +69,13 @@ function node(
     readonly answer?: (address: string, request: PeerRequest) => unknown;
     readonly stop?: AbortSignal;
     readonly clock?: FakeClock;
-    readonly open?: FormingOptions["port"]["open"];
+    readonly open?: ClusterBootstrapOptions["port"]["open"];
     readonly sink?: (line: string) => void;
     /** Addresses returned by DNS discovery; the node then expects no other nodes. */
     readonly found?: readonly string[];
     readonly flags?: readonly string[];
   } = {},
-): Forming {
+): ClusterBootstrap {
   const alone = ["--bootstrap-expect", "1", "--disco-mode", "dns", "--node-id", "b", "/data"];
   const argv = [...(options.flags ?? []), ...(options.found === undefined ? FLAGS : alone)];
   const outcome = parseConfig({ argv, environment: {} });
@@ -86,12 +86,12 @@ function node(
     if (answer !== undefined) return Promise.resolve(answer);
     return Promise.reject(new OperatingError("not_ready", "nobody is there"));
   };
-  return new Forming({
+  return new ClusterBootstrap({
     config: outcome.config,
     port: {
       identity: identity("b"),
       credentials: undefined,
-      call: call as FormingOptions["port"]["call"],
+      call: call as ClusterBootstrapOptions["port"]["call"],
       open: options.open ?? (() => Promise.resolve({} as PeerNetwork)),
     },
     clock,
@@ -110,70 +110,70 @@ function node(
 }
 
 /** A process restarted on `disk`: it reads its promise and is then stopped. */
-async function restarted(disk: SimFileSystem): Promise<Forming> {
-  const forming = node(disk, { stop: AbortSignal.abort() });
-  await rejects(forming.form(), FatalError);
-  return forming;
+async function restarted(disk: SimFileSystem): Promise<ClusterBootstrap> {
+  const bootstrap = node(disk, { stop: AbortSignal.abort() });
+  await rejects(bootstrap.form(), FatalError);
+  return bootstrap;
 }
 
 function taken(clusterId: Uint8Array): PledgeAnswer["outcome"] {
   return { kind: "taken", clusterId };
 }
 
-Deno.test("Forming.pledge() promises to only one of two simultaneous proposers (M2)", async () => {
-  const forming = node(await emptyDisk());
+Deno.test("ClusterBootstrap.promise() promises to only one of two simultaneous proposers (M2)", async () => {
+  const bootstrap = node(await emptyDisk());
   const outcomes = await Promise.all([
-    forming.pledge(proposal(ONE, "a")),
-    forming.pledge(proposal(TWO, "c")),
+    bootstrap.promise(proposal(ONE, "a")),
+    bootstrap.promise(proposal(TWO, "c")),
   ]);
   deepStrictEqual(outcomes, [{ kind: "pledged" }, taken(ONE)]);
-  deepStrictEqual(await forming.pledge(proposal(ONE, "a")), { kind: "pledged" }, "asked again");
+  deepStrictEqual(await bootstrap.promise(proposal(ONE, "a")), { kind: "pledged" }, "asked again");
 });
 
-Deno.test("Forming.pledge() survives a power failure (M2)", async () => {
+Deno.test("ClusterBootstrap.promise() survives a power failure (M2)", async () => {
   const disk = await emptyDisk();
-  deepStrictEqual(await node(disk).pledge(proposal(ONE, "a")), { kind: "pledged" });
+  deepStrictEqual(await node(disk).promise(proposal(ONE, "a")), { kind: "pledged" });
   const after = disk.afterPowerCut(() => 0);
-  deepStrictEqual(await (await restarted(after)).pledge(proposal(TWO, "c")), taken(ONE));
+  deepStrictEqual(await (await restarted(after)).promise(proposal(TWO, "c")), taken(ONE));
 });
 
-Deno.test("Forming.pledge() can be replaced if the proposer lost its disk before restoring the backup", async () => {
+Deno.test("ClusterBootstrap.promise() can be replaced if the proposer lost its disk before restoring the backup", async () => {
   for (
     const [flags, outcome] of [[["--auto-restore", "f"], { kind: "pledged" }], [
       [],
       taken(ONE),
     ]] as const
   ) {
-    const forming = node(await emptyDisk(), { flags });
-    deepStrictEqual(await forming.pledge(proposal(ONE, "a")), { kind: "pledged" });
-    deepStrictEqual(await forming.pledge(proposal(TWO, "c")), taken(ONE));
-    deepStrictEqual(await forming.pledge(proposal(TWO, "a")), outcome);
+    const bootstrap = node(await emptyDisk(), { flags });
+    deepStrictEqual(await bootstrap.promise(proposal(ONE, "a")), { kind: "pledged" });
+    deepStrictEqual(await bootstrap.promise(proposal(TWO, "c")), taken(ONE));
+    deepStrictEqual(await bootstrap.promise(proposal(TWO, "a")), outcome);
   }
 });
 
-Deno.test("Forming.abort() durably releases only the promise for the given cluster (M2)", async () => {
+Deno.test("ClusterBootstrap.abort() durably releases only the promise for the given cluster (M2)", async () => {
   const disk = await emptyDisk();
-  const forming = node(disk);
-  await forming.pledge(proposal(ONE, "a"));
-  await forming.abort(TWO);
-  deepStrictEqual(await forming.pledge(proposal(TWO, "c")), taken(ONE));
-  await forming.abort(ONE);
+  const bootstrap = node(disk);
+  await bootstrap.promise(proposal(ONE, "a"));
+  await bootstrap.abort(TWO);
+  deepStrictEqual(await bootstrap.promise(proposal(TWO, "c")), taken(ONE));
+  await bootstrap.abort(ONE);
   const next = await restarted(disk.afterPowerCut(() => 0));
-  deepStrictEqual(await next.pledge(proposal(TWO, "c")), { kind: "pledged" });
+  deepStrictEqual(await next.promise(proposal(TWO, "c")), { kind: "pledged" });
 });
 
-Deno.test("Forming.pledge() rejects a proposal that does not include this node", async () => {
-  const forming = node(await emptyDisk());
+Deno.test("ClusterBootstrap.promise() rejects a proposal that does not include this node", async () => {
+  const bootstrap = node(await emptyDisk());
   const request = { ...proposal(ONE, "a"), members: [identity("a"), identity("c")] };
-  await rejects(forming.pledge(request), { code: "conflict" });
+  await rejects(bootstrap.promise(request), { code: "conflict" });
 });
 
-Deno.test("Forming.form(): a node that has asked to join promises to no other proposer, even after a crash (M2)", async () => {
+Deno.test("ClusterBootstrap.form(): a node that has asked to join promises to no other proposer, even after a crash (M2)", async () => {
   const disk = await emptyDisk();
   let asked = 0;
   const joined = Promise.withResolvers<void>();
   const stop = new AbortController();
-  const forming = node(disk, {
+  const bootstrap = node(disk, {
     stop: stop.signal,
     answer: (address, { kind }) => {
       if (address !== "a:1") return undefined;
@@ -192,48 +192,48 @@ Deno.test("Forming.form(): a node that has asked to join promises to no other pr
       return new Promise(() => undefined);
     },
   });
-  const formed = forming.form();
+  const formed = bootstrap.form();
   await Promise.race([joined.promise, formed]);
   strictEqual(asked, 1);
-  deepStrictEqual(await forming.pledge(proposal(TWO, "c")), taken(ONE));
+  deepStrictEqual(await bootstrap.promise(proposal(TWO, "c")), taken(ONE));
   const next = await restarted(disk.afterPowerCut(() => 0));
-  deepStrictEqual(await next.pledge(proposal(TWO, "c")), taken(ONE));
+  deepStrictEqual(await next.promise(proposal(TWO, "c")), taken(ONE));
 });
 
-Deno.test("Forming.form() picks the lowest names if more nodes are up than expected (M2)", async () => {
-  const pledged: string[] = [];
-  const forming = node(await emptyDisk(), {
+Deno.test("ClusterBootstrap.form() picks the lowest names if more nodes are up than expected (M2)", async () => {
+  const promised: string[] = [];
+  const bootstrap = node(await emptyDisk(), {
     answer: (address, { kind }) => {
       // The node at a's address has the highest name.
       const name = address.replace("a:1", "e").replace(":1", "");
       if (kind === "identify") return { kind, identity: identity(name), hasData: false };
-      pledged.push(name);
+      promised.push(name);
       return { kind, outcome: { kind: "pledged" } };
     },
   });
-  const { genesis, nodeId } = await forming.form();
+  const { genesis, nodeId } = await bootstrap.form();
   deepStrictEqual(genesis.members.members.map(({ name }) => name), ["b", "c", "d"]);
-  deepStrictEqual([pledged, nodeId], [["c", "d"], 1]);
+  deepStrictEqual([promised, nodeId], [["c", "d"], 1]);
 });
 
-Deno.test("Forming.form() creates the cluster alone when restoring a backup, so that the others copy its data", async () => {
-  const pledged: string[] = [];
-  const forming = node(await emptyDisk(), {
+Deno.test("ClusterBootstrap.form() creates the cluster alone when restoring a backup, so that the others copy its data", async () => {
+  const promised: string[] = [];
+  const bootstrap = node(await emptyDisk(), {
     flags: ["--auto-restore", "restore.json"],
     answer: (address, { kind }) => {
       const name = address.replace(":1", "");
       if (name === "a") return undefined;
       if (kind === "identify") return { kind, identity: identity(name), hasData: false };
-      pledged.push(name);
+      promised.push(name);
       return { kind, outcome: { kind: "pledged" } };
     },
   });
-  const { genesis, isAlone } = await forming.form();
+  const { genesis, isAlone } = await bootstrap.form();
   deepStrictEqual(genesis.members.members.map(({ name }) => name), ["b"]);
-  deepStrictEqual([pledged, isAlone], [["c", "d"], true]);
+  deepStrictEqual([promised, isAlone], [["c", "d"], true]);
 });
 
-Deno.test("Forming.form() fails if the proposer created the cluster without the backup", async () => {
+Deno.test("ClusterBootstrap.form() fails if the proposer created the cluster without the backup", async () => {
   const row = (name: string, id: number): MemberRow => {
     return { ...identity(name), nodeId: id, isReadOnly: false };
   };
@@ -244,25 +244,25 @@ Deno.test("Forming.form() fails if the proposer created the cluster without the 
     softLimitSteps: 1,
   });
   const join = async (flags: readonly string[]): Promise<unknown> => {
-    const forming = node(await emptyDisk(), {
+    const bootstrap = node(await emptyDisk(), {
       flags,
       answer: (_, { kind }) =>
         kind === "identify"
           ? { kind, identity: identity("a", ONE), hasData: true }
           : { kind, clusterId: ONE, nodeId: nodeId(2), genesis },
     });
-    return (await forming.form()).nodeId;
+    return (await bootstrap.form()).nodeId;
   };
   strictEqual(await join([]), 2);
   await rejects(
     join(["--auto-restore", "f"]),
-    /Cannot restore a backup: a has begun the cluster without/,
+    /Cannot restore a backup: a created the cluster without/,
   );
 });
 
-Deno.test("Forming.form() keeps waiting while a member opens its data or restores a backup", async () => {
+Deno.test("ClusterBootstrap.form() keeps waiting while a member opens its data or restores a backup", async () => {
   const clock = new FakeClock();
-  const forming = node(await emptyDisk(), {
+  const bootstrap = node(await emptyDisk(), {
     clock,
     answer: (address, { kind }) => {
       if (address !== "a:1") return undefined;
@@ -272,7 +272,7 @@ Deno.test("Forming.form() keeps waiting while a member opens its data or restore
         : undefined;
     },
   });
-  const formed = forming.form();
+  const formed = bootstrap.form();
   for (let look = 0; look < 15; look++) {
     await new Promise((resolve) => setTimeout(resolve, 0));
     clock.advance(100_000);
@@ -280,12 +280,12 @@ Deno.test("Forming.form() keeps waiting while a member opens its data or restore
   strictEqual((await formed).nodeId, 5);
 });
 
-Deno.test("Forming.form() starts alone only if no address is silent, since that may be a restarting member (M2)", async () => {
+Deno.test("ClusterBootstrap.form() starts alone only if no address is silent, since that may be a restarting member (M2)", async () => {
   strictEqual((await node(await emptyDisk(), { found: [] }).form()).genesis.members.nextNodeId, 2);
   const clock = new FakeClock();
   const formed = rejects(
     node(await emptyDisk(), { clock, found: ["a:1"] }).form(),
-    /nobody else has answered; nobody is there/,
+    /no other node has responded; nobody is there/,
   );
   for (let look = 0; look < 5; look++) {
     await new Promise((resolve) => setTimeout(resolve, 0));
@@ -305,7 +305,7 @@ async function overtaken(
   const up = new Set(["c", "d"]);
   const released: string[] = [];
   const stop = new AbortController();
-  const forming = node(await emptyDisk(), {
+  const bootstrap = node(await emptyDisk(), {
     clock,
     stop: stop.signal,
     answer: (address, { kind }) => {
@@ -322,7 +322,7 @@ async function overtaken(
       return undefined;
     },
   });
-  const formed = forming.form().then(
+  const formed = bootstrap.form().then(
     ({ genesis }) => genesis.members.members.map(({ name }) => name),
     () => [],
   );
@@ -333,20 +333,20 @@ async function overtaken(
   return { members: await formed, released };
 }
 
-Deno.test("Forming.form() keeps a proposal that has promises when a lower name appears (M2)", async () => {
+Deno.test("ClusterBootstrap.form() keeps a proposal that has promises when a lower name appears (M2)", async () => {
   const { members, released } = await overtaken({ kind: "pledged" });
   deepStrictEqual([members, released], [["b", "a", "c"], []]);
 });
 
-Deno.test("Forming.form() releases every node that may have promised to an abandoned proposal (M2)", async () => {
+Deno.test("ClusterBootstrap.form() releases every node that may have promised to an abandoned proposal (M2)", async () => {
   const { members, released } = await overtaken(taken(TWO));
   deepStrictEqual([members, released.toSorted()], [[], ["a", "c", "d"]]);
 });
 
-Deno.test("Forming.form() logs once what to do about a node that promised to a lost proposer", async () => {
+Deno.test("ClusterBootstrap.form() logs once what to do about a node that promised to a lost proposer", async () => {
   const clock = new FakeClock();
   const lines: string[] = [];
-  const forming = node(await emptyDisk(), {
+  const bootstrap = node(await emptyDisk(), {
     clock,
     sink: (line) => lines.push(line),
     answer: (address, { kind }) => {
@@ -356,23 +356,26 @@ Deno.test("Forming.form() logs once what to do about a node that promised to a l
     },
     flags: ["--bootstrap-expect-timeout", "1s"],
   });
-  const formed = rejects(forming.form(), /c is pledged to another .*, remove raft\/pledge.json/);
+  const formed = rejects(
+    bootstrap.form(),
+    /c has given its bootstrap promise to another .*, remove raft\/pledge.json/,
+  );
   for (let look = 0; look < 15; look++) {
     await new Promise((resolve) => setTimeout(resolve, 0));
     clock.advance(100);
   }
   await formed;
-  strictEqual(lines.filter((line) => line.includes("Cannot form a cluster yet")).length, 1);
+  strictEqual(lines.filter((line) => line.includes("Cannot bootstrap the cluster yet")).length, 1);
 });
 
-Deno.test("Forming.form() fails immediately if the peer port cannot be opened", async () => {
+Deno.test("ClusterBootstrap.form() fails immediately if the peer port cannot be opened", async () => {
   const open = (): Promise<never> => Promise.reject(new OperatingError("conflict", "in use"));
   await rejects(node(await emptyDisk(), { open }).form(), { message: "in use" });
 });
 
-Deno.test("Forming.form() reports duplicate node names, which prevent bootstrap", async () => {
+Deno.test("ClusterBootstrap.form() reports duplicate node names, which prevent bootstrap", async () => {
   const clock = new FakeClock();
-  const forming = node(await emptyDisk(), {
+  const bootstrap = node(await emptyDisk(), {
     clock,
     answer: (address, { kind }) => {
       if (address === "b:1") return undefined;
@@ -382,8 +385,8 @@ Deno.test("Forming.form() reports duplicate node names, which prevent bootstrap"
     },
   });
   const formed = rejects(
-    forming.form(),
-    /several nodes are called a; give each a -node-id of its own/,
+    bootstrap.form(),
+    /several nodes are named a; give each a unique -node-id/,
   );
   for (let look = 0; look < 5; look++) {
     await new Promise((resolve) => setTimeout(resolve, 0));
@@ -392,16 +395,19 @@ Deno.test("Forming.form() reports duplicate node names, which prevent bootstrap"
   await formed;
 });
 
-Deno.test("Forming.form() reports present and missing nodes in a delayed warning and in its final error", async () => {
+Deno.test("ClusterBootstrap.form() reports present and missing nodes in a delayed warning and in its final error", async () => {
   const clock = new FakeClock();
   const lines: string[] = [];
-  const forming = node(await emptyDisk(), {
+  const bootstrap = node(await emptyDisk(), {
     clock,
     sink: (line) => lines.push(line),
     answer: (address, { kind }) =>
       address === "a:1" ? { kind, identity: identity("a"), hasData: false } : undefined,
   });
-  const formed = rejects(forming.form(), /in time: besides this node there are a; nobody is there/);
+  const formed = rejects(
+    bootstrap.form(),
+    /Timed out .* nodes: other nodes found: a; nobody is there/,
+  );
   const counts: number[] = [];
   for (const waitedMs of [9_000, 2_000, 200_000]) {
     await new Promise((resolve) => setTimeout(resolve, 0));
@@ -410,19 +416,22 @@ Deno.test("Forming.form() reports present and missing nodes in a delayed warning
   }
   await formed;
   deepStrictEqual([counts, lines.length], [[0, 0, 1], 1]);
-  match(lines[0] ?? "", /WARN .* Waits for others .* there are a; nobody is there/);
+  match(lines[0] ?? "", /WARN .* Waiting for other nodes .* found: a; nobody is there/);
 });
 
-Deno.test("Forming.form() names the node that should propose but does not, as with a different -bootstrap-expect", async () => {
+Deno.test("ClusterBootstrap.form() names the node that should propose but does not, as with a different -bootstrap-expect", async () => {
   const clock = new FakeClock();
-  const forming = node(await emptyDisk(), {
+  const bootstrap = node(await emptyDisk(), {
     clock,
     answer: (address, { kind }) =>
       kind === "identify" && /^[ac]/.test(address)
         ? { kind, identity: identity(address.slice(0, 1)), leader: undefined, hasData: false }
         : undefined,
   });
-  const formed = rejects(forming.form(), /besides this node there are a,c; a has the lowest name/);
+  const formed = rejects(
+    bootstrap.form(),
+    /other nodes found: a,c; a has the lowest name/,
+  );
   for (let look = 0; look < 3; look++) {
     await new Promise((resolve) => setTimeout(resolve, 0));
     clock.advance(100_000);
@@ -430,10 +439,10 @@ Deno.test("Forming.form() names the node that should propose but does not, as wi
   await formed;
 });
 
-Deno.test("Forming.form() rotates join requests among members, since removed ones may still be running", async () => {
+Deno.test("ClusterBootstrap.form() rotates join requests among members, since removed ones may still be running", async () => {
   const asked: string[] = [];
   const clock = new FakeClock();
-  const forming = node(await emptyDisk(), {
+  const bootstrap = node(await emptyDisk(), {
     clock,
     answer: (address, { kind }) => {
       const name = address.replace(":1", "");
@@ -448,7 +457,7 @@ Deno.test("Forming.form() rotates join requests among members, since removed one
         : undefined;
     },
   });
-  const formed = forming.form();
+  const formed = bootstrap.form();
   for (let look = 0; look < 10; look++) {
     await new Promise((resolve) => setTimeout(resolve, 0));
     clock.advance(1_000);
@@ -457,10 +466,10 @@ Deno.test("Forming.form() rotates join requests among members, since removed one
   strictEqual((await formed).nodeId, 5);
 });
 
-Deno.test("Forming.form() joins a cluster that has no leader yet, even if an abandoned one is asked first", async () => {
+Deno.test("ClusterBootstrap.form() joins a cluster that has no leader yet, even if an abandoned one is asked first", async () => {
   const clock = new FakeClock();
   const asked: string[] = [];
-  const forming = node(await emptyDisk(), {
+  const bootstrap = node(await emptyDisk(), {
     clock,
     answer: (address, { kind }) => {
       const name = address.replace(":1", "");
@@ -474,7 +483,7 @@ Deno.test("Forming.form() joins a cluster that has no leader yet, even if an aba
       return name === "d" ? { kind, clusterId, nodeId: nodeId(5), genesis: GENESIS } : undefined;
     },
   });
-  const formed = forming.form();
+  const formed = bootstrap.form();
   for (let look = 0; look < 10; look++) {
     await new Promise((resolve) => setTimeout(resolve, 0));
     clock.advance(1_000);
@@ -483,7 +492,7 @@ Deno.test("Forming.form() joins a cluster that has no leader yet, even if an aba
   deepStrictEqual(asked, ["a", "d"]);
 });
 
-Deno.test("Forming.form() joins the recovered cluster after the one it first asked lost its quorum (M3)", async () => {
+Deno.test("ClusterBootstrap.form() joins the recovered cluster after the one it first asked lost its quorum (M3)", async () => {
   const genesis = encodeGenesis({
     configuration: encodeConfiguration(votersOnly([nodeId(1)])),
     members: { nextNodeId: 2, members: [] },
@@ -493,7 +502,7 @@ Deno.test("Forming.form() joins the recovered cluster after the one it first ask
   const disk = await emptyDisk();
   const clock = new FakeClock();
   let cluster = ONE;
-  const forming = node(disk, {
+  const bootstrap = node(disk, {
     clock,
     answer: (address, { kind }) => {
       if (address !== "a:1") return undefined;
@@ -503,11 +512,11 @@ Deno.test("Forming.form() joins the recovered cluster after the one it first ask
       return undefined;
     },
   });
-  const formed = forming.form();
+  const formed = bootstrap.form();
   for (let look = 0; look < 10; look++) {
     await new Promise((resolve) => setTimeout(resolve, 0));
     clock.advance(1_000);
   }
   strictEqual((await formed).nodeId, 5);
-  deepStrictEqual(await forming.pledge(proposal(ONE, "c")), taken(TWO));
+  deepStrictEqual(await bootstrap.promise(proposal(ONE, "c")), taken(TWO));
 });

@@ -11,7 +11,7 @@ import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import type { JoinAnswer, JoinRequest } from "../../transport/rpc/peer_calls.ts";
-import type { Birth } from "../data_directory/data_directory.ts";
+import type { Initialization } from "../data_directory/data_directory.ts";
 import type { Discovery } from "../../discovery/discovery.ts";
 import type { PeerPort } from "../peer_port.ts";
 
@@ -19,8 +19,8 @@ import type { PeerPort } from "../peer_port.ts";
  * How long, and at what interval, one address is retried within a round after transient errors. An
  * address that times out uses this up with its first request, so it delays the others no further.
  */
-const KNOCKING_MS_MAX = 3_000;
-const KNOCK_PAUSE_MS = 100;
+const RETRY_MS_MAX = 3_000;
+const RETRY_PAUSE_MS = 100;
 
 export interface JoinOptions {
   readonly config: Config;
@@ -58,19 +58,23 @@ export function joinRequest(
  * @throws {FatalError} (1) with the last error if no member admits this node within `attemptsMax`
  * rounds, or immediately if the rejection is permanent.
  */
-export async function joinCluster(options: JoinOptions): Promise<Birth> {
+export async function joinCluster(options: JoinOptions): Promise<Initialization> {
   const { config, clock, stop, attemptsMax } = options;
   let last = "";
   for (let round = 1; round <= attemptsMax && !stop.aborted; round++) {
     const outcome = await askAll(options, round);
-    if (typeof outcome !== "string") return birthOf(outcome);
+    if (typeof outcome !== "string") return initializationFrom(outcome);
     last = outcome;
     if (round < attemptsMax) await clock.sleep(config.cluster.joinIntervalMs);
   }
   throw new FatalError(1, `Cannot join a cluster after ${attemptsMax} rounds: ${last}`);
 }
 
-/** Runs one round. @returns the response, or the last error, which is logged. @throws {FatalError} */
+/**
+ * Runs one round.
+ * @returns the response, or the last error, which is logged.
+ * @throws {FatalError}
+ */
 async function askAll(options: JoinOptions, round: number): Promise<JoinAnswer | string> {
   const { others, logger } = options;
   let last = "no node responded";
@@ -97,10 +101,10 @@ async function ask(
 ): Promise<JoinAnswer | string> {
   const request = joinRequest(port, config);
   const timeoutMs = config.cluster.connectTimeoutMs;
-  const untilMs = clock.monotonicMs() + KNOCKING_MS_MAX;
+  const untilMs = clock.monotonicMs() + RETRY_MS_MAX;
   let reason = "";
   do {
-    if (reason !== "") await clock.sleep(KNOCK_PAUSE_MS);
+    if (reason !== "") await clock.sleep(RETRY_PAUSE_MS);
     try {
       return await port.call<"join">(address, request, { timeoutMs, signal: stop });
     } catch (error) {
@@ -125,7 +129,9 @@ export function assertNoHttp(address: string, { message }: OperatingError): void
 }
 
 /** Decodes a new member's initial state from the join response. @throws {FatalError} (1) */
-export function birthOf({ clusterId, nodeId, genesis: bytes }: JoinAnswer): Birth {
+export function initializationFrom(
+  { clusterId, nodeId, genesis: bytes }: JoinAnswer,
+): Initialization {
   const genesis = decodeGenesis(bytes);
   if (genesis === undefined) {
     throw new FatalError(

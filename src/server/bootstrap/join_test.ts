@@ -48,8 +48,11 @@ async function join({ clock, others, attemptsMax, call, message = /./ }: {
   await refused;
 }
 
-/** Joins a node that is not ready for `questions` requests, then rejects. @returns the requests sent. */
-async function questionsTo(questions: number, attemptsMax: number): Promise<number> {
+/**
+ * Joins a node that is not ready for `questions` requests, then rejects.
+ * @returns the requests sent.
+ */
+async function requestsSent(questions: number, attemptsMax: number): Promise<number> {
   let asked = 0;
   const call = (): Promise<never> => {
     asked += 1;
@@ -61,9 +64,9 @@ async function questionsTo(questions: number, attemptsMax: number): Promise<numb
 }
 
 Deno.test("joinCluster() gives up after the configured rounds, or never if they are unlimited", async () => {
-  const round = await questionsTo(Infinity, 1);
-  strictEqual(await questionsTo(Infinity, 3), 3 * round);
-  strictEqual(await questionsTo(20 * round, Infinity), 20 * round + 1);
+  const round = await requestsSent(Infinity, 1);
+  strictEqual(await requestsSent(Infinity, 3), 3 * round);
+  strictEqual(await requestsSent(20 * round, Infinity), 20 * round + 1);
 });
 
 Deno.test("joinCluster() tries the next address after one that does not respond", async () => {

@@ -1,6 +1,6 @@
 /**
- * Key-based discovery (M6): nodes find each other through one key in etcd or Consul (`--disco-mode`)
- * that holds a member's address. The value is rqlite's, plus the cluster id:
+ * Key-based discovery (M6): nodes find each other through one key in etcd or Consul
+ * (`--disco-mode`) that holds a member's address. The value is rqlite's, plus the cluster id:
  * {"id": name, "api_addr": URL, "addr": Raft address, "cluster": hex}
  *
  * Among several empty nodes, the one that creates the key creates the cluster, and the others join
@@ -20,18 +20,19 @@ import type { Discovery } from "../../discovery/discovery.ts";
 import type { PeerPort } from "../peer_port.ts";
 
 /** The interval between polls of the key. */
-const LOOK_MS = 2_000;
+const POLL_MS = 2_000;
 
 /**
- * How long the key must be missing before an empty node creates it. The store may have lost the key,
- * and the leader of a running cluster needs one poll to write it again.
+ * How long the key must be missing before an empty node creates it. The store may have lost the
+ * key, and the leader of a running cluster needs one poll to write it again.
  */
-const MISSING_MS_MIN = 3 * LOOK_MS;
+const MISSING_MS_MIN = 3 * POLL_MS;
 
 /** Timeout for identifying the registered node. */
 const ANSWER_MS_MAX = 2_000;
 
-const NO_STORE = "The discovery store is unavailable; this node keeps running and will retry";
+const STORE_UNAVAILABLE =
+  "The discovery store is unavailable; this node keeps running and will retry";
 
 const OTHER_CLUSTER =
   "The discovery key belongs to another cluster: give each cluster its own -disco-key, or delete the key if that " +
@@ -59,7 +60,7 @@ export interface RegistrationOptions {
 export interface RegisteredMember {
   readonly node: Pick<Node, "id" | "isLeader">;
   readonly membership: Pick<Membership, "leader" | "table">;
-  readonly port: Pick<PeerPort, "identity" | "isClosed" | "lookAt">;
+  readonly port: Pick<PeerPort, "identity" | "isClosed" | "identify">;
 }
 
 /** One per process. Lookups reject with `not_ready` while the store is unavailable. */
@@ -69,7 +70,7 @@ export class Registration implements Discovery {
   #addresses: readonly string[] = [];
   #lastError = "";
   /** The id of the other cluster found in the key, so that it is logged only once. */
-  #stranger = "";
+  #otherCluster = "";
 
   constructor(options: RegistrationOptions) {
     this.#options = options;
@@ -79,11 +80,11 @@ export class Registration implements Discovery {
    * Whether this node, which has no data, should create the cluster. Waits indefinitely for the
    * store; returns false on a stop signal.
    */
-  async mayBegin(incarnation: Uint8Array): Promise<boolean> {
+  async shouldCreateCluster(incarnation: Uint8Array): Promise<boolean> {
     const { clock, stop } = this.#options;
     const cluster = incarnation.toHex();
     let missingSinceMs: number | undefined;
-    for (; !stop.aborted; await clock.sleep(LOOK_MS)) {
+    for (; !stop.aborted; await clock.sleep(POLL_MS)) {
       try {
         const found = await this.#read();
         if (found !== undefined) return found.cluster === cluster;
@@ -108,7 +109,7 @@ export class Registration implements Discovery {
    * Like `find`, for a joining node: verifies the address, which another node may have by now.
    * @throws {OperatingError} `not_ready` if no member of the registered cluster is there.
    */
-  async findMember(port: Pick<PeerPort, "lookAt">): Promise<readonly string[]> {
+  async findMember(port: Pick<PeerPort, "identify">): Promise<readonly string[]> {
     const { place } = this.#options.key;
     const found = await this.#read();
     if (found === undefined) {
@@ -128,10 +129,10 @@ export class Registration implements Discovery {
   async keep(member: RegisteredMember): Promise<void> {
     const { clock, stop } = this.#options;
     for (;;) {
-      await clock.sleep(LOOK_MS);
+      await clock.sleep(POLL_MS);
       if (stop.aborted || member.port.isClosed) return;
       try {
-        if (member.node.isLeader || this.#isLost(member)) await this.#renew(member);
+        if (member.node.isLeader || this.#isLost(member)) await this.#refresh(member);
       } catch (error) {
         // Already logged; the next poll retries.
         if (!(error instanceof OperatingError)) throw error;
@@ -145,23 +146,25 @@ export class Registration implements Discovery {
     return { mode, key: key.place, ...last };
   }
 
-  /** Whether there is no leader and this node's address has changed, as those of all nodes may have. */
+  /**
+   * Whether there is no leader and this node's address has changed, as those of all nodes may have.
+   */
   #isLost({ node, membership }: RegisteredMember): boolean {
     const own = membership.table.members.find(({ nodeId }) => nodeId === node.id);
     return membership.leader === undefined && own !== undefined &&
       own.raftAddress !== this.#options.self.raftAddress;
   }
 
-  async #renew({ node, port }: RegisteredMember): Promise<void> {
+  async #refresh({ node, port }: RegisteredMember): Promise<void> {
     const { logger, key } = this.#options;
     const cluster = port.identity.clusterId?.toHex() ?? "";
     const found = await this.#read();
     if (found !== undefined && found.cluster !== cluster) {
       const { name, address } = found;
-      if (this.#stranger !== found.cluster) {
+      if (this.#otherCluster !== found.cluster) {
         logger.error(OTHER_CLUSTER, { key: key.place, name, address });
       }
-      this.#stranger = found.cluster;
+      this.#otherCluster = found.cluster;
       return;
     }
     if (found?.value.text === this.#textFor(cluster)) return;
@@ -200,7 +203,7 @@ export class Registration implements Discovery {
     } catch (cause) {
       if (!(cause instanceof Error)) throw cause;
       const reason = `Cannot use the key ${key.place}: ${cause.message}`;
-      if (reason !== this.#lastError) logger.warn(NO_STORE, { reason });
+      if (reason !== this.#lastError) logger.warn(STORE_UNAVAILABLE, { reason });
       this.#lastError = reason;
       throw new OperatingError("not_ready", reason, { cause });
     }
@@ -223,10 +226,10 @@ function parseRegistered(value: SharedValue): Registered {
 /** @returns why the registered cluster is not at its address; undefined if it is. */
 async function absenceOf(
   { address, cluster }: Registered,
-  port: Pick<PeerPort, "lookAt">,
+  port: Pick<PeerPort, "identify">,
 ): Promise<string | undefined> {
   try {
-    const { name, clusterId } = await port.lookAt(address, { timeoutMs: ANSWER_MS_MAX });
+    const { name, clusterId } = await port.identify(address, { timeoutMs: ANSWER_MS_MAX });
     return clusterId?.toHex() === cluster
       ? undefined
       : `${name} at that address is not a member of it`;

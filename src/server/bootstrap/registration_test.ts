@@ -12,7 +12,7 @@ import type { LocalIdentity, RemoteIdentity } from "../../transport/peer_identit
 import { type RegisteredMember, Registration } from "./registration.ts";
 
 const [ONE, TWO] = [bytes(1), bytes(2)];
-const LOOK_MS = 2_000;
+const POLL_MS = 2_000;
 
 /** An in-memory store with a single key. */
 class MemoryKey implements SharedKey {
@@ -64,7 +64,7 @@ class Place {
     });
   }
 
-  readonly lookAt = (address: string): Promise<RemoteIdentity> => {
+  readonly identify = (address: string): Promise<RemoteIdentity> => {
     if (!this.up.has(address)) return Promise.reject(new OperatingError("not_ready", "not there"));
     return Promise.resolve({ name: "x", clusterId: this.up.get(address) } as RemoteIdentity);
   };
@@ -78,14 +78,14 @@ class Place {
     return {
       node: { id: nodeId(1), isLeader: leads },
       membership: { leader: leads ? row : undefined, table: { nextNodeId: 2, members: [row] } },
-      port: { identity: { clusterId } as LocalIdentity, isClosed: false, lookAt: this.lookAt },
+      port: { identity: { clusterId } as LocalIdentity, isClosed: false, identify: this.identify },
     };
   }
 
   async pass(looks: number): Promise<void> {
     for (let look = 0; look < looks; look++) {
       await new Promise((resolve) => setTimeout(resolve, 0));
-      this.clock.advance(LOOK_MS);
+      this.clock.advance(POLL_MS);
     }
     await new Promise((resolve) => setTimeout(resolve, 0));
   }
@@ -101,22 +101,22 @@ function bytes(fill: number): Uint8Array {
   return new Uint8Array(16).fill(fill);
 }
 
-Deno.test("Registration.mayBegin(): one of two empty nodes creates the cluster, also after a crash, but not after losing its disk (M6)", async () => {
+Deno.test("Registration.shouldCreateCluster(): one of two empty nodes creates the cluster, also after a crash, but not after losing its disk (M6)", async () => {
   const place = new Place();
   const both = Promise.all([
-    place.registration("a").mayBegin(ONE),
-    place.registration("b").mayBegin(TWO),
+    place.registration("a").shouldCreateCluster(ONE),
+    place.registration("b").shouldCreateCluster(TWO),
   ]);
   await place.pass(5);
   deepStrictEqual(await both, [true, false]);
   strictEqual(place.key.holder, "a a:1 01");
-  const again = [ONE, bytes(3)].map((each) => place.registration("a").mayBegin(each));
+  const again = [ONE, bytes(3)].map((each) => place.registration("a").shouldCreateCluster(each));
   deepStrictEqual(await Promise.all(again), [true, false]);
 });
 
-Deno.test("Registration.mayBegin() gives a running cluster time to rewrite a key that the store lost (M6)", async () => {
+Deno.test("Registration.shouldCreateCluster() gives a running cluster time to rewrite a key that the store lost (M6)", async () => {
   const place = new Place();
-  const empty = place.registration("b").mayBegin(TWO);
+  const empty = place.registration("b").shouldCreateCluster(TWO);
   await place.pass(1);
   place.key.isDown = true;
   const member = place.member(ONE, { address: "a:1", leads: true });
@@ -128,7 +128,7 @@ Deno.test("Registration.mayBegin() gives a running cluster time to rewrite a key
   strictEqual(place.log.length, 2, "each says once that the store is gone");
   match(
     place.log[0] ?? "",
-    /tries again reason="Cannot use the key \/k\/leader in memory: refused"/,
+    /will retry reason="Cannot use the key \/k\/leader in memory: refused"/,
   );
   await place.end();
   await kept;
@@ -188,13 +188,15 @@ Deno.test("Registration.keep() provides one meeting address when all members hav
 Deno.test("Registration.findMember() rejects an address that now belongs to another cluster", async () => {
   const place = new Place();
   const registration = place.registration("b");
-  const port = { lookAt: place.lookAt };
-  await rejects(registration.findMember(port), { message: /There is no key \/k\/leader/ });
+  const port = { identify: place.identify };
+  await rejects(registration.findMember(port), { message: /key \/k\/leader .*does not exist yet/ });
   const text = JSON.stringify({ id: "a", addr: "a:1", cluster: ONE.toHex() });
   place.key.value = { text, revision: "9" };
   await rejects(registration.findMember(port), { message: /not there; if all .* delete the key/ });
   place.up.set("a:1", TWO);
-  await rejects(registration.findMember(port), { message: /x at that address is not of it; if/ });
+  await rejects(registration.findMember(port), {
+    message: /x at that address is not a member of it; if/,
+  });
   place.up.set("a:1", ONE);
   deepStrictEqual(await registration.findMember(port), ["a:1"]);
   deepStrictEqual(registration.facts(), {

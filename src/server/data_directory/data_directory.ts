@@ -10,7 +10,7 @@
  *
  *     DATA_DIR/log/      segments (src/log)
  *     DATA_DIR/state/    GENERATION/db.sqlite (src/state_machine)
- *     DATA_DIR/REMOVED   this member was removed; on rejoining, log/ and state/ move to removed-TIME/
+ *     DATA_DIR/REMOVED   this member was removed; rejoining moves its data to removed-TIME/
  *     DATA_DIR/raft/     the operator's peers.json, for quorum recovery
  */
 import { runInBackground } from "../../base/background.ts";
@@ -39,7 +39,7 @@ import { generationPath } from "../../state_machine/storage/state_folders.ts";
 import type { StateMachine } from "../../state_machine/state_machine.ts";
 import { startWriterWorker } from "../../state_machine/writer/writer_thread.ts";
 import type { Logger } from "../../telemetry/logger.ts";
-import { saveLostFrames } from "./wal_rewrite.ts";
+import { rewriteWal } from "./wal_rewrite.ts";
 import { membersByLog } from "../recovery/members_in_log.ts";
 
 export interface OpenDataOptions {
@@ -56,18 +56,18 @@ export interface OpenDataOptions {
   readonly entropy: Entropy;
   readonly logger: Logger;
   /** Called for an empty directory, to obtain this node's cluster and its initial state. */
-  readonly birth: (incarnation: Uint8Array) => Promise<Birth>;
+  readonly initialization: (incarnation: Uint8Array) => Promise<Initialization>;
   /** May restore a backup into a cluster that this node creates. Undefined if that failed. */
   readonly restore: (marker: LogMarker) => Promise<LogMarker | undefined>;
   /** Whether a removed member may archive its data and rejoin as a new member (M4). */
-  readonly mayBeginAnew: boolean;
+  readonly mayRejoin: boolean;
   /** Whether a corrupt database may put this node in quarantine (V2) at its next start. */
   readonly mayQuarantine: () => Promise<boolean>;
   readonly onFatal: (error: unknown) => void;
 }
 
 /** What is needed to initialize the data directory of a new member. */
-export interface Birth {
+export interface Initialization {
   readonly clusterId: Uint8Array;
   /** This member's unique node id (M1) in the Raft core. */
   readonly nodeId: NodeId;
@@ -88,12 +88,12 @@ export interface OpenedData {
 const FIRST_NODE_ID = nodeId(1);
 
 /** Exists from before initialization writes its first file until the last one is durable. */
-const BIRTH_MARK = "BIRTH";
+const INITIALIZING_FILE = "BIRTH";
 
 /** Exists once this member has been removed. */
-const REMOVED_MARK = "REMOVED";
+const REMOVED_FILE = "REMOVED";
 
-const LAST_STATE =
+const NO_HEALTHY_REPLICA =
   "The database on disk is corrupt and the other replicas are quarantined; the next start will use what is still readable";
 
 /** Files of other database programs. A directory that contains one is never used. */
@@ -103,7 +103,7 @@ const FOREIGN_NAMES = ["raft.db", "db.sqlite", "clean_snapshot", "member", "snap
 export async function openDataDirectory(options: OpenDataOptions): Promise<OpenedData> {
   const { fileSystem, path } = options;
   await fileSystem.makeDirectory(path);
-  await assertOurs(fileSystem, path);
+  await assertNotForeign(fileSystem, path);
   const lock = await fileSystem.lockDirectory(path);
   const writer = startWriterWorker();
   try {
@@ -120,19 +120,21 @@ async function openLocked(
 ): Promise<Omit<OpenedData, "lock">> {
   const { fileSystem, path } = options;
   await fileSystem.makeDirectory(joinPath(path, "raft"));
-  if (await fileSystem.exists(joinPath(path, REMOVED_MARK))) await beginAnew(options);
+  if (await fileSystem.exists(joinPath(path, REMOVED_FILE))) await archiveRemovedData(options);
   const pause = (): Promise<void> => options.clock.sleep(0);
   const logOptions = { fileSystem, directory: joinPath(path, "log"), pause };
   await fileSystem.makeDirectory(logOptions.directory);
-  const isBorn = await SegmentedLog.exists(logOptions);
-  if (!isBorn) await beginBirth(fileSystem, path);
-  const log = isBorn ? await openLog(options, logOptions) : await createLog(options, logOptions);
-  await endBirth(fileSystem, path);
+  const isInitialized = await SegmentedLog.exists(logOptions);
+  if (!isInitialized) await beginInitialization(fileSystem, path);
+  const log = isInitialized
+    ? await openLog(options, logOptions)
+    : await createLog(options, logOptions);
+  await endInitialization(fileSystem, path);
   for (const finding of log.findings) {
     options.logger.warn("Log recovered after a crash", { finding: JSON.stringify(finding) });
   }
   const health = await HealthFile.open({ fileSystem, directory: joinPath(path, "state") });
-  const onFatal = (error: unknown): void => crashAfterMark(error, { ...options, health });
+  const onFatal = (error: unknown): void => quarantineThenCrash(error, { ...options, health });
   const stateMachine = await openState({ ...options, writer, onFatal }, { log, health });
   return { log, stateMachine, health };
 }
@@ -142,28 +144,28 @@ async function openLocked(
  * @throws {FatalError}
  */
 export async function markRemoved(fileSystem: FileSystem, path: string): Promise<void> {
-  const mark = joinPath(path, REMOVED_MARK);
+  const mark = joinPath(path, REMOVED_FILE);
   if (!(await fileSystem.exists(mark))) fileSystem.createSync(mark).close();
   // Sync even if the file exists: the process may have crashed before it was durable.
   await fileSystem.syncDirectory(path);
 }
 
 /** Marks this member as removed and archives its data. The data must not be open. */
-export async function setDataAside(
+export async function archiveData(
   options: Pick<OpenDataOptions, "fileSystem" | "path" | "clock" | "logger">,
 ): Promise<void> {
   await markRemoved(options.fileSystem, options.path);
-  await beginAnew({ ...options, mayBeginAnew: true });
+  await archiveRemovedData({ ...options, mayRejoin: true });
 }
 
 /** Archives a removed member's data. After a crash REMOVED remains, and the next start resumes. */
-async function beginAnew(
-  { fileSystem, path, clock, logger, mayBeginAnew }: Pick<
+async function archiveRemovedData(
+  { fileSystem, path, clock, logger, mayRejoin }: Pick<
     OpenDataOptions,
-    "fileSystem" | "path" | "clock" | "logger" | "mayBeginAnew"
+    "fileSystem" | "path" | "clock" | "logger" | "mayRejoin"
   >,
 ): Promise<void> {
-  if (!mayBeginAnew) {
+  if (!mayRejoin) {
     throw new FatalError(
       1,
       `Cannot start on ${path}: this node was removed from its cluster; use -join to rejoin as a ` +
@@ -178,17 +180,17 @@ async function beginAnew(
   }
   await fileSystem.syncDirectory(archive);
   await fileSystem.syncDirectory(path);
-  await fileSystem.remove(joinPath(path, REMOVED_MARK));
+  await fileSystem.remove(joinPath(path, REMOVED_FILE));
   await fileSystem.syncDirectory(path);
   logger.warn("Archived the data of the removed member", { archive });
 }
 
-async function assertOurs(fileSystem: FileSystem, path: string): Promise<void> {
+async function assertNotForeign(fileSystem: FileSystem, path: string): Promise<void> {
   const directory = joinPath(path, "log");
   if (await fileSystem.exists(directory)) {
     const [first] = await fileSystem.listFiles(directory);
     const isOurs = first === undefined || await SegmentedLog.exists({ fileSystem, directory }) ||
-      await fileSystem.exists(joinPath(path, BIRTH_MARK)) ||
+      await fileSystem.exists(joinPath(path, INITIALIZING_FILE)) ||
       await fileSystem.exists(joinPath(path, "state"));
     if (!isOurs) throw foreign(path, joinPath("log", first));
     return;
@@ -209,8 +211,8 @@ function foreign(path: string, name: string): FatalError {
  * Creates BIRTH before anything else, to distinguish an unfinished initialization from a database
  * whose log was lost. Starting over is right for the first and would erase the second.
  */
-async function beginBirth(fileSystem: FileSystem, path: string): Promise<void> {
-  const mark = joinPath(path, BIRTH_MARK);
+async function beginInitialization(fileSystem: FileSystem, path: string): Promise<void> {
+  const mark = joinPath(path, INITIALIZING_FILE);
   if (await fileSystem.exists(mark)) return;
   if (await fileSystem.exists(joinPath(path, "state"))) {
     throw new FatalError(
@@ -224,8 +226,8 @@ async function beginBirth(fileSystem: FileSystem, path: string): Promise<void> {
 }
 
 /** After this, a missing log means data loss. */
-async function endBirth(fileSystem: FileSystem, path: string): Promise<void> {
-  const mark = joinPath(path, BIRTH_MARK);
+async function endInitialization(fileSystem: FileSystem, path: string): Promise<void> {
+  const mark = joinPath(path, INITIALIZING_FILE);
   if (!(await fileSystem.exists(mark))) return;
   await fileSystem.remove(mark);
   await fileSystem.syncDirectory(path);
@@ -250,8 +252,8 @@ async function createLog(
   logOptions: LogOptions,
 ): Promise<SegmentedLog> {
   const { path } = options;
-  const incarnation = await bornIncarnation(options);
-  const { clusterId, nodeId, genesis, isAlone } = await options.birth(incarnation);
+  const incarnation = await storedIncarnation(options);
+  const { clusterId, nodeId, genesis, isAlone } = await options.initialization(incarnation);
   const begin = (): Promise<LogMarker> =>
     createInitialState({
       dataDirectory: path,
@@ -273,9 +275,9 @@ async function createLog(
  * Returns the incarnation, which is stored in BIRTH before any peer learns it. After a crash, a
  * joining node therefore repeats its request under the same identity.
  */
-async function bornIncarnation(options: OpenDataOptions): Promise<Uint8Array> {
+async function storedIncarnation(options: OpenDataOptions): Promise<Uint8Array> {
   const { fileSystem, path, entropy } = options;
-  using mark = opened(fileSystem, joinPath(path, BIRTH_MARK));
+  using mark = opened(fileSystem, joinPath(path, INITIALIZING_FILE));
   const known = new Uint8Array(INCARNATION_BYTES);
   const isWhole = mark.file.readSync(known, 0) === known.length;
   if (isWhole && known.some((byte) => byte !== 0)) return known;
@@ -291,14 +293,14 @@ function opened(fileSystem: FileSystem, path: string): Disposable & { readonly f
 }
 
 /** The initial state of a cluster with a single member. */
-export function firstBirth(
+export function singleNodeInitialization(
   { clusterId, incarnation, foreignKeys, member }: {
     readonly clusterId: Uint8Array;
     readonly incarnation: Uint8Array;
     readonly foreignKeys: boolean;
     readonly member: Pick<MemberRow, "name" | "raftAddress" | "apiUrl">;
   },
-): Birth {
+): Initialization {
   const row = { ...member, nodeId: FIRST_NODE_ID, incarnation, isReadOnly: false };
   return {
     clusterId,
@@ -314,11 +316,11 @@ export function firstBirth(
 }
 
 /**
- * Handles a fatal error of the state machine. A corrupt on-disk database has no other local copy, so
- * the next start begins in quarantine (V2) and is re-seeded from the leader. An in-memory database
- * is simply rebuilt.
+ * Handles a fatal error of the state machine. A corrupt on-disk database has no other local copy,
+ * so the next start begins in quarantine (V2) and is re-seeded from the leader. An in-memory
+ * database is simply rebuilt.
  */
-function crashAfterMark(
+function quarantineThenCrash(
   error: unknown,
   { health, mode, onFatal, mayQuarantine, logger }:
     & Pick<OpenDataOptions, "mode" | "onFatal" | "mayQuarantine" | "logger">
@@ -327,7 +329,7 @@ function crashAfterMark(
   const isDamaged = error instanceof FatalError && error.isStateDamaged;
   if (!isDamaged || mode !== "disk") return onFatal(error);
   const marked = mayQuarantine().then((isAllowed) =>
-    isAllowed ? quarantine(health) : logger.error(LAST_STATE)
+    isAllowed ? quarantine(health) : logger.error(NO_HEALTHY_REPLICA)
   );
   runInBackground(marked.finally(() => onFatal(error)), onFatal);
 }
@@ -375,7 +377,7 @@ async function openState(
   const logger = options.logger.forComponent("state");
   const { generation } = log.marker;
   const file = generationPath({ dataDirectory: options.path, generation });
-  await saveLostFrames(options.fileSystem, file);
+  await rewriteWal(options.fileSystem, file);
   const stateMachine = await openStateMachine({
     dataDirectory: options.path,
     mode: options.mode,

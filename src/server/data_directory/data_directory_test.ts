@@ -1,15 +1,15 @@
 /**
- * The files of a removed member that rejoins (M4), and the order of the changes: a power failure may
- * undo any directory entry that has not been synced, independently of the others.
+ * The files of a removed member that rejoins (M4), and the order of the changes: a power failure
+ * may undo any directory entry that has not been synced, independently of the others.
  */
 import { deepStrictEqual, ok, rejects } from "node:assert/strict";
 import { SimFileSystem, SimulatedCrash } from "../../../tests/sim/sim_file_system.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import type { FileSystem } from "../../os/files/file_system.ts";
 import { Logger } from "../../telemetry/logger.ts";
-import { markRemoved, setDataAside } from "./data_directory.ts";
+import { archiveData, markRemoved } from "./data_directory.ts";
 
-Deno.test("setDataAside() deletes REMOVED only after the data is durably archived, so the old identity cannot return", async () => {
+Deno.test("archiveData() deletes REMOVED only after the data is durably archived, so the old identity cannot return", async () => {
   const calls: string[] = [];
   const note = (name: string) => (path: string): Promise<void> => {
     calls.push(`${name} ${path}`);
@@ -29,7 +29,7 @@ Deno.test("setDataAside() deletes REMOVED only after the data is durably archive
     sink: () => undefined,
     wallClockMs: () => 0,
   });
-  await setDataAside({ fileSystem, path: "/data", clock: new FakeClock(), logger });
+  await archiveData({ fileSystem, path: "/data", clock: new FakeClock(), logger });
   deepStrictEqual(calls, [
     "sync /data",
     "rename /data/log",

@@ -1,8 +1,8 @@
 /**
  * Installs the SQLite extensions of `-extensions-path`, given as files, directories, or `.zip` and
- * `.tar.gz` archives. They are copied into the data directory, and the state machine loads them from
- * there (state_machine/extensions/extensions.ts), because the flag may change while the database
- * still needs the old ones.
+ * `.tar.gz` archives. They are copied into the data directory, and the state machine loads them
+ * from there (state_machine/extensions/extensions.ts), because the flag may change while the
+ * database still needs the old ones.
  */
 import { createHash } from "node:crypto";
 import { FatalError, OperatingError } from "../../base/errors.ts";
@@ -26,9 +26,9 @@ import {
 const FILE_BYTES_MAX = 512 * 1024 * 1024;
 
 /** Magic numbers of shared objects: ELF, and the four forms of Mach-O. */
-const OBJECT_HEADS = ["7f454c46", "cffaedfe", "cefaedfe", "cafebabe", "feedfacf"];
-const ZIP_HEAD = "504b0304";
-const GZIP_HEAD = "1f8b";
+const SHARED_OBJECT_MAGICS = ["7f454c46", "cffaedfe", "cefaedfe", "cafebabe", "feedfacf"];
+const ZIP_MAGIC = "504b0304";
+const GZIP_MAGIC = "1f8b";
 const HEAD_BYTES = 4;
 
 const NOT_PINNED = "Flag -extensions-path requires Dust's own build of SQLite";
@@ -41,7 +41,8 @@ interface FoundFile {
 /**
  * Durably copies the extensions to the data directory, and test-loads each one.
  * @returns their list, in the format used in the log (command/extension_list.ts).
- * @throws {FatalError} (1) if a path has no extension, two files share a name, or one fails to load.
+ * @throws {FatalError} (1) if a path has no extension, two files share a name, or one fails to
+ * load.
  */
 export async function installExtensions(
   paths: readonly string[],
@@ -86,7 +87,7 @@ export async function installExtensions(
 async function findObjects(path: string): Promise<readonly FoundFile[]> {
   try {
     const files = (await Deno.stat(path)).isDirectory ? await readFolder(path) : await unpack(path);
-    const objects = files.filter(({ bytes }) => OBJECT_HEADS.includes(headOf(bytes)));
+    const objects = files.filter(({ bytes }) => SHARED_OBJECT_MAGICS.includes(headOf(bytes)));
     if (objects.length === 0) throw new OperatingError("bad_request", "no shared library found");
     return objects.map(({ name, bytes }) => ({ name: fileName(name), bytes }));
   } catch (error) {
@@ -108,8 +109,8 @@ async function readFolder(path: string): Promise<readonly FoundFile[]> {
 async function unpack(path: string): Promise<readonly FoundFile[]> {
   const bytes = await Deno.readFile(path);
   const head = headOf(bytes);
-  if (head === ZIP_HEAD) return await unzip(bytes);
-  return head.startsWith(GZIP_HEAD) ? await untar(bytes) : [{ name: path, bytes }];
+  if (head === ZIP_MAGIC) return await unzip(bytes);
+  return head.startsWith(GZIP_MAGIC) ? await untar(bytes) : [{ name: path, bytes }];
 }
 
 /** The archive libraries are imported lazily. */

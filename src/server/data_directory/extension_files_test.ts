@@ -66,10 +66,10 @@ Deno.test("installExtensions() rejects invalid extensions with the reason", asyn
   };
   const text = new TextEncoder().encode("no extension");
   const cases: [string, RegExp][] = [
-    [folder.file("missing"), /Cannot use .*missing of -extensions-path: No such file/],
-    [file("notes.txt", text), /notes\.txt .*there is none in it/],
-    [file("a.zip", Uint8Array.from([0x50, 0x4b, 3, 4, 9])), /a\.zip of -extensions-path: /],
-    [file("a.tgz", Uint8Array.from([0x1f, 0x8b, 3, 4, 9])), /a\.tgz of -extensions-path: /],
+    [folder.file("missing"), /Cannot use .*missing from -extensions-path: No such file/],
+    [file("notes.txt", text), /notes\.txt .*no shared library found/],
+    [file("a.zip", Uint8Array.from([0x50, 0x4b, 3, 4, 9])), /a\.zip from -extensions-path: /],
+    [file("a.tgz", Uint8Array.from([0x1f, 0x8b, 3, 4, 9])), /a\.tgz from -extensions-path: /],
     [file("b c.so", NO_EXTENSION), /b c\.so .*letters, digits/],
     [file("b.so", NO_EXTENSION), /Cannot load the SQLite extension .*b\.so: /],
   ];
@@ -81,5 +81,5 @@ Deno.test("installExtensions() rejects invalid extensions with the reason", asyn
   Deno.copyFileSync(compileExtension(folder.path, "!"), `${other}/shout.so`);
   compileExtension(folder.path, "?");
   const twins = install(folder, folder.file("shout.so"), other);
-  await rejects(twins, { message: /shout\.so .*another has its name/ });
+  await rejects(twins, { message: /shout\.so .*another extension has the same name/ });
 });

@@ -1,7 +1,7 @@
 /**
  * Inspects the data directory of a stopped node as a start would, without modifying it. The log is
- * recovered on a file system that discards writes; the database is read in place or from a copy. The
- * directory lock is held throughout, so a running node is refused and none can start.
+ * recovered on a file system that discards writes; the database is read in place or from a copy.
+ * The directory lock is held throughout, so a running node is refused and none can start.
  *
  * state_machine/integrity/state_inspection.ts checks the database file, and inspection_report.ts
  * formats the report.
@@ -35,7 +35,7 @@ import {
   type ReportedState,
 } from "./inspection_report.ts";
 import { membersByLog } from "./members_in_log.ts";
-import { isHalfRefounded, readPeersFile } from "./quorum_recovery.ts";
+import { hasUnfinishedRecovery, readPeersFile } from "./quorum_recovery.ts";
 
 export interface InspectionOptions {
   readonly directory: string;
@@ -52,8 +52,8 @@ export interface InspectionOptions {
  * A directory cannot be checked: it has no data (66), its node is running or has an unfinished
  * recovery (75), or another user owns it (77).
  */
-export class InspectionRefusal extends Error {
-  override readonly name = "InspectionRefusal";
+export class InspectionError extends Error {
+  override readonly name = "InspectionError";
   readonly exitStatus: 66 | 75 | 77;
   constructor(exitStatus: 66 | 75 | 77, message: string) {
     super(message);
@@ -62,13 +62,13 @@ export class InspectionRefusal extends Error {
 }
 
 /**
- * @throws {InspectionRefusal}
+ * @throws {InspectionError}
  * @throws {FatalError} (74) on an I/O error, or if there is no space for a copy.
  */
 export async function inspect(options: InspectionOptions): Promise<NodeReport> {
   await assertDataDirectory(options.directory);
   using _lock = await holdLock(options.directory);
-  await assertOneHistory(options.directory);
+  await assertNoUnfinishedRecovery(options.directory);
   return await new Inspection(options).run();
 }
 
@@ -78,16 +78,18 @@ async function assertDataDirectory(path: string): Promise<void> {
     names = (await Array.fromAsync(Deno.readDir(path))).map(({ name }) => name);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound || error instanceof Deno.errors.NotADirectory) {
-      throw new InspectionRefusal(66, `Cannot check ${path}: no such directory`);
+      throw new InspectionError(66, `Cannot check ${path}: no such directory`);
     }
     throw error;
   }
   if (["log", "state", "BIRTH", "recovery"].some((name) => names.includes(name))) return;
   const what = names.length === 0 ? "it is empty" : "it contains no log and no database";
-  throw new InspectionRefusal(66, `Cannot check ${path}: ${what}, so it is not a data directory`);
+  throw new InspectionError(66, `Cannot check ${path}: ${what}, so it is not a data directory`);
 }
 
-/** Locks LOCK if it exists. If not, no node has run here, and creating it would be a modification. */
+/**
+ * Locks LOCK if it exists. If not, no node has run here, and creating it would be a modification.
+ */
 async function holdLock(path: string): Promise<Disposable> {
   let file: Deno.FsFile;
   try {
@@ -99,16 +101,16 @@ async function holdLock(path: string): Promise<Disposable> {
   const exclusive = true;
   if (file.tryLockSync(exclusive)) return file;
   file.close();
-  throw new InspectionRefusal(
+  throw new InspectionError(
     75,
     `Cannot check ${path}: it is in use by a running node; stop the node first`,
   );
 }
 
 /** During a recovery, old and new data exist side by side and would be reported as damage. */
-async function assertOneHistory(path: string): Promise<void> {
-  if (!(await isHalfRefounded(new DenoFileSystem(), path))) return;
-  throw new InspectionRefusal(
+async function assertNoUnfinishedRecovery(path: string): Promise<void> {
+  if (!(await hasUnfinishedRecovery(new DenoFileSystem(), path))) return;
+  throw new InspectionError(
     75,
     `Cannot check ${path}: a recovery was interrupted; start the node to finish it`,
   );
@@ -134,19 +136,19 @@ class Inspection {
     const { directory } = this.#options;
     const log = await this.#openLog();
     try {
-      const state = await this.#lookAtState(log);
-      this.#lookAtMemory();
-      await this.#lookAtRest(log);
+      const state = await this.#inspectDatabase(log);
+      this.#inspectMemory();
+      await this.#inspectOtherFiles(log);
       const isDamaged = this.#parts.some(({ status }) => status === "damaged");
       // Checked after `isDamaged` is computed: a typo in peers.json must not lead the operator to
       // discard what may be the last copy of the data.
-      await this.#lookAtPeersFile();
+      await this.#inspectPeersFile();
       const report: Omit<NodeReport, "advice"> = {
         format: REPORT_FORMAT,
         directory,
         verdict: this.#isAmnesic ? "amnesic" : isDamaged ? "damaged" : "whole",
         isRemoved: await this.#exists("REMOVED"),
-        isQuarantined: await this.#lookAtHealth(),
+        isQuarantined: await this.#inspectQuarantine(),
         isLegible: this.#isLegible,
         log: log === undefined ? null : reportedLog(log),
         state,
@@ -191,7 +193,7 @@ class Inspection {
     }
   }
 
-  async #lookAtState(log: SegmentedLog | undefined): Promise<ReportedState | null> {
+  async #inspectDatabase(log: SegmentedLog | undefined): Promise<ReportedState | null> {
     const { directory: dataDirectory, library, onLong, onProgress } = this.#options;
     const { generations, others } = listStates(dataDirectory);
     const generation = log?.marker.generation ?? generations.at(-1);
@@ -255,7 +257,7 @@ class Inspection {
     }
   }
 
-  async #lookAtHealth(): Promise<boolean> {
+  async #inspectQuarantine(): Promise<boolean> {
     const directory = joinPath(this.#options.directory, "state");
     const { mark } = await HealthFile.open({ fileSystem: this.#fileSystem, directory });
     const isQuarantined = mark.quarantine !== undefined;
@@ -265,7 +267,7 @@ class Inspection {
     return isQuarantined;
   }
 
-  #lookAtMemory(): void {
+  #inspectMemory(): void {
     const { directory: dataDirectory, ramDirectory } = this.#options;
     const found = findRamState({ ramDirectory, dataDirectory });
     if (found === undefined) return;
@@ -276,7 +278,7 @@ class Inspection {
     this.#add("note", "memory", text);
   }
 
-  async #lookAtRest(log: SegmentedLog | undefined): Promise<void> {
+  async #inspectOtherFiles(log: SegmentedLog | undefined): Promise<void> {
     const { directory } = this.#options;
     if (await this.#exists("REMOVED")) {
       this.#add(
@@ -302,7 +304,7 @@ class Inspection {
     }
   }
 
-  async #lookAtPeersFile(): Promise<void> {
+  async #inspectPeersFile(): Promise<void> {
     const { directory } = this.#options;
     try {
       const peers = await readPeersFile(new DenoFileSystem(), directory);

@@ -1,7 +1,7 @@
 /**
- * The advice in a `dust check` report. In a cluster the other members have every acknowledged write,
- * so a damaged member is replaced, never repaired. A single node has the only copy, so the advice
- * never removes anything before the data is safe.
+ * The advice in a `dust check` report. In a cluster the other members have every acknowledged
+ * write, so a damaged member is replaced, never repaired. A single node has the only copy, so the
+ * advice never removes anything before the data is safe.
  */
 import type { NodeReport } from "./inspection_report.ts";
 

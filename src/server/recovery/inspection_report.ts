@@ -1,7 +1,7 @@
 /**
  * The result of inspecting a stopped node's data directory. `dust check --json` prints it as one
- * JSON object (format 1), and `dust recover` reads it for nodes on other machines. A null stands for
- * something that could not be read.
+ * JSON object (format 1), and `dust recover` reads it for nodes on other machines. A null stands
+ * for something that could not be read.
  */
 
 /** A `note` is informational and requires no action. */

@@ -1,11 +1,11 @@
 /**
  * `dust recover --cut-log DATA_DIR`: repairs a single node's damaged log by keeping the intact
- * prefix. If the database, on disk or in memory, is ahead of that prefix, the node keeps the database
- * and gets an empty log.
+ * prefix. If the database, on disk or in memory, is ahead of that prefix, the node keeps the
+ * database and gets an empty log.
  *
  * The old data is archived as a whole, in a switch that startup resumes after a crash
- * (quorum_recovery.ts). The next start creates a new cluster: nodes may have joined after the damaged
- * entry, and they must not accept this node under its old identity (lost log, D5).
+ * (quorum_recovery.ts). The next start creates a new cluster: nodes may have joined after the
+ * damaged entry, and they must not accept this node under its old identity (lost log, D5).
  *
  *   the database has applied    log that is kept    what is lost
  *   at most the prefix          the prefix          entries after the prefix
@@ -32,11 +32,11 @@ import {
   syncState,
 } from "../../state_machine/integrity/state_inspection.ts";
 import { appliedState } from "../../state_machine/system_tables/state_record.ts";
-import { saveLostFrames } from "../data_directory/wal_rewrite.ts";
+import { rewriteWal } from "../data_directory/wal_rewrite.ts";
 import { membersByLog } from "./members_in_log.ts";
 import {
-  finishRefounding,
-  isHalfRefounded,
+  finishRecovery,
+  hasUnfinishedRecovery,
   type ListedPeer,
   PEERS_NAME,
   READY,
@@ -65,7 +65,7 @@ export interface LogRepairOutcome {
 const RESCUED_GENERATION = 1;
 
 const UNFINISHED = "an earlier recovery was interrupted: start the node to finish it";
-const UNBORN = "its initialization was interrupted: start the node to initialize it again";
+const UNINITIALIZED = "its initialization was interrupted: start the node to initialize it again";
 const WHOLE = "its log is intact, so there is nothing to cut";
 const WITH_OTHERS =
   "its cluster has other members, which have all the data: start it with an empty directory and -join";
@@ -77,19 +77,21 @@ export async function repairLog(options: LogRepairOptions): Promise<LogRepairOut
   const lock = await fileSystem.lockDirectory(directory);
   try {
     // The interrupted recovery may hold the only remaining copy of the in-memory database.
-    if (await isHalfRefounded(fileSystem, directory)) return { kind: "refused", text: UNFINISHED };
+    if (await hasUnfinishedRecovery(fileSystem, directory)) {
+      return { kind: "refused", text: UNFINISHED };
+    }
     const prefix = await readLogPrefix({ fileSystem, directory: joinPath(directory, "log") });
     try {
       if (prefix.damage === undefined) return { kind: "refused", text: WHOLE };
-      const isUnborn = prefix.log === undefined &&
+      const isUninitialized = prefix.log === undefined &&
         await fileSystem.exists(joinPath(directory, "BIRTH"));
-      if (isUnborn) return { kind: "refused", text: UNBORN };
-      const found = await lookAtState(options, prefix);
+      if (isUninitialized) return { kind: "refused", text: UNINITIALIZED };
+      const found = await inspectDatabase(options, prefix);
       if (found === undefined) return { kind: "refused", text: WITH_OTHERS };
-      const words = `lose what was written behind entry ${found.keptIndex}`;
-      if (words !== accepted) {
+      const phrase = `lose what was written behind entry ${found.keptIndex}`;
+      if (phrase !== accepted) {
         const text = `${prefix.damage.message}; later entries cannot be read. To proceed ` +
-          `without them, add --accept-data-loss="${words}"`;
+          `without them, add --accept-data-loss="${phrase}"`;
         return { kind: "refused", text };
       }
       await replaceLog(options, { prefix, found });
@@ -118,8 +120,11 @@ interface Kept {
   readonly keptIndex: number;
 }
 
-/** Undefined if the cluster has other members. @throws {FatalError} if the database is unreadable. */
-async function lookAtState(
+/**
+ * Undefined if the cluster has other members.
+ * @throws {FatalError} if the database is unreadable.
+ */
+async function inspectDatabase(
   { directory: dataDirectory, library, ramDirectory, onLong }: LogRepairOptions,
   { log }: LogPrefix,
 ): Promise<Kept | undefined> {
@@ -166,7 +171,7 @@ async function replaceLog(
   const fileSystem = new DenoFileSystem();
   const { marker, identity, isInLog, state, memory } = found;
   // From now on the database may be the only copy of some entries, so make it durable.
-  await saveLostFrames(fileSystem, state.path);
+  await rewriteWal(fileSystem, state.path);
   if (state.hasWal) syncState(library, state.path);
   const folder = joinPath(path, "recovery");
   await removeFolder(folder);
@@ -193,5 +198,5 @@ async function replaceLog(
   await replaceSmallFile(fileSystem, list);
   fileSystem.createSync(joinPath(folder, READY)).close();
   await fileSystem.syncDirectory(folder);
-  await finishRefounding({ path, fileSystem, clock });
+  await finishRecovery({ path, fileSystem, clock });
 }

@@ -1,7 +1,7 @@
 /**
  * Computes the members as of the last log entry, and the voter sets that need a majority. The
- * database alone is not enough, because a snapshot may predate most members. A change past the local
- * commit index may be committed on other nodes, so every configuration from there on counts.
+ * database alone is not enough, because a snapshot may predate most members. A change past the
+ * local commit index may be committed on other nodes, so every configuration from there on counts.
  */
 import { logIndex } from "../../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
@@ -20,8 +20,8 @@ import type { StateIdentity } from "../../state_machine/system_tables/state_reco
 import type { ReportedState } from "./inspection_report.ts";
 
 /**
- * Replays the membership changes after `appliedIndex` on top of the database's `identity`. Without a
- * log, returns the database's own members. @throws {LogDamageError} if the log cannot be read.
+ * Replays the membership changes after `appliedIndex` on top of the database's `identity`. Without
+ * a log, returns the database's own members. @throws {LogDamageError} if the log cannot be read.
  */
 export async function membersByLog(
   log: SegmentedLog | undefined,

@@ -7,8 +7,8 @@
  * new id. The others archive their data and join it as new members. Unlisted nodes still belong to
  * the old cluster and are rejected.
  *
- * Every step is crash-safe. The winner prepares DATA_DIR/recovery and changes nothing else until the
- * file READY exists there; from then on, any start completes the switch. The others keep the
+ * Every step is crash-safe. The winner prepares DATA_DIR/recovery and changes nothing else until
+ * the file READY exists there; from then on, any start completes the switch. The others keep the
  * winner's address in DATA_DIR/raft/winner until they are members, so that they never create a
  * cluster of their own. Once used, peers.json is renamed to peers.info.
  */
@@ -35,7 +35,7 @@ import type { OpenedData } from "../data_directory/data_directory.ts";
 import type { PeerPort } from "../peer_port.ts";
 
 /** The interval between rounds of sending this node's log position. */
-const TELL_MS = 200;
+const EXCHANGE_INTERVAL_MS = 200;
 const CALL_TIMEOUT_MS = 2_000;
 
 /** How long to wait for the other listed nodes to start. */
@@ -132,7 +132,7 @@ export class RecoveryRound {
    * Records a join request from a node without data. If it is listed, it chose this node as the
    * winner before this process started, and will not send its log position again.
    */
-  hearJoiner(name: string): void {
+  recordJoiner(name: string): void {
     this.#known.delete(name);
     this.#joining.add(name);
   }
@@ -149,7 +149,7 @@ export class RecoveryRound {
     const told = new Set<string>();
     while (!stop.aborted && clock.monotonicMs() < untilMs) {
       for (const peer of this.#others) {
-        const outcome = await this.#tell(port, peer);
+        const outcome = await this.#sendPosition(port, peer);
         if (outcome === "told") told.add(peer.id);
         else if (outcome === "founded") return { ...peer, isSelf: false };
       }
@@ -157,7 +157,7 @@ export class RecoveryRound {
         this.#joining.has(id) || (told.has(id) && this.#known.has(id))
       );
       // Sleep even when complete: the last responses are still in flight, and peers wait for them.
-      await clock.sleep(TELL_MS);
+      await clock.sleep(EXCHANGE_INTERVAL_MS);
       if (isComplete) return this.#furthest();
     }
     const missing = this.#others
@@ -170,7 +170,10 @@ export class RecoveryRound {
     );
   }
 
-  async #tell(port: RecoveryPort, peer: ListedPeer): Promise<"told" | "founded" | "missing"> {
+  async #sendPosition(
+    port: RecoveryPort,
+    peer: ListedPeer,
+  ): Promise<"told" | "founded" | "missing"> {
     const options = { timeoutMs: CALL_TIMEOUT_MS };
     const genesis = new TextEncoder().encode(JSON.stringify(this.#own));
     const clusterId = port.identity.clusterId ?? new Uint8Array(INCARNATION_BYTES);
@@ -184,7 +187,7 @@ export class RecoveryRound {
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       if (error.code !== "conflict") return "missing";
-      await this.#assertFounded(port, peer);
+      await this.#assertIsWinner(port, peer);
       return "founded";
     }
   }
@@ -193,7 +196,7 @@ export class RecoveryRound {
    * A peer of another cluster is the winner only if it is the node that peers.json names. Otherwise
    * this node must keep its data: the address may be wrong, or may be this node's own.
    */
-  async #assertFounded(port: RecoveryPort, { id, address }: ListedPeer): Promise<void> {
+  async #assertIsWinner(port: RecoveryPort, { id, address }: ListedPeer): Promise<void> {
     let reason: string;
     try {
       const options = { timeoutMs: CALL_TIMEOUT_MS };
@@ -233,12 +236,15 @@ function parseEnd(text: string): LogEnd | undefined {
 }
 
 /** Creates a new single-node cluster from every entry in this node's log, and closes `data`. */
-export async function refound(options: RecoveryOptions, data: OpenedData): Promise<void> {
+export async function createRecoveredCluster(
+  options: RecoveryOptions,
+  data: OpenedData,
+): Promise<void> {
   const { path, name, raftAddress, apiUrl, entropy, fileSystem, logger } = options;
   const { log, stateMachine } = data;
   await applyAll(data);
   const old = decodeGenesis(stateMachine.genesis);
-  assert(old !== undefined, "refound: the database has no readable genesis");
+  assert(old !== undefined, "createRecoveredCluster: the database has no readable genesis");
   const exported = await stateMachine.exportState();
   const { foreignKeys } = await stateMachine.stats();
   const clusterId = entropy.bytes(INCARNATION_BYTES);
@@ -276,7 +282,7 @@ export async function refound(options: RecoveryOptions, data: OpenedData): Promi
   await log.close();
   fileSystem.createSync(joinPath(folder, READY)).close();
   await fileSystem.syncDirectory(folder);
-  await finishRefounding(options);
+  await finishRecovery(options);
   data.lock.release();
   logger.warn("Quorum recovery created a new cluster with this node as its only member", {
     index,
@@ -285,7 +291,10 @@ export async function refound(options: RecoveryOptions, data: OpenedData): Promi
 }
 
 /** Whether a crash interrupted the switch. If so, the next start replaces log/ and state/. */
-export async function isHalfRefounded(fileSystem: FileSystem, path: string): Promise<boolean> {
+export async function hasUnfinishedRecovery(
+  fileSystem: FileSystem,
+  path: string,
+): Promise<boolean> {
   return await fileSystem.exists(joinPath(joinPath(path, "recovery"), READY));
 }
 
@@ -293,11 +302,11 @@ export async function isHalfRefounded(fileSystem: FileSystem, path: string): Pro
  * Switches to the recovered log and database; resumable after a crash. Without READY it deletes the
  * partial work instead, which can be as large as the database. The caller holds the directory lock.
  */
-export async function finishRefounding(
+export async function finishRecovery(
   { path, fileSystem, clock }: Pick<RecoveryOptions, "path" | "fileSystem" | "clock">,
 ): Promise<void> {
   const folder = joinPath(path, "recovery");
-  if (!(await isHalfRefounded(fileSystem, path))) return await removeFolder(folder);
+  if (!(await hasUnfinishedRecovery(fileSystem, path))) return await removeFolder(folder);
   const archive = joinPath(path, `recovered-${clock.wallMs()}`);
   await fileSystem.makeDirectory(archive);
   for (const name of ["state", "log"]) {
@@ -322,7 +331,7 @@ export async function finishRefounding(
 }
 
 /** Durably records that this node must join the node at `address` and no other. */
-export async function keepWinner(
+export async function saveWinner(
   fileSystem: FileSystem,
   { path, address }: { readonly path: string; readonly address: string },
 ): Promise<void> {
@@ -338,7 +347,7 @@ export async function readWinner(
 }
 
 /** Durably deletes the winner's address once this node is a member. */
-export async function forgetWinner(fileSystem: FileSystem, path: string): Promise<void> {
+export async function deleteWinner(fileSystem: FileSystem, path: string): Promise<void> {
   if (!(await fileSystem.exists(winnerPath(path)))) return;
   fileSystem.removeSync(winnerPath(path));
   await fileSystem.syncDirectory(joinPath(path, "raft"));

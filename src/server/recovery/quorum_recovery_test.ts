@@ -9,12 +9,12 @@ import type { FileSystem } from "../../os/files/file_system.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { SimFileSystem } from "../../../tests/sim/sim_file_system.ts";
 import {
-  finishRefounding,
-  forgetWinner,
-  keepWinner,
+  deleteWinner,
+  finishRecovery,
   readWinner,
   type RecoveryPort,
   RecoveryRound,
+  saveWinner,
 } from "./quorum_recovery.ts";
 
 const PEERS = [{ id: "a", address: "h:1" }, { id: "b", address: "h:2" }];
@@ -98,14 +98,14 @@ Deno.test("RecoveryRound.hear() rejects malformed log positions and unlisted nod
   round.hear(new TextEncoder().encode('{"name":"b","term":1,"index":1}'));
 });
 
-Deno.test("forgetWinner() survives a power failure, or the next recovery would defer to the old winner", async () => {
+Deno.test("deleteWinner() survives a power failure, or the next recovery would defer to the old winner", async () => {
   const fileSystem = new SimFileSystem();
   await fileSystem.makeDirectory("/data");
   await fileSystem.makeDirectory("/data/raft");
   await fileSystem.syncDirectory("/data");
   await fileSystem.syncDirectory("/");
-  await keepWinner(fileSystem, { path: "/data", address: "h:1" });
-  await forgetWinner(fileSystem, "/data");
+  await saveWinner(fileSystem, { path: "/data", address: "h:1" });
+  await deleteWinner(fileSystem, "/data");
   const after = fileSystem.afterPowerCut(() => 0);
   strictEqual(await readWinner(after, "/data"), undefined);
 });
@@ -144,11 +144,11 @@ function readyToFinish(folder: TemporaryFolder, next: string | undefined): strin
   return path;
 }
 
-Deno.test("finishRefounding() deletes a recovery without READY and changes nothing else", async () => {
+Deno.test("finishRecovery() deletes a recovery without READY and changes nothing else", async () => {
   using folder = new TemporaryFolder();
   const path = readyToFinish(folder, undefined);
   Deno.removeSync(`${path}/recovery/READY`);
-  await finishRefounding({ path, clock: new FakeClock(), fileSystem: new DenoFileSystem() });
+  await finishRecovery({ path, clock: new FakeClock(), fileSystem: new DenoFileSystem() });
   const names = [...Deno.readDirSync(path)].map(({ name }) => name).sort();
   deepStrictEqual(names, ["log", "raft", "state"]);
   strictEqual(Deno.readTextFileSync(`${path}/log/file`), "old");
@@ -156,16 +156,16 @@ Deno.test("finishRefounding() deletes a recovery without READY and changes nothi
 
 for (const next of [undefined, "next"]) {
   const list = next === undefined ? "a list that was used" : "a list for the next start";
-  Deno.test(`finishRefounding() gives the same result after a crash at any step, with ${list}`, async () => {
+  Deno.test(`finishRecovery() gives the same result after a crash at any step, with ${list}`, async () => {
     let isKilled = true;
     for (let changes = 0; isKilled; changes++) {
       using folder = new TemporaryFolder();
       const path = readyToFinish(folder, next);
       const clock = new FakeClock();
-      isKilled = await finishRefounding({ path, clock, fileSystem: killedAfter(changes) })
+      isKilled = await finishRecovery({ path, clock, fileSystem: killedAfter(changes) })
         .then(() => false, () => true);
       clock.advance(1);
-      await finishRefounding({ path, clock, fileSystem: new DenoFileSystem() });
+      await finishRecovery({ path, clock, fileSystem: new DenoFileSystem() });
       const place = `after ${changes} changes`;
       const raft = [...Deno.readDirSync(`${path}/raft`)].map(({ name }) => name);
       deepStrictEqual(raft, [next === undefined ? "peers.info" : "peers.json"], place);

@@ -7,7 +7,7 @@ import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 import { replaceSmallFile } from "../../os/files/small_file.ts";
 import { removeCopyChecksum } from "../../state_machine/storage/copy_checksum.ts";
-import { InspectionRefusal } from "./inspection.ts";
+import { InspectionError } from "./inspection.ts";
 
 /** Lifts the node's quarantine and drops its snapshot checksum, for `--trust`. */
 export async function trustState(
@@ -47,21 +47,21 @@ export async function writePeersFile(directory: string, text: string): Promise<s
 
 /**
  * Checks that this process runs as the node's user: the node could not open files written by root.
- * @throws {InspectionRefusal} (77) otherwise.
+ * @throws {InspectionError} (77) otherwise.
  */
-export async function assertOwn(directory: string | undefined): Promise<void> {
+export async function assertSameUser(directory: string | undefined): Promise<void> {
   if (directory === undefined) return;
   // An administrator may have created the data directory, but the node itself created log/.
-  const uid = (await factsOf(joinPath(directory, "log")))?.uid ?? null;
+  const uid = (await statIfExists(joinPath(directory, "log")))?.uid ?? null;
   if (uid === null || uid === Deno.uid()) return;
-  throw new InspectionRefusal(
+  throw new InspectionError(
     77,
     `Cannot recover ${directory}: the node could not read files written by this user; run as the node's user: sudo -u '#${uid}' dust recover ...`,
   );
 }
 
 /** @returns undefined if the path does not exist. */
-export async function factsOf(path: string): Promise<Deno.FileInfo | undefined> {
+export async function statIfExists(path: string): Promise<Deno.FileInfo | undefined> {
   try {
     return await Deno.stat(path);
   } catch (error) {

@@ -4,13 +4,13 @@
 import { adviceFor } from "./inspection_advice.ts";
 import { nameOf, type NodeReport, titleOf } from "./inspection_report.ts";
 import {
-  acceptanceOf,
+  conditionOf,
   isUsable,
-  lastResorts,
+  lossConfirmationPhrase,
   planRecovery,
   type RecoveryPlan,
-  stateWord,
-  wordsOfTrust,
+  trustCandidates,
+  trustConfirmationPhrase,
 } from "./recovery_plan.ts";
 
 export function overview(reports: readonly NodeReport[]): string {
@@ -31,7 +31,7 @@ export function overview(reports: readonly NodeReport[]): string {
       const last = log === null ? "?" : `${log.lastIndex} (term ${log.lastTerm})`;
       return [
         nameOf(report) ?? "?",
-        stateWord(report),
+        conditionOf(report),
         `${log?.term ?? "?"}`,
         last,
         `${log?.commitIndex ?? "?"}`,
@@ -50,22 +50,22 @@ export function overview(reports: readonly NodeReport[]): string {
   const plan = planRecovery(reports);
   const hasOthers = plan.kind !== "impossible";
   const damaged = reports.filter((report) => !isUsable(report)).flatMap((report) =>
-    wordsFor(report, { hasOthers })
+    unusableNodeLines(report, { hasOthers })
   );
   // With a single directory it is unknown whether other nodes have its data: give general advice.
   const advice = reports.length === 1 ? reports.flatMap(adviceFor) : [];
-  const words = advice.length > 0 ? advice.map((sentence) => `  ${sentence}`) : planWords(plan);
-  const resorts = lastResorts(reports).flatMap((report) => trustWords(reports, report));
-  return `${[...table, "", ...damaged, ...words, ...resorts].join("\n")}\n`;
+  const phrase = advice.length > 0 ? advice.map((sentence) => `  ${sentence}`) : planLines(plan);
+  const resorts = trustCandidates(reports).flatMap((report) => trustLines(reports, report));
+  return `${[...table, "", ...damaged, ...phrase, ...resorts].join("\n")}\n`;
 }
 
 /** Explains why a node cannot take part, and what to do with it if others can recover. */
-function wordsFor(
+function unusableNodeLines(
   report: NodeReport,
   { hasOthers }: { readonly hasOthers: boolean },
 ): readonly string[] {
   const title = titleOf(report);
-  const word = stateWord(report);
+  const word = conditionOf(report);
   if (word === "removed") return [`${title} was removed from its cluster and does not count.`];
   if (word === "quarantined") {
     return [
@@ -85,15 +85,15 @@ function wordsFor(
   ];
 }
 
-function trustWords(reports: readonly NodeReport[], report: NodeReport): readonly string[] {
-  const words = wordsOfTrust(reports, report);
+function trustLines(reports: readonly NodeReport[], report: NodeReport): readonly string[] {
+  const phrase = trustConfirmationPhrase(reports, report);
   return [
     `To keep the database of ${titleOf(report)} as it is and re-seed the other nodes from it:`,
-    `  dust recover --trust ${titleOf(report)} --accept-data-loss="${words}" DATA_DIR...`,
+    `  dust recover --trust ${titleOf(report)} --accept-data-loss="${phrase}" DATA_DIR...`,
   ];
 }
 
-function planWords(plan: RecoveryPlan): readonly string[] {
+function planLines(plan: RecoveryPlan): readonly string[] {
   if (plan.kind === "impossible") return [`Cannot recover with these nodes: ${plan.reason}.`];
   const newest = titleOf(plan.newest);
   const first = `The newest log is that of ${newest}: entry ${plan.newest.log?.lastIndex ?? 0}.`;
@@ -103,13 +103,13 @@ function planWords(plan: RecoveryPlan): readonly string[] {
       "A majority of the voters survives: start the nodes. No recovery is needed.",
     ];
   }
-  const words = acceptanceOf(plan, undefined);
-  const loss = words === undefined
+  const phrase = lossConfirmationPhrase(plan, undefined);
+  const loss = phrase === undefined
     ? ["Fewer than a majority are missing, so that log has every acknowledged write."]
     : [
       `A majority of the voters cannot be read (${plan.missing.join(", ")}), so writes that were`,
       `acknowledged after that entry may be lost. If one of them can be brought back, do that first.`,
     ];
-  const flag = words === undefined ? "" : ` --accept-data-loss="${words}"`;
+  const flag = phrase === undefined ? "" : ` --accept-data-loss="${phrase}"`;
   return [first, ...loss, `To recover: dust recover --write-peers ADDR,...${flag} DATA_DIR...`];
 }

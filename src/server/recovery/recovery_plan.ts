@@ -2,15 +2,15 @@
  * Pure functions that decide whether quorum recovery (M3) is possible with the surviving nodes, and
  * what it would lose.
  *
- * Every acknowledged write is on a majority of the voters. If fewer than a majority are missing, the
- * newest surviving log has all of them (Raft paper, 5.4.1). Otherwise the missing nodes may have had
- * more, and there is no way to know. A node that is damaged or has lost its log (amnesia, D5) counts
- * as missing, because nothing can be read from it.
+ * Every acknowledged write is on a majority of the voters. If fewer than a majority are missing,
+ * the newest surviving log has all of them (Raft paper, 5.4.1). Otherwise the missing nodes may
+ * have had more, and there is no way to know. A node that is damaged or has lost its log (amnesia,
+ * D5) counts as missing, because nothing can be read from it.
  */
 import { nameOf, type NodeReport, titleOf } from "./inspection_report.ts";
 
 /** An entry of raft/peers.json. */
-export interface PeerLine {
+export interface PeerEntry {
   readonly id: string;
   readonly address: string;
 }
@@ -29,7 +29,7 @@ export type RecoveryPlan =
 
 /** The peers.json to write, or the reason why the operator's request is refused. */
 export type PeersOutcome =
-  | { readonly kind: "write"; readonly peers: readonly PeerLine[] }
+  | { readonly kind: "write"; readonly peers: readonly PeerEntry[] }
   | { readonly kind: "refused"; readonly reason: string };
 
 /** The usable node with the most up-to-date log, in the order that the nodes use at startup. */
@@ -74,9 +74,9 @@ export function planRecovery(reports: readonly NodeReport[]): RecoveryPlan {
 }
 
 /** The phrase that `--accept-data-loss` must match; undefined if nothing would be lost. */
-export function acceptanceOf(
+export function lossConfirmationPhrase(
   plan: RecoveryPlan,
-  peers: readonly PeerLine[] | undefined,
+  peers: readonly PeerEntry[] | undefined,
 ): string | undefined {
   if (plan.kind !== "possible") return undefined;
   const newest = titleOf(plan.newest);
@@ -90,7 +90,8 @@ export function acceptanceOf(
 
 /**
  * Validates `--write-peers`. Each of `listed` is a member's `host:port`, or `name=host:port`. Only
- * inspected nodes can be listed, and a possible loss must be confirmed with `acceptanceOf`'s phrase.
+ * inspected nodes can be listed, and a possible loss must be confirmed with
+ * `lossConfirmationPhrase`'s phrase.
  */
 export function peersFor(
   reports: readonly NodeReport[],
@@ -104,7 +105,7 @@ export function peersFor(
       reason: "a majority survives, so no peers.json is needed; start the nodes",
     };
   }
-  const peers: PeerLine[] = [];
+  const peers: PeerEntry[] = [];
   for (const text of request.listed) {
     const peer = peerOf(text, plan.newest);
     if (peer === undefined) {
@@ -120,7 +121,7 @@ export function peersFor(
     if (!isUsable(report)) {
       return {
         kind: "refused",
-        reason: `${peer.id} is ${stateWord(report)}, so it cannot take part; leave it out`,
+        reason: `${peer.id} is ${conditionOf(report)}, so it cannot take part; leave it out`,
       };
     }
     if (peers.some(({ id }) => id === peer.id)) {
@@ -128,12 +129,12 @@ export function peersFor(
     }
     peers.push(peer);
   }
-  const words = acceptanceOf(plan, peers);
-  if (words === undefined || words === request.accepted) return { kind: "write", peers };
+  const phrase = lossConfirmationPhrase(plan, peers);
+  if (phrase === undefined || phrase === request.accepted) return { kind: "write", peers };
   return {
     kind: "refused",
     reason: `acknowledged writes may be lost; to proceed, add ` +
-      `--accept-data-loss="${words}"`,
+      `--accept-data-loss="${phrase}"`,
   };
 }
 
@@ -156,17 +157,17 @@ export function reasonAgainstTrust(
   }
   if (!isLegible(report)) {
     return `${name} is ${
-      stateWord(report)
+      conditionOf(report)
     } and cannot be read completely; choose another node, or restore a backup`;
   }
-  const words = wordsOfTrust(reports, report);
-  if (words === accepted) return undefined;
+  const phrase = trustConfirmationPhrase(reports, report);
+  if (phrase === accepted) return undefined;
   return `the data that the other nodes will copy from ${name} may be wrong; to proceed, add ` +
-    `--accept-data-loss="${words}"`;
+    `--accept-data-loss="${phrase}"`;
 }
 
 /** The candidates for `--trust`, newest first. Empty if any node has a healthy database. */
-export function lastResorts(reports: readonly NodeReport[]): readonly NodeReport[] {
+export function trustCandidates(reports: readonly NodeReport[]): readonly NodeReport[] {
   if (reports.some(isUsable)) return [];
   return reports.filter(isLegible).sort((left, right) =>
     lastTerm(right) - lastTerm(left) || lastIndex(right) - lastIndex(left)
@@ -174,7 +175,10 @@ export function lastResorts(reports: readonly NodeReport[]): readonly NodeReport
 }
 
 /** The phrase that `--accept-data-loss` must match to trust the node of `report`. */
-export function wordsOfTrust(reports: readonly NodeReport[], report: NodeReport): string {
+export function trustConfirmationPhrase(
+  reports: readonly NodeReport[],
+  report: NodeReport,
+): string {
   const names = new Set(reports.map(nameOf));
   const unseen = report.state?.members.filter((member) =>
     member.isVoter && !names.has(member.name)
@@ -201,7 +205,7 @@ function isVoting(report: NodeReport): boolean {
 }
 
 /** The node's condition in one word. */
-export function stateWord(report: NodeReport): string {
+export function conditionOf(report: NodeReport): string {
   if (report.verdict !== "whole") return report.verdict;
   return report.isRemoved ? "removed" : report.isQuarantined ? "quarantined" : "whole";
 }
@@ -210,7 +214,7 @@ function majorityOf(half: readonly number[]): number {
   return Math.floor(half.length / 2) + 1;
 }
 
-function peerOf(text: string, newest: NodeReport): PeerLine | undefined {
+function peerOf(text: string, newest: NodeReport): PeerEntry | undefined {
   const at = text.indexOf("=");
   if (at > 0) return { id: text.slice(0, at), address: text.slice(at + 1) };
   const member = newest.state?.members.find(({ address }) => address === text);

@@ -4,12 +4,12 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { nameOf, type NodeReport, parseReport, REPORT_FORMAT } from "./inspection_report.ts";
 import {
-  acceptanceOf,
-  lastResorts,
+  lossConfirmationPhrase,
   newestOf,
   peersFor,
   planRecovery,
   reasonAgainstTrust,
+  trustCandidates,
 } from "./recovery_plan.ts";
 
 const NAMES = ["a", "b", "c", "d", "e"];
@@ -100,7 +100,10 @@ Deno.test("planRecovery() counts a quarantined node as a voter but does not reco
     report("a", { of: 5, last: 9, isQuarantined: true }),
     report("b", { of: 5, last: 8 }),
   ];
-  strictEqual(acceptanceOf(planRecovery(five), undefined), "lose what only a, c, d, e had");
+  strictEqual(
+    lossConfirmationPhrase(planRecovery(five), undefined),
+    "lose what only a, c, d, e had",
+  );
   const outcome = peersFor(five, { listed: ["a:4002"], accepted: "" });
   match(outcome.kind === "refused" ? outcome.reason : "", /a is quarantined/);
 });
@@ -125,21 +128,21 @@ Deno.test("peersFor() requires the exact phrase and refuses unknown, uninspected
     report("b", { of: 5, last: 7 }),
     report("c", { of: 5, last: 7, verdict: "amnesic" }),
   ];
-  const words = "lose what only c, d, e had";
-  strictEqual(acceptanceOf(planRecovery(reports), undefined), words);
-  const refusal = (listed: readonly string[], accepted = words): string => {
+  const phrase = "lose what only c, d, e had";
+  strictEqual(lossConfirmationPhrase(planRecovery(reports), undefined), phrase);
+  const refusal = (listed: readonly string[], accepted = phrase): string => {
     const outcome = peersFor(reports, { listed, accepted });
     return outcome.kind === "refused" ? outcome.reason : "written";
   };
   match(refusal(["a:4002", "b:4002"], ""), /--accept-data-loss="lose what only c, d, e had"/);
   match(refusal(["a:4002"], "yes"), /may be lost/);
-  match(refusal(["x:1"]), /no member's address/);
-  match(refusal(["d:4002"]), /not looked at/);
+  match(refusal(["x:1"]), /not the address of a member/);
+  match(refusal(["d:4002"]), /not inspected/);
   match(refusal(["c:4002"]), /amnesic/);
   match(refusal(["a:4002", "a=new:4002"]), /twice/);
   // Leaving out the newest log loses more than that phrase confirms.
   match(refusal(["b:4002"]), /lose what only c, d, e, a had/);
-  deepStrictEqual(peersFor(reports, { listed: ["a:4002", "b=new:4002"], accepted: words }), {
+  deepStrictEqual(peersFor(reports, { listed: ["a:4002", "b=new:4002"], accepted: phrase }), {
     kind: "write",
     peers: [{ id: "a", address: "a:4002" }, { id: "b", address: "new:4002" }],
   });
@@ -148,21 +151,21 @@ Deno.test("peersFor() requires the exact phrase and refuses unknown, uninspected
 Deno.test("reasonAgainstTrust() allows a wrong database only if none is healthy and the phrase matches (V2)", () => {
   const wrong = { of: 3, last: 9, isQuarantined: true };
   const [a, b] = [report("a", wrong), report("b", { ...wrong, last: 10 })];
-  const words = "go on with what a holds, right or wrong";
+  const phrase = "go on with what a holds, right or wrong";
   const trust = (reports: readonly NodeReport[], accepted = "", name = "a"): string =>
     reasonAgainstTrust(reports, { name, accepted }) ?? "trusted";
   const all = [a, b, report("c", { of: 3, last: 9, verdict: "damaged" })];
-  match(trust(all), new RegExp(`--accept-data-loss="${words}"`));
-  strictEqual(trust(all, words), "trusted");
-  deepStrictEqual(lastResorts(all).map(nameOf), ["b", "a", "c"]);
+  match(trust(all), new RegExp(`--accept-data-loss="${phrase}"`));
+  strictEqual(trust(all, phrase), "trusted");
+  deepStrictEqual(trustCandidates(all).map(nameOf), ["b", "a", "c"]);
   // A node that was not inspected may have a healthy database.
-  match(trust([a, b], words), /right or wrong, without looking at c"/);
-  match(trust([a, b], words, "c"), /c was not looked at/);
+  match(trust([a, b], phrase), /right or wrong, without looking at c"/);
+  match(trust([a, b], phrase, "c"), /c was not inspected/);
   const right = report("c", { of: 3, last: 3 });
-  match(trust([a, b, right], words), /c has a right state/);
-  deepStrictEqual(lastResorts([a, b, right]), []);
+  match(trust([a, b, right], phrase), /c has a healthy database/);
+  deepStrictEqual(trustCandidates([a, b, right]), []);
   const torn = report("c", { of: 3, last: 9, verdict: "damaged", isLegible: false });
-  match(trust([a, b, torn], words, "c"), /c is damaged, and cannot be read/);
+  match(trust([a, b, torn], phrase, "c"), /c is damaged and cannot be read/);
 });
 
 Deno.test("parseReport() accepts a printed report and nothing else", () => {

@@ -96,7 +96,7 @@ async function fetchBackup({ settings, storage, here }: {
       const content = await storage.read({ name: backupName(settings.storage), signal });
       return await here.save(databaseIn(content), { name: FETCHED_NAME, signal });
     } catch (error) {
-      if (signal.aborted) throw lateError(settings, reason);
+      if (signal.aborted) throw timeoutError(settings, reason);
       if (!(error instanceof Error) || error instanceof AssertionError) throw error;
       if (error instanceof NotFoundError || isCode(error, "disk_full")) throw error;
       if (!(error instanceof UnansweredError)) attemptsLeft -= 1;
@@ -107,7 +107,7 @@ async function fetchBackup({ settings, storage, here }: {
   }
 }
 
-function lateError({ timeoutMs }: RestoreSettings, reason: string): Error {
+function timeoutError({ timeoutMs }: RestoreSettings, reason: string): Error {
   const text = `the download did not finish within ${
     formatDuration(timeoutMs)
   }, the timeout in the -auto-restore file`;

@@ -30,7 +30,7 @@ interface Result {
   readonly error?: string;
 }
 
-export class UpkeptDatabase implements UpkeepSource {
+export class MaintainedDatabase implements UpkeepSource {
   readonly #database: Database;
 
   constructor(database: Database) {

@@ -30,10 +30,10 @@ const COMPARE_WAIT_MS = 15_000;
 const REPLICA_CALL_MS_MAX = 5_000;
 
 /** Timeout for asking another voter whether it is quarantined. */
-const CENSUS_CALL_MS_MAX = 1_000;
+const QUARANTINE_POLL_MS_MAX = 1_000;
 
 const TIMES = { intervalMs: COMPARE_INTERVAL_MS, waitMs: COMPARE_WAIT_MS };
-const CENSUS_TIMEOUT = { timeoutMs: CENSUS_CALL_MS_MAX };
+const QUARANTINE_POLL_TIMEOUT = { timeoutMs: QUARANTINE_POLL_MS_MAX };
 const REPORT_TIMEOUT = { timeoutMs: REPLICA_CALL_MS_MAX };
 
 const UNDECIDED_STOP =
@@ -50,7 +50,7 @@ const MISSED =
 const GIVEN_UP =
   "This node is serving reads again although its database diverged: no healthy majority is left";
 
-export interface ReplicasOptions {
+export interface ReplicaIntegrityOptions {
   readonly node: Node;
   readonly peers: Peers;
   readonly port: PeerPort;
@@ -66,19 +66,19 @@ export interface ReplicasOptions {
 }
 
 /** One per node. Must be created before the node starts. */
-export class Replicas {
+export class ReplicaIntegrity {
   readonly watch: ReplicaWatch;
   readonly quarantine: Quarantine;
-  readonly #options: ReplicasOptions;
+  readonly #options: ReplicaIntegrityOptions;
 
-  constructor(options: ReplicasOptions) {
+  constructor(options: ReplicaIntegrityOptions) {
     this.#options = options;
     const { node, stateMachine, health, clock, onFatal } = options;
     this.quarantine = new Quarantine({
       ...options,
       askWhetherOut: (member) => this.#isOut(member),
       askForState: (leader, indexMin) => this.#call(leader, { kind: "send_state", indexMin }),
-      onChanged: (change) => this.#tellChange(change),
+      onChanged: (change) => this.#logQuarantineChange(change),
     });
     this.watch = new ReplicaWatch({
       node,
@@ -88,7 +88,7 @@ export class Replicas {
       times: TIMES,
       isAlive: (member) => options.port.isConnected(member),
       report: (leader, digest) => this.#call(leader, { kind: "report_digest", ...digest }),
-      onAlarm: (alarm) => this.#tellAlarm(alarm),
+      onAlarm: (alarm) => this.#logAlarm(alarm),
       onMissed: (count) => options.logger.error(MISSED, { comparisons: String(count) }),
       onDiverged: (found) => this.quarantine.begin(found),
       onUndecided: () => {
@@ -99,7 +99,7 @@ export class Replicas {
     node.observe(this.watch);
     node.observe(this.quarantine);
     if (health.isQuarantined) {
-      this.#tellChange({ kind: "entered", index: logIndex(this.#markIndex) });
+      this.#logQuarantineChange({ kind: "entered", index: logIndex(this.#markIndex) });
     }
   }
 
@@ -173,8 +173,12 @@ export class Replicas {
     const address = this.#row(member)?.raftAddress;
     if (address === undefined) throw new OperatingError("not_ready", "no such member");
     const { port } = this.#options;
-    const said = await port.call<"identify">(address, { kind: "identify" }, CENSUS_TIMEOUT);
-    return said.isQuarantined === true;
+    const response = await port.call<"identify">(
+      address,
+      { kind: "identify" },
+      QUARANTINE_POLL_TIMEOUT,
+    );
+    return response.isQuarantined === true;
   }
 
   #row(id: NodeId): MemberRow | undefined {
@@ -185,7 +189,7 @@ export class Replicas {
     return ids.map((id) => this.#row(id)?.name ?? String(id)).sort();
   }
 
-  #tellChange(change: QuarantineChange): void {
+  #logQuarantineChange(change: QuarantineChange): void {
     const { logger } = this.#options;
     const facts = { index: String(change.index) };
     if (change.kind === "left") {
@@ -195,7 +199,7 @@ export class Replicas {
     else logger.error(QUARANTINED, facts);
   }
 
-  #tellAlarm(alarm: ReplicaAlarm): void {
+  #logAlarm(alarm: ReplicaAlarm): void {
     const { logger } = this.#options;
     const index = String(alarm.index);
     switch (alarm.kind) {
