@@ -1,22 +1,27 @@
 /**
- * Backups on their way to whoever asked for them. Each holds one of few places, and its client may pause for many minutes, as
- * proxies do, or have gone without a word. So one that has stalled gives way when another needs its place.
+ * Tracks the backups that clients are downloading. Each download occupies one of a few slots, and
+ * its client may pause for many minutes (proxies do) or disappear without closing the connection. A
+ * stalled download is therefore canceled when another backup needs its slot.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock } from "../../os/clock.ts";
 import { BACKUP_GIVES_WAY_MS } from "../limits.ts";
 
-/** See the file's header. */
 export class BackupDownloads {
   readonly #clock: Clock;
-  /** Since when each has waited for its client, by what ends it; the longest comes first. */
+  /**
+   * When each download began to wait for its client, keyed by its cancel function; oldest first.
+   */
   readonly #waitingSinceMs = new Map<() => Promise<void>, number>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** `content`, which belongs to the result from now on. Once it has given way, the next read fails with `overloaded`. */
+  /**
+   * Takes ownership of `content` and returns a tracked stream of it. After the download has been
+   * canceled as stalled, the next read fails with `overloaded`.
+   */
   watch(content: ReadableStream<Uint8Array>): ReadableStream<Uint8Array> {
     const reader = content.getReader();
     let isEnded = false;
@@ -33,7 +38,7 @@ export class BackupDownloads {
         if (isEnded) {
           throw new OperatingError(
             "overloaded",
-            "Cannot go on with the backup: it stalled, and another needed its place",
+            "Backup aborted: the download stalled and another backup needed its slot",
           );
         }
         if (done) return controller.close();
@@ -44,7 +49,7 @@ export class BackupDownloads {
     }, { highWaterMark: 0 });
   }
 
-  /** Cancels the content of the one that has waited longest, if that is BACKUP_GIVES_WAY_MS or more. */
+  /** Cancels the longest-waiting download, if it has waited at least BACKUP_GIVES_WAY_MS. */
   async endStalled(): Promise<void> {
     const [longest] = this.#waitingSinceMs;
     if (longest === undefined) return;

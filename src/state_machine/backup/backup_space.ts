@@ -1,6 +1,6 @@
 /**
- * Whether a disk has room for a backup besides what log and database need to go on: a backup that fills it would
- * have writes refused.
+ * Free-space checks for backups. A backup must leave enough space for the log and the database: if
+ * it filled the disk, writes would be refused.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { spaceOf } from "../../os/files/deno_disk_space.ts";
@@ -12,14 +12,14 @@ export function assertBackupRoom(folder: string, neededBytes: number): void {
   const { freeBytes } = spaceOf(folder);
   throw new OperatingError(
     "disk_full",
-    `Cannot make backup: it takes ${neededBytes} bytes for a while, and ${freeBytes} are free in ${folder}`,
+    `Cannot make backup: it needs ${neededBytes} bytes of temporary space, and ${freeBytes} are free in ${folder}`,
   );
 }
 
-/** What it may take now; below 0 where there is less than must be left. */
+/** Bytes that a backup may use now; negative if free space is already below the reserve. */
 export function backupRoomBytes(folder: string): number {
   const { freeBytes, totalBytes } = spaceOf(folder);
-  // Some file systems do not say how large they are.
+  // Some file systems do not report their size.
   if (totalBytes === 0) return Infinity;
   return freeBytes - Math.min(BACKUP_LEAVES_BYTES, totalBytes * BACKUP_LEAVES_SHARE);
 }

@@ -1,7 +1,10 @@
 /**
- * A thread that makes of one copy of the state what a client has asked for (the wire contract, section 12.1):
- * the users' database, as a file, vacuumed, as SQL text, in gzip. One request, one reply, and the thread has ended.
- * Memory stays flat whatever the size, and of two steps only one result is there at a time, besides the next.
+ * Worker thread that converts a copy of the replicated database into the backup that a client
+ * requested (wire contract, section 12.1): the user data as a database file, a vacuumed file or SQL
+ * text, optionally gzipped. It handles one request and exits.
+ *
+ * Memory use is independent of the database size. Each step deletes its input, so at most two files
+ * exist at a time.
  */
 import { closeSync, openSync, rmSync, writeSync } from "node:fs";
 import type { BackupRequest } from "../../command/request.ts";
@@ -17,14 +20,13 @@ import { BACKUP_LOOK_BYTES, BACKUP_PIECE_BYTES } from "../limits.ts";
 import { dumpDatabase } from "./sql_dump.ts";
 import { removeOwnTables } from "./user_copy.ts";
 
-/** What to make of the copy at `path`; it lies in a folder of its own. */
+/** `path` is the copy to convert. It is alone in its folder. */
 export interface BackupJob {
   readonly library: LibraryLocation;
   readonly path: string;
   readonly request: BackupRequest;
 }
 
-/** What came of it. */
 export type BackupReply =
   | { readonly kind: "made"; readonly path: string }
   | FailedReply;
@@ -39,7 +41,10 @@ async function carryOut({ library: location, path, request }: BackupJob): Promis
   return request.compress ? await compress(made) : made;
 }
 
-/** @returns where it is then; what it was made of is gone. */
+/**
+ * Converts the copy to the requested format, consuming it.
+ * @returns the path of the result.
+ */
 function transform(library: Library, path: string, request: BackupRequest): string {
   const { format, vacuum, tables } = request;
   using connection = Connection.open(library, { path, mode: "readwrite" });
@@ -51,7 +56,7 @@ function transform(library: Library, path: string, request: BackupRequest): stri
     return text;
   }
   if (vacuum) {
-    // Rowids that no column shows stay as they are, which a plain VACUUM does not promise (fault S19).
+    // Unlike a plain VACUUM, VACUUM INTO preserves implicit rowids (fault S19).
     connection.query("VACUUM INTO ?", `${path}.vacuumed`);
     rmSync(path);
     return `${path}.vacuumed`;
@@ -71,7 +76,7 @@ async function compress(path: string): Promise<string> {
   return compressed;
 }
 
-/** A file that grows as long as it leaves room for log and database. */
+/** An output file whose writes fail when too little space would remain for the log and database. */
 class BackupFile implements Disposable {
   readonly #path: string;
   readonly #file: number;
@@ -120,7 +125,7 @@ self.onmessage = async (event: MessageEvent<BackupJob>) => {
   try {
     reply = { kind: "made", path: await carryOut(event.data) };
   } catch (error) {
-    // Nothing of this ends a node: what it reads is a copy.
+    // No error here is fatal to the node: the worker only reads a copy.
     reply = failedReply(error);
   }
   self.postMessage(reply);

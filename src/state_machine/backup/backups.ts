@@ -1,8 +1,10 @@
 /**
- * Backups for clients, and what they load that is no plain SQL, on the main thread. For a backup a copy of the live file,
- * of one point in time and made like those for other nodes, goes to a thread that makes of it what was asked for, and
- * its result to the client as a stream. Each has a folder of its own in the data directory until it is sent, or its client has gone. What a crash leaves
- * there goes at the next start.
+ * Main-thread coordinator for client backups and for loads that are not plain SQL.
+ *
+ * A backup starts with a point-in-time copy of the live file, made like a snapshot for another
+ * node. A worker thread converts the copy to the requested format, and the result is streamed to
+ * the client. Each job has its own folder in the data directory until the result has been sent or
+ * the client has disconnected. Folders left by a crash are removed at the next startup.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Backup, BackupRequest, LoadSource } from "../../command/request.ts";
@@ -21,24 +23,24 @@ import type { LoadJob, LoadReply } from "./load_worker.ts";
 import { makeBackupFolder, removeUnused } from "../storage/state_folders.ts";
 import type { LiveState } from "../live_state.ts";
 
-/** Two steps at a time are on the disk: the copy, and what is made of it. */
+/** A conversion step has two files on disk at once: its input and its output. */
 const FILES_AT_ONCE = 2;
 
 const FILE_NAME = "db.sqlite";
 
-/** See the file's header. One per state machine. */
+/** One instance per state machine. */
 export class Backups {
   readonly #files: FileReserve;
   readonly #copy: (path: string) => Promise<CopiedState>;
   readonly #downloads: BackupDownloads;
   #lastNumber = 0;
-  /** Each kind has places of its own: who loads what takes long keeps nobody from a backup. */
+  /** Backups and loads have separate limits, so that slow loads cannot block backups. */
   readonly #inFlight = { "back up": 0, load: 0 };
 
   constructor(options: {
     readonly clock: Clock;
     readonly files: FileReserve;
-    /** Copies the live file as it is by then to a file that is not there yet. */
+    /** Copies the current state of the live file to `path`, which must not exist. */
     readonly copy: (path: string) => Promise<CopiedState>;
   }) {
     this.#files = options.files;
@@ -46,7 +48,10 @@ export class Backups {
     this.#downloads = new BackupDownloads(options.clock);
   }
 
-  /** @throws {OperatingError} `overloaded`, `disk_full`, `bad_request`; nothing is left behind then. */
+  /**
+   * Makes a backup.
+   * @throws {OperatingError} `overloaded`, `disk_full` or `bad_request`; no files are left behind.
+   */
   async make(live: LiveState, request: BackupRequest): Promise<Backup> {
     if (this.#inFlight["back up"] >= BACKUPS_AT_ONCE_MAX) await this.#downloads.endStalled();
     const { folder, end } = this.#begin("back up", live);
@@ -70,8 +75,10 @@ export class Backups {
   }
 
   /**
-   * Turns what a client loads into SQL that every replica can run (load_worker.ts); `content` is gone afterwards.
-   * @throws {OperatingError} `overloaded`, `disk_full`, `too_large`, `bad_request` with what is wrong with it.
+   * Converts a client's file or dump to SQL that every replica can run (load_worker.ts). `content`
+   * is transferred to the worker and is unusable afterwards.
+   * @throws {OperatingError} `overloaded`, `disk_full`, `too_large`, or `bad_request` with the
+   * reason why the content is invalid.
    */
   async read(
     live: LiveState,
@@ -98,14 +105,14 @@ export class Backups {
     { dataDirectory }: LiveState,
   ): { readonly folder: string; readonly end: () => Promise<void> } {
     if (this.#inFlight[kind] >= BACKUPS_AT_ONCE_MAX) {
-      const message = `Cannot ${kind}: ${this.#inFlight[kind]} others are under way`;
+      const message = `Cannot ${kind}: ${this.#inFlight[kind]} others are in progress`;
       throw new OperatingError("overloaded", message);
     }
     const folder = makeBackupFolder(dataDirectory, ++this.#lastNumber);
     this.#inFlight[kind] += 1;
     const end = async (): Promise<void> => {
       this.#inFlight[kind] -= 1;
-      // It is listed first, which takes a file.
+      // Removing the folder lists it first, which needs a file descriptor.
       await this.#files.lend(() => removeUnused(folder), (removed) => removed);
     };
     return { folder, end };

@@ -1,5 +1,5 @@
 /**
- * Backups through a state machine: what is in them, and that nothing of them is left behind.
+ * Tests backups through a state machine: their content, and that they leave no files behind.
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { existsSync, readdirSync } from "node:fs";
@@ -14,7 +14,7 @@ import { entry, openNode } from "../testing/fixtures.ts";
 
 const PLAIN: BackupRequest = { format: "binary", vacuum: false, compress: false, tables: [] };
 
-/** Bytes 18 and 19 of a file say how it is written. */
+/** Values of header bytes 18 and 19, which give a file's journal mode. */
 const WAL = 2;
 const ROLLBACK = 1;
 
@@ -32,7 +32,7 @@ async function bytesOf(
   return bytes;
 }
 
-/** What others find in the file. */
+/** The backup's content as another program sees it. */
 function lookInto(folder: TemporaryFolder, bytes: Uint8Array): unknown {
   const path = folder.file("backup.sqlite");
   Deno.writeFileSync(path, bytes);
@@ -48,7 +48,7 @@ function leftOvers(folder: TemporaryFolder): readonly string[] {
 }
 
 for (const mode of ["ram", "disk"] as const) {
-  Deno.test(`A backup is its users' database, in every format, mode ${mode}`, async () => {
+  Deno.test(`A backup contains only the user data, in every format, mode ${mode}`, async () => {
     using folder = new TemporaryFolder();
     const machine = await openNode(folder.file("a"), mode);
     await write(machine, "CREATE TABLE t(a)");
@@ -75,7 +75,7 @@ for (const mode of ["ram", "disk"] as const) {
   });
 }
 
-Deno.test("A backup is of one point in time, and writes go on beside it", async () => {
+Deno.test("A backup is a point-in-time copy and does not block writes", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.file("a"), "ram");
   await write(machine, "CREATE TABLE t(a)");
@@ -87,7 +87,7 @@ Deno.test("A backup is of one point in time, and writes go on beside it", async 
   const { content, stateIndex } = await making;
   const response = new Response(content as ReadableStream<Uint8Array<ArrayBuffer>>);
   const rows = lookInto(folder, new Uint8Array(await response.arrayBuffer()));
-  // Each entry from the third on has made one row.
+  // Each entry from the third on inserted one row.
   deepStrictEqual(
     rows,
     Array.from({ length: stateIndex - 2 }, (_, number) => [number + 1, number]),
@@ -95,7 +95,7 @@ Deno.test("A backup is of one point in time, and writes go on beside it", async 
   await machine.close();
 });
 
-Deno.test("A backup that is to be checked is none where a page of the state is damaged", async () => {
+Deno.test("A checked backup fails if a page of the database is corrupt", async () => {
   using folder = new TemporaryFolder();
   let machine = await openNode(folder.file("a"), "disk");
   await write(machine, "CREATE TABLE t(a)");
@@ -121,7 +121,7 @@ Deno.test("A backup that is to be checked is none where a page of the state is d
   await machine.close();
 });
 
-Deno.test("Backups that nobody reads any more leave nothing behind, and too many are refused", async () => {
+Deno.test("Canceled backups leave no files behind, and too many concurrent backups are refused", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.file("a"), "ram");
   await write(machine, "CREATE TABLE t(a)");
@@ -141,7 +141,7 @@ Deno.test("Backups that nobody reads any more leave nothing behind, and too many
   await machine.close();
 });
 
-Deno.test("The backup that has stalled longest gives way to one more, and does not look complete", async () => {
+Deno.test("The longest-stalled backup is canceled for a new one and does not look complete", async () => {
   using folder = new TemporaryFolder();
   const clock = new DenoClock();
   const machine = await openNode(folder.file("a"), "ram", 1, clock);

@@ -1,11 +1,12 @@
 /**
- * What dumps do besides making tables, as entries of the log: the same on a node that runs as on one that was restarted.
+ * Tests the side effects of dumps applied as log entries, which must be the same on a running node
+ * and on a restarted one.
  */
 import { match, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { TestWriter } from "../testing/fixtures.ts";
 
-Deno.test("Statistics that a dump writes count at once, as they do after a restart (A6)", () => {
+Deno.test("Statistics written by a dump take effect immediately, as they do after a restart (A6)", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   const plan = (writer: TestWriter): string =>
@@ -25,7 +26,7 @@ Deno.test("Statistics that a dump writes count at once, as they do after a resta
   strictEqual(plan(restarted), running);
 });
 
-Deno.test("A dump leaves foreign keys as they were, also one that fails", () => {
+Deno.test("A dump leaves the foreign key setting unchanged, even if it fails", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"), { foreignKeys: true });
   const tables =

@@ -1,20 +1,22 @@
 /**
- * Drops all that clients have made, for a database that is loaded in the place of what is there. As a statement within
- * the load's own transaction it is the same on every replica, whatever has been made since the load was sent.
+ * Drops all user objects before a loaded database replaces the current one. It runs as a statement
+ * inside the load's transaction, so it has the same effect on every replica and also drops objects
+ * that were created after the load was sent.
  */
 import { SqliteError } from "../../sqlite/errors.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import type { SqlSession } from "../sql/sql_session.ts";
 import { quoteName } from "./sql_literal.ts";
 
-/** The statement: a pragma that SQLite does not know. */
+/** The pragma that triggers this. It is Dust's own and unknown to SQLite. */
 export const EMPTYING_PRAGMA = "dust_empty";
 
 const VIRTUAL = "type='table' AND rootpage=0";
 
 /**
- * What depends on others goes first, as a full-text index on a view does, and what belongs to a virtual table goes with
- * it. A name that begins with sqlite_ is SQLite's own or ours, but for statistics.
+ * Drop order. Dependent objects go first (a full-text index may depend on a view), and shadow
+ * tables are dropped with their virtual table. Names that begin with sqlite_ belong to SQLite or
+ * Dust and are kept, except for the statistics tables.
  */
 const STEPS = [
   "type='trigger'",
@@ -23,7 +25,7 @@ const STEPS = [
   "type='table' AND (name NOT LIKE 'sqlite\\_%' ESCAPE '\\' OR name LIKE 'sqlite\\_stat%' ESCAPE '\\')",
 ];
 
-/** @throws {SqliteError} as any write; the transaction is then to be rolled back. */
+/** @throws {SqliteError} like any write; the caller must then roll the transaction back. */
 export function emptyDatabase(session: SqlSession): void {
   const { connection } = session;
   session.schemaTouched = true;
@@ -36,7 +38,8 @@ export function emptyDatabase(session: SqlSession): void {
         if (step === VIRTUAL) dropVirtual(session, String(name));
         else connection.exec(`DROP ${String(type)} ${quoteName(String(name))}`);
       }
-      // A client's table that is called like one of a virtual table's own is protected as long as SQLite knows that one.
+      // A user table that is named like a shadow table stays protected while the virtual table is
+      // in SQLite's cached schema.
       if (step === VIRTUAL && objects.length > 0) session.reloadSchema();
     }
     connection.exec("PRAGMA user_version=0; PRAGMA application_id=0");
@@ -44,8 +47,9 @@ export function emptyDatabase(session: SqlSession): void {
 }
 
 /**
- * SQLite drops none that cannot say its columns, as a full-text index on text that is gone. Such a one is taken out of the
- * schema; what held its data is then a table like any other, and goes with them.
+ * SQLite cannot drop a virtual table that fails to declare its columns, such as a full-text index
+ * whose content table is gone. Such a table is deleted from the schema directly. Its shadow tables
+ * then become ordinary tables and are dropped in the last step.
  */
 function dropVirtual(session: SqlSession, name: string): void {
   const { connection } = session;

@@ -1,12 +1,16 @@
 /**
- * A file as a stream: a piece is read when the one before has been taken, so memory stays flat. However the stream
- * ends, the file is closed, and then `onEnd` called, which may remove it.
+ * Streams a file in constant memory: the next chunk is read only after the previous one has been
+ * consumed. However the stream ends, the file is closed first and then `onEnd` is called, which may
+ * delete it.
  */
 import type { File } from "../../os/files/file_system.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { BACKUP_PIECE_BYTES } from "../limits.ts";
 
-/** Opens it. @throws {FatalError} when that fails; the stream breaks off with one where the disk does. */
+/**
+ * @throws {FatalError} if the file cannot be opened. A disk failure during a read errors the stream
+ * with a FatalError.
+ */
 export function fileStream(
   path: string,
   onEnd: () => Promise<void>,
@@ -20,7 +24,7 @@ class FileSource {
   readonly #file: File;
   readonly #onEnd: () => Promise<void>;
   #at = 0;
-  /** Until it has settled the file cannot be closed. */
+  /** The read in flight. The file must not be closed until it settles. */
   #reading: Promise<number> | undefined;
   #isEnded = false;
 

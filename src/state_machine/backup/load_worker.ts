@@ -1,7 +1,8 @@
 /**
- * A thread that turns what clients load, and no statement could say, into SQL that every replica runs (fault S32):
- * a database file, and a dump that writes to the schema itself, as SQLite's shell has it for virtual tables. Both are
- * looked through before they are read, in a file of their own. One request, one reply, and the thread has ended.
+ * Worker thread that converts untrusted loads (fault S32) to SQL that every replica can run. It
+ * handles the two inputs that cannot run as ordinary statements: a database file, and a dump that
+ * writes to the schema table, as the SQLite shell's dumps do for virtual tables. Either is put into
+ * a scratch file and checked before it is read. The thread handles one request and exits.
  */
 import { writeFileSync } from "node:fs";
 import { OperatingError } from "../../base/errors.ts";
@@ -27,29 +28,28 @@ import {
 } from "../determinism/replicated_limits.ts";
 import { dumpDatabase } from "./sql_dump.ts";
 
-/** What to turn into SQL, by way of a file at `path`, whose folder is its own. */
+/** The content to convert. `path` is the scratch file, which is alone in its folder. */
 export interface LoadJob extends LoadSource {
   readonly library: LibraryLocation;
   readonly path: string;
 }
 
-/** What came of it. */
 export type LoadReply =
   | { readonly kind: "read"; readonly sql: Uint8Array<ArrayBuffer> }
   | FailedReply;
 
-/** Where a file says that it goes with a `-wal`, which does not come along. */
+/** Offsets of the header bytes that mark a file as being in WAL mode. No `-wal` is uploaded. */
 const VERSION_BYTES = [18, 19];
 const ROLLBACK = 1;
 
 /** Characters that are encoded at a time. */
 const PIECE_LENGTH = 1024 * 1024;
 
-/** Of the database that a dump makes, and how many SQLite counts. */
+/** Page size of the database that a dump builds, and SQLite's maximum page count. */
 const PAGE_BYTES = 4096;
 const PAGES_MAX = 2 ** 32 - 2;
 
-/** What a dump may do besides making and filling tables. */
+/** The pragmas that a dump may use. */
 const PRAGMAS = new Set(["foreign_keys", "writable_schema", "user_version", "application_id"]);
 const REFUSED: ReadonlySet<number> = new Set([Action.ATTACH, Action.DETACH]);
 
@@ -72,11 +72,13 @@ function carryOut({ library: location, path, kind, content }: LoadJob): Uint8Arr
   return text.take();
 }
 
-/** It may write anything into its own schema, and reaches nothing else. */
+/**
+ * Runs a dump in a scratch database. It may modify that schema freely but can open nothing else.
+ */
 function runDump(library: Library, path: string, content: Uint8Array): void {
   using connection = Connection.open(library, { path, mode: "create" });
   connection.exec("PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF; PRAGMA temp_store=MEMORY");
-  // A short dump can make rows without end.
+  // Limit the file size: a short dump can generate unlimited rows.
   const pagesMax = Math.min(backupRoomBytes(parentPath(path)) / PAGE_BYTES, PAGES_MAX);
   connection.exec(`PRAGMA page_size=${PAGE_BYTES}; PRAGMA max_page_count=${Math.ceil(pagesMax)}`);
   setLimits(connection, { ...SQL_LIMITS, attachedCount: 0 });
@@ -92,7 +94,7 @@ function runDump(library: Library, path: string, content: Uint8Array): void {
   connection.exec(new TextDecoder("utf-8", { ignoreBOM: true }).decode(content));
 }
 
-/** SQL of a size that one entry of the log can hold. */
+/** Collects SQL text, up to the maximum size of one log entry. */
 class ScriptText {
   readonly #encoder = new TextEncoder();
   readonly #pieces: Uint8Array<ArrayBuffer>[] = [];
@@ -126,12 +128,12 @@ class ScriptText {
     if (this.#sizeBytes <= ENTRY_SIZE_BYTES_MAX) return;
     throw new OperatingError(
       "too_large",
-      `Cannot load: as SQL it takes over ${ENTRY_SIZE_BYTES_MAX} bytes; load its dump in parts`,
+      `Cannot load: the database exceeds ${ENTRY_SIZE_BYTES_MAX} bytes as SQL; load a dump of it in parts`,
     );
   }
 }
 
-/** What is wrong with a client's file is the client's to know, and ends no node. */
+/** An invalid file is reported to the client and is never fatal to the node. */
 function failure(error: unknown): LoadReply {
   const failed = failedReply(error);
   if (!(error instanceof SqliteError) || failed.code === "disk_full") return failed;

@@ -1,6 +1,6 @@
 /**
- * What clients load that is no plain SQL: database files, and dumps that write to the schema (fault S32). It becomes
- * one entry of SQL, or a sentence that says why not; nothing else comes of it.
+ * Tests untrusted loads (fault S32) that are not plain SQL: database files, and dumps that write to
+ * the schema table. Each yields one SQL entry or an error message, and has no other effect.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { readdirSync } from "node:fs";
@@ -11,7 +11,7 @@ import { changeBytes, createTestState, entry, openNode } from "../testing/fixtur
 
 const ENCODER = new TextEncoder();
 
-/** What SQLite's shell writes for a full-text index, in short: its tables as they are. */
+/** An abridged SQLite shell dump of a full-text index, which writes the shadow tables directly. */
 const SHELL_DUMP = `PRAGMA foreign_keys=OFF;
 BEGIN TRANSACTION;
 CREATE TABLE t(a);
@@ -34,7 +34,7 @@ PRAGMA writable_schema=OFF;
 COMMIT;
 `;
 
-/** A database file that others have made. */
+/** Creates a database file as another program would. */
 function makeFile(folder: TemporaryFolder, sql: string): string {
   const path = folder.file("foreign.sqlite");
   using connection = Connection.open(testLibrary(), { path, mode: "create" });
@@ -68,14 +68,14 @@ async function load(
   return await write(machine, new TextDecoder().decode(await machine.readLoad({ kind, content })));
 }
 
-/** Rows of a query, as a write would show them. */
+/** Runs a query on the write path and returns its rows. */
 async function rowsOf(machine: StateMachine, sql: string): Promise<string> {
   const asked = entry(machine.applied.index + 1, [sql], { rows: true });
   const { results } = await machine.apply([asked]);
   return /"values":(.*)\}\]$/.exec(String(results[0]))?.[1] ?? String(results[0]);
 }
 
-Deno.test("A database file takes the place of what is there, rowids and all", async () => {
+Deno.test("A loaded database file replaces the current database and keeps its rowids", async () => {
   await withMachine(async (machine, folder) => {
     for (
       const sql of [
@@ -110,12 +110,12 @@ Deno.test("A database file takes the place of what is there, rowids and all", as
   });
 });
 
-/** What a client can bring about, and then has in its only backup. */
+/** Unusual objects that a client can create and may then have in its only backup. */
 const ODDITIES =
   `CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p); INSERT INTO c VALUES(7);
   CREATE VIEW v AS SELECT sqlite_version() -- which one`;
 
-Deno.test("A backup of what clients may do here can be loaded, whatever its encoding", async () => {
+Deno.test("A backup of anything that clients may create can be loaded, in any encoding", async () => {
   await withMachine(async (machine, folder) => {
     for (const encoding of ["UTF-8", "UTF-16le", "UTF-16be"]) {
       const path = makeFile(
@@ -132,7 +132,7 @@ Deno.test("A backup of what clients may do here can be loaded, whatever its enco
   });
 });
 
-Deno.test("A database file takes the place of one with a full-text index on a view", async () => {
+Deno.test("A loaded database file replaces a database with a full-text index on a view", async () => {
   await withMachine(async (machine, folder) => {
     await write(machine, "CREATE VIEW v AS SELECT 1 AS a");
     await write(machine, 'CREATE VIRTUAL TABLE f USING fts4(content="v")');
@@ -142,7 +142,7 @@ Deno.test("A database file takes the place of one with a full-text index on a vi
   });
 });
 
-Deno.test("A database file takes the place of a full-text index whose text is gone", async () => {
+Deno.test("A loaded database file replaces a full-text index whose content table is gone", async () => {
   await withMachine(async (machine, folder) => {
     await write(machine, "CREATE TABLE x(a)");
     await write(machine, 'CREATE VIRTUAL TABLE f USING fts4(content="x")');
@@ -157,7 +157,7 @@ Deno.test("A database file takes the place of a full-text index whose text is go
   });
 });
 
-Deno.test("Tables that are called like those of a full-text index are in its backup, and can be replaced", async () => {
+Deno.test("User tables named like full-text shadow tables are backed up and can be replaced", async () => {
   await withMachine(async (machine, folder) => {
     const path = makeFile(
       folder,
@@ -171,7 +171,7 @@ Deno.test("Tables that are called like those of a full-text index are in its bac
   });
 });
 
-Deno.test("A file that cannot be loaded changes nothing, and says why", async () => {
+Deno.test("A file that cannot be loaded changes nothing, and the error gives the reason", async () => {
   await withMachine(async (machine, folder) => {
     await write(machine, "CREATE TABLE old(a)");
     const refused = async (path: string, message: RegExp): Promise<void> => {
@@ -184,7 +184,7 @@ Deno.test("A file that cannot be loaded changes nothing, and says why", async ()
       "CREATE TABLE t(a); INSERT INTO t VALUES('here'); CREATE INDEX i ON t(a)",
     );
     await changeBytes(damaged, "here", "else");
-    await refused(damaged, /^Cannot use database: it is damaged/);
+    await refused(damaged, /^Cannot use database: it is corrupt/);
     await refused(makeFile(folder, "CREATE VIEW v AS SELECT * FROM sqlite_dust_state"), /reserved/);
     const state = folder.file("state.sqlite");
     createTestState(state);
@@ -195,7 +195,7 @@ Deno.test("A file that cannot be loaded changes nothing, and says why", async ()
   });
 });
 
-Deno.test("A dump that makes virtual tables by their own tables becomes one that may be run", async () => {
+Deno.test("A dump that writes shadow tables directly is converted to permitted SQL", async () => {
   await withMachine(async (machine) => {
     await write(machine, "CREATE TABLE old(a)");
     match(await load(machine, "dump", ENCODER.encode(SHELL_DUMP)), /"rows_affected"/);
@@ -204,7 +204,7 @@ Deno.test("A dump that makes virtual tables by their own tables becomes one that
   });
 });
 
-Deno.test("A dump reaches nothing but a database of its own while it is looked through", async () => {
+Deno.test("A dump can access only its scratch database while it is converted", async () => {
   await withMachine(async (machine, folder) => {
     const victim = folder.file("victim.sqlite");
     for (
@@ -223,7 +223,7 @@ Deno.test("A dump reaches nothing but a database of its own while it is looked t
   });
 });
 
-Deno.test("A dump that sorts rows without end takes no more memory than a write may", async () => {
+Deno.test("A dump that sorts unlimited rows stays within the memory limit of a write", async () => {
   await withMachine(async (machine) => {
     const content = ENCODER.encode(`CREATE TABLE t(a); INSERT INTO t SELECT x FROM (
       WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 2000) SELECT zeroblob(500000) || i AS x FROM n) ORDER BY x`);

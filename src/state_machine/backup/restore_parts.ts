@@ -1,7 +1,8 @@
 /**
- * A database file that is too large for one request, as SQL in parts that a node takes one after the other. Each is a
- * transaction of its own, and the first empties what is there: between them the database is not whole.
- * The file is read alone, and changed by nobody meanwhile.
+ * Splits a database file that is too large for one request into SQL scripts that a node runs in
+ * order. Each part is a separate transaction and the first one empties the database, so the
+ * database is incomplete between parts. Only the main file is read, and it must not change
+ * meanwhile.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -10,14 +11,19 @@ import { setSwitches } from "../../sqlite/settings.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
 import { DUMP_END, DUMP_HEAD, dumpDatabase } from "./sql_dump.ts";
 
-/** Bytes of a part, about; a single larger row goes alone. A node takes twice as much unless configured otherwise. */
+/**
+ * Approximate size of a part; a larger row gets its own part. By default a node accepts request
+ * bodies of twice this size.
+ */
 const PART_BYTES = 16 * 1024 * 1024;
 
 const ENCODER = new TextEncoder();
 
 /**
- * Looks for what would stop a restore half-way, when the database that it replaces is gone already.
- * @throws {SqliteError} @throws {OperatingError} with what is in the way.
+ * Checks in advance for anything that would stop a restore halfway, after the old database has
+ * already been dropped.
+ * @throws {SqliteError}
+ * @throws {OperatingError} describing the problem.
  */
 export function checkRestorable(
   library: Library,
@@ -28,13 +34,17 @@ export function checkRestorable(
     if (part.length <= partBytesMax) continue;
     throw new OperatingError(
       "too_large",
-      `Cannot restore: a row takes ${part.length} bytes as SQL, and a node takes ${partBytesMax}; send the file to ` +
-        "/db/load of one with a larger --http-max-body",
+      `Cannot restore: a row takes ${part.length} bytes as SQL, and the node accepts ${partBytesMax}; send the file to ` +
+        "/db/load on a node with a larger --http-max-body",
     );
   }
 }
 
-/** The bodies of the requests, in order. @throws {SqliteError} @throws {OperatingError} for what cannot be SQL. */
+/**
+ * Yields the request bodies in order.
+ * @throws {SqliteError}
+ * @throws {OperatingError} if a table cannot be dumped as SQL.
+ */
 export function* restoreParts(
   library: Library,
   { path, partBytes = PART_BYTES }: { readonly path: string; readonly partBytes?: number },

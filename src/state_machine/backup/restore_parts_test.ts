@@ -17,7 +17,7 @@ const SCHEMA = `
   CREATE TRIGGER tr AFTER INSERT ON parent BEGIN INSERT INTO child VALUES(new.id, 'new'); END;
 `;
 
-Deno.test("restoreParts() gives whole scripts that together make the database anew", () => {
+Deno.test("restoreParts() yields complete scripts that together recreate the database", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   using made = Connection.open(testLibrary(), { path, mode: "create" });
@@ -37,7 +37,7 @@ Deno.test("restoreParts() gives whole scripts that together make the database an
   }
 });
 
-Deno.test("checkRestorable() finds what would stop a restore behind its first part", () => {
+Deno.test("checkRestorable() finds problems that would stop a restore after its first part", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   using made = Connection.open(testLibrary(), { path, mode: "create" });

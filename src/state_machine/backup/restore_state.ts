@@ -1,6 +1,7 @@
 /**
- * A cluster that begins with the data of a backup: its first state is filled before there is a log that names it. So a
- * crash leaves a birth that has not ended, which begins anew, and no client ever sees a part of the data.
+ * Initializes a new cluster from a backup. The initial state is filled before any log refers to it.
+ * A crash therefore leaves an unfinished initialization, which starts again from scratch, and no
+ * client ever sees partial data.
  */
 import { logIndex, term } from "../../base/ids.ts";
 import type { LogMarker } from "../../node/ports.ts";
@@ -9,22 +10,25 @@ import { askThread } from "../thread_call.ts";
 import { loadListed } from "../extensions/extensions.ts";
 import type { FillJob, FillReply } from "./restore_worker.ts";
 
-/** What to fill, and from what. */
 export interface FillOptions {
   readonly dataDirectory: string;
   /** The operator's choice of libsqlite3, if any. */
   readonly sqliteLibrary: string | undefined;
-  /** Of the state that `createInitialState` has made. */
+  /** The snapshot record that `createInitialState` returned. */
   readonly marker: LogMarker;
-  /** A database file, from anywhere. */
+  /** Path of the database file to restore, which is untrusted. */
   readonly from: string;
-  /** Of SQLite, that the cluster begins with (command/extension_list.ts): the data may need them. */
+  /**
+   * The cluster's initial SQLite extensions (command/extension_list.ts), which the data may need.
+   */
   readonly extensions: string;
 }
 
 /**
- * Fills it, durably. @returns the marker to begin the log with.
- * @throws {OperatingError} with what is wrong with the file; the state is then to be made anew.
+ * Fills the initial state durably.
+ * @returns the snapshot record with which to start the log.
+ * @throws {OperatingError} describing what is wrong with the file; the caller must then recreate
+ * the state.
  */
 export async function fillState(
   { dataDirectory, sqliteLibrary, marker, from, extensions }: FillOptions,

@@ -30,12 +30,12 @@ async function filled(folder: TemporaryFolder, from: string): ReturnType<typeof 
   return await fillState({ ...place, marker, from, extensions: "" });
 }
 
-Deno.test("fillState() puts all of a database behind the genesis, in as many parts as it takes", async () => {
+Deno.test("fillState() applies a whole database after the genesis, in as many parts as needed", async () => {
   using folder = new TemporaryFolder();
   const from = folder.file("backup");
   {
     using made = Connection.open(testLibrary(), { path: from, mode: "create" });
-    // Mode WAL, as rqlite's backups have it, and rows for more than one part.
+    // WAL mode, as in rqlite's backups, and enough rows for several parts.
     made.exec(`PRAGMA journal_mode=WAL; PRAGMA user_version=7;
       CREATE TABLE parent(id INTEGER PRIMARY KEY AUTOINCREMENT, t);
       CREATE TABLE child(p REFERENCES parent(id), b);
@@ -59,7 +59,7 @@ Deno.test("fillState() puts all of a database behind the genesis, in as many par
   match(String(state.query("PRAGMA journal_mode")), /delete/);
 });
 
-Deno.test("fillState() takes a blob that is longer as SQL than an entry may be", async () => {
+Deno.test("fillState() accepts a blob whose SQL literal exceeds the entry size limit", async () => {
   using folder = new TemporaryFolder();
   const from = folder.file("backup");
   {
@@ -76,7 +76,7 @@ Deno.test("fillState() takes a blob that is longer as SQL than an entry may be",
   deepStrictEqual(state.query(sql), [[`"X'41' ?`, ENTRY_SIZE_BYTES_MAX / 2, "AB", "blob", "07"]]);
 });
 
-Deno.test("fillState() says what is wrong with a database that it cannot take", async () => {
+Deno.test("fillState() reports why it rejects a database", async () => {
   using folder = new TemporaryFolder();
   const from = folder.file("backup");
   {
@@ -86,5 +86,5 @@ Deno.test("fillState() says what is wrong with a database that it cannot take", 
   await rejects(filled(folder, from), /Cannot write table f as SQL/);
   const whole = await Deno.readFile(from);
   await Deno.writeFile(from, whole.subarray(0, whole.length - 4096));
-  await rejects(filled(folder, from), /it is damaged, or no database: database disk image is malf/);
+  await rejects(filled(folder, from), /it is corrupt or not a database: database disk image is malf/);
 });

@@ -1,7 +1,8 @@
 /**
- * A thread that fills the first state of a cluster with a database file (restore_state.ts). The file becomes SQL, like one
- * that a client loads (fault S32), and each part of that an entry behind the genesis. No log ever has these entries:
- * whoever joins lacks them, and gets a copy of the state. One request, one reply, and the thread has ended.
+ * Worker thread that fills a cluster's initial state from a database file (restore_state.ts). The
+ * file is converted to SQL like any untrusted load (fault S32), and each part is applied as an
+ * entry after the genesis. These entries never appear in a log, so a joining node receives a
+ * snapshot instead. The thread handles one request and exits.
  */
 import { assert } from "../../base/assert.ts";
 import { entryChainText } from "../../base/entry_chain.ts";
@@ -26,15 +27,15 @@ import { generationPath, type GenerationPlace, syncGeneration } from "../storage
 import { readState } from "../system_tables/state_record.ts";
 import { Writer } from "../writer/writer.ts";
 
-/** What to fill, and the database file that it is filled from, which nobody has open. */
+/** The generation to fill and the source file, `from`, which must not be open elsewhere. */
 export interface FillJob extends GenerationPlace {
   readonly library: LibraryLocation;
   readonly from: string;
-  /** Of SQLite, which are loaded. */
+  /** The SQLite extensions that are loaded. */
   readonly extensions: string;
 }
 
-/** Where the state stands then. */
+/** The position of the state after it has been filled. */
 export type FillReply =
   | {
     readonly kind: "filled";
@@ -44,13 +45,16 @@ export type FillReply =
   }
   | FailedReply;
 
-/** Of SQL, about: a part takes up to a hundred times as much memory while it is run. */
+/** Approximate SQL size of a part. Running a part takes up to 100 times as much memory. */
 const PART_BYTES = 4 * 1024 * 1024;
 
-/** A longer part is one row, or a very long view. */
+/** A part above this size is a single row or a very long view definition. */
 const PLAIN_BYTES_MAX = 32 * 1024 * 1024;
 
-/** What stands in front of values. Names may hold what looks like a blob: theirs are no doubled quotes. */
+/**
+ * Matches an INSERT up to its values. The prefix is left alone because a quoted name may contain
+ * what looks like a blob literal: single quotes are not doubled in names.
+ */
 const IN_FRONT = /^(?:"[^"]*"|[^"])*? VALUES\(/;
 
 const sleeper = new Int32Array(new SharedArrayBuffer(4));
@@ -64,10 +68,10 @@ function carryOut({ library: location, from, extensions, ...place }: FillJob): F
   using connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
   connection.exec("PRAGMA synchronous=FULL");
   const [[mode] = []] = connection.query("PRAGMA journal_mode=DELETE");
-  assert(mode === "delete", "fill_worker: the state is not in rollback mode");
+  assert(mode === "delete", "restore_worker: the state is not in rollback mode");
   const { appliedIndex: index, appliedTerm, entryChain } = readState(connection).record;
   connection.close();
-  // A node in memory keeps this copy until its next snapshot.
+  // In RAM mode this file stays the durable copy until the next snapshot.
   writeCopyChecksum(place);
   syncGeneration(place);
   return { kind: "filled", index, term: appliedTerm, entryChain: entryChainText(entryChain) };
@@ -97,24 +101,27 @@ function fill(
   for (const part of restoreParts(library, { path: from, partBytes: PART_BYTES })) {
     apply(writer, part);
     const { isComplete } = checkpoint(writer.connection, "truncate");
-    assert(isComplete, "fill_worker: somebody else reads the state");
+    assert(isComplete, "restore_worker: another connection is reading the state");
   }
 }
 
 function encodeSql(sql: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer> {
   const body = { kind: "sql", text: sql } as const;
   const payload = encodeExecuteBody({ body, transaction: false, rows: false, timeoutMs: 0 });
-  assert(payload !== undefined, "fill_worker: a part without SQL");
+  assert(payload !== undefined, "restore_worker: a part has no SQL");
   return payload;
 }
 
-/** With the blobs of a row as they are: one that just fits into an entry is twice as long in SQL. */
+/**
+ * Encodes an oversized row with its blobs as bound parameters. A blob that just fits into an entry
+ * would be twice as long as a hex literal.
+ */
 function encodeLarge(part: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer> {
   const text = new TextDecoder().decode(part);
   const [front] = text.startsWith(`${DUMP_HEAD}INSERT `) ? IN_FRONT.exec(text) ?? [] : [];
   if (front === undefined) return encodeSql(part);
   const positional: Value[] = [];
-  // Within a text the quote would be doubled.
+  // This cannot match inside a text literal, where the quote would be doubled.
   const values = text.slice(front.length).replace(/X'([0-9a-f]+)'/gi, (_literal, digits) => {
     positional.push(Uint8Array.fromHex(digits));
     return "?";
@@ -127,12 +134,12 @@ function encodeLarge(part: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer> {
   });
 }
 
-/** @throws {OperatingError} with what is wrong with the SQL. */
+/** @throws {OperatingError} if the SQL fails or the disk is full. */
 function apply(writer: Writer, sql: Uint8Array<ArrayBuffer>): void {
   const payload = sql.length > PLAIN_BYTES_MAX ? encodeLarge(sql) : encodeSql(sql);
   const { appliedIndex, appliedTerm } = writer.record;
   const index = logIndex(appliedIndex + 1);
-  // No other node runs it, so no limit has to be the same everywhere (rule A4).
+  // No other node runs this entry, so the replicated limit on runaway writes (A4) is not needed.
   writer.setVerdict({ index, verdict: "run", reason: "" });
   const entry = {
     index,
@@ -143,8 +150,8 @@ function apply(writer: Writer, sql: Uint8Array<ArrayBuffer>): void {
     configuration: undefined,
   } as const;
   const { answers: [answer], isDiskFull } = writer.apply(new ApplyBatch(packBatch([entry])));
-  if (isDiskFull) throw new OperatingError("disk_full", "there is no room for the database");
-  assert(typeof answer === "string", "fill_worker: no answer");
+  if (isDiskFull) throw new OperatingError("disk_full", "there is not enough disk space for the database");
+  assert(typeof answer === "string", "restore_worker: the entry has no result");
   const [result] = JSON.parse(answer);
   if (typeof result?.error === "string") throw new OperatingError("bad_request", result.error);
 }

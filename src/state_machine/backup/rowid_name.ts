@@ -1,8 +1,9 @@
 /**
- * How a statement of ours can name the rowid of a client's table.
+ * Finds a name by which Dust's statements can refer to the rowid of a user table.
  *
- * PRAGMA table_list would say which tables have none, and is never asked on a client's schema: it compiles all views
- * for that. Those can be nested past the end of the stack, or refer to each other so often that it takes hours.
+ * PRAGMA table_list would report which tables have no rowid, but it must never be run on a user
+ * schema, because it compiles every view. Views can be nested deeply enough to overflow the stack,
+ * or refer to each other so often that compiling them takes hours.
  */
 import type { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
@@ -10,7 +11,10 @@ import { quoteName } from "./sql_literal.ts";
 
 const ROWID_NAMES = ["rowid", "_rowid_", "oid"] as const;
 
-/** Undefined for a table without, and for one whose `columns` have all its names. @throws {SqliteError} */
+/**
+ * @returns undefined if the table has no rowid, or if `columns` shadow all its aliases.
+ * @throws {SqliteError}
+ */
 export function rowidName(
   connection: Connection,
   table: string,

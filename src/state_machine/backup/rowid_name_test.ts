@@ -7,7 +7,7 @@ import { rowidName } from "./rowid_name.ts";
 import { dumpDatabase } from "./sql_dump.ts";
 import { digestState } from "../integrity/state_digest.ts";
 
-Deno.test("rowidName() is a name that no column has, and none where there is no rowid", () => {
+Deno.test("rowidName() returns an alias that no column shadows, or undefined without a rowid", () => {
   using made = openMemory();
   made.exec("CREATE TABLE t(a, RowId); CREATE TABLE keyed(a PRIMARY KEY) WITHOUT ROWID");
   strictEqual(rowidName(made, "t", ["a", "RowId"]), "_rowid_");
@@ -17,7 +17,7 @@ Deno.test("rowidName() is a name that no column has, and none where there is no 
 
 Deno.test({
   name:
-    "Views that are nested past the end of the stack are in nobody's way but that of who reads them",
+    "Views nested deeply enough to overflow the stack affect only queries that read them",
   ignore: !hasRowDigest(testLibrary()),
   fn(): void {
     using folder = new TemporaryFolder();

@@ -1,9 +1,10 @@
 /**
- * A database as SQL text that makes it anew (the wire contract, section 12.1), in one transaction: tables with
- * their rows, then all that looks at them. It loads into Dust, rqlite and SQLite's own shell.
+ * Dumps a database as SQL text that recreates it in one transaction (wire contract, section 12.1):
+ * first the tables with their rows, then indexes, views and triggers. The dump loads into Dust,
+ * rqlite and the SQLite shell.
  *
- * Virtual tables are made and filled as their owner did it: the tables that they keep their own data in belong to
- * them, and nobody may write to those. Not here: what is no client's business (user_copy.ts removes it before).
+ * Virtual tables are created and filled through their public interface, because clients may not
+ * write to shadow tables. Dust's system tables are removed beforehand (user_copy.ts).
  */
 import { OperatingError } from "../../base/errors.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -15,17 +16,19 @@ import { SOFT_LIMIT_STEPS_DEFAULT, SQL_LIMITS } from "../determinism/replicated_
 import { rowidName } from "./rowid_name.ts";
 import { literalOf, quoteName } from "./sql_literal.ts";
 
-/** What `PRAGMA table_xinfo` says of a column. */
+/** Values of the `hidden` column of `PRAGMA table_xinfo`. */
 const HIDDEN = { no: 0, virtual: 1 } as const;
 
-/** Modules of virtual tables that hold rows; all others show what is elsewhere. */
+/**
+ * The built-in virtual table modules that store rows. The others only expose data held elsewhere.
+ */
 const FULL_TEXT = /^fts[345]$/;
 const SPATIAL = /^(?:rtree|rtree_i32|geopoly)$/;
-/** Behind the table's name, which may begin with the same word. */
+/** Captures the module name. It skips the table name, which may itself begin with "using". */
 const MODULE =
   /^CREATE\s+VIRTUAL\s+TABLE\s(?:"[^"]*"|'[^']*'|`[^`]*`|\[[^\]]*\]|[^"'`[])+?(?<=[\s"'`\]])USING\s*["'`[]?(\w+)/i;
 
-/** What the tables are called in which those of a module keep their own data, behind their names. */
+/** For each module, the suffixes that it appends to the table name to name its shadow tables. */
 const SHADOWS: readonly (readonly [module: RegExp, suffixes: readonly string[]])[] = [
   [/^fts3$/, ["content", "segdir", "segments"]],
   [/^fts4$/, ["content", "docsize", "segdir", "segments", "stat"]],
@@ -33,15 +36,21 @@ const SHADOWS: readonly (readonly [module: RegExp, suffixes: readonly string[]])
   [SPATIAL, ["node", "parent", "rowid"]],
 ];
 
-/** A full-text index of somebody else's text, or with an empty name of text that is nowhere. FTS3 has its own. */
+/**
+ * Modules with a `content=` option, which names an external content table or, if empty, makes the
+ * index contentless. FTS3 always stores its own content.
+ */
 const HAS_OPTIONS = /^fts[45]$/;
 const CONTENT =
   /^content\s*=\s*(?:'((?:[^']|'')*)'|"((?:[^"]|"")*)"|`((?:[^`]|``)*)`|\[([^\]]*)\]|(.*))$/is;
 
-/** One that does not keep how long each text is. */
+/** Options with which a full-text index does not store document sizes. */
 const NO_SIZES = /^(?:matchinfo\s*=|columnsize\s*=\s*["'`[]?0)/i;
 
-/** Comments, and what may hold `--` and `/*` without beginning one, by what they begin with; and their ends. */
+/**
+ * Maps the opening delimiter of a comment, string or quoted name to its closing delimiter. Inside a
+ * string or name, `--` and `/*` do not start a comment.
+ */
 const ENDS: ReadonlyMap<string, string> = new Map([
   ["--", "\n"],
   ["/*", "*/"],
@@ -52,16 +61,18 @@ const ENDS: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * For how long the text of indexes is read to see whether it can be. A table has an end, so its beginning will do. A view
- * may have none, or an error at its end: whatever fills these indexes is one entry, with so many steps for all of them.
+ * VM step budgets for testing whether the external content of a full-text index is readable. A
+ * table is finite, so reading its beginning is enough. A view may be infinite or fail at its last
+ * row, so views must be read completely. They share one budget, because a single log entry fills
+ * all these indexes.
  */
 const TRIED_TABLE_STEPS = 1_000_000;
 const TRIED_VIEWS_STEPS = SOFT_LIMIT_STEPS_DEFAULT;
 
-/** What a version that no client has asked for would be: nothing to write down. */
+/** The default of `application_id` and `user_version`, which need not be dumped. */
 const NOT_SET = 0;
 
-/** When a statement with many rows has enough of them. */
+/** Size at which a multi-row INSERT is closed. */
 const GROUP_CHARACTERS = 16 * 1024;
 
 interface Table {
@@ -69,21 +80,24 @@ interface Table {
   readonly sql: string;
 }
 
-/** What to write, and for whom. */
 export interface DumpOptions {
   /** Names of tables; empty for all. */
   readonly tables: readonly string[];
-  /** For Dust alone: the database takes the place of what is there, and rows keep the rowids that no column shows. */
+  /**
+   * Makes a dump that only Dust can load: it replaces the current database and preserves implicit
+   * rowids.
+   */
   readonly isReplacing?: boolean;
 }
 
-/** What a dump begins and ends with: all of it happens, or nothing. */
+/** A dump is wrapped in a transaction, so that it loads atomically. */
 export const DUMP_HEAD = "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n";
 export const DUMP_END = "COMMIT;\n";
 
 /**
- * All of a database, or some tables with their indexes and triggers, statement by statement, each with its line end.
- * Names that are none match nothing. @throws {OperatingError} `bad_request` where a table cannot be written as SQL.
+ * Dumps a whole database, or selected tables with their indexes and triggers. Yields one
+ * newline-terminated statement at a time. Unknown table names are ignored.
+ * @throws {OperatingError} `bad_request` if a table cannot be dumped as SQL.
  */
 export function* dumpDatabase(
   connection: Connection,
@@ -103,12 +117,15 @@ export function* dumpDatabase(
   const rest = restOfSchema(connection).filter(({ table }) => isWanted(table));
   for (const { type, sql } of rest) if (type !== "trigger") yield ended(sql);
   yield* indexesOfOthers(connection, written);
-  // They would act on rows that are only being put back.
+  // Triggers come last, so that they do not fire for the restored rows.
   for (const { type, sql } of rest) if (type === "trigger") yield ended(sql);
   yield DUMP_END;
 }
 
-/** A statement of the schema. SQLite keeps the comment that one ends in, which would take the semicolon in. */
+/**
+ * Terminates a schema statement. SQLite stores a trailing comment with the statement, and that
+ * comment would swallow the semicolon.
+ */
 function ended(sql: string): string {
   const open = openEnd(sql);
   if (open === "--") return `${sql}\n;\n`;
@@ -116,16 +133,17 @@ function ended(sql: string): string {
 }
 
 interface Enclosed {
-  /** What it begins with; one of `ENDS`. */
+  /** The opening delimiter; a key of `ENDS`. */
   readonly start: string;
   readonly from: number;
-  /** Behind its end; undefined when it has none. */
+  /** Offset after the closing delimiter; undefined if there is none. */
   readonly to: number | undefined;
 }
 
 /**
- * Comments, texts and quoted names of a statement. Each character is looked at once: one expression for the whole would
- * look for an end behind every `[` of a comment again, which takes hours for a view of 5 MB.
+ * Yields the comments, strings and quoted names of a statement in linear time. A single regular
+ * expression would search for a closing bracket again after every `[` in a comment, which takes
+ * hours for a 5 MB view.
  */
 function* enclosedIn(sql: string): Generator<Enclosed> {
   const starts = /--|\/\*|['"`[]/g;
@@ -139,13 +157,13 @@ function* enclosedIn(sql: string): Generator<Enclosed> {
   }
 }
 
-/** What begins in a statement and has no end there. */
+/** The opening delimiter that is still unclosed at the end of a statement, if any. */
 function openEnd(sql: string): string | undefined {
   for (const { start, to } of enclosedIn(sql)) if (to === undefined) return start;
   return undefined;
 }
 
-/** Two numbers that are the client's own, and tell migrations how far they are. */
+/** Dumps the two user-defined header fields, in which migration tools record their progress. */
 function* versions(connection: Connection): Generator<string> {
   for (const name of ["application_id", "user_version"]) {
     const [[value] = []] = connection.query(`PRAGMA ${name}`);
@@ -153,7 +171,7 @@ function* versions(connection: Connection): Generator<string> {
   }
 }
 
-/** Tables by name, without SQLite's own and those that belong to a virtual one. */
+/** Tables ordered by name, excluding SQLite's internal tables and shadow tables. */
 function userTables(connection: Connection): readonly Table[] {
   const tables = connection.query(
     `SELECT name, sql FROM sqlite_schema
@@ -163,7 +181,10 @@ function userTables(connection: Connection): readonly Table[] {
   return tables.filter(({ name }) => !shadows.has(name));
 }
 
-/** A virtual table's, which say what it is wherever a blank may stand; others keep theirs. */
+/**
+ * Strips comments from the definition of a virtual table, which this file has to parse: a comment
+ * may appear wherever whitespace can. Other statements are returned unchanged.
+ */
 function withoutComments(sql: string): string {
   if (!/^CREATE\s+VIRTUAL/i.test(sql)) return sql;
   const parts: string[] = [];
@@ -181,7 +202,7 @@ function shadowsOf(connection: Connection, table: Table): readonly string[] {
   if (module === undefined) return [];
   const [, suffixes] = SHADOWS.find(([pattern]) => pattern.test(module)) ?? [];
   if (suffixes === undefined) return foreignShadows(connection, table);
-  // What an index does not have may be a client's table of that name.
+  // If the index does not use one of these shadow tables, a user table may have that name.
   const missing = new Set<string>();
   if (textOf(table) !== undefined) missing.add("content");
   if (HAS_OPTIONS.test(module) && argumentsOf(table).some((each) => NO_SIZES.test(each))) {
@@ -190,13 +211,13 @@ function shadowsOf(connection: Connection, table: Table): readonly string[] {
   return suffixes.filter((each) => !missing.has(each)).map((suffix) => `${table.name}_${suffix}`);
 }
 
-/** Of a module that an extension has: those that come into being with a table like it. */
+/** Finds the shadow tables of an extension's module by creating the table in an empty database. */
 function foreignShadows(connection: Connection, { name, sql }: Table): readonly string[] {
   using empty = Connection.open(connection.library, { path: ":memory:", mode: "create" });
   try {
     empty.exec(sql);
   } catch (error) {
-    // It needs what is elsewhere, and shows that.
+    // The table depends on other objects, so it exposes their data and stores none.
     if (!(error instanceof SqliteError) || error.class !== "result") throw error;
   }
   return empty.query("SELECT name FROM sqlite_schema WHERE type='table' AND name<>?", name)
@@ -216,7 +237,7 @@ function* dumpTable(
   } else if (SPATIAL.test(module)) {
     yield* dumpRows(connection, spatialRows(connection, { name: table.name, module }));
   } else if (FULL_TEXT.test(module)) yield* dumpFullText(connection, { ...table, module });
-  // One without tables of its own shows what is elsewhere.
+  // A virtual table without shadow tables only exposes data held elsewhere.
   else if (foreignShadows(connection, table).length > 0) {
     yield* dumpRows(
       connection,
@@ -225,12 +246,12 @@ function* dumpTable(
   }
 }
 
-/** In lower case; undefined for an ordinary table. */
+/** The module of a virtual table in lower case; undefined for an ordinary table. */
 function moduleOf({ sql }: Table): string | undefined {
   return MODULE.exec(sql)?.[1]?.toLowerCase();
 }
 
-/** Of the module of a virtual table: what stands between its commas. */
+/** The comma-separated module arguments of a virtual table. */
 function argumentsOf({ sql }: Table): readonly string[] {
   const text = sql.slice(sql.indexOf("(", MODULE.exec(sql)?.[0].length) + 1, sql.lastIndexOf(")"));
   const found: string[] = [];
@@ -253,7 +274,7 @@ function argumentsOf({ sql }: Table): readonly string[] {
   return [...found, text.slice(from).trim()];
 }
 
-/** What to read, and what stands before the values that it gives. */
+/** The query that reads the rows, and the INSERT prefix to put before their values. */
 interface Rows {
   readonly select: string;
   readonly insert: string;
@@ -265,7 +286,7 @@ interface Column {
   readonly hidden: number;
 }
 
-/** Pragmas are asked as statements: a client's table can be called as the table that shows one. */
+/** Uses the PRAGMA statement, because a user table can shadow the table-valued pragma function. */
 function columnsOf(connection: Connection, table: string): readonly Column[] {
   return connection.query(`PRAGMA main.table_xinfo(${quoteName(table)})`)
     .map(([, name, , , , key, hidden]) => ({
@@ -275,20 +296,22 @@ function columnsOf(connection: Connection, table: string): readonly Column[] {
     }));
 }
 
-/** A name for the rowid where a table has one that is none of its columns. */
+/** A name for the table's rowid, if it has one that is not aliased by a column. */
 function hiddenRowid(connection: Connection, table: string): string | undefined {
   const columns = columnsOf(connection, table);
   const hasKeyIndex = connection.query(`PRAGMA main.index_list(${quoteName(table)})`)
     .some(([, , , origin]) => origin === "pk");
   const isShown = columns.some(({ isKey }) => isKey) && !hasKeyIndex;
-  // No result has room for one more: such rows get other keys.
+  // At the column limit the rowid does not fit into a result, so these rows get new rowids.
   const isFull = columns.length >= SQL_LIMITS.columnCount;
   return isShown || isFull
     ? undefined
     : rowidName(connection, table, columns.map(({ name }) => name));
 }
 
-/** Generated columns make themselves. An index that has all columns would give another order of the rows. */
+/**
+ * Generated columns are omitted. NOT INDEXED prevents a covering index from reordering the rows.
+ */
 function ordinaryRows(connection: Connection, table: string, rowid?: string): Rows {
   const all = columnsOf(connection, table);
   const stored = all.filter(({ hidden }) => hidden === HIDDEN.no).map(({ name }) =>
@@ -308,7 +331,7 @@ function shownColumns(connection: Connection, table: string): readonly string[] 
     .map(({ name }) => name);
 }
 
-/** The key of an R-Tree is its first column; that of shapes is none. */
+/** An R-Tree's key is its first column. A Geopoly table has no key column and needs its rowid. */
 function spatialRows(
   connection: Connection,
   { name: table, module }: { readonly name: string; readonly module: string },
@@ -328,7 +351,7 @@ function* dumpRows(connection: Connection, rows: Rows): Generator<string> {
   for (const values of valuesOf(connection, rows)) yield `${rows.insert}${values});\n`;
 }
 
-/** With many rows in a statement: each of those costs a node several times as much as a small row. */
+/** Dumps multi-row INSERTs: a statement costs a node several times as much as a small row. */
 function* dumpGroups(connection: Connection, rows: Rows): Generator<string> {
   let group: string[] = [];
   let size = 0;
@@ -359,7 +382,7 @@ function* dumpFullText(
   if (text === "") {
     throw new OperatingError(
       "bad_request",
-      `Cannot write table ${name} as SQL: it is an index of text that it does not keep`,
+      `Cannot write table ${name} as SQL: it is a contentless full-text index`,
     );
   }
   const quoted = quoteName(name);
@@ -369,12 +392,12 @@ function* dumpFullText(
       insert: `INSERT INTO ${quoted}(${quoted},"rank") VALUES(`,
     });
   }
-  // The text is in another table: see `indexesOfOthers`.
+  // External content: `indexesOfOthers` fills the index.
   if (text !== undefined) return;
   yield* dumpRows(connection, namedRows(name, ["rowid", ...ownColumns(connection, name)]));
 }
 
-/** Those of a full-text index that the client has given it. */
+/** The user-declared columns of a full-text index. */
 function ownColumns(connection: Connection, name: string): readonly string[] {
   const others = new Set([name, "docid", "rank", "__langid"]);
   return columnsOf(connection, name)
@@ -382,7 +405,10 @@ function ownColumns(connection: Connection, name: string): readonly string[] {
     .map((column) => column.name);
 }
 
-/** What holds the text of a full-text index that is of somebody else's; undefined for any other table. FTS4 takes the last. */
+/**
+ * The `content=` option of a full-text index: the name of its external content, "" if it is
+ * contentless, and undefined for any other table. If the option is repeated, FTS4 uses the last.
+ */
 function textOf(table: Table): string | undefined {
   if (!HAS_OPTIONS.test(moduleOf(table) ?? "")) return undefined;
   return argumentsOf(table).map((each) => CONTENT.exec(each)).findLast((found) => found !== null)
@@ -391,8 +417,9 @@ function textOf(table: Table): string | undefined {
 }
 
 /**
- * Once their text is there, which may be that of a view: some take their columns from it. Clients can drop it, or what the
- * view shows, and then there is nothing to fill them with.
+ * Dumps the full-text indexes that have external content. They must follow their content, which may
+ * be a view, because some take their columns from it. If a client has dropped the content, or a
+ * table behind the view, the index is left empty.
  */
 function* indexesOfOthers(connection: Connection, tables: readonly Table[]): Generator<string> {
   const indexes = tables.filter((table) => textOf(table) !== undefined);
@@ -403,7 +430,7 @@ function* indexesOfOthers(connection: Connection, tables: readonly Table[]): Gen
   const filled: string[] = [];
   for (const table of indexes) {
     const name = quoteName(table.name);
-    // One that cannot say its columns can be neither read nor made anew.
+    // An index that cannot declare its columns can be neither read nor recreated.
     if (outcomeOf(() => connection.prepare(`SELECT 1 FROM ${name}`).finalize()) !== "done") {
       continue;
     }
@@ -417,17 +444,20 @@ function* indexesOfOthers(connection: Connection, tables: readonly Table[]): Gen
       filled.push(fillingOf(connection, { ...table, isStored }));
     }
   }
-  // The text of one can be a view of another.
+  // Fill after all are created: the content of one index can be a view over another.
   yield* filled;
 }
 
-/** Whether the text of an index is that of a table, and not of a view or a virtual table. */
+/** Whether an index's external content is an ordinary table, not a view or a virtual table. */
 function isInTable(connection: Connection, table: Table): boolean {
   const sql = "SELECT 1 FROM sqlite_schema WHERE name=? COLLATE NOCASE AND rootpage>0";
   return connection.query(sql, textOf(table) ?? "").length > 0;
 }
 
-/** FTS5 rebuilds no index of what a view or a virtual table shows, as that may show another virtual table. */
+/**
+ * The statement that fills an external-content index. FTS5 refuses to 'rebuild' from a view or a
+ * virtual table, which might read another virtual table, so those rows are inserted explicitly.
+ */
 function fillingOf(
   connection: Connection,
   table: Table & { readonly isStored: boolean },
@@ -440,7 +470,7 @@ function fillingOf(
   return `INSERT INTO ${name}(${columns}) SELECT ${columns} FROM ${name};\n`;
 }
 
-/** Whether SQLite can do that, or has not come to its end. What is wrong with a client's SQL is no error here. */
+/** Runs `work` and classifies the outcome. Errors caused by user SQL are not thrown. */
 function outcomeOf(work: () => void): "done" | "refused" | "interrupted" {
   try {
     work();
@@ -458,7 +488,10 @@ function hasTable(connection: Connection, name: string): boolean {
   return connection.query(sql, name).length > 0;
 }
 
-/** How far AUTOINCREMENT has come: it may be further than the rows. Tables that are not in the dump keep theirs. */
+/**
+ * Dumps the AUTOINCREMENT counters, which may be ahead of the rows. Counters of tables that are not
+ * in the dump are left unchanged.
+ */
 function* sequences(
   connection: Connection,
   isWanted: (name: string) => boolean,
@@ -467,21 +500,21 @@ function* sequences(
   using rows = connection.prepare("SELECT name, seq FROM sqlite_sequence");
   while (rows.step()) {
     if (!isWanted(rows.columnText(0))) continue;
-    // Clients can write anything there, also what would be SQL of its own.
+    // Quote both values: clients can store anything here, including text that would inject SQL.
     const [name, sequence] = [literalOf(rows, 0), literalOf(rows, 1)];
     yield `DELETE FROM "sqlite_sequence" WHERE name=${name};\n`;
     yield `INSERT INTO "sqlite_sequence" VALUES(${name},${sequence});\n`;
   }
 }
 
-/** What ANALYZE has found out: plans stay as they are. */
+/** Dumps the ANALYZE statistics, so that query plans stay the same. */
 function* statistics(connection: Connection): Generator<string> {
   if (!hasTable(connection, "sqlite_stat1")) return;
   yield 'ANALYZE "sqlite_master";\n';
   yield* dumpRows(connection, ordinaryRows(connection, "sqlite_stat1"));
 }
 
-/** What is no table, in an order in which each finds what it is on. */
+/** Indexes, views and triggers, in dependency order. */
 function restOfSchema(
   connection: Connection,
 ): readonly { readonly type: string; readonly table: string; readonly sql: string }[] {

@@ -16,12 +16,12 @@ function dump(connection: Connection, tables: readonly string[] = []): string {
   return [...dumpDatabase(connection, { tables })].join("");
 }
 
-/** As Dust loads it. */
+/** The form of dump that Dust uses to load a database file. */
 function replacingDump(connection: Connection): string {
   return [...dumpDatabase(connection, { tables: [], isReplacing: true })].join("");
 }
 
-/** All values of all tables, by their bytes and types, and the schema. */
+/** The schema and all values of all tables, with their exact bytes and types. */
 function contentOf(connection: Connection): unknown {
   const schema = connection.query(
     "SELECT type, name, sql FROM sqlite_schema WHERE name NOT LIKE 'sqlite_autoindex%' ORDER BY type, name",
@@ -39,7 +39,10 @@ function contentOf(connection: Connection): unknown {
   };
 }
 
-/** Loads a dump of `made` into another database. @returns that database, to be closed, and the dump. */
+/**
+ * Loads a dump of `made` into another database and compares the two.
+ * @returns the dump.
+ */
 function checkSame(made: Connection): string {
   const text = dump(made);
   using loaded = openMemory();
@@ -49,7 +52,7 @@ function checkSame(made: Connection): string {
   return text;
 }
 
-Deno.test("dumpDatabase() writes what rqlite's clients know", () => {
+Deno.test("dumpDatabase() writes the format that rqlite's clients expect", () => {
   using made = openMemory();
   made.exec(
     "CREATE TABLE foo (id integer not null primary key, name text); INSERT INTO foo VALUES(1, 'fiona')",
@@ -65,7 +68,7 @@ COMMIT;
   );
 });
 
-Deno.test("dumpDatabase() gives back every value bit for bit", () => {
+Deno.test("dumpDatabase() round-trips every value bit for bit", () => {
   const value = fc.oneof(
     fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }),
     fc.double({ noNaN: true }).map((real) => ({ value: real })),
@@ -88,7 +91,7 @@ Deno.test("dumpDatabase() gives back every value bit for bit", () => {
   }));
 });
 
-Deno.test("dumpDatabase() puts many rows into a statement for Dust, unless they are large", () => {
+Deno.test("dumpDatabase() groups small rows into multi-row INSERTs in a dump for Dust", () => {
   using made = openMemory();
   made.exec(`CREATE TABLE t(a);
     WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<50)
@@ -97,7 +100,7 @@ Deno.test("dumpDatabase() puts many rows into a statement for Dust, unless they 
   deepStrictEqual(inserts.map((sql) => sql.split("),(").length), [17, 17, 15, 1]);
 });
 
-Deno.test("dumpDatabase() makes everything in an order that loads", () => {
+Deno.test("dumpDatabase() creates objects in dependency order", () => {
   using made = openMemory();
   made.exec(`
     CREATE TABLE "odd ""name"""("a b" INTEGER PRIMARY KEY AUTOINCREMENT, "from", g AS ("a b" * 2) STORED);
@@ -116,7 +119,7 @@ Deno.test("dumpDatabase() makes everything in an order that loads", () => {
   match(checkSame(made), /PRAGMA user_version=7;/);
 });
 
-Deno.test("dumpDatabase() makes virtual tables anew, with what is in them", () => {
+Deno.test("dumpDatabase() recreates virtual tables with their content", () => {
   using made = openMemory();
   made.exec(`
     CREATE TABLE text(id INTEGER PRIMARY KEY, a, b); INSERT INTO text VALUES(3, 'one', 'two');
@@ -136,7 +139,7 @@ Deno.test("dumpDatabase() makes virtual tables anew, with what is in them", () =
   deepStrictEqual(loaded.query("SELECT rowid, l FROM four WHERE four MATCH 'x' AND l=3"), [[5, 3]]);
   deepStrictEqual(loaded.query("SELECT rowid, a FROM shapes"), [[9, 1]]);
   deepStrictEqual(loaded.query("SELECT term FROM words"), [["x"], ["y"]]);
-  // A VACUUM puts virtual tables behind those that belong to them.
+  // VACUUM moves virtual tables after their shadow tables in the schema.
   made.exec("VACUUM");
   strictEqual(dump(made).length, text.length);
 });
@@ -153,7 +156,7 @@ Deno.test("dumpDatabase() keeps the rowids of a full-text index whose name begin
   }
 });
 
-Deno.test("dumpDatabase() makes full-text indexes behind what their text is in, and fills none whose text is gone", () => {
+Deno.test("dumpDatabase() creates full-text indexes after their content, and leaves them empty if it is gone", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("made");
   {
@@ -165,7 +168,7 @@ Deno.test("dumpDatabase() makes full-text indexes behind what their text is in, 
       DROP TABLE gone`,
     );
   }
-  // The index b4 had its columns from there: nobody can use it now, or even drop it.
+  // Index b4 took its columns from there, so it can no longer be used or even dropped.
   using made = Connection.open(testLibrary(), { path, mode: "readwrite" });
   using loaded = openMemory();
   loaded.exec(dump(made));
@@ -174,7 +177,7 @@ Deno.test("dumpDatabase() makes full-text indexes behind what their text is in, 
   deepStrictEqual(loaded.query("SELECT name FROM sqlite_schema WHERE name LIKE 'b_'"), [["b5"]]);
 });
 
-Deno.test("dumpDatabase() fills no full-text index whose text cannot be read: no such backup could be loaded", () => {
+Deno.test("dumpDatabase() does not fill a full-text index with unreadable content, which would fail to load", () => {
   using made = openMemory();
   made.exec(`
     CREATE TABLE x(a); CREATE VIEW broken AS SELECT rowid, a FROM x; CREATE TABLE t(a); INSERT INTO t VALUES('one');
@@ -196,7 +199,7 @@ Deno.test("dumpDatabase() fills no full-text index whose text cannot be read: no
 });
 
 Deno.test(
-  "dumpDatabase() knows which tables and options FTS3 does not have",
+  "dumpDatabase() accounts for the shadow tables and options that FTS3 lacks",
   { ignore: isSystem },
   () => {
     using made = openMemory();
@@ -209,7 +212,7 @@ Deno.test(
   },
 );
 
-Deno.test("dumpDatabase() knows which tables an index does not have by its options", {
+Deno.test("dumpDatabase() derives from an index's options which shadow tables it lacks", {
   ignore: isSystem,
 }, () => {
   for (const table of ["fts4(a, matchinfo=fts3)", "fts5(a, columnsize='0')"]) {
@@ -222,7 +225,7 @@ Deno.test("dumpDatabase() knows which tables an index does not have by its optio
   }
 });
 
-Deno.test("dumpDatabase() takes for an index's text what SQLite does, and nothing that only looks like the option", () => {
+Deno.test("dumpDatabase() parses the content option as SQLite does and ignores lookalikes", () => {
   using made = openMemory();
   made.exec(
     `CREATE TABLE y(a); INSERT INTO y VALUES('from y'); CREATE TABLE z(a); INSERT INTO z VALUES('from z');
@@ -238,7 +241,7 @@ Deno.test("dumpDatabase() takes for an index's text what SQLite does, and nothin
   deepStrictEqual(loaded.query("SELECT a FROM own WHERE own MATCH 'kept'"), [["kept"]]);
 });
 
-Deno.test("dumpDatabase() refuses an index whose text is nowhere", () => {
+Deno.test("dumpDatabase() refuses a contentless full-text index", () => {
   for (const table of ["fts5(a, content='')", 'fts4(content="", a)', "fts5(a, content='' )"]) {
     using made = openMemory();
     made.exec(`CREATE TABLE other(a); CREATE VIRTUAL TABLE bare USING ${table}`);
@@ -247,7 +250,7 @@ Deno.test("dumpDatabase() refuses an index whose text is nowhere", () => {
   }
 });
 
-Deno.test("dumpDatabase() writes some tables with what belongs to them", () => {
+Deno.test("dumpDatabase() dumps selected tables with their dependent objects", () => {
   using made = openMemory();
   made.exec(`CREATE TABLE a(x); CREATE TABLE b(x); CREATE INDEX ai ON a(x); CREATE INDEX bi ON b(x);
     CREATE VIEW v AS SELECT * FROM b; PRAGMA user_version=3`);
@@ -258,7 +261,7 @@ Deno.test("dumpDatabase() writes some tables with what belongs to them", () => {
   ]);
 });
 
-Deno.test("dumpDatabase() is not misled by tables that are called as those of pragmas", () => {
+Deno.test("dumpDatabase() is not misled by tables named like pragma functions", () => {
   using made = openMemory();
   made.exec(
     `CREATE TABLE t(a, b AS (a)); INSERT INTO t VALUES(1); CREATE TABLE pragma_table_list(a);
@@ -268,7 +271,7 @@ Deno.test("dumpDatabase() is not misled by tables that are called as those of pr
   match(text, /INSERT INTO "t"\(rowid,"a"\) VALUES\(1,1\);/);
 });
 
-Deno.test("dumpDatabase() ends statements behind the comments that they end in", () => {
+Deno.test("dumpDatabase() puts the semicolon after a statement's trailing comment", () => {
   using made = openMemory();
   for (
     const sql of [
@@ -287,7 +290,7 @@ Deno.test("dumpDatabase() ends statements behind the comments that they end in",
   strictEqual(loaded.query("SELECT * FROM sqlite_schema").length, 5);
 });
 
-Deno.test("dumpDatabase() looks once at each character of a long comment", () => {
+Deno.test("dumpDatabase() scans a long comment in linear time", () => {
   using made = openMemory();
   for (const [name, start] of [["v", "["], ["w", "/*"], ["x", "'"]]) {
     made.exec(`CREATE VIEW ${name} AS SELECT 1 AS a /*${`${start} `.repeat(100_000)}`);
@@ -307,14 +310,14 @@ Deno.test("textLiteral() doubles millions of quotes in little more memory than t
   ok(grown < 200 * 1024 * 1024, `${grown} bytes more`);
 });
 
-Deno.test("dumpDatabase() writes no SQL of a client's into the statements for AUTOINCREMENT", () => {
+Deno.test("dumpDatabase() prevents SQL injection through AUTOINCREMENT counters", () => {
   using made = openMemory();
   made.exec(`CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO t VALUES(1);
     UPDATE sqlite_sequence SET seq='1); DROP TABLE t; --'`);
   checkSame(made);
 });
 
-Deno.test("dumpDatabase() writes a table that has as many columns as there can be, for a database in its place, too", () => {
+Deno.test("dumpDatabase() dumps a table with the maximum number of columns, also in a replacing dump", () => {
   using made = openMemory();
   const columns = Array.from({ length: 2000 }, (_, at) => `c${at}`);
   made.exec(`CREATE TABLE t(${columns}); INSERT INTO t(c0, c1999) VALUES(1, 2)`);

@@ -1,23 +1,24 @@
 /**
- * Values and names as SQL text that gives exactly the same value back, bit for bit, in any SQLite.
+ * Formats values and names as SQL text from which any SQLite version reads back exactly the same
+ * value, bit for bit.
  *
- * Text is written as it is where that is safe. Text with a NUL ends there for SQLite's parser, the shell
- * drops a CR at the end of a line, and what is not UTF-8 would not survive a string of JavaScript: such text is
- * written by its bytes.
+ * Text is written as a plain literal where that is safe, and as hex bytes in three cases: a NUL
+ * ends the input for SQLite's parser, the shell drops a CR at the end of a line, and invalid UTF-8
+ * would not survive conversion to a JavaScript string.
  */
 import type { Statement } from "../../sqlite/statement.ts";
 import { ValueType } from "../../sqlite/values.ts";
 
-/** U+FFFD is what stands in a string for bytes that are not UTF-8; text that truly holds it is as well off. */
+/** U+FFFD replaces invalid UTF-8 in a string. Text that really contains it is also safe as hex. */
 const NOT_PLAIN = /[\0\r\ufffd]/;
 
-/** Characters whose quotes are doubled at a time. */
+/** Number of characters that `doubled` processes at a time. */
 const PIECE_LENGTH = 65_536;
 
 const SURE_LENGTH_MAX = 15;
 const DIGITS_BEHIND_POINT = 17;
 
-/** One column of the present row. */
+/** Formats one column of the current row. */
 export function literalOf(statement: Statement, column: number): string {
   switch (statement.columnType(column)) {
     case ValueType.INTEGER:
@@ -36,7 +37,10 @@ export function literalOf(statement: Statement, column: number): string {
   }
 }
 
-/** Older versions of SQLite read 16 and 17 digits, the fewest that tell some numbers apart, not always right. */
+/**
+ * Older SQLite versions sometimes misread the 16 or 17 digits that are the shortest exact form of
+ * some numbers, so long numbers are written with 18.
+ */
 function realLiteral(value: number): string {
   if (!Number.isFinite(value)) return value > 0 ? "9.0e+999" : "-9.0e+999";
   if (Object.is(value, -0)) return "-0.0";
@@ -45,19 +49,20 @@ function realLiteral(value: number): string {
   return /[.e]/.test(text) ? text : `${text}.0`;
 }
 
-/** Text in quotes. It must hold no NUL. */
+/** Quotes text, which must not contain NUL. */
 export function textLiteral(text: string): string {
   return `'${doubled(text, "'")}'`;
 }
 
-/** The name of a table or column, whatever is in it. */
+/** Quotes a table or column name, which may contain any character. */
 export function quoteName(name: string): string {
   return `"${doubled(name, '"')}"`;
 }
 
 /**
- * Long text in pieces, each flat at once: for 32 million quotes, replaceAll() takes ten seconds and a gigabyte, since
- * it makes a string of strings with a node for each.
+ * Doubles every quote. Long text is processed in chunks that are flattened immediately: for 32
+ * million quotes, replaceAll() takes ten seconds and a gigabyte, because it builds a rope with one
+ * node per match.
  */
 function doubled(text: string, quote: string): string {
   if (text.length <= PIECE_LENGTH) return text.replaceAll(quote, quote + quote);

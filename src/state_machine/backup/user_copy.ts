@@ -1,17 +1,21 @@
 /**
- * A copy of the state to the database of its users: our own tables go, as nobody could drop them anywhere else.
- * Only for a copy that nobody else has open, and that is thrown away if this fails: nothing is undone.
+ * Removes Dust's system tables from a copy of the replicated database, because users could not drop
+ * them with any other tool. The copy must not be open elsewhere, and must be discarded on failure:
+ * there is no rollback.
  */
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { quoteName } from "./sql_literal.ts";
 
-/** What ours begin with, and what SQLite lets be dropped; a client can make neither. */
+/**
+ * The prefix of Dust's system tables, and a prefix with which SQLite allows a table to be dropped.
+ * Clients can create tables with neither.
+ */
 const OWN = "sqlite_dust_";
 const DROPPABLE = "sqlite_statdust_";
 
-/** Removes them. What they held is overwritten: clients' names for their writes are nobody else's to read. */
+/** Drops the system tables and overwrites their content: clients' idempotency keys are private. */
 export function removeOwnTables(library: Library, path: string): void {
   renameOwnTables(library, path);
   using connection = openCopy(library, path);
@@ -20,7 +24,7 @@ export function removeOwnTables(library: Library, path: string): void {
   }
 }
 
-/** Takes effect for the next connection, which reads the schema anew. */
+/** Takes effect for the next connection, which reloads the schema. */
 function renameOwnTables(library: Library, path: string): void {
   using connection = openCopy(library, path);
   setSwitches(connection, { writableSchema: true });

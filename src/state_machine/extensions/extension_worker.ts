@@ -1,8 +1,9 @@
 /**
- * A thread that makes indexes of a state anew, with the extensions of SQLite that are loaded now: what they compute, and
- * how they compare, may be something else than before. One request, one reply, and the thread has ended.
+ * Worker thread that rebuilds indexes after the set of SQLite extensions has changed, because the
+ * new functions and collations may give different results. It handles one request and exits.
  *
- * Indexes on plain columns that compare byte by byte stay as they are: nobody can read or write meanwhile.
+ * Indexes on plain columns with BINARY collation are skipped, since the node can neither read nor
+ * write during the rebuild.
  */
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
@@ -14,30 +15,36 @@ import { dependentIndexes, freezeForChecks } from "../integrity/database_check.t
 import { isDiskFull } from "../disk_full.ts";
 import { quoteName, textLiteral } from "../backup/sql_literal.ts";
 
-/** A state that nobody has open, which has others to come. */
+/** A database with a pending change of extensions. It must not be open elsewhere. */
 export interface ExtensionJob {
   readonly library: LibraryLocation;
   readonly path: string;
-  /** On a disk: an index may be larger than the memory, in which checks sort. */
+  /** On-disk location for sort files. Checks sort in memory, but an index may not fit there. */
   readonly dataDirectory: string;
-  /** Whether it has ended several processes: then all stays as it was. */
+  /** True if the rebuild has crashed the process repeatedly. The change is then rejected. */
   readonly isGivenUp: boolean;
 }
 
-/** `refusal`: why it keeps those that it had, the same on every replica; undefined when it has the others now. */
+/**
+ * `refusal` is why the change was rejected, which is the same on every replica. It is undefined if
+ * the new extensions are now in use.
+ */
 export type ExtensionReply =
   | { readonly kind: "settled"; readonly refusal: string | undefined }
   | FailedReply;
 
 const CHANGE = `UPDATE sqlite_dust_state SET extensions=next_extensions, next_extensions=NULL,
     extensions_replaced_at=iif(extensions='', extensions_replaced_at, applied_index)`;
-/** The entry stays in the log, and wants files that nobody needs otherwise. */
+/**
+ * Also sets `extensions_replaced_at`: the rejected entry stays in the log, and replaying it needs
+ * extension files that nothing else does.
+ */
 const REFUSE =
   "UPDATE sqlite_dust_state SET next_extensions=NULL, extensions_replaced_at=applied_index";
 
-const GIVEN_UP = "making its indexes anew has ended the process again and again";
+const GIVEN_UP = "rebuilding the indexes crashed the process repeatedly";
 
-/** What is sorted at a time. */
+/** Page cache size, which bounds how much is sorted in memory at a time. */
 const CACHE_KIB = 64 * 1024;
 
 function carryOut({ library, path, dataDirectory, isGivenUp }: ExtensionJob): ExtensionReply {
@@ -54,18 +61,19 @@ function carryOut({ library, path, dataDirectory, isGivenUp }: ExtensionJob): Ex
   freezeForChecks(connection);
   connection.exec(`PRAGMA query_only=OFF; PRAGMA cache_size=-${CACHE_KIB};
     PRAGMA temp_store_directory=${textLiteral(dataDirectory)}; PRAGMA temp_store=FILE`);
-  // One transaction: an index that is made with other functions than the state says would pass for damage.
+  // Use one transaction: an index built with other extensions than the state record lists would
+  // look like corruption.
   connection.exec("BEGIN IMMEDIATE");
   try {
     for (const name of dependentIndexes(connection)) {
-      // Without the schema it could be the name of a collation.
+      // Without the schema prefix, REINDEX could take the name for a collation.
       connection.exec(`REINDEX main.${quoteName(name)}`);
     }
     connection.exec(`${CHANGE}; COMMIT`);
     return { kind: "settled", refusal: undefined };
   } catch (error) {
     if (!connection.isAutocommit) connection.exec("ROLLBACK");
-    // What it wrote lies in the `-wal`: the log needs that room.
+    // The rolled-back pages still occupy the WAL, and the Raft log needs that space.
     if (isDiskFull(error)) checkpoint(connection, "truncate");
     if (!(error instanceof SqliteError) || error.class !== "result") throw error;
     connection.exec(REFUSE);

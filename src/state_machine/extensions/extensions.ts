@@ -1,12 +1,13 @@
 /**
- * Extensions of SQLite on this node. The log says which ones a database uses (command/extension_list.ts), so that a
- * statement finds the same functions on every replica; the data directory keeps their files, so that a node goes on with
- * what its cluster uses while its flags name newer ones:
+ * Loads SQLite extensions on this node. The log determines which extensions the database uses
+ * (command/extension_list.ts), so that a statement finds the same functions on every replica. The
+ * data directory keeps copies of their files, so that a node can keep using the cluster's
+ * extensions while its flags already name newer ones:
  *
- *   DATA_DIR/extensions/SHA256/NAME      the folder is as old as the last start with flags that named it
+ *   DATA_DIR/extensions/SHA256/NAME   the folder's mtime is the last startup whose flags named it
  *
- * SQLite loads them for the whole process: each connection that any thread opens from then on has them, also those that
- * copy, check or compare.
+ * Extensions are registered for the whole process. Every connection that any thread opens
+ * afterwards has them, including connections for copies, checks and digests.
  */
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
@@ -26,16 +27,23 @@ import { isDiskFull } from "../disk_full.ts";
 import { NO_RUN, ProgressWriter } from "../runaway/progress_file.ts";
 import { readState, type StateRecord } from "../system_tables/state_record.ts";
 
-/** What came of a change, if there was one. */
+/** The extensions in use, with the outcome of a pending change if there was one. */
 export interface SettledExtensions extends UsedExtensions {
-  /** Whether others are still to come, for whose indexes there is no room: no entry may be applied before. */
+  /**
+   * True while a pending change lacks the disk space to rebuild indexes. No entry may be applied
+   * until it completes.
+   */
   readonly isStalled: boolean;
 }
 
-/** For how long copies stay that no flag names any more: an entry that wants them may be on its way. */
+/**
+ * How long to keep copies that no flag names any more: an entry that needs them may still arrive.
+ */
 const UNNAMED_MS_MAX = 30 * 24 * 3_600_000;
 
-/** Entry points of what is loaded, by path, in the order in which new connections run them. */
+/**
+ * Entry points of the loaded extensions by path, in the order in which new connections run them.
+ */
 const loaded = new Map<string, Deno.PointerObject>();
 
 /** Where a data directory keeps an extension. */
@@ -43,7 +51,7 @@ export function extensionPath(dataDirectory: string, { name, sha256 }: Extension
   return joinPath(dataDirectory, `extensions/${sha256}/${name}`);
 }
 
-/** Removes copies that are in none of `lists`, and that the flags have not named for long. */
+/** Removes copies that are in none of `lists` and that no flag has named for UNNAMED_MS_MAX. */
 export function removeOldExtensions(
   dataDirectory: string,
   { lists, nowMs }: { readonly lists: readonly string[]; readonly nowMs: number },
@@ -60,14 +68,14 @@ export function removeOldExtensions(
 }
 
 /**
- * Loads what the state in a file uses, before anybody else has it open; where an entry wants others, after its indexes were
- * made with those.
- * @throws {FatalError} when this node does not have them.
+ * Loads the extensions that a state file uses. Call it before the file is opened elsewhere. If an
+ * entry has requested other extensions, first rebuilds the indexes with those.
+ * @throws {FatalError} if this node does not have the extension files.
  */
 export async function loadExtensionsOf(
   library: Library,
   state: Omit<ExtensionJob, "isGivenUp"> & {
-    /** What its row says, where that is known: to look at it takes room on the disk. */
+    /** The state record, if the caller already has it. Reading it here needs free disk space. */
     readonly record?: StateRecord | undefined;
     readonly crashes: CrashRecordsPort;
   },
@@ -93,9 +101,11 @@ function readRecord(library: Library, path: string): StateRecord {
 }
 
 /**
- * A function that ends the process would do so at each start, on all nodes. Where it does on some only, they differ from the
- * others then, and take their state (rule V1).
- * @returns why the state keeps those that it has, for ever or for now.
+ * Applies a pending change of extensions on a worker thread. Progress is recorded for the
+ * crash-loop breaker (A4b), because a function that crashes the process would do so at every
+ * startup, on all nodes. If it crashes only some nodes, those diverge and are re-seeded after the
+ * consistency check (V1).
+ * @returns why the current extensions stay in use, permanently or for now.
  */
 async function change(
   { library, path, dataDirectory, isGivenUp }: ExtensionJob,
@@ -109,28 +119,31 @@ async function change(
     return (await askThread<ExtensionReply>(url, job)).refusal;
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
-    if (isDiskFull(error)) return "there is no room yet to make indexes anew";
-    const text = `Cannot make the indexes anew for other SQLite extensions: ${error.message}`;
+    if (isDiskFull(error)) return "there is not yet enough disk space to rebuild the indexes";
+    const text = `Cannot rebuild the indexes for the new SQLite extensions: ${error.message}`;
     throw new FatalError(74, text, { cause: error });
   } finally {
     progress.note(index, NO_RUN);
   }
 }
 
-/** As `loadExtensions`, for those of a list that the data directory keeps. */
+/** Calls `loadExtensions` with the data directory's copies of the extensions in `list`. */
 export function loadListed(
   library: Library,
   { dataDirectory, list }: { readonly dataDirectory: string; readonly list: string },
 ): void {
   const extensions = parseExtensions(list);
   if (extensions === undefined) {
-    throw new FatalError(65, "The state's list of extensions is damaged");
+    throw new FatalError(65, "The database's list of SQLite extensions is corrupt");
   }
   for (const extension of extensions) assertThere(dataDirectory, extension);
   loadExtensions(library, extensions.map((each) => extensionPath(dataDirectory, each)));
 }
 
-/** Whether a file is what it was: one that has changed could end the process, or compute something else. */
+/**
+ * Whether the file exists and has the expected hash. A modified extension could crash the process
+ * or compute different results.
+ */
 export function isThere(path: string, sha256: string): boolean {
   return existsSync(path) &&
     createHash("sha256").update(readFileSync(path)).digest("hex") === sha256;
@@ -141,15 +154,16 @@ function assertThere(dataDirectory: string, extension: Extension): void {
   if (isThere(extensionPath(dataDirectory, extension), sha256)) return;
   throw new FatalError(
     1,
-    `Cannot go on: the database uses the SQLite extension ${name} with the SHA-256 ${sha256}, which this node lacks; ` +
-      "name that file in -extensions-path",
+    `Cannot continue: the database uses the SQLite extension ${name} with the SHA-256 ${sha256}, which this node lacks; ` +
+      "add that file to -extensions-path",
   );
 }
 
 /**
- * Has connections that are opened from now on load these files, in this order, and no others. None is ever unloaded:
- * older connections go on with it. Called on the main thread, while no other opens a connection to a state.
- * @throws {FatalError} with the reason when one cannot be loaded; then new connections load none.
+ * Makes connections that are opened from now on load exactly these files, in this order. No library
+ * is ever unloaded, because older connections keep using it. Call it on the main thread while no
+ * other thread is opening a connection to a state file.
+ * @throws {FatalError} if a file cannot be loaded; new connections then load no extensions.
  */
 export function loadExtensions(library: Library, paths: readonly string[]): void {
   const current = [...loaded.keys()];
@@ -170,12 +184,15 @@ export function loadExtensions(library: Library, paths: readonly string[]): void
   }
 }
 
-/** Whether connections have others behind an entry. */
+/** Whether an entry changes the set of extensions. */
 export function isExtensionsEntry(entry: Pick<LogEntry, "kind" | "payload"> | undefined): boolean {
   return entry?.kind === "normal" && kindByteOf(entry.payload) === KIND.useExtensions;
 }
 
-/** What SQLite looks for, in its order: of libVec0.so.1 also sqlite3_vec_init, and then sqlite3_vec0_init. */
+/**
+ * The entry point names that SQLite tries, in its order. For libVec0.so.1 these are the generic
+ * name, sqlite3_vec_init and sqlite3_vec0_init.
+ */
 export function entryNames(path: string): readonly string[] {
   const file = path.slice(path.lastIndexOf("/") + 1).toLowerCase();
   const [stem = ""] = file.replace(/^lib/, "").split(".");

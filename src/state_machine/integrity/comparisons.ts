@@ -1,6 +1,8 @@
 /**
- * Digests of the state behind entries that ask for one (rule V1), taken on a thread of its own. At most one is under
- * way: a newer one ends it. The thread is started by the first, and has the file open until `close`.
+ * Computes digests of the replicated database for the consistency check (V1), on a dedicated
+ * thread. A compare entry requests the digest at its index. At most one digest runs at a time: a
+ * newer request cancels the older. The thread starts with the first request and keeps the file open
+ * until `close`.
  */
 import { FatalError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
@@ -11,13 +13,12 @@ import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import { cellOf, type DigestReply, type DigestRequest, STOPPED } from "./digest_messages.ts";
 import { errorOfReply } from "../fatal_reply.ts";
 
-/** The file, and whom the thread serves. */
 export interface ComparisonsOptions {
   readonly location: LibraryLocation;
   readonly path: string;
-  /** The gate before each read (reader/read_gate.ts). */
+  /** Shared memory of the read gate (reader/read_gate.ts). */
   readonly gate: SharedArrayBuffer;
-  /** What a thread needs while it starts. */
+  /** Lends the file descriptors that a starting thread needs. */
   readonly files: FileReserve;
   readonly onFatal: (error: Error) => void;
 }
@@ -28,15 +29,17 @@ interface Running {
   readonly digest: PromiseWithResolvers<StateDigest | undefined>;
 }
 
-/** See the file's header. One per live file, on the main thread. */
+/** One instance per live file, on the main thread. */
 export class Comparisons {
   readonly #options: ComparisonsOptions;
   readonly #wanted = new Int32Array(new SharedArrayBuffer(4));
   #worker: Worker | undefined;
-  /** Those without a digest yet: one, and older ones that are about to end. */
+  /** Unfinished digests by index: the newest, and older ones that are being canceled. */
   readonly #running = new Map<number, Running>();
   #newest: Running | undefined;
-  /** Whether the thread is busy with the `-wal`: entries must not wait for that. */
+  /**
+   * True while the thread checkpoints the WAL. No digest starts then, or apply would have to wait.
+   */
   #isEmptying = false;
   readonly #closed = Promise.withResolvers<void>();
   #isClosed = false;
@@ -46,8 +49,8 @@ export class Comparisons {
   }
 
   /**
-   * Begins with the digest of the state as it is, behind the entry at `index`.
-   * @returns when entries may be applied again.
+   * Starts a digest of the current state, whose last applied entry is `index`.
+   * @returns a promise that resolves when entries may be applied again.
    */
   begin(index: number): Promise<void> {
     if (this.#isClosed || this.#isEmptying) return Promise.resolve();
@@ -64,12 +67,12 @@ export class Comparisons {
     return running.pinned.promise;
   }
 
-  /** What came of the digest behind the entry at `index`; undefined when it was given up, or never begun. */
+  /** The digest at `index`; undefined if it was canceled or never started. */
   async digest(index: number): Promise<StateDigest | undefined> {
     return this.#newest?.index === index ? await this.#newest.digest.promise : undefined;
   }
 
-  /** Gives up what is under way and closes the file. Again is allowed. */
+  /** Cancels any running digest and closes the file. Idempotent. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#want(STOPPED);
@@ -79,7 +82,7 @@ export class Comparisons {
     this.#end();
   }
 
-  /** Ends the thread as it is: the process is about to end too. */
+  /** Terminates the thread without cleanup. Only for a process that is about to exit. */
   abandon(): void {
     this.#isClosed = true;
     this.#end();
@@ -115,7 +118,7 @@ export class Comparisons {
     worker.onerror = (event) => {
       event.preventDefault();
       started.resolve();
-      onFatal(new FatalError(74, `The digest thread has ended: ${event.message}`));
+      onFatal(new FatalError(74, `The digest thread failed: ${event.message}`));
     };
     worker.postMessage({ kind: "open", library, path, gate, wanted: this.#wanted.buffer });
     return files.lend(() => worker, () => started.promise);
@@ -148,7 +151,7 @@ export class Comparisons {
   }
 }
 
-/** Whether an entry asks for a digest of the state behind it. */
+/** Whether an entry requests a digest of the state at its index. */
 export function isCompareEntry({ kind, payload }: Pick<LogEntry, "kind" | "payload">): boolean {
   return kind === "normal" && kindByteOf(payload) === KIND.compare;
 }

@@ -1,6 +1,7 @@
 /**
- * The digest behind a compare entry, with the threads: of exactly the state at its index, whatever is
- * applied at once behind it; given up for a newer one, for a `-wal` that must be emptied, and at the end.
+ * Tests the digest of a compare entry with real threads. It must cover exactly the state at its
+ * index, even if later entries are applied immediately. A newer request, a WAL that must be
+ * truncated, or closing cancels it.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { logIndex, term } from "../../base/ids.ts";
@@ -30,11 +31,11 @@ import {
 } from "../testing/fixtures.ts";
 
 const ignore = !hasRowDigest(testLibrary());
-/** Rows of the large table: some slices. */
+/** Rows of the large table; enough for several slices. */
 const ROW_COUNT = 150;
 const FILL = `INSERT INTO t(a) WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n
   LIMIT ${ROW_COUNT}) SELECT zeroblob(100000) FROM n`;
-/** Rows that take a digest longer than the writer takes to fill the `-wal`. */
+/** Enough rows that a digest takes longer than the writer needs to fill the WAL. */
 const FILL_MANY = `INSERT INTO many WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n
   LIMIT 1500000) SELECT x FROM n`;
 
@@ -53,7 +54,9 @@ function ownEntry(index: number, command: Command): ApplyEntry {
   };
 }
 
-/** The log that all replicas of a test apply: a large table, and then every fifth entry asks for a digest. */
+/**
+ * The log that all replicas of a test apply: a large table, then a compare entry at every fifth.
+ */
 function logEntry(index: number): ApplyEntry {
   if (index === 2) return entry(index, ["CREATE TABLE t(id INTEGER PRIMARY KEY, a)"]);
   if (index === 3) return entry(index, [FILL]);
@@ -79,7 +82,7 @@ async function startMachine(folder: TemporaryFolder, mode: "ram" | "disk"): Prom
   });
 }
 
-/** What the digest at `index` must be: of a replica on which nothing runs beside. */
+/** The expected digest at `index`, computed on a replica without concurrent work. */
 function expectedAt(index: number): { readonly content: string; readonly resultChain: string } {
   using folder = new TemporaryFolder();
   const path = folder.file("twin");
@@ -103,13 +106,13 @@ async function comparison(machine: StateMachine, index: number): Promise<StateDi
 for (const mode of ["ram", "disk"] as const) {
   Deno.test({
     name:
-      `StateMachine.comparison() is of exactly its index, though much is applied behind (${mode})`,
+      `StateMachine.comparison() covers exactly its index, although later entries are applied (${mode})`,
     ignore,
     async fn(): Promise<void> {
       using folder = new TemporaryFolder();
       const machine = await startMachine(folder, mode);
       await machine.apply(logEntries(2, 2));
-      // Ends at the compare entry, or has one in its middle; the next ones are on their way before.
+      // A batch ends with a compare entry or contains one, and later batches are already queued.
       const batches = [machine.apply(logEntries(4, 2))];
       const early = comparison(machine, 5);
       for (let first = 6; first < 36; first += 3) {
@@ -123,7 +126,7 @@ for (const mode of ["ram", "disk"] as const) {
       ]);
       deepStrictEqual(outcomes.map(({ results }) => results.length), [2, ...Array(9).fill(3), 6]);
       strictEqual(await early, undefined, "nobody had applied it yet");
-      // Newer ones have ended the others.
+      // Newer requests have canceled the older ones.
       strictEqual(await comparison(machine, 5), undefined);
       const last = comparison(machine, 35);
       for (let index = 39; index < 80; index += 1) {
@@ -138,7 +141,7 @@ for (const mode of ["ram", "disk"] as const) {
 }
 
 Deno.test({
-  name: "StateMachine.comparison() gets to its end beside writes that fill the -wal (rule V1)",
+  name: "StateMachine.comparison() completes while writes fill the WAL (V1)",
   ignore,
   async fn(): Promise<void> {
     using folder = new TemporaryFolder();
@@ -150,12 +153,12 @@ Deno.test({
       isDone = true;
     });
     let index = 6;
-    // What stays as it was is not written.
+    // SQLite does not write unchanged pages.
     const next = (): ApplyEntry =>
       entry(index, [`UPDATE t SET a = printf('%.100000c', '${index++ % 10}')`]);
     while (!isDone) await machine.apply([next()]);
     ok(await digest !== undefined, `given up behind ${index - 6} updates`);
-    // What has gathered meanwhile is gone soon, and readers were not kept out for it.
+    // The accumulated WAL is soon checkpointed, without blocking readers.
     let walBytes = Infinity;
     for (let more = 0; more < 50 && walBytes >= WAL_GATE_BYTES; more++) {
       await machine.apply([next()]);
@@ -167,7 +170,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "StateMachine.comparison() is given up at the end, and asked of a machine that is closed",
+  name: "StateMachine.comparison() is canceled by close, and may be called on a closed machine",
   ignore,
   async fn(): Promise<void> {
     using folder = new TemporaryFolder();
@@ -180,12 +183,12 @@ Deno.test({
   },
 });
 
-/** Who was quick enough may have ended before it was to. */
+/** A fast digest may complete before it is canceled. */
 function giveUpOrBeRight(digest: StateDigest | undefined): void {
   if (digest !== undefined) deepStrictEqual(digest, { index: 5, ...expectedAt(5) });
 }
 
-/** A file of which the digest is wanted, and the gate before it. */
+/** A state file to digest, with its read gate. */
 class ComparisonsTest implements Disposable {
   readonly #folder = new TemporaryFolder();
   readonly #files = new FileReserve(new DenoClock());
@@ -218,7 +221,7 @@ class ComparisonsTest implements Disposable {
 
 Deno.test({
   name:
-    "Comparisons gives way while the -wal is to be emptied (rule D3), and goes on with the next",
+    "Comparisons cancels a digest while the WAL must be truncated (D3), and runs the next one",
   ignore,
   async fn(): Promise<void> {
     using test = new ComparisonsTest();
@@ -234,7 +237,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "Comparisons gives up the older of two, and both at its close",
+  name: "Comparisons cancels the older of two digests, and both on close",
   ignore,
   async fn(): Promise<void> {
     using test = new ComparisonsTest();
@@ -256,7 +259,7 @@ Deno.test({
   },
 });
 
-Deno.test("a change of extensions waits for a comparison that has begun, and is followed by more", async () => {
+Deno.test("a change of extensions waits for a running comparison, and later comparisons work", async () => {
   using folder = new TemporaryFolder();
   const machine = await startMachine(folder, "disk");
   await machine.apply(logEntries(2, 2));

@@ -1,10 +1,11 @@
 /**
- * Looks through a database file (fault S32): a copy that a snapshot made, before it becomes the state, or one from
- * elsewhere, before its content is written down as SQL. Damage, names that are ours and modules that nobody may use
- * are refused, with the object named. Nothing is written to the file.
+ * Validates a database file without writing to it: either a snapshot copy, before it becomes the
+ * replicated database, or an untrusted file (fault S32), before it is converted to SQL. Corruption,
+ * reserved names and forbidden virtual table modules are rejected, and the error names the object.
  *
- * All else that clients can bring about has to pass, or their own backups could not be loaded: rows that a foreign key
- * misses, views on what is gone, or on functions that only reads may use.
+ * Everything else that clients can create must pass, or their own backups could not be loaded. That
+ * includes foreign key violations, views on dropped tables, and views that call functions allowed
+ * only in reads.
  */
 import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -21,39 +22,42 @@ import { RandomSource } from "../determinism/random_source.ts";
 import { OWN_PREFIX } from "../sql/sql_authorizer.ts";
 import { SqlSession } from "../sql/sql_session.ts";
 
-/** Where a file comes from, and so what may be in it. */
+/** The source of a file, which determines the checks that it needs. */
 export type DatabaseOrigin =
-  /** A state of Dust: schema and keys were checked entry by entry, the file itself was not. */
+  /** A Dust state file. Its schema and keys were checked entry by entry, but its pages were not. */
   | "state"
-  /** Anybody's. */
+  /** An untrusted file from any source. */
   | "foreign";
 
-/** Pragmas that look through a file; the quick one does not compare indexes with their tables. */
+/** SQLite's checking pragmas. `quick_check` does not compare indexes with their tables. */
 type Check = "integrity_check" | "quick_check";
 
 /**
- * What integrity_check finds though nothing is damaged, as a client's statements bring it about: a full-text index that
- * was not told what became of its content.
+ * Findings of integrity_check that are not corruption, because client statements can cause them: a
+ * full-text index that is out of sync with its external content.
  */
 const NO_DAMAGE = /^(?:malformed|unable to validate the) inverted index for FTS\d /;
 
-/** Of which index a finding is. */
+/** Captures the name of the index that a finding refers to. */
 const OF_INDEX = /\bindex (.*?)(?: stores an imprecise floating-point value for row -?\d+)?$/s;
 
-/** Findings looked at. Those about pages come first, before any about rows. */
+/** Maximum number of findings examined. Findings about pages precede those about rows. */
 const FINDINGS_MAX = 10_000;
 
-/** Those about pages are one text, a line for each below a heading: what a disk has lost can make thousands. */
+/**
+ * Captures the first finding about pages. SQLite reports them as one text, with a line each below a
+ * heading, and data lost by a disk can produce thousands of lines.
+ */
 const OF_PAGES = /^\*\*\* in database main \*\*\*\n(.*)/;
 
 /**
- * Steps that a check of a whole file may take: so many for each of its bytes, of which rows and indexes need a few, and
- * so many in any case.
+ * The VM step budget for checking a whole file: an allowance per byte (rows and indexes need only a
+ * few steps per byte), and a minimum.
  */
 const STEPS_PER_BYTE = 20;
 const STEPS_MIN = 300_000_000;
 
-/** How SQLite words what the authorizer, or the mistrust in schemas, forbids. */
+/** SQLite's messages for operations that the authorizer or `trusted_schema=OFF` forbids. */
 const FORBIDDEN = / is prohibited$|^unsafe use of |^not authorized/;
 
 interface SchemaObject {
@@ -64,20 +68,24 @@ interface SchemaObject {
 }
 
 /**
- * Checks a file that nobody else has open.
- * @throws {OperatingError} `bad_request` with what is wrong. @throws {SqliteError} when it cannot be read.
+ * Checks a file that is not open elsewhere.
+ * @throws {OperatingError} `bad_request` describing the problem.
+ * @throws {SqliteError} if the file cannot be read.
  */
 export function checkDatabase(
   library: Library,
   options: {
     readonly path: string;
     readonly origin: DatabaseOrigin;
-    /** Whether its indexes were made with other extensions of SQLite than are loaded: they say nothing here. */
+    /**
+     * True if its indexes were built with other extensions than those loaded. They cannot be
+     * verified then.
+     */
     readonly isOfOtherExtensions?: boolean;
   },
 ): void {
   const { path, origin, isOfOtherExtensions = false } = options;
-  // SQLite would make files beside one that says it has a `-wal`.
+  // Unless it is opened as immutable, SQLite creates side files for a file in WAL mode.
   const how = origin === "foreign"
     ? { mode: "immutable" } as const
     : { mode: "readonly", noFollow: true } as const;
@@ -86,7 +94,7 @@ export function checkDatabase(
   limitCheck(connection, fileBytes(path));
   const check = isOfOtherExtensions ? "quick_check" : "integrity_check";
   const finding = findDamage(connection, { check, isForeign: origin === "foreign" });
-  if (finding !== "ok") throw refusal(`it is damaged, or no database: ${finding}`);
+  if (finding !== "ok") throw refusal(`it is corrupt or not a database: ${finding}`);
   if (origin === "state") return assertUtf8(connection);
   using nothing = Connection.open(library, { path: ":memory:", mode: "create" });
   const empty = new SqlSession(nothing, { isWriter: true });
@@ -96,24 +104,27 @@ export function checkDatabase(
   }
 }
 
-/** The text of a state is compared and searched by its bytes. */
+/**
+ * The encoding matters because text in the replicated database is compared and searched bytewise.
+ */
 function assertUtf8(connection: Connection): void {
   const [[encoding] = []] = connection.query("PRAGMA encoding");
-  if (encoding !== "UTF-8") throw refusal(`its text is ${encoding}; only UTF-8 is taken`);
+  if (encoding !== "UTF-8") throw refusal(`its text encoding is ${encoding}; only UTF-8 is supported`);
 }
 
 /** What `lookThroughState` found. */
 export interface StateFindings {
-  /** What is damaged, in SQLite's words; undefined when nothing is. */
+  /** SQLite's description of the corruption; undefined if there is none. */
   readonly damage: string | undefined;
-  /** What hurts nothing, and is worth knowing. */
+  /** Harmless findings that are worth reporting. */
   readonly notes: readonly string[];
 }
 
 /**
- * Looks through the state file of a node that does not run, as far as `checkDatabase` goes for a file from elsewhere,
- * and writes nothing. Keys without rows and views that may not be read are no damage: clients can bring them about.
- * @throws {SqliteError} when it cannot be read for another reason than damage.
+ * Checks the state file of a stopped node, as thoroughly as `checkDatabase` checks an untrusted
+ * file, without writing to it. Foreign key violations and unreadable views are only notes, because
+ * clients can cause them.
+ * @throws {SqliteError} if the file cannot be read for a reason other than corruption.
  */
 export function lookThroughState(connection: Connection): StateFindings {
   freezeForChecks(connection);
@@ -140,7 +151,7 @@ function problemWithKeys(connection: Connection): string | undefined {
     const orphans = connection.query("PRAGMA foreign_key_check").length;
     return orphans === 0 ? undefined : `${orphans} rows have a foreign key without its row`;
   } catch (error) {
-    // Clients can refer to columns that are no key, and make computed columns that raise errors.
+    // Clients can reference columns that are not keys, and define generated columns that fail.
     if (error instanceof SqliteError && error.class === "result") return error.message;
     throw error;
   }
@@ -157,10 +168,14 @@ function problemWithProbes(session: SqlSession, object: SchemaObject): string | 
 }
 
 /**
- * For a connection that only checks: an index on sin(x) holds what our sin() says, and a computed column takes no more
- * memory than a client's query may. A full-text index of FTS4 is not compared with its text, which may be that of a
- * client's view: one without end, or with others nested in it past the end of the stack. FTS5 leaves such text alone,
- * and its functions need their module. CHECKs and columns that are computed when they are read are no matter of the file.
+ * Configures a connection that only runs checks.
+ *
+ * It gets Dust's deterministic functions, because an index on sin(x) holds the results of Dust's
+ * sin(), and the SQL limits, so that a generated column takes no more memory than a client query
+ * may. FTS4 indexes are not compared with their content, which may be a user view that is infinite
+ * or nested deeply enough to overflow the stack. FTS5 does not read external content in a check,
+ * and its functions need its module, so that module stays. CHECK constraints and virtual generated
+ * columns are irrelevant to the integrity of the file.
  */
 export function freezeForChecks(connection: Connection): void {
   keepModuleOfFts5(connection);
@@ -173,11 +188,11 @@ export function freezeForChecks(connection: Connection): void {
 }
 
 /**
- * Indexes that hold what functions compute, or are in an order that a collation makes. Those of tables WITHOUT ROWID hold the
- * columns of the key as well.
+ * Names of the indexes whose content depends on functions or whose order depends on a collation.
+ * Indexes of WITHOUT ROWID tables also contain the primary key columns, which count too.
  */
 export function dependentIndexes(connection: Connection): readonly string[] {
-  // As functions these pragmas would give way to tables of such names.
+  // Use PRAGMA statements: user tables can shadow the table-valued pragma functions.
   const ask = (pragma: string, name: unknown): readonly (readonly unknown[])[] =>
     connection.query(`PRAGMA main.${pragma}(${quote(String(name))})`);
   return tablesToScan(connection).flatMap((table) => {
@@ -192,22 +207,23 @@ export function dependentIndexes(connection: Connection): readonly string[] {
   });
 }
 
-/** The tables that are b-trees, those behind virtual ones among them. */
+/** All tables that are stored as b-trees, including shadow tables. */
 export function tablesToScan(connection: Connection): readonly string[] {
   const sql = "SELECT name FROM sqlite_schema WHERE type='table' AND rootpage>0";
   return ["sqlite_schema", ...connection.query(sql).map(([name]) => String(name))];
 }
 
 /**
- * Reads one table and its indexes, and compares them. One that is gone is sound.
- * @returns what is damaged, in SQLite's words. @throws {SqliteError} also when it was interrupted.
+ * Reads one table and compares it with its indexes. A table that no longer exists passes.
+ * @returns SQLite's description of the corruption, if any.
+ * @throws {SqliteError} also if the check was interrupted.
  */
 export function scanTable(
   connection: Connection,
   table: string,
   { check = "integrity_check", ignored }: {
     readonly check?: Check;
-    /** Indexes that need not hold what the table says. */
+    /** Indexes that are allowed to differ from the table. */
     readonly ignored?: ReadonlySet<string>;
   } = {},
 ): string | undefined {
@@ -215,7 +231,10 @@ export function scanTable(
   return finding === "ok" ? undefined : finding;
 }
 
-/** What SQLite says of the whole file; `ok` when it is whole, as far as it was looked at. */
+/**
+ * Checks the whole file.
+ * @returns SQLite's first finding, or `ok` if there is none in the part that was checked.
+ */
 function findDamage(
   connection: Connection,
   { check = "integrity_check", isForeign = false }: {
@@ -224,7 +243,8 @@ function findDamage(
   } = {},
 ): string {
   try {
-    // Only tables of such a file are read. Another sin(), or version of a SQLite extension, may have made these indexes.
+    // Only the tables of an untrusted file are read, and its dependent indexes may have been built
+    // with another sin() or another version of an extension.
     const ignored = new Set(isForeign ? dependentIndexes(connection) : []);
     const finding = firstDamage(connection, `PRAGMA ${check}(${FINDINGS_MAX})`, ignored);
     if (finding !== undefined) return finding;
@@ -243,9 +263,9 @@ function findDamage(
 }
 
 /**
- * Breaks the next check off, once, when it takes too long. SQLite computes columns that are not stored, for each row: a
- * client can add one that takes hours to rows that are there, and then there would be no snapshot any more. All pages have
- * been looked at by then.
+ * Interrupts the next check, once, if it exceeds its step budget. SQLite evaluates virtual
+ * generated columns for every row, so a client could add one that takes hours for the existing rows
+ * and thereby prevent all snapshots. All pages have been checked before the budget runs out.
  */
 function limitCheck(connection: Connection, fileSizeBytes: number): void {
   let stepsLeft = Math.max(STEPS_MIN, STEPS_PER_BYTE * fileSizeBytes);
@@ -258,8 +278,9 @@ function limitCheck(connection: Connection, fileSizeBytes: number): void {
 }
 
 /**
- * The first finding that is damage; `ok` when there is none; undefined when rows are left that were not looked at, as
- * behind one for which a computed column in an index raises an error, or tables about which nothing can be asked.
+ * Runs a checking pragma.
+ * @returns the first finding that is corruption; `ok` if there is none; undefined if an error left
+ * rows unchecked, as when an indexed generated column fails for a row or a table cannot be queried.
  */
 function firstDamage(
   connection: Connection,
@@ -302,24 +323,24 @@ function checkName({ type, name, sql }: SchemaObject): void {
   }
 }
 
-/** Whether the authorizer would let a client make it, in a database where nothing is in its way. */
+/** Checks that the authorizer would let a client create this virtual table in an empty database. */
 function checkModule(empty: SqlSession, { name, sql }: SchemaObject): void {
   try {
     const { statement, isKept } = empty.compile(sql);
     if (statement !== undefined && !isKept) statement.finalize();
   } catch (error) {
     if (!(error instanceof SqliteError) || error.class !== "result") throw error;
-    throw refusal(`its table ${name} is of a module that is not allowed: ${error.message}`);
+    throw refusal(`its table ${name} uses a module that is not allowed: ${error.message}`);
   }
 }
 
-/** Statements that make SQLite compile what the object would do; an index does nothing by itself. */
+/** Statements that make SQLite compile the SQL that an object would run. Indexes need none. */
 function probesOf(session: SqlSession, { type, name }: SchemaObject): readonly string[] {
   const quoted = quote(name);
   const isTable = type === "table" && !name.toLowerCase().startsWith("sqlite_");
   if (!isTable && type !== "view") return [];
   const columns = columnsOf(session, name);
-  // A view is changed by its triggers, or not at all.
+  // A view is writable only through its triggers.
   const look = type === "view" ? [`SELECT * FROM ${quoted}`] : [];
   const probes = [...look, `INSERT INTO ${quoted} DEFAULT VALUES`, `DELETE FROM ${quoted}`];
   const [column] = columns;
@@ -329,7 +350,7 @@ function probesOf(session: SqlSession, { type, name }: SchemaObject): readonly s
   return probes;
 }
 
-/** Columns that can be set. None of a view that cannot be read: the probe that reads it says why. */
+/** The assignable columns. Empty for an unreadable view, whose SELECT probe reports the reason. */
 function columnsOf(session: SqlSession, name: string): readonly unknown[] {
   const sql = `PRAGMA main.table_xinfo(${quote(name)})`;
   try {
@@ -341,7 +362,10 @@ function columnsOf(session: SqlSession, name: string): readonly unknown[] {
   }
 }
 
-/** What fails for another reason than being forbidden, such as a view on a table that is gone, may stay. */
+/**
+ * Throws if a probe does something forbidden. Other failures, such as a view on a dropped table,
+ * are accepted.
+ */
 function checkProbe(
   session: SqlSession,
   { object, probe }: { readonly object: SchemaObject; readonly probe: string },

@@ -1,5 +1,5 @@
 /**
- * Files that must not become the state, each with its reason, and files that may.
+ * Tests which database files are accepted and which are rejected, with the reason for each.
  */
 import { deepStrictEqual, doesNotThrow, strictEqual, throws } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";
@@ -12,14 +12,14 @@ import {
 import { checkDatabase, freezeForChecks, lookThroughState } from "./database_check.ts";
 import { changeBytes, createTestState, TestWriter } from "../testing/fixtures.ts";
 
-/** Makes a file by `sql`, as any program would. */
+/** Creates a file from `sql`, as another program would. */
 function makeFile(path: string, sql: string): void {
   using connection = Connection.open(testLibrary(), { path, mode: "create" });
   setSwitches(connection, { writableSchema: true, defensive: false });
   connection.exec(sql);
 }
 
-/** Overwrites the beginning of pages of 4 KiB, without that at `to`. */
+/** Overwrites the beginning of a range of 4 KiB pages, excluding page `to`. */
 function damagePages(
   path: string,
   { from, to }: { readonly from: number; readonly to: number },
@@ -37,7 +37,7 @@ const GOOD =
   CREATE TRIGGER t AFTER INSERT ON c BEGIN INSERT INTO p(a) VALUES(datetime('now')); END;
   CREATE VIEW v AS SELECT * FROM c; CREATE VIEW broken AS SELECT * FROM gone; ANALYZE`;
 
-/** What clients of a node can make too, and have in their backups. */
+/** Unusual objects that clients can also create on a node and have in their backups. */
 const ODD: readonly string[] = [
   "PRAGMA encoding='UTF-16'; CREATE TABLE t(a)",
   "CREATE TABLE p(a PRIMARY KEY); CREATE TABLE c(a REFERENCES p(a)); INSERT INTO c VALUES(7)",
@@ -45,16 +45,16 @@ const ODD: readonly string[] = [
   "CREATE VIEW v AS SELECT * FROM pragma_database_list",
   "CREATE VIEW v AS SELECT sqlite_source_id()",
   "CREATE TABLE pragma_table_list(a); CREATE TABLE pragma_integrity_check(a)",
-  // With another sin() than ours.
+  // Built with a different sin() than Dust's.
   "CREATE TABLE t(a); CREATE INDEX i ON t(sin(a), exp(a)); INSERT INTO t WITH n(i) AS (SELECT 1 " +
   "UNION ALL SELECT i+1 FROM n LIMIT 9999) SELECT i/7.0 FROM n",
   "CREATE TABLE t(a); CREATE TRIGGER x AFTER INSERT ON t BEGIN SELECT sqlite_version(); END",
 ];
 
 const BAD: readonly (readonly [string, RegExp])[] = [
-  ["CREATE VIRTUAL TABLE d USING dbstat(main)", /table d is of a module that is not/],
-  ["CREATE VIRTUAL TABLE d USING/**/dbstat(main)", /table d is of a module that is not/],
-  ['CREATE VIRTUAL TABLE " using fts5(" USING dbstat(main)', /is of a module that is not/],
+  ["CREATE VIRTUAL TABLE d USING dbstat(main)", /table d uses a module that is not/],
+  ["CREATE VIRTUAL TABLE d USING/**/dbstat(main)", /table d uses a module that is not/],
+  ['CREATE VIRTUAL TABLE " using fts5(" USING dbstat(main)', /uses a module that is not/],
   ["CREATE TABLE sqlite_dust_state(a)", /sqlite_dust_state has a name that is reserved/],
   [
     "CREATE TABLE t(a); CREATE VIEW v AS SELECT * FROM sqlite_dust_state",
@@ -62,7 +62,7 @@ const BAD: readonly (readonly [string, RegExp])[] = [
   ],
 ];
 
-Deno.test("checkDatabase() ends although a computed column would take hours for the rows that are there", () => {
+Deno.test("checkDatabase() finishes although a generated column would take hours for the existing rows", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("slow");
   makeFile(
@@ -75,7 +75,7 @@ Deno.test("checkDatabase() ends although a computed column would take hours for 
   doesNotThrow(() => checkDatabase(testLibrary(), { path, origin: "foreign" }));
 });
 
-Deno.test("checkDatabase() takes what any program may have made, and states of ours", () => {
+Deno.test("checkDatabase() accepts valid files from other programs, and Dust's state files", () => {
   using folder = new TemporaryFolder();
   const good = folder.file("good");
   makeFile(good, GOOD);
@@ -104,7 +104,7 @@ Deno.test("checkDatabase() takes what any program may have made, and states of o
   );
 });
 
-Deno.test("checkDatabase() refuses what is damaged, ours, or of a module that nobody may use (S32)", () => {
+Deno.test("checkDatabase() rejects corruption, reserved names and forbidden modules (S32)", () => {
   using folder = new TemporaryFolder();
   for (const [at, [sql, reason]] of BAD.entries()) {
     const path = folder.file(`bad${at}`);
@@ -115,7 +115,7 @@ Deno.test("checkDatabase() refuses what is damaged, ours, or of a module that no
   Deno.writeTextFileSync(garbage, "this is no database, whatever its name says ".repeat(200));
   throws(
     () => checkDatabase(testLibrary(), { path: garbage, origin: "foreign" }),
-    /Cannot use database: .*no database/,
+    /Cannot use database: .*not a database/,
   );
 });
 
@@ -155,7 +155,7 @@ const WHOLE: readonly (readonly [name: string, statements: readonly string[]])[]
   ]],
 ];
 
-Deno.test("checkDatabase() takes a state that no statement has damaged, whatever SQLite says of it", () => {
+Deno.test("checkDatabase() accepts any state that statements can produce, whatever SQLite reports", () => {
   using folder = new TemporaryFolder();
   for (const [name, statements] of WHOLE) {
     const path = folder.file(name);
@@ -167,7 +167,7 @@ Deno.test("checkDatabase() takes a state that no statement has damaged, whatever
   }
 });
 
-Deno.test("checkDatabase() finds a page that was damaged", () => {
+Deno.test("checkDatabase() finds a corrupt page", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("damaged");
   makeFile(
@@ -176,10 +176,10 @@ Deno.test("checkDatabase() finds a page that was damaged", () => {
       "WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n WHERE x<5000) INSERT INTO t SELECT x, x FROM n",
   );
   damagePages(path, { from: 3, to: 4 });
-  throws(() => checkDatabase(testLibrary(), { path, origin: "foreign" }), /damaged/);
+  throws(() => checkDatabase(testLibrary(), { path, origin: "foreign" }), /corrupt/);
 });
 
-Deno.test("checkDatabase() names the first of many damaged pages, in one line", () => {
+Deno.test("checkDatabase() names the first of many corrupt pages, in one line", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("damaged");
   makeFile(
@@ -190,17 +190,17 @@ Deno.test("checkDatabase() names the first of many damaged pages, in one line", 
   damagePages(path, { from: 4, to: 16 });
   throws(
     () => checkDatabase(testLibrary(), { path, origin: "foreign" }),
-    /damaged, or no database: Tree \d+ page \d+: [^\n]+$/,
+    /corrupt or not a database: Tree \d+ page \d+: [^\n]+$/,
   );
 });
 
-Deno.test("freezeForChecks() bounds what a computed column may take", () => {
+Deno.test("freezeForChecks() limits the resources of a generated column", () => {
   using connection = Connection.open(testLibrary(), { path: ":memory:", mode: "create" });
   freezeForChecks(connection);
   throws(() => connection.query("SELECT printf('%.*c', 900000000, 'x')"), /too big/);
 });
 
-Deno.test("checkDatabase() finds a damaged index behind a table whose rows cannot all be looked at", async () => {
+Deno.test("checkDatabase() finds a corrupt index after a table whose rows cannot all be checked", async () => {
   using folder = new TemporaryFolder();
   const path = folder.file("damaged");
   makeFile(
@@ -214,12 +214,12 @@ Deno.test("checkDatabase() finds a damaged index behind a table whose rows canno
 });
 
 Deno.test({
-  name: "checkDatabase() computes no column that is in no file: a snapshot could take for ever",
+  name: "checkDatabase() does not evaluate virtual generated columns, which could stall a snapshot",
   ignore: testLibraryLocation().origin === "system",
   fn: async () => {
     using folder = new TemporaryFolder();
     const path = folder.file("computed");
-    // That the column cannot be computed at all shows whether anybody has tried.
+    // The column always fails, which reveals any attempt to evaluate it.
     makeFile(
       path,
       `CREATE TABLE t(a); CREATE INDEX i ON t('index ' || a); INSERT INTO t VALUES('one');
@@ -230,7 +230,7 @@ Deno.test({
   },
 });
 
-Deno.test("checkDatabase() refuses a header that is damaged (S32)", () => {
+Deno.test("checkDatabase() rejects a corrupt header (S32)", () => {
   using folder = new TemporaryFolder();
   const cases: readonly (readonly [string, number, number, RegExp])[] = [
     ["page size that is no power of two", 17, 3, /no database/],
@@ -248,7 +248,7 @@ Deno.test("checkDatabase() refuses a header that is damaged (S32)", () => {
   }
 });
 
-Deno.test("lookThroughState() takes a foreign key that refers to no key for what a client wrote, not for damage", () => {
+Deno.test("lookThroughState() reports a foreign key without a parent key as a note, not as corruption", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   {

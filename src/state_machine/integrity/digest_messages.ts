@@ -1,6 +1,7 @@
 /**
- * What the main thread and the digest thread say to each other. Of each `pin` there is one `pinned`, and then
- * one `digested`; a cell in shared memory says which of them is wanted, and what is not ends.
+ * Messages between the main thread and the digest thread. Each `pin` gets one `pinned` reply and
+ * then one `digested` reply. A shared memory cell identifies the digest that is still wanted; any
+ * other is canceled.
  */
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { FatalReply } from "../fatal_reply.ts";
@@ -11,16 +12,16 @@ export type DigestRequest =
     readonly kind: "open";
     readonly library: LibraryLocation;
     readonly path: string;
-    /** The gate before each read (reader/read_gate.ts). */
+    /** Shared memory of the read gate (reader/read_gate.ts). */
     readonly gate: SharedArrayBuffer;
     /** One cell: `cellOf` the newest `pin`, or `STOPPED`. */
     readonly wanted: SharedArrayBuffer;
   }
-  /** Nothing is applied until `pinned`: the state is that behind the entry at `index`. */
+  /** Requests the digest at `index`, the last applied entry. Apply pauses until `pinned`. */
   | { readonly kind: "pin"; readonly index: number }
   | { readonly kind: "close" };
 
-/** In the cell: nobody wants a digest any more. */
+/** Cell value: no digest is wanted any more. */
 export const STOPPED = -1;
 
 /** From the digest thread. */
@@ -29,16 +30,16 @@ export type DigestReply =
   | {
     readonly kind: "digested";
     readonly index: number;
-    /** Undefined: it was given up. */
+    /** Undefined if the digest was canceled. */
     readonly digest: { readonly resultChain: string; readonly content: string } | undefined;
-    /** Whether the thread now empties the `-wal` that has grown meanwhile: `emptied` follows. */
+    /** True if the thread now checkpoints the WAL, which grew meanwhile. `emptied` follows. */
     readonly isEmptying: boolean;
   }
   | { readonly kind: "emptied" }
   | { readonly kind: "closed" }
   | FatalReply;
 
-/** What the cell says while `index` is wanted: its lower 31 bits, never `STOPPED`. */
+/** The cell value that requests `index`: its lower 31 bits, which never equal `STOPPED`. */
 export function cellOf(index: number): number {
   return index % 2 ** 31;
 }

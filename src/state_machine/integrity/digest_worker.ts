@@ -1,10 +1,12 @@
 /**
- * The digest thread's entry point (rule V1): reads the state as it is behind one entry, in a transaction that
- * begins before the next entry is applied, while the writer goes on.
+ * Entry point of the digest thread for the consistency check (V1). It reads the database as of one
+ * entry, in a read transaction that begins before the next entry is applied, while the writer
+ * continues.
  *
- * It gives way: to a newer comparison, and to the writer whose `-wal` has grown past what there is room for and who
- * waits for readers to end (rule D3). It looks for both between two slices, and rests after each. What has gathered
- * in the `-wal` meanwhile it takes to the database itself: the writer would stand still for seconds.
+ * The digest is computed in slices with a pause after each. Between slices the thread cancels it if
+ * a newer digest is requested, or if the WAL has reached its size limit (D3) and the writer is
+ * waiting for readers to finish. Afterwards the thread itself checkpoints the WAL that has
+ * accumulated, which would stall the writer for seconds.
  */
 import { assert, unreachable } from "../../base/assert.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
@@ -28,7 +30,9 @@ import { digestState } from "./state_digest.ts";
 
 const STATE = "SELECT applied_index, result_chain FROM sqlite_dust_state";
 
-/** Each takes what the writer has added during the one before. */
+/**
+ * Maximum number of checkpoint passes. Each copies what the writer added during the previous one.
+ */
 const EMPTYING_PASSES_MAX = 4;
 
 interface Opened {
@@ -61,7 +65,8 @@ function handle(request: DigestRequest): void {
 
 function open(request: DigestRequest & { readonly kind: "open" }): void {
   const { path } = request;
-  // Synced as SQLite does it by default, whatever the writer does: a checkpoint that is not could tear the file.
+  // Keep SQLite's default `synchronous`, whatever the writer uses: a checkpoint without fsync could
+  // leave the file torn.
   const connection = Connection.open(openLibrary(request.library), {
     path,
     mode: "readwrite",
@@ -106,7 +111,10 @@ function compare(index: number): void {
   gate.setDigesting({ isDigesting: false });
 }
 
-/** All but what the writer adds meanwhile. What a full disk or a reader keeps from it is left to the writer. */
+/**
+ * Checkpoints the WAL except for what the writer adds meanwhile. Frames that a full disk or a
+ * reader holds back are left to the writer.
+ */
 function emptyWal({ connection, wanted }: Opened): void {
   for (let pass = 0; pass < EMPTYING_PASSES_MAX; pass++) {
     if (Atomics.load(wanted, 0) === STOPPED) return;
@@ -129,7 +137,7 @@ function take(
   if (isInTheWay()) return undefined;
   connection.exec("BEGIN");
   const [[appliedIndex, resultChain] = []] = connection.query(STATE);
-  assert(appliedIndex === index, "digest_worker: the state is not that behind the entry");
+  assert(appliedIndex === index, "digest_worker: the state is not at the requested index");
   onPinned();
   const slices = digestState(connection, { sliceBytes: DIGEST_SLICE_BYTES });
   for (;;) {
@@ -144,7 +152,9 @@ function take(
   return undefined;
 }
 
-/** A file that cannot be read is a state that differs from all others, also from another such one. */
+/**
+ * An unreadable file gets a unique digest, so that it matches no replica, even an unreadable one.
+ */
 function failed(error: SqliteError): ReturnType<typeof take> {
   if (!error.isUnreadable) return undefined;
   return { resultChain: "", content: `unreadable ${crypto.randomUUID()}: ${error.message}` };

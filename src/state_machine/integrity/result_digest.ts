@@ -1,7 +1,11 @@
 /**
- * The result chain (rules S3, V1): what every entry answered, in a form that depends on neither the
- * client's format nor on whether a client waits here. Replicas whose chains differ have diverged.
- * Each result adds its kind and its content to a buffer; `close` folds that into the chain.
+ * Computes the result chain, one of the two hash chains (S3), which triggers the consistency check
+ * (V1). It hashes the results of every entry in a form that depends neither on the client's
+ * response format nor on whether a client is waiting on this node. Replicas whose chains differ
+ * have diverged.
+ *
+ * Each result appends its kind and content to a buffer, and `close` folds the buffer into the
+ * chain.
  */
 import { assert } from "../../base/assert.ts";
 import { type EntryChain, nextEntryChain } from "../../base/entry_chain.ts";
@@ -9,21 +13,21 @@ import type { Statement } from "../../sqlite/statement.ts";
 import { ValueType } from "../../sqlite/values.ts";
 
 const INITIAL_SIZE_BYTES = 4096;
-/** A longer record is folded into the chain before the entry ends. */
+/** A buffer of this size is folded into the chain before the entry ends. */
 const FOLD_SIZE_BYTES = 256 * 1024;
 const LITTLE_ENDIAN = true;
 const UTF8 = new TextEncoder();
 const KIND = { counters: 1, error: 2, row: 3, end: 4, void: 5, notRun: 6, own: 7 } as const;
 const NOTHING: EntryChain = { high: 0, low: 0 };
 
-/** See the file's header. One per writer. */
+/** One instance per writer. */
 export class ResultDigest {
   #bytes = new Uint8Array(new ArrayBuffer(INITIAL_SIZE_BYTES));
   #view = new DataView(this.#bytes.buffer);
   #at = 0;
   #chain: EntryChain = { high: 0, low: 0 };
   #index = 0;
-  /** Where the entry is that `beginOwn` was called in. */
+  /** The chain and index of the enclosing entry, saved by `beginOwn`. */
   #outer: { readonly chain: EntryChain; readonly index: number } = { chain: NOTHING, index: 0 };
 
   /** Begins an entry. */
@@ -42,7 +46,10 @@ export class ResultDigest {
     });
   }
 
-  /** From here on `own` speaks of what is added, wherever in the log it stands. Nothing was added before. */
+  /**
+   * Starts a nested digest, `own`, that is independent of the entry's position in the log. Nothing
+   * may have been added to the entry yet.
+   */
   beginOwn(): void {
     assert(this.#at === 0, "ResultDigest.beginOwn: something was added");
     this.#outer = { chain: this.#chain, index: this.#index };
@@ -54,7 +61,10 @@ export class ResultDigest {
     return this.close();
   }
 
-  /** Goes on with the entry, to which all since `beginOwn` is one thing. @returns its digest. */
+  /**
+   * Ends the nested digest and adds it to the enclosing entry as a single item.
+   * @returns the nested digest.
+   */
   endOwn(): EntryChain {
     const { own } = this;
     const { chain, index } = this.#outer;
@@ -67,7 +77,7 @@ export class ResultDigest {
     return own;
   }
 
-  /** A statement that answered with counters. */
+  /** Adds the result of a statement that returns counters. */
   counters(lastInsertId: number | bigint, rowsAffected: number): void {
     this.#reserve(17);
     this.#byte(KIND.counters);
@@ -76,28 +86,31 @@ export class ResultDigest {
     this.#at += 8;
   }
 
-  /** A statement that failed. */
+  /** Adds the error of a failed statement. */
   error(message: string): void {
     this.#text(KIND.error, UTF8.encode(message));
   }
 
-  /** An entry that the log's verdict voided. */
+  /** Adds an entry that a decision in the log aborted. */
   voided(reason: string): void {
     this.#text(KIND.void, UTF8.encode(reason));
   }
 
-  /** An entry that was not run: the write was there already, or refused. */
+  /** Adds an entry that was not run because it was a duplicate or was refused. */
   notRun(answer: string): void {
     this.#text(KIND.notRun, UTF8.encode(answer));
   }
 
-  /** The end of a result with rows. */
+  /** Marks the end of a result with rows. */
   end(): void {
     this.#reserve(1);
     this.#byte(KIND.end);
   }
 
-  /** The row at which a statement stands. @returns the bytes of its values. */
+  /**
+   * Adds the statement's current row.
+   * @returns the size of its values in bytes.
+   */
   row(statement: Statement, columnCount: number): number {
     this.#reserve(1);
     this.#byte(KIND.row);
@@ -141,7 +154,7 @@ export class ResultDigest {
     this.#at += 4 + content.length;
   }
 
-  /** Eight bytes that tell all 64-bit integers apart. */
+  /** Appends a 64-bit integer as eight bytes, without loss of precision. */
   #integer(value: number | bigint): void {
     if (typeof value === "number") this.#view.setFloat64(this.#at, value, LITTLE_ENDIAN);
     else this.#view.setBigInt64(this.#at, value, LITTLE_ENDIAN);

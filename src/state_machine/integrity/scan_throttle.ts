@@ -1,23 +1,25 @@
 /**
- * When a scan of a state file goes on, rests and ends (state_scan_worker.ts). A table is read in one transaction,
- * rests included, so a rest ends when the writer waits for readers (rule D3): behind a slice that took the disk
- * a second it would last for nine.
+ * Throttles the integrity scan of a state file (state_scan_worker.ts) by pausing between slices of
+ * work.
+ *
+ * Each table is read in one transaction, which stays open during pauses. A pause therefore ends as
+ * soon as the writer waits for readers because of the WAL size limit (D3). Otherwise a slice that
+ * took one second of disk time would block the writer for nine.
  */
 import { SCAN_REST_FACTOR, SCAN_SLICE_MS, WAL_GATE_RETRY_MS } from "../limits.ts";
 import type { ReadGate } from "../reader/read_gate.ts";
 
-/** What the pace needs. */
 export interface ScanPaceOptions {
   readonly gate: ReadGate;
   readonly isStopped: () => boolean;
   readonly nowMs: () => number;
-  /** Blocks the thread for so long, or until the scan is stopped. */
+  /** Blocks the thread for `durationMs` or until the scan is stopped. */
   readonly waitMs: (durationMs: number) => void;
 }
 
-/** See the file's header. One per scan. */
+/** One instance per scan. */
 export class ScanPace {
-  /** Without rests: what it reads is too much to be read between two checkpoints otherwise. */
+  /** Disables pauses, for a table that is otherwise too large to read between two checkpoints. */
   isHurried = false;
   readonly #options: ScanPaceOptions;
   #sinceMs: number;
@@ -31,7 +33,10 @@ export class ScanPace {
     return this.#options.isStopped();
   }
 
-  /** Rests when it is time to. @returns whether the scan goes on. */
+  /**
+   * Pauses if a slice of work is complete.
+   * @returns false if the scan was stopped.
+   */
   rest(): boolean {
     const { gate, nowMs, waitMs } = this.#options;
     const tookMs = nowMs() - this.#sinceMs;
@@ -46,7 +51,7 @@ export class ScanPace {
     return !this.isStopped;
   }
 
-  /** As `rest`. @returns whether the read goes on, too. */
+  /** Like `rest`, but also returns false if the read gate is closed and the read must end. */
   mayGoOn(): boolean {
     return this.rest() && !this.#options.gate.isClosed;
   }

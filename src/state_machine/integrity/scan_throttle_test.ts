@@ -1,10 +1,12 @@
-/** The pace of a scan: a tenth of the time, and in nobody's way. */
+/**
+ * Tests that a scan runs for a tenth of the time and yields to the writer.
+ */
 import { ok, strictEqual } from "node:assert/strict";
 import { SCAN_REST_FACTOR, SCAN_SLICE_MS, WAL_GATE_RETRY_MS } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
 import { ScanPace } from "./scan_throttle.ts";
 
-/** A pace whose clock only waiting moves; `onWait` is called before. */
+/** A throttle whose clock advances only when it waits. `onWait` is called before each wait. */
 function makePace(onWait: (nowMs: number) => void): {
   readonly pace: ScanPace;
   readonly gate: ReadGate;
@@ -20,7 +22,7 @@ function makePace(onWait: (nowMs: number) => void): {
   return { pace, gate, time };
 }
 
-Deno.test("ScanPace rests behind a slice, many times as long as that took", () => {
+Deno.test("ScanPace pauses after a slice for a multiple of the slice's duration", () => {
   const { pace, time } = makePace(() => undefined);
   time.nowMs = SCAN_SLICE_MS - 1;
   ok(pace.mayGoOn());
@@ -34,7 +36,7 @@ Deno.test("ScanPace rests behind a slice, many times as long as that took", () =
   strictEqual(time.nowMs, 2000 + 1000 * SCAN_REST_FACTOR);
 });
 
-Deno.test("ScanPace gives way in the middle of a rest when reads wait for the -wal to be emptied (D3)", () => {
+Deno.test("ScanPace ends a pause early when reads are waiting for a WAL checkpoint (D3)", () => {
   const { pace, gate, time } = makePace((nowMs) => {
     if (nowMs >= 1100) gate.close();
   });

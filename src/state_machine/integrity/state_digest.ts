@@ -1,32 +1,38 @@
 /**
- * The digest of all that is state (rule V1, hazard S19): the schema, and of each table the rows with their rowids,
- * types and bits. Our own tables count, and those of virtual tables, which themselves do not; nor do
- * root pages, indexes and columns that are computed when read. Replicas that may be built differently inside
- * have one digest as long as SQL cannot tell them apart.
+ * Computes the digest of the whole replicated database for the consistency check (V1).
  *
- * The result chain is left out: it is compared by itself, as only the contents call for a verdict.
- * In slices, as whoever takes it must look up now and then. Not here: the thread (digest_worker.ts).
+ * It covers the schema and every table's rows with their rowids (which VACUUM can renumber, fault
+ * S19), value types and exact bits. Dust's system tables and shadow tables are included. Virtual
+ * tables themselves, root page numbers, indexes and virtual generated columns are not. Replicas
+ * with different physical layouts thus have the same digest as long as SQL cannot tell them apart.
+ *
+ * The result chain is excluded and compared separately, because only a difference in content counts
+ * as a failed check. The digest is computed in slices, so that the caller (digest_worker.ts) can
+ * pause or cancel it.
  */
 import type { Connection } from "../../sqlite/connection.ts";
 import { RowDigest } from "../../sqlite/row_digest.ts";
 import { rowidName } from "../backup/rowid_name.ts";
 import { quoteName } from "../backup/sql_literal.ts";
 
-/** By name, as the order of a schema's rows says what was made first, and VACUUM changes it. */
+/**
+ * Ordered by name, because the schema's row order reflects creation order and VACUUM changes it.
+ */
 const SCHEMA = `SELECT type, name, tbl_name, sql FROM sqlite_schema ORDER BY name, type, tbl_name`;
 
 const TABLES = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0 ORDER BY name";
 
-/** What `hidden` is for ordinary columns, and for computed ones that are stored. */
+/** The `hidden` values of ordinary columns and of stored generated columns. */
 const STORED: ReadonlySet<unknown> = new Set([0, 3]);
 
 /** SQLite's own limit on the columns of a result. */
 const COLUMNS_AT_ONCE_MAX = 2000;
 
 /**
- * Takes the digest of what `connection` sees in its open read transaction; pauses whenever some `sliceBytes` were
- * taken in. Its library must have a digest (`hasRowDigest`).
- * @returns 32 hex digits. @throws {SqliteError} when the file cannot be read.
+ * Computes the digest of what `connection` sees in its open read transaction, yielding after about
+ * every `sliceBytes` of input. The library must support row digests (`hasRowDigest`).
+ * @returns 32 hex digits.
+ * @throws {SqliteError} if the file cannot be read.
  */
 export function* digestState(
   connection: Connection,
@@ -57,7 +63,10 @@ function* addRows(
   while (digest.add(statement, options.sliceBytes)) yield;
 }
 
-/** Mostly one statement. NOT INDEXED: in the order of the key, whatever indexes and statistics suggest. */
+/**
+ * The queries that read a table; more than one only if it exceeds the column limit. NOT INDEXED
+ * forces key order regardless of indexes and statistics.
+ */
 function selectsOf(connection: Connection, table: string): readonly string[] {
   const columns = connection.query(`PRAGMA main.table_xinfo(${quoteName(table)})`)
     .filter(([, , , , , , hidden]) => STORED.has(hidden))

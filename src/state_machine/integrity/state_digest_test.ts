@@ -1,6 +1,6 @@
 /**
- * The digest of a state: one for replicas that came to it in unlike manners, another one for every single
- * change that SQL can see, and for none that it cannot.
+ * Tests the database digest. It is equal on replicas that reached the same state in different ways,
+ * changes with every change that SQL can see, and ignores all others.
  */
 import { match, notStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";
@@ -25,7 +25,7 @@ function digestOf(path: string, sliceBytes = 1 << 20): string {
   }
 }
 
-/** What every test begins with: each kind of table and value there is. */
+/** The initial schema of every test: each kind of table and value. */
 const SCHEMA = [
   "CREATE TABLE t(a, b, c)",
   "INSERT INTO t VALUES(1, 1.5, 'text'), (NULL, '', x''), ('1', 1.0, x'0102030405060708090a'), (2, 3, 4)",
@@ -45,7 +45,7 @@ const SCHEMA = [
   "INSERT INTO r VALUES(1, 0, 1)",
 ];
 
-/** Statements of which each alone makes another state. */
+/** Statements that each produce a different state. */
 const CHANGES = [
   "UPDATE t SET a = 2 WHERE rowid = 1",
   "UPDATE t SET a = 1.0 WHERE rowid = 1",
@@ -86,7 +86,7 @@ const CHANGES = [
 ];
 
 Deno.test({
-  name: "digestState() differs for every single change of what SQL can see",
+  name: "digestState() changes with every single change that SQL can see",
   ignore,
   fn(): void {
     using folder = new TemporaryFolder();
@@ -119,7 +119,7 @@ const EDITS = [
 ];
 
 Deno.test({
-  name: "digestState() differs for shadow tables, for our own ones and for the schema's text",
+  name: "digestState() covers shadow tables, system tables and the schema text",
   ignore,
   fn(): void {
     using folder = new TemporaryFolder();
@@ -138,7 +138,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "digestState() leaves the result chain, root pages and what is computed when read alone",
+  name: "digestState() ignores the result chain, root pages and virtual generated columns",
   ignore,
   fn(): void {
     using folder = new TemporaryFolder();
@@ -162,7 +162,7 @@ Deno.test({
 
 Deno.test({
   name:
-    "digestState() is one for replicas that came to a state by other batches, copies and checkpoints",
+    "digestState() is equal on replicas that used different batches, copies and checkpoints",
   ignore,
   fn(): void {
     using folder = new TemporaryFolder();
@@ -192,7 +192,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "digestState() reads as many columns as a table can have, its rowid too",
+  name: "digestState() reads a table with the maximum number of columns, including its rowid",
   ignore,
   fn(): void {
     using folder = new TemporaryFolder();
@@ -214,7 +214,7 @@ function makeBase(path: string): void {
   for (const sql of SCHEMA) ok(!replica.run([sql]).includes("error"), sql);
 }
 
-/** Changes a state as no entry does: without the authorizer, and with nothing recorded. */
+/** Modifies a state file directly, bypassing the authorizer and the state record. */
 function editPlainly(path: string, sql: string): void {
   using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
   setSwitches(connection, { writableSchema: true, defensive: false });

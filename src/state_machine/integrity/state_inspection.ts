@@ -1,10 +1,13 @@
 /**
- * Looks at the state of a node that does not run, and writes nothing beside it. A file alone is read where it lies,
- * as one that nobody changes; with frames in its `-wal` both are copied first, since SQLite makes files of its own
- * to read them. The caller holds the lock of the data directory, so nobody has the database open (rule S1).
+ * Inspects the state of a stopped node without writing to its data directory: the state file that
+ * the log refers to, its WAL, and other files in state/ and in the RAM directory.
  *
- *   found: the state file that the log names, its `-wal`, what else lies in state/ and in memory.
- * Not here: whether log and state belong together (server/recovery/inspection.ts).
+ * A file without WAL frames is opened in place as immutable. Otherwise the file and its WAL are
+ * copied first, because SQLite creates side files to read them. The caller holds the lock of the
+ * data directory, so no connection has the database open and direct file access is safe (SQLite
+ * owns its files, S1).
+ *
+ * server/recovery/inspection.ts checks whether the log and the state belong together.
  */
 import {
   closeSync,
@@ -37,23 +40,22 @@ import { problemsWithRetries } from "../system_tables/dedup_check.ts";
 import { generationPath, inspectFolder, livePath } from "../storage/state_folders.ts";
 import { readState, type StateIdentity, type StateRecord } from "../system_tables/state_record.ts";
 
-/** What there is of a state. */
+/** The result of inspecting one generation. */
 export interface StateInspection {
   /** The database file. */
   readonly path: string;
   readonly sizeBytes: number;
-  /** Disk mode's live file has a `-wal`; memory's copy is a file alone. */
+  /** A live file in disk mode has a WAL; the durable copy in RAM mode has none. */
   readonly hasWal: boolean;
-  /** What it says; undefined when that cannot be read. */
+  /** The file's state record and identity; undefined if they cannot be read. */
   readonly state: { readonly record: StateRecord; readonly identity: StateIdentity } | undefined;
-  /** What is damaged, each with its file; none when the state is whole. */
+  /** The corruption found; empty if the state is intact. */
   readonly damages: readonly StateDamage[];
   readonly notes: readonly string[];
-  /** Whether SQLite reads all of it: if there is a damage, only a checksum tells of it. */
+  /** Whether SQLite can read the whole file. If so, only the checksum reveals any corruption. */
   readonly isLegible: boolean;
 }
 
-/** One damage of a state. */
 export interface StateDamage {
   readonly file: string;
   readonly offset: number | undefined;
@@ -62,15 +64,15 @@ export interface StateDamage {
 
 const GENERATION_PATTERN = /^[1-9]\d{0,15}$/;
 
-/** From here on a look takes seconds. */
+/** From this size on, an inspection takes seconds. */
 const LONG_BYTES = 256 * 1024 * 1024;
 
-/** Steps of SQLite's between two words that it still goes on. */
+/** VM steps between two progress reports. */
 const TELL_STEPS = 10_000;
 
 const COPY_PREFIX = "dust-check-";
 
-/** What a first look at folders tells. */
+/** The contents of the state/ folder. */
 export interface StateNames {
   /** Ascending. */
   readonly generations: readonly number[];
@@ -78,7 +80,7 @@ export interface StateNames {
   readonly others: readonly string[];
 }
 
-/** What lies in state/; nothing when it is not there. */
+/** Lists state/. A missing folder counts as empty. */
 export function listStates(dataDirectory: string): StateNames {
   const folder = joinPath(dataDirectory, "state");
   const isThere = lstatSync(folder, { throwIfNoEntry: false })?.isDirectory() === true;
@@ -90,7 +92,9 @@ export function listStates(dataDirectory: string): StateNames {
   };
 }
 
-/** The live file that a process has left in memory; undefined when there is none of this user. */
+/**
+ * The live file that a process left in the RAM directory; undefined if this user has none there.
+ */
 export function findRamState(
   place: { readonly ramDirectory: string; readonly dataDirectory: string },
 ): { readonly path: string; readonly sizeBytes: number } | undefined {
@@ -102,17 +106,17 @@ export function findRamState(
 }
 
 /**
- * Looks through the state of one generation.
- * @throws {FatalError} (74) when there is no room for a copy, or the disk refuses.
+ * Inspects the state of one generation.
+ * @throws {FatalError} (74) if there is no space for a temporary copy, or on a disk error.
  */
 export function inspectState(
   library: Library,
   place: {
     readonly dataDirectory: string;
     readonly generation: number;
-    /** Hears of a file that takes long, before it is begun. */
+    /** Called before the inspection of a large file begins. */
     readonly onLong: (text: string) => void;
-    /** Hears that it still goes on, often. */
+    /** Called frequently while the inspection runs. */
     readonly onProgress: (text: string) => void;
   },
 ): StateInspection {
@@ -125,11 +129,11 @@ export function inspectState(
   }
   const walBytes = sizeOf(`${path}-wal`) ?? 0;
   if (sizeBytes + walBytes >= LONG_BYTES) {
-    place.onLong(`state: ${Math.round((sizeBytes + walBytes) / 1e6)} MB to look through`);
+    place.onLong(`state: ${Math.round((sizeBytes + walBytes) / 1e6)} MB to check`);
   }
   const facts = { path, sizeBytes, hasWal: walBytes > 0 };
   const tell = (): boolean => {
-    place.onProgress("state: still being looked through");
+    place.onProgress("state: still checking");
     return true;
   };
   if (walBytes === 0) {
@@ -169,16 +173,19 @@ function copyWithRoom(
     throw new FatalError(
       74,
       `Cannot check ${from}: a copy needs ${target.neededBytes} bytes and ${tmpdir()} has ${free}; ` +
-        "name a folder with room in TMPDIR",
+        "set TMPDIR to a directory with enough free space",
     );
   }
   copyFileSync(from, target.to);
 }
 
 /**
- * A frame that is not whole ends what SQLite reads. A power cut leaves such, also with whole ones behind: the log has what
- * they held. But where the database file is ahead of that place, a checkpoint had made them durable, and SQLite would show
- * older pages in the midst of newer ones.
+ * Checks a WAL for torn frames. SQLite stops reading at the first one.
+ *
+ * A power failure can leave a torn frame, even with valid frames after it. That is harmless,
+ * because the Raft log has their entries. It is corruption only if the database file is ahead of
+ * that point: a checkpoint had then made the frames durable, and SQLite would mix older pages with
+ * newer ones.
  */
 function lookAtWal(
   path: string,
@@ -208,20 +215,26 @@ function lookAtWal(
   }
 }
 
-/** The last entry that a checkpoint has brought into a database file; 0 when that cannot be told. The `-wal` goes. */
+/**
+ * Deletes the WAL and returns the last entry that was checkpointed into the database file; 0 if
+ * that cannot be determined.
+ */
 function indexWithoutWal(library: Library, path: string): number {
   for (const end of ["wal", "shm"]) rmSync(`${path}-${end}`, { force: true });
   try {
     using connection = Connection.open(library, { path, mode: "readwrite" });
     return readState(connection).record.appliedIndex;
   } catch (error) {
-    // One in the midst of a checkpoint is whole only with its `-wal`.
+    // A file with an unfinished checkpoint is consistent only together with its WAL.
     if (error instanceof SqliteError || error instanceof FatalError) return 0;
     throw error;
   }
 }
 
-/** Makes durable what a state's `-wal` holds: a process that was killed has left that to the system (rule D3). */
+/**
+ * Makes the content of a state's WAL durable (durable applied index, D3). A killed process may have
+ * left it in the page cache only.
+ */
 export function syncState(library: Library, path: string): void {
   using connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
   setSwitches(connection, { noCheckpointOnClose: true });
@@ -229,7 +242,7 @@ export function syncState(library: Library, path: string): void {
   checkpoint(connection, "truncate");
 }
 
-/** `path` is opened, `shown` is what messages name; `tell` is called now and then. */
+/** Opens and checks `path`. Messages name `shown` instead. `tell` is called periodically. */
 function readThrough(
   library: Library,
   { dataDirectory, path, shown, tell }: {
@@ -251,7 +264,7 @@ function readThrough(
     using connection = Connection.open(library, file);
     setProgressHandler(connection, TELL_STEPS, tell);
     const found = readState(connection);
-    // Numbers from the file, before anybody counts with them.
+    // Validate the numbers from the file before anything computes with them.
     logIndex(found.record.appliedIndex);
     term(found.record.appliedTerm);
     state = found;
@@ -267,7 +280,7 @@ function readThrough(
   return { state, damages, notes };
 }
 
-/** Those of SQLite that its indexes were made with: without them sound ones would count as damaged. */
+/** Loads the extensions that the indexes were built with, or valid indexes would look corrupt. */
 function loadExtensions(
   library: Library,
   dataDirectory: string,
@@ -277,7 +290,7 @@ function loadExtensions(
   loadListed(library, { dataDirectory, list: readState(connection).record.extensions });
 }
 
-/** @throws whatever does not say that the content is unusable. */
+/** The message of an error that means the content is unusable. Other errors are rethrown. */
 function reasonOf(error: unknown): string {
   const isOfContent = error instanceof SqliteError || error instanceof AssertionError ||
     error instanceof FatalError || error instanceof OperatingError;

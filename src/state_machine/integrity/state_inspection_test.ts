@@ -1,4 +1,6 @@
-/** A look at the state of a node that does not run (`dust check`). */
+/**
+ * Tests the inspection of a stopped node's state (`dust check`).
+ */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { join } from "node:path";
 import { Connection } from "../../sqlite/connection.ts";
@@ -10,7 +12,7 @@ import { entry, openNode } from "../testing/fixtures.ts";
 
 const ROWS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 5000)";
 
-Deno.test("inspectState() tells that it goes on while SQLite looks, and while the copy is read", async () => {
+Deno.test("inspectState() reports progress during SQLite's check and during the checksum", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.path, "ram");
   await machine.apply([entry(2, ["CREATE TABLE t(a)", `${ROWS} INSERT INTO t SELECT i FROM n`])]);
@@ -24,11 +26,11 @@ Deno.test("inspectState() tells that it goes on while SQLite looks, and while th
     onProgress: (text) => told.push(text),
   });
   deepStrictEqual(damages, []);
-  // One at least for the only piece in which such a small copy is read.
-  ok(told.length > 1 && told.every((text) => text === "state: still being looked through"));
+  // The checksum reads such a small copy in one chunk, which gives one report.
+  ok(told.length > 1 && told.every((text) => text === "state: still checking"));
 });
 
-Deno.test("inspectState() takes frames that a power cut has left for no damage, unless a checkpoint had made them durable", async () => {
+Deno.test("inspectState() accepts WAL frames torn by a power failure, unless a checkpoint had made them durable", async () => {
   for (const isCheckpointed of [false, true]) {
     using folder = new TemporaryFolder();
     const machine = await openNode(folder.path, "disk");
@@ -43,11 +45,11 @@ Deno.test("inspectState() takes frames that a power cut has left for no damage, 
     if (isCheckpointed) {
       using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
       setSwitches(connection, { noCheckpointOnClose: true });
-      // Until it is read from, SQLite does not know of the file.
+      // SQLite does not open the file until the first read.
       connection.query("SELECT 1 FROM t");
       ok(checkpoint(connection, "passive").logFrameCount > 0);
     }
-    // Written back was what is behind, and not yet this.
+    // Simulate that later frames reached the disk but this one did not.
     using wal = Deno.openSync(`${path}-wal`, { write: true });
     wal.seekSync(Math.floor(wal.statSync().size / 2), Deno.SeekMode.Start);
     wal.writeSync(new Uint8Array(4096));

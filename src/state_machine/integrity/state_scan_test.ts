@@ -1,11 +1,13 @@
-/** Scans of state files with a damaged index, in both modes (fault D2). */
+/**
+ * Tests scans of state files with a corrupt index (fault D2), in both modes.
+ */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import type { StateMachine } from "../state_machine.ts";
 import { changeBytes, entry, openNode } from "../testing/fixtures.ts";
 
-/** The index alone holds this word, and with it each row's text. */
+/** A word that is stored only in the index, together with each row's text. */
 const INDEX_WORD = "only-in-the-index";
 const ROWS = 2_000;
 
@@ -17,7 +19,7 @@ async function fill(machine: StateMachine): Promise<void> {
     "CREATE VIRTUAL TABLE words USING fts5(v)",
     `${rows} INSERT INTO t SELECT i, 'row ' || i FROM c`,
     "INSERT INTO words SELECT v FROM t",
-    // As clients may have it: no damage.
+    // Clients may create this; it is not corruption.
     "CREATE TABLE late(v CHECK(v IS NULL OR random() IS NULL))",
     "INSERT INTO late VALUES(NULL)",
   ];
@@ -29,12 +31,12 @@ function emptyWal(path: string): void {
   connection.query("PRAGMA wal_checkpoint(TRUNCATE)");
 }
 
-/** Overwrites one byte of what the index holds of a row. */
+/** Overwrites one byte of an index entry. */
 async function damageIndex(path: string): Promise<void> {
   await changeBytes(path, `${INDEX_WORD}row 1234`, "x");
 }
 
-Deno.test("scan() finds a damaged index of the live file on disk, and nothing while there is nothing", async () => {
+Deno.test("scan() finds a corrupt index in the live file on disk, and nothing in an intact file", async () => {
   using folder = new TemporaryFolder();
   let machine = await openNode(folder.path, "disk");
   await fill(machine);
@@ -56,7 +58,7 @@ Deno.test("scan() finds a damaged index of the live file on disk, and nothing wh
   strictEqual(await machine.scan(), undefined);
 });
 
-Deno.test("scan() reads the durable copy of a state in memory; a new copy takes its place", async () => {
+Deno.test("scan() checks the durable copy in RAM mode, and a new copy replaces a corrupt one", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.path, "ram");
   await fill(machine);
@@ -64,7 +66,7 @@ Deno.test("scan() reads the durable copy of a state in memory; a new copy takes 
   const sound = await machine.scan();
   ok(sound !== undefined && sound.isCopy && sound.isComplete, JSON.stringify(sound));
   ok(sound.path.endsWith(`/state/${generation}/db.sqlite`));
-  // A row like any other to SQLite.
+  // SQLite cannot detect this change.
   await changeBytes(sound.path, "row 77", "x");
   match((await machine.scan())?.damage ?? "", /^its content has changed: crc32c /);
   await Deno.remove(sound.path.replace("db.sqlite", "checksum"));
@@ -79,12 +81,12 @@ Deno.test("scan() reads the durable copy of a state in memory; a new copy takes 
   await machine.close();
 });
 
-Deno.test("scan() that is closed in the middle ends, and gives nothing", async () => {
+Deno.test("scan() stops and returns no result when the state machine is closed", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.path, "disk");
   await fill(machine);
   const scan = machine.scan();
-  // The thread is on its way.
+  // Let the thread start.
   await new Promise((resolve) => setTimeout(resolve));
   await machine.close();
   const { damage, isComplete } = await scan ?? {};

@@ -1,7 +1,8 @@
 /**
- * A thread for one scan: reads all b-trees of a state file, tables and indexes, and ends. A table at a time, each
- * in a read of its own, slowly; between two steps it gives way to a writer who waits for readers to end
- * (rule D3), and takes the same table again afterwards. A durable copy is read byte by byte before.
+ * Worker thread for one integrity scan. It reads all tables and indexes of a state file, then
+ * exits. The scan is throttled and uses one read transaction per table. If the writer is waiting
+ * for readers because of the WAL size limit (D3), the scan abandons the current table and retries
+ * it later. For a durable copy, the file checksum is verified first.
  */
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
@@ -20,27 +21,25 @@ import { ReadGate } from "../reader/read_gate.ts";
 import { ScanPace } from "./scan_throttle.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
 
-/** What to do. */
 export interface ScanRequest {
   readonly library: LibraryLocation;
   readonly path: string;
-  /** Of which generation it is the durable copy; undefined for a live file. */
+  /** The generation, if the file is its durable copy; undefined for a live file. */
   readonly copy: GenerationPlace | undefined;
-  /** The gate before each read (reader/read_gate.ts). */
+  /** Shared memory of the read gate (reader/read_gate.ts). */
   readonly gate: SharedArrayBuffer;
-  /** One cell: 1 ends the scan. */
+  /** One cell; 1 stops the scan. */
   readonly stop: SharedArrayBuffer;
-  /** Of SQLite, that are loaded: the indexes of a copy that was made with others say nothing here. */
+  /** The loaded SQLite extensions. A copy made with other extensions cannot be verified. */
   readonly extensions: string;
 }
 
-/** What came of it. */
 export type ScanReply =
   | {
     readonly kind: "scanned";
-    /** The first that was found, in SQLite's words. */
+    /** Description of the first corruption found. */
     readonly damage: string | undefined;
-    /** Whether all was read. */
+    /** Whether the whole file was read. */
     readonly isComplete: boolean;
   }
   | FatalReply;
@@ -88,21 +87,27 @@ async function scan(request: ScanRequest): Promise<ScanReply> {
   }
 }
 
-/** What of a copy is not as it was made. One that is gone is in no use. Before SQLite has it open (rule S1). */
+/**
+ * Verifies the checksum of a durable copy. A missing copy is no longer in use and passes. This must
+ * run before SQLite opens the file (SQLite owns its files, S1).
+ */
 async function changeOf({ copy }: ScanRequest, pace: ScanPace): Promise<string | undefined> {
   if (copy === undefined) return undefined;
-  // Loaded only where there is a copy: with what it needs of Node's it costs the thread 2 MB.
+  // Imported lazily: with its Node.js dependencies, the module costs the thread 2 MB.
   const { findCopyDamage } = await import("../storage/copy_checksum.ts");
   try {
     return findCopyDamage(copy, () => pace.rest());
   } catch (error) {
-    // What the system refuses otherwise it refuses SQLite too.
+    // SQLite will hit any other system error too, when it opens the file.
     if (error instanceof Error && "code" in error) return undefined;
     throw error;
   }
 }
 
-/** @returns what is damaged, if anything; undefined when it had to give way each time. */
+/**
+ * Scans one table, retrying when it has to yield to the writer.
+ * @returns the corruption, if any; undefined if every attempt was interrupted.
+ */
 function scanInTurns(
   connection: Connection,
   { table, pace, gate }: {

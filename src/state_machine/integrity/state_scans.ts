@@ -1,5 +1,6 @@
 /**
- * Scans of state files, each on a thread of its own (state_scan_worker.ts): at most one at a time, until `close`.
+ * Runs integrity scans of state files, one at a time, each on its own thread
+ * (state_scan_worker.ts).
  */
 import { FatalError } from "../../base/errors.ts";
 import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
@@ -8,12 +9,12 @@ import { errorOfReply } from "../fatal_reply.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
 import type { ScanReply, ScanRequest } from "./state_scan_worker.ts";
 
-/** What came of a scan. */
+/** The result of a scan. */
 export type ScannedFile = Omit<Extract<ScanReply, { readonly kind: "scanned" }>, "kind">;
 
 const STOPPED = 1;
 
-/** See the file's header. One per live file, on the main thread. */
+/** One instance per live file, on the main thread. */
 export class StateScans {
   readonly #options: {
     readonly location: LibraryLocation;
@@ -28,11 +29,11 @@ export class StateScans {
   constructor(
     options: {
       readonly location: LibraryLocation;
-      /** The gate before each read (reader/read_gate.ts). */
+      /** Shared memory of the read gate (reader/read_gate.ts). */
       readonly gate: SharedArrayBuffer;
-      /** What a thread needs while it starts. */
+      /** Lends the file descriptors that a starting thread needs. */
       readonly files: FileReserve;
-      /** Of SQLite, that are loaded (command/extension_list.ts). */
+      /** The loaded SQLite extensions (command/extension_list.ts). */
       readonly extensions: string;
     },
   ) {
@@ -40,8 +41,9 @@ export class StateScans {
   }
 
   /**
-   * Reads all of a file; `copy`: that of which generation it is, when it is a durable copy.
-   * @returns undefined once this is closed. @throws {FatalError} when the thread has ended.
+   * Scans a whole file. If it is a durable copy, `copy` identifies its generation.
+   * @returns undefined after `close`.
+   * @throws {FatalError} if the thread fails.
    */
   async scan(path: string, copy: GenerationPlace | undefined): Promise<ScannedFile | undefined> {
     await this.#running;
@@ -54,14 +56,14 @@ export class StateScans {
     return { damage, isComplete };
   }
 
-  /** Ends what is under way, and allows no more. Again is allowed. */
+  /** Stops the running scan and prevents new ones. Idempotent. */
   async close(): Promise<void> {
     Atomics.store(this.#stop, 0, STOPPED);
     Atomics.notify(this.#stop, 0);
     await this.#running;
   }
 
-  /** Ends the thread as it is: the process is about to end too. */
+  /** Terminates the thread without cleanup. Only for a process that is about to exit. */
   abandon(): void {
     Atomics.store(this.#stop, 0, STOPPED);
     this.#worker?.terminate();
@@ -77,7 +79,7 @@ export class StateScans {
     worker.onmessage = ({ data }: MessageEvent<ScanReply>) => resolve(data);
     worker.onerror = (event) => {
       event.preventDefault();
-      reject(new FatalError(74, `The scanning thread has ended: ${event.message}`));
+      reject(new FatalError(74, `The integrity scan thread failed: ${event.message}`));
     };
     const { location: library, gate, extensions } = this.#options;
     const stop = this.#stop.buffer;

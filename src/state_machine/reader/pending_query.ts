@@ -1,7 +1,7 @@
 /**
- * A query on the main thread, from its request to its answer: waiting, with a reader, or streaming.
- * Settled exactly once; what comes for it afterwards is ignored, since a query may have been given to
- * a second reader when the first was held up.
+ * The main thread's record of a query from request to result: queued, running on a reader thread,
+ * or streaming. It is settled exactly once. Later replies are ignored, because a query may be given
+ * to a second reader when the first is busy with a long query.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
@@ -10,27 +10,28 @@ import type { QueryOutcome } from "../../node/ports.ts";
 import { STREAM_PART_BYTES } from "../limits.ts";
 import { creditsOf } from "./reader_messages.ts";
 
-/** What a stream asks of the pool. */
+/** Callbacks from a streamed result to the reader pool. */
 export interface StreamHost {
-  /** So many bytes more wait for the client; less, when negative. */
+  /** The number of bytes queued for the client changed by `bytes`, which may be negative. */
   onQueued(bytes: number): void;
-  /** The client has taken what cost so many credits, 0 for a part that is too small to count (reader_messages.ts). */
+  /** The client consumed data worth `credits` (reader_messages.ts); 0 for a very small part. */
   onTaken(credits: number): void;
-  /** The client wants no more. */
+  /** The client canceled the stream. */
   onCanceled(): void;
 }
 
-/** See the file's header. */
 export class PendingQuery {
-  /** Names it between the threads; positive, and small enough for a cell of shared memory. */
+  /** Identifies the query between threads. Positive, and fits into a shared memory cell. */
   readonly ticket: number;
-  /** The client's name for it; undefined for what cannot be canceled. */
+  /** The caller's id for the query; undefined if it cannot be canceled. */
   readonly id: number | undefined;
   readonly flags: number;
   readonly timeoutMs: number;
-  /** When it came, on the monotonic clock. */
+  /** Arrival time on the monotonic clock. */
   readonly addedMs: number;
-  /** Bytes are gone from this thread once they were posted: then no other reader can have the query. */
+  /**
+   * A body in bytes is transferred when it is posted, so that query cannot move to another reader.
+   */
   readonly text: BodyText;
   readonly outcome: Promise<QueryOutcome>;
   #settle: {
@@ -60,37 +61,37 @@ export class PendingQuery {
     this.#settle = { resolve, reject };
   }
 
-  /** Whether it goes to a reader that has nothing else to do, as it cannot be taken back. */
+  /** Whether the query needs an idle reader, because it cannot be reassigned once it is posted. */
   get isAlone(): boolean {
     return typeof this.text !== "string";
   }
 
-  /** True from the first piece of a streamed answer on. */
+  /** True once the first chunk of a streamed result has arrived. */
   get isStreaming(): boolean {
     return this.#stream !== undefined;
   }
 
-  /** Bytes of the last piece of a streamed answer: one for each row where those are large. */
+  /** Size of the latest chunk of a streamed result. Large rows get a chunk each. */
   get pieceBytes(): number {
     return this.#pieceBytes;
   }
 
-  /** Bytes of a streamed answer that wait for the client. */
+  /** Bytes of a streamed result that the client has not consumed yet. */
   get untakenBytes(): number {
     return this.#stream?.untakenBytes ?? 0;
   }
 
-  /** The whole answer. */
+  /** Settles the query with its complete result. */
   answer(results: string, index: number): void {
     this.#resolve({ kind: "answer", results, index: logIndex(index) });
   }
 
-  /** It is a write. */
+  /** Settles the query as a write, with the payload to propose. */
   write(payload: Uint8Array): void {
     this.#resolve({ kind: "write", payload });
   }
 
-  /** There will be no answer, or no more of it. */
+  /** Rejects the query, or errors its stream if streaming has begun. */
   fail(error: OperatingError): void {
     if (this.#stream !== undefined) return this.#stream.fail(error);
     if (this.#isSettled) return;
@@ -98,7 +99,7 @@ export class PendingQuery {
     this.#settle.reject(error);
   }
 
-  /** A piece of a large answer; the first one makes it a stream. */
+  /** Adds a chunk of a large result. The first chunk settles the query with a stream. */
   piece(
     bytes: Uint8Array,
     options: { readonly index: number; readonly isLast: boolean; readonly host: StreamHost },
@@ -119,12 +120,12 @@ export class PendingQuery {
   }
 }
 
-/** Pieces between a reader thread, which has few credits, and a client, who takes them one by one. */
+/** Buffers chunks between a reader thread, limited by credits, and the client that reads them. */
 class PieceQueue {
   readonly readable: ReadableStream<Uint8Array>;
   readonly #host: StreamHost;
   #pieces: Uint8Array[] = [];
-  /** What of the first piece has been given to the client. */
+  /** Bytes of the first chunk that the client has already received. */
   #givenBytes = 0;
   #controller: ReadableStreamDefaultController<Uint8Array> | undefined;
   #wake: (() => void) | undefined;
@@ -185,7 +186,8 @@ class PieceQueue {
     }
     const [piece] = this.#pieces;
     if (this.#isEnded || piece === undefined) return;
-    // Given away whole, the memory of a piece would be counted no more while nobody takes it.
+    // Enqueue a chunk in parts. If it were enqueued whole, its memory would no longer be counted
+    // although the client has not consumed it.
     const givenBytes = Math.min(this.#givenBytes + STREAM_PART_BYTES, piece.length);
     const before = this.#givenBytes === 0 ? 0 : creditsOf(this.#givenBytes);
     this.#controller?.enqueue(piece.subarray(this.#givenBytes, givenBytes));

@@ -2,7 +2,7 @@ import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { PendingQuery } from "./pending_query.ts";
 import { creditsOf } from "./reader_messages.ts";
 
-Deno.test("PendingQuery.piece() gives back exactly the credits that a piece cost, however it is cut", async () => {
+Deno.test("PendingQuery.piece() returns exactly the credits that a chunk cost, however it is split", async () => {
   for (const length of [0, 1, 65_535, 300_000, 1_000_000]) {
     const query = new PendingQuery({
       ...{ ticket: 1, id: undefined, flags: 0, timeoutMs: 0, addedMs: 0, text: "" },

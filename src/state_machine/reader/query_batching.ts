@@ -1,25 +1,27 @@
 /**
- * How many queries go to a reader together: a message costs both threads more than a point read does.
- * While queries are quick, some are sent at once although other threads have nothing to do, and a busy
- * thread is sent more only when so many wait. Once they take as long as a message, each goes wherever
- * there is room.
+ * Decides how many queries to send to a reader thread in one message, since a message costs both
+ * threads more than a point read does.
+ *
+ * While queries are fast, several go to one thread even if others are idle, and a busy thread gets
+ * another batch only when enough queries are waiting. Once queries take as long as a message, each
+ * goes to any thread with capacity.
  */
 import { QUERIES_TOGETHER_MIN, QUICK_QUERY_MS } from "../limits.ts";
 
-/** A batch counts for so much in the mean. */
+/** Weight of the latest batch in the moving average. */
 const BATCH_SHARE = 1 / 8;
 
-/** What is known of the queries of one pool. */
+/** Tracks the average query duration of one pool. */
 export class QueryPace {
-  /** Per query, recent ones first; it is not known that they are quick before they were. */
+  /** Moving average of the time per query. Queries are assumed slow until measured. */
   #meanMs = 10 * QUICK_QUERY_MS;
 
-  /** A reader was busy for so long with a batch of so many queries. */
+  /** Records that a reader took `busyMs` for a batch of `count` queries. */
   took(busyMs: number, count: number): void {
     if (count > 0) this.#meanMs += (busyMs / count - this.#meanMs) * BATCH_SHARE;
   }
 
-  /** So many queries at least are worth a message, if there are so many. */
+  /** The minimum batch size that is worth a message, provided that many queries are waiting. */
   get togetherMin(): number {
     return this.#meanMs <= QUICK_QUERY_MS ? QUERIES_TOGETHER_MIN : 1;
   }

@@ -10,7 +10,7 @@ function after(
   return pace.togetherMin;
 }
 
-Deno.test("QueryPace.togetherMin is one until queries have been quick, and again when they no longer are", () => {
+Deno.test("QueryPace.togetherMin is 1 until queries are fast, and again when they become slow", () => {
   const pace = new QueryPace();
   strictEqual(pace.togetherMin, 1);
   const point = after(pace, 40, [0.1, 8]);
@@ -18,7 +18,7 @@ Deno.test("QueryPace.togetherMin is one until queries have been quick, and again
   deepStrictEqual([point, range, after(pace, 40, [0.1, 8])], [8, 1, 8]);
 });
 
-Deno.test("QueryPace.took() of a batch with nothing in it changes nothing", () => {
+Deno.test("QueryPace.took() ignores an empty batch", () => {
   const pace = new QueryPace();
   after(pace, 40, [0.1, 8]);
   strictEqual(after(pace, 40, [100, 0]), 8);

@@ -1,10 +1,11 @@
 /**
- * Runs the statements of one read request on a read-only connection and writes the array of their
- * results (the wire contract, section 6). On `/db/request` it first finds out whether they only read.
+ * Runs the statements of one read request on a read-only connection and writes the JSON array of
+ * their results (wire contract, section 6). For `/db/request` it first determines whether all
+ * statements are reads.
  *
- * Nothing here can change the database: the connection is read-only, statements that would write are
- * not even started, and their error is the wire's.
- * Not here: messages, streams and their credits (reader_worker.ts).
+ * Nothing here can change the database: the connection is read-only, and statements that would
+ * write are not started but get the error that the wire contract specifies. Messages, streaming and
+ * flow control are in reader_worker.ts.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement as RequestStatement } from "../../command/command.ts";
@@ -44,34 +45,46 @@ const CLOSE_BRACKET = 0x5d;
 const READ_KEYWORDS = new Set(["SELECT", "VALUES", "WITH", "EXPLAIN", "PRAGMA", ""]);
 const NO_VALUES: ValueList = { positional: [], named: [], taken: 0 };
 
-/** What the thread around the runner decides. */
+/** Hooks through which the owning thread controls the runner. */
 export interface QueryHost {
-  /** The document has grown; may send it off and clear the writer. @throws {QueryStopped} */
+  /**
+   * Called when the output has grown. The host may send it and clear the writer.
+   * @throws {QueryStopped}
+   */
   onChunk(): void;
-  /** Pieces of the request's document that have been sent off already. */
+  /** Number of chunks of this request's output that have already been sent. */
   readonly sentCount: number;
   /**
-   * Why the request is to end, if it is: the text of the running statement's error.
-   * @throws {QueryStopped} when nobody wants the answer any more.
+   * If the request must stop, returns the error message for the running statement.
+   * @throws {QueryStopped} if the result is no longer wanted.
    */
   stopMessage(): string | undefined;
-  /** SQLite would have needed more than `memoryBytes`. @throws {QueryStopped} when the request may have that elsewhere. */
+  /**
+   * Called when SQLite needed more than `memoryBytes`.
+   * @throws {QueryStopped} if the request can get more memory on another thread.
+   */
   onMemoryRefused?(): void;
-  /** A statement of ours was interrupted. Where only the time does that, it would be so again for ever. @throws {QueryStopped} */
+  /**
+   * Called when an internal statement was interrupted, before it is retried.
+   * @throws {QueryStopped} if interrupts come from a deadline, which would hit every retry too.
+   */
   onOwnInterrupted?(): void;
-  /** Another statement of the request is next. @throws {QueryStopped} when it is not for here. */
+  /**
+   * Called before each further statement of a request.
+   * @throws {QueryStopped} if the request should move to another thread.
+   */
   onNext?(): void;
-  /** What SQLite may take for one request. */
+  /** SQLite's memory limit for one request. */
   readonly memoryBytes: number;
   readonly nowMs: () => number;
 }
 
-/** The request is not wanted any more. */
+/** Thrown to abandon the current request. */
 export class QueryStopped extends Error {
   override readonly name = "QueryStopped";
 }
 
-/** See the file's header. One per reader. */
+/** One instance per reader connection. */
 export class QueryRunner {
   readonly #session: SqlSession;
   readonly #json: JsonWriter;
@@ -82,7 +95,7 @@ export class QueryRunner {
   readonly #foreignKeys: OwnStatement;
   #stateIndex = 0;
   #isSharing = false;
-  /** Made when it is needed: few nodes send changes. */
+  /** Created lazily, because few nodes deliver change events. */
   #changes: ChangeReader | undefined;
 
   constructor(session: SqlSession, json: JsonWriter, host: QueryHost) {
@@ -95,12 +108,14 @@ export class QueryRunner {
     this.#foreignKeys = session.own("SELECT foreign_keys FROM sqlite_dust_state WHERE id=1");
   }
 
-  /** The last entry whose effects the request at hand shows; 0 when that could not be read. */
+  /** The applied index that the current request sees; 0 if it could not be read. */
   get stateIndex(): number {
     return this.#stateIndex;
   }
 
-  /** Whether all statements only read. What does not compile counts as a write (section 6.6). */
+  /**
+   * Whether all statements are reads. One that does not compile counts as a write (section 6.6).
+   */
   isRead(statements: readonly RequestStatement[]): boolean {
     return this.#fenced(() =>
       statements.every(({ sql }, at) => {
@@ -117,11 +132,11 @@ export class QueryRunner {
       } catch (error) {
         if (error instanceof StatementError) return false;
         if (!(error instanceof SqliteError)) throw error;
-        // Too little memory to compile it: as a read it gets that for an answer.
+        // Compiling hit the memory limit. Treat it as a read, which returns that error.
         if (error.extendedCode === ResultCode.NOMEM) return true;
         if (error.class === "fatal") throw error;
         if (error.class !== "interrupted") return false;
-        // Unless it was meant for the query before (rule Q12): then again.
+        // Retry if the interrupt was a stale one, meant for the previous query (Q12).
         if (this.#host.stopMessage() !== undefined) throw deadlineExceeded();
       }
     }
@@ -135,7 +150,7 @@ export class QueryRunner {
     const json = this.#json;
     json.byte(OPEN_BRACKET);
     try {
-      // An error may have ended the one that this request was to share.
+      // An error may have ended the shared read transaction.
       if (this.#session.connection.isAutocommit) this.#beginSnapshot();
       this.#fenced(() => this.#strings(statements, options.format));
     } finally {
@@ -144,7 +159,7 @@ export class QueryRunner {
     json.byte(CLOSE_BRACKET);
   }
 
-  /** All that `work` runs sees one snapshot: taking one costs as much as a point read. */
+  /** Runs `work` in one read transaction, because starting one costs as much as a point read. */
   shareSnapshot<T>(work: () => T): T {
     this.#isSharing = true;
     try {
@@ -156,7 +171,7 @@ export class QueryRunner {
     }
   }
 
-  /** For all of a request, and for the index that it is of. */
+  /** Begins the transaction that covers all statements of a request and its `stateIndex`. */
   #beginSnapshot(): void {
     this.#stateIndex = 0;
     uninterrupted(() => this.#begin.run());
@@ -170,8 +185,9 @@ export class QueryRunner {
   }
 
   /**
-   * Writes what entries have changed, for change data capture; `stateIndex` is how far that goes.
-   * @throws {OperatingError} when it cannot be read now. @throws {QueryStopped}
+   * Writes change events for change data capture. `stateIndex` is then the last entry covered.
+   * @throws {OperatingError} if they cannot be read now.
+   * @throws {QueryStopped}
    */
   changes(request: ChangesRequest, isWanted: (table: string) => boolean): void {
     for (;;) {
@@ -183,9 +199,9 @@ export class QueryRunner {
       } catch (error) {
         const message = this.#messageOf(error, "");
         if (message !== undefined) {
-          throw new OperatingError("overloaded", `Cannot read changes: ${message}`);
+          throw new OperatingError("overloaded", `Cannot read change events: ${message}`);
         }
-        // The interrupt was meant for the query before (rule Q12): again.
+        // A stale interrupt, meant for the previous query (Q12): retry.
       }
     }
   }
@@ -193,7 +209,7 @@ export class QueryRunner {
   #strings(statements: readonly RequestStatement[], format: ResultFormat): void {
     let isFirst = true;
     for (const statement of statements) {
-      // The empty string has no result; blanks and comments have one (section 5.5).
+      // An empty string has no result, but whitespace and comments have one (section 5.5).
       if (statement.sql === "") continue;
       if (!isFirst) {
         this.#json.byte(COMMA);
@@ -205,7 +221,10 @@ export class QueryRunner {
     }
   }
 
-  /** Runs a client's statements; those of ours must not fail for want of memory that they have taken. */
+  /**
+   * Runs client statements under the memory limit. It is lifted afterwards, so that internal
+   * statements do not fail because of memory that client statements have used.
+   */
   #fenced<T>(work: () => T): T {
     const { library } = this.#session.connection;
     fenceMemory(library, this.#host.memoryBytes, {
@@ -213,7 +232,7 @@ export class QueryRunner {
     });
     try {
       const result = work();
-      // Not all of SQLite says NOMEM: the check of a full-text index calls that one malformed.
+      // SQLite does not always report NOMEM: a full-text check reports a malformed index instead.
       if (hasMetFence(library)) this.#host.onMemoryRefused?.();
       return result;
     } finally {
@@ -225,13 +244,13 @@ export class QueryRunner {
     try {
       return this.#numberOf(this.#applied);
     } catch (error) {
-      // What hinders this hinders the statements too, and is their answer.
+      // The client's statements will hit the same error and return it as their result.
       if (error instanceof SqliteError && error.class !== "fatal") return 0;
       throw error;
     }
   }
 
-  /** One string, one result. */
+  /** Writes the single result of one SQL string. */
   #string(request: RequestStatement, format: ResultFormat): void {
     const json = this.#json;
     for (;;) {
@@ -241,7 +260,7 @@ export class QueryRunner {
         return this.#result(request, format);
       } catch (error) {
         const message = this.#messageOf(error, request.sql);
-        // In other words than its own it is no error of SQLite's any more.
+        // If the message was replaced, SQLite's error code no longer applies.
         const code = error instanceof Error && error.message === message
           ? codeOf(error)
           : undefined;
@@ -253,7 +272,7 @@ export class QueryRunner {
         if (message !== undefined) {
           return json.raw(errorResult(message, format, { isQuery: true, code }));
         }
-        // The interrupt was meant for the query before (rule Q12), and nobody has seen any of this one: again.
+        // A stale interrupt, meant for the previous query (Q12), and no output was sent yet: retry.
       }
     }
   }
@@ -276,7 +295,7 @@ export class QueryRunner {
     }
   }
 
-  /** A string of several statements: all are compiled, only the last is run (section 6.2). */
+  /** Compiles all statements of a multi-statement string but runs only the last (section 6.2). */
   #last(
     sql: string,
     first: {
@@ -296,7 +315,7 @@ export class QueryRunner {
         from = tail;
         if (statement === undefined) break;
         assertReading(last, this.#session.facts(last));
-        // Each takes its own values, whether it is run or not.
+        // Each statement consumes its parameters, whether or not it runs.
         bindValues(last, this.#session.facts(last), values);
         if (last !== first.statement) last.finalize();
         last = statement;
@@ -314,7 +333,7 @@ export class QueryRunner {
   ): void {
     assertReading(statement, facts);
     bindValues(statement, facts, run.values);
-    // Transaction control means nothing between reads of a pool (section 6.5).
+    // Transaction control has no effect on pooled reads (section 6.5).
     if (facts.control !== undefined) return this.#json.raw(emptyResult(run.format));
     if (facts.pragma?.name === "foreign_keys") this.#showForeignKeys();
     const { nowMs } = this.#host;
@@ -326,13 +345,16 @@ export class QueryRunner {
     writeRows(this.#json, statement, { format: run.format, sink });
   }
 
-  /** The pragma answers for its connection, and the setting is the log's: it may have changed since this one was opened. */
+  /**
+   * Updates this connection's `foreign_keys` flag, which is what the pragma reports. The replicated
+   * setting may have changed since the connection was opened.
+   */
   #showForeignKeys(): void {
     const foreignKeys = this.#numberOf(this.#foreignKeys) === 1;
     setSwitches(this.#session.connection, { foreignKeys });
   }
 
-  /** It may have to be compiled anew, with all that the schema says. */
+  /** Runs an internal query. It may need recompiling, which reloads the whole schema. */
   #numberOf(statement: OwnStatement): number {
     return uninterrupted(() => statement.number(), () => this.#host.onOwnInterrupted?.());
   }
@@ -363,7 +385,7 @@ export class QueryRunner {
     return true;
   }
 
-  /** @returns the statement's error, or undefined when it was interrupted for no reason of its own. */
+  /** @returns the statement's error message, or undefined after a stale interrupt. */
   #messageOf(error: unknown, sql: string): string | undefined {
     if (error instanceof StatementError) return error.message;
     if (!(error instanceof SqliteError)) throw error;
@@ -377,7 +399,7 @@ export class QueryRunner {
       case "busy":
         return error.message;
       default:
-        // A query may ask for more memory than there is; that is no fault of the file.
+        // A query may need more memory than is available. That does not mean the file is corrupt.
         if (error.extendedCode !== ResultCode.NOMEM) throw sqliteFailed("read", error);
         return error.message;
     }
@@ -385,8 +407,8 @@ export class QueryRunner {
 }
 
 /**
- * Runs a statement of ours until no interrupt hits it: those are meant for a client's (rule Q12), and
- * each ends what runs at that moment only.
+ * Retries an internal statement until it is not interrupted. Interrupts are meant for client
+ * statements, but hit whichever statement is running at that moment (stale interrupts, Q12).
  */
 function uninterrupted<T>(work: () => T, onInterrupted?: () => void): T {
   for (;;) {
@@ -399,23 +421,26 @@ function uninterrupted<T>(work: () => T, onInterrupted?: () => void): T {
   }
 }
 
-/** EXPLAIN of a write reads; so do pragmas without a value, whatever SQLite thinks of them. */
+/** EXPLAIN of a write is a read. So is a pragma without a value, whatever SQLite reports for it. */
 function isReading(statement: Statement, facts: StatementFacts): boolean {
   if (statement.explain !== 0) return true;
   const { pragma } = facts;
   if (pragma === undefined) return statement.isReadonly;
   if (pragma.value === undefined) return true;
-  // A replicated setting is set through the log.
+  // `foreign_keys` is a replicated setting, so setting it must go through the log.
   return statement.isReadonly && pragma.name !== "foreign_keys";
 }
 
-/** Pragmas are left to SQLite: it refuses those that write. @throws {StatementError} */
+/**
+ * Refuses a write. Pragmas are left to SQLite, which refuses those that write.
+ * @throws {StatementError}
+ */
 function assertReading(statement: Statement, facts: StatementFacts): void {
   if (statement.isReadonly || statement.explain !== 0 || facts.pragma !== undefined) return;
   throw new StatementError(WRITE_REFUSED);
 }
 
-/** What the authorizer refuses is answered like any other write, if it is one. */
+/** Whether the authorizer denied a write, which then gets the same error as any other write. */
 function isRefusedWrite(error: SqliteError, sql: string): boolean {
   if ((error.extendedCode & 0xff) !== ResultCode.AUTH) return false;
   const keyword = /^[\s;]*([a-z]+)/i.exec(sql)?.[1]?.toUpperCase() ?? "";
@@ -423,5 +448,5 @@ function isRefusedWrite(error: SqliteError, sql: string): boolean {
 }
 
 function interruptedMidway(): OperatingError {
-  return new OperatingError("internal", "Cannot finish the answer: the query was interrupted");
+  return new OperatingError("internal", "Cannot finish the response: the query was interrupted");
 }

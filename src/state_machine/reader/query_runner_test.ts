@@ -1,6 +1,6 @@
 /**
- * Reads on one connection (the wire contract, section 6): what they answer, what they refuse, what
- * counts as a write on `/db/request`.
+ * Tests reads on one connection (wire contract, section 6): their results, the statements that are
+ * refused, and what counts as a write on `/db/request`.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { FORMAT, WRITE_REFUSED } from "../../command/request.ts";
@@ -23,9 +23,9 @@ class ReadTest implements Disposable {
   readonly #session: ReturnType<typeof openReader>;
   readonly #json = new JsonWriter();
   readonly #runner: QueryRunner;
-  /** Sizes of what was sent off before the end. */
+  /** Sizes of the chunks sent before the end of the result. */
   readonly chunks: number[] = [];
-  /** What the host says when a statement is interrupted. */
+  /** The message that the host returns when a statement is interrupted. */
   stopMessage: string | undefined = undefined;
 
   constructor() {
@@ -65,7 +65,7 @@ class ReadTest implements Disposable {
     return this.#runner.isRead(parseStatements({ kind: "json", text: JSON.stringify(sql) }));
   }
 
-  /** Does something once, in the middle of the next statement that runs long enough. */
+  /** Runs `work` once, during the next statement that runs long enough. */
   whileRunning(work: () => void): void {
     let isDue = true;
     setProgressHandler(this.#session.connection, 1000, () => {
@@ -99,7 +99,7 @@ class ReadTest implements Disposable {
 const FOO =
   '{"columns":["id","name"],"types":["integer","text"],"values":[[1,"fiona"],[2,"declan"]]}';
 
-Deno.test("Queries answer as the wire has it, one result for each statement", () => {
+Deno.test("Queries return one result per statement, as the wire contract specifies", () => {
   using test = new ReadTest();
   strictEqual(test.sql("SELECT * FROM foo"), `[${FOO}]`);
   strictEqual(
@@ -125,7 +125,7 @@ Deno.test("Queries answer as the wire has it, one result for each statement", ()
   );
 });
 
-Deno.test("A reader that is open goes by new statistics at once (Q5)", () => {
+Deno.test("An open reader uses new statistics immediately (Q5)", () => {
   using test = new ReadTest();
   const plan = "EXPLAIN QUERY PLAN SELECT * FROM t WHERE a=1 AND b=1";
   test.writer.run([
@@ -140,7 +140,7 @@ Deno.test("A reader that is open goes by new statistics at once (Q5)", () => {
   match(test.sql(plan), /USING INDEX by_a/);
 });
 
-Deno.test("Of several statements in a string the last is run, trailing blanks aside (6.2)", () => {
+Deno.test("Only the last statement of a string is run, ignoring trailing whitespace (6.2)", () => {
   using test = new ReadTest();
   strictEqual(
     test.sql("SELECT 1 AS a; SELECT 2 AS b"),
@@ -161,7 +161,7 @@ Deno.test("Of several statements in a string the last is run, trailing blanks as
   strictEqual(test.sql("SELECT 1; SELECT * FROM bar"), '[{"error":"no such table: bar"}]');
 });
 
-Deno.test("A write on the query path gets the wire's error and changes nothing (6.9, X3)", () => {
+Deno.test("A write on the query path gets the specified error and changes nothing (6.9, X3)", () => {
   using test = new ReadTest();
   const writes = [
     "INSERT INTO foo VALUES(9, 'x')",
@@ -181,7 +181,7 @@ Deno.test("A write on the query path gets the wire's error and changes nothing (
   strictEqual(test.sql("SELECT * FROM foo"), `[${FOO}]`);
 });
 
-Deno.test("Reads may see facts about the node, and nothing that would stay behind", () => {
+Deno.test("Reads may see node-local information but cannot leave connection state behind", () => {
   using test = new ReadTest();
   strictEqual(
     test.sql("PRAGMA journal_mode"),
@@ -211,7 +211,7 @@ Deno.test("Reads may see facts about the node, and nothing that would stay behin
   ok(!test.isInTransaction);
 });
 
-Deno.test("Reads show whether foreign keys are enforced now, not when the node was started", () => {
+Deno.test("Reads report the current foreign key setting, not the one at startup", () => {
   using test = new ReadTest();
   const answer = (value: number): string =>
     `[{"columns":["foreign_keys"],"types":["integer"],"values":[[${value}]]}]`;
@@ -222,9 +222,9 @@ Deno.test("Reads show whether foreign keys are enforced now, not when the node w
   }
 });
 
-Deno.test("What clients ask and set when they connect does no harm, and fails no connection", () => {
+Deno.test("Statements that clients send when they connect are harmless and succeed", () => {
   using test = new ReadTest();
-  // SQLAlchemy looks in both places whether a table exists before it creates one.
+  // SQLAlchemy checks both schemas for a table before it creates one.
   for (const schema of ["main", "temp"]) {
     match(test.sql(`PRAGMA ${schema}.table_info("no one")`), /"columns":\["cid","name"/, schema);
   }
@@ -242,16 +242,16 @@ Deno.test("What clients ask and set when they connect does no harm, and fails no
   strictEqual(test.sql("PRAGMA temp.user_version=5"), `[{"error":"${WRITE_REFUSED}"}]`);
 });
 
-Deno.test("A client's table may have a name like those of pragmas", () => {
+Deno.test("A user table may be named like a pragma function", () => {
   using test = new ReadTest();
   test.writer.run(["CREATE TABLE pragma_notes(a)", "INSERT INTO pragma_notes VALUES(1)"]);
   doesNotMatch(test.writer.run(["UPDATE pragma_notes SET a=a+1"]), /error/);
   match(test.sql("SELECT a FROM pragma_notes"), /"values":\[\[2\]\]/);
 });
 
-Deno.test("QueryRunner keeps no EXPLAIN, which does not notice that its table is gone", () => {
+Deno.test("QueryRunner does not cache EXPLAIN, which would not notice a dropped table", () => {
   using test = new ReadTest();
-  // The plain one would read the name of a table from memory that was freed.
+  // A cached plain EXPLAIN would read the table name from freed memory.
   for (const kind of ["EXPLAIN QUERY PLAN", "EXPLAIN"]) {
     test.writer.run(["CREATE TABLE bar(a)"]);
     test.sql("SELECT * FROM foo");
@@ -262,7 +262,7 @@ Deno.test("QueryRunner keeps no EXPLAIN, which does not notice that its table is
   }
 });
 
-Deno.test("Tables of ours are hidden from reads (Q7, 19.5)", () => {
+Deno.test("System tables are hidden from reads (Q7, 19.5)", () => {
   using test = new ReadTest();
   strictEqual(
     test.sql("SELECT * FROM sqlite_master"),
@@ -274,7 +274,7 @@ Deno.test("Tables of ours are hidden from reads (Q7, 19.5)", () => {
       "SELECT name FROM sqlite_schema WHERE type='table'",
       "SELECT tbl_name AS name FROM main.sqlite_master",
       "SELECT name FROM (SELECT name FROM sqlite_master)",
-      // Rails asks like this.
+      // Rails sends this query.
       "SELECT name FROM pragma_table_list WHERE schema <> 'temp' AND type IN ('table') " +
       "AND name NOT IN ('sqlite_sequence', 'sqlite_schema')",
       "SELECT l.name AS t FROM pragma_table_list l WHERE name NOT IN ('sqlite_schema', 'sqlite_temp_schema')",
@@ -287,7 +287,7 @@ Deno.test("Tables of ours are hidden from reads (Q7, 19.5)", () => {
 });
 
 Deno.test({
-  name: "Tables of ours do not count in the schema either: an empty database is seen to be empty",
+  name: "System tables are not counted in the schema, so an empty database looks empty",
   ignore: testLibraryLocation().origin === "system",
   fn(): void {
     using test = new ReadTest();
@@ -317,7 +317,7 @@ Deno.test({
   },
 });
 
-Deno.test("New columns show after the writer has added them (6.1)", () => {
+Deno.test("New columns are visible after the writer has added them (6.1)", () => {
   using test = new ReadTest();
   test.sql("SELECT * FROM foo");
   test.writer.run(["ALTER TABLE foo ADD COLUMN age DEFAULT 7"]);
@@ -338,7 +338,7 @@ Deno.test("All statements see one snapshot, whose index is known, and all run af
   strictEqual(test.stateIndex, 3);
 });
 
-Deno.test("A request reads one state and names its index, whatever is written while it runs", () => {
+Deno.test("A request sees one state and reports its index, despite concurrent writes", () => {
   using test = new ReadTest();
   test.whileRunning(() => test.writer.run(["INSERT INTO foo VALUES(3, 'x')"]));
   const long = "SELECT count(*) AS n FROM foo a, foo b, foo c, foo d, foo e, foo f, foo g, foo h";
@@ -351,7 +351,7 @@ Deno.test("A request reads one state and names its index, whatever is written wh
   strictEqual(test.stateIndex, 3);
 });
 
-Deno.test("isRead() goes by what SQLite says of every statement (6.6)", () => {
+Deno.test("isRead() uses SQLite's classification of every statement (6.6)", () => {
   using test = new ReadTest();
   const reads = [
     "SELECT * FROM foo",
@@ -381,7 +381,7 @@ Deno.test("isRead() goes by what SQLite says of every statement (6.6)", () => {
   ok(!test.isRead("SELECT 1", "DELETE FROM foo"));
 });
 
-Deno.test("A query that wants more memory than it may take fails its statement only (L5)", () => {
+Deno.test("A query that exceeds its memory limit fails only its statement (L5)", () => {
   using test = new ReadTest();
   const sort = (rows: number): string =>
     `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT ${rows})
@@ -396,7 +396,7 @@ Deno.test("A query that wants more memory than it may take fails its statement o
   strictEqual(test.query(JSON.stringify([sort(5)])), `[${few}]`);
 });
 
-Deno.test("A query that nests too deep for the stack fails its statement only: it ended the process", () => {
+Deno.test("A query nested too deeply for the stack fails only its statement, not the process", () => {
   using test = new ReadTest();
   const few = '{"columns":["a"],"types":["integer"],"values":[[1],[2],[2]]}';
   const sent = JSON.stringify([nestedQuery(200), nestedQuery(5000), nestedQuery(200)]);
@@ -404,7 +404,7 @@ Deno.test("A query that nests too deep for the stack fails its statement only: i
   ok(test.isRead(nestedQuery(5000)));
 });
 
-Deno.test("A year that cannot be shown fails its statement only", () => {
+Deno.test("A year that cannot be encoded fails only its statement", () => {
   using test = new ReadTest();
   test.writer.run(["CREATE TABLE t(d DATETIME)", "INSERT INTO t VALUES(1), (9e11)"]);
   strictEqual(
@@ -414,7 +414,7 @@ Deno.test("A year that cannot be shown fails its statement only", () => {
   );
 });
 
-Deno.test("An interrupt that was meant for another query is not an answer: it is run again (Q12)", () => {
+Deno.test("A query hit by an interrupt meant for another query is retried (Q12)", () => {
   using test = new ReadTest();
   const count =
     "SELECT count(*) AS n FROM foo a, foo b, foo c, foo d, foo e, foo f, foo g, foo h, foo i";
@@ -425,7 +425,7 @@ Deno.test("An interrupt that was meant for another query is not an answer: it is
   strictEqual(test.sql(count), '[{"error":"query timeout"}]');
 });
 
-Deno.test("Results of many statements leave as they come: in one text, all together could have no more than 256 MB", () => {
+Deno.test("Results of many statements are streamed, so their total is not limited to 256 MB", () => {
   using test = new ReadTest();
   const rest = test.query(JSON.stringify(Array(10).fill("SELECT printf('%040000d', 1)")));
   deepStrictEqual(test.chunks.length, 5);

@@ -1,67 +1,65 @@
 /**
- * A gate in shared memory before each read (rule D3): the writer closes it when the `-wal` has grown
- * too large, because a checkpoint can only empty it while nobody reads. Readers that are under way are
- * not touched; those that come wait.
+ * A flag in shared memory that each read checks before it starts; it enforces the WAL size limit
+ * (D3). The writer closes the gate when the WAL has grown too large, because a checkpoint can
+ * truncate the WAL only while no read is running. Running reads are unaffected, and new ones wait.
  *
- * Beside it stands whether a digest of the whole state is being taken: that one reader must get to its end, so
- * the `-wal` may grow further meanwhile. And how many copies of it are being made: nothing ends those early, so no
- * read waits for them.
+ * The same memory holds two more values. One tells whether a digest of the whole database is
+ * running: that read must be able to finish, so the WAL may grow further meanwhile. The other
+ * counts running copies of the database: they cannot be interrupted, so reads are not made to wait
+ * for them.
  */
 
 const OPEN = 0;
 const CLOSED = 1;
 
-/** One view of the gate; each thread makes its own over the same memory. */
+/** A view of the gate. Each thread creates its own over the same shared memory. */
 export class ReadGate {
-  /** Whether the gate is closed, whether a digest is under way, and how many copies are. */
+  /** Three cells: gate closed, digest running, number of running copies. */
   readonly #state: Int32Array<SharedArrayBuffer>;
 
   constructor(memory: SharedArrayBuffer) {
     this.#state = new Int32Array(memory);
   }
 
-  /** Memory for a gate, open. */
+  /** Allocates the shared memory for an open gate. */
   static allocate(): SharedArrayBuffer {
     return new SharedArrayBuffer(12);
   }
 
-  /** Reads that come from now on wait. */
+  /** Makes new reads wait. */
   close(): void {
     Atomics.store(this.#state, 0, CLOSED);
   }
 
-  /** Reads go on. */
+  /** Wakes the waiting reads. */
   open(): void {
     Atomics.store(this.#state, 0, OPEN);
     Atomics.notify(this.#state, 0);
   }
 
-  /** Whether reads that come now would wait. */
   get isClosed(): boolean {
     return Atomics.load(this.#state, 0) === CLOSED;
   }
 
-  /** A digest of the whole state is under way, or is no more. */
+  /** Records whether a digest of the whole database is running. */
   setDigesting({ isDigesting }: { readonly isDigesting: boolean }): void {
     Atomics.store(this.#state, 1, isDigesting ? 1 : 0);
   }
 
-  /** Whether a digest of the whole state is under way. */
   get isDigesting(): boolean {
     return Atomics.load(this.#state, 1) === 1;
   }
 
-  /** The whole state is being copied from now on. */
+  /** Records that a copy of the whole database has started. */
   beginCopy(): void {
     Atomics.add(this.#state, 2, 1);
   }
 
-  /** A copy that was begun is being made no more. */
+  /** Records that a copy has finished or failed. */
   endCopy(): void {
     Atomics.sub(this.#state, 2, 1);
   }
 
-  /** The whole state is being copied. */
   get isCopying(): boolean {
     return Atomics.load(this.#state, 2) > 0;
   }

@@ -1,6 +1,6 @@
 /**
- * A read-only connection and how it is set up: the same functions, limits and allow-list as the
- * writer's, but with the real clock, and with facts about this node allowed.
+ * Opens and configures a read-only connection. It has the same functions, limits and allow-list as
+ * the writer's, but uses the real clock and may read node-local information.
  */
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -15,11 +15,14 @@ import { SqlSession } from "../sql/sql_session.ts";
 interface ReaderOptions {
   readonly path: string;
   readonly foreignKeys: boolean;
-  /** For short reads: looked at all the time, also while the schema is read. */
+  /** For short reads: a progress handler that is polled constantly, even while the schema loads. */
   readonly mayGoOn?: ProgressHandler;
 }
 
-/** Opens a session for reads. Close its connection in the end. @throws {SqliteError} */
+/**
+ * Opens a session for reads. The caller must close its connection.
+ * @throws {SqliteError}
+ */
 export function openReader(library: Library, options: ReaderOptions): SqlSession {
   const connection = Connection.open(library, {
     path: options.path,
@@ -45,7 +48,7 @@ function setUp(connection: Connection, options: ReaderOptions): SqlSession {
   setSwitches(connection, {
     foreignKeys: options.foreignKeys,
     defensive: true,
-    // As in writes.
+    // The same setting as on the writer's connection.
     trustedSchema: extensions !== NO_EXTENSIONS,
     noCheckpointOnClose: true,
     doubleQuotedStringsInDml: true,

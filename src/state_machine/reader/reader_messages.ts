@@ -1,9 +1,10 @@
 /**
- * What the main thread and a reader thread say to each other, and the memory that they share.
+ * Messages and shared memory between the main thread and a reader thread.
  *
- * Queries come in batches, flat, because a message costs more than a point read. Answers of a batch
- * come back together, as one string and a table of lengths, but for what is rare: failures of whole
- * requests, requests that turn out to be writes, and large results, which come in pieces.
+ * Queries are sent in batches, as flat lists, because a message costs more than a point read. The
+ * results of a batch return together, as one string and a table of lengths. Rare cases have their
+ * own messages: requests that fail as a whole, requests that turn out to be writes, and large
+ * results, which are sent in chunks.
  */
 import { type ErrorCode, OperatingError } from "../../base/errors.ts";
 import type { BodyText } from "../../command/request.ts";
@@ -13,30 +14,30 @@ import { STREAM_CHUNK_BYTES } from "../limits.ts";
 
 /** Cells of the shared memory, one Int32 each. */
 export const CELL = {
-  /** Ticket of the query that runs now, 0 for none (rule Q12). Written by the reader. */
+  /** Ticket of the running query, 0 for none (for stale interrupts, Q12). Written by the reader. */
   current: 0,
-  /** Ticket of the query that is to end, and why (`STOP`). Written by the main thread. */
+  /** Ticket of the query to stop, and the reason (`STOP`). Written by the main thread. */
   stopped: 1,
   stopReason: 2,
-  /** What of a stream may still be sent, as `creditsOf` counts. The main thread adds, the reader takes. */
+  /** Flow control credits of a stream (`creditsOf`). The main thread adds, the reader spends. */
   credits: 3,
 } as const;
 export const CELL_COUNT = 4;
 
-/** What a piece of a stream costs: names of columns can make one some MB long. */
+/** The credits that a chunk costs. Long column names can make one chunk several megabytes. */
 export function creditsOf(pieceBytes: number): number {
   return Math.max(1, Math.floor(pieceBytes / STREAM_CHUNK_BYTES));
 }
 
-/** The time of a query was over before any of it was run. */
+/** The error for a query that timed out before it started. */
 export function deadlineExceeded(): OperatingError {
   return new OperatingError("timeout", "context deadline exceeded");
 }
 
-/** Why a query is ended. */
+/** Reasons to stop a query. */
 export const STOP = { timeout: 1, canceled: 2, inTheWay: 3 } as const;
 
-/** Bits of a query's flags; the result's format stands above them. */
+/** Bits of a query's flags. The result format occupies the higher bits. */
 export const QUERY_FLAG = {
   isSql: 1,
   transaction: 2,
@@ -48,7 +49,7 @@ export const QUERY_FLAG = {
 } as const;
 export const FORMAT_SHIFT = 8;
 
-/** Members of the flat list for each query. */
+/** Number of elements per query in the flat list. */
 export const QUERY_FIELDS = 4;
 
 /** To a reader. */
@@ -61,22 +62,22 @@ export type ReaderRequest =
     readonly cells: SharedArrayBuffer;
     readonly gate: SharedArrayBuffer;
   }
-  /** For each query: ticket, flags, timeout in milliseconds, the body's text, transferred when it is bytes. */
+  /** For each query: ticket, flags, timeout in milliseconds, and body (transferred if bytes). */
   | { readonly kind: "queries"; readonly list: readonly (number | BodyText)[] }
   | { readonly kind: "close" };
 
 /** From a reader. */
 export type ReaderReply =
-  /** `address` is the connection's, for `interruptConnection`, until `closed`. */
+  /** `address` identifies the connection for `interruptConnection`. It is valid until `closed`. */
   | { readonly kind: "opened"; readonly address: bigint }
   | {
     readonly kind: "answers";
     readonly tickets: readonly number[];
     readonly lengths: readonly number[];
-    /** For each the last entry whose effects it shows. */
+    /** For each query, the applied index that it saw. */
     readonly indexes: readonly number[];
     readonly text: string;
-    /** How long all of the batch has taken, in milliseconds; undefined while it is not at its end. */
+    /** Duration of the whole batch in milliseconds; undefined if the batch is not finished. */
     readonly batchMs: number | undefined;
   }
   | {

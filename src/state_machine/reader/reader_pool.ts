@@ -1,12 +1,14 @@
 /**
- * Gives queries to reader threads, in batches, and their answers back.
+ * Dispatches queries to reader threads in batches and returns their results.
  *
- * Threads are started when they are needed. One that has been busy with the same batch for a while is
- * held up by a long query: what waits behind that query is given to another thread, at need to an extra
- * one, and whoever answers first counts. Queues are bounded: full means refuse now.
+ * Threads start on demand. A thread that stays on one query for a while is considered blocked: the
+ * queries behind that one are reassigned to another thread, an extra one if necessary, and the
+ * first result to arrive wins. Queues are bounded, and a query is rejected immediately when they
+ * are full.
  *
- * The last thread that there may be is the express: while long queries have all others, it is for short ones. One that
- * turns out to be long gives way there, and begins anew on another thread, when one is free.
+ * The last thread that the limit allows is the express thread. It serves short queries while long
+ * ones occupy all other threads. A query that turns out to be long is preempted there and restarts
+ * on another thread when one is free.
  */
 import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -49,38 +51,42 @@ import { type ReaderSetup, ReaderThread } from "./reader_thread.ts";
 const CLOSE_POLL_MS = 2;
 const TICKET_MAX = 0x7fff_ffff;
 
-/** What the pool is made of. */
 export interface ReaderPoolOptions {
   readonly setup: ReaderSetup;
-  /** Threads in normal times, at least 1. */
+  /** Number of threads under normal load; at least 1. */
   readonly readers: number;
   readonly clock: Clock;
-  /** What a thread needs while it starts. */
+  /** Lends the file descriptors that a starting thread needs. */
   readonly files: FileReserve;
   readonly onFatal: (error: Error) => void;
 }
 
-/** See the file's header. One per state machine, on the main thread. */
+/** One instance per state machine, on the main thread. */
 export class ReaderPool {
   readonly #options: ReaderPoolOptions;
   readonly #threads: ReaderThread[] = [];
   readonly #pace = new QueryPace();
   readonly #waiting: PendingQuery[] = [];
-  /** What the express is not for. */
+  /** Waiting queries that must not run on the express thread. */
   readonly #long: PendingQuery[] = [];
-  /** Every query that is not settled, by ticket; streams until their end. */
+  /** All unsettled queries by ticket. A streaming query stays until its last chunk. */
   readonly #byTicket = new InFlightMap<PendingQuery>();
   readonly #byId = new InFlightMap<PendingQuery>();
-  /** Which thread a query was given to last; none for those that wait. */
+  /** The thread that each query was last assigned to. Waiting queries have no entry. */
   readonly #owners = new InFlightMap<ReaderThread>();
-  /** On which thread a query gave way: what that one says of it does not count, also once it has begun elsewhere. */
+  /**
+   * The thread on which a query was preempted. Its replies for that query are ignored, even after
+   * the query has restarted elsewhere.
+   */
   readonly #left = new InFlightMap<ReaderThread>();
   readonly #deadlines = new InFlightMap<Timer>();
-  /** Stops that did not find their query running yet. */
+  /** Pending stop requests (ticket to reason), for queries that may not be running yet. */
   readonly #stops = new Map<number, number>();
-  /** One thread more, for the bodies of writes: long queries may have all others. Made when it is needed. */
+  /**
+   * An extra thread, created lazily, that encodes write bodies: long queries may occupy all others.
+   */
   #encoders: ReaderPool | undefined;
-  /** Streams of which clients have something to take, also when their query has ended; and how many bytes. */
+  /** Streams with unconsumed data, including those of finished queries, and their total bytes. */
   readonly #untaken = new InFlightMap<PendingQuery>();
   #queuedBytes = 0;
   #nextTicket = 1;
@@ -93,12 +99,12 @@ export class ReaderPool {
     this.#options = options;
   }
 
-  /** Threads that run. */
+  /** Number of running threads. */
   get readers(): number {
     return this.#threads.length;
   }
 
-  /** Queries without an answer. */
+  /** Number of unfinished queries. */
   get inFlight(): number {
     return this.#byTicket.size;
   }
@@ -115,13 +121,13 @@ export class ReaderPool {
     return this.#add({ id, flags, timeoutMs, text: body.text });
   }
 
-  /** Reads what entries have changed (system_tables/cdc_reader.ts). */
+  /** Reads change events (system_tables/cdc_reader.ts). */
   changes(request: ChangesRequest): Promise<QueryOutcome> {
     const text = JSON.stringify(request);
     return this.#add({ id: undefined, flags: QUERY_FLAG.changes, timeoutMs: 0, text });
   }
 
-  /** Parses a body to the payload of a log entry; undefined when there is nothing to run. */
+  /** Encodes a request body as the payload of a log entry; undefined if there is nothing to run. */
   async encode(options: {
     readonly body: RequestBody;
     readonly transaction: boolean;
@@ -136,17 +142,17 @@ export class ReaderPool {
     this.#encoders ??= new ReaderPool({ ...this.#options, readers: 1 });
     const query = { id: undefined, flags, timeoutMs, text: options.body.text };
     const outcome = await this.#encoders.#add(query);
-    assert(outcome.kind === "write", "ReaderPool: encoding gave an answer");
+    assert(outcome.kind === "write", "ReaderPool: encoding returned a query result");
     return outcome.payload.length === 0 ? undefined : outcome.payload;
   }
 
-  /** Ends a query whose client is gone; unknown ids are ignored. */
+  /** Cancels a query whose client has disconnected. Unknown ids are ignored. */
   cancel(id: number): void {
     const query = this.#byId.get(id);
     if (query !== undefined) this.#stop(query, STOP.canceled);
   }
 
-  /** Ends the reads that have held up the `-wal` for so long that it cannot be emptied (rule D3). */
+  /** Interrupts the reads that have blocked a WAL checkpoint for too long (WAL size limit, D3). */
   interruptOldest(): void {
     for (const thread of this.#threads) {
       const query = this.#byTicket.get(thread.currentTicket);
@@ -156,7 +162,7 @@ export class ReaderPool {
     }
   }
 
-  /** Waits until all is answered, unless that takes long. There must come no more. */
+  /** Waits up to READS_FINISH_MS_MAX for all queries to finish. The caller must add no new ones. */
   async finish(): Promise<void> {
     const { clock } = this.#options;
     const untilMs = clock.monotonicMs() + READS_FINISH_MS_MAX;
@@ -165,16 +171,16 @@ export class ReaderPool {
     }
   }
 
-  /** Ends what is under way and closes all connections. */
+  /** Aborts the queries in flight and closes all connections. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
     for (const query of this.#byTicket.items()) {
-      // First, as it is no client that ends it: what is not ready may be tried again.
+      // Fail it before stopping it, so that the client gets a retryable error, not `canceled`.
       query.fail(new OperatingError("not_ready", "store not open"));
       this.#stop(query, STOP.canceled);
     }
-    // A connection can only be interrupted until it is told to close (rule Q12): first all must end.
+    // A connection cannot be interrupted once it is told to close (Q12), so stop all queries first.
     while (this.#threads.some(({ batches }) => batches.length > 0)) {
       for (const thread of this.#threads) thread.stop(thread.currentTicket, STOP.canceled);
       await this.#options.clock.sleep(CLOSE_POLL_MS);
@@ -191,7 +197,7 @@ export class ReaderPool {
   }): Promise<QueryOutcome> {
     this.#assertOpen();
     if (this.#waiting.length + this.#long.length >= QUERIES_WAITING_MAX) {
-      throw new OperatingError("overloaded", "Cannot take query: too many are waiting");
+      throw new OperatingError("overloaded", "Query rejected: too many queries are waiting");
     }
     const ticket = this.#nextTicket;
     this.#nextTicket = ticket === TICKET_MAX ? 1 : ticket + 1;
@@ -212,7 +218,7 @@ export class ReaderPool {
     return query.outcome;
   }
 
-  /** Whether there are queries that no thread has. */
+  /** Whether any query is waiting for a thread. */
   get #isWaitedFor(): boolean {
     return this.#waiting.length + this.#long.length > 0;
   }
@@ -221,7 +227,7 @@ export class ReaderPool {
     if (this.#isClosed) throw new OperatingError("not_ready", "store not open");
   }
 
-  /** What comes in one turn of the loop goes out together. */
+  /** Batches the queries that arrive in one turn of the event loop. */
   #flushSoon(): void {
     if (this.#isFlushing) return;
     this.#isFlushing = true;
@@ -233,7 +239,7 @@ export class ReaderPool {
 
   #flush(): void {
     if (this.#isClosed) return;
-    // What more of them answer would take memory as well, and nobody else bounds how many clients are slow.
+    // Backpressure: more results would use more memory, and nothing else limits slow clients.
     if (this.#queuedBytes < STREAM_QUEUED_BYTES_MAX) this.#giveAll();
     if (this.#byTicket.size > 0) this.#startTimer();
   }
@@ -244,7 +250,7 @@ export class ReaderPool {
       const thread = this.#choose(first);
       if (thread === undefined) return;
       if (first.isAlone && this.#isExpress(thread)) {
-        // It could not give way.
+        // It could not be preempted, because its body is transferred to the thread.
         this.#waiting.shift();
         this.#long.push(first);
       } else this.#give(thread, this.#takeBatch(thread));
@@ -272,7 +278,7 @@ export class ReaderPool {
     return isFull && this.#threads.at(-1) === thread;
   }
 
-  /** Ends a long query on the express; it begins anew elsewhere. */
+  /** Preempts a long query on the express thread. It restarts on another thread. */
   #giveWay(thread: ReaderThread, query: PendingQuery): void {
     const { ticket } = query;
     this.#owners.delete(ticket);
@@ -281,7 +287,7 @@ export class ReaderPool {
     thread.stop(ticket, STOP.canceled);
   }
 
-  /** The least busy thread that is not held up; a new one when there may be one more. */
+  /** Picks the least busy thread that is not blocked, or starts one if the limit allows. */
   #choose(query: PendingQuery): ReaderThread | undefined {
     let best: ReaderThread | undefined;
     for (const thread of this.#threads) {
@@ -307,11 +313,11 @@ export class ReaderPool {
   }
 
   #takeBatch(thread: ReaderThread): PendingQuery[] {
-    // Those behind one that gives way would be begun there in vain, one after the other.
+    // No batches on the express thread: it would start the queries behind a preempted one in vain.
     const countMax = this.#isExpress(thread) ? 1 : QUERY_BATCH_COUNT_MAX;
     let characters = 0;
     let count = 0;
-    // An even share for each thread, so that a burst does not queue up behind one of them.
+    // Give each thread an even share, so that a burst does not queue up behind one of them.
     const even = Math.ceil(this.#waiting.length / this.#options.readers);
     const share = Math.max(even, this.#pace.togetherMin);
     for (const { text, isAlone } of this.#waiting) {
@@ -361,7 +367,7 @@ export class ReaderPool {
   #onPiece(thread: ReaderThread, reply: ReaderReply & { readonly kind: "piece" }): void {
     const { ticket, bytes, index, isLast } = reply;
     const query = this.#byTicket.get(ticket);
-    // Two threads may have it: only the one whose piece came first goes on.
+    // Two threads may be running the query. Only the one whose chunk arrived first continues.
     if (query === undefined || this.#isElsewhere(thread, ticket)) {
       thread.stop(ticket, STOP.canceled);
       return;
@@ -380,11 +386,11 @@ export class ReaderPool {
           else this.#untaken.delete(ticket);
         },
         onTaken: (credits) => {
-          // Behind its last piece the thread is at another query, which has credits of its own.
+          // After the last chunk the thread runs another query, which has its own credits.
           if (this.#byTicket.has(ticket)) thread.addCredits(credits);
         },
         onCanceled: () => {
-          // Its last piece may have come: then nobody would forget that it was to be stopped.
+          // If the last chunk has arrived, a stop request would never be removed.
           if (this.#byTicket.has(ticket)) this.#stop(query, STOP.canceled);
         },
       },
@@ -392,19 +398,22 @@ export class ReaderPool {
     if (isLast) this.#take(ticket);
   }
 
-  /** Whether the query gave way here, or another thread was first with a large answer: what this one says counts no more. */
+  /**
+   * Whether to ignore this thread's replies for a query: it was preempted here, or another thread
+   * began to stream its result first.
+   */
   #isElsewhere(thread: ReaderThread, ticket: number): boolean {
     const isStreaming = this.#byTicket.get(ticket)?.isStreaming === true;
     return this.#left.get(ticket) === thread ||
       (isStreaming && this.#owners.get(ticket) !== thread);
   }
 
-  /** Forgets a query that a thread has come to the end of. */
+  /** Removes a query that `thread` has finished, unless that thread's reply must be ignored. */
   #takeFrom(thread: ReaderThread, ticket: number): PendingQuery | undefined {
     return this.#isElsewhere(thread, ticket) ? undefined : this.#take(ticket);
   }
 
-  /** Forgets a query that is being settled. */
+  /** Removes all bookkeeping of a query that is being settled. */
   #take(ticket: number): PendingQuery | undefined {
     const query = this.#byTicket.get(ticket);
     if (query === undefined) return undefined;
@@ -422,7 +431,10 @@ export class ReaderPool {
     return query;
   }
 
-  /** The thread that it was taken back from may come to it all the same: then no other is to begin it. */
+  /**
+   * Removes a requeued query from the queues. Its original thread may reach it after all, and then
+   * no other thread should start it.
+   */
   #leaveQueue(query: PendingQuery): void {
     if (this.#owners.has(query.ticket)) return;
     for (const queue of [this.#waiting, this.#long]) {
@@ -431,7 +443,7 @@ export class ReaderPool {
     }
   }
 
-  /** Ends a query: at once when it waits or runs, otherwise as soon as a thread comes to it. */
+  /** Stops a query: immediately if it is waiting or running, otherwise when a thread reaches it. */
   #stop(query: PendingQuery, reason: number): void {
     const { ticket } = query;
     if (!this.#owners.has(ticket)) {
@@ -451,7 +463,10 @@ export class ReaderPool {
     });
   }
 
-  /** Now and then while there is work, or an extra thread: who is held up, who is to be stopped? */
+  /**
+   * Periodic check while there is work or an extra thread. It detects blocked threads, repeats stop
+   * requests and enforces the queue limits.
+   */
   #look(): void {
     const nowMs = this.#options.clock.monotonicMs();
     for (const thread of this.#threads) {
@@ -471,7 +486,7 @@ export class ReaderPool {
     if (this.#byTicket.size > 0 || isExtra) this.#startTimer();
   }
 
-  /** Others wait: what has been running for so long is not for the express. */
+  /** Preempts the express thread's query, which has run too long while others are waiting. */
   #clear(thread: ReaderThread): void {
     const query = this.#byTicket.get(thread.currentTicket);
     const isOver = query === undefined || query.isStreaming || this.#stops.has(query.ticket);
@@ -479,7 +494,10 @@ export class ReaderPool {
     this.#giveWay(thread, query);
   }
 
-  /** An interrupt between two statements is lost, so it is sent until the query has ended. */
+  /**
+   * Repeats the interrupt until the query ends, because one that arrives between statements is
+   * lost.
+   */
   #stopOn(thread: ReaderThread): void {
     const ticket = thread.currentTicket;
     if (ticket === 0) return;
@@ -488,7 +506,7 @@ export class ReaderPool {
     if (reason !== undefined) thread.stop(ticket, reason);
   }
 
-  /** What stands behind a long query waits again, for another thread. */
+  /** Requeues the queries that are behind a long query, so that another thread can run them. */
   #takeBack(thread: ReaderThread): void {
     const current = thread.currentTicket;
     if (current === 0) return;
@@ -502,13 +520,16 @@ export class ReaderPool {
         this.#owners.delete(ticket);
         this.#waiting.push(query);
       } else {
-        // Nobody may come to it for long.
+        // Fail it now: the thread may not reach it for a long time.
         this.#take(ticket)?.fail(stopError(reason));
       }
     }
   }
 
-  /** Clients who read large answers slowly may have all threads: those send ahead, and are free the sooner. */
+  /**
+   * Grants extra credits to threads that are waiting for slow clients. Such clients could occupy
+   * all threads; buffering their results frees the threads sooner.
+   */
   #sendAhead(): void {
     for (const thread of this.#threads) {
       if (this.#queuedBytes >= STREAM_AHEAD_BYTES_MAX) return;
@@ -519,7 +540,10 @@ export class ReaderPool {
     }
   }
 
-  /** Who leaves the most untaken gives way to those who wait: a few clients that read nothing kept all others from reading. */
+  /**
+   * Aborts the stream with the most unconsumed bytes when the buffer limit keeps queries waiting.
+   * Otherwise a few clients that read nothing could block all other reads.
+   */
   #endLargest(nowMs: number): void {
     const first = this.#waiting[0] ?? this.#long[0];
     if (first === undefined || nowMs - first.addedMs < STREAM_YIELD_MS) return;
@@ -530,18 +554,21 @@ export class ReaderPool {
     }
     if (largest === undefined) return;
     const message =
-      "Cannot go on with the answer: others wait, and its client has left too much of it";
+      "Response aborted: the client is reading too slowly and other queries are waiting";
     largest.fail(new OperatingError("overloaded", message));
     if (this.#byTicket.has(largest.ticket)) this.#stop(largest, STOP.canceled);
   }
 
-  /** Long queries may have all threads for as long as they like. Who has said how long he waits is told so then. */
+  /**
+   * Rejects queries that have waited too long, since long queries may occupy all threads
+   * indefinitely. A query with its own timeout waits until that expires.
+   */
   #refuseLate(nowMs: number): void {
     const late = [...this.#waiting, ...this.#long].filter(({ ticket, addedMs }) =>
       nowMs - addedMs >= QUERY_WAIT_MS_MAX && !this.#deadlines.has(ticket)
     );
     for (const { ticket } of late) {
-      const message = "Cannot take query: it has waited too long for a reader thread";
+      const message = "Query rejected: it waited too long for a reader thread";
       this.#take(ticket)?.fail(new OperatingError("overloaded", message));
     }
   }

@@ -1,6 +1,6 @@
 /**
- * What reads do while the writer empties the `-wal` behind the closed gate, and while long ones have all threads; the
- * rest of the pool is tested behind the node's port (state_machine_test.ts).
+ * Tests reads while the read gate is closed for a WAL checkpoint, and while long queries occupy all
+ * threads. The rest of the pool is tested through the state machine (state_machine_test.ts).
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import type { QueryOutcome } from "../../node/ports.ts";
@@ -28,7 +28,7 @@ import { createTestState, TestWriter, wantedChanges } from "../testing/fixtures.
 const THREADS = 1 + READERS_EXTRA_MAX;
 const LARGE_ROWS = 40;
 const LARGE = rowsOf(LARGE_ROWS);
-/** Holds its thread while nobody takes the answer, and needs no processor for that. */
+/** Occupies its thread without using the CPU for as long as its result is not consumed. */
 const ENDLESS = rowsOf(Infinity);
 
 /** Takes some seconds. */
@@ -36,7 +36,7 @@ const SLOW_ROWS = 5_000_000;
 const SLOW =
   `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT ${SLOW_ROWS}) SELECT count(*) FROM c`;
 
-/** One step of a third of a second or so, which nothing can interrupt. */
+/** A single uninterruptible step of about a third of a second. */
 const LONG_STEP = "SELECT length(printf('%090000000d', 1))";
 
 function rowsOf(count: number): string {
@@ -60,7 +60,7 @@ class TestPool implements AsyncDisposable {
   readonly #files = new FileReserve(this.clock);
   #ticker: ReturnType<typeof setInterval> | undefined;
 
-  /** `clock`: by which it looks after its threads. */
+  /** `clock` drives the pool's polling of its threads. */
   constructor(clock: Clock = new DenoClock()) {
     const { gate, path } = this;
     createTestState(path);
@@ -88,7 +88,10 @@ class TestPool implements AsyncDisposable {
     }, { unified: false });
   }
 
-  /** Has so many threads at a query each that does not end. @returns for each what settles once it was ended. */
+  /**
+   * Occupies `count` threads with infinite queries.
+   * @returns a promise for each, which settles when the query is stopped.
+   */
   async holdThreads(looks: FakeClock, count: number): Promise<Promise<unknown>[]> {
     const ends: Promise<unknown>[] = [];
     for (let id = 1; id <= count; id++) {
@@ -98,7 +101,9 @@ class TestPool implements AsyncDisposable {
     return ends;
   }
 
-  /** Until so many threads are seen to be at a long query each: what stands behind those waits for any other. */
+  /**
+   * Waits until the pool sees `count` threads as blocked and has requeued the queries behind them.
+   */
   async untilHeldUp(looks: FakeClock, count: number): Promise<void> {
     while (this.pool.readers < count || this.#files.size === 0) await this.clock.sleep(5);
     for (let look = 0; look < 20; look++) {
@@ -107,7 +112,7 @@ class TestPool implements AsyncDisposable {
     }
   }
 
-  /** From now on it looks after them by itself. */
+  /** Makes the pool poll its threads automatically from now on. */
   keepLooking(looks: FakeClock): void {
     this.#ticker = setInterval(() => looks.advance(READER_HELD_UP_MS), 5);
   }
@@ -121,7 +126,7 @@ class TestPool implements AsyncDisposable {
   }
 }
 
-Deno.test("ReaderPool.query() waits at a closed gate together with those behind it, not one after another", async () => {
+Deno.test("ReaderPool.query() waits at a closed gate once per batch, not once per query", async () => {
   await using test = new TestPool();
   const { clock, gate } = test;
   new ReadGate(gate).close();
@@ -131,7 +136,7 @@ Deno.test("ReaderPool.query() waits at a closed gate together with those behind 
   ok(clock.monotonicMs() - startedMs < count / 2 * READ_GATE_MS_MAX);
 });
 
-Deno.test("ReaderPool.query() streams one answer, though it waited for another thread when its own came to it", async () => {
+Deno.test("ReaderPool.query() streams one result when its original thread reaches a requeued query", async () => {
   const looks = new FakeClock();
   await using test = new TestPool(looks);
   const { pool } = test;
@@ -146,13 +151,13 @@ Deno.test("ReaderPool.query() streams one answer, though it waited for another t
   for (let id = 1; id < THREADS - 1; id++) pool.cancel(id);
   await Promise.all(ends);
   test.keepLooking(looks);
-  // Stood behind it.
+  // This query was queued behind it.
   await test.query(THREADS + 1, "SELECT 1");
   const [result] = await new Response(results).json();
   strictEqual(result.values.length, LARGE_ROWS);
 });
 
-Deno.test("ReaderPool.query() need not wait for the clients who read large answers slowly, or not at all", async () => {
+Deno.test("ReaderPool.query() is not blocked by clients that read large results slowly or not at all", async () => {
   const looks = new FakeClock();
   await using test = new TestPool(looks);
   const slow: ReadableStream<Uint8Array<ArrayBuffer>>[] = [];
@@ -168,10 +173,10 @@ Deno.test("ReaderPool.query() need not wait for the clients who read large answe
   }
 });
 
-Deno.test("ReaderPool.query() waits while clients leave too many bytes of others untaken, until the one with the most gives way", async () => {
+Deno.test("ReaderPool.query() waits while too many result bytes are buffered, until the largest stream is aborted", async () => {
   const looks = new FakeClock();
   await using test = new TestPool(looks);
-  // As much as is sent ahead of one client, so that none of them keeps a thread.
+  // Each result fits into the send-ahead buffer, so that no client keeps a thread.
   const rowBytes = Math.ceil(STREAM_QUEUED_BYTES_MAX / 640);
   const untaken: ReadableStream<Uint8Array>[] = [];
   for (let bytes = 0; bytes < STREAM_QUEUED_BYTES_MAX; bytes += rowBytes) {
@@ -190,11 +195,11 @@ Deno.test("ReaderPool.query() waits while clients leave too many bytes of others
   ok((await new Response(untaken[1]).bytes()).length > rowBytes);
 });
 
-Deno.test("ReaderPool.query() answers short ones though long ones have all other threads, and the long ones in turn", async () => {
+Deno.test("ReaderPool.query() serves short queries while long ones occupy all other threads, then the long ones", async () => {
   const looks = new FakeClock();
   await using test = new TestPool(looks);
   await test.holdThreads(looks, THREADS - 1);
-  // One that would send a large answer, and one that computes.
+  // One query with a large result, and one that is CPU-bound.
   const large = test.query(THREADS, LARGE);
   const slow = test.query(THREADS + 1, SLOW);
   test.keepLooking(looks);
@@ -207,7 +212,7 @@ Deno.test("ReaderPool.query() answers short ones though long ones have all other
   ok(answer.kind === "answer" && String(answer.results).includes(`[[${SLOW_ROWS}]]`));
 });
 
-Deno.test("ReaderPool.query() that gave way is answered by its next thread, though the first ends it later", async () => {
+Deno.test("ReaderPool.query() returns a preempted query's result from its second thread, though the first stops later", async () => {
   const looks = new FakeClock();
   await using test = new TestPool(looks);
   await test.holdThreads(looks, THREADS - 1);
@@ -215,7 +220,7 @@ Deno.test("ReaderPool.query() that gave way is answered by its next thread, thou
   const short = test.query(THREADS + 1, "SELECT 1");
   await test.untilHeldUp(looks, THREADS);
   for (let look = 0; look < 4; look++) looks.advance(READER_HELD_UP_MS);
-  // It has given way, and is still at its step.
+  // The query was preempted but is still in its uninterruptible step.
   test.pool.cancel(1);
   test.keepLooking(looks);
   const answer = await long;
@@ -226,7 +231,7 @@ Deno.test("ReaderPool.query() that gave way is answered by its next thread, thou
   await short;
 });
 
-Deno.test("ReaderPool.query() answers a short one in time though a hundred reports came before it", async () => {
+Deno.test("ReaderPool.query() serves a short query in time behind a hundred long ones", async () => {
   const looks = new FakeClock();
   await using test = new TestPool(looks);
   await test.holdThreads(looks, THREADS - 1);
@@ -238,7 +243,7 @@ Deno.test("ReaderPool.query() answers a short one in time though a hundred repor
   await refused;
 });
 
-Deno.test("ReaderPool.query() is refused when it is long and others have all threads for too long", async () => {
+Deno.test("ReaderPool.query() rejects a long query when all threads stay occupied for too long", async () => {
   const looks = new FakeClock();
   await using test = new TestPool(looks);
   await test.holdThreads(looks, THREADS - 1);
@@ -250,7 +255,7 @@ Deno.test("ReaderPool.query() is refused when it is long and others have all thr
   test.keepLooking(looks);
 });
 
-Deno.test("ReaderPool.changes() holds up no query behind it, though the changes of an entry are many", async () => {
+Deno.test("ReaderPool.changes() does not block later queries while it reads an entry with many change events", async () => {
   await using test = new TestPool();
   {
     using writer = TestWriter.reopen(test.path);

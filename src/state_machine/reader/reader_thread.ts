@@ -1,6 +1,6 @@
 /**
- * One reader thread as the main thread sees it: its Worker, the memory shared with it, the batches it
- * has not answered yet, and the address by which a query of its can be interrupted (rule Q12).
+ * The main thread's handle for one reader thread: its Worker, the shared memory, its unfinished
+ * batches, and the connection address that is used to interrupt its query (Q12).
  */
 import { FatalError } from "../../base/errors.ts";
 import type { BodyText } from "../../command/request.ts";
@@ -10,7 +10,7 @@ import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { PendingQuery } from "./pending_query.ts";
 import { CELL, CELL_COUNT, type ReaderReply, type ReaderRequest } from "./reader_messages.ts";
 
-/** What all readers have in common. */
+/** Settings shared by all reader threads. */
 export interface ReaderSetup {
   readonly library: Library;
   readonly location: LibraryLocation;
@@ -19,18 +19,17 @@ export interface ReaderSetup {
   readonly gate: SharedArrayBuffer;
 }
 
-/** See the file's header. */
 export class ReaderThread {
-  /** Posted and not answered to the end, oldest first. */
+  /** Batches that were posted and are not finished, oldest first. */
   readonly batches: (readonly PendingQuery[])[] = [];
-  /** Since when it has had nothing to do; undefined while it has. */
+  /** When the thread became idle; undefined while it is busy. */
   idleSinceMs: number | undefined;
   #seenTicket = 0;
   #heldUpMs = 0;
   readonly #worker: Worker;
   readonly #library: Library;
   readonly #cells: Int32Array<SharedArrayBuffer>;
-  /** Of its connection; undefined before it is open and from the moment that it is to close. */
+  /** Address of its connection; undefined before it opens and once closing has been requested. */
   #address: bigint | undefined;
   readonly #opened = Promise.withResolvers<void>();
   readonly #closed = Promise.withResolvers<void>();
@@ -59,7 +58,7 @@ export class ReaderThread {
     };
     this.#worker.onerror = (event) => {
       event.preventDefault();
-      listener.onFatal(new FatalError(74, `A reader thread has ended: ${event.message}`));
+      listener.onFatal(new FatalError(74, `A reader thread failed: ${event.message}`));
     };
     const { location: library, path, foreignKeys, gate } = setup;
     this.#post({ kind: "open", library, path, foreignKeys, cells, gate });
@@ -70,17 +69,22 @@ export class ReaderThread {
     return this.#opened.promise;
   }
 
-  /** Ticket of the query that it runs now, 0 for none. */
+  /** Ticket of the running query, 0 for none. */
   get currentTicket(): number {
     return Atomics.load(this.#cells, CELL.current);
   }
 
-  /** How long the query has been running that it was on at the last look, 0 for none. */
+  /**
+   * How long the same query had been running at the last poll; 0 if it was new or there was none.
+   */
   get heldUpMs(): number {
     return this.#heldUpMs;
   }
 
-  /** Looks which query runs; one that ran at the last look too is long, whatever else keeps the machine busy. */
+  /**
+   * Polls which query is running. A query seen in two consecutive polls counts as long. Counting
+   * polls makes this independent of other load on the machine.
+   */
   look(elapsedMs: number): void {
     const ticket = this.currentTicket;
     const isSame = ticket !== 0 && ticket === this.#seenTicket;
@@ -88,7 +92,7 @@ export class ReaderThread {
     this.#seenTicket = ticket;
   }
 
-  /** Hands it a batch. */
+  /** Sends a batch to the thread. */
   post(queries: readonly PendingQuery[]): void {
     this.batches.push(queries);
     this.idleSinceMs = undefined;
@@ -101,7 +105,10 @@ export class ReaderThread {
     this.#post({ kind: "queries", list }, transfer);
   }
 
-  /** Has a query end if it runs here now. @returns whether it does. */
+  /**
+   * Interrupts a query if this thread is running it.
+   * @returns whether it was.
+   */
   stop(ticket: number, reason: number): boolean {
     if (ticket === 0 || this.currentTicket !== ticket) return false;
     if (this.#address === undefined) return false;
@@ -112,18 +119,20 @@ export class ReaderThread {
     return true;
   }
 
-  /** Whether it has sent all that it may of a stream, and waits for the client to take some. */
+  /** Whether the thread has used up its stream credits and is waiting for the client. */
   get isOutOfCredit(): boolean {
     return this.currentTicket !== 0 && Atomics.load(this.#cells, CELL.credits) <= 0;
   }
 
-  /** It may send so much more of the stream that is under way (`creditsOf`), such as when the client has taken a piece. */
+  /**
+   * Grants credits (`creditsOf`) to the current stream, as when the client has consumed a chunk.
+   */
   addCredits(count: number): void {
     Atomics.add(this.#cells, CELL.credits, count);
     Atomics.notify(this.#cells, CELL.credits);
   }
 
-  /** Has it close its connection, once it is through with what it has. */
+  /** Closes the connection after the thread has finished its batches. */
   close(): Promise<void> {
     this.#address = undefined;
     this.#post({ kind: "close" });

@@ -1,9 +1,11 @@
 /**
- * A reader thread's entry point: batches of queries in, answers out (reader_messages.ts).
+ * Entry point of a reader thread. It receives batches of queries and returns their results
+ * (reader_messages.ts).
  *
- * One query at a time, to its end, also when its answer is a stream: then the thread sleeps until the
- * client has taken what was sent, because the connection's snapshot belongs to that query alone.
- * The main thread ends a query by `sqlite3_interrupt`, naming it in shared memory first (rule Q12).
+ * The thread runs one query at a time to completion. For a streamed result it sleeps until the
+ * client has consumed what was sent, because the connection's read transaction belongs to that
+ * query alone. The main thread stops a query by writing its ticket to shared memory and then
+ * calling `sqlite3_interrupt`, so that stale interrupts (Q12) can be recognized.
  */
 import { assert, AssertionError, unreachable } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
@@ -49,17 +51,17 @@ import type { SqlSession } from "../sql/sql_session.ts";
 
 const CREDIT_POLL_MS = 1000;
 
-/** What this thread has once it was told to open. */
+/** The thread's state after the `open` request. */
 interface Opened {
   readonly session: SqlSession;
   readonly runner: QueryRunner;
   readonly cells: Int32Array<SharedArrayBuffer>;
   readonly gate: ReadGate;
-  /** What SQLite may take for one request. */
+  /** SQLite's memory limit for one request. */
   readonly memoryBytes: number;
 }
 
-/** Answers that wait for the end of their batch. */
+/** Collects results until the end of their batch. */
 class AnswerBatch {
   #tickets: number[] = [];
   #lengths: number[] = [];
@@ -73,7 +75,7 @@ class AnswerBatch {
     this.#parts.push(text);
   }
 
-  /** Sends what there is; at the end of the batch, also how long it took. */
+  /** Sends the collected results. `batchMs`, the batch's duration, is given only at its end. */
   flush(batchMs?: number): void {
     if (this.#tickets.length === 0 && batchMs === undefined) return;
     reply({
@@ -95,10 +97,12 @@ const json = new JsonWriter();
 const answers = new AnswerBatch();
 let opened: Opened | undefined;
 let ticket = 0;
-/** Pieces of the answer at hand. */
+/** Number of chunks sent for the current query. */
 let sentCount = 0;
 let isBroken = false;
-/** Few nodes filter changes, and it takes longer to load than all else here. */
+/**
+ * Imported lazily: few nodes filter change events, and it loads slower than everything else here.
+ */
 let filters: typeof import("../../command/table_filter.ts") | undefined;
 
 function reply(message: ReaderReply, transfer: Transferable[] = []): void {
@@ -133,7 +137,10 @@ function stopMessage(): string | undefined {
   }
 }
 
-/** Sends the document so far; waits while the client has enough to read. @throws {QueryStopped} */
+/**
+ * Sends the output so far, after waiting for credits if necessary.
+ * @throws {QueryStopped}
+ */
 function sendPiece(options: { readonly isLast: boolean }): void {
   const { cells, runner } = require();
   if (sentCount === 0) answers.flush();
@@ -141,11 +148,11 @@ function sendPiece(options: { readonly isLast: boolean }): void {
   let credits = Atomics.load(cells, CELL.credits);
   for (let waitedMs = 0; credits <= 0;) {
     if (Atomics.load(cells, CELL.stopped) === ticket) throw new QueryStopped("stopped");
-    if (waitedMs >= STREAM_STALL_MS_MAX) throw new QueryStopped("the client takes nothing");
+    if (waitedMs >= STREAM_STALL_MS_MAX) throw new QueryStopped("the client stopped reading the response");
     Atomics.wait(cells, CELL.credits, credits, CREDIT_POLL_MS);
     const before = credits;
     credits = Atomics.load(cells, CELL.credits);
-    // Of a large piece it may have taken a part.
+    // Consuming part of a large chunk also counts as progress.
     waitedMs = credits === before ? waitedMs + CREDIT_POLL_MS : 0;
   }
   const bytes = json.take();
@@ -210,7 +217,7 @@ function handleQuery(query: {
   readonly flags: number;
   readonly timeoutMs: number;
   readonly text: string;
-  /** When its batch began. */
+  /** Start time of its batch. */
   readonly startedMs: number;
 }): void {
   const { flags, timeoutMs, text, startedMs } = query;
@@ -219,7 +226,7 @@ function handleQuery(query: {
     const request: ChangesRequest = JSON.parse(text);
     const isWanted = judgeOf(request.tableFilter);
     gate.pass(READ_GATE_MS_MAX);
-    // So that queries behind it are given to another thread: a large entry takes a second.
+    // Publish the ticket so that queries behind it get reassigned: a large entry takes a second.
     Atomics.store(cells, CELL.current, ticket);
     runner.changes(request, isWanted);
     return replyAnswer();
@@ -234,20 +241,24 @@ function handleQuery(query: {
   if ((flags & QUERY_FLAG.unified) !== 0 && !runner.isRead(statements)) {
     return replyWrite(encodeExecuteBody({ body, transaction, rows: true, timeoutMs }));
   }
-  // The whole batch waits so long, not each of its queries: the writer may be at a long entry meanwhile.
+  // The wait limit applies to the whole batch, not to each query: the writer may be busy with a
+  // long entry.
   gate.pass(Math.max(startedMs + READ_GATE_MS_MAX - performance.now(), 0));
   Atomics.store(cells, CELL.current, ticket);
   runner.run(statements, { format: flags >> FORMAT_SHIFT });
   replyAnswer();
 }
 
-/** @throws {OperatingError} while what it needs is loaded: whoever sends changes asks again. */
+/**
+ * Returns the predicate for a table filter.
+ * @throws {OperatingError} while the filter module is loading; the change feed then retries.
+ */
 function judgeOf(tableFilter: string): (table: string) => boolean {
   if (tableFilter === "") return () => true;
   if (filters !== undefined) return filters.tableFilter(tableFilter);
   const loading = import("../../command/table_filter.ts").then((module) => filters = module);
   runInBackground(loading, (error) => reply(fatalReply(error)));
-  throw new OperatingError("not_ready", "Cannot read changes yet: their filter is being loaded");
+  throw new OperatingError("not_ready", "Cannot read change events yet: the table filter is loading");
 }
 
 function replyAnswer(): void {
@@ -260,14 +271,18 @@ function kindOf(flags: number): RequestBody["kind"] {
   return (flags & QUERY_FLAG.isSql) === 0 ? "json" : "sql";
 }
 
-/** The text of a body. Its bytes are given back at once: the parser needs as much again. */
+/**
+ * Decodes a body and frees its bytes immediately, because the parser needs as much memory again.
+ */
 function takeText(body: BodyText): string {
   const text = decodeBody(body);
   if (typeof body !== "string") body.buffer.transfer(0);
   return text;
 }
 
-/** What shares the encoder's buffer goes as a copy; what is large has a buffer of its own. */
+/**
+ * A payload in the encoder's shared buffer is copied. A large one has its own and is transferred.
+ */
 function replyWrite(payload: Uint8Array<ArrayBuffer> = new Uint8Array(0)): void {
   const isOwn = payload.byteLength === payload.buffer.byteLength;
   const bytes = isOwn ? payload : payload.slice();

@@ -1,6 +1,6 @@
 /**
- * The main thread's own connection for short reads, and how long they may take there: all else that the node does waits
- * meanwhile. Not here: which reads come here, and when (short_reads.ts).
+ * Runs short reads on the main thread's own connection, under strict time limits, because all other
+ * work of the node waits meanwhile. short_reads.ts decides which reads come here, and when.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
@@ -30,20 +30,20 @@ import { QueryRunner, QueryStopped } from "./query_runner.ts";
 import { openReader } from "./reader.ts";
 import type { SqlSession } from "../sql/sql_session.ts";
 
-/** A read that may be a short one. */
+/** A candidate for a short read. */
 export interface ShortRead {
   readonly request: QueryRequest;
   /** Whether it may turn out to be a write: `/db/request`. */
   readonly isUnified: boolean;
 }
 
-/** What came of it: its outcome, why it is refused, or undefined when it was not short. */
+/** The read's outcome, the error that rejects it, or undefined if it needs a reader thread. */
 export type ShortReadOutcome = QueryOutcome | OperatingError | undefined;
 
 interface ShortReaderOptions {
   readonly live: LiveState;
   readonly clock: Clock;
-  /** What the connection needs while it is opened. */
+  /** Lends the file descriptors that opening the connection needs. */
   readonly files: FileReserve;
 }
 
@@ -52,21 +52,23 @@ interface Opened {
   readonly runner: QueryRunner;
 }
 
-/** See the file's header. */
 export class ShortReader {
   readonly #options: ShortReaderOptions;
   readonly #clock: Clock;
   readonly #json = new JsonWriter();
   #opened: Opened | undefined;
-  /** Until then nothing is read here: the schema is too large. */
+  /** Short reads are disabled until this time, because the schema takes too long to load. */
   #restsUntilMs = -Infinity;
-  /** SQL that was not short, and until when that is believed: something else may have held it up. */
+  /** SQL that was too slow, with an expiry time, since the delay may have had another cause. */
   readonly #long = new Map<string, number>();
-  /** When the work at hand has had its time. */
+  /** Deadline of the current work. */
   #untilMs = 0;
-  /** Looks at the time that do not count. */
+  /** Remaining progress polls that ignore the deadline. */
   #freeLooks = 0;
-  /** Whether SQLite was told to end. What it has made of that need not be an error: PRAGMA table_list counts no columns. */
+  /**
+   * Whether SQLite was interrupted. That does not always produce an error: PRAGMA table_list
+   * reports zero columns instead.
+   */
   #isEnded = false;
 
   constructor(options: ShortReaderOptions) {
@@ -80,7 +82,8 @@ export class ShortReader {
   }
 
   /**
-   * Runs reads in one snapshot. All have come before it, so it misses nothing that was acknowledged when they did.
+   * Runs reads in one read transaction. It begins after all of them arrived, so it includes every
+   * write that was acknowledged before they did.
    * @throws {FatalError}
    */
   runAll(reads: readonly ShortRead[]): readonly ShortReadOutcome[] {
@@ -97,7 +100,7 @@ export class ShortReader {
         return outcomes;
       });
     } catch (error) {
-      // Whatever else SQLite has against it, reader threads know what to do.
+      // Leave any other SQLite error to the reader threads, which handle it.
       if (!(error instanceof QueryStopped || error instanceof SqliteError)) throw error;
       throwDamage(error);
       this.#restsUntilMs = startMs + LONG_READS_KNOWN_MS;
@@ -105,7 +108,10 @@ export class ShortReader {
     }
   }
 
-  /** Opens the live file. @throws {SqliteError} also when the time is over. */
+  /**
+   * Opens the live file.
+   * @throws {SqliteError} also if the deadline passes.
+   */
   #open(): Opened {
     const { live, clock, files } = this.#options;
     const { library, path, foreignKeys } = live;
@@ -117,9 +123,9 @@ export class ShortReader {
     const open = (): SqlSession => openReader(library, { path, foreignKeys, mayGoOn });
     const session = files.lend(open, () => Promise.resolve());
     const leaveIt = (): never => {
-      // What ends the snapshot may take its time.
+      // Lift the deadline, so that ending the read transaction is not interrupted.
       this.#untilMs = Infinity;
-      throw new QueryStopped("left to a thread of its own");
+      throw new QueryStopped("passed to a reader thread");
     };
     try {
       const runner = new QueryRunner(session, this.#json, {
@@ -181,7 +187,7 @@ export class ShortReader {
       const payload = encodeExecuteBody({ body, transaction, rows: true, timeoutMs });
       return { kind: "write", payload: payload ?? new Uint8Array(0) };
     }
-    // 0: the file was locked, and others may wait for it.
+    // Index 0 means that the file was locked. A reader thread can wait for the lock.
     if (runner.stateIndex === 0) return undefined;
     return { kind: "answer", results: this.#json.text(), index: logIndex(runner.stateIndex) };
   }
@@ -195,18 +201,21 @@ export class ShortReader {
     if (this.#long.size >= LONG_READS_KNOWN_MAX) this.#long.clear();
     for (const { sql } of statements) {
       this.#long.set(sql, untilMs);
-      // It may have been compiled when the time was over, and say so the next time.
+      // If it was compiled after the deadline, the cached statement may give a wrong result.
       this.#opened?.session.cache.forget(sql);
     }
   }
 }
 
-/** For how long reads are begun in a turn that has so many. */
+/** For how long new reads may be started in an event loop turn that has `count` of them. */
 function turnMsOf(count: number): number {
   return Math.min(Math.max(SHORT_READ_MS_MAX, count * SHORT_READS_MS_EACH), SHORT_READS_MS_MAX);
 }
 
-/** The next start has to know that the file is no good. @throws {FatalError} if that is what the error says. */
+/**
+ * Escalates corruption, so that the next startup does not reuse the file.
+ * @throws {FatalError} if `error` reports corruption.
+ */
 function throwDamage(error: unknown): void {
   if (error instanceof SqliteError && error.isDamage) throw sqliteFailed("read", error);
 }

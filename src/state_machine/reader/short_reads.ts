@@ -1,10 +1,11 @@
 /**
- * Has short reads answered on the main thread: a message to a reader thread and back costs more than a point read does.
- * Those that come in one turn of the event loop are run together at its end, in one snapshot. Run as they come, between
- * the requests, they took twice as long.
+ * Serves short reads on the main thread, because a round trip to a reader thread costs more than a
+ * point read. Reads that arrive in one turn of the event loop run together at its end, in one read
+ * transaction. Running each on arrival, between requests, was measured to take twice as long.
  *
- * What turns out to be longer is left to the reader threads, which begin anew with it; and so is everything where nothing
- * would end it: with extensions of SQLite, with another build of it, and with a file that has to be read from a disk.
+ * A read that turns out to be long restarts on a reader thread. All reads go to reader threads when
+ * they might not be interruptible: with SQLite extensions, with an unpinned SQLite build, or when
+ * the file is on disk.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -24,21 +25,20 @@ interface Waiting extends ShortRead {
   readonly reject: (error: unknown) => void;
 }
 
-/** What a main thread needs to read by itself. */
 export interface ShortReadsOptions {
   readonly live: LiveState;
-  /** Of SQLite, that the file is used with. */
+  /** The SQLite extensions that the database uses. */
   readonly extensions: string;
   readonly gate: ReadGate;
-  /** Takes what is not for here. */
+  /** Runs the reads that are not short. */
   readonly pool: Pick<ReaderPool, "query">;
   readonly clock: Clock;
-  /** What the connection needs while it is opened. */
+  /** Lends the file descriptors that opening the connection needs. */
   readonly files: FileReserve;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** See the file's header. One per live file. */
+/** One instance per live file. */
 export class ShortReads {
   readonly #options: ShortReadsOptions;
   readonly #isPossible: boolean;
@@ -52,12 +52,12 @@ export class ShortReads {
     this.#isPossible = library.isPinned && isRam && extensions === NO_EXTENSIONS;
   }
 
-  /** Reads that have not had their turn. */
+  /** Number of reads that have not run yet. */
   get waiting(): number {
     return this.#waiting.length;
   }
 
-  /** As `ReaderPool.query`. */
+  /** Same contract as `ReaderPool.query`. */
   query(
     request: QueryRequest,
     options: { readonly unified: boolean },
@@ -71,19 +71,19 @@ export class ShortReads {
     });
   }
 
-  /** Ends a read that has not had its turn: the reader threads, which it may come to, do not know of it yet. */
+  /** Cancels a read that has not run yet. The reader pool does not know about it at this point. */
   cancel(id: number): void {
     const place = this.#waiting.findIndex(({ request }) => request.id === id);
     const [canceled] = place < 0 ? [] : this.#waiting.splice(place, 1);
     canceled?.reject(new OperatingError("canceled", "context canceled"));
   }
 
-  /** Waits until all have had their turn. */
+  /** Waits until every queued read has run or moved to the pool. */
   async finish(): Promise<void> {
     while (this.#waiting.length > 0) await this.#options.clock.sleep(0);
   }
 
-  /** Closes the connection. What still waits goes to the pool. */
+  /** Closes the connection. Reads that are still queued go to the pool. */
   close(): void {
     this.#isClosed = true;
     this.#reader?.close();
@@ -95,7 +95,8 @@ export class ShortReads {
       this.#options.clock.atEndOfTurn(() => this.#runAll());
       return;
     }
-    // Loaded with the first read: it takes some MB, and more time than a turn.
+    // Imported on the first read: the module takes several megabytes and more than one turn to
+    // load.
     const loading = import("./short_reader.ts").then(({ ShortReader }) => {
       if (!this.#isClosed) this.#reader ??= new ShortReader(this.#options);
       this.#runAll();

@@ -1,6 +1,6 @@
 /**
- * Which reads the main thread answers, and which it leaves to the reader threads, here one that only says so. What they
- * answer is tested behind the node's port (state_machine_test.ts).
+ * Tests which reads run on the main thread and which go to the reader pool, a stub here. Their
+ * results are tested through the state machine (state_machine_test.ts).
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { FatalError, OperatingError } from "../../base/errors.ts";
@@ -28,14 +28,14 @@ import { TestWriter } from "../testing/fixtures.ts";
 
 const ENDLESS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c) SELECT count(*) FROM c";
-/** Each part stands for the one before it twice. */
+/** Each part references the previous one twice. */
 const SLOW_TO_COMPILE = `WITH c0(a) AS (SELECT 1)${
   Array.from({ length: 14 }, (_, at) => `, c${at + 1}(a) AS (SELECT 1 FROM c${at}, c${at} AS d)`)
     .join("")
 } SELECT a FROM c14`;
 const ELSEWHERE: QueryOutcome = { kind: "answer", results: "elsewhere", index: logIndex(1) };
 
-/** Each look at it takes a hundredth of a millisecond, unless told, whatever else the machine does. */
+/** By default advances 0.01 ms on each reading, regardless of the machine's load. */
 class SteadyClock extends FakeClock {
   lookMs = 0.01;
 
@@ -45,12 +45,12 @@ class SteadyClock extends FakeClock {
   }
 }
 
-/** Reads of a state with one row in `t`. */
+/** Runs reads on a state with one row in `t`. */
 class Bench implements Disposable {
   readonly clock = new SteadyClock();
   readonly gate = new ReadGate(ReadGate.allocate());
   readonly reads: ShortReads;
-  /** SQL that was left to others. */
+  /** SQL that was passed to the pool. */
   readonly left: string[] = [];
   readonly #folder = new TemporaryFolder();
   readonly #files = new FileReserve(this.clock);
@@ -108,7 +108,7 @@ class Bench implements Disposable {
     }, options);
   }
 
-  /** The only value that a query answers. */
+  /** The single value that a query returns. */
   async value(sql: string): Promise<unknown> {
     const outcome = await this.query(sql);
     ok(outcome.kind === "answer" && typeof outcome.results === "string");
@@ -123,11 +123,11 @@ class Bench implements Disposable {
   }
 }
 
-Deno.test("ShortReads.query() answers what comes in one turn from one snapshot, and says of which entry it is", async () => {
+Deno.test("ShortReads.query() serves the reads of one turn from one snapshot and reports its index", async () => {
   using bench = new Bench();
   const outcomes = Promise.all([bench.query("SELECT a FROM t"), bench.query("SELECT nope FROM t")]);
   strictEqual(bench.reads.waiting, 2);
-  // Written before they are run: their clients know nothing of it yet, and may see it.
+  // Written after the reads arrived but before they run, so they are allowed to see it.
   bench.writer.run(["UPDATE t SET a=2"]);
   deepStrictEqual(await outcomes, [
     { kind: "answer", results: '[{"columns":["a"],"types":["integer"],"values":[[2]]}]', index: 3 },
@@ -138,7 +138,7 @@ Deno.test("ShortReads.query() answers what comes in one turn from one snapshot, 
   deepStrictEqual([bench.left, bench.reads.waiting], [[], 0]);
 });
 
-Deno.test("ShortReads.query() leaves to others what takes long, and for a while what took long before", async () => {
+Deno.test("ShortReads.query() passes slow reads to the pool, and remembers them for a while", async () => {
   using bench = new Bench();
   const looksOf = async (sql: string): Promise<number> => {
     const beforeMs = bench.clock.wallMs();
@@ -152,7 +152,7 @@ Deno.test("ShortReads.query() leaves to others what takes long, and for a while 
   ok(await looksOf(ENDLESS) > 50);
 });
 
-Deno.test("ShortReads.query() has time for each of many quick reads in a turn, but not for any number", async () => {
+Deno.test("ShortReads.query() runs many fast reads in one turn, up to a limit", async () => {
   using bench = new Bench();
   const leftOf = async (count: number): Promise<number> => {
     await Promise.all(Array.from({ length: count }, () => bench.query("SELECT a FROM t")));
@@ -164,7 +164,7 @@ Deno.test("ShortReads.query() has time for each of many quick reads in a turn, b
   ok(await leftOf(200) >= 150);
 });
 
-Deno.test("ShortReads.query() leaves to others what answers much, takes much memory, or is long itself", async () => {
+Deno.test("ShortReads.query() passes reads with a large result, high memory use or long SQL to the pool", async () => {
   using bench = new Bench();
   const texts = [
     "SELECT hex(zeroblob(100000))",
@@ -176,7 +176,7 @@ Deno.test("ShortReads.query() leaves to others what answers much, takes much mem
   strictEqual(await bench.value("SELECT a FROM t"), 1);
 });
 
-Deno.test("ShortReads.query() leaves to others what says little a thousand times", async () => {
+Deno.test("ShortReads.query() passes a request with a thousand small statements to the pool", async () => {
   using bench = new Bench();
   const many = (sql: string): RequestBody => ({
     kind: "json",
@@ -189,9 +189,9 @@ Deno.test("ShortReads.query() leaves to others what says little a thousand times
   strictEqual(await bench.query("SELECT 4;".repeat(300), { unified: true }), ELSEWHERE);
 });
 
-Deno.test("ShortReads.query() answers nothing that SQLite has made of a time that was over", async () => {
+Deno.test("ShortReads.query() never returns a result that was affected by the deadline", async () => {
   using bench = new Bench();
-  // It counts the columns of a view that it cannot compile as none.
+  // SQLite reports zero columns for a view that it cannot compile.
   bench.writer.run([`CREATE VIEW v AS ${SLOW_TO_COMPILE}`]);
   strictEqual(await bench.query("PRAGMA table_list"), ELSEWHERE);
   bench.writer.run(["DROP VIEW v"]);
@@ -199,7 +199,7 @@ Deno.test("ShortReads.query() answers nothing that SQLite has made of a time tha
   strictEqual((await bench.query("PRAGMA table_list")).kind, "answer");
 });
 
-Deno.test("ShortReads.query() answers nothing that SQLite has made of a lack of memory", async () => {
+Deno.test("ShortReads.query() never returns a result that was affected by the memory limit", async () => {
   using bench = new Bench();
   bench.clock.lookMs = 0;
   bench.writer.run([
@@ -216,7 +216,7 @@ Deno.test("ShortReads.query() answers nothing that SQLite has made of a lack of 
   deepStrictEqual(seen, new Set(["elsewhere", "ok"]));
 });
 
-Deno.test("ShortReads.query() comes back where the time is over when a statement of ours is compiled", async () => {
+Deno.test("ShortReads.query() returns if the deadline passes while an internal statement is compiled", async () => {
   using bench = new Bench();
   strictEqual(await bench.value("PRAGMA foreign_keys"), 0);
   bench.writer.run(["CREATE TABLE other(a)"]);
@@ -225,7 +225,7 @@ Deno.test("ShortReads.query() comes back where the time is over when a statement
   strictEqual(await bench.ask({ kind: "json", text }), ELSEWHERE);
 });
 
-Deno.test("ShortReads.query() leaves all to others for a while where the schema takes long to read, at first and when it changes", async () => {
+Deno.test("ShortReads.query() uses the pool for a while if the schema is slow to load, initially or after a change", async () => {
   using bench = new Bench();
   bench.writer.run(Array.from({ length: 500 }, (_, at) => `CREATE TABLE t${at}(a, b, c)`));
   for (const name of ["first", "second"]) {
@@ -239,7 +239,7 @@ Deno.test("ShortReads.query() leaves all to others for a while where the schema 
   }
 });
 
-Deno.test("ShortReads.cancel() ends a read before its turn, and no other: it went on elsewhere for nobody", async () => {
+Deno.test("ShortReads.cancel() cancels only the given queued read, which then does not reach the pool", async () => {
   using bench = new Bench();
   const canceled = rejects(bench.query(ENDLESS, { unified: false, id: 7 }), /context canceled/);
   const value = bench.value("SELECT a FROM t");
@@ -250,7 +250,7 @@ Deno.test("ShortReads.cancel() ends a read before its turn, and no other: it wen
   deepStrictEqual(bench.left, []);
 });
 
-Deno.test("ShortReads.query() turns a request that writes into its command, and refuses what is no request", async () => {
+Deno.test("ShortReads.query() encodes a write request as a command and rejects an invalid request", async () => {
   using bench = new Bench();
   const text = "INSERT INTO t VALUES(5)";
   const command = { transaction: false, rows: true, timeoutMs: 0 };
@@ -259,13 +259,13 @@ Deno.test("ShortReads.query() turns a request that writes into its command, and 
     payload: encodeExecuteBody({ body: { kind: "sql", text }, ...command }),
   });
   strictEqual((await bench.query("SELECT a FROM t", { unified: true })).kind, "answer");
-  // It is not known yet which of both this is.
+  // It is not yet known whether this is a read or a write.
   strictEqual(await bench.query(SLOW_TO_COMPILE, { unified: true }), ELSEWHERE);
   await rejects(bench.ask({ kind: "json", text: "[1" }), OperatingError);
   deepStrictEqual(bench.left, [SLOW_TO_COMPILE]);
 });
 
-Deno.test("ShortReads.query() reads nothing while the gate is closed (rule D3), or the file", async () => {
+Deno.test("ShortReads.query() runs nothing while the gate is closed (D3) or after close", async () => {
   using bench = new Bench();
   bench.gate.close();
   strictEqual(await bench.query("SELECT 1"), ELSEWHERE);
@@ -276,14 +276,14 @@ Deno.test("ShortReads.query() reads nothing while the gate is closed (rule D3), 
   strictEqual(await last, ELSEWHERE);
 });
 
-Deno.test("ShortReads.query() runs nothing where SQLite might not come back: from a disk, with extensions", async () => {
+Deno.test("ShortReads.query() runs nothing that might be uninterruptible: on disk, or with extensions", async () => {
   for (const options of [{ isRam: false }, { extensions: "vec0.so" }]) {
     using bench = new Bench(options);
     strictEqual(await bench.query("SELECT 1"), ELSEWHERE);
   }
 });
 
-Deno.test("ShortReads.query() says of a damaged file that it is damaged: the next start took it again", async () => {
+Deno.test("ShortReads.query() reports a corrupt file, so that the next startup does not reuse it", async () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   Deno.writeTextFileSync(path, "no database ".repeat(1000));

@@ -1,10 +1,10 @@
 /**
- * What of a result is the same in every row: names, types, how each column's values are written (the
- * wire contract, sections 5.3 to 5.8), prepared once for each statement and format.
+ * The parts of a result that are the same for every row: column names, types and value encodings
+ * (wire contract, sections 5.3 to 5.8). They are computed once per statement and format.
  *
- * Must be made after the first step, which may compile the statement anew for a changed schema. The
- * type of a column without a declaration comes from the first row, so heads are cached only when all
- * columns are declared.
+ * A plan must be made after the first step, which may recompile the statement if the schema has
+ * changed. A column without a declared type takes its type from the first row, so the result header
+ * is cached only if all columns have declared types.
  */
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import { type Statement, StatementStatus } from "../../sqlite/statement.ts";
@@ -14,7 +14,7 @@ import { jsonString } from "./json_writer.ts";
 import { COLUMN_NAMES_LENGTH_MAX } from "../determinism/replicated_limits.ts";
 import { UnshowableValueError } from "../sql/statement_error.ts";
 
-/** How a column's values are written, beyond what their own type says. */
+/** Special encodings that a column's declared type selects for its values. */
 export const ColumnKind = { plain: 0, boolean: 1, time: 2 } as const;
 
 const TIME_TYPES = new Set(["date", "datetime", "timestamp"]);
@@ -31,7 +31,7 @@ const UTF8 = new TextEncoder();
 
 /** One column of a result. */
 export interface PlannedColumn {
-  /** Its number in the statement. */
+  /** The column's index in the statement. */
   readonly index: number;
   /** One of `ColumnKind`. */
   readonly kind: number;
@@ -41,21 +41,22 @@ export interface PlannedColumn {
   readonly key: Uint8Array;
 }
 
-/** See the file's header. */
 export interface ColumnPlan {
-  /** In the order in which they are written. Associative form: sorted, the last of equal names. */
+  /** In output order. In the associative form they are sorted, and the last duplicate name wins. */
   readonly columns: readonly PlannedColumn[];
-  /** `{"columns":[...],"types":[...]` or `{"types":{...},`, when no row is needed to know it. */
+  /**
+   * The header, `{"columns":[...],"types":[...]` or `{"types":{...},`, unless it depends on a row.
+   */
   readonly head: Uint8Array | undefined;
   readonly names: readonly string[];
   /** Declared types in lower case; undefined where there is none. */
   readonly declaredTypes: readonly (string | undefined)[];
   readonly format: ResultFormat;
-  /** Columns that name objects of the schema: rows with a name of ours in one of them are left out. */
+  /** Columns that name schema objects. Rows that name a Dust system table there are hidden. */
   readonly nameColumns: readonly number[];
-  /** False when names and types are too long: then there is no head, and nothing is written. */
+  /** False if the names and types are too long. There is then no header, and nothing is written. */
   readonly isShowable: boolean;
-  /** The statement's count of compilations when this was made. */
+  /** The statement's recompilation count when the plan was made. */
   readonly reprepares: number;
 }
 
@@ -134,9 +135,10 @@ function columnNames(statement: Statement, format: ResultFormat): readonly strin
 }
 
 /**
- * Tables of ours stand in the schema like any other, since VACUUM and copies must keep them; clients
- * are not shown them (rule Q7). The pinned library sees to that (patch own-tables); the system's has
- * only this, as far as a row can be recognised by what it shows.
+ * Finds the columns that could reveal Dust's system tables (Q7). These tables are in the schema
+ * like any other, because VACUUM and copies must keep them, but they are hidden from clients. The
+ * pinned SQLite build hides them itself (patch own-tables). With the system's library this filter
+ * is all there is, and it works only for rows that contain the name.
  */
 function schemaNameColumns(statement: Statement, names: readonly string[]): readonly number[] {
   const { sql } = statement;
@@ -149,12 +151,12 @@ function schemaNameColumns(statement: Statement, names: readonly string[]): read
   });
 }
 
-/** Whether the row at hand shows a table of ours. */
+/** Whether the current row describes a Dust system table. */
 export function isOwnSchemaRow(plan: ColumnPlan, statement: Statement): boolean {
   return plan.nameColumns.some((index) => OWN_OBJECT.test(statement.columnText(index)));
 }
 
-/** Column numbers by name in byte order; of equal names the last (section 5.4). */
+/** Column indexes sorted bytewise by name. The last duplicate name wins (section 5.4). */
 function sorted(names: readonly string[]): number[] {
   const last = new Map(names.map((name, index) => [name, index]));
   const keys = [...last].map(([name, index]) => ({ index, bytes: UTF8.encode(name) }));
@@ -173,8 +175,8 @@ function compareBytes(left: Uint8Array, right: Uint8Array): number {
 }
 
 /**
- * The head as bytes, with the types that the present row, if there is one, adds.
- * @throws {UnshowableValueError} when it would be too long.
+ * Encodes the result header. Undeclared types come from the current row, if there is one.
+ * @throws {UnshowableValueError} if the header would be too long.
  */
 export function headBytes(
   plan: ColumnPlan,

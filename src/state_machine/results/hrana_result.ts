@@ -1,6 +1,6 @@
 /**
- * Results as libSQL's protocol Hrana has them: columns with their declared types, values with their own, and what
- * was changed. Not here: errors, which the HTTP layer words.
+ * Encodes results for Hrana, libSQL's protocol: columns with their declared types, typed values,
+ * and change counts. The HTTP layer formats errors.
  */
 import type { Statement } from "../../sqlite/statement.ts";
 import { ValueType } from "../../sqlite/values.ts";
@@ -9,19 +9,19 @@ import { jsonString, type JsonWriter } from "./json_writer.ts";
 /** What a statement has changed. */
 export interface Changes {
   readonly rowsAffected: number;
-  /** 0: it has inserted none. */
+  /** 0 if the statement inserted no row. */
   readonly lastInsertId: number | bigint;
 }
 
-/** Of a statement that only reads. */
+/** The counts of a read-only statement. */
 export const NO_CHANGES: Changes = { rowsAffected: 0, lastInsertId: 0 };
 
-/** A result up to its first row. */
+/** The part of a result before its first row. */
 export function hranaHead(statement: Statement, names: readonly string[]): string {
   return `{"cols":${columnList(statement, names)},"rows":[`;
 }
 
-/** What a statement is, which was not run. */
+/** Describes a statement without running it. */
 export function hranaDescription(statement: Statement): string {
   const parameters: string[] = [];
   for (let number = 1; number <= statement.parameterCount; number++) {
@@ -43,7 +43,7 @@ function columnList(statement: Statement, names: readonly string[]): string {
   return `[${columns.join()}]`;
 }
 
-/** A result behind its last row. */
+/** The part of a result after its last row. */
 export function hranaTail({ rowsAffected, lastInsertId }: Changes): string {
   const rowid = lastInsertId === 0 ? "null" : `"${lastInsertId}"`;
   return `],"affected_row_count":${rowsAffected},"last_insert_rowid":${rowid}}`;
@@ -55,8 +55,8 @@ export function hranaChanges(changes: Changes): string {
 }
 
 /**
- * A value of the present row. An infinity, which JSON does not have, is a number that is read as one. `onPiece`: a piece
- * of a long value is written, and may leave.
+ * Writes one value of the current row. JSON has no infinity, so that is written as a number that
+ * parses to it. `onPiece` is called after each chunk of a long value and may send the output.
  */
 export function writeHranaValue(
   writer: JsonWriter,
@@ -76,7 +76,7 @@ export function writeHranaValue(
       break;
     case ValueType.BLOB:
       writer.raw('{"type":"blob","base64":');
-      // libSQL's client for Go takes a blob that is padded for NULL.
+      // libSQL's Go client reads a padded blob as NULL.
       writer.columnBase64(statement, column, onPiece, { omitPadding: true });
       break;
     default:

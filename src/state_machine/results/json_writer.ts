@@ -1,10 +1,11 @@
 /**
- * JSON as bytes, written from left to right into one buffer that grows.
+ * Writes JSON as bytes, appending to one growing buffer.
  *
- * Strings come out as Go's encoder writes them: `<`, `>`, `&`, U+2028 and U+2029 are escaped, other
- * text is raw UTF-8, and what is not UTF-8 becomes U+FFFD.
- * Invariant: bytes below `size` are the document so far; `truncate` takes an unfinished part back.
- * Not here: what a result looks like (result_encoder.ts).
+ * Strings are encoded as Go's encoder does it: `<`, `>`, `&`, U+2028 and U+2029 are escaped, other
+ * text is raw UTF-8, and invalid UTF-8 becomes U+FFFD.
+ *
+ * Invariant: the first `size` bytes are the document so far; `truncate` discards an unfinished
+ * part. The structure of a result is defined in result_encoder.ts.
  */
 import { Buffer } from "node:buffer";
 import type { Statement } from "../../sqlite/statement.ts";
@@ -12,11 +13,14 @@ import { JSON_BYTES_MAX } from "../determinism/replicated_limits.ts";
 import { UnshowableValueError } from "../sql/statement_error.ts";
 
 const INITIAL_SIZE_BYTES = 64 * 1024;
-/** A buffer that one large answer made grow past this is given back. */
+/** A buffer that a large result has grown beyond this size is released afterwards. */
 const KEEP_SIZE_BYTES_MAX = 1024 * 1024;
-/** Up to here a loop over characters is faster than the call into the runtime's encoder. */
+/** Up to this length, a loop over the characters is faster than calling TextEncoder. */
 const LOOP_LENGTH_MAX = 32;
-/** A longer value is written piece by piece, of which each may leave before the next. Divisible by 3. */
+/**
+ * Longer values are written in chunks, each of which may be sent before the next is written.
+ * Divisible by 3 for base64.
+ */
 const PIECE_BYTES = 48 * 1024;
 
 const QUOTE = 0x22;
@@ -30,7 +34,7 @@ const NON_ASCII = 2;
 const UTF8 = new TextEncoder();
 const HEX = UTF8.encode("0123456789abcdef");
 
-/** What to do about a byte: 0 as it is, 1 escape it, `NON_ASCII` look at the text as a whole. */
+/** Class of each byte: 0 is copied, 1 is escaped, and `NON_ASCII` requires decoding the text. */
 const CLASS = new Uint8Array(256);
 for (let byte = 0; byte < 256; byte++) {
   if (byte < 0x20 || byte === QUOTE || byte === BACKSLASH) CLASS[byte] = 1;
@@ -38,10 +42,10 @@ for (let byte = 0; byte < 256; byte++) {
   if (byte >= 0x80) CLASS[byte] = NON_ASCII;
 }
 
-/** What of a list of bytes stands for each of them: digits and a comma. */
+/** The encoding of each byte in a byte list: its digits and a comma. */
 const LISTED = Array.from({ length: 256 }, (_, byte) => UTF8.encode(`${byte},`));
 
-/** The letter behind the backslash, for the characters that have a short form. */
+/** The letter after the backslash, for characters that have a short escape. */
 const SHORT_FORM = new Map<number, number>([
   [QUOTE, QUOTE],
   [BACKSLASH, BACKSLASH],
@@ -69,7 +73,7 @@ export function jsonString(text: string): string {
   return `"${escaped}"`;
 }
 
-/** See the file's header. One per thread; `clear` it between documents. */
+/** One instance per thread. Call `clear` between documents. */
 export class JsonWriter {
   #bytes: Uint8Array<ArrayBuffer> = new Uint8Array(new ArrayBuffer(INITIAL_SIZE_BYTES));
   #buffer: Buffer<ArrayBuffer> = Buffer.from(this.#bytes.buffer);
@@ -80,13 +84,13 @@ export class JsonWriter {
     return this.#at;
   }
 
-  /** Forgets everything. */
+  /** Discards the document. */
   clear(): void {
     this.#at = 0;
     if (this.#bytes.length > KEEP_SIZE_BYTES_MAX) this.#use(INITIAL_SIZE_BYTES);
   }
 
-  /** Forgets everything behind the first `size` bytes. */
+  /** Discards everything after the first `size` bytes. */
   truncate(size: number): void {
     this.#at = size;
   }
@@ -96,7 +100,9 @@ export class JsonWriter {
     return this.#buffer.toString("utf8", 0, this.#at);
   }
 
-  /** The document, the caller's to transfer; forgets everything. A large one goes without being copied. */
+  /**
+   * Returns the document in a transferable buffer and clears the writer. A large one is not copied.
+   */
   take(): Uint8Array<ArrayBuffer> {
     const document = this.#bytes.subarray(0, this.#at);
     this.#at = 0;
@@ -111,14 +117,14 @@ export class JsonWriter {
     this.#bytes[this.#at++] = code;
   }
 
-  /** JSON that is ready: nothing in it is escaped. */
+  /** Appends encoded JSON without escaping. */
   raw(json: string): void {
     this.#reserve(json.length <= PIECE_BYTES ? json.length * 3 : Buffer.byteLength(json));
     if (json.length <= LOOP_LENGTH_MAX && this.#ascii(json)) return;
     this.#at += UTF8.encodeInto(json, this.#bytes.subarray(this.#at)).written;
   }
 
-  /** JSON bytes that are ready. */
+  /** Appends encoded JSON bytes. */
   rawBytes(json: Uint8Array): void {
     this.#reserve(json.length);
     this.#bytes.set(json, this.#at);
@@ -130,7 +136,7 @@ export class JsonWriter {
     this.raw(jsonString(text));
   }
 
-  /** A whole number of at most 2^53 in size. */
+  /** Appends an integer with a magnitude of at most 2^53. */
   integer(value: number): void {
     this.#reserve(24);
     if (value < 0 ? value < -99_999_999 : value > 99_999_999) {
@@ -152,14 +158,20 @@ export class JsonWriter {
     this.#at = end;
   }
 
-  /** A REAL in its shortest form; the infinities as `9.0e+999` and `-9.0e+999`, which JSON can hold. */
+  /**
+   * Appends a REAL in its shortest form. Infinities become `9.0e+999` and `-9.0e+999`, which are
+   * valid JSON.
+   */
   real(value: number): void {
     this.#reserve(32);
     if (Number.isFinite(value)) this.#ascii(Object.is(value, -0) ? "-0" : String(value));
     else this.#ascii(value > 0 ? "9.0e+999" : "-9.0e+999");
   }
 
-  /** The TEXT in a column of the present row, straight from SQLite's memory. `onPiece`: after each piece of a long one. */
+  /**
+   * Appends a TEXT column of the current row directly from SQLite's memory. `onPiece` is called
+   * after each chunk of a long value.
+   */
   columnText(statement: Statement, column: number, onPiece?: () => void): void {
     const size = statement.columnSize(column);
     if (size > PIECE_BYTES) return this.columnAsText(statement, column, onPiece);
@@ -173,12 +185,14 @@ export class JsonWriter {
     this.byte(QUOTE);
   }
 
-  /** The bytes of a TEXT or BLOB as a JSON string, as if they were UTF-8. `onPiece` as for the others. */
+  /**
+   * Appends a TEXT or BLOB as a string, treating its bytes as UTF-8. `onPiece`: see `columnText`.
+   */
   columnAsText(statement: Statement, column: number, onPiece?: () => void): void {
     const size = statement.columnSize(column);
     this.byte(QUOTE);
     for (let from = 0; from < size;) {
-      // The byte behind a piece shows whether that cuts a character.
+      // Read one extra byte to detect whether the chunk would split a character.
       const bytes = statement.columnBytes(column, { from, sizeBytesMax: PIECE_BYTES + 1 });
       from += this.#textPiece(bytes);
       onPiece?.();
@@ -222,14 +236,17 @@ export class JsonWriter {
         const listed = LISTED[byte] as Uint8Array;
         for (let at = 0; at < listed.length; at++) this.#bytes[this.#at++] = listed[at] as number;
       }
-      // No comma behind the last one.
+      // No comma after the last byte.
       if (from + piece.length === size) this.#at--;
       onPiece?.();
     }
     this.byte(CLOSE_BRACKET);
   }
 
-  /** Writes what `bytes` begins with, up to PIECE_BYTES. @returns how many of them. */
+  /**
+   * Writes up to PIECE_BYTES from the start of `bytes`.
+   * @returns the number of bytes consumed.
+   */
   #textPiece(bytes: Uint8Array): number {
     const piece = bytes.subarray(0, characterEnd(bytes, PIECE_BYTES));
     const at = this.#at;
@@ -238,7 +255,7 @@ export class JsonWriter {
     return piece.length;
   }
 
-  /** Judges a piece of text that was copied to `[from, to)`; most of it stays as it is. */
+  /** Escapes the text that was copied to `[from, to)`. Most text needs no change. */
   #closeText(from: number, to: number): void {
     const bytes = this.#bytes;
     let at = from;
@@ -279,7 +296,7 @@ export class JsonWriter {
     this.#at = at;
   }
 
-  /** Writes `text`, for which there is room, and returns true if it is ASCII. */
+  /** Writes `text` and returns true if it is ASCII. The caller must have reserved the space. */
   #ascii(text: string): boolean {
     const bytes = this.#bytes;
     const at = this.#at;
@@ -319,12 +336,12 @@ function digitCount(value: number): number {
   return value < 10_000_000 ? 7 : 8;
 }
 
-/** The last place up to `to` where no character of UTF-8 is cut. */
+/** The last UTF-8 character boundary at or before `to`. */
 function characterEnd(text: Uint8Array, to: number): number {
   if (to >= text.length) return text.length;
   for (let at = to; at > to - 4; at--) {
     if (((text[at] as number) & 0xc0) !== 0x80) return at;
   }
-  // Four bytes that only go on belong to no character.
+  // Four continuation bytes in a row are invalid UTF-8, so no character is split.
   return to;
 }

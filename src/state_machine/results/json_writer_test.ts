@@ -11,7 +11,7 @@ function written(write: (writer: JsonWriter) => void): string {
   return writer.text();
 }
 
-/** What a method makes of a blob. */
+/** The output of a writer method for a blob. */
 function writtenBlob(
   content: Uint8Array,
   write: "columnAsText" | "columnBase64" | "columnByteList",
@@ -32,7 +32,7 @@ Deno.test("jsonString() escapes as Go does, angle brackets and line separators t
   strictEqual(jsonString("\ud800"), '"\ufffd"');
 });
 
-Deno.test("JsonWriter.columnText() writes what jsonString() says, straight from SQLite", () => {
+Deno.test("JsonWriter.columnText() matches jsonString() while reading directly from SQLite", () => {
   using connection = openMemory();
   using statement = connection.prepare("SELECT ?");
   const writer = new JsonWriter();
@@ -72,7 +72,7 @@ Deno.test("JsonWriter.integer() writes every safe integer", () => {
   }
 });
 
-Deno.test("JsonWriter.real() writes shortest forms, and infinities that JSON can hold", () => {
+Deno.test("JsonWriter.real() writes shortest forms, and infinities as valid JSON", () => {
   const cases: readonly [number, string][] = [
     [2, "2"],
     [0.1, "0.1"],
@@ -106,7 +106,7 @@ Deno.test("JsonWriter grows, truncates and starts over without losing what was w
   strictEqual(writer.text(), '"é\\u003c"');
 });
 
-Deno.test("JsonWriter writes long texts piece by piece, and cuts no character", () => {
+Deno.test("JsonWriter writes long texts in chunks without splitting a character", () => {
   const pieces = ["\u0001", "é", "€", "😀", "<", "a".repeat(40_000)];
   for (let shift = 0; shift < 4; shift++) {
     const text = "\n" + "a".repeat(shift) + pieces.join("").repeat(3) + "é€😀".repeat(20_000);
@@ -118,7 +118,7 @@ Deno.test("JsonWriter writes long texts piece by piece, and cuts no character", 
   strictEqual(writtenBlob(invalid, "columnAsText"), `"${"\ufffd".repeat(invalid.length)}"`);
 });
 
-Deno.test("JsonWriter writes long blobs piece by piece", () => {
+Deno.test("JsonWriter writes long blobs in chunks", () => {
   for (const length of [0, 1, 48 * 1024, 200_000]) {
     const content = Uint8Array.from({ length }, (_, at) => at * 7);
     strictEqual(writtenBlob(content, "columnBase64"), `"${content.toBase64()}"`);
@@ -126,7 +126,7 @@ Deno.test("JsonWriter writes long blobs piece by piece", () => {
   }
 });
 
-Deno.test("JsonWriter refuses a document that the runtime could not hold as text", () => {
+Deno.test("JsonWriter refuses a document that is too large for a JavaScript string", () => {
   const writer = new JsonWriter();
   writer.raw("[");
   throws(() => writer.rawBytes(new Uint8Array(JSON_BYTES_MAX)), UnshowableValueError);

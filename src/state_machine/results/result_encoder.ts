@@ -1,10 +1,12 @@
 /**
- * Results of statements as JSON, byte for byte as the wire contract has them (sections 5.2 to 5.7).
+ * Encodes statement results as JSON, byte for byte as the wire contract specifies (sections 5.2 to
+ * 5.7).
  *
- * One result is one object; the caller writes the array around them. A result that fails half-way is
- * taken back with `JsonWriter.truncate` and replaced by its error, unless parts of it have left already:
- * then `endWithError` closes it.
- * Not here: names and types (column_plan.ts), bytes and numbers (json_writer.ts).
+ * Each result is one object; the caller writes the enclosing array. A result that fails halfway is
+ * discarded with `JsonWriter.truncate` and replaced by its error. If part of it has already been
+ * sent, `endWithError` closes it instead.
+ *
+ * Column names and types are in column_plan.ts, and the encoding of values is in json_writer.ts.
  */
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import type { Statement } from "../../sqlite/statement.ts";
@@ -41,7 +43,7 @@ const UTF8 = new TextEncoder();
 const VALUES = UTF8.encode(',"values":[');
 const ROWS = UTF8.encode('"rows":[');
 
-/** The counters that an execute-type result shows; 0 is left out. */
+/** The counters of an execute-type result. A counter of 0 is omitted. */
 export interface Counters {
   readonly lastInsertId: number | bigint;
   readonly rowsAffected: number;
@@ -65,7 +67,7 @@ export function executeResult(
   return `{${members.join(",")}}`;
 }
 
-/** The result of a statement that failed; `code` is SQLite's extended one, if it was SQLite (`codeOf`). */
+/** The result of a failed statement. `code` is SQLite's extended error code, if any (`codeOf`). */
 export function errorResult(
   message: string,
   format: ResultFormat,
@@ -77,7 +79,7 @@ export function errorResult(
     : `{${error}}`;
 }
 
-/** In JSON a message can be six times as long, and the runtime has no text for a whole one then. */
+/** Truncates the message: escaping can make it six times as long, beyond V8's string size limit. */
 function errorMember(message: string, format: ResultFormat, code: number | undefined): string {
   const text = jsonString(message.substring(0, ERROR_LENGTH_MAX));
   if ((format & FORMAT.errorCodes) === 0) return `"error":${text}`;
@@ -97,21 +99,25 @@ function timeMember(seconds: number): string {
   return `"time":${Number(seconds.toFixed(9))}`;
 }
 
-/** What happens while rows are written. */
+/** Callbacks for `writeRows`. */
 export interface RowSink {
-  /** The document has grown past `STREAM_CHUNK_BYTES`, perhaps within a row; may send it off and clear the writer. */
+  /**
+   * Called when the output exceeds `STREAM_CHUNK_BYTES`, possibly within a row. It may send the
+   * output and clear the writer.
+   */
   readonly onChunk?: () => void;
-  /** A row is at hand, shown or not; may read it. */
+  /** Called for every row, including hidden ones. It may read the row. */
   readonly onRow?: () => void;
   /** Present with `FORMAT.timings`: seconds since the statement began. */
   readonly elapsedSeconds?: () => number;
-  /** For `FORMAT.hrana`, at its end: what it has changed; absent for one that only reads. */
+  /** For `FORMAT.hrana`: returns the statement's change counts at its end. Absent for a read. */
   readonly changes?: () => Changes;
 }
 
 /**
- * Runs a statement from its first step to its end and writes its rows as one result.
- * @throws {SqliteError} as `Statement.step`. @throws {UnshowableValueError} for a value that has no form.
+ * Runs a statement to completion and writes its rows as one result.
+ * @throws {SqliteError} like `Statement.step`.
+ * @throws {UnshowableValueError} for a value that cannot be encoded.
  */
 export function writeRows(
   writer: JsonWriter,
@@ -141,7 +147,7 @@ export function writeRows(
   writer.byte(CLOSE_BRACE);
 }
 
-/** Ends a result of which some rows have been sent off already. `code` as for `errorResult`. */
+/** Ends a result of which some rows have already been sent. `code` is as for `errorResult`. */
 export function endWithError(
   writer: JsonWriter,
   message: string,
@@ -150,7 +156,10 @@ export function endWithError(
   writer.raw(`],${errorMember(message, format, code)}}`);
 }
 
-/** From the row at hand on, the first one that is shown. @returns false when there is none. */
+/**
+ * Skips hidden rows, starting at the current one.
+ * @returns false if no visible row is left.
+ */
 function settleOnRow(statement: Statement, plan: ColumnPlan, sink: RowSink): boolean {
   for (;;) {
     sink.onRow?.();
@@ -169,7 +178,7 @@ function allRows(
   let isSound = false;
   const onPiece = (): void => {
     if (onChunk === undefined || writer.size < STREAM_CHUNK_BYTES) return;
-    // Of a large row a part may leave once the rest cannot fail.
+    // Part of a large row may be sent only when the rest of it is known not to fail.
     if (!isSound) assertShowable(statement, plan);
     isSound = true;
     onChunk();
@@ -181,7 +190,8 @@ function allRows(
       if (!isFirst) writer.byte(COMMA);
       oneRow(writer, statement, { plan, onPiece });
     } catch (error) {
-      // What came before may have been sent off: an error must not stand within a row.
+      // Earlier rows may have been sent. Discard the partial row, so that the error can follow
+      // them.
       writer.truncate(from);
       throw error;
     }
@@ -190,7 +200,11 @@ function allRows(
   }
 }
 
-/** Whether all of the row at hand has a form, and SQLite the memory to show it. @throws as `writeRows`. */
+/**
+ * Checks that every value of the current row can be encoded and that SQLite has the memory to
+ * return it.
+ * @throws like `writeRows`.
+ */
 function assertShowable(statement: Statement, { columns }: ColumnPlan): void {
   for (const { index, kind } of columns) {
     const type = statement.columnType(index);
@@ -228,7 +242,7 @@ function writeValue(
   options: {
     readonly column: PlannedColumn;
     readonly isBlobArray: boolean;
-    /** A piece of a long value is written, and may leave. */
+    /** Called after each chunk of a long value. It may send the output. */
     readonly onPiece: () => void;
   },
 ): void {

@@ -1,5 +1,5 @@
 /**
- * Results on the wire (the contract, sections 5.2 to 5.8), from real statements.
+ * Tests the encoding of results (wire contract, sections 5.2 to 5.8) with real statements.
  */
 import { fail, ok, strictEqual, throws } from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -65,7 +65,7 @@ Deno.test("writeRows() takes undeclared types from the first row, and only from 
   for (const [sql, expected] of cases) strictEqual(rows(connection, sql), expected);
 });
 
-Deno.test("writeRows() shows values by the declared type of their column (5.6)", () => {
+Deno.test("writeRows() encodes values by the declared type of their column (5.6)", () => {
   using connection = openMemory();
   connection.exec(
     `CREATE TABLE v(b BOOLEAN, bb bool, d DATE, t timestamp, x BLOB, n VARCHAR(9), c CHAR(4));
@@ -88,7 +88,7 @@ Deno.test("writeRows() shows values by the declared type of their column (5.6)",
   );
 });
 
-Deno.test("writeRows() writes numbers exactly, 64 bits and all (fault S13)", () => {
+Deno.test("writeRows() writes numbers exactly, including 64-bit integers (fault S13)", () => {
   using connection = openMemory();
   strictEqual(
     rows(connection, "SELECT 9223372036854775807 a, -9223372036854775808 b, 9007199254740993 c"),
@@ -128,7 +128,7 @@ Deno.test("writeRows() names tables, not aliases, when columns are qualified (5.
   );
 });
 
-Deno.test("writeRows() shows columns that came with a changed schema", () => {
+Deno.test("writeRows() includes columns added by a schema change", () => {
   using connection = withTable();
   using statement = connection.prepare("SELECT * FROM foo LIMIT 1");
   const writer = new JsonWriter();
@@ -154,7 +154,7 @@ Deno.test("writeRows() refuses a year outside 0 to 9999 in a time column", () =>
   );
 });
 
-Deno.test("writeRows() leaves no part of a row that cannot be shown, so that its error can follow", () => {
+Deno.test("writeRows() discards a row that cannot be encoded, so that its error can follow", () => {
   using connection = openMemory();
   connection.exec("CREATE TABLE t(a, d DATETIME); INSERT INTO t VALUES(1, 1), (2, 9e11)");
   for (const format of [0, FORMAT.associative]) {
@@ -166,7 +166,7 @@ Deno.test("writeRows() leaves no part of a row that cannot be shown, so that its
   }
 });
 
-Deno.test("writeRows() lets a large row leave in pieces: eight readers with one each had taken gigabytes", () => {
+Deno.test("writeRows() sends a large row in chunks, or eight readers could use gigabytes", () => {
   using connection = openMemory();
   connection.exec("CREATE TABLE t(a TEXT, b BLOB, d DATETIME)");
   connection.exec("INSERT INTO t VALUES(hex(randomblob(1500000)), randomblob(3000000), 1)");
@@ -183,7 +183,7 @@ Deno.test("writeRows() lets a large row leave in pieces: eight readers with one 
   }
 });
 
-Deno.test("writeRows() sends nothing of a large row that cannot be shown to its end", () => {
+Deno.test("writeRows() sends no part of a large row that cannot be encoded completely", () => {
   using connection = openMemory();
   connection.exec("CREATE TABLE t(a, d DATETIME); INSERT INTO t VALUES(zeroblob(1000000), 9e11)");
   using statement = connection.prepare("SELECT a, d FROM t");
@@ -195,7 +195,7 @@ Deno.test("writeRows() sends nothing of a large row that cannot be shown to its 
   );
 });
 
-Deno.test("writeRows() puts the time where the wire has it", () => {
+Deno.test("writeRows() puts the timing where the wire contract specifies", () => {
   using connection = withTable();
   const written = (sql: string, format: number): string => {
     using statement = connection.prepare(sql);
@@ -250,7 +250,7 @@ Deno.test("errorResult() and emptyResult() differ between queries and executes",
   strictEqual(emptyResult(FORMAT.associative), '{"rows":[]}');
 });
 
-Deno.test("endWithError() closes a result that was sent in part as JSON", () => {
+Deno.test("endWithError() closes a partly sent result as valid JSON", () => {
   const writer = new JsonWriter();
   writer.raw('{"columns":["a"],"types":["integer"],"values":[[1]');
   endWithError(writer, "query timeout", { format: 0, code: 9 });

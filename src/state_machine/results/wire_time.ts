@@ -1,26 +1,29 @@
 /**
- * Dates and times as the wire shows them (the wire contract, section 5.6): values of columns declared
- * exactly `date`, `datetime` or `timestamp` are parsed and written again as RFC 3339.
- * Text that no layout fits becomes the year 1, as clients of rqlite know it; the zone is kept.
+ * Formats dates and times for responses (wire contract, section 5.6). Values of columns declared
+ * exactly as `date`, `datetime` or `timestamp` are parsed and rewritten as RFC 3339, keeping the
+ * time zone. Text that matches no layout becomes the year 1, as in rqlite.
  */
 
 /** What unparseable text becomes. */
 const YEAR_ONE = "0001-01-01T00:00:00Z";
 
-/** An INTEGER past this, either way, counts milliseconds rather than seconds. */
+/** An INTEGER of greater magnitude is in milliseconds rather than seconds. */
 const SECONDS_MAX = 1e12;
 /** The years 0 to 9999, in milliseconds since 1970. */
 const YEAR_0_MS = -62_167_219_200_000;
 const YEAR_10000_MS = 253_402_300_800_000;
 
-/** An hour may have one digit, and several blanks may stand before it: Go reads both, and so did rqlite. */
+/**
+ * The hour may have one digit and be preceded by several spaces: Go, and so rqlite, accepts both.
+ */
 const LAYOUT =
   /^(\d{4})-(\d{2})-(\d{2})(?:(?: +|T)(\d{1,2}):(\d{2})(?::(\d{2})(?:[.,](\d+))?)?)?([+-]\d{2}:\d{2})?$/;
 
 /**
- * A Unix time, in seconds or milliseconds by its size.
- * @returns undefined for seconds of a year outside 0 to 9999: the wire fails the statement then. Never for what
- *   counts as milliseconds: rqlite shows some date for the microseconds that people store, and all other columns.
+ * Formats a Unix time, which is in seconds or milliseconds depending on its magnitude.
+ * @returns undefined for seconds outside the years 0 to 9999, which fails the statement. Never
+ * undefined for milliseconds: applications also store microseconds, for which rqlite returns some
+ * date along with all other columns.
  */
 export function integerAsTime(value: number): string | undefined {
   const isSeconds = value <= SECONDS_MAX && value >= -SECONDS_MAX;
@@ -33,12 +36,12 @@ export function integerAsTime(value: number): string | undefined {
   return date.toISOString().slice(0, 19) + fraction + "Z";
 }
 
-/** Text of a date or time column, written again. */
+/** Normalizes the text of a date or time column. */
 export function textAsTime(text: string): string {
   const match = LAYOUT.exec(text.endsWith("Z") ? text.slice(0, -1) : text);
   if (match === null) return YEAR_ONE;
   const [, year, month, day, hour, minute, second, fraction, zone] = match;
-  // A zone needs seconds before it; without a time there is nothing to be in a zone.
+  // A time zone is valid only after a time that includes seconds.
   if (zone !== undefined && second === undefined) return YEAR_ONE;
   if (!isDate(Number(year), Number(month), Number(day))) return YEAR_ONE;
   if (Number(hour ?? 0) > 23 || Number(minute ?? 0) > 59 || Number(second ?? 0) > 59) {

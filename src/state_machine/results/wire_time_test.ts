@@ -19,7 +19,7 @@ Deno.test("textAsTime() writes dates and times as the wire contract lists them (
   for (const [text, expected] of cases) strictEqual(textAsTime(text), expected, text);
 });
 
-Deno.test("textAsTime() gives the year 1 for what no layout fits", () => {
+Deno.test("textAsTime() returns the year 1 for text that matches no layout", () => {
   const texts = [
     "garbage",
     "24:00",
@@ -37,7 +37,7 @@ Deno.test("textAsTime() gives the year 1 for what no layout fits", () => {
   for (const text of texts) strictEqual(textAsTime(text), "0001-01-01T00:00:00Z", text);
 });
 
-Deno.test("integerAsTime() takes seconds, and milliseconds from their size on", () => {
+Deno.test("integerAsTime() reads small values as seconds and large ones as milliseconds", () => {
   strictEqual(integerAsTime(1700000000), "2023-11-14T22:13:20Z");
   strictEqual(integerAsTime(1700000000123), "2023-11-14T22:13:20.123Z");
   strictEqual(integerAsTime(1700000000120), "2023-11-14T22:13:20.12Z");
@@ -52,7 +52,7 @@ Deno.test("integerAsTime() gives the year 1 for microseconds and nanoseconds, an
   }
 });
 
-Deno.test("integerAsTime() has no form for seconds of years outside 0 to 9999", () => {
+Deno.test("integerAsTime() returns undefined for seconds outside the years 0 to 9999", () => {
   strictEqual(integerAsTime(-62167219201), undefined);
   strictEqual(integerAsTime(253402300800), undefined);
 });

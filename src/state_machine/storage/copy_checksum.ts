@@ -1,12 +1,15 @@
 /**
- * The checksum of the durable copy of a state in memory. SQLite's pages have none: a row that a disk changes
- * within a page is a row like any other to it, and would be the state after the next power cut (fault D2).
+ * The checksum of the durable copy of the database in RAM mode. SQLite pages have no checksums, so
+ * a row that the disk corrupts within a page (fault D2) looks valid to SQLite, and would become the
+ * replicated state after the next power failure.
  *
- *   state/GENERATION/checksum: "crc32c CHECKSUM SIZE\n", of all of db.sqlite; 8 hexadecimal digits, bytes.
+ *   state/GENERATION/checksum: "crc32c CHECKSUM SIZE\n"
  *
- * Nobody writes to a copy once it is made. A live file on disk has none, nor does the state of a birth, which
- * is made before the mode is known and holds no rows. File calls here are on files that no connection of
- * this process has open (rule S1).
+ * CHECKSUM is 8 hexadecimal digits and covers all of db.sqlite; SIZE is in bytes.
+ *
+ * A finished copy is never modified. A live file on disk has no checksum. Neither has the initial
+ * state, which holds no rows and is created before the mode is known. These functions must be used
+ * only on files that no connection of this process has open (SQLite owns its files, S1).
  */
 import {
   closeSync,
@@ -33,10 +36,13 @@ const NAME = "checksum";
 const PATTERN = /^crc32c ([0-9a-f]{8}) (\d{1,16})\n$/;
 const READ_BYTES = 1024 * 1024;
 
-/** Records the checksum of a copy that was made, durably but for the folder's sync. @throws {Error} of the system. */
+/**
+ * Writes and syncs the checksum of a finished copy. The caller must sync the folder.
+ * @throws {Error} on a system error.
+ */
 export function writeCopyChecksum(place: GenerationPlace): void {
   const text = checksumText(generationPath(place));
-  assert(text !== undefined, "writeCopyChecksum: nobody has ended it");
+  assert(text !== undefined, "writeCopyChecksum: the checksum was interrupted");
   const file = openSync(checksumPath(place), "w", 0o600);
   try {
     writeSync(file, text);
@@ -47,9 +53,10 @@ export function writeCopyChecksum(place: GenerationPlace): void {
 }
 
 /**
- * Reads a copy as a whole; `mayGoOn` is asked between two reads.
- * @returns what is damaged; undefined when nothing is, nothing was recorded, or it was not to go on.
- * @throws {Error} of the system, when it refuses for another reason than a disk that has failed.
+ * Reads a whole copy and verifies its checksum. `mayGoOn` is polled between reads.
+ * @returns a description of the corruption; undefined if there is none, if no checksum was
+ * recorded, or if `mayGoOn` stopped the check.
+ * @throws {Error} on a system error other than a disk failure.
  */
 export function findCopyDamage(place: GenerationPlace, mayGoOn = always): string | undefined {
   const path = checksumPath(place);
@@ -67,7 +74,7 @@ export function findCopyDamage(place: GenerationPlace, mayGoOn = always): string
   return `its content has changed: ${found.trimEnd()}, recorded was ${recorded.trimEnd()}`;
 }
 
-/** For a file that becomes a live one, before anybody writes to it: what it was is of no use any more. */
+/** Removes the checksum of a copy that becomes a live file. Call it before the first write. */
 export function removeCopyChecksum(place: GenerationPlace): void {
   if (!existsSync(checksumPath(place))) return;
   rmSync(checksumPath(place));

@@ -1,13 +1,16 @@
 /**
- * Copies of the state and checks of such, each on a thread of its own (copy_worker.ts).
+ * Copies or verifies a state file on a dedicated thread (copy_worker.ts).
  */
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import type { CopyReply, CopyRequest } from "./copy_worker.ts";
 
-/** A copy that was made, or looked at. */
+/** Metadata of the copy that was made or verified. */
 export type CopiedState = Extract<CopyReply, { readonly kind: "copied" }>;
 
-/** @throws {OperatingError} `disk_full`: nothing has changed. @throws {FatalError} */
+/**
+ * @throws {OperatingError} `disk_full`; nothing has changed.
+ * @throws {FatalError}
+ */
 export async function copyOnThread(request: CopyRequest): Promise<CopiedState> {
   const { promise, resolve, reject } = Promise.withResolvers<CopyReply>();
   const worker = new Worker(new URL("./copy_worker.ts", import.meta.url), {
@@ -17,7 +20,7 @@ export async function copyOnThread(request: CopyRequest): Promise<CopiedState> {
   worker.onmessage = ({ data }: MessageEvent<CopyReply>) => resolve(data);
   worker.onerror = (event) => {
     event.preventDefault();
-    reject(new FatalError(74, `The copying thread has ended: ${event.message}`));
+    reject(new FatalError(74, `The copy thread failed: ${event.message}`));
   };
   worker.postMessage(request);
   const reply = await promise;

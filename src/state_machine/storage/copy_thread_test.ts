@@ -5,7 +5,7 @@ import { copyOnThread } from "./copy_thread.ts";
 import { generationPath } from "./state_folders.ts";
 import { makeInitialState } from "../testing/fixtures.ts";
 
-Deno.test("copyOnThread() tries again what it cannot open: connections may have taken all files for a moment", async () => {
+Deno.test("copyOnThread() retries a failed open, since file descriptors may be exhausted briefly", async () => {
   const dataDirectory = await Deno.makeTempDir();
   const { index, generation } = await makeInitialState(dataDirectory);
   const from = generationPath({ dataDirectory, generation });

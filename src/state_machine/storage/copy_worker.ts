@@ -1,7 +1,7 @@
 /**
- * A thread for one copy of the state, or one look at a copy that came from elsewhere (rules Q15, S1):
- * copying, checks and their fsyncs must not hold up the writer or a reader. One request, one reply, and
- * the thread has ended.
+ * Worker thread that makes one copy of the replicated database with SQLite's backup API (Q15;
+ * SQLite owns its files, S1), or verifies one copy received from another node. Copies, checks and
+ * their fsyncs must not block the writer or a reader. The thread handles one request and exits.
  */
 import { rmSync } from "node:fs";
 import { entryChainText } from "../../base/entry_chain.ts";
@@ -24,31 +24,29 @@ import {
 import { copyState } from "./state_file.ts";
 import { readState, type StateIdentity, type StateRecord } from "../system_tables/state_record.ts";
 
-/** How often, and how far apart, it is tried again where no file is left. Milliseconds. */
+/** Number of retries, and the delay between them, when the process is out of file descriptors. */
 const FILES_TRIES = 200;
 const FILES_RETRY_MS = 50;
 
 const SLEEPER = new Int32Array(new SharedArrayBuffer(4));
 
-/** What to do. */
 export type CopyRequest = { readonly library: LibraryLocation; readonly from: string } & CopyTarget;
 
-/** Where a copy goes. */
+/** The destination of a copy. */
 export type CopyTarget =
-  /** A new generation: checked, durable. */
+  /** A new generation, which is verified and made durable. */
   | ({ readonly to: "generation" } & GenerationPlace)
-  /** A file to be sent, or a live file that need not survive a power cut. It must not exist. */
+  /** A file to send, or a live file that need not survive a power failure. It must not exist. */
   | { readonly to: "file"; readonly path: string; readonly isDurable: boolean }
-  /** Nowhere: `from` is a generation's file that came from elsewhere, to be checked and synced. */
+  /** No copy: `from` is a generation's file that was received, and is only verified and synced. */
   | ({
     readonly to: "nowhere";
-    /** Whether it is to be a durable copy of a state in memory, rather than a live file. */
+    /** True if it will be the durable copy in RAM mode, false if it will be the live file. */
     readonly isCopy: boolean;
-    /** Of SQLite, that are loaded (command/extension_list.ts): it may be ahead of a change. */
+    /** The loaded SQLite extensions (command/extension_list.ts). The file may use newer ones. */
     readonly extensions: string;
   } & GenerationPlace);
 
-/** What came of it. */
 export type CopyReply =
   | {
     readonly kind: "copied";
@@ -65,7 +63,7 @@ export type CopyReply =
   | {
     readonly kind: "failed";
     readonly message: string;
-    /** Whether it is the state that was copied, and can be read no more. */
+    /** True if the source of the copy is corrupt. */
     readonly isStateDamaged: boolean;
   };
 
@@ -90,8 +88,9 @@ function carryOut(request: CopyRequest): CopyReply {
 }
 
 /**
- * Connections may have taken what was lent for this (os/deno_workarounds/deno_file_reserve.ts). Where they have taken all files, the
- * server lets them go, and there are some again for a moment.
+ * Retries while the process is out of file descriptors. Incoming connections may have taken those
+ * that were lent for the copy (os/deno_workarounds/deno_file_reserve.ts). When they have taken all,
+ * the server drops connections, which frees some for a moment.
  */
 function runWithFiles(library: Library, request: CopyRequest): State {
   for (let triesLeft = FILES_TRIES;; triesLeft--) {
@@ -105,7 +104,7 @@ function runWithFiles(library: Library, request: CopyRequest): State {
   }
 }
 
-/** SQLite has one code for whatever it cannot open. */
+/** SQLite reports CANTOPEN for every failure to open a file, whatever the cause. */
 function isForWantOfFiles(error: unknown): boolean {
   return error instanceof SqliteError
     ? (error.extendedCode & 0xff) === ResultCode.CANTOPEN
@@ -118,7 +117,7 @@ function run(library: Library, request: CopyRequest): State {
     case "generation": {
       const to = prepareGeneration(request);
       const state = copyState(library, { from, to, isDurable: true });
-      // The log's entries will go on the strength of this copy.
+      // Log entries will be discarded on the strength of this copy, so verify it.
       checkDatabase(library, { path: to, origin: "state" });
       writeCopyChecksum(request);
       syncGeneration(request);
@@ -142,7 +141,7 @@ function stateOf(library: Library, path: string): State {
   return readState(connection);
 }
 
-/** What there is of the copy goes: on a full disk it would take the last room. */
+/** Removes the partial copy, which would use up the last space on a full disk. */
 function failure(request: CopyRequest, error: unknown): CopyReply {
   if (request.to === "file") rmSync(request.path, { force: true });
   else removeGeneration(request);
@@ -155,7 +154,7 @@ function failure(request: CopyRequest, error: unknown): CopyReply {
   };
 }
 
-/** In SQLite's words, or in those of `checkDatabase`. */
+/** Whether SQLite or `checkDatabase` reported corruption. */
 function isDamage(error: unknown): boolean {
   return error instanceof SqliteError ? error.isDamage : error instanceof OperatingError;
 }

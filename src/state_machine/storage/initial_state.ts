@@ -1,6 +1,7 @@
 /**
- * The state of a fresh cluster: generation 1, which contains the genesis (index 1, term 1) and nothing
- * else. It is durable before the log that names it is made. All members of a cluster make the same one.
+ * Creates the initial state of a new cluster: generation 1, which contains only the genesis (index
+ * 1, term 1). It is made durable before the log that refers to it is created. All members of a
+ * cluster create the same initial state.
  */
 import { assert } from "../../base/assert.ts";
 import { entryChainText } from "../../base/entry_chain.ts";
@@ -15,23 +16,25 @@ import { prepareGeneration, syncGeneration } from "./state_folders.ts";
 
 const FIRST_GENERATION = 1;
 
-/** What the first state says. */
 export interface InitialStateOptions {
   readonly dataDirectory: string;
   /** The operator's choice of libsqlite3, if any. */
   readonly sqliteLibrary: string | undefined;
   readonly identity: { readonly clusterId: Uint8Array };
-  /** Of the genesis: 1 and 1. */
+  /** Index and term of the genesis; both are 1. */
   readonly index: LogIndex;
   readonly term: Term;
-  /** The first configuration, members and settings, which whoever joins makes again. */
+  /**
+   * The initial configuration, members and settings. A joining node recreates the state from it.
+   */
   readonly genesis: Genesis;
 }
 
 /**
- * Makes it, in place of what an unfinished birth has left.
- * @returns the marker to begin the log with.
- * @throws {SqliteError} @throws {FatalError} when the disk refuses.
+ * Creates the initial state, replacing the remains of an unfinished initialization.
+ * @returns the snapshot record with which to start the log.
+ * @throws {SqliteError} if the disk is full.
+ * @throws {FatalError} on other disk errors.
  */
 export function createInitialState(options: InitialStateOptions): Promise<LogMarker> {
   const { dataDirectory, identity, genesis, index, term } = options;
@@ -52,12 +55,12 @@ export function createInitialState(options: InitialStateOptions): Promise<LogMar
   return Promise.resolve({ index, term, entryChain, configuration, ...place });
 }
 
-/** What SQLite meets while it makes a fresh file is the disk's failure, but for want of room. */
+/** Treats any SQLite error while creating a new file as a disk failure, except for a full disk. */
 function refusedByDisk<Result>(path: string, make: (path: string) => Result): Result {
   try {
     return make(path);
   } catch (error) {
     if (!(error instanceof SqliteError) || error.class === "full") throw error;
-    throw new FatalError(74, `Cannot make state ${path}: ${error.message}`, { cause: error });
+    throw new FatalError(74, `Cannot create state ${path}: ${error.message}`, { cause: error });
   }
 }

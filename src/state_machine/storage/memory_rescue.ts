@@ -1,7 +1,8 @@
 /**
- * The state in memory of a node that does not run becomes a durable one: where the log can no longer lead from the last
- * copy to it, nothing else has what it holds (fault D2). The caller holds the lock of the data directory, so nobody has
- * the file open (rule S1).
+ * Saves the in-memory state of a stopped node as a durable generation. If the log is corrupt (fault
+ * D2) and can no longer be replayed on the last durable copy, the file in memory is the only source
+ * of that data. The caller holds the lock of the data directory, so no connection has the file open
+ * (SQLite owns its files, S1).
  */
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
@@ -22,14 +23,17 @@ import {
 import { copyState } from "./state_file.ts";
 import { readState, type StateIdentity, type StateRecord } from "../system_tables/state_record.ts";
 
-/** A state in memory. */
+/** A live file in the RAM directory. */
 export interface MemoryState {
   readonly path: string;
   readonly record: StateRecord;
   readonly identity: StateIdentity;
 }
 
-/** What the node of `clusterId` and `incarnation` has left in memory; undefined when there is nothing to be read. */
+/**
+ * Finds the live file that the node with `clusterId` and `incarnation` left in memory; undefined if
+ * there is no readable one.
+ */
 export function findMemoryState(
   library: Library,
   place: {
@@ -54,7 +58,11 @@ export function findMemoryState(
   }
 }
 
-/** Makes it a generation, checked and durable. @throws {SqliteError} @throws {OperatingError} when it is damaged. */
+/**
+ * Copies `from` to a verified, durable generation.
+ * @throws {SqliteError}
+ * @throws {OperatingError} if it is corrupt.
+ */
 export function rescueMemoryState(library: Library, from: string, place: GenerationPlace): void {
   prepareGeneration(place);
   const to = generationPath(place);

@@ -1,9 +1,10 @@
 /**
- * Finds or makes the live file at start (rules S3, D4).
+ * Finds or builds the live file at startup; see hash chains (S3) and the startup check (D4).
  *
- * Disk mode: the file of the generation that the log names. RAM mode: the file that an earlier process
- * has left in memory, when it is ours, of this incarnation, and from the log's own history; otherwise
- * a copy of the generation's, which the log's entries then bring up to date.
+ * In disk mode it is the file of the generation that the log refers to. In RAM mode it is the file
+ * that the previous process left in memory, provided that the file belongs to this user and this
+ * incarnation and matches the log's history. Otherwise it is a copy of the generation's file, which
+ * is brought up to date by replaying the log.
  */
 import { dirname } from "node:path";
 import { runInBackground } from "../../base/background.ts";
@@ -55,50 +56,50 @@ import type { LiveState } from "../live_state.ts";
 import { StateMachine } from "../state_machine.ts";
 import { appliedState, readState, type StateIdentity } from "../system_tables/state_record.ts";
 
-/** tmpfs on every Linux. */
+/** A tmpfs on every Linux system. */
 const RAM_DIRECTORY = "/dev/shm";
 
-/** How to open the state. */
 export interface OpenOptions {
   readonly dataDirectory: string;
   readonly mode: "ram" | "disk";
-  /** Where live files lie in RAM mode; undefined: the system's tmpfs. */
+  /** The directory for live files in RAM mode; undefined selects the system's tmpfs. */
   readonly ramDirectory: string | undefined;
-  /** Reader threads in normal times. */
+  /** Number of reader threads under normal load. */
   readonly readers: number;
-  /** What the configuration says; the replicated setting holds. */
+  /** The configured value. The replicated setting takes precedence. */
   readonly foreignKeys: boolean;
   readonly sqliteLibrary: string | undefined;
-  /** The writer's thread, when it was started ahead of time; the caller ends it when this fails. */
+  /** The writer thread, if it was started early. The caller terminates it if opening fails. */
   readonly writer?: Worker | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly identity: { readonly clusterId: Uint8Array; readonly incarnation: Uint8Array };
-  /** What the newest marker of the log names. */
+  /** The generation in the log's newest snapshot record. */
   readonly generation: number;
   /** The last index of the log. */
   readonly lastIndex: number;
   /** The poison entry that the operator wants aborted; 0 for none. */
   readonly abortIndex: number;
   /**
-   * Whether the log has the history of a state that was found in memory, in `folder`. @throws {FatalError} when the
-   * node must not start.
+   * Whether a state found in memory, in `folder`, matches the log's history.
+   * @throws {FatalError} if the node must not start.
    */
   readonly verifyHistory: (state: AppliedState, folder: string) => Promise<boolean>;
   /**
-   * The durable copy that a state is to be built of, or to go on with, is not what it was. When this comes back, it is
-   * used all the same. @throws {FatalError} when it must not be.
+   * Called when the durable copy that is about to be used fails its checksum. If it returns, the
+   * copy is used anyway.
+   * @throws {FatalError} if the copy must not be used.
    */
   readonly onDamagedCopy: (copy: DamagedCopy) => Promise<void>;
-  /** Called when a thread has failed: the process must end. */
+  /** Called when a thread has failed. The process must exit. */
   readonly onFatal: (error: unknown) => void;
 }
 
-/** A durable copy that has changed since it was made. */
+/** A durable copy that fails its checksum. */
 export interface DamagedCopy {
   readonly path: string;
   readonly damage: string;
-  /** What it says. */
+  /** The identity and applied index stored in the copy. */
   readonly identity: StateIdentity;
   readonly appliedIndex: number;
 }
@@ -115,7 +116,7 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   const copy = generationPath({ dataDirectory, generation });
   const copyBytes = requireFile(copy);
   const crashes = await CrashRecords.open(options);
-  // On disk only once the copy there is known to be whole: until then memory may have the one state that is.
+  // Disk mode sweeps later, after verifying its file: memory may hold the only intact state.
   if (options.mode === "ram") await sweep(options);
   if (options.mode === "disk") {
     await lookAtCopy(options, { library, copy });
@@ -135,7 +136,7 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   if (options.mode === "disk") await sweep(options);
   const { foreignKeys } = record;
   if (foreignKeys !== options.foreignKeys) {
-    options.logger.warn("Foreign keys are as the database has them; change it with the pragma", {
+    options.logger.warn("The database's foreign key setting overrides the flag; change it with PRAGMA foreign_keys", {
       foreignKeys,
     });
   }
@@ -157,7 +158,8 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
     readers: Math.max(1, readers),
     clock,
     onFatal: (error) => {
-      // The next start builds it from its copy and the log.
+      // Invalidate the file, so that the next startup rebuilds it from the durable copy and the
+      // log.
       const isDamaged = error instanceof FatalError && error.isStateDamaged;
       if (isDamaged && live.isRam) removeLiveIdentity(live.path);
       onFatal(error);
@@ -175,7 +177,7 @@ interface RamParts {
   readonly crashes: CrashRecords;
 }
 
-/** Where a live file lies; in memory with a hold on it. */
+/** The folder of a live file. `hold` is its lock if the folder is in memory. */
 interface LiveFolder {
   readonly path: string;
   readonly hold: FolderHold | undefined;
@@ -194,13 +196,14 @@ async function openRam(options: OpenOptions, parts: RamParts): Promise<LivePlace
     if (folder.hold === undefined || !isDiskFull(error)) throw error;
     await emptyRamFolder(folder.path);
     folder.hold.release();
-    return await openIn(fallBack(options, `${folder.path} has no room`), options, parts);
+    return await openIn(fallBack(options, `${folder.path} has too little free space`), options, parts);
   }
 }
 
 /**
- * The entry that ended the last process is the next to be run: it would end this one, too, and all others of its size.
- * So it is left the memory that the database takes.
+ * Moves the database to disk if the next entry to apply made the previous process run out of
+ * memory. That entry, and any other of its size, would crash this process too, so it gets the
+ * memory that the database occupied.
  */
 async function leaveRoom(
   place: LivePlace,
@@ -208,7 +211,7 @@ async function leaveRoom(
 ): Promise<LivePlace> {
   const { leaveMemory, hold, path } = place;
   if (outOfMemoryIndex === 0 || leaveMemory === undefined) return place;
-  // The state is past that entry.
+  // That entry has already been applied.
   if (outOfMemoryIndex <= (tryPeek(library, path)?.index ?? 0)) return place;
   try {
     const other = await leaveMemory();
@@ -228,7 +231,8 @@ async function openIn(
 ): Promise<LivePlace> {
   const { logger, dataDirectory } = options;
   const identity = identityText(ownerText({ ...options.identity, dataDirectory }));
-  // 0: it cannot be opened. That is no reason to refuse what memory has; the file's next scan has it replaced.
+  // 0 if the copy cannot be opened. The file in memory is still usable then, and the next scan has
+  // the copy replaced.
   const durableIndex = tryPeek(parts.library, parts.copy)?.index ?? 0;
   const place = placeIn(folder, options, { ...parts, durableIndex });
   const { path } = place;
@@ -240,9 +244,9 @@ async function openIn(
       logger.info("State found in memory", { path, index: state.index });
       return place;
     }
-    logger.warn("State in memory is not usable: it is built anew", { path });
+    logger.warn("State in memory is not usable; rebuilding it", { path });
   }
-  // Nothing else is left: its own words say why that is not to be used.
+  // The unreadable copy is the only source left. Open it again to throw the actual error.
   if (durableIndex === 0) peek(parts.library, parts.copy);
   await lookAtCopy(options, parts);
   await buildIn(folder, options, (to) => {
@@ -250,11 +254,11 @@ async function openIn(
     requireMemory(folder, options, Math.max(parts.copyBytes, spilledBytes(dataDirectory)));
     copyState(parts.library, { from: parts.copy, to, isDurable: false });
   });
-  logger.info("State built from its copy", { path, index: durableIndex });
+  logger.info("State rebuilt from the last snapshot", { path, index: durableIndex });
   return place;
 }
 
-/** How a live file in `folder` is dealt with. */
+/** Describes a live file in `folder`, with the functions that re-seed it and move it to disk. */
 function placeIn(
   folder: LiveFolder,
   options: OpenOptions,
@@ -264,7 +268,7 @@ function placeIn(
   const { hold } = folder;
   const path = livePath(folder.path);
   const onDisk = (): LivePlace =>
-    placeIn(fallBack(options, `${folder.path} has no room`), options, parts);
+    placeIn(fallBack(options, `${folder.path} has too little free space`), options, parts);
   const copyFrom = (from: string) => (to: string): Promise<unknown> =>
     copyOnThread({ library, from, to: "file", path: to, isDurable: false });
   const renew = async (generation: number): Promise<LivePlace> => {
@@ -302,7 +306,7 @@ function placeIn(
   return place;
 }
 
-/** Puts what `copy` writes to a path in place of the live file in a folder. */
+/** Replaces the live file in a folder with the file that `copy` writes. */
 async function buildIn(
   folder: LiveFolder,
   { identity, dataDirectory }: OpenOptions,
@@ -313,11 +317,14 @@ async function buildIn(
   if (isRam) await prepareRamFolder(folder.path, owner);
   else await makeLiveFolder(folder.path);
   await copy(livePath(folder.path));
-  // Last, so that a file which is not whole is nobody's.
+  // Write the identity last, so that an incomplete file is never reused.
   if (isRam) writeLiveIdentity(folder.path, identityText(owner));
 }
 
-/** Tells of a durable copy that has changed, before it is gone on with. @throws {FatalError} when it must not be. */
+/**
+ * Verifies the durable copy's checksum before use and reports a mismatch to `onDamagedCopy`.
+ * @throws {FatalError} if the copy must not be used.
+ */
 async function lookAtCopy(
   { dataDirectory, generation, onDamagedCopy }: OpenOptions,
   { library, copy: path }: Pick<RamParts, "library" | "copy">,
@@ -328,7 +335,10 @@ async function lookAtCopy(
   await onDamagedCopy({ path, damage, identity, appliedIndex: record.appliedIndex });
 }
 
-/** Gives back memory that nobody needs, before it is asked for. A file system that hangs is not waited for. */
+/**
+ * Frees unused RAM folders before this node needs the memory. It waits at most SWEEP_MS_MAX, in
+ * case a file system hangs.
+ */
 async function sweep(options: OpenOptions): Promise<void> {
   const { mode, clock, dataDirectory, logger } = options;
   const ramDirectory = options.ramDirectory ?? RAM_DIRECTORY;
@@ -337,16 +347,16 @@ async function sweep(options: OpenOptions): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   const timer = clock.startTimer(SWEEP_MS_MAX, resolve);
   const swept = sweepRamFolders({ ramDirectory, clock, unused }).then((folders) => {
-    for (const folder of folders) logger.info("Memory is given back", { folder });
+    for (const folder of folders) logger.info("Removed an unused state folder from memory", { folder });
   });
   runInBackground(swept.finally(resolve), (error) => {
-    logger.warn("Cannot give back memory of others", { error: asError(error) });
+    logger.warn("Cannot remove unused state folders from memory", { error: asError(error) });
   });
   await promise;
   timer.cancel();
 }
 
-/** Memory if the folder is ours, otherwise the data directory. */
+/** Chooses the RAM folder if this process can own it, otherwise the data directory. */
 async function chooseFolder(options: OpenOptions): Promise<LiveFolder> {
   const { dataDirectory, clock, ramDirectory = RAM_DIRECTORY } = options;
   try {
@@ -354,12 +364,12 @@ async function chooseFolder(options: OpenOptions): Promise<LiveFolder> {
     if (reason !== undefined) return fallBack(options, reason);
     const path = ramFolder({ ramDirectory, dataDirectory });
     const hold = await holdRamFolder(path, clock);
-    // Its name is no secret: somebody may have been quicker to make it.
+    // Check again: the name is predictable, so another user may have created the folder first.
     if (hold !== undefined && inspectFolder(path) === "ours") return { path, hold };
     hold?.release();
-    return fallBack(options, `${path} is another process's: give each node a --ram-dir of its own`);
+    return fallBack(options, `${path} is in use by another process; give each node its own --ram-dir`);
   } catch (error) {
-    // Not for this user, read-only, no folder at all: the system says what is wrong with it.
+    // No permission, read-only, or not a directory: the system error gives the reason.
     if (!(error instanceof Error && "code" in error)) throw error;
     return fallBack(options, error.message);
   }
@@ -376,7 +386,7 @@ function reasonAgainst(
   const { ramDirectory } = place;
   if (inspectFolder(ramDirectory) === "missing") return `${ramDirectory} does not exist`;
   const folder = ramFolder(place);
-  return inspectFolder(folder) === "foreign" ? `${folder} is not this user's alone` : undefined;
+  return inspectFolder(folder) === "foreign" ? `${folder} is not private to this user` : undefined;
 }
 
 /**
@@ -402,7 +412,7 @@ function spilledBytes(dataDirectory: string): number {
   return liveFileBytes(livePath(fallbackFolder(dataDirectory)));
 }
 
-/** What a state file says; its connection is closed again. */
+/** Reads a state file's record and identity on a temporary connection. */
 function peek(library: Library, path: string): ReturnType<typeof readState> {
   try {
     using connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
@@ -410,16 +420,16 @@ function peek(library: Library, path: string): ReturnType<typeof readState> {
     return readState(connection);
   } catch (error) {
     if (!(error instanceof SqliteError)) throw error;
-    // What cannot be read at all may be whole: a disk, or its owner, that refuses.
+    // A file that cannot be read at all may be intact: the cause may be the disk or permissions.
     if (!error.isDamage && error.class !== "result") {
       throw new FatalError(74, `Cannot open state ${path}: ${error.message}`, { cause: error });
     }
-    const what = "it is damaged, or no state of Dust";
+    const what = "it is corrupt or not a Dust state file";
     throw new FatalError(65, `Cannot open state ${path}: ${what}`, { cause: error });
   }
 }
 
-/** As `peek`, for a file that may be anything: undefined when it is no state. */
+/** Like `peek`, but returns undefined if the file is not a readable state file. */
 function tryPeek(library: Library, path: string): AppliedState | undefined {
   try {
     return appliedState(peek(library, path));

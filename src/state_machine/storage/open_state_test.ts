@@ -1,6 +1,8 @@
 /**
- * Which live file a start uses (rules S2 to S4, D3, D4): the one in memory only when it is ours and of
- * the log's history, otherwise a copy of the generation that the log names.
+ * Tests which live file startup uses: the one in memory only if it belongs to this node and matches
+ * the log's history, otherwise a copy of the generation that the log refers to. Covers atomic
+ * snapshot install (S2), hash chains (S3), node-local identity (S4), the durable applied index (D3)
+ * and the startup check (D4).
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -35,15 +37,15 @@ interface Opening {
   readonly ramDirectory?: string;
 }
 
-/** A data directory and a stand-in for tmpfs, both gone after the test. */
+/** A data directory and a stand-in for tmpfs, both removed after the test. */
 class Place implements Disposable {
   readonly #folder = new TemporaryFolder();
   readonly dataDirectory: string;
   readonly ramDirectory: string;
   readonly lines: string[] = [];
-  /** Of copies, as `onDamagedCopy` hears of them. */
+  /** The corruption reported to `onDamagedCopy`. */
   readonly damages: string[] = [];
-  /** Whether such a copy ends the start, as that of a node by itself does. */
+  /** Whether a corrupt copy aborts startup, as it does on a single node. */
   refusesDamage = false;
 
   constructor() {
@@ -96,7 +98,10 @@ class Place implements Disposable {
     });
   }
 
-  /** Opens, lets `work` do something, closes. @returns the applied index. */
+  /**
+   * Opens the state, runs `work`, and closes it.
+   * @returns the applied index.
+   */
   async use(
     options: Opening,
     work: (machine: StateMachine) => Promise<unknown> = () => Promise.resolve(),
@@ -121,7 +126,7 @@ class Place implements Disposable {
     );
   }
 
-  /** What is in memory goes. */
+  /** Discards the contents of the RAM directory. */
   losePower(): void {
     for (const folder of this.liveFolders) Deno.removeSync(folder, { recursive: true });
   }
@@ -135,7 +140,7 @@ class Place implements Disposable {
   }
 }
 
-/** Applies entries up to `count` behind the present index. */
+/** Applies `count` entries after the current index. */
 function applySome(count: number): (machine: StateMachine) => Promise<void> {
   return async (machine) => {
     for (let at = 0; at < count; at++) {
@@ -156,7 +161,7 @@ Deno.test("A fresh state holds the genesis and its configuration", async () => {
   await machine.close();
 });
 
-Deno.test("RAM mode finds its file again, and nothing is replayed (S3)", async () => {
+Deno.test("RAM mode reuses its file and replays nothing (S3)", async () => {
   using place = new Place();
   await place.create();
   strictEqual(await place.use({}, applySome(3)), 4);
@@ -166,7 +171,7 @@ Deno.test("RAM mode finds its file again, and nothing is replayed (S3)", async (
   strictEqual((Deno.statSync(folder ?? "").mode ?? 0) & 0o777, 0o700);
 });
 
-Deno.test("RAM mode builds anew from the copy what is not of this log, incarnation or user (S3)", async () => {
+Deno.test("RAM mode rebuilds a file of another log, incarnation or user from the durable copy (S3)", async () => {
   using place = new Place();
   await place.create();
   const grow = (): Promise<number> => place.use({}, applySome(2));
@@ -186,14 +191,14 @@ Deno.test("RAM mode builds anew from the copy what is not of this log, incarnati
   strictEqual(await grow(), 3);
   Deno.chmodSync(folder, 0o755);
   strictEqual(await place.use({}), 1);
-  ok(place.logged(/not this user's alone/));
+  ok(place.logged(/not private to this user/));
   Deno.removeSync(folder, { recursive: true });
   Deno.symlinkSync(place.dataDirectory, folder);
   strictEqual(await place.use({}), 1);
-  ok(place.logged(/not this user's alone/));
+  ok(place.logged(/not private to this user/));
 });
 
-Deno.test("RAM mode builds a file anew that is from before the machine's last start: --ram-dir may be on a disk", async () => {
+Deno.test("RAM mode rebuilds a file from before the last reboot, since --ram-dir may be on a disk", async () => {
   using place = new Place();
   await place.create();
   await place.use({}, applySome(2));
@@ -202,10 +207,10 @@ Deno.test("RAM mode builds a file anew that is from before the machine's last st
   const lines = Deno.readTextFileSync(path).split("\n");
   Deno.writeTextFileSync(path, lines.with(2, "another start").join("\n"));
   strictEqual(await place.use({}), 1);
-  ok(place.logged(/State built from its copy/));
+  ok(place.logged(/State rebuilt from the last snapshot/));
 });
 
-Deno.test("RAM mode without memory keeps the file under the data directory, and says so", async () => {
+Deno.test("RAM mode without a RAM directory keeps the file in the data directory and logs it", async () => {
   using place = new Place();
   await place.create();
   const ramDirectory = join(place.ramDirectory, "missing");
@@ -217,20 +222,20 @@ Deno.test("RAM mode without memory keeps the file under the data directory, and 
   ok(!place.generations.includes("live"), "it takes no room once there is memory");
 });
 
-Deno.test("RAM mode leaves the file of a node alone whose data directory has the same name elsewhere", async () => {
+Deno.test("RAM mode does not touch the file of another node whose data directory has the same path", async () => {
   using place = new Place();
   await place.create();
   strictEqual(await place.use({}, applySome(2)), 3);
   const [folder = ""] = place.liveFolders;
-  // In another container that shares the memory: neither sees the other's lock on its directory.
+  // Simulate another container that shares the RAM directory but not the data directory lock.
   const hold = await holdRamFolder(folder, new DenoClock());
   strictEqual(await place.use({ incarnation: CLUSTER_ID }), 1);
-  ok(place.logged(/rather than in memory.*another process's/));
+  ok(place.logged(/rather than in memory.*in use by another process/));
   hold?.release();
   strictEqual(await place.use({}), 3, "nothing of it was touched");
 });
 
-Deno.test("RAM mode goes on in the data directory where the system refuses the memory", async () => {
+Deno.test("RAM mode falls back to the data directory if the RAM directory is inaccessible", async () => {
   using place = new Place();
   await place.create();
   const ramDirectory = join(place.dataDirectory, "file");
@@ -239,30 +244,30 @@ Deno.test("RAM mode goes on in the data directory where the system refuses the m
   ok(place.logged(/rather than in memory.*ENOTDIR/));
 });
 
-Deno.test("RAM mode goes on in the data directory when the copy does not fit into memory", async () => {
+Deno.test("RAM mode falls back to the data directory if the copy does not fit into memory", async () => {
   using place = new Place();
   await place.create();
   const { ramDirectory } = place;
   const run = (name: string, ...args: readonly string[]): boolean =>
     new Deno.Command(name, { args: [...args, ramDirectory], stderr: "null" }).outputSync().success;
-  // Only root may make a file system that is full.
+  // Only root can mount a file system to fill.
   if (!run("mount", "-t", "tmpfs", "-o", "size=64m,mode=700", "tmpfs")) return;
   try {
     await place.use({}, applySome(1));
     const [folder = ""] = place.liveFolders;
-    // As a crash leaves it that came while the file was made anew; others have taken the rest.
+    // Simulate a crash during a rebuild, after which other processes used the remaining space.
     for (const { name } of [...Deno.readDirSync(folder)]) {
       if (name !== "owner") Deno.removeSync(join(folder, name));
     }
     run("sh", "-c", 'cat /dev/zero > "$0/other" 2> /dev/null');
     strictEqual(await place.use({}, applySome(1)), 2);
-    ok(place.logged(/rather than in memory.*no room/));
+    ok(place.logged(/rather than in memory.*too little free space/));
   } finally {
     run("umount");
   }
 });
 
-Deno.test("RAM mode leaves memory to the heavy write that ended the last process: it ended each one (A4)", async () => {
+Deno.test("RAM mode frees memory for the large write that crashed the previous process (A4)", async () => {
   using place = new Place();
   await place.create();
   let wasNoted = false;
@@ -296,7 +301,7 @@ Deno.test("RAM mode leaves memory to the heavy write that ended the last process
   ok(existsSync(join(folder, "identity")));
 });
 
-Deno.test("RAM mode snapshots into a new generation, which a start builds on (S2, Q15)", async () => {
+Deno.test("RAM mode snapshots into a new generation, which the next startup uses (S2, Q15)", async () => {
   using place = new Place();
   await place.create();
   await place.use({}, async (machine) => {
@@ -339,7 +344,7 @@ Deno.test("A file in memory that is older than the copy is not used", async () =
   strictEqual(await place.use({ generation: 2 }), 5);
 });
 
-Deno.test("Files in memory whose data directory is gone give their memory back", async () => {
+Deno.test("Files in memory are freed when their data directory is gone", async () => {
   using gone = new Place();
   using place = new Place();
   const { ramDirectory } = place;
@@ -372,7 +377,7 @@ Deno.test("Disk mode opens the generation itself and syncs it (D3)", async () =>
   deepStrictEqual(place.liveFolders, []);
 });
 
-Deno.test("A state of another cluster, or none at all, ends the start", async () => {
+Deno.test("Startup fails if the state is missing or belongs to another cluster", async () => {
   using place = new Place();
   await place.create();
   await rejects(place.open({ clusterId: INCARNATION, mode: "disk" }), /belongs to another cluster/);
@@ -380,7 +385,7 @@ Deno.test("A state of another cluster, or none at all, ends the start", async ()
   await rejects(place.open({ generation: 7, mode: "disk" }), /7\/db.sqlite is missing/);
 });
 
-Deno.test("A state that the machine keeps from being opened is not called damaged", async () => {
+Deno.test("A state that cannot be opened because of a system error is not reported as corrupt", async () => {
   using place = new Place();
   await place.create();
   const path = join(place.dataDirectory, "state/1/db.sqlite");
@@ -390,7 +395,7 @@ Deno.test("A state that the machine keeps from being opened is not called damage
   await rejects(place.open({ mode: "disk" }), { exitStatus: 74, message });
 });
 
-Deno.test("createInitialState() replaces what an unfinished birth has left", async () => {
+Deno.test("createInitialState() replaces the remains of an unfinished initialization", async () => {
   using place = new Place();
   const folder = join(place.dataDirectory, "state", "1");
   Deno.mkdirSync(folder, { recursive: true });
@@ -409,7 +414,7 @@ async function copied(place: Place): Promise<string> {
   return join(place.dataDirectory, "state", "2", "db.sqlite");
 }
 
-Deno.test("RAM mode tells of a copy that has changed when it needs it, and not while memory has the state (D2)", async () => {
+Deno.test("RAM mode reports a corrupt copy when it needs it, but not while the state is in memory (D2)", async () => {
   using place = new Place();
   const path = await copied(place);
   await place.use({ generation: 2 });
@@ -425,7 +430,7 @@ Deno.test("RAM mode tells of a copy that has changed when it needs it, and not w
   );
 });
 
-Deno.test("RAM mode goes on with memory though the copy cannot be opened, and finds and replaces that (S3, D2)", async () => {
+Deno.test("RAM mode uses the file in memory if the copy cannot be opened, then detects and replaces the copy (S3, D2)", async () => {
   using place = new Place();
   await place.create();
   await place.use({}, async (machine) => {
@@ -443,13 +448,13 @@ Deno.test("RAM mode goes on with memory though the copy cannot be opened, and fi
     strictEqual((await machine.snapshot()).generation, 3);
   });
   strictEqual(index, 4);
-  // Nothing else has it.
+  // Now the durable copy is the only source.
   place.losePower();
   await rejects(place.open({ generation: 2 }), /state\/2\/db.sqlite: it is damaged/);
   strictEqual(await place.use({ generation: 3 }), 4);
 });
 
-Deno.test("RAM mode tells of a state that has changed since another cluster began with it (D2, M3)", async () => {
+Deno.test("RAM mode reports corruption of the state that a recovered cluster started with (D2, M3)", async () => {
   using old = new Place();
   using place = new Place();
   const from = await copied(old);
@@ -471,7 +476,7 @@ Deno.test("RAM mode tells of a state that has changed since another cluster bega
   strictEqual(place.damages.length, 1);
 });
 
-Deno.test("RAM mode tells of a checksum that is none; without one a copy is taken as it is", async () => {
+Deno.test("RAM mode reports a malformed checksum and accepts a copy that has none", async () => {
   using place = new Place();
   const path = await copied(place);
   const checksum = path.replace("db.sqlite", "checksum");
@@ -485,7 +490,7 @@ Deno.test("RAM mode tells of a checksum that is none; without one a copy is take
   deepStrictEqual(place.damages, []);
 });
 
-Deno.test("a copy that has changed is told of before it becomes a live file on disk (D2)", async () => {
+Deno.test("a corrupt copy is reported before it becomes a live file on disk (D2)", async () => {
   using place = new Place();
   const path = await copied(place);
   await changeBytes(path, "right", "wrong");
@@ -495,7 +500,7 @@ Deno.test("a copy that has changed is told of before it becomes a live file on d
   deepStrictEqual(place.damages, [], "it is no copy any more");
 });
 
-Deno.test("Disk mode gives memory back only once the copy on disk is known to be whole (D2)", async () => {
+Deno.test("Disk mode frees the file in memory only after verifying the copy on disk (D2)", async () => {
   using place = new Place();
   const path = await copied(place);
   const inMemory = place.liveFolders;
@@ -518,14 +523,14 @@ Deno.test("a copy that becomes a live file on disk loses its checksum before any
   deepStrictEqual(place.damages, []);
 });
 
-Deno.test("Disk mode writes what the -wal has anew at a start: a failed sync may have left it in memory only (D7)", async () => {
+Deno.test("Disk mode rewrites the WAL's content at startup, since a failed sync may have left it only in memory (D7)", async () => {
   using place = new Place();
   await place.create();
   const applied = await place.use({ mode: "disk" }, applySome(3));
   const path = join(place.dataDirectory, "state/1/db.sqlite");
   ok(Deno.statSync(`${path}-wal`).size > 0);
   await place.use({ mode: "disk" });
-  // A power cut, which leaves of the -wal what was written since.
+  // Simulate a power failure, which keeps only the data written since.
   Deno.removeSync(`${path}-wal`);
   strictEqual(await place.use({ mode: "disk" }), applied);
 });

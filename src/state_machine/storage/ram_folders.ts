@@ -1,19 +1,21 @@
 /**
- * Folders for live files in memory, one for each data directory, and giving back the memory of those
- * that nobody needs any more.
+ * Manages the folders that hold live files in memory, one per data directory, and frees those that
+ * are no longer needed.
  *
- *   RAM_DIR/dust-HASH/owner      whose it is, from the first moment on: a line of cluster id and
- *                                incarnation, a line of DATA_DIR's real path; HASH is of that path
- *   RAM_DIR/dust-HASH/identity   the same, once db.sqlite is complete (rules S3, S4), and a line that is
- *                                another one after each start of the machine
+ *   RAM_DIR/dust-HASH/owner      written first: a line with cluster id and incarnation, and a line
+ *                                with the real path of DATA_DIR; HASH is the hash of that path
+ *   RAM_DIR/dust-HASH/identity   written once db.sqlite is complete: the same lines and the
+ *                                machine's boot id (hash chains, S3; node-local identity, S4)
  *
- * A live file is rebuilt from copy and log when it is missing, so removing one is never a loss, not
- * even when the data directory is only unmounted for now; it must only not be pulled away from a running
- * node. Hence a node holds its folder for life, alone, and it is removed under such a hold. Alone, since containers
- * that share RAM_DIR have data directories of one name: each would empty the folder for the other's file. The
- * kernel keeps that account: it cannot be fooled by a data directory that was deleted under a running
- * node, by process ids of another container, or by a crash. A removal that is cut short leaves
- * `owner`, so that the next one finds the rest.
+ * A missing live file is rebuilt from the durable copy and the log. Removing one therefore never
+ * loses data, even if its data directory is only temporarily unmounted, but it must not be removed
+ * under a running node. So a node locks its folder for its lifetime, and removal takes the same
+ * lock. The lock is exclusive because containers that share RAM_DIR may have data directories with
+ * the same path, and each would empty the folder for its own file.
+ *
+ * The kernel maintains the lock, so it is not misled by a data directory deleted under a running
+ * node, by process ids of another container, or by a crash. An interrupted removal leaves `owner`
+ * in place, so that the next sweep can finish it.
  */
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
@@ -29,7 +31,7 @@ const OWNER_NAME = "owner";
 const OWNER_PATTERN = /^[0-9a-f]+ [0-9a-f]+\n(\/.*)\n$/s;
 const PRIVATE_MODE = 0o700;
 
-/** Of Linux; drawn anew at each start. */
+/** Linux generates a new random id at each boot. */
 const BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id";
 
 /** The folder in memory for the live file of a data directory, which must exist. */
@@ -44,7 +46,7 @@ function folderName(realPath: string): string {
   return `dust-${createHash("sha256").update(realPath).digest("hex").slice(0, 16)}`;
 }
 
-/** What `owner` says. */
+/** The content of the `owner` file. */
 export function ownerText(owner: {
   readonly clusterId: Uint8Array;
   readonly incarnation: Uint8Array;
@@ -55,16 +57,17 @@ export function ownerText(owner: {
 }
 
 /**
- * What `identity` says. RAM_DIR may lie on a disk after all, and nothing of a live file is synced: a power cut
- * leaves some pages of it. @returns undefined where the machine does not tell its starts apart: nothing is found again.
+ * The content of the `identity` file. It includes the boot id because RAM_DIR may be on a disk
+ * after all, and a live file is never synced, so a power failure leaves only some of its pages.
+ * @returns undefined if the machine has no boot id; live files are then never reused.
  */
 export function identityText(owner: string): string | undefined {
   return existsSync(BOOT_ID_PATH) ? owner + readFileSync(BOOT_ID_PATH, "utf8") : undefined;
 }
 
 /**
- * Takes a folder for this process's use, and makes it where it is missing.
- * @returns undefined when somebody else has it, and keeps it.
+ * Locks a folder for this process, creating it if necessary.
+ * @returns undefined if another process keeps it locked.
  */
 export async function holdRamFolder(
   folder: string,
@@ -79,16 +82,17 @@ export async function holdRamFolder(
   return undefined;
 }
 
-/** Empties a folder for a new live file, and says whose it is. The caller holds it. */
+/** Empties a folder for a new live file and records its owner. The caller holds the lock. */
 export async function prepareRamFolder(folder: string, owner: string): Promise<void> {
   writeFileSync(joinPath(folder, OWNER_NAME), owner, { mode: 0o600 });
   await emptyRamFolder(folder);
 }
 
 /**
- * Removes the folders of this user whose data directory is gone, or is `unused`, and that no process
- * holds. Looks at SWEEP_FOLDERS_MAX of them and begins none after SWEEP_MS_MAX; the next start goes on.
- * @returns their paths. @throws errors of the system; what was removed stays removed.
+ * Removes this user's unlocked folders whose data directory is gone or is `unused`. It examines at
+ * most SWEEP_FOLDERS_MAX folders and starts none after SWEEP_MS_MAX; the next startup continues.
+ * @returns the removed paths.
+ * @throws system errors; earlier removals are not undone.
  */
 export async function sweepRamFolders(options: {
   readonly ramDirectory: string;
@@ -105,7 +109,7 @@ export async function sweepRamFolders(options: {
     if (clock.monotonicMs() >= deadlineMs) break;
     const folder = joinPath(ramDirectory, name);
     const dataDirectory = await ownerOf(folder);
-    // A folder that was copied or made by hand says something else than its name.
+    // Skip a folder that was copied or created by hand: its owner does not match its name.
     if (dataDirectory === undefined || folderName(dataDirectory) !== name) continue;
     if (dataDirectory !== unused && await hasState(dataDirectory)) continue;
     if (await maybeRemove(folder)) removed.push(folder);
@@ -113,7 +117,7 @@ export async function sweepRamFolders(options: {
   return removed;
 }
 
-/** The data directory that a folder of ours belongs to, if it says so. */
+/** The data directory recorded in a folder of this user, if any. */
 async function ownerOf(folder: string): Promise<string | undefined> {
   if (inspectFolder(folder) !== "ours") return undefined;
   const path = joinPath(folder, OWNER_NAME);
@@ -121,7 +125,7 @@ async function ownerOf(folder: string): Promise<string | undefined> {
   return text === undefined ? undefined : OWNER_PATTERN.exec(text)?.[1];
 }
 
-/** Whether there is a data directory, not merely a folder of that name. */
+/** Whether the path is a real data directory, not just a folder with that name. */
 async function hasState(dataDirectory: string): Promise<boolean> {
   return await unlessMissing(lstat(joinPath(dataDirectory, "state"))) !== undefined;
 }
@@ -139,7 +143,10 @@ async function maybeRemove(folder: string): Promise<boolean> {
   }
 }
 
-/** Removes a live file. `identity` goes first: what a crash leaves of the rest must not pass for a whole one. */
+/**
+ * Removes a live file. `identity` goes first, so that a crash cannot leave a partial file that
+ * looks complete.
+ */
 export async function emptyRamFolder(folder: string): Promise<void> {
   await rm(joinPath(folder, IDENTITY_NAME), { force: true });
   for (const name of await readdir(folder)) {

@@ -1,6 +1,6 @@
 /**
- * Folders in memory: who gets one, and which are given back. A folder that is pulled away from a
- * running node is the one failure that matters; the rest is memory.
+ * Tests the locking and cleanup of RAM folders. The failure that matters is removing the folder of
+ * a running node; any other only wastes memory.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { join } from "node:path";
@@ -33,7 +33,7 @@ class Place implements Disposable {
     return this.#folder.file(name);
   }
 
-  /** A data directory whose node was killed: its folder in memory is complete, and nobody holds it. */
+  /** Adds a data directory whose node was killed: its RAM folder is complete and unlocked. */
   async add(name: string): Promise<string> {
     const dataDirectory = this.dataDirectory(name);
     Deno.mkdirSync(join(dataDirectory, "state"), { recursive: true });
@@ -47,7 +47,7 @@ class Place implements Disposable {
     return folder;
   }
 
-  /** As `add`, and then somebody deletes the data directory. */
+  /** Like `add`, then deletes the data directory. */
   async addGone(name: string): Promise<string> {
     const folder = await this.add(name);
     Deno.removeSync(this.dataDirectory(name), { recursive: true });
@@ -64,7 +64,7 @@ class Place implements Disposable {
   }
 }
 
-/** A second passes whenever somebody looks. */
+/** Advances one second on each reading. */
 class HurryingClock extends FakeClock {
   override monotonicMs(): number {
     this.advance(1_000);
@@ -72,7 +72,7 @@ class HurryingClock extends FakeClock {
   }
 }
 
-Deno.test("sweepRamFolders() removes what belongs to no data directory, and nothing else", async () => {
+Deno.test("sweepRamFolders() removes only folders whose data directory is gone", async () => {
   using place = new Place();
   await place.add("kept");
   const gone = [await place.addGone("gone"), await place.addGone("line\nbreak")];
@@ -92,7 +92,7 @@ Deno.test("sweepRamFolders() removes what belongs to no data directory, and noth
   strictEqual([...Deno.readDirSync(place.ramDirectory)].length, 6);
 });
 
-Deno.test("sweepRamFolders() leaves what a node holds, whose data directory was deleted under it", async () => {
+Deno.test("sweepRamFolders() keeps a locked folder whose data directory was deleted", async () => {
   using place = new Place();
   const folder = await place.addGone("gone");
   const hold = await holdRamFolder(folder, place.clock);
@@ -101,14 +101,14 @@ Deno.test("sweepRamFolders() leaves what a node holds, whose data directory was 
   deepStrictEqual(await place.sweep(), [folder]);
 });
 
-Deno.test("sweepRamFolders() removes the folder of a data directory that is on disk now", async () => {
+Deno.test("sweepRamFolders() removes the folder of a data directory that now uses disk mode", async () => {
   using place = new Place();
   const folder = await place.add("a");
   await place.add("b");
   deepStrictEqual(await place.sweep(place.dataDirectory("a")), [folder]);
 });
 
-Deno.test("sweepRamFolders() finishes what was cut short, and begins nothing when its time is over", async () => {
+Deno.test("sweepRamFolders() finishes an interrupted removal and starts none after its deadline", async () => {
   using place = new Place();
   const folder = await place.addGone("gone");
   Deno.removeSync(join(folder, "identity"));
@@ -118,7 +118,7 @@ Deno.test("sweepRamFolders() finishes what was cut short, and begins nothing whe
   deepStrictEqual(await place.sweep(), [folder]);
 });
 
-Deno.test("prepareRamFolder() keeps the folder that is held, and says whose it is", async () => {
+Deno.test("prepareRamFolder() keeps the locked folder and records its owner", async () => {
   using place = new Place();
   const folder = await place.add("a");
   const { ino } = Deno.statSync(folder);
@@ -127,7 +127,7 @@ Deno.test("prepareRamFolder() keeps the folder that is held, and says whose it i
   deepStrictEqual([...Deno.readDirSync(folder)].map(({ name }) => name), ["owner"]);
 });
 
-Deno.test("holdRamFolder() waits while a folder is being removed, and makes it anew", async () => {
+Deno.test("holdRamFolder() waits while a folder is being removed, then recreates it", async () => {
   using place = new Place();
   const folder = await place.add("a");
   const removing = tryHoldFolder(folder);

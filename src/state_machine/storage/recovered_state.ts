@@ -1,6 +1,7 @@
 /**
- * A copy of a state becomes the first of another cluster (rule M3): its data, index and history stay, its
- * cluster id, configuration and members are new. For a file that nobody has open.
+ * Turns a copy of a state into the initial state of a new cluster, for quorum recovery (M3). Data,
+ * index and history are kept; the cluster id, configuration and members are replaced. The file must
+ * not be open elsewhere.
  */
 import { encodeGenesis, type Genesis } from "../../command/genesis.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -9,11 +10,12 @@ import { writeCopyChecksum } from "./copy_checksum.ts";
 import { createMembers } from "../system_tables/member_record.ts";
 import { adoptFile, syncGeneration } from "./state_folders.ts";
 
-/** What a state is made anew from. */
 export interface RefoundOptions {
-  /** A durable copy of the old state, in one file. It is moved: a disk may have no room for a second one. */
+  /**
+   * A durable, single-file copy of the old state. It is moved, as there may be no space for two.
+   */
   readonly from: string;
-  /** Where the new one's generation 1 goes. */
+  /** The data directory in which to create generation 1. */
   readonly dataDirectory: string;
   /** The operator's choice of libsqlite3, if any. */
   readonly sqliteLibrary: string | undefined;
@@ -21,7 +23,11 @@ export interface RefoundOptions {
   readonly genesis: Genesis;
 }
 
-/** Makes generation 1 of the new cluster, durable. @throws {SqliteError} @throws {FatalError} */
+/**
+ * Creates generation 1 of the new cluster durably.
+ * @throws {SqliteError}
+ * @throws {FatalError}
+ */
 export async function refoundState(options: RefoundOptions): Promise<void> {
   const { from, dataDirectory, clusterId, genesis } = options;
   const place = { dataDirectory, generation: 1 };
@@ -40,7 +46,7 @@ export async function refoundState(options: RefoundOptions): Promise<void> {
     createMembers(connection, genesis.members.members);
     connection.exec("COMMIT");
   }
-  // A node in memory keeps this copy until its next snapshot.
+  // In RAM mode this file stays the durable copy until the next snapshot.
   writeCopyChecksum(place);
   syncGeneration(place);
 }

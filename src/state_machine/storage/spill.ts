@@ -1,10 +1,13 @@
 /**
- * Decides when a live file in memory spills (moves) to the data directory: as soon as memory runs low, provided that the
- * data directory can hold the file. Writes are refused for lack of memory only if it cannot.
+ * Decides when a live file in memory spills (moves) to the data directory: as soon as memory runs
+ * low, provided that the data directory can hold the file. Writes are refused for lack of memory
+ * only if it cannot.
  *
- * A spill needs no fsync. The file in memory stays valid until the writer has opened the copy, and a start never opens
- * the copy: after a kill or a power cut it uses the file in memory, or the snapshot, and replays the log.
- * Not here: copying the file (open_state.ts), restarting the threads on it (state_machine.ts).
+ * A spill needs no fsync. The file in memory stays valid until the writer has opened the copy, and
+ * startup never opens the copy: after a kill or a power failure it uses the file in memory, or the
+ * snapshot, and replays the log.
+ *
+ * open_state.ts copies the file, and state_machine.ts restarts the threads on it.
  */
 import { isCode } from "../../base/errors.ts";
 import type { ApplyOutcome } from "../../node/ports.ts";
@@ -46,7 +49,8 @@ export class Spill {
   }
 
   /**
-   * Schedules a spill if one is possible. With memory `full` a write is blocked, so the spill may use the disk's reserve.
+   * Schedules a spill if one is possible. With memory `full` a write is blocked, so the spill may
+   * use the disk's reserve.
    * @returns whether a spill is due.
    */
   request(live: LiveState, memory: "low" | "full"): boolean {
@@ -57,7 +61,10 @@ export class Spill {
     return this.#isDue;
   }
 
-  /** What the sender of a batch is told about space: a full file system is reported only if no spill can help. */
+  /**
+   * The space status to return for a batch. A full file system is reported only if no spill can
+   * help.
+   */
   outcome(
     live: LiveState,
     { isDiskFull }: { readonly isDiskFull: boolean },
@@ -66,7 +73,10 @@ export class Spill {
     return this.#isDue ? { diskFull: false, mustDrain: true } : { diskFull: isDiskFull };
   }
 
-  /** Copies the live file to the data directory. @returns its new place; undefined if it stays where it is. */
+  /**
+   * Copies the live file to the data directory.
+   * @returns its new location; undefined if it stays where it is.
+   */
   async copy(live: LiveState): Promise<Partial<LiveState> | undefined> {
     try {
       return await live.leaveMemory?.();

@@ -1,7 +1,9 @@
 /**
- * Making and copying state files, through SQLite only (rules S1, Q15). A finished copy is one file in
- * rollback mode, complete in itself, synced; it becomes a live file by being copied again.
- * Not here: which folder (state_folders.ts), the directory's sync.
+ * Creates and copies state files. All access goes through SQLite (SQLite owns its files, S1), and
+ * copies use its backup API (Q15). A finished durable copy is a single, self-contained, synced file
+ * in rollback journal mode. It becomes a live file by being copied again.
+ *
+ * state_folders.ts chooses and syncs the folders.
  */
 import { assert } from "../../base/assert.ts";
 import { type EntryChain, nextEntryChain, startEntryChain } from "../../base/entry_chain.ts";
@@ -23,17 +25,20 @@ import {
   type StateRecord,
 } from "../system_tables/state_record.ts";
 
-/** The index and term of the genesis, which the first state already contains. */
+/** The index and term of the genesis, which the initial state already contains. */
 const GENESIS = 1;
 
-/** Makes the state of a fresh cluster. @returns what it says. */
+/**
+ * Creates the state file of a new cluster.
+ * @returns its state record.
+ */
 export function createStateFile(
   library: Library,
   options: {
     readonly path: string;
     readonly identity: FirstIdentity;
     readonly foreignKeys: boolean;
-    /** SOFT_LIMIT_STEPS_DEFAULT unless the cluster began with another. */
+    /** Defaults to SOFT_LIMIT_STEPS_DEFAULT. */
     readonly softLimitSteps?: number;
   },
 ): StateRecord {
@@ -71,17 +76,17 @@ function genesisChain(identity: FirstIdentity): EntryChain {
 }
 
 /**
- * Copies one point in time of a database that may be in use. The target must not exist.
- * @returns what the copy's state says.
- * @throws {OperatingError} `disk_full` when there is no room for it: nothing was copied.
- * @throws {SqliteError} FULL when others have taken it meanwhile; the target is then worth nothing.
+ * Makes a point-in-time copy of a database that may be in use. The target must not exist.
+ * @returns the copy's state record and identity.
+ * @throws {OperatingError} `disk_full` if there is not enough space; nothing was copied.
+ * @throws {SqliteError} FULL if the space was used up during the copy; the target is then invalid.
  */
 export function copyState(
   library: Library,
   options: {
     readonly from: string;
     readonly to: string;
-    /** Whether the copy must survive a power cut; its folder is the caller's to sync. */
+    /** Whether the copy must survive a power failure. The caller must sync its folder. */
     readonly isDurable: boolean;
   },
 ): { readonly record: StateRecord; readonly identity: StateIdentity } {
@@ -92,11 +97,11 @@ export function copyState(
   using target = Connection.open(library, { path: options.to, mode: "create" });
   target.exec(`PRAGMA synchronous=${options.isDurable ? "FULL" : "OFF"}`);
   source.exec("BEGIN");
-  // The read that fixes the point in time.
+  // This read fixes the point in time.
   const state = readState(source);
   using backup = new Backup({ source, target });
   const step = backup.step(-1);
-  assert(step === "done", "copyState: the copy was held up");
+  assert(step === "done", "copyState: the backup did not finish in one step");
   backup.finish();
   source.exec("COMMIT");
   if (options.isDurable) {
@@ -106,16 +111,16 @@ export function copyState(
   return state;
 }
 
-/** Others on the disk, the log among them, would meet a full one while a copy grows that cannot be finished. */
+/** Refuses a copy that cannot fit. It would fill the disk for other writers, such as the log. */
 function assertRoom(source: Connection, to: string): void {
   const [[pageCount] = []] = source.query("PRAGMA main.page_count");
   const [[pageSize] = []] = source.query("PRAGMA main.page_size");
   const sizeBytes = Number(pageCount) * Number(pageSize);
   const { freeBytes, totalBytes } = spaceOf(parentPath(to));
-  // Some file systems do not say how large they are.
+  // Some file systems do not report their size.
   if (totalBytes === 0 || freeBytes >= sizeBytes) return;
   throw new OperatingError(
     "disk_full",
-    `No room for ${to}: it needs ${sizeBytes} bytes, and ${freeBytes} are free`,
+    `Not enough disk space for ${to}: it needs ${sizeBytes} bytes, and ${freeBytes} are free`,
   );
 }

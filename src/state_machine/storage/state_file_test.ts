@@ -2,7 +2,7 @@ import { deepStrictEqual, throws } from "node:assert/strict";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { copyState, createStateFile } from "./state_file.ts";
 
-Deno.test("copyState() does not begin a copy that there is no room for: others need what is left", () => {
+Deno.test("copyState() does not start a copy that cannot fit, which would fill the disk", () => {
   using folder = new TemporaryFolder();
   const library = testLibrary();
   const from = folder.file("from");
@@ -13,7 +13,7 @@ Deno.test("copyState() does not begin a copy that there is no room for: others n
   Deno.mkdirSync(small);
   const run = (...args: readonly string[]): boolean =>
     new Deno.Command(args[0] ?? "", { args: args.slice(1), stderr: "null" }).outputSync().success;
-  // Only root may make a file system so small.
+  // Only root can mount such a small file system.
   if (!run("mount", "-t", "tmpfs", "-o", "size=16k", "tmpfs", small)) return;
   try {
     const copy = (): unknown => copyState(library, { from, to: `${small}/to`, isDurable: true });

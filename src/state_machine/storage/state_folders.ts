@@ -1,19 +1,23 @@
 /**
- * Where state lies on the file system; names, folders and their durability, never the content of a
- * database file (rule S1). To remove such a file takes the system up to a second for each GB of it: a node that
- * serves has that done beside its main thread, or it would lose its leadership.
+ * The file system layout of the state: paths, folders and their durability. This module never
+ * touches the content of a database file (SQLite owns its files, S1). Deleting such a file takes up
+ * to a second per GB, so a running node does it asynchronously; blocking the main thread would cost
+ * it its leadership.
  *
- *   DATA_DIR/state/GENERATION/db.sqlite   disk mode: the live file; RAM mode: its newest durable copy
- *   DATA_DIR/state/GENERATION/checksum    RAM mode: of that copy (copy_checksum.ts)
- *   DATA_DIR/state/GENERATION/ballast     disk mode: room for a checkpoint (writer/free_space_guard.ts)
+ *   DATA_DIR/state/GENERATION/db.sqlite   disk mode: the live file; RAM mode: newest durable copy
+ *   DATA_DIR/state/GENERATION/checksum    RAM mode: checksum of that copy (copy_checksum.ts)
+ *   DATA_DIR/state/GENERATION/ballast     disk mode: space reserved for a checkpoint
+ *                                         (writer/free_space_guard.ts)
  *   RAM_DIR/dust-HASH/db.sqlite           RAM mode: the live file (ram_folders.ts)
- *   RAM_DIR/dust-HASH/identity            whose it is (rule S4: never in the replicated tables)
- *   DATA_DIR/state/progress               which entries the writer is running (runaway/progress_file.ts)
- *   DATA_DIR/state/poison                 entries that crashed or hung this node (runaway/poison_file.ts)
- *   DATA_DIR/state/live/db.sqlite         RAM mode without tmpfs: rebuilt at each start
- *   DATA_DIR/state/outgoing/INDEX.sqlite  a copy on its way to another node
- *   DATA_DIR/state/outgoing/backup-N/     a backup on its way to a client
- *   DATA_DIR/state/incoming/              what comes from another node, or is restored, until it is whole
+ *   RAM_DIR/dust-HASH/identity            its owner; node-local identity (S4) is never replicated
+ *   DATA_DIR/state/progress               entries that the writer is running
+ *                                         (runaway/progress_file.ts)
+ *   DATA_DIR/state/poison                 entries that crashed or hung this node
+ *                                         (runaway/poison_file.ts)
+ *   DATA_DIR/state/live/db.sqlite         RAM mode without tmpfs: rebuilt at each startup
+ *   DATA_DIR/state/outgoing/INDEX.sqlite  a snapshot being sent to another node
+ *   DATA_DIR/state/outgoing/backup-N/     a backup being sent to a client
+ *   DATA_DIR/state/incoming/              an incomplete incoming snapshot or restore
  */
 import {
   closeSync,
@@ -43,7 +47,7 @@ const INCOMING_NAME = "incoming";
 const PRIVATE_MODE = 0o700;
 const GENERATION_PATTERN = /^[1-9]\d{0,15}$/;
 
-/** The file beside a live file in memory that says whose it is, once it is complete. */
+/** The file that identifies the owner of a live file in memory, written once that is complete. */
 export const IDENTITY_NAME = "identity";
 
 /** One generation of one data directory. */
@@ -66,7 +70,10 @@ export function generationFolder({ dataDirectory, generation }: GenerationPlace)
   return joinPath(stateFolder(dataDirectory), String(generation));
 }
 
-/** Makes an empty folder for a generation, in place of what an unfinished try has left. @returns its file's path. */
+/**
+ * Creates an empty folder for a generation, replacing the remains of an unfinished attempt.
+ * @returns the path of its state file.
+ */
 export function prepareGeneration(place: GenerationPlace): string {
   const folder = generationFolder(place);
   removeGeneration(place);
@@ -74,22 +81,25 @@ export function prepareGeneration(place: GenerationPlace): string {
   return generationPath(place);
 }
 
-/** @throws {OperatingError} `disk_full`: a folder needs a block of its own, and none ends a node (rule A3). */
+/**
+ * @throws {OperatingError} `disk_full`: a folder needs a disk block, and a full disk must not stop
+ * the node (error classes, A3).
+ */
 function makeFolder(path: string): void {
   try {
     mkdirSync(path, { recursive: true, mode: PRIVATE_MODE });
   } catch (error) {
     if (!isDiskFull(error)) throw error;
-    throw new OperatingError("disk_full", `No room for the folder ${path}`, { cause: error });
+    throw new OperatingError("disk_full", `Not enough disk space for the folder ${path}`, { cause: error });
   }
 }
 
-/** Removes what an unfinished try has left of a generation. */
+/** Removes the remains of an unfinished generation. */
 export function removeGeneration(place: GenerationPlace): void {
   rmSync(generationFolder(place), { recursive: true, force: true });
 }
 
-/** Where the copy of entry `index` lies while it is sent to others; its folder is made. */
+/** The path for the outgoing snapshot at `index`. Creates its folder and removes any old file. */
 export function outgoingPath(dataDirectory: string, index: number): string {
   const folder = joinPath(stateFolder(dataDirectory), OUTGOING_NAME);
   makeFolder(folder);
@@ -98,33 +108,36 @@ export function outgoingPath(dataDirectory: string, index: number): string {
   return path;
 }
 
-/** Makes a folder for a backup with a number of its own. */
+/** Creates the folder for a backup; `number` must be unique. */
 export function makeBackupFolder(dataDirectory: string, number: number): string {
   const folder = joinPath(joinPath(stateFolder(dataDirectory), OUTGOING_NAME), `backup-${number}`);
   makeFolder(folder);
   return folder;
 }
 
-/** Where what comes from others is kept until it is whole; made where it is missing. */
+/** Returns the folder for incomplete incoming files, creating it if necessary. */
 export function makeIncoming(dataDirectory: string): string {
   const folder = joinPath(stateFolder(dataDirectory), INCOMING_NAME);
   makeFolder(folder);
   return folder;
 }
 
-/** Removes a file, or a folder with all in it, that is in no use; one that is gone is fine. */
+/** Removes an unused file or folder recursively. A missing one is not an error. */
 export async function removeUnused(path: string): Promise<void> {
   await rm(path, { recursive: true, force: true });
 }
 
-/** For a start: nobody goes on with what an earlier process sent or received. */
+/** For startup: removes the transfers of an earlier process, which are never resumed. */
 export function removeTransfers(dataDirectory: string): void {
   for (const name of [OUTGOING_NAME, INCOMING_NAME]) {
     rmSync(joinPath(stateFolder(dataDirectory), name), { recursive: true, force: true });
   }
 }
 
-/** Makes a generation of a file that came whole; it is moved, or goes where there is no room. @returns its path. */
+/**
+ * Moves a complete file into a new generation. On failure, such as a full disk, deletes the file.
+ * @returns its new path.
+ */
 export async function adoptFile(from: string, place: GenerationPlace): Promise<string> {
   try {
     const path = prepareGeneration(place);
@@ -136,20 +149,24 @@ export async function adoptFile(from: string, place: GenerationPlace): Promise<s
   }
 }
 
-/** Makes the names of a generation durable; its file's content is SQLite's to sync. */
+/** Makes the directory entries of a generation durable. SQLite syncs the file's content. */
 export function syncGeneration(place: GenerationPlace): void {
   syncFolder(generationFolder(place));
   syncFolder(stateFolder(place.dataDirectory));
   syncFolder(place.dataDirectory);
 }
 
-/** Makes the names in a folder durable. @throws {FatalError} when the disk has failed. */
+/**
+ * Makes a folder's directory entries durable.
+ * @throws {FatalError} on a disk failure.
+ */
 export function syncFolder(path: string): void {
   const folder = openSync(path, "r");
   try {
     fsyncSync(folder);
   } catch (error) {
-    // Nobody knows now what of it is on the disk (rule A3); a full disk is the caller's to judge.
+    // After a disk failure it is unknown what is durable, so the node stops (error classes, A3).
+    // The caller handles a full disk.
     if (!isDiskFailure(error)) throw error;
     throw new FatalError(74, `Cannot sync ${path}: ${error.message}`, { cause: error });
   } finally {
@@ -158,14 +175,17 @@ export function syncFolder(path: string): void {
 }
 
 /**
- * Deletes all generations but the one that the log names (rule S2): for a start, when nobody is making
- * one. None of them may be open.
+ * Deletes all generations except the one that the log refers to (atomic snapshot install, S2). For
+ * startup, when no generation is being created. None of them may be open.
  */
 export async function keepGeneration(place: GenerationPlace): Promise<void> {
   await removeGenerations(place, (generation) => generation !== place.generation);
 }
 
-/** Deletes the generations before this one; a newer one may be on its way in from a peer (rule S2). */
+/**
+ * Deletes the generations before this one. A newer one may be arriving from a peer (atomic snapshot
+ * install, S2).
+ */
 export async function removeOlderGenerations(place: GenerationPlace): Promise<void> {
   await removeGenerations(place, (generation) => generation < place.generation);
 }
@@ -181,19 +201,22 @@ async function removeGenerations(
   }
 }
 
-/** Size of a file in bytes. @throws {FatalError} when it is missing: the log names it. */
+/**
+ * Size in bytes of a file that the log refers to.
+ * @throws {FatalError} if it is missing.
+ */
 export function requireFile(path: string): number {
   const facts = statSync(path, { throwIfNoEntry: false });
   if (facts === undefined) throw new FatalError(65, `Cannot start: ${path} is missing`);
   return facts.size;
 }
 
-/** The folder for a live file that finds no room in memory. */
+/** The folder for a live file that cannot be kept in memory. */
 export function fallbackFolder(dataDirectory: string): string {
   return joinPath(stateFolder(dataDirectory), LIVE_NAME);
 }
 
-/** Removes what a start without room in memory has left there. */
+/** Removes the live file that an earlier process kept in the fallback folder. */
 export function removeFallback(dataDirectory: string): void {
   rmSync(fallbackFolder(dataDirectory), { recursive: true, force: true });
 }
@@ -204,8 +227,9 @@ export function livePath(folder: string): string {
 }
 
 /**
- * Whether a folder is ours alone: made by this user, for nobody else, and no link (rule S3).
- * @returns "missing" when there is none.
+ * Checks that a folder is safe to reuse (hash chains, S3): owned by this user, inaccessible to
+ * others, and not a symbolic link.
+ * @returns "missing" if it does not exist.
  */
 export function inspectFolder(folder: string): "ours" | "missing" | "foreign" {
   const facts = lstatSync(folder, { throwIfNoEntry: false });
@@ -215,26 +239,26 @@ export function inspectFolder(folder: string): "ours" | "missing" | "foreign" {
   return isOurs ? "ours" : "foreign";
 }
 
-/** Whether a folder holds a live file of this identity. None has `undefined`. */
+/** Whether a folder holds a live file with this identity. `undefined` never matches. */
 export function isLiveFolderOf(folder: string, identity: string | undefined): boolean {
   const path = joinPath(folder, IDENTITY_NAME);
   if (!existsSync(path) || !existsSync(livePath(folder))) return false;
   return readFileSync(path, "utf8") === identity;
 }
 
-/** Makes an empty folder for a live file on disk, in place of what is there. */
+/** Creates an empty folder for a live file on disk, replacing any existing one. */
 export async function makeLiveFolder(folder: string): Promise<void> {
   await rm(folder, { recursive: true, force: true });
   makeFolder(folder);
 }
 
-/** Says whose a live file is, once it is complete: an unfinished one is nobody's, nor is one without identity. */
+/** Records the owner of a complete live file. A file without an identity is never reused. */
 export function writeLiveIdentity(folder: string, identity: string | undefined): void {
   if (identity === undefined) return;
   writeFileSync(joinPath(folder, IDENTITY_NAME), identity, { mode: 0o600 });
 }
 
-/** A live file in memory is nobody's from now on: it is damaged. */
+/** Invalidates a corrupt live file in memory, so that it is not reused. */
 export function removeLiveIdentity(path: string): void {
   rmSync(joinPath(dirname(path), IDENTITY_NAME), { force: true });
 }

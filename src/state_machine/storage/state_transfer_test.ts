@@ -1,6 +1,6 @@
 /**
- * A state on its way from one node to another: copied to a file, moved in as a new generation, and gone
- * on with, in both modes (rules S2, N3).
+ * Tests the transfer of a state between nodes in both modes: it is copied to a snapshot file (N3),
+ * installed as a new generation (atomic snapshot install, S2) and then used.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -31,7 +31,7 @@ async function rowsOf(machine: StateMachine): Promise<string> {
 }
 
 for (const mode of ["ram", "disk"] as const) {
-  Deno.test(`A state goes to another node and on from there, mode ${mode}`, async () => {
+  Deno.test(`A state is transferred to another node, which continues from it, mode ${mode}`, async () => {
     using folder = new TemporaryFolder();
     const sender = await openNode(folder.file("a"), "disk");
     await write(sender, "CREATE TABLE t(a)");
@@ -40,7 +40,7 @@ for (const mode of ["ram", "disk"] as const) {
     await write(sender, "INSERT INTO t VALUES(2)");
     deepStrictEqual([sent.index, sent.sizeBytes], [3, Deno.statSync(sent.path).size]);
 
-    // One writer in a process: the clock's VFS is registered once.
+    // Only one writer per process: the clock's VFS is registered once.
     await sender.close();
     let receiver = await openNode(folder.file("b"), mode);
     await write(receiver, "CREATE TABLE other(a)");
@@ -69,7 +69,7 @@ for (const mode of ["ram", "disk"] as const) {
   });
 }
 
-Deno.test("stageFile() refuses what is damaged", async () => {
+Deno.test("stageFile() rejects a corrupt file", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.file("a"), "disk");
   const path = folder.file("incoming");
@@ -78,7 +78,7 @@ Deno.test("stageFile() refuses what is damaged", async () => {
   await machine.close();
 });
 
-Deno.test("What is not needed any more is removed beside the main thread: large files take the system long", async () => {
+Deno.test("Unused files are removed off the main thread, because deleting large files is slow", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.path, "ram");
   await write(machine, "CREATE TABLE t(a)");

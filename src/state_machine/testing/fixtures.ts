@@ -1,6 +1,6 @@
 /**
- * For tests of this room: commands as entries, and a writer on a fresh state file. Product code does
- * not import this file.
+ * Fixtures for state machine tests: builders for log entries, and a writer on a fresh state file.
+ * Product code does not import this file.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -29,18 +29,18 @@ import type { StateMachine } from "../state_machine.ts";
 import type { TrialOutcome } from "../writer/vacuum.ts";
 import { Writer, type WriterOptions } from "../writer/writer.ts";
 
-/** A statement in short: SQL, or SQL with positional values. */
+/** Shorthand for a statement: SQL alone, or with positional or named values. */
 export type ShortStatement =
   | string
   | readonly [string, ...Value[]]
   | { readonly sql: string; readonly named: readonly NamedValue[] };
 
-/** How an entry runs and answers; what is left out is off. */
+/** Options of a test entry. Omitted options are off. */
 export interface EntrySettings {
   readonly transaction?: boolean;
   readonly rows?: boolean;
   readonly timeoutMs?: number;
-  /** Undefined: nobody waits. */
+  /** The result format. An explicit undefined means that no client waits for the result. */
   readonly format?: number | undefined;
   readonly nowMs?: number;
   readonly elapsedMs?: number;
@@ -100,7 +100,7 @@ function fullStatement(statement: ShortStatement): Statement {
   return { sql, positional, named: [] };
 }
 
-/** A query of so many queries within each other, which SQLite compiles from the inside out. */
+/** A query nested `depth` levels deep, which SQLite compiles from the inside out. */
 export function nestedQuery(depth: number): string {
   const parts = Array.from(
     { length: depth },
@@ -121,7 +121,9 @@ export function createTestState(
   });
 }
 
-/** An entry of a leader that wants changes, and has delivered those up to `deliveredIndex`. */
+/**
+ * A leader's entry that enables change capture and marks events up to `deliveredIndex` delivered.
+ */
 export function wantedChanges(index: number, deliveredIndex = 0): ApplyEntry {
   const payload = encodeCommand({ kind: "keep_changes", deliveredIndex });
   return { ...entry(index, []), index: logIndex(index), payload };
@@ -147,12 +149,12 @@ export function applyAll(writer: Writer, entries: readonly ApplyEntry[]): BatchO
   return writer.apply(new ApplyBatch(packBatch(entries)));
 }
 
-/** Tries an entry, with no more memory than any trial may take unless told. */
+/** Dry-runs an entry, by default with the standard memory limit of a dry run. */
 export function tryAlone(writer: Writer, item: ApplyEntry, memoryBytes = 0): TrialOutcome {
   return writer.try(new ApplyBatch(packBatch([item])), 0, { memoryBytes });
 }
 
-/** A writer that numbers what it is given. Close it with `using`. */
+/** A writer that assigns entry indexes automatically. Close it with `using`. */
 export class TestWriter implements Disposable {
   readonly writer: Writer;
 
@@ -168,7 +170,7 @@ export class TestWriter implements Disposable {
     this.writer = openTestWriter(path, options);
   }
 
-  /** A writer on the state that another one has left. */
+  /** Opens a writer on an existing state file. */
   static reopen(path: string): TestWriter {
     return new TestWriter(path, { isOld: true });
   }
@@ -183,14 +185,15 @@ export class TestWriter implements Disposable {
     return this.writer.record.appliedIndex + 1;
   }
 
-  /** Tries one entry as if it were parked. */
+  /** Dry-runs one entry as if it were blocked on a decision. */
   try(item: ApplyEntry): TrialOutcome {
     return tryAlone(this.writer, item);
   }
 
   /**
-   * Applies one entry. @returns its answer as text, an error of the whole entry with `!` before it, an
-   * answer given before with `=` and its index.
+   * Applies one entry.
+   * @returns its result as text. An error of the whole entry is prefixed with `!`, and the stored
+   * result of a duplicate with `=` and its original index.
    */
   run(statements: readonly ShortStatement[], settings: EntrySettings = {}): string {
     const { answers } = applyAll(this.writer, [entry(this.nextIndex, statements, settings)]);
@@ -200,7 +203,7 @@ export class TestWriter implements Disposable {
     return "error" in answer ? `!${answer.error}` : `=${answer.index} ${answer.results}`;
   }
 
-  /** Runs one query as a write would, and gives its rows as text. */
+  /** Runs one query on the write path and returns its rows as text. */
   rows(sql: string): string {
     const text = this.run([sql], { rows: true });
     return /"values":(\[.*\])\}\]$/s.exec(text)?.[1] ?? text;
@@ -212,8 +215,8 @@ export class TestWriter implements Disposable {
 }
 
 /**
- * All of a database's content that SQL can see, rowids included, and the state row: equal texts mean
- * equal states. Tables of virtual tables are in it as what they are.
+ * Serializes everything that SQL can see in a database, including rowids and the state record.
+ * Equal texts mean equal states. Shadow tables are included as ordinary tables.
  */
 export function contentOf(path: string): string {
   using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
@@ -274,7 +277,10 @@ export function testLogger(lines: string[] = []): Logger {
   });
 }
 
-/** Makes the first state of a data directory, as a first start does. @returns what its log names. */
+/**
+ * Creates the initial state of a data directory, as the first startup does.
+ * @returns the snapshot record for its log.
+ */
 export function makeInitialState(dataDirectory: string): ReturnType<typeof createInitialState> {
   return createInitialState({
     dataDirectory,
@@ -293,7 +299,7 @@ export function makeInitialState(dataDirectory: string): ReturnType<typeof creat
 
 const IS_OWN = true;
 
-/** The state of a data directory beneath `folder`, which is made unless it is there. */
+/** Opens a state machine on a data directory under `folder`, creating it if necessary. */
 export async function openNode(
   folder: string,
   mode: "ram" | "disk",
@@ -328,7 +334,10 @@ export async function openNode(
   });
 }
 
-/** Overwrites a file where `from` stands first, as a disk might. @throws {Error} when it does not, or `to` is longer. */
+/**
+ * Simulates disk corruption by overwriting the first occurrence of `from` in a file.
+ * @throws {Error} if `from` is not found or `to` is longer.
+ */
 export async function changeBytes(path: string, from: string, to: string): Promise<void> {
   const at = new TextDecoder("latin1").decode(await Deno.readFile(path)).indexOf(from);
   if (at < 0 || to.length > from.length) throw new Error(`changeBytes: no ${from} in ${path}`);
