@@ -24,9 +24,9 @@ export class BackupDownloads {
    */
   watch(content: ReadableStream<Uint8Array>): ReadableStream<Uint8Array> {
     const reader = content.getReader();
-    let isEnded = false;
+    let isCanceled = false;
     const end = (): Promise<void> => {
-      isEnded = true;
+      isCanceled = true;
       this.#waitingSinceMs.delete(end);
       return reader.cancel();
     };
@@ -35,7 +35,7 @@ export class BackupDownloads {
       pull: async (controller) => {
         this.#waitingSinceMs.delete(end);
         const { done, value } = await reader.read();
-        if (isEnded) {
+        if (isCanceled) {
           throw new OperatingError(
             "overloaded",
             "Backup aborted: the download stalled and another backup needed its slot",
@@ -50,7 +50,7 @@ export class BackupDownloads {
   }
 
   /** Cancels the longest-waiting download, if it has waited at least BACKUP_GIVES_WAY_MS. */
-  async endStalled(): Promise<void> {
+  async cancelStalled(): Promise<void> {
     const [longest] = this.#waitingSinceMs;
     if (longest === undefined) return;
     const [end, sinceMs] = longest;

@@ -8,7 +8,7 @@ import { BACKUP_LEAVES_BYTES, BACKUP_LEAVES_SHARE } from "../limits.ts";
 
 /** @throws {OperatingError} `disk_full` */
 export function assertBackupRoom(folder: string, neededBytes: number): void {
-  if (neededBytes <= backupRoomBytes(folder)) return;
+  if (neededBytes <= availableBackupBytes(folder)) return;
   const { freeBytes } = spaceOf(folder);
   throw new OperatingError(
     "disk_full",
@@ -17,7 +17,7 @@ export function assertBackupRoom(folder: string, neededBytes: number): void {
 }
 
 /** Bytes that a backup may use now; negative if free space is already below the reserve. */
-export function backupRoomBytes(folder: string): number {
+export function availableBackupBytes(folder: string): number {
   const { freeBytes, totalBytes } = spaceOf(folder);
   // Some file systems do not report their size.
   if (totalBytes === 0) return Infinity;

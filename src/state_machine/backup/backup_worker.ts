@@ -18,7 +18,7 @@ import { checkDatabase } from "../integrity/database_check.ts";
 import { fileStream } from "./file_stream.ts";
 import { BACKUP_LOOK_BYTES, BACKUP_PIECE_BYTES } from "../limits.ts";
 import { dumpDatabase } from "./sql_dump.ts";
-import { removeOwnTables } from "./user_copy.ts";
+import { removeSystemTables } from "./user_copy.ts";
 
 /** `path` is the copy to convert. It is alone in its folder. */
 export interface BackupJob {
@@ -33,10 +33,10 @@ export type BackupReply =
 
 const ENCODER = new TextEncoder();
 
-async function carryOut({ library: location, path, request }: BackupJob): Promise<string> {
+async function runJob({ library: location, path, request }: BackupJob): Promise<string> {
   const library = openLibrary(location);
   if (request.isChecked === true) checkDatabase(library, { path, origin: "state" });
-  removeOwnTables(library, path);
+  removeSystemTables(library, path);
   const made = transform(library, path, request);
   return request.compress ? await compress(made) : made;
 }
@@ -82,7 +82,7 @@ class BackupFile implements Disposable {
   readonly #file: number;
   #text: string[] = [];
   #textLength = 0;
-  #bytesUnseen = 0;
+  #uncheckedBytes = 0;
 
   constructor(path: string) {
     this.#path = path;
@@ -96,10 +96,10 @@ class BackupFile implements Disposable {
   }
 
   write(bytes: Uint8Array): void {
-    this.#bytesUnseen += bytes.length;
-    if (this.#bytesUnseen >= BACKUP_LOOK_BYTES) {
-      assertBackupRoom(parentPath(this.#path), this.#bytesUnseen);
-      this.#bytesUnseen = 0;
+    this.#uncheckedBytes += bytes.length;
+    if (this.#uncheckedBytes >= BACKUP_LOOK_BYTES) {
+      assertBackupRoom(parentPath(this.#path), this.#uncheckedBytes);
+      this.#uncheckedBytes = 0;
     }
     for (let at = 0; at < bytes.length;) at += writeSync(this.#file, bytes, at);
   }
@@ -123,7 +123,7 @@ class BackupFile implements Disposable {
 self.onmessage = async (event: MessageEvent<BackupJob>) => {
   let reply: BackupReply;
   try {
-    reply = { kind: "made", path: await carryOut(event.data) };
+    reply = { kind: "made", path: await runJob(event.data) };
   } catch (error) {
     // No error here is fatal to the node: the worker only reads a copy.
     reply = failedReply(error);

@@ -53,7 +53,7 @@ export class Backups {
    * @throws {OperatingError} `overloaded`, `disk_full` or `bad_request`; no files are left behind.
    */
   async make(live: LiveState, request: BackupRequest): Promise<Backup> {
-    if (this.#inFlight["back up"] >= BACKUPS_AT_ONCE_MAX) await this.#downloads.endStalled();
+    if (this.#inFlight["back up"] >= BACKUPS_AT_ONCE_MAX) await this.#downloads.cancelStalled();
     const { folder, end } = this.#begin("back up", live);
     try {
       const copyBytes = fileBytes(live.path) + fileBytes(`${live.path}-wal`);

@@ -33,7 +33,7 @@ async function bytesOf(
 }
 
 /** The backup's content as another program sees it. */
-function lookInto(folder: TemporaryFolder, bytes: Uint8Array): unknown {
+function readBackupContent(folder: TemporaryFolder, bytes: Uint8Array): unknown {
   const path = folder.file("backup.sqlite");
   Deno.writeFileSync(path, bytes);
   using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
@@ -62,7 +62,7 @@ for (const mode of ["ram", "disk"] as const) {
     for (const [request, version] of formats) {
       const bytes = await bytesOf(machine, request);
       deepStrictEqual([...bytes.subarray(18, 20)], [version, version]);
-      deepStrictEqual(lookInto(folder, bytes), rows);
+      deepStrictEqual(readBackupContent(folder, bytes), rows);
     }
     const text = new TextDecoder().decode(await bytesOf(machine, { format: "sql" }));
     match(text, /^PRAGMA .*INSERT INTO "t" VALUES\('x'\);.*COMMIT;\n$/s);
@@ -86,7 +86,7 @@ Deno.test("A backup is a point-in-time copy and does not block writes", async ()
   }
   const { content, stateIndex } = await making;
   const response = new Response(content as ReadableStream<Uint8Array<ArrayBuffer>>);
-  const rows = lookInto(folder, new Uint8Array(await response.arrayBuffer()));
+  const rows = readBackupContent(folder, new Uint8Array(await response.arrayBuffer()));
   // Each entry from the third on inserted one row.
   deepStrictEqual(
     rows,
@@ -116,7 +116,7 @@ Deno.test("A checked backup fails if a page of the database is corrupt", async (
   }
   machine = await openNode(folder.file("a"), "disk");
   ok((await bytesOf(machine, {})).length > 0);
-  await rejects(machine.backup({ ...PLAIN, isChecked: true }), /it is damaged/);
+  await rejects(machine.backup({ ...PLAIN, isChecked: true }), /it is corrupt/);
   deepStrictEqual(leftOvers(folder), []);
   await machine.close();
 });
@@ -154,7 +154,7 @@ Deno.test("The longest-stalled backup is canceled for a new one and does not loo
   ok(reading !== undefined && stalled !== undefined);
   clock.monotonicMs = () => performance.now() + BACKUP_GIVES_WAY_MS;
   await reading.read();
-  deepStrictEqual(lookInto(folder, await bytesOf(machine, {})), []);
+  deepStrictEqual(readBackupContent(folder, await bytesOf(machine, {})), []);
   await rejects(stalled.read(), { code: "overloaded" });
   for (const reader of [reading, ...others]) while (!(await reader.read()).done);
   deepStrictEqual(leftOvers(folder), []);

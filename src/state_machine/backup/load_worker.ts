@@ -18,7 +18,7 @@ import { fenceMemory } from "../../sqlite/memory_fence.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { setLimits, setSwitches } from "../../sqlite/settings.ts";
 import { type FailedReply, failedReply } from "../thread_call.ts";
-import { backupRoomBytes } from "./backup_space.ts";
+import { availableBackupBytes } from "./backup_space.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
 import { LOAD_MEMORY_BYTES, LOAD_MS_MAX, PROGRESS_STEPS } from "../limits.ts";
 import {
@@ -53,7 +53,7 @@ const PAGES_MAX = 2 ** 32 - 2;
 const PRAGMAS = new Set(["foreign_keys", "writable_schema", "user_version", "application_id"]);
 const REFUSED: ReadonlySet<number> = new Set([Action.ATTACH, Action.DETACH]);
 
-function carryOut({ library: location, path, kind, content }: LoadJob): Uint8Array<ArrayBuffer> {
+function runJob({ library: location, path, kind, content }: LoadJob): Uint8Array<ArrayBuffer> {
   const library = openLibrary(location);
   fenceMemory(library, LOAD_MEMORY_BYTES, { stackBytes: ENTRY_STACK_BYTES * ENTRY_STACK_FACTOR });
   if (kind === "dump") runDump(library, path, content);
@@ -79,7 +79,7 @@ function runDump(library: Library, path: string, content: Uint8Array): void {
   using connection = Connection.open(library, { path, mode: "create" });
   connection.exec("PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF; PRAGMA temp_store=MEMORY");
   // Limit the file size: a short dump can generate unlimited rows.
-  const pagesMax = Math.min(backupRoomBytes(parentPath(path)) / PAGE_BYTES, PAGES_MAX);
+  const pagesMax = Math.min(availableBackupBytes(parentPath(path)) / PAGE_BYTES, PAGES_MAX);
   connection.exec(`PRAGMA page_size=${PAGE_BYTES}; PRAGMA max_page_count=${Math.ceil(pagesMax)}`);
   setLimits(connection, { ...SQL_LIMITS, attachedCount: 0 });
   setSwitches(connection, { loadExtension: false, fts3Tokenizer: false });
@@ -143,7 +143,7 @@ function failure(error: unknown): LoadReply {
 self.onmessage = (event: MessageEvent<LoadJob>) => {
   let reply: LoadReply;
   try {
-    reply = { kind: "read", sql: carryOut(event.data) };
+    reply = { kind: "read", sql: runJob(event.data) };
   } catch (error) {
     reply = failure(error);
   }

@@ -190,7 +190,7 @@ Deno.test("A file that cannot be loaded changes nothing, and the error gives the
     createTestState(state);
     await refused(state, /has a name that is reserved/);
     await Deno.writeFile(state, ENCODER.encode("SQLite format 3\0 and no more"));
-    await refused(state, /damaged|not a database/);
+    await refused(state, /corrupt|not a database/);
     strictEqual(await rowsOf(machine, "SELECT name FROM sqlite_schema"), '[["old"]]');
   });
 });

@@ -86,5 +86,8 @@ Deno.test("fillState() reports why it rejects a database", async () => {
   await rejects(filled(folder, from), /Cannot write table f as SQL/);
   const whole = await Deno.readFile(from);
   await Deno.writeFile(from, whole.subarray(0, whole.length - 4096));
-  await rejects(filled(folder, from), /it is corrupt or not a database: database disk image is malf/);
+  await rejects(
+    filled(folder, from),
+    /it is corrupt or not a database: database disk image is malf/,
+  );
 });

@@ -55,11 +55,11 @@ const PLAIN_BYTES_MAX = 32 * 1024 * 1024;
  * Matches an INSERT up to its values. The prefix is left alone because a quoted name may contain
  * what looks like a blob literal: single quotes are not doubled in names.
  */
-const IN_FRONT = /^(?:"[^"]*"|[^"])*? VALUES\(/;
+const INSERT_PREFIX = /^(?:"[^"]*"|[^"])*? VALUES\(/;
 
 const sleeper = new Int32Array(new SharedArrayBuffer(4));
 
-function carryOut({ library: location, from, extensions, ...place }: FillJob): FillReply {
+function runJob({ library: location, from, extensions, ...place }: FillJob): FillReply {
   const library = openLibrary(location);
   checkDatabase(library, { path: from, origin: "foreign" });
   const path = generationPath(place);
@@ -118,7 +118,7 @@ function encodeSql(sql: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer> {
  */
 function encodeLarge(part: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer> {
   const text = new TextDecoder().decode(part);
-  const [front] = text.startsWith(`${DUMP_HEAD}INSERT `) ? IN_FRONT.exec(text) ?? [] : [];
+  const [front] = text.startsWith(`${DUMP_HEAD}INSERT `) ? INSERT_PREFIX.exec(text) ?? [] : [];
   if (front === undefined) return encodeSql(part);
   const positional: Value[] = [];
   // This cannot match inside a text literal, where the quote would be doubled.
@@ -150,7 +150,9 @@ function apply(writer: Writer, sql: Uint8Array<ArrayBuffer>): void {
     configuration: undefined,
   } as const;
   const { answers: [answer], isDiskFull } = writer.apply(new ApplyBatch(packBatch([entry])));
-  if (isDiskFull) throw new OperatingError("disk_full", "there is not enough disk space for the database");
+  if (isDiskFull) {
+    throw new OperatingError("disk_full", "there is not enough disk space for the database");
+  }
   assert(typeof answer === "string", "restore_worker: the entry has no result");
   const [result] = JSON.parse(answer);
   if (typeof result?.error === "string") throw new OperatingError("bad_request", result.error);
@@ -164,7 +166,7 @@ function failure(error: unknown): FillReply {
 self.onmessage = ({ data }: MessageEvent<FillJob>) => {
   let reply: FillReply;
   try {
-    reply = carryOut(data);
+    reply = runJob(data);
   } catch (error) {
     reply = failure(error);
   }

@@ -16,8 +16,7 @@ Deno.test("rowidName() returns an alias that no column shadows, or undefined wit
 });
 
 Deno.test({
-  name:
-    "Views nested deeply enough to overflow the stack affect only queries that read them",
+  name: "Views nested deeply enough to overflow the stack affect only queries that read them",
   ignore: !hasRowDigest(testLibrary()),
   fn(): void {
     using folder = new TemporaryFolder();

@@ -51,7 +51,7 @@ const NO_SIZES = /^(?:matchinfo\s*=|columnsize\s*=\s*["'`[]?0)/i;
  * Maps the opening delimiter of a comment, string or quoted name to its closing delimiter. Inside a
  * string or name, `--` and `/*` do not start a comment.
  */
-const ENDS: ReadonlyMap<string, string> = new Map([
+const CLOSING_DELIMITERS: ReadonlyMap<string, string> = new Map([
   ["--", "\n"],
   ["/*", "*/"],
   ["'", "'"],
@@ -66,8 +66,8 @@ const ENDS: ReadonlyMap<string, string> = new Map([
  * row, so views must be read completely. They share one budget, because a single log entry fills
  * all these indexes.
  */
-const TRIED_TABLE_STEPS = 1_000_000;
-const TRIED_VIEWS_STEPS = SOFT_LIMIT_STEPS_DEFAULT;
+const TABLE_PROBE_STEPS = 1_000_000;
+const VIEWS_PROBE_STEPS = SOFT_LIMIT_STEPS_DEFAULT;
 
 /** The default of `application_id` and `user_version`, which need not be dumped. */
 const NOT_SET = 0;
@@ -110,15 +110,15 @@ export function* dumpDatabase(
   if (wanted === undefined) yield* versions(connection);
   const written = userTables(connection).filter(({ name }) => isWanted(name));
   for (const table of written) {
-    if (textOf(table) === undefined) yield* dumpTable(connection, { ...table, isReplacing });
+    if (contentOption(table) === undefined) yield* dumpTable(connection, { ...table, isReplacing });
   }
   yield* sequences(connection, isWanted);
   if (wanted === undefined) yield* statistics(connection);
   const rest = restOfSchema(connection).filter(({ table }) => isWanted(table));
-  for (const { type, sql } of rest) if (type !== "trigger") yield ended(sql);
-  yield* indexesOfOthers(connection, written);
+  for (const { type, sql } of rest) if (type !== "trigger") yield terminated(sql);
+  yield* externalContentIndexes(connection, written);
   // Triggers come last, so that they do not fire for the restored rows.
-  for (const { type, sql } of rest) if (type === "trigger") yield ended(sql);
+  for (const { type, sql } of rest) if (type === "trigger") yield terminated(sql);
   yield DUMP_END;
 }
 
@@ -126,14 +126,14 @@ export function* dumpDatabase(
  * Terminates a schema statement. SQLite stores a trailing comment with the statement, and that
  * comment would swallow the semicolon.
  */
-function ended(sql: string): string {
-  const open = openEnd(sql);
+function terminated(sql: string): string {
+  const open = unclosedDelimiter(sql);
   if (open === "--") return `${sql}\n;\n`;
   return open === "/*" ? `${sql}*/;\n` : `${sql};\n`;
 }
 
 interface Enclosed {
-  /** The opening delimiter; a key of `ENDS`. */
+  /** The opening delimiter; a key of `CLOSING_DELIMITERS`. */
   readonly start: string;
   readonly from: number;
   /** Offset after the closing delimiter; undefined if there is none. */
@@ -149,7 +149,7 @@ function* enclosedIn(sql: string): Generator<Enclosed> {
   const starts = /--|\/\*|['"`[]/g;
   for (let found = starts.exec(sql); found !== null; found = starts.exec(sql)) {
     const [start] = found;
-    const end = ENDS.get(start) ?? "";
+    const end = CLOSING_DELIMITERS.get(start) ?? "";
     const at = sql.indexOf(end, starts.lastIndex);
     yield { start, from: found.index, to: at < 0 ? undefined : at + end.length };
     if (at < 0) return;
@@ -158,7 +158,7 @@ function* enclosedIn(sql: string): Generator<Enclosed> {
 }
 
 /** The opening delimiter that is still unclosed at the end of a statement, if any. */
-function openEnd(sql: string): string | undefined {
+function unclosedDelimiter(sql: string): string | undefined {
   for (const { start, to } of enclosedIn(sql)) if (to === undefined) return start;
   return undefined;
 }
@@ -201,10 +201,10 @@ function shadowsOf(connection: Connection, table: Table): readonly string[] {
   const module = moduleOf(table);
   if (module === undefined) return [];
   const [, suffixes] = SHADOWS.find(([pattern]) => pattern.test(module)) ?? [];
-  if (suffixes === undefined) return foreignShadows(connection, table);
+  if (suffixes === undefined) return extensionShadows(connection, table);
   // If the index does not use one of these shadow tables, a user table may have that name.
   const missing = new Set<string>();
-  if (textOf(table) !== undefined) missing.add("content");
+  if (contentOption(table) !== undefined) missing.add("content");
   if (HAS_OPTIONS.test(module) && argumentsOf(table).some((each) => NO_SIZES.test(each))) {
     missing.add("docsize");
   }
@@ -212,7 +212,7 @@ function shadowsOf(connection: Connection, table: Table): readonly string[] {
 }
 
 /** Finds the shadow tables of an extension's module by creating the table in an empty database. */
-function foreignShadows(connection: Connection, { name, sql }: Table): readonly string[] {
+function extensionShadows(connection: Connection, { name, sql }: Table): readonly string[] {
   using empty = Connection.open(connection.library, { path: ":memory:", mode: "create" });
   try {
     empty.exec(sql);
@@ -228,7 +228,7 @@ function* dumpTable(
   connection: Connection,
   table: Table & { readonly isReplacing: boolean },
 ): Generator<string> {
-  yield ended(table.sql);
+  yield terminated(table.sql);
   const module = moduleOf(table);
   if (module === undefined) {
     const rowid = table.isReplacing ? hiddenRowid(connection, table.name) : undefined;
@@ -238,10 +238,10 @@ function* dumpTable(
     yield* dumpRows(connection, spatialRows(connection, { name: table.name, module }));
   } else if (FULL_TEXT.test(module)) yield* dumpFullText(connection, { ...table, module });
   // A virtual table without shadow tables only exposes data held elsewhere.
-  else if (foreignShadows(connection, table).length > 0) {
+  else if (extensionShadows(connection, table).length > 0) {
     yield* dumpRows(
       connection,
-      namedRows(table.name, shownColumns(connection, table.name)),
+      namedRows(table.name, visibleColumns(connection, table.name)),
     );
   }
 }
@@ -256,7 +256,7 @@ function argumentsOf({ sql }: Table): readonly string[] {
   const text = sql.slice(sql.indexOf("(", MODULE.exec(sql)?.[0].length) + 1, sql.lastIndexOf(")"));
   const found: string[] = [];
   let [from, depth] = [0, 0];
-  const lookAt = (part: string, offset: number): void => {
+  const scanPart = (part: string, offset: number): void => {
     for (const { 0: sign, index } of part.matchAll(/[(),]/g)) {
       if (sign !== ",") depth += sign === "(" ? 1 : -1;
       else if (depth === 0) {
@@ -267,10 +267,10 @@ function argumentsOf({ sql }: Table): readonly string[] {
   };
   let done = 0;
   for (const enclosed of enclosedIn(text)) {
-    lookAt(text.slice(done, enclosed.from), done);
+    scanPart(text.slice(done, enclosed.from), done);
     done = enclosed.to ?? text.length;
   }
-  lookAt(text.slice(done), done);
+  scanPart(text.slice(done), done);
   return [...found, text.slice(from).trim()];
 }
 
@@ -326,7 +326,7 @@ function ordinaryRows(connection: Connection, table: string, rowid?: string): Ro
   };
 }
 
-function shownColumns(connection: Connection, table: string): readonly string[] {
+function visibleColumns(connection: Connection, table: string): readonly string[] {
   return columnsOf(connection, table).filter(({ hidden }) => hidden === HIDDEN.no)
     .map(({ name }) => name);
 }
@@ -378,7 +378,7 @@ function* dumpFullText(
   connection: Connection,
   { name, sql, module }: Table & { readonly module: string },
 ): Generator<string> {
-  const text = textOf({ name, sql });
+  const text = contentOption({ name, sql });
   if (text === "") {
     throw new OperatingError(
       "bad_request",
@@ -392,13 +392,13 @@ function* dumpFullText(
       insert: `INSERT INTO ${quoted}(${quoted},"rank") VALUES(`,
     });
   }
-  // External content: `indexesOfOthers` fills the index.
+  // External content: `externalContentIndexes` fills the index.
   if (text !== undefined) return;
-  yield* dumpRows(connection, namedRows(name, ["rowid", ...ownColumns(connection, name)]));
+  yield* dumpRows(connection, namedRows(name, ["rowid", ...declaredColumns(connection, name)]));
 }
 
 /** The user-declared columns of a full-text index. */
-function ownColumns(connection: Connection, name: string): readonly string[] {
+function declaredColumns(connection: Connection, name: string): readonly string[] {
   const others = new Set([name, "docid", "rank", "__langid"]);
   return columnsOf(connection, name)
     .filter((column) => column.hidden === HIDDEN.no || !others.has(column.name))
@@ -409,7 +409,7 @@ function ownColumns(connection: Connection, name: string): readonly string[] {
  * The `content=` option of a full-text index: the name of its external content, "" if it is
  * contentless, and undefined for any other table. If the option is repeated, FTS4 uses the last.
  */
-function textOf(table: Table): string | undefined {
+function contentOption(table: Table): string | undefined {
   if (!HAS_OPTIONS.test(moduleOf(table) ?? "")) return undefined;
   return argumentsOf(table).map((each) => CONTENT.exec(each)).findLast((found) => found !== null)
     ?.slice(1).find((name) => name !== undefined)
@@ -421,11 +421,14 @@ function textOf(table: Table): string | undefined {
  * be a view, because some take their columns from it. If a client has dropped the content, or a
  * table behind the view, the index is left empty.
  */
-function* indexesOfOthers(connection: Connection, tables: readonly Table[]): Generator<string> {
-  const indexes = tables.filter((table) => textOf(table) !== undefined);
+function* externalContentIndexes(
+  connection: Connection,
+  tables: readonly Table[],
+): Generator<string> {
+  const indexes = tables.filter((table) => contentOption(table) !== undefined);
   if (indexes.length === 0) return;
   let stepsLeft = Infinity;
-  let viewsStepsLeft = TRIED_VIEWS_STEPS;
+  let viewsStepsLeft = VIEWS_PROBE_STEPS;
   setProgressHandler(connection, PROGRESS_STEPS, () => (stepsLeft -= PROGRESS_STEPS) > 0);
   const filled: string[] = [];
   for (const table of indexes) {
@@ -436,12 +439,12 @@ function* indexesOfOthers(connection: Connection, tables: readonly Table[]): Gen
     }
     yield* dumpTable(connection, { ...table, isReplacing: false });
     const isStored = isInTable(connection, table);
-    stepsLeft = isStored ? TRIED_TABLE_STEPS : viewsStepsLeft;
+    stepsLeft = isStored ? TABLE_PROBE_STEPS : viewsStepsLeft;
     const outcome = outcomeOf(() => connection.query(`SELECT count(*) FROM ${name}`));
     if (!isStored) viewsStepsLeft = stepsLeft;
     stepsLeft = Infinity;
     if (outcome === "done" || (outcome === "interrupted" && isStored)) {
-      filled.push(fillingOf(connection, { ...table, isStored }));
+      filled.push(fillStatement(connection, { ...table, isStored }));
     }
   }
   // Fill after all are created: the content of one index can be a view over another.
@@ -451,14 +454,14 @@ function* indexesOfOthers(connection: Connection, tables: readonly Table[]): Gen
 /** Whether an index's external content is an ordinary table, not a view or a virtual table. */
 function isInTable(connection: Connection, table: Table): boolean {
   const sql = "SELECT 1 FROM sqlite_schema WHERE name=? COLLATE NOCASE AND rootpage>0";
-  return connection.query(sql, textOf(table) ?? "").length > 0;
+  return connection.query(sql, contentOption(table) ?? "").length > 0;
 }
 
 /**
  * The statement that fills an external-content index. FTS5 refuses to 'rebuild' from a view or a
  * virtual table, which might read another virtual table, so those rows are inserted explicitly.
  */
-function fillingOf(
+function fillStatement(
   connection: Connection,
   table: Table & { readonly isStored: boolean },
 ): string {
@@ -466,7 +469,7 @@ function fillingOf(
   if (table.isStored || moduleOf(table) !== "fts5") {
     return `INSERT INTO ${name}(${name}) VALUES('rebuild');\n`;
   }
-  const columns = ["rowid", ...ownColumns(connection, table.name).map(quoteName)].join(",");
+  const columns = ["rowid", ...declaredColumns(connection, table.name).map(quoteName)].join(",");
   return `INSERT INTO ${name}(${columns}) SELECT ${columns} FROM ${name};\n`;
 }
 

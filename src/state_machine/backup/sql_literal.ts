@@ -15,8 +15,8 @@ const NOT_PLAIN = /[\0\r\ufffd]/;
 /** Number of characters that `doubled` processes at a time. */
 const PIECE_LENGTH = 65_536;
 
-const SURE_LENGTH_MAX = 15;
-const DIGITS_BEHIND_POINT = 17;
+const SAFE_LENGTH_MAX = 15;
+const FRACTION_DIGITS = 17;
 
 /** Formats one column of the current row. */
 export function literalOf(statement: Statement, column: number): string {
@@ -45,7 +45,7 @@ function realLiteral(value: number): string {
   if (!Number.isFinite(value)) return value > 0 ? "9.0e+999" : "-9.0e+999";
   if (Object.is(value, -0)) return "-0.0";
   const text = String(value);
-  if (text.length > SURE_LENGTH_MAX) return value.toExponential(DIGITS_BEHIND_POINT);
+  if (text.length > SAFE_LENGTH_MAX) return value.toExponential(FRACTION_DIGITS);
   return /[.e]/.test(text) ? text : `${text}.0`;
 }
 

@@ -12,24 +12,24 @@ import { quoteName } from "./sql_literal.ts";
  * The prefix of Dust's system tables, and a prefix with which SQLite allows a table to be dropped.
  * Clients can create tables with neither.
  */
-const OWN = "sqlite_dust_";
-const DROPPABLE = "sqlite_statdust_";
+const SYSTEM_PREFIX = "sqlite_dust_";
+const DROPPABLE_PREFIX = "sqlite_statdust_";
 
 /** Drops the system tables and overwrites their content: clients' idempotency keys are private. */
-export function removeOwnTables(library: Library, path: string): void {
-  renameOwnTables(library, path);
+export function removeSystemTables(library: Library, path: string): void {
+  renameSystemTables(library, path);
   using connection = openCopy(library, path);
-  for (const name of tablesLike(connection, DROPPABLE)) {
+  for (const name of tablesLike(connection, DROPPABLE_PREFIX)) {
     connection.exec(`DROP TABLE ${quoteName(name)}`);
   }
 }
 
 /** Takes effect for the next connection, which reloads the schema. */
-function renameOwnTables(library: Library, path: string): void {
+function renameSystemTables(library: Library, path: string): void {
   using connection = openCopy(library, path);
   setSwitches(connection, { writableSchema: true });
-  for (const name of tablesLike(connection, OWN)) {
-    const droppable = name.replace(OWN, DROPPABLE);
+  for (const name of tablesLike(connection, SYSTEM_PREFIX)) {
+    const droppable = name.replace(SYSTEM_PREFIX, DROPPABLE_PREFIX);
     connection.query(
       "UPDATE sqlite_schema SET name=?1, tbl_name=?1, sql=replace(sql, ?2, ?1) WHERE name=?2",
       droppable,

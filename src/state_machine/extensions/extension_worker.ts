@@ -11,7 +11,7 @@ import { type LibraryLocation, openLibrary } from "../../sqlite/library_location
 import { setSwitches } from "../../sqlite/settings.ts";
 import { checkpoint } from "../../sqlite/wal.ts";
 import { type FailedReply, failedReply } from "../thread_call.ts";
-import { dependentIndexes, freezeForChecks } from "../integrity/database_check.ts";
+import { configureForChecks, dependentIndexes } from "../integrity/database_check.ts";
 import { isDiskFull } from "../disk_full.ts";
 import { quoteName, textLiteral } from "../backup/sql_literal.ts";
 
@@ -22,7 +22,7 @@ export interface ExtensionJob {
   /** On-disk location for sort files. Checks sort in memory, but an index may not fit there. */
   readonly dataDirectory: string;
   /** True if the rebuild has crashed the process repeatedly. The change is then rejected. */
-  readonly isGivenUp: boolean;
+  readonly isPoison: boolean;
 }
 
 /**
@@ -42,23 +42,23 @@ const CHANGE = `UPDATE sqlite_dust_state SET extensions=next_extensions, next_ex
 const REFUSE =
   "UPDATE sqlite_dust_state SET next_extensions=NULL, extensions_replaced_at=applied_index";
 
-const GIVEN_UP = "rebuilding the indexes crashed the process repeatedly";
+const POISON_REASON = "rebuilding the indexes crashed the process repeatedly";
 
 /** Page cache size, which bounds how much is sorted in memory at a time. */
 const CACHE_KIB = 64 * 1024;
 
-function carryOut({ library, path, dataDirectory, isGivenUp }: ExtensionJob): ExtensionReply {
+function runJob({ library, path, dataDirectory, isPoison }: ExtensionJob): ExtensionReply {
   using connection = Connection.open(openLibrary(library), {
     path,
     mode: "readwrite",
     noFollow: true,
   });
   setSwitches(connection, { noCheckpointOnClose: true });
-  if (isGivenUp) {
+  if (isPoison) {
     connection.exec(REFUSE);
-    return { kind: "settled", refusal: GIVEN_UP };
+    return { kind: "settled", refusal: POISON_REASON };
   }
-  freezeForChecks(connection);
+  configureForChecks(connection);
   connection.exec(`PRAGMA query_only=OFF; PRAGMA cache_size=-${CACHE_KIB};
     PRAGMA temp_store_directory=${textLiteral(dataDirectory)}; PRAGMA temp_store=FILE`);
   // Use one transaction: an index built with other extensions than the state record lists would
@@ -84,7 +84,7 @@ function carryOut({ library, path, dataDirectory, isGivenUp }: ExtensionJob): Ex
 self.onmessage = ({ data }: MessageEvent<ExtensionJob>) => {
   let reply: ExtensionReply;
   try {
-    reply = carryOut(data);
+    reply = runJob(data);
   } catch (error) {
     reply = failedReply(error);
   }

@@ -74,7 +74,7 @@ export function removeOldExtensions(
  */
 export async function loadExtensionsOf(
   library: Library,
-  state: Omit<ExtensionJob, "isGivenUp"> & {
+  state: Omit<ExtensionJob, "isPoison"> & {
     /** The state record, if the caller already has it. Reading it here needs free disk space. */
     readonly record?: StateRecord | undefined;
     readonly crashes: CrashRecordsPort;
@@ -85,8 +85,8 @@ export async function loadExtensionsOf(
   let refusal: string | undefined;
   if (record.nextExtensions !== null) {
     loadListed(library, { dataDirectory, list: record.nextExtensions });
-    const isGivenUp = state.crashes.poisonState(logIndex(record.appliedIndex)) !== undefined;
-    refusal = await change({ ...state, isGivenUp }, record.appliedIndex);
+    const isPoison = state.crashes.poisonState(logIndex(record.appliedIndex)) !== undefined;
+    refusal = await applyChange({ ...state, isPoison }, record.appliedIndex);
     record = readRecord(library, path);
   }
   const { extensions: list, extensionsReplacedAt: replacedAt } = record;
@@ -107,15 +107,15 @@ function readRecord(library: Library, path: string): StateRecord {
  * consistency check (V1).
  * @returns why the current extensions stay in use, permanently or for now.
  */
-async function change(
-  { library, path, dataDirectory, isGivenUp }: ExtensionJob,
+async function applyChange(
+  { library, path, dataDirectory, isPoison }: ExtensionJob,
   index: number,
 ): Promise<string | undefined> {
   const url = new URL("./extension_worker.ts", import.meta.url);
   using progress = new ProgressWriter(dataDirectory);
   progress.note(index, { first: index, last: index, isLarge: true });
   try {
-    const job: ExtensionJob = { library, path, dataDirectory, isGivenUp };
+    const job: ExtensionJob = { library, path, dataDirectory, isPoison };
     return (await askThread<ExtensionReply>(url, job)).refusal;
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
@@ -136,7 +136,7 @@ export function loadListed(
   if (extensions === undefined) {
     throw new FatalError(65, "The database's list of SQLite extensions is corrupt");
   }
-  for (const extension of extensions) assertThere(dataDirectory, extension);
+  for (const extension of extensions) assertInstalled(dataDirectory, extension);
   loadExtensions(library, extensions.map((each) => extensionPath(dataDirectory, each)));
 }
 
@@ -149,7 +149,7 @@ export function isThere(path: string, sha256: string): boolean {
     createHash("sha256").update(readFileSync(path)).digest("hex") === sha256;
 }
 
-function assertThere(dataDirectory: string, extension: Extension): void {
+function assertInstalled(dataDirectory: string, extension: Extension): void {
   const { name, sha256 } = extension;
   if (isThere(extensionPath(dataDirectory, extension), sha256)) return;
   throw new FatalError(

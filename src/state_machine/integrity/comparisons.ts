@@ -40,7 +40,7 @@ export class Comparisons {
   /**
    * True while the thread checkpoints the WAL. No digest starts then, or apply would have to wait.
    */
-  #isEmptying = false;
+  #isCheckpointing = false;
   readonly #closed = Promise.withResolvers<void>();
   #isClosed = false;
 
@@ -53,7 +53,7 @@ export class Comparisons {
    * @returns a promise that resolves when entries may be applied again.
    */
   begin(index: number): Promise<void> {
-    if (this.#isClosed || this.#isEmptying) return Promise.resolve();
+    if (this.#isClosed || this.#isCheckpointing) return Promise.resolve();
     this.#worker ??= this.#start();
     this.#want(cellOf(index));
     const running: Running = {
@@ -134,14 +134,14 @@ export class Comparisons {
         return this.#running.get(reply.index)?.pinned.resolve();
       case "digested": {
         const { index, digest } = reply;
-        this.#isEmptying = reply.isEmptying;
+        this.#isCheckpointing = reply.isCheckpointing;
         const result = digest === undefined ? undefined : { index: logIndex(index), ...digest };
         this.#running.get(index)?.digest.resolve(result);
         this.#running.delete(index);
         return;
       }
-      case "emptied":
-        this.#isEmptying = false;
+      case "checkpointed":
+        this.#isCheckpointing = false;
         return;
       case "closed":
         return this.#closed.resolve();

@@ -178,13 +178,13 @@ Deno.test({
     await machine.apply(logEntries(2, 4));
     const digest = comparison(machine, 5);
     await machine.close();
-    giveUpOrBeRight(await digest);
+    assertCanceledOrCorrect(await digest);
     strictEqual(await comparison(machine, 4), undefined);
   },
 });
 
 /** A fast digest may complete before it is canceled. */
-function giveUpOrBeRight(digest: StateDigest | undefined): void {
+function assertCanceledOrCorrect(digest: StateDigest | undefined): void {
   if (digest !== undefined) deepStrictEqual(digest, { index: 5, ...expectedAt(5) });
 }
 
@@ -220,8 +220,7 @@ class ComparisonsTest implements Disposable {
 }
 
 Deno.test({
-  name:
-    "Comparisons cancels a digest while the WAL must be truncated (D3), and runs the next one",
+  name: "Comparisons cancels a digest while the WAL must be truncated (D3), and runs the next one",
   ignore,
   async fn(): Promise<void> {
     using test = new ComparisonsTest();
@@ -253,7 +252,7 @@ Deno.test({
     const lastDigest = comparisons.digest(5);
     await comparisons.close();
     await last;
-    giveUpOrBeRight(await lastDigest);
+    assertCanceledOrCorrect(await lastDigest);
     await comparisons.begin(6);
     strictEqual(await comparisons.digest(6), undefined, "closed");
   },

@@ -36,10 +36,10 @@ type Check = "integrity_check" | "quick_check";
  * Findings of integrity_check that are not corruption, because client statements can cause them: a
  * full-text index that is out of sync with its external content.
  */
-const NO_DAMAGE = /^(?:malformed|unable to validate the) inverted index for FTS\d /;
+const HARMLESS_FINDING = /^(?:malformed|unable to validate the) inverted index for FTS\d /;
 
 /** Captures the name of the index that a finding refers to. */
-const OF_INDEX = /\bindex (.*?)(?: stores an imprecise floating-point value for row -?\d+)?$/s;
+const INDEX_FINDING = /\bindex (.*?)(?: stores an imprecise floating-point value for row -?\d+)?$/s;
 
 /** Maximum number of findings examined. Findings about pages precede those about rows. */
 const FINDINGS_MAX = 10_000;
@@ -48,7 +48,7 @@ const FINDINGS_MAX = 10_000;
  * Captures the first finding about pages. SQLite reports them as one text, with a line each below a
  * heading, and data lost by a disk can produce thousands of lines.
  */
-const OF_PAGES = /^\*\*\* in database main \*\*\*\n(.*)/;
+const PAGE_FINDINGS = /^\*\*\* in database main \*\*\*\n(.*)/;
 
 /**
  * The VM step budget for checking a whole file: an allowance per byte (rows and indexes need only a
@@ -81,18 +81,18 @@ export function checkDatabase(
      * True if its indexes were built with other extensions than those loaded. They cannot be
      * verified then.
      */
-    readonly isOfOtherExtensions?: boolean;
+    readonly usesOtherExtensions?: boolean;
   },
 ): void {
-  const { path, origin, isOfOtherExtensions = false } = options;
+  const { path, origin, usesOtherExtensions = false } = options;
   // Unless it is opened as immutable, SQLite creates side files for a file in WAL mode.
   const how = origin === "foreign"
     ? { mode: "immutable" } as const
     : { mode: "readonly", noFollow: true } as const;
   using connection = Connection.open(library, { path, ...how });
-  freezeForChecks(connection);
+  configureForChecks(connection);
   limitCheck(connection, fileBytes(path));
-  const check = isOfOtherExtensions ? "quick_check" : "integrity_check";
+  const check = usesOtherExtensions ? "quick_check" : "integrity_check";
   const finding = findDamage(connection, { check, isForeign: origin === "foreign" });
   if (finding !== "ok") throw refusal(`it is corrupt or not a database: ${finding}`);
   if (origin === "state") return assertUtf8(connection);
@@ -109,10 +109,12 @@ export function checkDatabase(
  */
 function assertUtf8(connection: Connection): void {
   const [[encoding] = []] = connection.query("PRAGMA encoding");
-  if (encoding !== "UTF-8") throw refusal(`its text encoding is ${encoding}; only UTF-8 is supported`);
+  if (encoding !== "UTF-8") {
+    throw refusal(`its text encoding is ${encoding}; only UTF-8 is supported`);
+  }
 }
 
-/** What `lookThroughState` found. */
+/** What `checkStateFile` found. */
 export interface StateFindings {
   /** SQLite's description of the corruption; undefined if there is none. */
   readonly damage: string | undefined;
@@ -126,16 +128,16 @@ export interface StateFindings {
  * clients can cause them.
  * @throws {SqliteError} if the file cannot be read for a reason other than corruption.
  */
-export function lookThroughState(connection: Connection): StateFindings {
-  freezeForChecks(connection);
+export function checkStateFile(connection: Connection): StateFindings {
+  configureForChecks(connection);
   const finding = findDamage(connection);
   if (finding !== "ok") return { damage: finding, notes: [] };
   const notes: string[] = [];
   const keys = problemWithKeys(connection);
   if (keys !== undefined) notes.push(keys);
   const objects = schemaOf(connection).filter(({ name }) => !name.startsWith(OWN_PREFIX));
-  const stranger = objects.find(({ sql }) => sql.toLowerCase().includes(OWN_PREFIX));
-  if (stranger !== undefined) return { damage: `${stranger.name} names a reserved table`, notes };
+  const offender = objects.find(({ sql }) => sql.toLowerCase().includes(OWN_PREFIX));
+  if (offender !== undefined) return { damage: `${offender.name} names a reserved table`, notes };
   setLimits(connection, { ...SQL_LIMITS, attachedCount: 0 });
   setSwitches(connection, { defensive: true, trustedSchema: false, loadExtension: false });
   const session = new SqlSession(connection, { isWriter: true });
@@ -177,7 +179,7 @@ function problemWithProbes(session: SqlSession, object: SchemaObject): string | 
  * and its functions need its module, so that module stays. CHECK constraints and virtual generated
  * columns are irrelevant to the integrity of the file.
  */
-export function freezeForChecks(connection: Connection): void {
+export function configureForChecks(connection: Connection): void {
   keepModuleOfFts5(connection);
   connection.exec(
     "PRAGMA temp_store=MEMORY; PRAGMA query_only=ON; PRAGMA ignore_check_constraints=ON",
@@ -291,9 +293,9 @@ function firstDamage(
     using statement = connection.prepare(sql);
     while (statement.step()) {
       const text = statement.columnText(0);
-      const [, index = ""] = OF_INDEX.exec(text) ?? [];
-      if (text === "ok" || NO_DAMAGE.test(text) || ignored.has(index)) continue;
-      return OF_PAGES.exec(text)?.[1] ?? text;
+      const [, index = ""] = INDEX_FINDING.exec(text) ?? [];
+      if (text === "ok" || HARMLESS_FINDING.test(text) || ignored.has(index)) continue;
+      return PAGE_FINDINGS.exec(text)?.[1] ?? text;
     }
     return "ok";
   } catch (error) {
@@ -341,8 +343,8 @@ function probesOf(session: SqlSession, { type, name }: SchemaObject): readonly s
   if (!isTable && type !== "view") return [];
   const columns = columnsOf(session, name);
   // A view is writable only through its triggers.
-  const look = type === "view" ? [`SELECT * FROM ${quoted}`] : [];
-  const probes = [...look, `INSERT INTO ${quoted} DEFAULT VALUES`, `DELETE FROM ${quoted}`];
+  const selects = type === "view" ? [`SELECT * FROM ${quoted}`] : [];
+  const probes = [...selects, `INSERT INTO ${quoted} DEFAULT VALUES`, `DELETE FROM ${quoted}`];
   const [column] = columns;
   if (column === undefined) return probes;
   const [first, all] = [quote(String(column)), columns.map((each) => quote(String(each)))];

@@ -9,7 +9,7 @@ import {
   testLibrary,
   testLibraryLocation,
 } from "../../sqlite/testing/fixtures.ts";
-import { checkDatabase, freezeForChecks, lookThroughState } from "./database_check.ts";
+import { checkDatabase, checkStateFile, configureForChecks } from "./database_check.ts";
 import { changeBytes, createTestState, TestWriter } from "../testing/fixtures.ts";
 
 /** Creates a file from `sql`, as another program would. */
@@ -194,9 +194,9 @@ Deno.test("checkDatabase() names the first of many corrupt pages, in one line", 
   );
 });
 
-Deno.test("freezeForChecks() limits the resources of a generated column", () => {
+Deno.test("configureForChecks() limits the resources of a generated column", () => {
   using connection = Connection.open(testLibrary(), { path: ":memory:", mode: "create" });
-  freezeForChecks(connection);
+  configureForChecks(connection);
   throws(() => connection.query("SELECT printf('%.*c', 900000000, 'x')"), /too big/);
 });
 
@@ -234,7 +234,7 @@ Deno.test("checkDatabase() rejects a corrupt header (S32)", () => {
   using folder = new TemporaryFolder();
   const cases: readonly (readonly [string, number, number, RegExp])[] = [
     ["page size that is no power of two", 17, 3, /no database/],
-    ["bytes reserved that are in use", 20, 8, /damaged/],
+    ["bytes reserved that are in use", 20, 8, /corrupt/],
     ["format to be read with", 19, 9, /no database/],
   ];
   for (const [name, at, value, reason] of cases) {
@@ -248,7 +248,7 @@ Deno.test("checkDatabase() rejects a corrupt header (S32)", () => {
   }
 });
 
-Deno.test("lookThroughState() reports a foreign key without a parent key as a note, not as corruption", () => {
+Deno.test("checkStateFile() reports a foreign key without a parent key as a note, not as corruption", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   {
@@ -260,7 +260,7 @@ Deno.test("lookThroughState() reports a foreign key without a parent key as a no
     ]);
   }
   using connection = Connection.open(testLibrary(), { path, mode: "readonly" });
-  const { damage, notes } = lookThroughState(connection);
+  const { damage, notes } = checkStateFile(connection);
   strictEqual(damage, undefined);
   strictEqual(notes[0], 'foreign key mismatch - "c" referencing "p"');
 });

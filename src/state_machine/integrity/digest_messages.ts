@@ -32,10 +32,10 @@ export type DigestReply =
     readonly index: number;
     /** Undefined if the digest was canceled. */
     readonly digest: { readonly resultChain: string; readonly content: string } | undefined;
-    /** True if the thread now checkpoints the WAL, which grew meanwhile. `emptied` follows. */
-    readonly isEmptying: boolean;
+    /** True if the thread now checkpoints the grown WAL. `checkpointed` follows. */
+    readonly isCheckpointing: boolean;
   }
-  | { readonly kind: "emptied" }
+  | { readonly kind: "checkpointed" }
   | { readonly kind: "closed" }
   | FatalReply;
 

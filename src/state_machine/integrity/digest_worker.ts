@@ -33,7 +33,7 @@ const STATE = "SELECT applied_index, result_chain FROM sqlite_dust_state";
 /**
  * Maximum number of checkpoint passes. Each copies what the writer added during the previous one.
  */
-const EMPTYING_PASSES_MAX = 4;
+const CHECKPOINT_PASSES_MAX = 4;
 
 interface Opened {
   readonly connection: Connection;
@@ -91,7 +91,7 @@ function compare(index: number): void {
   let isPinned = false;
   let digest: (DigestReply & { readonly kind: "digested" })["digest"];
   try {
-    digest = take(opened, index, () => {
+    digest = computeDigest(opened, index, () => {
       isPinned = true;
       reply({ kind: "pinned", index });
     });
@@ -102,11 +102,11 @@ function compare(index: number): void {
     if (!connection.isAutocommit) connection.exec("ROLLBACK");
   }
   if (!isPinned) reply({ kind: "pinned", index });
-  const isEmptying = fileBytes(`${path}-wal`) >= WAL_GATE_BYTES;
-  reply({ kind: "digested", index, digest, isEmptying });
-  if (isEmptying) {
-    emptyWal(opened);
-    reply({ kind: "emptied" });
+  const isCheckpointing = fileBytes(`${path}-wal`) >= WAL_GATE_BYTES;
+  reply({ kind: "digested", index, digest, isCheckpointing });
+  if (isCheckpointing) {
+    checkpointWal(opened);
+    reply({ kind: "checkpointed" });
   }
   gate.setDigesting({ isDigesting: false });
 }
@@ -115,8 +115,8 @@ function compare(index: number): void {
  * Checkpoints the WAL except for what the writer adds meanwhile. Frames that a full disk or a
  * reader holds back are left to the writer.
  */
-function emptyWal({ connection, wanted }: Opened): void {
-  for (let pass = 0; pass < EMPTYING_PASSES_MAX; pass++) {
+function checkpointWal({ connection, wanted }: Opened): void {
+  for (let pass = 0; pass < CHECKPOINT_PASSES_MAX; pass++) {
     if (Atomics.load(wanted, 0) === STOPPED) return;
     try {
       const { logFrameCount, checkpointedFrameCount } = checkpoint(connection, "passive");
@@ -128,13 +128,13 @@ function emptyWal({ connection, wanted }: Opened): void {
   }
 }
 
-function take(
+function computeDigest(
   { connection, gate, wanted }: Opened,
   index: number,
   onPinned: () => void,
 ): { readonly resultChain: string; readonly content: string } | undefined {
-  const isInTheWay = (): boolean => gate.isClosed || Atomics.load(wanted, 0) !== cellOf(index);
-  if (isInTheWay()) return undefined;
+  const shouldCancel = (): boolean => gate.isClosed || Atomics.load(wanted, 0) !== cellOf(index);
+  if (shouldCancel()) return undefined;
   connection.exec("BEGIN");
   const [[appliedIndex, resultChain] = []] = connection.query(STATE);
   assert(appliedIndex === index, "digest_worker: the state is not at the requested index");
@@ -144,9 +144,9 @@ function take(
     const startMs = performance.now();
     const slice = slices.next();
     if (slice.done === true) return { resultChain: String(resultChain), content: slice.value };
-    if (isInTheWay()) break;
-    const restMs = (performance.now() - startMs) * DIGEST_REST_FACTOR;
-    Atomics.wait(wanted, 0, cellOf(index), restMs);
+    if (shouldCancel()) break;
+    const pauseMs = (performance.now() - startMs) * DIGEST_REST_FACTOR;
+    Atomics.wait(wanted, 0, cellOf(index), pauseMs);
   }
   slices.return("");
   return undefined;
@@ -155,7 +155,7 @@ function take(
 /**
  * An unreadable file gets a unique digest, so that it matches no replica, even an unreadable one.
  */
-function failed(error: SqliteError): ReturnType<typeof take> {
+function failed(error: SqliteError): ReturnType<typeof computeDigest> {
   if (!error.isUnreadable) return undefined;
   return { resultChain: "", content: `unreadable ${crypto.randomUUID()}: ${error.message}` };
 }

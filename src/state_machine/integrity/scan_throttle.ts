@@ -9,7 +9,7 @@
 import { SCAN_REST_FACTOR, SCAN_SLICE_MS, WAL_GATE_RETRY_MS } from "../limits.ts";
 import type { ReadGate } from "../reader/read_gate.ts";
 
-export interface ScanPaceOptions {
+export interface ScanThrottleOptions {
   readonly gate: ReadGate;
   readonly isStopped: () => boolean;
   readonly nowMs: () => number;
@@ -18,13 +18,13 @@ export interface ScanPaceOptions {
 }
 
 /** One instance per scan. */
-export class ScanPace {
+export class ScanThrottle {
   /** Disables pauses, for a table that is otherwise too large to read between two checkpoints. */
-  isHurried = false;
-  readonly #options: ScanPaceOptions;
+  isUnthrottled = false;
+  readonly #options: ScanThrottleOptions;
   #sinceMs: number;
 
-  constructor(options: ScanPaceOptions) {
+  constructor(options: ScanThrottleOptions) {
     this.#options = options;
     this.#sinceMs = options.nowMs();
   }
@@ -37,10 +37,10 @@ export class ScanPace {
    * Pauses if a slice of work is complete.
    * @returns false if the scan was stopped.
    */
-  rest(): boolean {
+  pauseIfDue(): boolean {
     const { gate, nowMs, waitMs } = this.#options;
     const tookMs = nowMs() - this.#sinceMs;
-    if (!this.isHurried && tookMs >= SCAN_SLICE_MS) {
+    if (!this.isUnthrottled && tookMs >= SCAN_SLICE_MS) {
       const endMs = nowMs() + tookMs * SCAN_REST_FACTOR;
       for (let leftMs = endMs - nowMs(); leftMs > 0; leftMs = endMs - nowMs()) {
         if (gate.isClosed || this.isStopped) break;
@@ -51,8 +51,8 @@ export class ScanPace {
     return !this.isStopped;
   }
 
-  /** Like `rest`, but also returns false if the read gate is closed and the read must end. */
-  mayGoOn(): boolean {
-    return this.rest() && !this.#options.gate.isClosed;
+  /** Like `pauseIfDue`, but also returns false if the read gate is closed and the read must end. */
+  shouldContinue(): boolean {
+    return this.pauseIfDue() && !this.#options.gate.isClosed;
   }
 }

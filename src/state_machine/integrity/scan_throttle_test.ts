@@ -4,11 +4,11 @@
 import { ok, strictEqual } from "node:assert/strict";
 import { SCAN_REST_FACTOR, SCAN_SLICE_MS, WAL_GATE_RETRY_MS } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
-import { ScanPace } from "./scan_throttle.ts";
+import { ScanThrottle } from "./scan_throttle.ts";
 
 /** A throttle whose clock advances only when it waits. `onWait` is called before each wait. */
-function makePace(onWait: (nowMs: number) => void): {
-  readonly pace: ScanPace;
+function makeThrottle(onWait: (nowMs: number) => void): {
+  readonly throttle: ScanThrottle;
   readonly gate: ReadGate;
   readonly time: { nowMs: number };
 } {
@@ -18,29 +18,34 @@ function makePace(onWait: (nowMs: number) => void): {
     onWait(time.nowMs);
     time.nowMs += durationMs;
   };
-  const pace = new ScanPace({ gate, isStopped: () => false, nowMs: () => time.nowMs, waitMs });
-  return { pace, gate, time };
+  const throttle = new ScanThrottle({
+    gate,
+    isStopped: () => false,
+    nowMs: () => time.nowMs,
+    waitMs,
+  });
+  return { throttle, gate, time };
 }
 
-Deno.test("ScanPace pauses after a slice for a multiple of the slice's duration", () => {
-  const { pace, time } = makePace(() => undefined);
+Deno.test("ScanThrottle pauses after a slice for a multiple of the slice's duration", () => {
+  const { throttle, time } = makeThrottle(() => undefined);
   time.nowMs = SCAN_SLICE_MS - 1;
-  ok(pace.mayGoOn());
+  ok(throttle.shouldContinue());
   strictEqual(time.nowMs, SCAN_SLICE_MS - 1);
   time.nowMs = 1000;
-  ok(pace.mayGoOn());
+  ok(throttle.shouldContinue());
   strictEqual(time.nowMs, 1000 + 1000 * SCAN_REST_FACTOR);
-  pace.isHurried = true;
+  throttle.isUnthrottled = true;
   time.nowMs += 1000;
-  ok(pace.mayGoOn());
+  ok(throttle.shouldContinue());
   strictEqual(time.nowMs, 2000 + 1000 * SCAN_REST_FACTOR);
 });
 
-Deno.test("ScanPace ends a pause early when reads are waiting for a WAL checkpoint (D3)", () => {
-  const { pace, gate, time } = makePace((nowMs) => {
+Deno.test("ScanThrottle ends a pause early when reads are waiting for a WAL checkpoint (D3)", () => {
+  const { throttle, gate, time } = makeThrottle((nowMs) => {
     if (nowMs >= 1100) gate.close();
   });
   time.nowMs = 1000;
-  ok(!pace.mayGoOn());
+  ok(!throttle.shouldContinue());
   ok(time.nowMs <= 1100 + 2 * WAL_GATE_RETRY_MS, `it rested until ${time.nowMs}`);
 });

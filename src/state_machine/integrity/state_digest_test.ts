@@ -161,8 +161,7 @@ Deno.test({
 });
 
 Deno.test({
-  name:
-    "digestState() is equal on replicas that used different batches, copies and checkpoints",
+  name: "digestState() is equal on replicas that used different batches, copies and checkpoints",
   ignore,
   fn(): void {
     using folder = new TemporaryFolder();

@@ -33,7 +33,7 @@ import { setSwitches } from "../../sqlite/settings.ts";
 import { checkpoint } from "../../sqlite/wal.ts";
 import { readWalFile } from "../../sqlite/wal_file.ts";
 import { findCopyDamage } from "../storage/copy_checksum.ts";
-import { lookThroughState } from "./database_check.ts";
+import { checkStateFile } from "./database_check.ts";
 import { loadListed } from "../extensions/extensions.ts";
 import { ramFolder } from "../storage/ram_folders.ts";
 import { problemsWithRetries } from "../system_tables/dedup_check.ts";
@@ -68,7 +68,7 @@ const GENERATION_PATTERN = /^[1-9]\d{0,15}$/;
 const LONG_BYTES = 256 * 1024 * 1024;
 
 /** VM steps between two progress reports. */
-const TELL_STEPS = 10_000;
+const PROGRESS_REPORT_STEPS = 10_000;
 
 const COPY_PREFIX = "dust-check-";
 
@@ -124,47 +124,52 @@ export function inspectState(
   const sizeBytes = sizeOf(path);
   if (sizeBytes === undefined) {
     const damage = { file: path, offset: undefined, reason: "the file is missing" };
-    const facts = { path, sizeBytes: 0, hasWal: false, state: undefined, isLegible: false };
-    return { ...facts, damages: [damage], notes: [] };
+    const base = { path, sizeBytes: 0, hasWal: false, state: undefined, isLegible: false };
+    return { ...base, damages: [damage], notes: [] };
   }
   const walBytes = sizeOf(`${path}-wal`) ?? 0;
   if (sizeBytes + walBytes >= LONG_BYTES) {
     place.onLong(`state: ${Math.round((sizeBytes + walBytes) / 1e6)} MB to check`);
   }
-  const facts = { path, sizeBytes, hasWal: walBytes > 0 };
-  const tell = (): boolean => {
+  const base = { path, sizeBytes, hasWal: walBytes > 0 };
+  const reportProgress = (): boolean => {
     place.onProgress("state: still checking");
     return true;
   };
   if (walBytes === 0) {
-    const { state, damages, notes } = readThrough(library, { ...place, path, shown: path, tell });
-    const changed = findCopyDamage(place, tell);
+    const { state, damages, notes } = checkFile(library, {
+      ...place,
+      path,
+      shown: path,
+      reportProgress,
+    });
+    const changed = findCopyDamage(place, reportProgress);
     const more = changed === undefined ? [] : [{ file: path, offset: undefined, reason: changed }];
     const isLegible = damages.length === 0;
-    return { ...facts, state, damages: [...damages, ...more], notes, isLegible };
+    return { ...base, state, damages: [...damages, ...more], notes, isLegible };
   }
   const folder = mkdtempSync(joinPath(tmpdir(), COPY_PREFIX));
   try {
     const copy = livePath(folder);
-    copyWithRoom(path, { to: copy, folder, neededBytes: sizeBytes + walBytes });
+    copyIfSpace(path, { to: copy, folder, neededBytes: sizeBytes + walBytes });
     copyFileSync(`${path}-wal`, `${copy}-wal`);
-    const { state, damages, notes } = readThrough(library, {
+    const { state, damages, notes } = checkFile(library, {
       ...place,
       path: copy,
       shown: path,
-      tell,
+      reportProgress,
     });
     const appliedIndex = state?.record.appliedIndex ?? 0;
-    const wal = lookAtWal(`${path}-wal`, () => indexWithoutWal(library, copy) > appliedIndex);
+    const wal = inspectWal(`${path}-wal`, () => indexWithoutWal(library, copy) > appliedIndex);
     const all = [...wal.damages, ...damages];
     const isLegible = all.length === 0;
-    return { ...facts, state, damages: all, notes: [...wal.notes, ...notes], isLegible };
+    return { ...base, state, damages: all, notes: [...wal.notes, ...notes], isLegible };
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
 }
 
-function copyWithRoom(
+function copyIfSpace(
   from: string,
   target: { readonly to: string; readonly folder: string; readonly neededBytes: number },
 ): void {
@@ -187,7 +192,7 @@ function copyWithRoom(
  * that point: a checkpoint had then made the frames durable, and SQLite would mix older pages with
  * newer ones.
  */
-function lookAtWal(
+function inspectWal(
   path: string,
   isFileAhead: () => boolean,
 ): Pick<StateInspection, "damages" | "notes"> {
@@ -242,14 +247,14 @@ export function syncState(library: Library, path: string): void {
   checkpoint(connection, "truncate");
 }
 
-/** Opens and checks `path`. Messages name `shown` instead. `tell` is called periodically. */
-function readThrough(
+/** Opens and checks `path`. Messages name `shown` instead. `reportProgress` is called periodically. */
+function checkFile(
   library: Library,
-  { dataDirectory, path, shown, tell }: {
+  { dataDirectory, path, shown, reportProgress }: {
     readonly dataDirectory: string;
     readonly path: string;
     readonly shown: string;
-    readonly tell: () => boolean;
+    readonly reportProgress: () => boolean;
   },
 ): Pick<StateInspection, "state" | "damages" | "notes"> {
   const damages: StateDamage[] = [];
@@ -262,7 +267,7 @@ function readThrough(
     const file = { path, mode: path === shown ? "immutable" : "readonly" } as const;
     loadExtensions(library, dataDirectory, file);
     using connection = Connection.open(library, file);
-    setProgressHandler(connection, TELL_STEPS, tell);
+    setProgressHandler(connection, PROGRESS_REPORT_STEPS, reportProgress);
     const found = readState(connection);
     // Validate the numbers from the file before anything computes with them.
     logIndex(found.record.appliedIndex);
@@ -271,7 +276,7 @@ function readThrough(
     for (const problem of problemsWithRetries(connection)) damaged(problem);
     const { appliedIndex, lastWriteIndex } = state.record;
     if (lastWriteIndex > appliedIndex) damaged("its last write is behind what is applied");
-    const content = lookThroughState(connection);
+    const content = checkStateFile(connection);
     if (content.damage !== undefined) damaged(content.damage);
     notes = content.notes;
   } catch (error) {

@@ -18,16 +18,16 @@ Deno.test("inspectState() reports progress during SQLite's check and during the 
   await machine.apply([entry(2, ["CREATE TABLE t(a)", `${ROWS} INSERT INTO t SELECT i FROM n`])]);
   const { generation } = await machine.snapshot();
   await machine.close();
-  const told: string[] = [];
+  const reports: string[] = [];
   const { damages } = inspectState(testLibrary(), {
     dataDirectory: join(folder.path, "data"),
     generation,
-    onLong: (text) => told.push(text),
-    onProgress: (text) => told.push(text),
+    onLong: (text) => reports.push(text),
+    onProgress: (text) => reports.push(text),
   });
   deepStrictEqual(damages, []);
   // The checksum reads such a small copy in one chunk, which gives one report.
-  ok(told.length > 1 && told.every((text) => text === "state: still checking"));
+  ok(reports.length > 1 && reports.every((text) => text === "state: still checking"));
 });
 
 Deno.test("inspectState() accepts WAL frames torn by a power failure, unless a checkpoint had made them durable", async () => {

@@ -26,7 +26,7 @@ async function fill(machine: StateMachine): Promise<void> {
   for (const sql of entries) await machine.apply([entry(machine.applied.index + 1, [sql])]);
 }
 
-function emptyWal(path: string): void {
+function checkpointWal(path: string): void {
   using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
   connection.query("PRAGMA wal_checkpoint(TRUNCATE)");
 }
@@ -48,7 +48,7 @@ Deno.test("scan() finds a corrupt index in the live file on disk, and nothing in
     isComplete: true,
   });
   await machine.close();
-  emptyWal(path);
+  checkpointWal(path);
   await damageIndex(path);
   machine = await openNode(folder.path, "disk");
   const found = await machine.scan();

@@ -8,7 +8,7 @@ import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
-import { freezeForChecks, scanTable, tablesToScan } from "./database_check.ts";
+import { configureForChecks, scanTable, tablesToScan } from "./database_check.ts";
 import { type FatalReply, fatalReply } from "../fatal_reply.ts";
 import {
   BUSY_TIMEOUT_MS,
@@ -18,7 +18,7 @@ import {
   SCAN_STEPS,
 } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
-import { ScanPace } from "./scan_throttle.ts";
+import { ScanThrottle } from "./scan_throttle.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
 
 export interface ScanRequest {
@@ -49,13 +49,13 @@ const RUNNING = 0;
 async function scan(request: ScanRequest): Promise<ScanReply> {
   const gate = new ReadGate(request.gate);
   const stop = new Int32Array(request.stop);
-  const pace = new ScanPace({
+  const throttle = new ScanThrottle({
     gate,
     isStopped: () => Atomics.load(stop, 0) !== RUNNING,
     nowMs: () => performance.now(),
     waitMs: (durationMs) => void Atomics.wait(stop, 0, RUNNING, durationMs),
   });
-  const changed = await changeOf(request, pace);
+  const changed = await checksumMismatch(request, throttle);
   if (changed !== undefined) return { kind: "scanned", damage: changed, isComplete: false };
   try {
     using connection = Connection.open(openLibrary(request.library), {
@@ -65,16 +65,16 @@ async function scan(request: ScanRequest): Promise<ScanReply> {
     });
     connection.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
     connection.exec(`PRAGMA cache_size=-${SCAN_CACHE_KIB}`);
-    freezeForChecks(connection);
+    configureForChecks(connection);
     const [[extensions] = []] = connection.query("SELECT extensions FROM sqlite_dust_state");
     if (extensions !== request.extensions) {
       return { kind: "scanned", damage: undefined, isComplete: false };
     }
-    setProgressHandler(connection, SCAN_STEPS, () => pace.mayGoOn());
+    setProgressHandler(connection, SCAN_STEPS, () => throttle.shouldContinue());
     let isComplete = true;
     for (const table of tablesToScan(connection)) {
-      const scanned = scanInTurns(connection, { table, pace, gate });
-      if (scanned?.damage !== undefined || pace.isStopped) {
+      const scanned = scanWithRetries(connection, { table, throttle, gate });
+      if (scanned?.damage !== undefined || throttle.isStopped) {
         return { kind: "scanned", damage: scanned?.damage, isComplete: false };
       }
       if (scanned === undefined) isComplete = false;
@@ -91,12 +91,15 @@ async function scan(request: ScanRequest): Promise<ScanReply> {
  * Verifies the checksum of a durable copy. A missing copy is no longer in use and passes. This must
  * run before SQLite opens the file (SQLite owns its files, S1).
  */
-async function changeOf({ copy }: ScanRequest, pace: ScanPace): Promise<string | undefined> {
+async function checksumMismatch(
+  { copy }: ScanRequest,
+  throttle: ScanThrottle,
+): Promise<string | undefined> {
   if (copy === undefined) return undefined;
   // Imported lazily: with its Node.js dependencies, the module costs the thread 2 MB.
   const { findCopyDamage } = await import("../storage/copy_checksum.ts");
   try {
-    return findCopyDamage(copy, () => pace.rest());
+    return findCopyDamage(copy, () => throttle.pauseIfDue());
   } catch (error) {
     // SQLite will hit any other system error too, when it opens the file.
     if (error instanceof Error && "code" in error) return undefined;
@@ -108,23 +111,23 @@ async function changeOf({ copy }: ScanRequest, pace: ScanPace): Promise<string |
  * Scans one table, retrying when it has to yield to the writer.
  * @returns the corruption, if any; undefined if every attempt was interrupted.
  */
-function scanInTurns(
+function scanWithRetries(
   connection: Connection,
-  { table, pace, gate }: {
+  { table, throttle, gate }: {
     readonly table: string;
-    readonly pace: ScanPace;
+    readonly throttle: ScanThrottle;
     readonly gate: ReadGate;
   },
 ): { readonly damage: string | undefined } | undefined {
-  for (let attempt = 1; attempt <= SCAN_ATTEMPTS_MAX && !pace.isStopped; attempt++) {
+  for (let attempt = 1; attempt <= SCAN_ATTEMPTS_MAX && !throttle.isStopped; attempt++) {
     gate.pass(READ_GATE_MS_MAX);
-    pace.isHurried = attempt === SCAN_ATTEMPTS_MAX;
+    throttle.isUnthrottled = attempt === SCAN_ATTEMPTS_MAX;
     try {
       return { damage: scanTable(connection, table) };
     } catch (error) {
       if (!(error instanceof SqliteError) || error.class !== "interrupted") throw error;
     } finally {
-      pace.mayGoOn();
+      throttle.shouldContinue();
     }
   }
   return undefined;

@@ -15,7 +15,7 @@ export interface StreamHost {
   /** The number of bytes queued for the client changed by `bytes`, which may be negative. */
   onQueued(bytes: number): void;
   /** The client consumed data worth `credits` (reader_messages.ts); 0 for a very small part. */
-  onTaken(credits: number): void;
+  onConsumed(credits: number): void;
   /** The client canceled the stream. */
   onCanceled(): void;
 }
@@ -62,7 +62,7 @@ export class PendingQuery {
   }
 
   /** Whether the query needs an idle reader, because it cannot be reassigned once it is posted. */
-  get isAlone(): boolean {
+  get needsIdleReader(): boolean {
     return typeof this.text !== "string";
   }
 
@@ -77,8 +77,8 @@ export class PendingQuery {
   }
 
   /** Bytes of a streamed result that the client has not consumed yet. */
-  get untakenBytes(): number {
-    return this.#stream?.untakenBytes ?? 0;
+  get bufferedBytes(): number {
+    return this.#stream?.bufferedBytes ?? 0;
   }
 
   /** Settles the query with its complete result. */
@@ -126,12 +126,12 @@ class PieceQueue {
   readonly #host: StreamHost;
   #pieces: Uint8Array[] = [];
   /** Bytes of the first chunk that the client has already received. */
-  #givenBytes = 0;
+  #deliveredBytes = 0;
   #controller: ReadableStreamDefaultController<Uint8Array> | undefined;
   #wake: (() => void) | undefined;
   #isComplete = false;
   #isEnded = false;
-  #untakenBytes = 0;
+  #bufferedBytes = 0;
 
   constructor(host: StreamHost) {
     this.#host = host;
@@ -147,8 +147,8 @@ class PieceQueue {
     }, { highWaterMark: 0 });
   }
 
-  get untakenBytes(): number {
-    return this.#untakenBytes;
+  get bufferedBytes(): number {
+    return this.#bufferedBytes;
   }
 
   push(bytes: Uint8Array, options: { readonly isLast: boolean }): void {
@@ -169,11 +169,11 @@ class PieceQueue {
   #end(): void {
     this.#isEnded = true;
     this.#pieces = [];
-    this.#count(-this.#untakenBytes);
+    this.#count(-this.#bufferedBytes);
   }
 
   #count(bytes: number): void {
-    this.#untakenBytes += bytes;
+    this.#bufferedBytes += bytes;
     this.#host.onQueued(bytes);
   }
 
@@ -188,13 +188,13 @@ class PieceQueue {
     if (this.#isEnded || piece === undefined) return;
     // Enqueue a chunk in parts. If it were enqueued whole, its memory would no longer be counted
     // although the client has not consumed it.
-    const givenBytes = Math.min(this.#givenBytes + STREAM_PART_BYTES, piece.length);
-    const before = this.#givenBytes === 0 ? 0 : creditsOf(this.#givenBytes);
-    this.#controller?.enqueue(piece.subarray(this.#givenBytes, givenBytes));
-    this.#givenBytes = givenBytes;
-    this.#host.onTaken(creditsOf(givenBytes) - before);
-    if (givenBytes < piece.length) return;
-    this.#givenBytes = 0;
+    const deliveredBytes = Math.min(this.#deliveredBytes + STREAM_PART_BYTES, piece.length);
+    const before = this.#deliveredBytes === 0 ? 0 : creditsOf(this.#deliveredBytes);
+    this.#controller?.enqueue(piece.subarray(this.#deliveredBytes, deliveredBytes));
+    this.#deliveredBytes = deliveredBytes;
+    this.#host.onConsumed(creditsOf(deliveredBytes) - before);
+    if (deliveredBytes < piece.length) return;
+    this.#deliveredBytes = 0;
     this.#pieces.shift();
     this.#count(-piece.length);
     if (!this.#isComplete || this.#pieces.length > 0) return;

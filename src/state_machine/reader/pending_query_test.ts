@@ -14,7 +14,7 @@ Deno.test("PendingQuery.piece() returns exactly the credits that a chunk cost, h
       isLast: true,
       host: {
         onQueued: (bytes) => queued.push(bytes),
-        onTaken: (taken) => credits += taken,
+        onConsumed: (taken) => credits += taken,
         onCanceled: () => {},
       },
     });

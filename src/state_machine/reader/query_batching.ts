@@ -9,20 +9,20 @@
 import { QUERIES_TOGETHER_MIN, QUICK_QUERY_MS } from "../limits.ts";
 
 /** Weight of the latest batch in the moving average. */
-const BATCH_SHARE = 1 / 8;
+const BATCH_WEIGHT = 1 / 8;
 
 /** Tracks the average query duration of one pool. */
-export class QueryPace {
+export class QueryBatchSizer {
   /** Moving average of the time per query. Queries are assumed slow until measured. */
   #meanMs = 10 * QUICK_QUERY_MS;
 
   /** Records that a reader took `busyMs` for a batch of `count` queries. */
-  took(busyMs: number, count: number): void {
-    if (count > 0) this.#meanMs += (busyMs / count - this.#meanMs) * BATCH_SHARE;
+  recordBatch(busyMs: number, count: number): void {
+    if (count > 0) this.#meanMs += (busyMs / count - this.#meanMs) * BATCH_WEIGHT;
   }
 
   /** The minimum batch size that is worth a message, provided that many queries are waiting. */
-  get togetherMin(): number {
+  get batchSizeMin(): number {
     return this.#meanMs <= QUICK_QUERY_MS ? QUERIES_TOGETHER_MIN : 1;
   }
 }

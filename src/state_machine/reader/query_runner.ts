@@ -63,12 +63,12 @@ export interface QueryHost {
    * Called when SQLite needed more than `memoryBytes`.
    * @throws {QueryStopped} if the request can get more memory on another thread.
    */
-  onMemoryRefused?(): void;
+  onMemoryLimit?(): void;
   /**
    * Called when an internal statement was interrupted, before it is retried.
    * @throws {QueryStopped} if interrupts come from a deadline, which would hit every retry too.
    */
-  onOwnInterrupted?(): void;
+  onInternalInterrupted?(): void;
   /**
    * Called before each further statement of a request.
    * @throws {QueryStopped} if the request should move to another thread.
@@ -117,7 +117,7 @@ export class QueryRunner {
    * Whether all statements are reads. One that does not compile counts as a write (section 6.6).
    */
   isRead(statements: readonly RequestStatement[]): boolean {
-    return this.#fenced(() =>
+    return this.#withMemoryLimit(() =>
       statements.every(({ sql }, at) => {
         if (at > 0) this.#host.onNext?.();
         return this.#isReadString(sql);
@@ -152,7 +152,7 @@ export class QueryRunner {
     try {
       // An error may have ended the shared read transaction.
       if (this.#session.connection.isAutocommit) this.#beginSnapshot();
-      this.#fenced(() => this.#strings(statements, options.format));
+      this.#withMemoryLimit(() => this.#strings(statements, options.format));
     } finally {
       if (!this.#isSharing) this.#endSnapshot();
     }
@@ -225,7 +225,7 @@ export class QueryRunner {
    * Runs client statements under the memory limit. It is lifted afterwards, so that internal
    * statements do not fail because of memory that client statements have used.
    */
-  #fenced<T>(work: () => T): T {
+  #withMemoryLimit<T>(work: () => T): T {
     const { library } = this.#session.connection;
     fenceMemory(library, this.#host.memoryBytes, {
       stackBytes: ENTRY_STACK_BYTES * ENTRY_STACK_FACTOR,
@@ -233,7 +233,7 @@ export class QueryRunner {
     try {
       const result = work();
       // SQLite does not always report NOMEM: a full-text check reports a malformed index instead.
-      if (hasMetFence(library)) this.#host.onMemoryRefused?.();
+      if (hasMetFence(library)) this.#host.onMemoryLimit?.();
       return result;
     } finally {
       fenceMemory(library, Infinity);
@@ -356,7 +356,7 @@ export class QueryRunner {
 
   /** Runs an internal query. It may need recompiling, which reloads the whole schema. */
   #numberOf(statement: OwnStatement): number {
-    return uninterrupted(() => statement.number(), () => this.#host.onOwnInterrupted?.());
+    return uninterrupted(() => statement.number(), () => this.#host.onInternalInterrupted?.());
   }
 
   #everyStatement(

@@ -79,9 +79,9 @@ class ReadTest implements Disposable {
   interruptOnce(): void {
     let isDue = true;
     setProgressHandler(this.#session.connection, 1000, () => {
-      const mayGoOn = !isDue;
+      const shouldContinue = !isDue;
       isDue = false;
-      return mayGoOn;
+      return shouldContinue;
     });
   }
 

@@ -16,7 +16,7 @@ interface ReaderOptions {
   readonly path: string;
   readonly foreignKeys: boolean;
   /** For short reads: a progress handler that is polled constantly, even while the schema loads. */
-  readonly mayGoOn?: ProgressHandler;
+  readonly shouldContinue?: ProgressHandler;
 }
 
 /**
@@ -38,9 +38,11 @@ export function openReader(library: Library, options: ReaderOptions): SqlSession
 }
 
 function setUp(connection: Connection, options: ReaderOptions): SqlSession {
-  const { mayGoOn } = options;
-  if (mayGoOn !== undefined) setProgressHandler(connection, SHORT_READ_STEPS, mayGoOn);
-  connection.setBusyTimeoutMs(mayGoOn === undefined ? BUSY_TIMEOUT_MS : 0);
+  const { shouldContinue } = options;
+  if (shouldContinue !== undefined) {
+    setProgressHandler(connection, SHORT_READ_STEPS, shouldContinue);
+  }
+  connection.setBusyTimeoutMs(shouldContinue === undefined ? BUSY_TIMEOUT_MS : 0);
   connection.exec(`PRAGMA cache_size=-${READER_CACHE_KIB}; PRAGMA temp_store=MEMORY`);
   connection.exec("PRAGMA query_only=ON");
   setLimits(connection, { ...SQL_LIMITS, attachedCount: 0 });

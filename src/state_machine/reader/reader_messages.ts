@@ -35,7 +35,7 @@ export function deadlineExceeded(): OperatingError {
 }
 
 /** Reasons to stop a query. */
-export const STOP = { timeout: 1, canceled: 2, inTheWay: 3 } as const;
+export const STOP = { timeout: 1, canceled: 2, blocksCheckpoint: 3 } as const;
 
 /** Bits of a query's flags. The result format occupies the higher bits. */
 export const QUERY_FLAG = {
@@ -71,7 +71,7 @@ export type ReaderReply =
   /** `address` identifies the connection for `interruptConnection`. It is valid until `closed`. */
   | { readonly kind: "opened"; readonly address: bigint }
   | {
-    readonly kind: "answers";
+    readonly kind: "results";
     readonly tickets: readonly number[];
     readonly lengths: readonly number[];
     /** For each query, the applied index that it saw. */

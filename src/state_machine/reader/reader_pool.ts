@@ -37,7 +37,7 @@ import {
   WAL_GATE_MS_MAX,
 } from "../limits.ts";
 import { PendingQuery } from "./pending_query.ts";
-import { QueryPace } from "./query_batching.ts";
+import { QueryBatchSizer } from "./query_batching.ts";
 import {
   creditsOf,
   deadlineExceeded,
@@ -65,7 +65,7 @@ export interface ReaderPoolOptions {
 export class ReaderPool {
   readonly #options: ReaderPoolOptions;
   readonly #threads: ReaderThread[] = [];
-  readonly #pace = new QueryPace();
+  readonly #batchSizer = new QueryBatchSizer();
   readonly #waiting: PendingQuery[] = [];
   /** Waiting queries that must not run on the express thread. */
   readonly #long: PendingQuery[] = [];
@@ -78,7 +78,7 @@ export class ReaderPool {
    * The thread on which a query was preempted. Its replies for that query are ignored, even after
    * the query has restarted elsewhere.
    */
-  readonly #left = new InFlightMap<ReaderThread>();
+  readonly #preemptedOn = new InFlightMap<ReaderThread>();
   readonly #deadlines = new InFlightMap<Timer>();
   /** Pending stop requests (ticket to reason), for queries that may not be running yet. */
   readonly #stops = new Map<number, number>();
@@ -87,7 +87,7 @@ export class ReaderPool {
    */
   #encoders: ReaderPool | undefined;
   /** Streams with unconsumed data, including those of finished queries, and their total bytes. */
-  readonly #untaken = new InFlightMap<PendingQuery>();
+  readonly #bufferedStreams = new InFlightMap<PendingQuery>();
   #queuedBytes = 0;
   #nextTicket = 1;
   #isFlushing = false;
@@ -156,8 +156,8 @@ export class ReaderPool {
   interruptOldest(): void {
     for (const thread of this.#threads) {
       const query = this.#byTicket.get(thread.currentTicket);
-      if (query !== undefined && thread.heldUpMs >= WAL_GATE_MS_MAX) {
-        this.#stop(query, STOP.inTheWay);
+      if (query !== undefined && thread.blockedMs >= WAL_GATE_MS_MAX) {
+        this.#stop(query, STOP.blocksCheckpoint);
       }
     }
   }
@@ -219,7 +219,7 @@ export class ReaderPool {
   }
 
   /** Whether any query is waiting for a thread. */
-  get #isWaitedFor(): boolean {
+  get #hasWaiting(): boolean {
     return this.#waiting.length + this.#long.length > 0;
   }
 
@@ -240,20 +240,20 @@ export class ReaderPool {
   #flush(): void {
     if (this.#isClosed) return;
     // Backpressure: more results would use more memory, and nothing else limits slow clients.
-    if (this.#queuedBytes < STREAM_QUEUED_BYTES_MAX) this.#giveAll();
+    if (this.#queuedBytes < STREAM_QUEUED_BYTES_MAX) this.#dispatchAll();
     if (this.#byTicket.size > 0) this.#startTimer();
   }
 
-  #giveAll(): void {
+  #dispatchAll(): void {
     this.#beginLong();
     for (let first = this.#waiting[0]; first !== undefined; first = this.#waiting[0]) {
       const thread = this.#choose(first);
       if (thread === undefined) return;
-      if (first.isAlone && this.#isExpress(thread)) {
+      if (first.needsIdleReader && this.#isExpress(thread)) {
         // It could not be preempted, because its body is transferred to the thread.
         this.#waiting.shift();
         this.#long.push(first);
-      } else this.#give(thread, this.#takeBatch(thread));
+      } else this.#dispatch(thread, this.#takeBatch(thread));
     }
   }
 
@@ -264,11 +264,11 @@ export class ReaderPool {
       );
       if (thread === undefined) return;
       this.#long.shift();
-      this.#give(thread, [query]);
+      this.#dispatch(thread, [query]);
     }
   }
 
-  #give(thread: ReaderThread, batch: readonly PendingQuery[]): void {
+  #dispatch(thread: ReaderThread, batch: readonly PendingQuery[]): void {
     for (const { ticket } of batch) this.#owners.set(ticket, thread);
     thread.post(batch);
   }
@@ -279,10 +279,10 @@ export class ReaderPool {
   }
 
   /** Preempts a long query on the express thread. It restarts on another thread. */
-  #giveWay(thread: ReaderThread, query: PendingQuery): void {
+  #preempt(thread: ReaderThread, query: PendingQuery): void {
     const { ticket } = query;
     this.#owners.delete(ticket);
-    this.#left.set(ticket, thread);
+    this.#preemptedOn.set(ticket, thread);
     this.#long.push(query);
     thread.stop(ticket, STOP.canceled);
   }
@@ -291,14 +291,15 @@ export class ReaderPool {
   #choose(query: PendingQuery): ReaderThread | undefined {
     let best: ReaderThread | undefined;
     for (const thread of this.#threads) {
-      if (thread.heldUpMs > 0) continue;
+      if (thread.blockedMs > 0) continue;
       if (best === undefined || thread.batches.length < best.batches.length) best = thread;
     }
     if (best !== undefined && best.batches.length === 0) return best;
     const { readers } = this.#options;
     const countMax = best === undefined ? readers + READERS_EXTRA_MAX : readers;
     if (this.#threads.length < countMax) return this.#startThread();
-    const isEnough = !query.isAlone && this.#waiting.length >= this.#pace.togetherMin;
+    const isEnough = !query.needsIdleReader &&
+      this.#waiting.length >= this.#batchSizer.batchSizeMin;
     const batchesMax = isEnough ? READER_BATCHES_IN_FLIGHT_MAX : 1;
     return best !== undefined && best.batches.length < batchesMax ? best : undefined;
   }
@@ -319,12 +320,12 @@ export class ReaderPool {
     let count = 0;
     // Give each thread an even share, so that a burst does not queue up behind one of them.
     const even = Math.ceil(this.#waiting.length / this.#options.readers);
-    const share = Math.max(even, this.#pace.togetherMin);
-    for (const { text, isAlone } of this.#waiting) {
-      if (isAlone && count > 0) break;
+    const share = Math.max(even, this.#batchSizer.batchSizeMin);
+    for (const { text, needsIdleReader } of this.#waiting) {
+      if (needsIdleReader && count > 0) break;
       characters += text.length;
       if (count > 0 && characters > QUERY_BATCH_CHARACTERS_MAX) break;
-      if (++count >= Math.min(share, countMax) || isAlone) break;
+      if (++count >= Math.min(share, countMax) || needsIdleReader) break;
     }
     return this.#waiting.splice(0, count);
   }
@@ -334,8 +335,8 @@ export class ReaderPool {
       case "opened":
       case "closed":
         return;
-      case "answers":
-        return this.#onAnswers(thread, reply);
+      case "results":
+        return this.#onResults(thread, reply);
       case "failed":
         this.#takeFrom(thread, reply.ticket)?.fail(new OperatingError(reply.code, reply.message));
         return;
@@ -349,7 +350,7 @@ export class ReaderPool {
     }
   }
 
-  #onAnswers(thread: ReaderThread, reply: ReaderReply & { readonly kind: "answers" }): void {
+  #onResults(thread: ReaderThread, reply: ReaderReply & { readonly kind: "results" }): void {
     const { tickets, lengths, indexes, text, batchMs } = reply;
     let at = 0;
     for (let index = 0; index < tickets.length; index++) {
@@ -359,21 +360,21 @@ export class ReaderPool {
       at = end;
     }
     if (batchMs === undefined) return;
-    this.#pace.took(batchMs, thread.batches.shift()?.length ?? 0);
+    this.#batchSizer.recordBatch(batchMs, thread.batches.shift()?.length ?? 0);
     if (thread.batches.length === 0) thread.idleSinceMs = this.#options.clock.monotonicMs();
-    if (this.#isWaitedFor) this.#flushSoon();
+    if (this.#hasWaiting) this.#flushSoon();
   }
 
   #onPiece(thread: ReaderThread, reply: ReaderReply & { readonly kind: "piece" }): void {
     const { ticket, bytes, index, isLast } = reply;
     const query = this.#byTicket.get(ticket);
     // Two threads may be running the query. Only the one whose chunk arrived first continues.
-    if (query === undefined || this.#isElsewhere(thread, ticket)) {
+    if (query === undefined || this.#isSuperseded(thread, ticket)) {
       thread.stop(ticket, STOP.canceled);
       return;
     }
     const isLong = !isLast && !query.isStreaming;
-    if (isLong && this.#isExpress(thread)) return this.#giveWay(thread, query);
+    if (isLong && this.#isExpress(thread)) return this.#preempt(thread, query);
     this.#leaveQueue(query);
     this.#owners.set(ticket, thread);
     query.piece(bytes, {
@@ -382,10 +383,10 @@ export class ReaderPool {
       host: {
         onQueued: (queuedBytes) => {
           this.#queuedBytes += queuedBytes;
-          if (query.untakenBytes > 0) this.#untaken.set(ticket, query);
-          else this.#untaken.delete(ticket);
+          if (query.bufferedBytes > 0) this.#bufferedStreams.set(ticket, query);
+          else this.#bufferedStreams.delete(ticket);
         },
-        onTaken: (credits) => {
+        onConsumed: (credits) => {
           // After the last chunk the thread runs another query, which has its own credits.
           if (this.#byTicket.has(ticket)) thread.addCredits(credits);
         },
@@ -402,15 +403,15 @@ export class ReaderPool {
    * Whether to ignore this thread's replies for a query: it was preempted here, or another thread
    * began to stream its result first.
    */
-  #isElsewhere(thread: ReaderThread, ticket: number): boolean {
+  #isSuperseded(thread: ReaderThread, ticket: number): boolean {
     const isStreaming = this.#byTicket.get(ticket)?.isStreaming === true;
-    return this.#left.get(ticket) === thread ||
+    return this.#preemptedOn.get(ticket) === thread ||
       (isStreaming && this.#owners.get(ticket) !== thread);
   }
 
   /** Removes a query that `thread` has finished, unless that thread's reply must be ignored. */
   #takeFrom(thread: ReaderThread, ticket: number): PendingQuery | undefined {
-    return this.#isElsewhere(thread, ticket) ? undefined : this.#take(ticket);
+    return this.#isSuperseded(thread, ticket) ? undefined : this.#take(ticket);
   }
 
   /** Removes all bookkeeping of a query that is being settled. */
@@ -420,7 +421,7 @@ export class ReaderPool {
     this.#leaveQueue(query);
     this.#byTicket.delete(ticket);
     this.#owners.delete(ticket);
-    this.#left.delete(ticket);
+    this.#preemptedOn.delete(ticket);
     this.#stops.delete(ticket);
     if (query.id !== undefined) this.#byId.delete(query.id);
     const deadline = this.#deadlines.get(ticket);
@@ -459,7 +460,7 @@ export class ReaderPool {
     if (this.#timer !== undefined || this.#isClosed) return;
     this.#timer = this.#options.clock.startTimer(READER_HELD_UP_MS, () => {
       this.#timer = undefined;
-      this.#look();
+      this.#poll();
     });
   }
 
@@ -467,31 +468,31 @@ export class ReaderPool {
    * Periodic check while there is work or an extra thread. It detects blocked threads, repeats stop
    * requests and enforces the queue limits.
    */
-  #look(): void {
+  #poll(): void {
     const nowMs = this.#options.clock.monotonicMs();
     for (const thread of this.#threads) {
       this.#stopOn(thread);
-      thread.look(READER_HELD_UP_MS);
-      if (thread.heldUpMs > 0) this.#takeBack(thread);
+      thread.poll(READER_HELD_UP_MS);
+      if (thread.blockedMs > 0) this.#requeueBlocked(thread);
       const count = this.#waiting.length;
       const shareMs = Math.min(EXPRESS_MS_MAX, EXPRESS_ALL_MS_MAX / count);
-      if (count > 0 && thread.heldUpMs >= shareMs) this.#clear(thread);
+      if (count > 0 && thread.blockedMs >= shareMs) this.#preemptIfExpress(thread);
     }
-    this.#refuseLate(nowMs);
-    if (this.#isWaitedFor) this.#sendAhead();
-    this.#endLargest(nowMs);
+    this.#rejectOverdue(nowMs);
+    if (this.#hasWaiting) this.#sendAhead();
+    this.#abortLargestStream(nowMs);
     this.#retire(nowMs);
-    if (this.#isWaitedFor) this.#flush();
+    if (this.#hasWaiting) this.#flush();
     const isExtra = this.#threads.length > this.#options.readers;
     if (this.#byTicket.size > 0 || isExtra) this.#startTimer();
   }
 
   /** Preempts the express thread's query, which has run too long while others are waiting. */
-  #clear(thread: ReaderThread): void {
+  #preemptIfExpress(thread: ReaderThread): void {
     const query = this.#byTicket.get(thread.currentTicket);
     const isOver = query === undefined || query.isStreaming || this.#stops.has(query.ticket);
-    if (isOver || !this.#isExpress(thread) || this.#isElsewhere(thread, query.ticket)) return;
-    this.#giveWay(thread, query);
+    if (isOver || !this.#isExpress(thread) || this.#isSuperseded(thread, query.ticket)) return;
+    this.#preempt(thread, query);
   }
 
   /**
@@ -501,20 +502,20 @@ export class ReaderPool {
   #stopOn(thread: ReaderThread): void {
     const ticket = thread.currentTicket;
     if (ticket === 0) return;
-    const isWanted = this.#byTicket.has(ticket) && !this.#isElsewhere(thread, ticket);
+    const isWanted = this.#byTicket.has(ticket) && !this.#isSuperseded(thread, ticket);
     const reason = isWanted ? this.#stops.get(ticket) : STOP.canceled;
     if (reason !== undefined) thread.stop(ticket, reason);
   }
 
   /** Requeues the queries that are behind a long query, so that another thread can run them. */
-  #takeBack(thread: ReaderThread): void {
+  #requeueBlocked(thread: ReaderThread): void {
     const current = thread.currentTicket;
     if (current === 0) return;
     for (const query of thread.batches.flat()) {
       const { ticket } = query;
-      const isItsOwn = this.#byTicket.has(ticket) && this.#owners.get(ticket) === thread;
+      const isAssignedHere = this.#byTicket.has(ticket) && this.#owners.get(ticket) === thread;
       const hasBegun = ticket === current || query.isStreaming;
-      if (!isItsOwn || hasBegun || query.isAlone) continue;
+      if (!isAssignedHere || hasBegun || query.needsIdleReader) continue;
       const reason = this.#stops.get(ticket);
       if (reason === undefined) {
         this.#owners.delete(ticket);
@@ -544,13 +545,13 @@ export class ReaderPool {
    * Aborts the stream with the most unconsumed bytes when the buffer limit keeps queries waiting.
    * Otherwise a few clients that read nothing could block all other reads.
    */
-  #endLargest(nowMs: number): void {
+  #abortLargestStream(nowMs: number): void {
     const first = this.#waiting[0] ?? this.#long[0];
     if (first === undefined || nowMs - first.addedMs < STREAM_YIELD_MS) return;
     if (this.#queuedBytes < STREAM_QUEUED_BYTES_MAX) return;
     let largest: PendingQuery | undefined;
-    for (const query of this.#untaken.items()) {
-      if (query.untakenBytes > (largest?.untakenBytes ?? 0)) largest = query;
+    for (const query of this.#bufferedStreams.items()) {
+      if (query.bufferedBytes > (largest?.bufferedBytes ?? 0)) largest = query;
     }
     if (largest === undefined) return;
     const message =
@@ -563,7 +564,7 @@ export class ReaderPool {
    * Rejects queries that have waited too long, since long queries may occupy all threads
    * indefinitely. A query with its own timeout waits until that expires.
    */
-  #refuseLate(nowMs: number): void {
+  #rejectOverdue(nowMs: number): void {
     const late = [...this.#waiting, ...this.#long].filter(({ ticket, addedMs }) =>
       nowMs - addedMs >= QUERY_WAIT_MS_MAX && !this.#deadlines.has(ticket)
     );
@@ -574,7 +575,7 @@ export class ReaderPool {
   }
 
   #retire(nowMs: number): void {
-    if (this.#threads.length <= this.#options.readers || this.#isWaitedFor) return;
+    if (this.#threads.length <= this.#options.readers || this.#hasWaiting) return;
     const index = this.#threads.findIndex(({ idleSinceMs }) =>
       idleSinceMs !== undefined && nowMs - idleSinceMs > READER_IDLE_MS_MAX
     );

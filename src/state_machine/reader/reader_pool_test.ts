@@ -92,11 +92,11 @@ class TestPool implements AsyncDisposable {
    * Occupies `count` threads with infinite queries.
    * @returns a promise for each, which settles when the query is stopped.
    */
-  async holdThreads(looks: FakeClock, count: number): Promise<Promise<unknown>[]> {
+  async holdThreads(pollClock: FakeClock, count: number): Promise<Promise<unknown>[]> {
     const ends: Promise<unknown>[] = [];
     for (let id = 1; id <= count; id++) {
       ends.push(streamOf(await this.query(id, ENDLESS)).getReader().closed.catch(() => undefined));
-      await this.untilHeldUp(looks, id);
+      await this.untilBlocked(pollClock, id);
     }
     return ends;
   }
@@ -104,17 +104,17 @@ class TestPool implements AsyncDisposable {
   /**
    * Waits until the pool sees `count` threads as blocked and has requeued the queries behind them.
    */
-  async untilHeldUp(looks: FakeClock, count: number): Promise<void> {
+  async untilBlocked(pollClock: FakeClock, count: number): Promise<void> {
     while (this.pool.readers < count || this.#files.size === 0) await this.clock.sleep(5);
-    for (let look = 0; look < 20; look++) {
-      looks.advance(READER_HELD_UP_MS);
+    for (let poll = 0; poll < 20; poll++) {
+      pollClock.advance(READER_HELD_UP_MS);
       await this.clock.sleep(5);
     }
   }
 
   /** Makes the pool poll its threads automatically from now on. */
-  keepLooking(looks: FakeClock): void {
-    this.#ticker = setInterval(() => looks.advance(READER_HELD_UP_MS), 5);
+  keepPolling(pollClock: FakeClock): void {
+    this.#ticker = setInterval(() => pollClock.advance(READER_HELD_UP_MS), 5);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -137,20 +137,20 @@ Deno.test("ReaderPool.query() waits at a closed gate once per batch, not once pe
 });
 
 Deno.test("ReaderPool.query() streams one result when its original thread reaches a requeued query", async () => {
-  const looks = new FakeClock();
-  await using test = new TestPool(looks);
+  const pollClock = new FakeClock();
+  await using test = new TestPool(pollClock);
   const { pool } = test;
-  const ends = await test.holdThreads(looks, THREADS - 2);
+  const ends = await test.holdThreads(pollClock, THREADS - 2);
   const last = test.query(THREADS - 1, ENDLESS);
   const large = test.query(THREADS, LARGE);
-  await test.untilHeldUp(looks, THREADS - 1);
-  await test.untilHeldUp(looks, THREADS);
+  await test.untilBlocked(pollClock, THREADS - 1);
+  await test.untilBlocked(pollClock, THREADS);
   pool.cancel(THREADS - 1);
   await last;
   const results = streamOf(await large);
   for (let id = 1; id < THREADS - 1; id++) pool.cancel(id);
   await Promise.all(ends);
-  test.keepLooking(looks);
+  test.keepPolling(pollClock);
   // This query was queued behind it.
   await test.query(THREADS + 1, "SELECT 1");
   const [result] = await new Response(results).json();
@@ -158,14 +158,14 @@ Deno.test("ReaderPool.query() streams one result when its original thread reache
 });
 
 Deno.test("ReaderPool.query() is not blocked by clients that read large results slowly or not at all", async () => {
-  const looks = new FakeClock();
-  await using test = new TestPool(looks);
+  const pollClock = new FakeClock();
+  await using test = new TestPool(pollClock);
   const slow: ReadableStream<Uint8Array<ArrayBuffer>>[] = [];
   for (let id = 1; id < THREADS; id++) {
     slow.push(streamOf(await test.query(id, LARGE)));
-    await test.untilHeldUp(looks, id);
+    await test.untilBlocked(pollClock, id);
   }
-  test.keepLooking(looks);
+  test.keepPolling(pollClock);
   slow.push(streamOf(await test.query(THREADS, LARGE)));
   for (const results of slow) {
     const [result] = await new Response(results).json();
@@ -174,35 +174,35 @@ Deno.test("ReaderPool.query() is not blocked by clients that read large results 
 });
 
 Deno.test("ReaderPool.query() waits while too many result bytes are buffered, until the largest stream is aborted", async () => {
-  const looks = new FakeClock();
-  await using test = new TestPool(looks);
+  const pollClock = new FakeClock();
+  await using test = new TestPool(pollClock);
   // Each result fits into the send-ahead buffer, so that no client keeps a thread.
   const rowBytes = Math.ceil(STREAM_QUEUED_BYTES_MAX / 640);
-  const untaken: ReadableStream<Uint8Array>[] = [];
+  const bufferedStreams: ReadableStream<Uint8Array>[] = [];
   for (let bytes = 0; bytes < STREAM_QUEUED_BYTES_MAX; bytes += rowBytes) {
     const sizeBytes = rowBytes + (bytes === 0 ? 100_000 : 0);
     const sql = `SELECT printf('%0${sizeBytes}d', 1)`;
-    untaken.push(streamOf(await test.query(untaken.length + 1, sql)));
+    bufferedStreams.push(streamOf(await test.query(bufferedStreams.length + 1, sql)));
   }
   let isAnswered = false;
   const last = test.query(2000, "SELECT 1").then(() => isAnswered = true);
   await test.clock.sleep(50);
   ok(!isAnswered);
-  looks.advance(STREAM_YIELD_MS);
-  looks.advance(READER_HELD_UP_MS);
+  pollClock.advance(STREAM_YIELD_MS);
+  pollClock.advance(READER_HELD_UP_MS);
   await last;
-  await rejects(new Response(untaken[0]).bytes(), /others wait/);
-  ok((await new Response(untaken[1]).bytes()).length > rowBytes);
+  await rejects(new Response(bufferedStreams[0]).bytes(), /others wait/);
+  ok((await new Response(bufferedStreams[1]).bytes()).length > rowBytes);
 });
 
 Deno.test("ReaderPool.query() serves short queries while long ones occupy all other threads, then the long ones", async () => {
-  const looks = new FakeClock();
-  await using test = new TestPool(looks);
-  await test.holdThreads(looks, THREADS - 1);
+  const pollClock = new FakeClock();
+  await using test = new TestPool(pollClock);
+  await test.holdThreads(pollClock, THREADS - 1);
   // One query with a large result, and one that is CPU-bound.
   const large = test.query(THREADS, LARGE);
   const slow = test.query(THREADS + 1, SLOW);
-  test.keepLooking(looks);
+  test.keepPolling(pollClock);
   for (let id = 1; id < 10; id++) await test.query(THREADS + 1 + id, "SELECT 1");
   ok(test.pool.inFlight === THREADS + 1, `${test.pool.inFlight}`);
   test.pool.cancel(1);
@@ -213,16 +213,16 @@ Deno.test("ReaderPool.query() serves short queries while long ones occupy all ot
 });
 
 Deno.test("ReaderPool.query() returns a preempted query's result from its second thread, though the first stops later", async () => {
-  const looks = new FakeClock();
-  await using test = new TestPool(looks);
-  await test.holdThreads(looks, THREADS - 1);
+  const pollClock = new FakeClock();
+  await using test = new TestPool(pollClock);
+  await test.holdThreads(pollClock, THREADS - 1);
   const long = test.query(THREADS, LONG_STEP);
   const short = test.query(THREADS + 1, "SELECT 1");
-  await test.untilHeldUp(looks, THREADS);
-  for (let look = 0; look < 4; look++) looks.advance(READER_HELD_UP_MS);
+  await test.untilBlocked(pollClock, THREADS);
+  for (let poll = 0; poll < 4; poll++) pollClock.advance(READER_HELD_UP_MS);
   // The query was preempted but is still in its uninterruptible step.
   test.pool.cancel(1);
-  test.keepLooking(looks);
+  test.keepPolling(pollClock);
   const answer = await long;
   ok(
     answer.kind === "answer" && String(answer.results).includes("[[90000000]]"),
@@ -232,27 +232,27 @@ Deno.test("ReaderPool.query() returns a preempted query's result from its second
 });
 
 Deno.test("ReaderPool.query() serves a short query in time behind a hundred long ones", async () => {
-  const looks = new FakeClock();
-  await using test = new TestPool(looks);
-  await test.holdThreads(looks, THREADS - 1);
+  const pollClock = new FakeClock();
+  await using test = new TestPool(pollClock);
+  await test.holdThreads(pollClock, THREADS - 1);
   const reports = Array.from({ length: 100 }, (_, at) => test.query(THREADS + at, SLOW));
   const refused = Promise.allSettled(reports);
-  test.keepLooking(looks);
+  test.keepPolling(pollClock);
   await test.query(THREADS + reports.length, "SELECT 1");
   for (let id = 1; id < THREADS + reports.length; id++) test.pool.cancel(id);
   await refused;
 });
 
 Deno.test("ReaderPool.query() rejects a long query when all threads stay occupied for too long", async () => {
-  const looks = new FakeClock();
-  await using test = new TestPool(looks);
-  await test.holdThreads(looks, THREADS - 1);
+  const pollClock = new FakeClock();
+  await using test = new TestPool(pollClock);
+  await test.holdThreads(pollClock, THREADS - 1);
   const refused = rejects(test.query(THREADS, LARGE), { code: "overloaded" });
-  await test.untilHeldUp(looks, THREADS);
-  looks.advance(QUERY_WAIT_MS_MAX);
-  looks.advance(READER_HELD_UP_MS);
+  await test.untilBlocked(pollClock, THREADS);
+  pollClock.advance(QUERY_WAIT_MS_MAX);
+  pollClock.advance(READER_HELD_UP_MS);
   await refused;
-  test.keepLooking(looks);
+  test.keepPolling(pollClock);
 });
 
 Deno.test("ReaderPool.changes() does not block later queries while it reads an entry with many change events", async () => {

@@ -25,7 +25,7 @@ export class ReaderThread {
   /** When the thread became idle; undefined while it is busy. */
   idleSinceMs: number | undefined;
   #seenTicket = 0;
-  #heldUpMs = 0;
+  #blockedMs = 0;
   readonly #worker: Worker;
   readonly #library: Library;
   readonly #cells: Int32Array<SharedArrayBuffer>;
@@ -77,18 +77,18 @@ export class ReaderThread {
   /**
    * How long the same query had been running at the last poll; 0 if it was new or there was none.
    */
-  get heldUpMs(): number {
-    return this.#heldUpMs;
+  get blockedMs(): number {
+    return this.#blockedMs;
   }
 
   /**
    * Polls which query is running. A query seen in two consecutive polls counts as long. Counting
    * polls makes this independent of other load on the machine.
    */
-  look(elapsedMs: number): void {
+  poll(elapsedMs: number): void {
     const ticket = this.currentTicket;
     const isSame = ticket !== 0 && ticket === this.#seenTicket;
-    this.#heldUpMs = isSame ? this.#heldUpMs + elapsedMs : 0;
+    this.#blockedMs = isSame ? this.#blockedMs + elapsedMs : 0;
     this.#seenTicket = ticket;
   }
 

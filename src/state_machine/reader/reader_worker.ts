@@ -62,7 +62,7 @@ interface Opened {
 }
 
 /** Collects results until the end of their batch. */
-class AnswerBatch {
+class ResultBatch {
   #tickets: number[] = [];
   #lengths: number[] = [];
   #indexes: number[] = [];
@@ -79,7 +79,7 @@ class AnswerBatch {
   flush(batchMs?: number): void {
     if (this.#tickets.length === 0 && batchMs === undefined) return;
     reply({
-      kind: "answers",
+      kind: "results",
       tickets: this.#tickets,
       lengths: this.#lengths,
       indexes: this.#indexes,
@@ -94,7 +94,7 @@ class AnswerBatch {
 }
 
 const json = new JsonWriter();
-const answers = new AnswerBatch();
+const results = new ResultBatch();
 let opened: Opened | undefined;
 let ticket = 0;
 /** Number of chunks sent for the current query. */
@@ -130,7 +130,7 @@ function stopMessage(): string | undefined {
   switch (Atomics.load(cells, CELL.stopReason)) {
     case STOP.timeout:
       return "query timeout";
-    case STOP.inTheWay:
+    case STOP.blocksCheckpoint:
       return "query interrupted: it held up the write-ahead log";
     default:
       throw new QueryStopped("canceled");
@@ -143,12 +143,14 @@ function stopMessage(): string | undefined {
  */
 function sendPiece(options: { readonly isLast: boolean }): void {
   const { cells, runner } = require();
-  if (sentCount === 0) answers.flush();
+  if (sentCount === 0) results.flush();
   sentCount++;
   let credits = Atomics.load(cells, CELL.credits);
   for (let waitedMs = 0; credits <= 0;) {
     if (Atomics.load(cells, CELL.stopped) === ticket) throw new QueryStopped("stopped");
-    if (waitedMs >= STREAM_STALL_MS_MAX) throw new QueryStopped("the client stopped reading the response");
+    if (waitedMs >= STREAM_STALL_MS_MAX) {
+      throw new QueryStopped("the client stopped reading the response");
+    }
     Atomics.wait(cells, CELL.credits, credits, CREDIT_POLL_MS);
     const before = credits;
     credits = Atomics.load(cells, CELL.credits);
@@ -210,7 +212,7 @@ function handleQueries(list: readonly (number | BodyText)[]): void {
       Atomics.store(cells, CELL.current, 0);
     }
   }
-  answers.flush(performance.now() - startedMs);
+  results.flush(performance.now() - startedMs);
 }
 
 function handleQuery(query: {
@@ -224,12 +226,12 @@ function handleQuery(query: {
   const { cells, runner, gate } = require();
   if ((flags & QUERY_FLAG.changes) !== 0) {
     const request: ChangesRequest = JSON.parse(text);
-    const isWanted = judgeOf(request.tableFilter);
+    const isWanted = tablePredicate(request.tableFilter);
     gate.pass(READ_GATE_MS_MAX);
     // Publish the ticket so that queries behind it get reassigned: a large entry takes a second.
     Atomics.store(cells, CELL.current, ticket);
     runner.changes(request, isWanted);
-    return replyAnswer();
+    return replyResult();
   }
   const body: RequestBody = { kind: kindOf(flags), text };
   const transaction = (flags & QUERY_FLAG.transaction) !== 0;
@@ -246,24 +248,27 @@ function handleQuery(query: {
   gate.pass(Math.max(startedMs + READ_GATE_MS_MAX - performance.now(), 0));
   Atomics.store(cells, CELL.current, ticket);
   runner.run(statements, { format: flags >> FORMAT_SHIFT });
-  replyAnswer();
+  replyResult();
 }
 
 /**
  * Returns the predicate for a table filter.
  * @throws {OperatingError} while the filter module is loading; the change feed then retries.
  */
-function judgeOf(tableFilter: string): (table: string) => boolean {
+function tablePredicate(tableFilter: string): (table: string) => boolean {
   if (tableFilter === "") return () => true;
   if (filters !== undefined) return filters.tableFilter(tableFilter);
   const loading = import("../../command/table_filter.ts").then((module) => filters = module);
   runInBackground(loading, (error) => reply(fatalReply(error)));
-  throw new OperatingError("not_ready", "Cannot read change events yet: the table filter is loading");
+  throw new OperatingError(
+    "not_ready",
+    "Cannot read change events yet: the table filter is loading",
+  );
 }
 
-function replyAnswer(): void {
+function replyResult(): void {
   if (sentCount > 0 || json.size >= STREAM_BYTES_MIN) sendPiece({ isLast: true });
-  else answers.add(ticket, json.text(), require().runner.stateIndex);
+  else results.add(ticket, json.text(), require().runner.stateIndex);
 }
 
 function kindOf(flags: number): RequestBody["kind"] {

@@ -58,18 +58,18 @@ export class ShortReader {
   readonly #json = new JsonWriter();
   #opened: Opened | undefined;
   /** Short reads are disabled until this time, because the schema takes too long to load. */
-  #restsUntilMs = -Infinity;
+  #disabledUntilMs = -Infinity;
   /** SQL that was too slow, with an expiry time, since the delay may have had another cause. */
   readonly #long = new Map<string, number>();
   /** Deadline of the current work. */
   #untilMs = 0;
   /** Remaining progress polls that ignore the deadline. */
-  #freeLooks = 0;
+  #freePolls = 0;
   /**
    * Whether SQLite was interrupted. That does not always produce an error: PRAGMA table_list
    * reports zero columns instead.
    */
-  #isEnded = false;
+  #wasInterrupted = false;
 
   constructor(options: ShortReaderOptions) {
     this.#options = options;
@@ -88,9 +88,9 @@ export class ShortReader {
    */
   runAll(reads: readonly ShortRead[]): readonly ShortReadOutcome[] {
     const startMs = this.#clock.monotonicMs();
-    if (startMs < this.#restsUntilMs) return [];
+    if (startMs < this.#disabledUntilMs) return [];
     this.#untilMs = startMs + SHORT_READ_SCHEMA_MS_MAX;
-    this.#freeLooks = SHORT_READ_SCHEMA_LOOKS;
+    this.#freePolls = SHORT_READ_SCHEMA_LOOKS;
     try {
       const { runner } = this.#opened ??= this.#open();
       return runner.shareSnapshot(() => {
@@ -103,7 +103,7 @@ export class ShortReader {
       // Leave any other SQLite error to the reader threads, which handle it.
       if (!(error instanceof QueryStopped || error instanceof SqliteError)) throw error;
       throwDamage(error);
-      this.#restsUntilMs = startMs + LONG_READS_KNOWN_MS;
+      this.#disabledUntilMs = startMs + LONG_READS_KNOWN_MS;
       return [];
     }
   }
@@ -115,28 +115,28 @@ export class ShortReader {
   #open(): Opened {
     const { live, clock, files } = this.#options;
     const { library, path, foreignKeys } = live;
-    const mayGoOn = (): boolean => {
-      const isInTime = this.#freeLooks-- > 0 || clock.monotonicMs() < this.#untilMs;
-      if (!isInTime) this.#isEnded = true;
+    const shouldContinue = (): boolean => {
+      const isInTime = this.#freePolls-- > 0 || clock.monotonicMs() < this.#untilMs;
+      if (!isInTime) this.#wasInterrupted = true;
       return isInTime;
     };
-    const open = (): SqlSession => openReader(library, { path, foreignKeys, mayGoOn });
+    const open = (): SqlSession => openReader(library, { path, foreignKeys, shouldContinue });
     const session = files.lend(open, () => Promise.resolve());
-    const leaveIt = (): never => {
+    const passToPool = (): never => {
       // Lift the deadline, so that ending the read transaction is not interrupted.
       this.#untilMs = Infinity;
       throw new QueryStopped("passed to a reader thread");
     };
     try {
       const runner = new QueryRunner(session, this.#json, {
-        onChunk: leaveIt,
+        onChunk: passToPool,
         sentCount: 0,
-        stopMessage: leaveIt,
-        onOwnInterrupted: leaveIt,
+        stopMessage: passToPool,
+        onInternalInterrupted: passToPool,
         onNext: () => {
-          if (!mayGoOn()) leaveIt();
+          if (!shouldContinue()) passToPool();
         },
-        onMemoryRefused: leaveIt,
+        onMemoryLimit: passToPool,
         memoryBytes: SHORT_READ_MEMORY_BYTES,
         nowMs: () => clock.monotonicMs(),
       });
@@ -168,8 +168,8 @@ export class ShortReader {
     const statements = parseStatements(body);
     if (this.#isLong(statements, nowMs)) return undefined;
     this.#untilMs = nowMs + SHORT_READ_MS_MAX;
-    this.#freeLooks = SHORT_READ_LOOKS;
-    this.#isEnded = false;
+    this.#freePolls = SHORT_READ_LOOKS;
+    this.#wasInterrupted = false;
     let isWrite = false;
     try {
       isWrite = isUnified && !runner.isRead(statements);
@@ -177,9 +177,9 @@ export class ShortReader {
       if (!isWrite) runner.run(statements, { format });
     } catch (error) {
       if (!(error instanceof QueryStopped)) throw error;
-      this.#isEnded = true;
+      this.#wasInterrupted = true;
     }
-    if (this.#isEnded) {
+    if (this.#wasInterrupted) {
       this.#remember(statements, nowMs + LONG_READS_KNOWN_MS);
       return undefined;
     }

@@ -24,7 +24,7 @@ const TEXT_TYPES =
 const SCHEMA_READERS = /sqlite_(?:master|schema)|table_list/i;
 const SCHEMA_TABLES = /^(?:sqlite_(?:master|schema)|pragma_table_list)$/;
 const NAME_COLUMNS = new Set(["name", "tbl_name", "sql"]);
-const OWN_OBJECT = new RegExp(`^(?:CREATE TABLE )?${OWN_PREFIX}`);
+const SYSTEM_OBJECT = new RegExp(`^(?:CREATE TABLE )?${OWN_PREFIX}`);
 const NO_COLUMNS: readonly number[] = [];
 
 const UTF8 = new TextEncoder();
@@ -55,7 +55,7 @@ export interface ColumnPlan {
   /** Columns that name schema objects. Rows that name a Dust system table there are hidden. */
   readonly nameColumns: readonly number[];
   /** False if the names and types are too long. There is then no header, and nothing is written. */
-  readonly isShowable: boolean;
+  readonly isEncodable: boolean;
   /** The statement's recompilation count when the plan was made. */
   readonly reprepares: number;
 }
@@ -81,13 +81,13 @@ function makePlan(
   const declaredTypes = names.map((_, index) => statement.columnDeclaredType(index)?.toLowerCase());
   const nameColumns = schemaNameColumns(statement, names);
   if (lengthOf(names) + lengthOf(declaredTypes) > COLUMN_NAMES_LENGTH_MAX) {
-    const isShowable = false;
+    const isEncodable = false;
     return {
       columns: [],
       names,
       declaredTypes,
       nameColumns,
-      isShowable,
+      isEncodable,
       head: undefined,
       ...options,
     };
@@ -98,7 +98,7 @@ function makePlan(
   const columns = order.map((index, at) =>
     plannedColumn({ index, at, name: names[index] ?? "", declared: declaredTypes[index] ?? "" })
   );
-  const plan = { columns, names, declaredTypes, nameColumns, isShowable: true, ...options };
+  const plan = { columns, names, declaredTypes, nameColumns, isEncodable: true, ...options };
   const isDeclared = declaredTypes.every((type) => type !== undefined);
   return { ...plan, head: isDeclared ? UTF8.encode(headText(plan, declaredTypes)) : undefined };
 }
@@ -152,8 +152,8 @@ function schemaNameColumns(statement: Statement, names: readonly string[]): read
 }
 
 /** Whether the current row describes a Dust system table. */
-export function isOwnSchemaRow(plan: ColumnPlan, statement: Statement): boolean {
-  return plan.nameColumns.some((index) => OWN_OBJECT.test(statement.columnText(index)));
+export function isSystemSchemaRow(plan: ColumnPlan, statement: Statement): boolean {
+  return plan.nameColumns.some((index) => SYSTEM_OBJECT.test(statement.columnText(index)));
 }
 
 /** Column indexes sorted bytewise by name. The last duplicate name wins (section 5.4). */
@@ -184,7 +184,7 @@ export function headBytes(
   options: { readonly hasRow: boolean },
 ): Uint8Array {
   if (plan.head !== undefined) return plan.head;
-  if (!plan.isShowable) {
+  if (!plan.isEncodable) {
     throw new UnshowableValueError(
       `result is too large: its columns' names may have ${COLUMN_NAMES_LENGTH_MAX} characters`,
     );

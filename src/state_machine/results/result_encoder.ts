@@ -16,7 +16,7 @@ import {
   type ColumnPlan,
   columnPlan,
   headBytes,
-  isOwnSchemaRow,
+  isSystemSchemaRow,
   type PlannedColumn,
 } from "./column_plan.ts";
 import {
@@ -127,7 +127,7 @@ export function writeRows(
   const { format, sink } = options;
   const isStepped = statement.step();
   const plan = columnPlan(statement, format);
-  const hasRow = isStepped && settleOnRow(statement, plan, sink);
+  const hasRow = isStepped && skipHiddenRows(statement, plan, sink);
   if ((format & FORMAT.hrana) !== 0) {
     writer.raw(hranaHead(statement, plan.names));
     if (hasRow) allRows(writer, statement, { plan, sink });
@@ -160,10 +160,10 @@ export function endWithError(
  * Skips hidden rows, starting at the current one.
  * @returns false if no visible row is left.
  */
-function settleOnRow(statement: Statement, plan: ColumnPlan, sink: RowSink): boolean {
+function skipHiddenRows(statement: Statement, plan: ColumnPlan, sink: RowSink): boolean {
   for (;;) {
     sink.onRow?.();
-    if (!isOwnSchemaRow(plan, statement)) return true;
+    if (!isSystemSchemaRow(plan, statement)) return true;
     if (!statement.step()) return false;
   }
 }
@@ -175,17 +175,17 @@ function allRows(
 ): void {
   const { plan, sink } = options;
   const { onChunk } = sink;
-  let isSound = false;
+  let isVerified = false;
   const onPiece = (): void => {
     if (onChunk === undefined || writer.size < STREAM_CHUNK_BYTES) return;
     // Part of a large row may be sent only when the rest of it is known not to fail.
-    if (!isSound) assertShowable(statement, plan);
-    isSound = true;
+    if (!isVerified) assertEncodable(statement, plan);
+    isVerified = true;
     onChunk();
   };
   for (let isFirst = true;; isFirst = false) {
     const from = writer.size;
-    isSound = false;
+    isVerified = false;
     try {
       if (!isFirst) writer.byte(COMMA);
       oneRow(writer, statement, { plan, onPiece });
@@ -195,7 +195,7 @@ function allRows(
       writer.truncate(from);
       throw error;
     }
-    if (!statement.step() || !settleOnRow(statement, plan, sink)) return;
+    if (!statement.step() || !skipHiddenRows(statement, plan, sink)) return;
     if (writer.size >= STREAM_CHUNK_BYTES) onChunk?.();
   }
 }
@@ -205,7 +205,7 @@ function allRows(
  * return it.
  * @throws like `writeRows`.
  */
-function assertShowable(statement: Statement, { columns }: ColumnPlan): void {
+function assertEncodable(statement: Statement, { columns }: ColumnPlan): void {
   for (const { index, kind } of columns) {
     const type = statement.columnType(index);
     if (type === ValueType.INTEGER && kind === ColumnKind.time) timeOf(statement, index);

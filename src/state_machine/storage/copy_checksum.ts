@@ -53,19 +53,22 @@ export function writeCopyChecksum(place: GenerationPlace): void {
 }
 
 /**
- * Reads a whole copy and verifies its checksum. `mayGoOn` is polled between reads.
+ * Reads a whole copy and verifies its checksum. `shouldContinue` is polled between reads.
  * @returns a description of the corruption; undefined if there is none, if no checksum was
- * recorded, or if `mayGoOn` stopped the check.
+ * recorded, or if `shouldContinue` stopped the check.
  * @throws {Error} on a system error other than a disk failure.
  */
-export function findCopyDamage(place: GenerationPlace, mayGoOn = always): string | undefined {
+export function findCopyDamage(
+  place: GenerationPlace,
+  shouldContinue = always,
+): string | undefined {
   const path = checksumPath(place);
   if (!existsSync(path)) return undefined;
   const recorded = readFileSync(path, "utf8");
   if (!PATTERN.test(recorded)) return `${path} is no checksum`;
   let found: string | undefined;
   try {
-    found = checksumText(generationPath(place), mayGoOn);
+    found = checksumText(generationPath(place), shouldContinue);
   } catch (error) {
     if (!isDiskFailure(error)) throw error;
     return `it cannot be read: ${error.message}`;
@@ -89,7 +92,7 @@ function checksumPath(place: GenerationPlace): string {
   return joinPath(generationFolder(place), NAME);
 }
 
-function checksumText(path: string, mayGoOn = always): string | undefined {
+function checksumText(path: string, shouldContinue = always): string | undefined {
   const bytes = new Uint8Array(READ_BYTES);
   const file = openSync(path, "r");
   try {
@@ -97,7 +100,7 @@ function checksumText(path: string, mayGoOn = always): string | undefined {
     for (let read = readSync(file, bytes); read > 0; read = readSync(file, bytes)) {
       checksum = crc32c(bytes, checksum, 0, read);
       sizeBytes += read;
-      if (!mayGoOn()) return undefined;
+      if (!shouldContinue()) return undefined;
     }
     return `crc32c ${checksum.toString(16).padStart(8, "0")} ${sizeBytes}\n`;
   } finally {

@@ -72,8 +72,8 @@ interface State {
   readonly identity: StateIdentity;
 }
 
-function carryOut(request: CopyRequest): CopyReply {
-  const { record, identity } = runWithFiles(openLibrary(request.library), request);
+function runJob(request: CopyRequest): CopyReply {
+  const { record, identity } = runWithRetries(openLibrary(request.library), request);
   return {
     kind: "copied",
     index: record.appliedIndex,
@@ -92,12 +92,12 @@ function carryOut(request: CopyRequest): CopyReply {
  * that were lent for the copy (os/deno_workarounds/deno_file_reserve.ts). When they have taken all,
  * the server drops connections, which frees some for a moment.
  */
-function runWithFiles(library: Library, request: CopyRequest): State {
+function runWithRetries(library: Library, request: CopyRequest): State {
   for (let triesLeft = FILES_TRIES;; triesLeft--) {
     try {
       return run(library, request);
     } catch (error) {
-      if (triesLeft === 0 || !isForWantOfFiles(error)) throw error;
+      if (triesLeft === 0 || !mayBeOutOfDescriptors(error)) throw error;
     }
     Atomics.wait(SLEEPER, 0, 0, FILES_RETRY_MS);
     if (request.to === "file") rmSync(request.path, { force: true });
@@ -105,7 +105,7 @@ function runWithFiles(library: Library, request: CopyRequest): State {
 }
 
 /** SQLite reports CANTOPEN for every failure to open a file, whatever the cause. */
-function isForWantOfFiles(error: unknown): boolean {
+function mayBeOutOfDescriptors(error: unknown): boolean {
   return error instanceof SqliteError
     ? (error.extendedCode & 0xff) === ResultCode.CANTOPEN
     : isOutOfFiles(error);
@@ -127,8 +127,8 @@ function run(library: Library, request: CopyRequest): State {
       return copyState(library, { from, to: request.path, isDurable: request.isDurable });
     case "nowhere": {
       const state = stateOf(library, from);
-      const isOfOtherExtensions = state.record.extensions !== request.extensions;
-      checkDatabase(library, { path: from, origin: "state", isOfOtherExtensions });
+      const usesOtherExtensions = state.record.extensions !== request.extensions;
+      checkDatabase(library, { path: from, origin: "state", usesOtherExtensions });
       if (request.isCopy) writeCopyChecksum(request);
       syncGeneration(request);
       return state;
@@ -162,7 +162,7 @@ function isDamage(error: unknown): boolean {
 self.onmessage = (event: MessageEvent<CopyRequest>) => {
   let reply: CopyReply;
   try {
-    reply = carryOut(event.data);
+    reply = runJob(event.data);
   } catch (error) {
     reply = failure(event.data, error);
   }

@@ -42,7 +42,7 @@ export function createInitialState(options: InitialStateOptions): Promise<LogMar
   const place = { dataDirectory, generation: FIRST_GENERATION };
   const { library } = findLibrary({ path: options.sqliteLibrary });
   const first = { clusterId: identity.clusterId, configuration, members };
-  const record = refusedByDisk(prepareGeneration(place), (path) =>
+  const record = fatalOnDiskError(prepareGeneration(place), (path) =>
     createStateFile(library, {
       path,
       identity: { ...first, genesis: encodeGenesis(genesis) },
@@ -56,7 +56,7 @@ export function createInitialState(options: InitialStateOptions): Promise<LogMar
 }
 
 /** Treats any SQLite error while creating a new file as a disk failure, except for a full disk. */
-function refusedByDisk<Result>(path: string, make: (path: string) => Result): Result {
+function fatalOnDiskError<Result>(path: string, make: (path: string) => Result): Result {
   try {
     return make(path);
   } catch (error) {

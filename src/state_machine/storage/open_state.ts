@@ -25,8 +25,8 @@ import { isDiskFull } from "../disk_full.ts";
 import { BALLAST_BYTES, FREE_BYTES_MIN, RAM_GROWTH_FACTOR, SWEEP_MS_MAX } from "../limits.ts";
 import {
   emptyRamFolder,
-  holdRamFolder,
   identityText,
+  lockRamFolder,
   ownerText,
   prepareRamFolder,
   ramFolder,
@@ -43,11 +43,11 @@ import {
   generationPath,
   inspectFolder,
   isLiveFolderOf,
-  keepGeneration,
   livePath,
   makeLiveFolder,
   removeFallback,
   removeLiveIdentity,
+  removeOtherGenerations,
   removeTransfers,
   requireFile,
   writeLiveIdentity,
@@ -119,13 +119,13 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   // Disk mode sweeps later, after verifying its file: memory may hold the only intact state.
   if (options.mode === "ram") await sweep(options);
   if (options.mode === "disk") {
-    await lookAtCopy(options, { library, copy });
+    await verifyCopy(options, { library, copy });
     removeCopyChecksum({ dataDirectory, generation });
   }
   const found = options.mode === "disk"
     ? { path: copy, isRam: false, hold: undefined, durableIndex: 0 }
     : await openRam(options, { library, location, copy, copyBytes, crashes });
-  await keepGeneration({ dataDirectory, generation });
+  await removeOtherGenerations({ dataDirectory, generation });
   if (found.path !== livePath(fallbackFolder(dataDirectory))) removeFallback(dataDirectory);
   removeTransfers(dataDirectory);
   const { record, identity } = peek(library, found.path);
@@ -136,9 +136,12 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   if (options.mode === "disk") await sweep(options);
   const { foreignKeys } = record;
   if (foreignKeys !== options.foreignKeys) {
-    options.logger.warn("The database's foreign key setting overrides the flag; change it with PRAGMA foreign_keys", {
-      foreignKeys,
-    });
+    options.logger.warn(
+      "The database's foreign key setting overrides the flag; change it with PRAGMA foreign_keys",
+      {
+        foreignKeys,
+      },
+    );
   }
   const { mode } = options;
   const live: LiveState = {
@@ -191,12 +194,16 @@ type LivePlace = Pick<
 async function openRam(options: OpenOptions, parts: RamParts): Promise<LivePlace> {
   const folder = await chooseFolder(options);
   try {
-    return await leaveRoom(await openIn(folder, options, parts), parts);
+    return await spillAfterOutOfMemory(await openIn(folder, options, parts), parts);
   } catch (error) {
     if (folder.hold === undefined || !isDiskFull(error)) throw error;
     await emptyRamFolder(folder.path);
     folder.hold.release();
-    return await openIn(fallBack(options, `${folder.path} has too little free space`), options, parts);
+    return await openIn(
+      fallBack(options, `${folder.path} has too little free space`),
+      options,
+      parts,
+    );
   }
 }
 
@@ -205,7 +212,7 @@ async function openRam(options: OpenOptions, parts: RamParts): Promise<LivePlace
  * memory. That entry, and any other of its size, would crash this process too, so it gets the
  * memory that the database occupied.
  */
-async function leaveRoom(
+async function spillAfterOutOfMemory(
   place: LivePlace,
   { library, crashes: { outOfMemoryIndex } }: RamParts,
 ): Promise<LivePlace> {
@@ -248,7 +255,7 @@ async function openIn(
   }
   // The unreadable copy is the only source left. Open it again to throw the actual error.
   if (durableIndex === 0) peek(parts.library, parts.copy);
-  await lookAtCopy(options, parts);
+  await verifyCopy(options, parts);
   await buildIn(folder, options, (to) => {
     // Replaying the log grows the snapshot to the size that the last process had reached.
     requireMemory(folder, options, Math.max(parts.copyBytes, spilledBytes(dataDirectory)));
@@ -325,7 +332,7 @@ async function buildIn(
  * Verifies the durable copy's checksum before use and reports a mismatch to `onDamagedCopy`.
  * @throws {FatalError} if the copy must not be used.
  */
-async function lookAtCopy(
+async function verifyCopy(
   { dataDirectory, generation, onDamagedCopy }: OpenOptions,
   { library, copy: path }: Pick<RamParts, "library" | "copy">,
 ): Promise<void> {
@@ -347,7 +354,9 @@ async function sweep(options: OpenOptions): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   const timer = clock.startTimer(SWEEP_MS_MAX, resolve);
   const swept = sweepRamFolders({ ramDirectory, clock, unused }).then((folders) => {
-    for (const folder of folders) logger.info("Removed an unused state folder from memory", { folder });
+    for (const folder of folders) {
+      logger.info("Removed an unused state folder from memory", { folder });
+    }
   });
   runInBackground(swept.finally(resolve), (error) => {
     logger.warn("Cannot remove unused state folders from memory", { error: asError(error) });
@@ -360,14 +369,17 @@ async function sweep(options: OpenOptions): Promise<void> {
 async function chooseFolder(options: OpenOptions): Promise<LiveFolder> {
   const { dataDirectory, clock, ramDirectory = RAM_DIRECTORY } = options;
   try {
-    const reason = reasonAgainst({ ramDirectory, dataDirectory });
+    const reason = ramUnusableReason({ ramDirectory, dataDirectory });
     if (reason !== undefined) return fallBack(options, reason);
     const path = ramFolder({ ramDirectory, dataDirectory });
-    const hold = await holdRamFolder(path, clock);
+    const hold = await lockRamFolder(path, clock);
     // Check again: the name is predictable, so another user may have created the folder first.
     if (hold !== undefined && inspectFolder(path) === "ours") return { path, hold };
     hold?.release();
-    return fallBack(options, `${path} is in use by another process; give each node its own --ram-dir`);
+    return fallBack(
+      options,
+      `${path} is in use by another process; give each node its own --ram-dir`,
+    );
   } catch (error) {
     // No permission, read-only, or not a directory: the system error gives the reason.
     if (!(error instanceof Error && "code" in error)) throw error;
@@ -380,7 +392,7 @@ function fallBack({ dataDirectory, logger }: OpenOptions, reason: string): LiveF
   return { path: fallbackFolder(dataDirectory), hold: undefined };
 }
 
-function reasonAgainst(
+function ramUnusableReason(
   place: { readonly ramDirectory: string; readonly dataDirectory: string },
 ): string | undefined {
   const { ramDirectory } = place;

@@ -12,7 +12,7 @@ import { NO_MEMBERS } from "../../command/member_table.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { Logger } from "../../telemetry/logger.ts";
-import { holdRamFolder } from "./ram_folders.ts";
+import { lockRamFolder } from "./ram_folders.ts";
 import { NO_RUN, ProgressFile, ProgressWriter } from "../runaway/progress_file.ts";
 import { openStateMachine } from "./open_state.ts";
 import { refoundState } from "./recovered_state.ts";
@@ -219,7 +219,7 @@ Deno.test("RAM mode without a RAM directory keeps the file in the data directory
   ok(place.generations.includes("live"));
   strictEqual(await place.use({ ramDirectory }), 1, "not synced, so it is rebuilt");
   await place.use({});
-  ok(!place.generations.includes("live"), "it takes no room once there is memory");
+  ok(!place.generations.includes("live"), "the fallback file is removed once memory is available");
 });
 
 Deno.test("RAM mode does not touch the file of another node whose data directory has the same path", async () => {
@@ -228,7 +228,7 @@ Deno.test("RAM mode does not touch the file of another node whose data directory
   strictEqual(await place.use({}, applySome(2)), 3);
   const [folder = ""] = place.liveFolders;
   // Simulate another container that shares the RAM directory but not the data directory lock.
-  const hold = await holdRamFolder(folder, new DenoClock());
+  const hold = await lockRamFolder(folder, new DenoClock());
   strictEqual(await place.use({ incarnation: CLUSTER_ID }), 1);
   ok(place.logged(/rather than in memory.*in use by another process/));
   hold?.release();
@@ -450,7 +450,7 @@ Deno.test("RAM mode uses the file in memory if the copy cannot be opened, then d
   strictEqual(index, 4);
   // Now the durable copy is the only source.
   place.losePower();
-  await rejects(place.open({ generation: 2 }), /state\/2\/db.sqlite: it is damaged/);
+  await rejects(place.open({ generation: 2 }), /state\/2\/db.sqlite: it is corrupt/);
   strictEqual(await place.use({ generation: 3 }), 4);
 });
 
@@ -470,7 +470,7 @@ Deno.test("RAM mode reports corruption of the state that a recovered cluster sta
       softLimitSteps: SOFT_LIMIT_STEPS_DEFAULT,
     },
   });
-  ok(!existsSync(from), "it takes its room twice");
+  ok(!existsSync(from), "the source is moved, not copied");
   await changeBytes(join(place.dataDirectory, "state", "1", "db.sqlite"), "right", "wrong");
   strictEqual(await place.use({}), 2);
   strictEqual(place.damages.length, 1);

@@ -69,7 +69,7 @@ export function identityText(owner: string): string | undefined {
  * Locks a folder for this process, creating it if necessary.
  * @returns undefined if another process keeps it locked.
  */
-export async function holdRamFolder(
+export async function lockRamFolder(
   folder: string,
   clock: Clock,
 ): Promise<FolderHold | undefined> {

@@ -9,7 +9,7 @@ import { tryHoldFolder } from "../../os/files/deno_folder_lock.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import {
-  holdRamFolder,
+  lockRamFolder,
   ownerText,
   prepareRamFolder,
   ramFolder,
@@ -38,7 +38,7 @@ class Place implements Disposable {
     const dataDirectory = this.dataDirectory(name);
     Deno.mkdirSync(join(dataDirectory, "state"), { recursive: true });
     const folder = ramFolder({ ramDirectory: this.ramDirectory, dataDirectory });
-    const hold = await holdRamFolder(folder, this.clock);
+    const hold = await lockRamFolder(folder, this.clock);
     const owner = ownerText({ ...IDENTITY, dataDirectory });
     await prepareRamFolder(folder, owner);
     Deno.writeTextFileSync(join(folder, "ballast"), "x");
@@ -65,7 +65,7 @@ class Place implements Disposable {
 }
 
 /** Advances one second on each reading. */
-class HurryingClock extends FakeClock {
+class FastClock extends FakeClock {
   override monotonicMs(): number {
     this.advance(1_000);
     return super.monotonicMs();
@@ -95,7 +95,7 @@ Deno.test("sweepRamFolders() removes only folders whose data directory is gone",
 Deno.test("sweepRamFolders() keeps a locked folder whose data directory was deleted", async () => {
   using place = new Place();
   const folder = await place.addGone("gone");
-  const hold = await holdRamFolder(folder, place.clock);
+  const hold = await lockRamFolder(folder, place.clock);
   deepStrictEqual(await place.sweep(), []);
   hold?.release();
   deepStrictEqual(await place.sweep(), [folder]);
@@ -113,7 +113,7 @@ Deno.test("sweepRamFolders() finishes an interrupted removal and starts none aft
   const folder = await place.addGone("gone");
   Deno.removeSync(join(folder, "identity"));
   const { ramDirectory } = place;
-  const clock = new HurryingClock();
+  const clock = new FastClock();
   deepStrictEqual(await sweepRamFolders({ ramDirectory, clock, unused: undefined }), []);
   deepStrictEqual(await place.sweep(), [folder]);
 });
@@ -127,12 +127,12 @@ Deno.test("prepareRamFolder() keeps the locked folder and records its owner", as
   deepStrictEqual([...Deno.readDirSync(folder)].map(({ name }) => name), ["owner"]);
 });
 
-Deno.test("holdRamFolder() waits while a folder is being removed, then recreates it", async () => {
+Deno.test("lockRamFolder() waits while a folder is being removed, then recreates it", async () => {
   using place = new Place();
   const folder = await place.add("a");
   const removing = tryHoldFolder(folder);
   ok(removing.kind === "held");
-  const waiting = holdRamFolder(folder, place.clock);
+  const waiting = lockRamFolder(folder, place.clock);
   Deno.removeSync(folder, { recursive: true });
   removing.hold.release();
   const hold = await waiting;

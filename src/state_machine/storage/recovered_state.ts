@@ -10,7 +10,7 @@ import { writeCopyChecksum } from "./copy_checksum.ts";
 import { createMembers } from "../system_tables/member_record.ts";
 import { adoptFile, syncGeneration } from "./state_folders.ts";
 
-export interface RefoundOptions {
+export interface RecoveredStateOptions {
   /**
    * A durable, single-file copy of the old state. It is moved, as there may be no space for two.
    */
@@ -28,7 +28,7 @@ export interface RefoundOptions {
  * @throws {SqliteError}
  * @throws {FatalError}
  */
-export async function refoundState(options: RefoundOptions): Promise<void> {
+export async function refoundState(options: RecoveredStateOptions): Promise<void> {
   const { from, dataDirectory, clusterId, genesis } = options;
   const place = { dataDirectory, generation: 1 };
   const { library } = findLibrary({ path: options.sqliteLibrary });

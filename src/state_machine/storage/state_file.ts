@@ -93,7 +93,7 @@ export function copyState(
   using source = Connection.open(library, { path: options.from, mode: "readwrite" });
   source.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
   source.exec("PRAGMA query_only=ON");
-  assertRoom(source, options.to);
+  assertFreeSpace(source, options.to);
   using target = Connection.open(library, { path: options.to, mode: "create" });
   target.exec(`PRAGMA synchronous=${options.isDurable ? "FULL" : "OFF"}`);
   source.exec("BEGIN");
@@ -112,7 +112,7 @@ export function copyState(
 }
 
 /** Refuses a copy that cannot fit. It would fill the disk for other writers, such as the log. */
-function assertRoom(source: Connection, to: string): void {
+function assertFreeSpace(source: Connection, to: string): void {
   const [[pageCount] = []] = source.query("PRAGMA main.page_count");
   const [[pageSize] = []] = source.query("PRAGMA main.page_size");
   const sizeBytes = Number(pageCount) * Number(pageSize);

@@ -90,7 +90,9 @@ function makeFolder(path: string): void {
     mkdirSync(path, { recursive: true, mode: PRIVATE_MODE });
   } catch (error) {
     if (!isDiskFull(error)) throw error;
-    throw new OperatingError("disk_full", `Not enough disk space for the folder ${path}`, { cause: error });
+    throw new OperatingError("disk_full", `Not enough disk space for the folder ${path}`, {
+      cause: error,
+    });
   }
 }
 
@@ -178,7 +180,7 @@ export function syncFolder(path: string): void {
  * Deletes all generations except the one that the log refers to (atomic snapshot install, S2). For
  * startup, when no generation is being created. None of them may be open.
  */
-export async function keepGeneration(place: GenerationPlace): Promise<void> {
+export async function removeOtherGenerations(place: GenerationPlace): Promise<void> {
   await removeGenerations(place, (generation) => generation !== place.generation);
 }
 
@@ -192,11 +194,11 @@ export async function removeOlderGenerations(place: GenerationPlace): Promise<vo
 
 async function removeGenerations(
   { dataDirectory }: GenerationPlace,
-  isToGo: (generation: number) => boolean,
+  shouldRemove: (generation: number) => boolean,
 ): Promise<void> {
   const folder = stateFolder(dataDirectory);
   for (const name of readdirSync(folder)) {
-    if (!GENERATION_PATTERN.test(name) || !isToGo(Number(name))) continue;
+    if (!GENERATION_PATTERN.test(name) || !shouldRemove(Number(name))) continue;
     await rm(joinPath(folder, name), { recursive: true, force: true });
   }
 }
@@ -206,9 +208,9 @@ async function removeGenerations(
  * @throws {FatalError} if it is missing.
  */
 export function requireFile(path: string): number {
-  const facts = statSync(path, { throwIfNoEntry: false });
-  if (facts === undefined) throw new FatalError(65, `Cannot start: ${path} is missing`);
-  return facts.size;
+  const stats = statSync(path, { throwIfNoEntry: false });
+  if (stats === undefined) throw new FatalError(65, `Cannot start: ${path} is missing`);
+  return stats.size;
 }
 
 /** The folder for a live file that cannot be kept in memory. */
@@ -232,10 +234,10 @@ export function livePath(folder: string): string {
  * @returns "missing" if it does not exist.
  */
 export function inspectFolder(folder: string): "ours" | "missing" | "foreign" {
-  const facts = lstatSync(folder, { throwIfNoEntry: false });
-  if (facts === undefined) return "missing";
-  const isOurs = facts.isDirectory() && facts.uid === getuid?.() &&
-    (facts.mode & 0o077) === 0;
+  const stats = lstatSync(folder, { throwIfNoEntry: false });
+  if (stats === undefined) return "missing";
+  const isOurs = stats.isDirectory() && stats.uid === getuid?.() &&
+    (stats.mode & 0o077) === 0;
   return isOurs ? "ours" : "foreign";
 }
 
