@@ -120,21 +120,21 @@ Deno.test("checkDatabase() rejects corruption, reserved names and forbidden modu
 });
 
 const WHOLE: readonly (readonly [name: string, statements: readonly string[]])[] = [
-  ["an index on a function that is ours", [
+  ["an index on a function that Dust overrides", [
     "CREATE TABLE t(a)",
     "CREATE INDEX i ON t(sin(a), exp(a), pow(a, 0.3), log(a), atan2(a, 3), replace(a, 1, 'x'), trim(a))",
     "INSERT INTO t WITH n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 999) SELECT i/7.0 FROM n",
   ]],
-  ["a CHECK that depends on chance", [
+  ["a CHECK that depends on randomness", [
     "CREATE TABLE t(a CHECK(a > abs(random() % 100)))",
     ...Array.from({ length: 40 }, () => "INSERT INTO t VALUES(50)"),
   ]],
-  ["a computed column that older rows do not suit", [
+  ["a generated column that fails for older rows", [
     "CREATE TABLE t(a)",
     "INSERT INTO t VALUES('no JSON')",
     "ALTER TABLE t ADD COLUMN b INT AS (json(a))",
   ]],
-  ["a full-text index that does not fit its content", [
+  ["a full-text index that does not match its content", [
     "CREATE TABLE t(a, b)",
     "INSERT INTO t VALUES('one', 'two')",
     "CREATE VIRTUAL TABLE f4 USING fts4(content='t', a, b)",
@@ -146,7 +146,7 @@ const WHOLE: readonly (readonly [name: string, statements: readonly string[]])[]
     "INSERT INTO fx(rowid, a) VALUES(1, 'word'), (2, 'word')",
     "INSERT INTO fx(fx, rowid, a) VALUES('delete', 2, 'nothing like it')",
   ]],
-  ["full-text indexes whose content has no end", [
+  ["full-text indexes whose content is infinite", [
     "CREATE TABLE t(a)",
     "CREATE VIRTUAL TABLE f4 USING fts4(content='t', a)",
     "CREATE VIRTUAL TABLE f5 USING fts5(a, content='t')",
@@ -233,9 +233,9 @@ Deno.test({
 Deno.test("checkDatabase() rejects a corrupt header (S32)", () => {
   using folder = new TemporaryFolder();
   const cases: readonly (readonly [string, number, number, RegExp])[] = [
-    ["page size that is no power of two", 17, 3, /no database/],
+    ["page size that is no power of two", 17, 3, /not a database/],
     ["bytes reserved that are in use", 20, 8, /corrupt/],
-    ["format to be read with", 19, 9, /no database/],
+    ["unknown read format version", 19, 9, /not a database/],
   ];
   for (const [name, at, value, reason] of cases) {
     const path = folder.file(String(at));

@@ -247,7 +247,7 @@ export function syncState(library: Library, path: string): void {
   checkpoint(connection, "truncate");
 }
 
-/** Opens and checks `path`. Messages name `shown` instead. `reportProgress` is called periodically. */
+/** Opens and checks `path`. Messages name `shown` instead. `reportProgress` is called often. */
 function checkFile(
   library: Library,
   { dataDirectory, path, shown, reportProgress }: {

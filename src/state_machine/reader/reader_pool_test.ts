@@ -191,7 +191,7 @@ Deno.test("ReaderPool.query() waits while too many result bytes are buffered, un
   pollClock.advance(STREAM_YIELD_MS);
   pollClock.advance(READER_HELD_UP_MS);
   await last;
-  await rejects(new Response(bufferedStreams[0]).bytes(), /others wait/);
+  await rejects(new Response(bufferedStreams[0]).bytes(), /other queries are waiting/);
   ok((await new Response(bufferedStreams[1]).bytes()).length > rowBytes);
 });
 

@@ -402,8 +402,9 @@ function ramUnusableReason(
 }
 
 /**
- * Rejects an emptied folder in memory that a state of `sizeBytes` would soon outgrow, unless the data directory cannot
- * hold the state either. @throws {OperatingError} `disk_full`
+ * Rejects an emptied folder in memory that a state of `sizeBytes` would soon outgrow, unless the
+ * data directory cannot hold the state either.
+ * @throws {OperatingError} `disk_full`
  */
 function requireMemory(
   folder: LiveFolder,

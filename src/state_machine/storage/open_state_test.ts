@@ -180,7 +180,7 @@ Deno.test("RAM mode rebuilds a file of another log, incarnation or user from the
   ok(place.logged(/not usable/));
   strictEqual(await grow(), 3);
   strictEqual(await place.use({ incarnation: CLUSTER_ID }), 1);
-  strictEqual(await grow(), 3, "the other incarnation's file is not ours either");
+  strictEqual(await grow(), 3, "the other incarnation's file is not reused either");
   const [folder = ""] = place.liveFolders;
   for (const suffix of ["-wal", "-shm"]) Deno.removeSync(join(folder, `db.sqlite${suffix}`));
   Deno.writeTextFileSync(
@@ -297,7 +297,7 @@ Deno.test("RAM mode frees memory for the large write that crashed the previous p
   strictEqual(await place.use({}, applySome(1)), 3);
   ok(place.logged(/crashed or was killed while applying writes/));
   deepStrictEqual([...Deno.readDirSync(folder)].map(({ name }) => name), ["owner"]);
-  strictEqual(await place.use({}, applySome(1)), 2, "in memory again, built from its copy");
+  strictEqual(await place.use({}, applySome(1)), 2, "in memory again, rebuilt from the snapshot");
   ok(existsSync(join(folder, "identity")));
 });
 

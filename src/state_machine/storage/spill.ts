@@ -21,7 +21,7 @@ export function liveFileBytes(path: string): number {
   return fileBytes(path) + fileBytes(`${path}-wal`);
 }
 
-/** Whether a file system can take `sizeBytes` and, if `keepsReserve`, still accept writes afterwards. */
+/** Whether a folder can take `sizeBytes` and, if `keepsReserve`, still accept writes afterwards. */
 export function canHold(
   folder: string,
   { sizeBytes, keepsReserve }: { readonly sizeBytes: number; readonly keepsReserve: boolean },
