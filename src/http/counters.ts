@@ -1,10 +1,10 @@
 /**
- * Counters of the HTTP API since the process started, for /debug/vars, under rqlite's names, and /metrics.
+ * Counters of the HTTP API since process start, for /debug/vars (with rqlite's names) and /metrics.
  */
 import { Histogram } from "../telemetry/histogram.ts";
 import { counter, metricText } from "../telemetry/prometheus.ts";
 
-/** The names, in the order in which they are shown. */
+/** In output order. */
 const COUNTER_NAMES = [
   "executions",
   "queries",
@@ -32,10 +32,8 @@ const COUNTER_NAMES = [
 /** The endpoints that run SQL. */
 type SqlEndpoint = "execute" | "query" | "request" | "pipeline";
 
-/** One of the counters. */
 export type CounterName = typeof COUNTER_NAMES[number];
 
-/** The counters of one process. */
 export class Counters {
   readonly #values = new Map<CounterName, number>(COUNTER_NAMES.map((name) => [name, 0]));
 
@@ -46,22 +44,22 @@ export class Counters {
     pipeline: new Histogram(),
   };
 
-  /** Counts one. */
+  /** Increments a counter. */
   add(name: CounterName): void {
     this.#values.set(name, (this.#values.get(name) ?? 0) + 1);
   }
 
-  /** An endpoint has begun to answer `durationMs` after its request came. */
+  /** Records the latency from receiving a request to the start of its response. */
   answered(endpoint: SqlEndpoint, durationMs: number): void {
     this.#durations[endpoint].observe(durationMs);
   }
 
-  /** All of them, as a tree of facts. */
+  /** All counters by name. */
   facts(): { readonly [name: string]: number } {
     return Object.fromEntries(this.#values);
   }
 
-  /** All of them, and the durations, in Prometheus' text format. */
+  /** All counters and latency histograms, in Prometheus text format. */
   metricsText(): string {
     const counters = [...this.#values].map(([name, value]) =>
       counter(`dust_http_${name}_total`, value, `The ${name} counter of /debug/vars`)

@@ -1,9 +1,10 @@
 /**
- * The two ports of the HTTP API: one for data requests, one for status and administration.
- * Arguments and results are plain data, so that the API could run on a thread of its own.
+ * The two interfaces through which the HTTP API calls the node: one for data requests, one for
+ * status and administration. Arguments and results are plain data, so the API could run on its own
+ * thread.
  *
- * Failures arrive as `OperatingError`; response/error_response.ts maps each code to its answer, and the
- * message is what the client reads. Anything else that is thrown ends the process.
+ * Expected failures are thrown as `OperatingError`. response/error_response.ts maps each code to a
+ * response, and the client sees the message. Any other exception terminates the process.
  */
 import type {
   Answer,
@@ -22,44 +23,52 @@ import type { FactTree } from "../telemetry/status_tree.ts";
 
 /** Reads and writes. Implemented by the node's `Database`. */
 export interface DatabasePort {
-  /** A write, answered when it is durable and applied. */
+  /** Runs a write. Resolves once it is durable and applied. */
   execute(request: ExecuteRequest): Promise<Answer>;
-  /** A read. */
+  /** Runs a read. */
   query(request: QueryRequest): Promise<Answer>;
-  /** Reads and writes mixed. */
+  /** Runs a mix of reads and writes. */
   request(request: MixedRequest): Promise<Answer>;
   /**
-   * Runs part of an interactive transaction, and undoes it; `execute` with its `replay` is the commit.
-   * @throws {OperatingError} `conflict` when what it has seen was changed, or it cannot go on.
+   * Runs an interactive transaction's statements so far, then rolls them back. To commit, call
+   * `execute` with `replay`.
+   * @throws {OperatingError} `conflict` if data that the transaction read has changed, or it cannot
+   *   continue.
    */
   speculate(request: SpeculateRequest): Promise<Speculation>;
-  /** SQL to `execute` in the place of what a client loads; nothing is changed. @throws {OperatingError} */
+  /**
+   * Converts an uploaded database file or dump into SQL for `execute`. Changes nothing.
+   * @throws {OperatingError}
+   */
   readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>>;
-  /** The client of a `query` or `request` is gone. Unknown ids are ignored: it may just have ended. */
+  /**
+   * Cancels a `query` or `request` whose client disconnected. Unknown ids are ignored, because the
+   * request may just have finished.
+   */
   cancel(id: number): void;
 }
 
 /** Status, administration and leader lookup. Implemented by server/database_service.ts. */
 export interface AdminPort {
-  /** The users' database of one point in time. @throws {OperatingError} with what hindered it. */
+  /** Makes a point-in-time backup of the user database. @throws {OperatingError} */
   backup(request: BackupRequest, options: {
-    /** Whether this node's data will do as it is, without asking a leader. */
+    /** Whether to use this node's data as it is, without consulting the leader. */
     readonly isStale: boolean;
     /** How long to wait for other nodes. Milliseconds, at least 0. */
     readonly timeoutMs: number;
   }): Promise<Backup>;
   /**
-   * Whether a leader is known, here or elsewhere: what a queued write asks before it is accepted. `timeoutMs` is for
-   * waiting until one is elected.
+   * Whether any node is known to be the leader. Checked before a queued write is accepted. Waits up
+   * to `timeoutMs` for an election.
    */
   hasLeader(options: { readonly timeoutMs: number }): Promise<boolean>;
   /**
-   * The sections of `/status` without `http`, which endpoints/admin_endpoints.ts adds; works while the store is closed,
-   * and then `store` is `{"open":false}`.
+   * Returns the sections of `/status` except `http`, which endpoints/admin_endpoints.ts adds. Also
+   * works while the store is closed; `store` is then `{"open":false}`.
    */
   status(): Promise<{ readonly [section: string]: FactTree }>;
   /**
-   * The members of the cluster, each as far as it could be asked, sorted by id.
+   * Returns the cluster's members sorted by id, each with the result of contacting it.
    * @throws {OperatingError} `not_ready` while the store is closed.
    */
   nodes(options: {
@@ -67,42 +76,43 @@ export interface AdminPort {
     readonly timeoutMs: number;
     readonly nonVoters: boolean;
   }): Promise<readonly NodeFacts[]>;
-  /** The member that leads, as far as it could be asked; undefined when none is known or it does not answer. */
+  /** Returns the leader, or undefined if none is known or it does not respond. */
   leader(options: { readonly timeoutMs: number }): Promise<NodeFacts | undefined>;
-  /** Whether this node can serve. */
+  /** Whether this node can serve requests. */
   readiness(options: {
-    /** Also wait until this node has what the leader had committed when the call began. */
+    /** Also wait until this node has caught up to the leader's commit index at call time. */
     readonly sync: boolean;
-    /** Limit on all waiting. Milliseconds, at least 0. */
+    /** Limit on the total wait. Milliseconds, at least 0. */
     readonly timeoutMs: number;
   }): Promise<Readiness>;
   /**
-   * The API of the leader, `http://host:port`, when another node leads and only the leader can do it; undefined when
-   * this node can. `level` is that of a read, undefined for a write. `timeoutMs` is for waiting until one is elected.
-   * @throws {OperatingError} `not_leader` when none is known by then.
+   * Returns the leader's API URL (`http://host:port`) if the request needs the leader and that is
+   * another node, or undefined if this node can serve it. `level` is the read consistency level, or
+   * undefined for a write. Waits up to `timeoutMs` for an election.
+   * @throws {OperatingError} `not_leader` if no leader is known by then.
    */
   leaderUrlFor(
     level: ReadLevel | undefined,
     options: { readonly timeoutMs: number },
   ): Promise<string | undefined>;
-  /** Removes a member by its id, through the leader; one that is none is fine. @throws {OperatingError} */
+  /** Removes a member through the leader. An unknown id is no error. @throws {OperatingError} */
   remove(id: string, options: OrderOptions): Promise<void>;
-  /** Has the leader hand over, to a member by its id or to anybody. @throws {OperatingError} */
+  /** Transfers leadership to member `id`, or to any voter if undefined. @throws {OperatingError} */
   stepDown(id: string | undefined, options: OrderOptions): Promise<void>;
-  /** Takes the time of the state to that of the voters' clocks, back too. @throws {OperatingError} */
+  /** Sets the replicated time to the voters' clocks, even backward. @throws {OperatingError} */
   setTime(options: OrderOptions): Promise<void>;
-  /** Takes a snapshot now. @throws {OperatingError} with what hindered it. */
+  /** Takes a snapshot now. @throws {OperatingError} */
   snapshot(options: {
-    /** Entries of the log to keep behind it; 0 for what is configured. */
+    /** Log entries to retain before the snapshot; 0 for the configured number. */
     readonly trailingLogs: number;
   }): Promise<"taken" | "nothing_new">;
-  /** What /debug/vars shows besides the API's own: of rqlite's maps and names those that mean something here. */
+  /** The node's part of /debug/vars: those of rqlite's maps and names that apply to Dust. */
   variables(): { readonly [name: string]: FactTree };
   /** All metrics, in Prometheus' text format. */
   metricsText(): Promise<string>;
 }
 
-/** One member of the cluster as `/nodes` shows it. */
+/** One member of the cluster, as `/nodes` reports it. */
 export interface NodeFacts {
   readonly id: string;
   /** Its Raft address, host:port. */
@@ -115,19 +125,19 @@ export interface NodeFacts {
       readonly apiUrl: string;
       readonly version: string;
       readonly leader: boolean;
-      /** How long asking it took, above 0 even for this node. Milliseconds. */
+      /** Round-trip time of the probe, above 0 even for this node. Milliseconds. */
       readonly durationMs: number;
     }
     | { readonly reachable: false; readonly error: string };
 }
 
-/** Why a node is not ready, or that it is; in the order in which it is found out. */
+/** The result of the readiness check. Failures are listed in the order they are checked. */
 export type Readiness =
   | { readonly state: "ready" }
   | { readonly state: "no_leader" }
   | { readonly state: "leader_not_contactable"; readonly error: string }
   | { readonly state: "store_not_ready" }
-  /** No node has a right state, and an operator has to choose. */
+  /** No node has a healthy replica, so an operator must choose one. */
   | { readonly state: "stranded"; readonly error: string }
   | { readonly state: "sync_failed"; readonly error: string }
   | { readonly state: "database_failed"; readonly error: string };

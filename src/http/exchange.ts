@@ -1,70 +1,73 @@
 /**
- * One request on its way to its endpoint, and the table of routes that finds it. Paths are matched as they were
- * sent, literally or by prefix: `//` and `..` mean nothing.
+ * The request context passed to endpoints (`Exchange`), and the routing table. Paths are matched as
+ * sent, exactly or by prefix: `//` and `..` are not normalized.
  */
 import type { Permission } from "../auth/permission.ts";
 import type { Origin } from "../auth/users.ts";
 import { permissionsOf } from "./permissions.ts";
 import type { RequestOptions } from "./request/query_string.ts";
 
-/** What the API uses of a `Request`, which a server may make by itself (server/nodejs_server.ts). Names of headers in lower case. */
+/**
+ * The subset of `Request` that the API uses, so that a server can supply a cheaper implementation
+ * (server/nodejs_request.ts). Header names must be passed in lower case.
+ */
 export interface ClientRequest
   extends Pick<Request, "method" | "url" | "signal" | "body" | "text" | "bytes"> {
   readonly headers: Pick<Headers, "get" | "has">;
 }
 
-/** Who has sent a request. */
+/** The client that sent a request. */
 export interface Client extends Origin {
   /**
-   * Calls `onHangUp` once the client has hung up, unless the function that it returns is called before. Undefined where
-   * the signals of all requests tell of that.
+   * Calls `onHangUp` when the client disconnects. Returns a function that stops watching. Undefined
+   * if the server reports every disconnect through the request's signal.
    */
   readonly watch?: (onHangUp: () => void) => () => void;
 }
 
-/** A request whose query string was good, at its endpoint. */
+/** A routed request with a valid query string. */
 export interface Exchange {
   readonly request: ClientRequest;
   readonly client: Client | undefined;
-  /** As it was sent, without the query string. */
+  /** As sent, without the query string. */
   readonly path: string;
-  /** What followed the question mark; undefined without one. */
+  /** The text after the question mark; undefined if there is none. */
   readonly query: string | undefined;
   readonly options: RequestOptions;
-  /** When its headers had arrived, on the monotonic clock. Milliseconds. */
+  /** When the headers arrived, on the monotonic clock. Milliseconds. */
   readonly startedMs: number;
-  /** The client's `Authorization`, sent along when the leader has to answer; undefined on a node without users. */
+  /** The client's `Authorization`, for forwarding to the leader; undefined if auth is off. */
   readonly sender: { readonly credentials: string } | undefined;
 }
 
-/** What answers the requests to one path. */
+/** The handler of one route. */
 export interface Endpoint {
-  /** Methods it takes, or `any`; all others are answered with 405. */
+  /** The allowed methods. Others get 405. */
   readonly methods: readonly string[] | "any";
-  /** The content type that even an empty 401 or 405 carries; undefined for none. */
+  /** The content type to set even on an empty 401 or 405; undefined for none. */
   readonly contentType?: string;
-  /** @throws {OperatingError} answered as adminErrorAnswer says. */
+  /** @throws {OperatingError} which `adminErrorAnswer` turns into a response. */
   readonly handle: (exchange: Exchange) => Response | Promise<Response>;
 }
 
-/** An endpoint, and who may use it. */
+/** An endpoint and the permissions it requires. */
 export interface Route {
   readonly endpoint: Endpoint;
   readonly permissions: readonly Permission[];
 }
 
-/** The table of routes. */
+/** The routing table. */
 export class Routes {
   readonly #exact = new Map<string, Route>();
   readonly #prefixes: { readonly prefix: string; readonly route: Route }[] = [];
 
-  /** Adds a path that must match whole. */
+  /** Adds a route that matches exactly `path`. */
   exact(path: string, endpoint: Endpoint): this {
     this.#exact.set(path, { endpoint, permissions: permissionsOf(path) });
     return this;
   }
 
-  /** Adds a path whose every continuation matches too; what was added earlier wins. */
+  /** Adds a route that matches every path starting with `prefix`. Earlier routes win. */
   prefix(prefix: string, endpoint: Endpoint): this {
     const route = { endpoint, permissions: permissionsOf(`${prefix}*`) };
     if (!this.#exact.has(prefix)) this.#exact.set(prefix, route);
@@ -72,14 +75,13 @@ export class Routes {
     return this;
   }
 
-  /** The route of a path, or undefined. */
   find(path: string): Route | undefined {
     return this.#exact.get(path) ??
       this.#prefixes.find((each) => path.startsWith(each.prefix))?.route;
   }
 }
 
-/** Path and query string of a request's URL, by hand: `new URL()` costs a sixth of a short request. */
+/** Splits a URL into path and query string. `new URL()` would cost a sixth of a short request. */
 export function splitUrl(
   url: string,
 ): { readonly path: string; readonly query: string | undefined } {

@@ -1,9 +1,9 @@
 /**
- * The HTTP API as a function from Request to Response. The order is part of the contract: common headers,
- * OPTIONS, the query string, the route, permission, the method, the endpoint.
+ * The HTTP API as a function from Request to Response. The order of the steps is part of the API
+ * contract: common headers, OPTIONS, query string, route, permissions, method, endpoint.
  *
- * Failures that are expected become answers here or before; anything else goes to `crash`, because
- * the runtime would turn it into a 500 and go on as if nothing had happened.
+ * Expected failures become responses, here or in the endpoints. Any other exception goes to
+ * `crash`, because Deno would turn it into a 500 and keep running.
  */
 import { assert } from "../base/assert.ts";
 import type { Users } from "../auth/users.ts";
@@ -42,50 +42,49 @@ import { BodyReader } from "./request/request_body.ts";
 import { JSON_TYPE, Responses } from "./response/responses.ts";
 import { WriteQueue, type WriteQueueSettings } from "./write_queue.ts";
 
-const FOREIGN_PAGE =
-  "Cannot take this from a page of another origin: -http-allow-origin does not name it";
+const FOREIGN_PAGE = "Cross-origin request rejected: -http-allow-origin does not allow this origin";
 
 const FOREIGN_NAME =
-  "Cannot take this from a browser under that name, which may be a foreign page's: use localhost, or name its origin with " +
+  "Browser request for an unknown host name rejected (possible DNS rebinding): use localhost, or allow the origin with " +
   "-http-allow-origin";
 
-/** What the API needs to know and to call. */
+/** The API's dependencies and settings. */
 export interface HttpApiOptions {
   readonly database: DatabasePort;
   readonly admin: AdminPort;
   readonly clock: Clock;
-  /** For what nobody may guess. */
+  /** The source of unguessable values, such as Hrana batons. */
   readonly entropy: Entropy;
   /** The build's version, for `X-RQLITE-VERSION`. */
   readonly version: string;
-  /** Where this node says that its API is, `host:port`. */
+  /** The API address that this node advertises, `host:port`. */
   readonly advertisedAddress: string;
-  /** Where it listens, `host:port`. */
+  /** The address that it listens on, `host:port`. */
   readonly bindAddress: string;
   /** The value of `Access-Control-Allow-Origin`; undefined for none. */
   readonly allowOrigin: string | undefined;
-  /** For a node that only its own machine reaches, and everybody there: its names, in lower case. */
+  /** This node's host names in lower case, if it is loopback-only and unauthenticated. */
   readonly ownHosts?: readonly string[] | undefined;
-  /** Who may do what; undefined: everybody everything. */
+  /** Users and their permissions; undefined if authentication is off. */
   readonly users: Users | undefined;
-  /** The files of its certificate, for /status; undefined: none, HTTP in the clear. */
+  /** The certificate files, for /status; undefined for plain HTTP. */
   readonly tls?: {
     readonly certificatePath: string;
     readonly keyPath: string;
     readonly verifiesClients: boolean;
   } | undefined;
   readonly writeQueue: WriteQueueSettings;
-  /** Largest body, 1 to BODY_BYTES_MAX bytes; past it, 413. */
+  /** Maximum body size, 1 to BODY_BYTES_MAX bytes; beyond it, 413. */
   readonly bodyBytesMax: number;
-  /** Requests that are read or answered at once, 1 to REQUESTS_IN_FLIGHT_MAX; past it, 503. */
+  /** Maximum concurrent requests, 1 to REQUESTS_IN_FLIGHT_MAX; beyond it, 503. */
   readonly requestsInFlightMax: number;
-  /** The program's own arguments, for /debug/vars. */
+  /** The process's command line, for /debug/vars. */
   readonly commandLine: readonly string[];
-  /** Takes a failure that is a bug or the end of the node; the process should exit. Must not throw. */
+  /** Called with a bug or a fatal error; the process should exit. Must not throw. */
   readonly crash: (error: unknown) => void;
 }
 
-/** The API of one node. */
+/** A node's HTTP API. */
 export class HttpApi {
   readonly #clock: Clock;
   readonly #responses: Responses;
@@ -95,7 +94,7 @@ export class HttpApi {
   readonly #users: Users | undefined;
   readonly #allowOrigin: string | undefined;
   readonly #ownHosts: readonly string[] | undefined;
-  /** The last one that was good: clients send the same again and again. */
+  /** The last Host header that passed validation. Cached because clients repeat it. */
   #goodHost = "";
   readonly #bodies: BodyReader;
   readonly #crash: (error: unknown) => void;
@@ -154,11 +153,11 @@ export class HttpApi {
     });
   }
 
-  /** Answers one request. Never rejects. By the address of `client` password checks are limited. */
+  /** Handles one request. Never rejects. Password checks are limited per `client` address. */
   async handle(request: ClientRequest, client?: Client): Promise<Response> {
     if (this.#inFlight >= this.#inFlightMax) {
       this.#counters.add("overloaded");
-      const message = `Cannot take request: ${this.#inFlight} are in work`;
+      const message = `Too many requests: ${this.#inFlight} are in flight`;
       return this.#responses.error({ status: 503, message });
     }
     this.#inFlight++;
@@ -171,7 +170,7 @@ export class HttpApi {
     }
   }
 
-  /** To be called before the server is shut down. */
+  /** Must be called before the server shuts down. */
   onShutdown(): void {
     this.#bodies.onShutdown();
   }
@@ -198,9 +197,9 @@ export class HttpApi {
   }
 
   #isGoodHost(host: string, request: ClientRequest): boolean {
-    // The runtime glues host and path together: a slash in the host would move the path's start.
+    // Deno concatenates host and path into the URL, so a slash in the host would change the path.
     if (host.includes("/")) {
-      throw new OperatingError("bad_request", "Cannot take request: its host holds a slash");
+      throw new OperatingError("bad_request", "Invalid request: the Host header contains a slash");
     }
     if (this.#ownHosts !== undefined && !isOwnName(host, this.#ownHosts)) {
       return !isOfBrowser(request);
@@ -209,7 +208,7 @@ export class HttpApi {
     return true;
   }
 
-  /** Checks the user before the method. A refusal is an empty 401 with the endpoint's content type. */
+  /** Authorizes before checking the method. Rejects with an empty 401 of the endpoint's type. */
   async #serveUser(users: Users, { route, exchange }: {
     readonly route: Route;
     readonly exchange: Exchange;
@@ -218,7 +217,7 @@ export class HttpApi {
     const { client, request: { method, headers } } = exchange;
     if (permissions.length === 0) return await this.#serve(endpoint, method, exchange);
     const credentials = headers.get("authorization") ?? undefined;
-    // An idempotency key belongs to its user, also where everybody may write (rule X2).
+    // Idempotency keys (X2) are scoped to a user, so verify the user even if anyone may write.
     const isAllowed = await users.allows(credentials, permissions, client) &&
       (!headers.has("idempotency-key") || await users.isHonest(credentials, client));
     if (!isAllowed) {
@@ -239,12 +238,12 @@ export class HttpApi {
 
   #fail(error: unknown): Response {
     if (error instanceof OperatingError) return this.#responses.error(adminErrorAnswer(error));
-    // Connections have taken them all. The server lets these go, and answers again in a moment (server/server.ts).
+    // Connections have used up the file descriptors. server/server.ts closes them and recovers.
     if (isOutOfFiles(error)) {
-      return this.#responses.error({ status: 503, message: "Cannot answer: too many open files" });
+      return this.#responses.error({ status: 503, message: "Request failed: too many open files" });
     }
     this.#crash(error);
-    return this.#responses.error({ status: 500, message: "Cannot answer: the node is stopping" });
+    return this.#responses.error({ status: 500, message: "Request failed: the node is stopping" });
   }
 }
 
@@ -263,7 +262,7 @@ function httpFacts(options: HttpApiOptions): { readonly [key: string]: FactTree 
   };
 }
 
-/** Every path of the API. */
+/** Builds the routing table of the whole API. */
 function routeTable(endpoints: {
   readonly responses: Responses;
   readonly backup: BackupEndpoint;

@@ -62,7 +62,7 @@ async function expectText(
   return answer;
 }
 
-/** Without a content type of its own the platform's Request would call a string text/plain. */
+/** Without an explicit content type, Request would label a string body text/plain. */
 const JSON_HEADERS = { "content-type": "application/json" };
 
 const post = (body: BodyInit, headers: HeadersInit = JSON_HEADERS): RequestInit => ({
@@ -71,7 +71,7 @@ const post = (body: BodyInit, headers: HeadersInit = JSON_HEADERS): RequestInit 
   headers,
 });
 
-Deno.test("HttpApi.handle() sets the common headers on every answer", async () => {
+Deno.test("HttpApi.handle() sets the common headers on every response", async () => {
   const setup = setUp({ allowOrigin: "https://example.org" });
   for (const path of ["/db/query", "/xxx", "/db/execute", "/readyz?timeout=x", "/"]) {
     const { headers } = await call(setup, path);
@@ -85,7 +85,7 @@ Deno.test("HttpApi.handle() sets the common headers on every answer", async () =
   strictEqual(bare.headers.get("Access-Control-Allow-Origin"), null);
 });
 
-Deno.test("HttpApi.handle() answers no browser that takes a node on localhost for a page's own server", async () => {
+Deno.test("HttpApi.handle() rejects DNS rebinding against a node on localhost", async () => {
   const cases:
     readonly (readonly [host: string, ownHosts: readonly string[] | undefined, number])[] = [
       ["rebound.example:4001", ["dust"], 403],
@@ -106,7 +106,7 @@ Deno.test("HttpApi.handle() answers no browser that takes a node on localhost fo
   }
 });
 
-Deno.test("HttpApi.handle() lets no page of another origin change anything (X13)", async () => {
+Deno.test("HttpApi.handle() rejects cross-origin requests that could write (X13)", async () => {
   const page = "https://page.example";
   const cases: readonly (readonly [HeadersInit, allowOrigin: string | undefined, number])[] = [
     [{ origin: page, "sec-fetch-site": "cross-site" }, undefined, 403],
@@ -114,9 +114,9 @@ Deno.test("HttpApi.handle() lets no page of another origin change anything (X13)
     [{ origin: page, "sec-fetch-site": "cross-site" }, "https://other.example", 403],
     [{ origin: page, "sec-fetch-site": "cross-site" }, page, 200],
     [{ origin: page, "sec-fetch-site": "cross-site" }, "*", 200],
-    // Behind a proxy with another name.
+    // Behind a proxy with a different host name.
     [{ origin: page, "sec-fetch-site": "same-origin" }, undefined, 200],
-    // Over plain HTTP browsers say less.
+    // Over plain HTTP, browsers do not send Sec-Fetch-Site.
     [{ origin: page }, undefined, 403],
     [{ origin: "null" }, undefined, 403],
     [{ origin: "http://h" }, undefined, 200],
@@ -133,13 +133,13 @@ Deno.test("HttpApi.handle() lets no page of another origin change anything (X13)
   }
 });
 
-Deno.test("HttpApi.handle() answers OPTIONS before it looks at anything", async () => {
+Deno.test("HttpApi.handle() responds to OPTIONS before any validation", async () => {
   for (const path of ["/db/execute", "/xxx", "/db/query?q=%ZZ"]) {
     await expectText(call(setUp(), path, { method: "OPTIONS" }), { status: 200, text: "" });
   }
 });
 
-Deno.test("HttpApi.handle() refuses bad query strings on every path, unknown ones too", async () => {
+Deno.test("HttpApi.handle() rejects invalid query strings on every path, including unknown ones", async () => {
   for (const path of ["/xxx", "/db/execute", "/readyz", "/"]) {
     const response = await expectText(call(setUp(), `${path}?timeout=1`), {
       status: 400,
@@ -160,7 +160,7 @@ Deno.test("HttpApi.handle() routes by literal path and prefix", async () => {
   }
 });
 
-Deno.test("HttpApi.handle() answers a wrong method with an empty 405", async () => {
+Deno.test("HttpApi.handle() responds to a wrong method with an empty 405", async () => {
   const wrong: { readonly [method: string]: readonly string[] } = {
     GET: ["/db/execute", "/boot", "/db/load", "/remove", "/snapshot", "/db/request", "/reap"],
     POST: ["/remove", "/db/backup", "/status", "/nodes", "/licenses", "/console/", "/readyz"],
@@ -178,13 +178,13 @@ Deno.test("HttpApi.handle() answers a wrong method with an empty 405", async () 
   strictEqual(response.headers.get("Allow"), null);
 });
 
-Deno.test("HttpApi.handle() says in one sentence what is not there yet", async () => {
+Deno.test("HttpApi.handle() reports an unimplemented endpoint in one sentence", async () => {
   const response = await call(setUp(), "/debug/pprof/cmdline");
   strictEqual(response.status, 501);
   match(await response.text(), /^[A-Z].* is not available yet\n$/);
 });
 
-Deno.test("HttpApi.handle() leads / and /console to the console", async () => {
+Deno.test("HttpApi.handle() redirects / and /console to the console", async () => {
   const root = await expectText(call(setUp(), "/"), {
     status: 302,
     text: '<a href="/console/">Found</a>.\n\n',
@@ -194,7 +194,7 @@ Deno.test("HttpApi.handle() leads / and /console to the console", async () => {
   strictEqual(bare.headers.get("Location"), "/console/");
 });
 
-Deno.test("the console's page gets every file that it names, and no other page may show it", async () => {
+Deno.test("every file that the console page references is served, and the page cannot be framed", async () => {
   const page = await call(setUp(), "/console/");
   match(page.headers.get("Content-Security-Policy") ?? "", /default-src 'none'.*frame-ancestors/);
   const text = await page.text();
@@ -212,17 +212,17 @@ Deno.test("the console's page gets every file that it names, and no other page m
   await expectText(call(setUp(), "/consoleX"), { status: 404, text: text404 });
 });
 
-Deno.test("HttpApi.handle() refuses a host that would move the path", async () => {
+Deno.test("HttpApi.handle() rejects a Host header that would change the path", async () => {
   const setup = setUp();
   const request = new Request("http://evil/status/x", { headers: { host: "evil/status" } });
   strictEqual((await setup.api.handle(request)).status, 400);
   deepStrictEqual(setup.database.calls, []);
 });
 
-/** What requests without a timeout and a user have for them. */
+/** The values of these fields in a request without a timeout or credentials. */
 const NO_CREDENTIALS = { leaderTimeoutMs: undefined, credentials: undefined };
 
-Deno.test("POST /db/execute hands on body and options", async () => {
+Deno.test("POST /db/execute passes the body and options to the database", async () => {
   const setup = setUp();
   setup.database.answer = { results: "[{}]", raftIndex: 12 };
   const response = await expectText(
@@ -250,7 +250,7 @@ Deno.test("POST /db/execute hands on body and options", async () => {
   strictEqual(response.headers.get("Dust-Raft-Index"), "12");
 });
 
-Deno.test("an Idempotency-Key goes along with writes, and is nothing to a query", async () => {
+Deno.test("an Idempotency-Key is passed with writes and ignored for queries", async () => {
   for (const path of ["/db/execute", "/db/request", "/db/query"]) {
     const setup = setUp();
     await call(setup, path, post("[]", { ...JSON_HEADERS, "Idempotency-Key": "a-1" }));
@@ -260,9 +260,9 @@ Deno.test("an Idempotency-Key goes along with writes, and is nothing to a query"
   }
 });
 
-Deno.test("an Idempotency-Key that is empty, too long or of other characters is refused, as on queued writes", async () => {
+Deno.test("an Idempotency-Key is rejected if it is empty, too long, has invalid characters, or is on a queued write", async () => {
   const cases: [string, string, RegExp][] = [
-    ["/db/execute", "", /^Cannot take Idempotency-Key: it is empty\n$/],
+    ["/db/execute", "", /^Invalid Idempotency-Key: it is empty\n$/],
     ["/db/request", "x".repeat(256), /over 255 characters/],
     ["/db/execute", "a b", /visible ASCII/],
     ["/db/execute", "a, b", /sent twice/],
@@ -288,14 +288,14 @@ Deno.test("an Idempotency-Key that is empty, too long or of other characters is 
   strictEqual(query.status, 200);
 });
 
-Deno.test("a bad Idempotency-Key is refused before the body has come", async () => {
+Deno.test("an invalid Idempotency-Key is rejected before the body arrives", async () => {
   for (const path of ["/db/execute", "/db/request"]) {
     const request = post(new ReadableStream(), { ...JSON_HEADERS, "Idempotency-Key": "" });
     strictEqual((await call(setUp(), path, request)).status, 400, path);
   }
 });
 
-Deno.test("Dust-Raft-Index of a read is that of the state that it shows, and not in the body", async () => {
+Deno.test("Dust-Raft-Index of a read is the index of the data it returns, and is not in the body", async () => {
   const setup = setUp();
   setup.database.answer = { results: "[{}]", raftIndex: 3, stateIndex: 7 };
   const response = await expectText(call(setup, "/db/query?raft_index&q=x"), {
@@ -305,7 +305,7 @@ Deno.test("Dust-Raft-Index of a read is that of the state that it shows, and not
   strictEqual(response.headers.get("Dust-Raft-Index"), "7");
 });
 
-Deno.test("min_index goes along with reads, with the timeout as its bound", async () => {
+Deno.test("min_index is passed with reads, bounded by the timeout", async () => {
   for (const path of ["/db/query", "/db/request"]) {
     const setup = setUp();
     await call(setup, `${path}?min_index=5&timeout=2s`, post("[]"));
@@ -334,7 +334,7 @@ Deno.test("text/plain is raw SQL on execute and query, and nowhere else", async 
   deepStrictEqual(await kindOf("/db/execute", "application/x-www-form-urlencoded"), json);
 });
 
-Deno.test("GET /db/query takes q and ignores the rest; without q it is the empty statement", async () => {
+Deno.test("GET /db/query runs q and ignores the rest; a missing q is the empty statement", async () => {
   const setup = setUp();
   await expectText(call(setup, "/db/query"), { status: 200, text: '{"results":[]}' });
   await call(setup, "/db/query?q=SELECT%201&level=none&freshness=1s&freshness_strict&transaction");
@@ -368,7 +368,7 @@ Deno.test("GET /db/query takes q and ignores the rest; without q it is the empty
   ]);
 });
 
-Deno.test("/db/sql gives statements back as they are, and asks the database nothing", async () => {
+Deno.test("/db/sql returns statements unchanged, without calling the database", async () => {
   const setup = setUp();
   const asked = ["INSERT INTO foo VALUES(RANDOM())", ["SELECT ? < 2", 1]];
   await expectText(call(setup, "/db/sql", post(JSON.stringify(asked))), {
@@ -388,14 +388,14 @@ Deno.test("/db/sql gives statements back as they are, and asks the database noth
   deepStrictEqual(setup.database.calls, []);
 });
 
-Deno.test("POST /db/request waits one second for a linearizable read, whatever is asked", async () => {
+Deno.test("POST /db/request waits one second for a linearizable read, whatever timeout is requested", async () => {
   const setup = setUp();
   await call(setup, "/db/request?linearizable_timeout=9s", post('["x"]'));
   const [first] = setup.database.calls;
   strictEqual((first?.argument as { linearizableTimeoutMs: number }).linearizableTimeoutMs, 1000);
 });
 
-Deno.test("an unknown level is refused with the list of levels", async () => {
+Deno.test("an unknown level is rejected with the list of levels", async () => {
   for (const path of ["/db/query", "/db/request"]) {
     const setup = setUp();
     await expectText(call(setup, `${path}?level=snapshot`, post('["x"]')), {
@@ -421,7 +421,7 @@ Deno.test("raft_index shows the index when there is one", async () => {
   strictEqual(response.headers.get("Dust-Raft-Index"), null);
 });
 
-Deno.test("pretty indents answers and errors", async () => {
+Deno.test("pretty indents results and errors", async () => {
   const setup = setUp();
   setup.database.answer = { results: '[{"rows_affected":1}]', raftIndex: 0 };
   await expectText(call(setup, "/db/execute?pretty=no", post("[]")), {
@@ -435,7 +435,7 @@ Deno.test("pretty indents answers and errors", async () => {
   });
 });
 
-Deno.test("a long answer is indented as its client takes it: 300 of 240 KB that nobody took ended the node", async () => {
+Deno.test("a long response is pretty-printed as the client reads it, so unread ones cannot exhaust memory", async () => {
   const setup = setUp();
   const results = `[{"values":[${"[1],".repeat(60_000)}[1]]}]`;
   setup.database.answer = { results, raftIndex: 0 };
@@ -445,7 +445,7 @@ Deno.test("a long answer is indented as its client takes it: 300 of 240 KB that 
   ok(pieces.length > 3, `${pieces.length} pieces`);
 });
 
-Deno.test("each expected failure has its answer", async () => {
+Deno.test("each error code maps to its response", async () => {
   const envelope = { status: 200, text: '{"results":[],"error":"the \\u003ccause\\u003e"}' };
   const text = (status: number): unknown => ({ status, text: "the <cause>\n" });
   const answers: { readonly [code in ErrorCode]: unknown } = {
@@ -480,7 +480,7 @@ Deno.test("each expected failure has its answer", async () => {
   }
 });
 
-Deno.test("what is no expected failure goes to the crash handler", async () => {
+Deno.test("an unexpected exception goes to the crash handler", async () => {
   const setup = setUp();
   const bug = new AssertionError("broken promise");
   setup.database.answer = bug;
@@ -490,7 +490,7 @@ Deno.test("what is no expected failure goes to the crash handler", async () => {
   deepStrictEqual(setup.crashes, [bug, bug]);
 });
 
-Deno.test("redirect leads to the leader's own address, if it is known", async () => {
+Deno.test("redirect points to the leader's address, if it is known", async () => {
   const setup = setUp();
   setup.database.leaderUrl = "https://foo:4001";
   const response = await call(setup, "/db/query?redirect&q=SELECT%20*");
@@ -506,7 +506,7 @@ Deno.test("redirect leads to the leader's own address, if it is known", async ()
   });
 });
 
-Deno.test("bodies past the limit are refused by their announced length, unread", async () => {
+Deno.test("a body over the limit is rejected by its Content-Length, without being read", async () => {
   const setup = setUp();
   const body = new ReadableStream({
     pull: () => {
@@ -518,7 +518,7 @@ Deno.test("bodies past the limit are refused by their announced length, unread",
   deepStrictEqual([response.status, setup.database.calls, setup.crashes], [413, [], []]);
 });
 
-Deno.test("a body limit that is configured holds at its value, announced and unannounced", async () => {
+Deno.test("a configured body limit is exact, with and without Content-Length", async () => {
   const setup = setUp({ bodyBytesMax: 12 });
   const exact = '["SELECT 1"]';
   for (const [body, status] of [[exact, 200], [`${exact} `, 413]] as const) {
@@ -532,7 +532,7 @@ Deno.test("a body limit that is configured holds at its value, announced and una
   strictEqual(setup.database.calls.length, 2);
 });
 
-Deno.test("a body that stops arriving ends its request", async () => {
+Deno.test("a stalled body fails its request", async () => {
   const setup = setUp();
   let cancelled = false;
   const body = new ReadableStream({
@@ -549,7 +549,7 @@ Deno.test("a body that stops arriving ends its request", async () => {
   deepStrictEqual(setup.database.calls, []);
 });
 
-Deno.test("requests past the limit in flight are refused, and room comes back", async () => {
+Deno.test("requests over the in-flight limit are rejected until capacity frees up", async () => {
   const setup = setUp({ requestsInFlightMax: 3 });
   const { promise, resolve } = Promise.withResolvers<{ results: string; raftIndex: number }>();
   setup.database.answer = () => promise;
@@ -560,7 +560,7 @@ Deno.test("requests past the limit in flight are refused, and room comes back", 
   strictEqual((await call(setup, "/db/query")).status, 200);
 });
 
-Deno.test("a query whose client goes away is cancelled, a short one is not even watched", async () => {
+Deno.test("a query is canceled when its client disconnects, and a short one is never watched", async () => {
   const setup = setUp();
   const { promise, resolve } = Promise.withResolvers<{ results: string; raftIndex: number }>();
   setup.database.answer = () => promise;
@@ -579,7 +579,7 @@ Deno.test("a query whose client goes away is cancelled, a short one is not even 
   deepStrictEqual(setup.database.calls.map(({ name }) => name), ["query", "cancel", "query"]);
 });
 
-Deno.test("a query whose client went away while it waited for a leader ends when it begins", async () => {
+Deno.test("a query whose client disconnected while it waited for a leader is canceled when it starts", async () => {
   const setup = setUp();
   const { promise, reject } = Promise.withResolvers<never>();
   setup.database.answer = () => promise;

@@ -1,11 +1,11 @@
 /**
- * The permissions that each path needs on a node with users (`--auth`): all that its line names. A route without
- * a line here fails at the start, so that none is open to everybody by mistake.
+ * The permissions that each route requires when authentication is on (`--auth`). A user needs all
+ * that are listed. A route missing from the table fails at startup, so none is public by mistake.
  */
 import { assertDefined } from "../base/assert.ts";
 import type { Permission } from "../auth/permission.ts";
 
-/** By route: exactly this path, or with a star all that begin with it. */
+/** Keys are exact paths, or prefixes if they end in `*`. */
 const NEEDED: Readonly<Record<string, readonly Permission[]>> = {
   "": [],
   "/": [],
@@ -37,7 +37,7 @@ const NEEDED: Readonly<Record<string, readonly Permission[]>> = {
   "/v3/pipeline": ["query", "execute"],
 };
 
-/** What a route needs; empty: nothing. */
+/** Returns the permissions that a route requires; empty for a public route. */
 export function permissionsOf(route: string): readonly Permission[] {
-  return assertDefined(NEEDED[route], `permissionsOf: nobody has said who may use ${route}`);
+  return assertDefined(NEEDED[route], `permissionsOf: no permissions are defined for ${route}`);
 }

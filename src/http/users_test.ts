@@ -13,7 +13,7 @@ interface Setup {
   readonly database: FakeDatabase;
 }
 
-/** An API for one user for each permission, `PERMISSION:secret`, and everybody's `perms`. */
+/** An API with one user per permission (`PERMISSION:secret`), where everyone has `perms`. */
 function setUp(perms: readonly Permission[] = []): Setup {
   const entries = [
     { username: "both", password: "secret", perms: ["query", "execute"] },
@@ -42,7 +42,7 @@ function setUp(perms: readonly Permission[] = []): Setup {
   return { api, database };
 }
 
-/** Asks as `user`, with the right password unless there is one behind a colon. */
+/** Sends a request as `user`, with the correct password unless one follows a colon. */
 async function ask(
   { api }: Setup,
   [method, path]: readonly [method: string, path: string],
@@ -61,7 +61,7 @@ async function ask(
   return response;
 }
 
-/** The wire contract, and what Dust adds. */
+/** The permissions of rqlite's endpoints, and of those that Dust adds. */
 const MATRIX: readonly (readonly [method: string, path: string, ...needed: Permission[]])[] = [
   ["POST", "/db/execute", "execute"],
   ["POST", "/db/execute?queue", "execute"],
@@ -91,7 +91,7 @@ const MATRIX: readonly (readonly [method: string, path: string, ...needed: Permi
   ["GET", "/console/", "ui"],
 ];
 
-Deno.test("who may use which endpoint: all permissions by all endpoints (X2)", async () => {
+Deno.test("every endpoint requires exactly its permissions (X2)", async () => {
   const setup = setUp();
   for (const [method, path, ...needed] of MATRIX) {
     for (const user of [...PERMISSIONS, "both"]) {
@@ -107,7 +107,7 @@ Deno.test("who may use which endpoint: all permissions by all endpoints (X2)", a
   }
 });
 
-Deno.test("everybody may do what * may, with wrong credentials too", async () => {
+Deno.test("the permissions of * apply to everyone, even with wrong credentials", async () => {
   const setup = setUp(["status", "query"]);
   for (const user of [undefined, "all:wrong", "nobody"]) {
     strictEqual((await ask(setup, ["GET", "/status"], user)).status, 200);
@@ -117,7 +117,7 @@ Deno.test("everybody may do what * may, with wrong credentials too", async () =>
   strictEqual((await ask(setup, ["POST", "/db/request"], "execute")).status, 200);
 });
 
-Deno.test("the name of a write belongs to its user, also where everybody may write (rule X2)", async () => {
+Deno.test("an idempotency key requires its user's credentials, even if everyone may write (X2)", async () => {
   const setup = setUp(["execute"]);
   const keyed = { "idempotency-key": "k1" };
   for (const [user, status] of [[undefined, 200], ["all", 200], ["all:wrong", 401]] as const) {
@@ -126,7 +126,7 @@ Deno.test("the name of a write belongs to its user, also where everybody may wri
   }
 });
 
-Deno.test("permission comes after the query string and the route, and before method and body", async () => {
+Deno.test("permissions are checked after the query string and route, and before the method and body", async () => {
   const setup = setUp();
   strictEqual((await ask(setup, ["GET", "/db/execute?timeout=x"])).status, 400);
   strictEqual((await ask(setup, ["GET", "/xxx"])).status, 404);
@@ -145,7 +145,7 @@ Deno.test("permission comes after the query string and the route, and before met
   deepStrictEqual(setup.database.calls, []);
 });
 
-Deno.test("an answer says that there are users, and a refusal nothing else", async () => {
+Deno.test("responses advertise authentication, and a 401 reveals nothing else", async () => {
   const setup = setUp();
   for (const [user, status] of [["all", 200], [undefined, 401]] as const) {
     const response = await ask(setup, ["POST", "/db/execute"], user);
@@ -163,7 +163,7 @@ Deno.test("an answer says that there are users, and a refusal nothing else", asy
   match(variables, /"auth_fail":1\b.*"auth_ok":3\b|"auth_ok":3\b.*"auth_fail":1\b/);
 });
 
-Deno.test("the client's credentials go along with what the leader may have to do", async () => {
+Deno.test("the client's credentials are passed with every request that may be forwarded to the leader", async () => {
   const setup = setUp();
   const credentials = formatAuthorization("all:secret");
   const asked = [

@@ -1,10 +1,11 @@
 /**
- * Queued writes: requests that are answered before they are written, put together into few log
- * entries. Memory only: what was queued and not waited for is lost when the process ends.
+ * Queued writes: requests that are acknowledged before they are written, and batched into few log
+ * entries. The queue is in memory only, so a write that the client did not wait for is lost if the
+ * process exits.
  *
- * Invariants: sequence numbers grow by one per request, and batches run one at a time in their order.
- * Every request accepted ends: written, or refused QUEUE_ATTEMPTS_MAX times, or in an unknown state,
- * after which trying again could write it twice.
+ * Invariants: sequence numbers increase by one per request, and batches run one at a time, in
+ * order. Every accepted request settles: it is written, or rejected QUEUE_ATTEMPTS_MAX times, or
+ * its outcome is unknown, in which case a retry could write it twice.
  */
 import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
@@ -25,13 +26,13 @@ import {
 } from "./limits.ts";
 import { formatDuration } from "../base/duration.ts";
 
-/** How the queue gathers requests; rqlited's `-write-queue-*` flags. */
+/** How the queue batches requests; rqlited's `-write-queue-*` flags. */
 export interface WriteQueueSettings {
-  /** Requests that may wait in the queue, and again as many for a place in it; then 503. */
+  /** Requests that the queue holds. As many again may wait for a slot; further ones get 503. */
   readonly capacity: number;
   /** Requests in one log entry. */
   readonly batchSize: number;
-  /** How long the first request of a batch waits for others. Milliseconds; 0 for until the batch is full. */
+  /** How long a batch's first request waits for more. Milliseconds; 0 waits for a full batch. */
   readonly timeoutMs: number;
   /** Whether a batch is one transaction. */
   readonly transaction: boolean;
@@ -40,22 +41,25 @@ export interface WriteQueueSettings {
 /** A request in the queue. */
 export interface QueuedWrite {
   readonly sequenceNumber: bigint;
-  /** When it got its place, on the monotonic clock. Milliseconds. */
+  /** When it entered the queue, on the monotonic clock. Milliseconds. */
   readonly addedMs: number;
-  /** The statements between the brackets of their array; empty for a mere marker. */
+  /** The JSON array of statements without its brackets; empty for a flush request. */
   readonly statements: string;
   readonly statementCount: number;
-  /** Statements that have a result: the others are empty. */
+  /** The number of non-empty statements, each of which produces a result. */
   readonly resultCount: number;
-  /** Whether it has to be an entry of its own. */
+  /** Whether it needs its own log entry. */
   readonly isAlone: boolean;
-  /** The client's `Authorization`. Requests share a log entry only if theirs is the same: the leader checks it once. */
+  /**
+   * The client's `Authorization`. Only requests with the same value share a log entry, because the
+   * leader checks credentials once per entry.
+   */
   readonly credentials: string | undefined;
-  /** Settles with the batch. Its rejection is handled whether or not somebody waits. */
+  /** Settles with the batch. A rejection is handled even if no client waits for it. */
   readonly done: PromiseWithResolvers<void>;
 }
 
-/** The failures after which nothing has happened, so that trying again is safe. */
+/** Error codes that guarantee nothing was written, so a retry is safe. */
 const SAFE_TO_RETRY: ReadonlySet<string> = new Set([
   "not_leader",
   "not_ready",
@@ -65,22 +69,22 @@ const SAFE_TO_RETRY: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Statements that need a log entry of their own. A transaction that a client leaves open is rolled back at the end of
- * the entry, which must not hold writes of others; VACUUM works only alone.
+ * Statements that need their own log entry. A transaction left open is rolled back at the end of
+ * the entry, so the entry must not contain other clients' writes. VACUUM only works alone.
  */
 const STANDS_ALONE = /\b(?:begin|savepoint|vacuum)\b/i;
 
-/** What is known of a marker. */
+/** The statement summary of a flush request. */
 const NO_STATEMENTS: Pick<QueuedWrite, "statementCount" | "resultCount" | "isAlone"> = {
   statementCount: 0,
   resultCount: 0,
   isAlone: false,
 };
 
-/** The answer of a voided entry (rule A4) has at most so many characters. */
+/** Maximum length of the results of an entry that was aborted as a runaway write (A4). */
 const VOIDED_LENGTH_MAX = 1024;
 
-/** The queue of one node. */
+/** A node's write queue. */
 export class WriteQueue {
   readonly #database: DatabasePort;
   readonly #clock: Clock;
@@ -88,11 +92,11 @@ export class WriteQueue {
   readonly #counters: Counters;
   readonly #crash: (error: unknown) => void;
   #queue: QueuedWrite[] = [];
-  /** Characters of their statements, and of those that have a place reserved. */
+  /** Total length of the queued statements, including requests with a reserved slot. */
   #characters = 0;
-  /** Requests that wait for a place, oldest first, and the characters of each. */
+  /** Requests waiting for a slot, oldest first, with the length of each. */
   readonly #blocked = new Map<() => void, number>();
-  /** Places that were given to blocked requests which have not taken them yet. */
+  /** Slots granted to blocked requests that have not filled them yet. */
   #reserved = 0;
   #nextSequenceNumber: bigint;
   #lastWritten = 0n;
@@ -104,7 +108,7 @@ export class WriteQueue {
     readonly clock: Clock;
     readonly settings: WriteQueueSettings;
     readonly counters: Counters;
-    /** Takes what is no OperatingError. */
+    /** Called with any exception that is not an OperatingError. */
     readonly crash: (error: unknown) => void;
   }) {
     this.#database = options.database;
@@ -115,7 +119,7 @@ export class WriteQueue {
     this.#nextSequenceNumber = BigInt(this.#clock.wallMs()) * 1_000_000n;
   }
 
-  /** What /status shows of it. */
+  /** The queue's section of /status. */
   facts(): FactTree {
     return {
       batch_size: this.#settings.batchSize,
@@ -126,10 +130,10 @@ export class WriteQueue {
   }
 
   /**
-   * Accepts a request, once there is a place. With `wait`, `[]` and `null` are markers: nothing to
-   * write, but `written` says when all before them is.
-   * @throws {OperatingError} `bad_request` and others for a body that could not be written;
-   *   `too_large`; `overloaded` when no place comes free within `timeoutMs`, or too many wait for one.
+   * Enqueues a request, waiting for a free slot if necessary. With `wait`, a body of `[]` or `null`
+   * is a flush request: it writes nothing, but `written` reports when all earlier requests are done.
+   * @throws {OperatingError} `bad_request` and others for an invalid body; `too_large`;
+   *   `overloaded` if no slot frees up within `timeoutMs`, or too many requests are waiting for one.
    */
   async submit(request: {
     readonly text: BodyText;
@@ -153,7 +157,7 @@ export class WriteQueue {
       this.#reserved--;
     } else this.#characters += characters;
     const done = Promise.withResolvers<void>();
-    // A failure that nobody waits for must not count as an unhandled rejection.
+    // A failure that no client waits for must not become an unhandled rejection.
     runInBackground(done.promise, () => this.#counters.add("queued_executions_failed"));
     const queued = {
       sequenceNumber: ++this.#nextSequenceNumber,
@@ -173,7 +177,10 @@ export class WriteQueue {
       this.#characters >= QUEUE_BYTES_MAX;
   }
 
-  /** Before anything is done about the request. @throws {OperatingError} `overloaded` when too much waits for a place already. */
+  /**
+   * Called before the request is parsed, to shed load cheaply.
+   * @throws {OperatingError} `overloaded` if too much is already waiting for a slot.
+   */
   #assertMayWait(): void {
     const characters = this.#blocked.values().reduce((sum, each) => sum + each, 0);
     const isFull = this.#blocked.size >= this.#settings.capacity || characters >= QUEUE_BYTES_MAX;
@@ -181,11 +188,11 @@ export class WriteQueue {
   }
 
   #overloaded(): OperatingError {
-    const message = `Cannot queue request: ${this.#queue.length} are waiting`;
+    const message = `Write queue is full: ${this.#queue.length} requests are waiting`;
     return new OperatingError("overloaded", message);
   }
 
-  /** Resolves with a place reserved. @throws {OperatingError} `overloaded` */
+  /** Resolves once a slot is reserved. @throws {OperatingError} `overloaded` */
   async #waitForPlace(
     { characters, timeoutMs }: { readonly characters: number; readonly timeoutMs: number },
   ): Promise<void> {
@@ -209,7 +216,11 @@ export class WriteQueue {
     }
   }
 
-  /** Waits for a request. @returns false when `timeoutMs` passes before. @throws what its batch threw. */
+  /**
+   * Waits until a request is written.
+   * @returns false if `timeoutMs` elapses first.
+   * @throws the error that its batch failed with.
+   */
   async written(queued: QueuedWrite, options: { readonly timeoutMs: number }): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<"late">();
     const timer = this.#clock.startTimer(options.timeoutMs, () => resolve("late"));
@@ -238,7 +249,7 @@ export class WriteQueue {
   }
 
   #start(): void {
-    assert(!this.#running, "WriteQueue: a batch is running already");
+    assert(!this.#running, "WriteQueue: a batch is already running");
     this.#running = true;
     runInBackground(this.#run(this.#takeBatch()), this.#crash);
   }
@@ -288,8 +299,9 @@ export class WriteQueue {
   }
 
   /**
-   * @returns the failure that ended the last attempt, or undefined when all is written. `voided`: nothing of several
-   *   requests is written, because one has a statement without end (rule A4), and it is not known which.
+   * @returns undefined on success, or the error of the last attempt, or `aborted` if a batch of
+   *   several requests was aborted as a runaway write (A4): nothing was written, and it is unknown
+   *   which request caused it.
    */
   async #write(batch: readonly QueuedWrite[]): Promise<OperatingError | "voided" | undefined> {
     const statements = batch.map((queued) => queued.statements).filter((text) => text !== "");
@@ -317,7 +329,11 @@ export class WriteQueue {
   }
 }
 
-/** Checks a request. The parsed statements take many times its size, so none outlives this. @throws {OperatingError} */
+/**
+ * Validates a request and summarizes its statements. The parsed statements are not retained,
+ * because they take many times the size of the text.
+ * @throws {OperatingError}
+ */
 function factsOf(text: string): typeof NO_STATEMENTS {
   const parsed = parseStatements({ kind: "json", text });
   return {
@@ -327,7 +343,7 @@ function factsOf(text: string): typeof NO_STATEMENTS {
   };
 }
 
-/** Whether the entry was voided: then there is a single error instead of a result for each statement. */
+/** Whether the entry was aborted, which yields a single error instead of a result per statement. */
 function isVoided(batch: readonly QueuedWrite[], { results }: Answer): boolean {
   const resultCount = batch.reduce((count, queued) => count + queued.resultCount, 0);
   if (resultCount < 2 || typeof results !== "string") return false;

@@ -48,7 +48,7 @@ function batches(database: FakeDatabase): string[] {
 const now = { wait: false, timeoutMs: 30_000 };
 const WAITING = { wait: true, timeoutMs: 30_000 };
 
-Deno.test("WriteQueue.submit() numbers from the time in nanoseconds, one by one", async () => {
+Deno.test("WriteQueue.submit() assigns consecutive sequence numbers, starting from the time in nanoseconds", async () => {
   const { queue } = setUp();
   const first = await queue.submit({ text: '["a"]', ...now });
   const second = await queue.submit({ text: '["a"]', ...now });
@@ -58,7 +58,7 @@ Deno.test("WriteQueue.submit() numbers from the time in nanoseconds, one by one"
   );
 });
 
-Deno.test("WriteQueue writes a batch when it is full, else after the delay", async () => {
+Deno.test("WriteQueue writes a batch when it is full, or else after the delay", async () => {
   const { queue, database, clock, counters } = setUp();
   await queue.submit({ text: ' [ "a", ["b",1] ] ', ...now });
   await queue.submit({ text: '["c"]', ...now });
@@ -96,7 +96,7 @@ Deno.test("WriteQueue runs one batch at a time, in order", async () => {
   deepStrictEqual(batches(database), ['["a"]', '["b"]']);
 });
 
-Deno.test("WriteQueue writes alone what may leave a transaction open, and what only works alone", async () => {
+Deno.test("WriteQueue gives a request its own entry if it may leave a transaction open or only works alone", async () => {
   for (const alone of ['["BEGIN","b"]', '["b; \\u0073avepoint c"]', '["VACUUM"]']) {
     const { queue, database, clock } = setUp({ batchSize: 4 });
     for (const text of ['["a"]', alone, '["c"]']) await queue.submit({ text, ...now });
@@ -109,7 +109,7 @@ Deno.test("WriteQueue writes alone what may leave a transaction open, and what o
   }
 });
 
-Deno.test("WriteQueue writes each request alone when all were voided for one of them (A4)", async () => {
+Deno.test("WriteQueue retries each request separately when their batch is aborted (A4)", async () => {
   const { queue, database } = setUp();
   const voided = { results: '[{"error":"statement was ended"}]', raftIndex: 1 };
   const written = { results: "[{}]", raftIndex: 2 };
@@ -118,14 +118,14 @@ Deno.test("WriteQueue writes each request alone when all were voided for one of 
   const queued = await Promise.all(texts.map((text) => queue.submit({ text, ...WAITING })));
   for (const each of queued) ok(await queue.written(each, WAITING));
   deepStrictEqual(batches(database), ['["a","endless","b"]', ...texts]);
-  // Not what has failed by itself, which was no reason for the others to fail.
+  // No retry after ordinary statement errors, which do not affect the other requests.
   database.answer = { results: '[{"error":"x"},{"error":"x"},{}]', raftIndex: 3 };
   for (const text of texts) await queue.submit({ text, ...now });
   await settle();
   strictEqual(database.calls.length, 5);
 });
 
-Deno.test("WriteQueue hands on its setting for transactions, and that its clients have an answer", async () => {
+Deno.test("WriteQueue passes on its transaction setting, and marks writes as already acknowledged", async () => {
   const { queue, database, clock } = setUp({ transaction: true });
   await queue.submit({ text: '["a"]', ...now });
   clock.advance(50);
@@ -139,7 +139,7 @@ Deno.test("WriteQueue hands on its setting for transactions, and that its client
   });
 });
 
-Deno.test("WriteQueue.submit() refuses what could never be written", async () => {
+Deno.test("WriteQueue.submit() rejects requests that could never be written", async () => {
   const { queue } = setUp();
   const refused = (text: string, options: typeof now, expected: RegExp): Promise<void> =>
     rejects(queue.submit({ text, ...options }), expected, text);
@@ -154,7 +154,7 @@ Deno.test("WriteQueue.submit() refuses what could never be written", async () =>
 const isOverloaded = (error: unknown): boolean =>
   error instanceof OperatingError && error.code === "overloaded";
 
-Deno.test("WriteQueue.submit() waits for a place, and numbers in the order of places", async () => {
+Deno.test("WriteQueue.submit() waits for a slot, and numbers requests in the order they get one", async () => {
   const { queue, database } = setUp({ capacity: 2, batchSize: 2 });
   const first = Promise.withResolvers<{ results: string; raftIndex: number }>();
   database.answer = () => first.promise;
@@ -171,7 +171,7 @@ Deno.test("WriteQueue.submit() waits for a place, and numbers in the order of pl
   deepStrictEqual(batches(database), ['["a","b"]', '["c","d"]', '["e","f"]']);
 });
 
-Deno.test("WriteQueue.submit() waits for a place when the queue holds much, however few they are", async () => {
+Deno.test("WriteQueue.submit() waits for a slot when the queue's byte limit is reached, even by few requests", async () => {
   const { queue, database } = setUp({ capacity: 1000, batchSize: 1000, timeoutMs: 0 });
   const first = Promise.withResolvers<{ results: string; raftIndex: number }>();
   database.answer = () => first.promise;
@@ -182,7 +182,7 @@ Deno.test("WriteQueue.submit() waits for a place when the queue holds much, howe
     accepted++;
   });
   await settle();
-  // A batch of them is being written, and one went in when there was a little room.
+  // One batch is being written, and one more request entered while a little space was left.
   const batch = QUEUE_BATCH_BYTES_MAX / QUEUED_REQUEST_BYTES_MAX;
   strictEqual(accepted, batch + QUEUE_BYTES_MAX / QUEUED_REQUEST_BYTES_MAX + 1);
   first.resolve({ results: "[]", raftIndex: 1 });
@@ -191,7 +191,7 @@ Deno.test("WriteQueue.submit() waits for a place when the queue holds much, howe
   strictEqual(database.calls.length, Math.floor(100 / batch));
 });
 
-Deno.test("WriteQueue.submit() refuses a request while as much as the queue holds waits for a place in it", async () => {
+Deno.test("WriteQueue.submit() rejects a request when a full queue's worth is already waiting for a slot", async () => {
   const { queue, database } = setUp({ capacity: 1000, batchSize: 1000, timeoutMs: 0 });
   const first = Promise.withResolvers<{ results: string; raftIndex: number }>();
   database.answer = () => first.promise;
@@ -206,7 +206,7 @@ Deno.test("WriteQueue.submit() refuses a request while as much as the queue hold
   ok(taken >= count && taken <= count + 2 * batch, `${taken} were taken`);
 });
 
-Deno.test("WriteQueue.submit() gives up waiting for a place after its timeout", async () => {
+Deno.test("WriteQueue.submit() stops waiting for a slot after its timeout", async () => {
   const { queue, database, clock } = setUp({ capacity: 1, batchSize: 100, timeoutMs: 5000 });
   await queue.submit({ text: '["a"]', ...now });
   const late = rejects(queue.submit({ text: '["b"]', wait: false, timeoutMs: 1000 }), isOverloaded);
@@ -221,7 +221,7 @@ Deno.test("WriteQueue.submit() gives up waiting for a place after its timeout", 
   deepStrictEqual(batches(database), ['["a"]', '["c"]']);
 });
 
-Deno.test("WriteQueue.written() says when all before a marker is written", async () => {
+Deno.test("WriteQueue.written() resolves for a flush request when all earlier requests are written", async () => {
   for (const marker of ["[]", "null", " [ ] "]) {
     const { queue, database, clock } = setUp();
     await queue.submit({ text: '["a"]', ...now });
@@ -239,7 +239,7 @@ Deno.test("WriteQueue.written() says when all before a marker is written", async
   deepStrictEqual(batches(database), []);
 });
 
-Deno.test("WriteQueue.written() gives up after its timeout, and the write goes on", async () => {
+Deno.test("WriteQueue.written() times out without canceling the write", async () => {
   const { queue, database, clock } = setUp({ timeoutMs: 5000 });
   const queued = await queue.submit({ text: '["a"]', ...WAITING });
   const outcome = queue.written(queued, { timeoutMs: 1000 });
@@ -250,7 +250,7 @@ Deno.test("WriteQueue.written() gives up after its timeout, and the write goes o
   deepStrictEqual(batches(database), ['["a"]']);
 });
 
-Deno.test("WriteQueue tries again while nothing has happened", async () => {
+Deno.test("WriteQueue retries after errors that guarantee nothing was written", async () => {
   const { queue, database, clock } = setUp({ batchSize: 1 });
   database.answer = new OperatingError("not_leader", "leader not found");
   const outcome = queue.written(await queue.submit({ text: '["a"]', ...WAITING }), {
@@ -266,7 +266,7 @@ Deno.test("WriteQueue tries again while nothing has happened", async () => {
   strictEqual(database.calls.length, 3);
 });
 
-Deno.test("WriteQueue ends a batch that keeps being refused", async () => {
+Deno.test("WriteQueue fails a batch that is rejected repeatedly", async () => {
   const { queue, database, clock, counters } = setUp({ batchSize: 1 });
   database.answer = new OperatingError("disk_full", "no room");
   const queued = await queue.submit({ text: '["a"]', ...WAITING });
@@ -280,7 +280,7 @@ Deno.test("WriteQueue ends a batch that keeps being refused", async () => {
   strictEqual(counters.facts()["queued_executions_failed"], 1);
 });
 
-Deno.test("WriteQueue does not repeat what may have happened, and goes on behind it", async () => {
+Deno.test("WriteQueue does not retry a write with an unknown outcome, and continues with the next batch", async () => {
   const { queue, database } = setUp({ batchSize: 1 });
   database.answer = new OperatingError("outcome_unknown", "leadership lost");
   const queued = await queue.submit({ text: '["a"]', ...WAITING });
@@ -290,7 +290,7 @@ Deno.test("WriteQueue does not repeat what may have happened, and goes on behind
   deepStrictEqual(batches(database), ['["a"]', '["b"]']);
 });
 
-Deno.test("WriteQueue passes a bug on to the crash handler", async () => {
+Deno.test("WriteQueue passes an unexpected exception to the crash handler", async () => {
   const { queue, database, crashes } = setUp({ batchSize: 1 });
   database.answer = new Error("bug");
   await queue.submit({ text: '["a"]', ...now });
@@ -298,7 +298,7 @@ Deno.test("WriteQueue passes a bug on to the crash handler", async () => {
   deepStrictEqual(crashes, [database.answer]);
 });
 
-Deno.test("WriteQueue puts into one entry only what comes with the same credentials: the leader judges them", async () => {
+Deno.test("WriteQueue batches only requests with the same credentials, because the leader checks them per entry", async () => {
   const { queue, database, clock } = setUp({ batchSize: 4 });
   for (const [text, credentials] of [["a", "x"], ["b", "x"], ["c", undefined], ["d", "x"]]) {
     await queue.submit({ text: `["${text}"]`, ...now, credentials });

@@ -1,13 +1,13 @@
 /**
- * The console's page: runs what is typed, shows results, tables and who leads. All that it shows is put in as text,
- * never as HTML. It uses the API that every client has, with the browser's own credentials.
+ * The console page: runs SQL and shows results, tables and the leader. All content is inserted as
+ * text, never as HTML. It calls the public HTTP API with the browser's credentials.
  */
 import { parseExactly, quoteName, showValue, splitStatements } from "./sql_text.js";
 
-/** More rows make a page slow. */
+/** More rows would make the page slow. */
 const ROWS_SHOWN_MAX = 1_000;
-/** An answer beyond this many bytes is given up. */
-const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
+/** A larger response is canceled. */
+const RESPONSE_BYTES_MAX = 64 * 1024 * 1024;
 const HISTORY_MAX = 20;
 const CLUSTER_REFRESH_MS = 5_000;
 
@@ -20,7 +20,7 @@ const element = (id) => document.getElementById(id);
 
 let running;
 
-/** A new element with `text` in it. */
+/** Creates an element that contains `text` and `children`. */
 function make(tag, { text = "", className = "" } = {}, children = []) {
   const made = document.createElement(tag);
   made.textContent = text;
@@ -45,14 +45,14 @@ async function readText(response) {
     if (done) return await new Blob(pieces).text();
     pieces.push(value);
     sizeBytes += value.length;
-    if (sizeBytes > ANSWER_BYTES_MAX) {
+    if (sizeBytes > RESPONSE_BYTES_MAX) {
       await reader.cancel();
-      throw new Error("The answer is too large for this page: add a LIMIT, or use dust shell.");
+      throw new Error("The response is too large for this page: add a LIMIT, or use dust shell.");
     }
   }
 }
 
-/** Sends statements. @throws {Error} with what to tell when they got no results. */
+/** Sends statements. @throws {Error} with a message for the user, if the request failed. */
 async function send(path, statements, signal) {
   const response = await fetch(path, {
     method: "POST",
@@ -62,9 +62,9 @@ async function send(path, statements, signal) {
   });
   const text = await readText(response);
   if (!response.ok) throw new Error(text.trim() || `${response.status} ${response.statusText}`);
-  const answer = parseExactly(text);
-  if (answer.error !== undefined) throw new Error(answer.error);
-  return answer;
+  const body = parseExactly(text);
+  if (body.error !== undefined) throw new Error(body.error);
+  return body;
 }
 
 function makeTable({ columns, types, values }) {
@@ -94,7 +94,7 @@ function describe(sql, result) {
     const shown = values.length > ROWS_SHOWN_MAX ? `, the first ${ROWS_SHOWN_MAX} shown` : "";
     return `${values.length} ${values.length === 1 ? "row" : "rows"}${shown}`;
   }
-  // Behind others the answer has the numbers of the last change.
+  // For other statements, the result still carries the counts of the previous change.
   if (affected === undefined || !CHANGE.test(sql)) return "Done";
   const rows = `${affected} ${affected === 1 ? "row" : "rows"} changed`;
   return rowid === undefined ? rows : `${rows}, last rowid ${rowid}`;
@@ -143,7 +143,7 @@ async function run() {
     );
   } catch (error) {
     const message = error.name === "AbortError"
-      ? "Canceled. A write that was under way may have happened."
+      ? "Canceled. A write in flight may still have been applied."
       : error.message;
     element("results").replaceChildren(makeResult(sql, { error: message }));
   } finally {
@@ -172,7 +172,7 @@ async function showTables() {
   }
 }
 
-/** Who the members are, who leads, and who does not answer. */
+/** Shows the number of nodes, the leader, and any unreachable nodes. */
 async function showCluster() {
   const status = element("cluster");
   try {
@@ -181,13 +181,13 @@ async function showCluster() {
     if (!response.ok) throw new Error(text.trim() || response.statusText);
     const { nodes } = parseExactly(text);
     const leader = nodes.find((node) => node.leader);
-    const away = nodes.filter((node) => !node.reachable).map(({ id }) => id);
+    const unreachable = nodes.filter((node) => !node.reachable).map(({ id }) => id);
     const count = nodes.length === 1 ? "One node" : `${nodes.length} nodes`;
     status.textContent = `${count}, ${leader === undefined ? "no leader" : `${leader.id} leads`}` +
-      (away.length > 0 ? `, no answer from ${away.join(", ")}` : "");
-    status.className = leader === undefined || away.length > 0 ? "error" : "";
+      (unreachable.length > 0 ? `, unreachable: ${unreachable.join(", ")}` : "");
+    status.className = leader === undefined || unreachable.length > 0 ? "error" : "";
   } catch (error) {
-    status.textContent = `No answer from this node: ${error.message}`;
+    status.textContent = `Cannot get the cluster status: ${error.message}`;
     status.className = "error";
   }
 }

@@ -1,21 +1,21 @@
 /**
- * What the console knows of SQL and of answers, without a page: it runs in any JavaScript engine.
+ * The console's helpers for SQL and results. They use no DOM, so they run in any JavaScript engine.
  */
 
-/** A string, a quoted name, a comment, a semicolon, a word, space, or one character of anything else. */
+/** A string, quoted name, comment, semicolon, word, whitespace, or any other single character. */
 const TOKEN =
   /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|--[^\n]*|\/\*.*?(?:\*\/|$)|;|[\w$\u0080-\uffff]+|\s+|./gs;
 const IGNORED = /^(?:\s|--|\/\*)/;
 const TRIGGER = /^(?:EXPLAIN (?:QUERY PLAN )?)?CREATE (?:TEMP |TEMPORARY )?TRIGGER /;
-/** So many tell whether a statement makes a trigger. */
+/** The number of leading tokens needed to recognize CREATE TRIGGER. */
 const FIRST_TOKENS = 7;
 
-/** Bytes of a blob that are shown. */
+/** Longer blobs are truncated for display. */
 const BLOB_BYTES_SHOWN = 32;
 
 /**
- * The statements of a text, without what divides them: each gets a result of its own. The semicolons within a trigger
- * divide nothing; it ends with `; END;`.
+ * Splits SQL into statements, without the separators, so that each gets its own result. Semicolons
+ * inside a trigger do not split it; a trigger ends with `; END;`.
  * @param {string} text
  * @returns {string[]}
  */
@@ -46,20 +46,20 @@ export function splitStatements(text) {
 }
 
 /**
- * JSON in which numbers that JavaScript would round stay as they were written, as text.
+ * Parses JSON, keeping numbers that JavaScript could round as their source text.
  * @param {string} json
  */
 export function parseExactly(json) {
   return JSON.parse(json, (_key, value, context) => {
     const isExact = typeof value !== "number" || Number.isSafeInteger(value);
-    // Older browsers do not say what was written.
+    // Older browsers do not provide the source text.
     return isExact ? value : context?.source ?? value;
   });
 }
 
 /**
- * A value of a row as people read it, and what it is.
- * @param {unknown} value Blobs are lists of bytes.
+ * Formats a column value for display, and classifies it.
+ * @param {unknown} value Blobs are arrays of bytes.
  * @returns {{ text: string, kind: "null" | "blob" | "number" | "text" }}
  */
 export function showValue(value, type) {
@@ -76,7 +76,7 @@ function showBlob(bytes) {
 }
 
 /**
- * A name as SQL takes it, whatever is in it.
+ * Quotes any name as an SQL identifier.
  * @param {string} name
  */
 export function quoteName(name) {

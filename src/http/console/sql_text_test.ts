@@ -1,7 +1,7 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { parseExactly, quoteName, showValue, splitStatements } from "./sql_text.js";
 
-Deno.test("splitStatements() divides at semicolons, but not within strings, names, comments and triggers", () => {
+Deno.test("splitStatements() splits at semicolons, except inside strings, names, comments and triggers", () => {
   const trigger =
     "CREATE TEMP TRIGGER t AFTER INSERT ON a BEGIN SELECT CASE 1 WHEN 1 THEN 2 END; " +
     "DELETE FROM a; END";
@@ -25,12 +25,12 @@ Deno.test("splitStatements() divides at semicolons, but not within strings, name
   for (const [text, statements] of cases) deepStrictEqual(splitStatements(text), statements, text);
 });
 
-Deno.test("splitStatements() takes large texts", () => {
+Deno.test("splitStatements() handles large texts", () => {
   const large = `'${"a;''".repeat(1_000_000)}'`;
   deepStrictEqual(splitStatements(`SELECT ${large}; SELECT 2`), [`SELECT ${large}`, "SELECT 2"]);
 });
 
-Deno.test("parseExactly() keeps numbers that JavaScript would round as they were written", () => {
+Deno.test("parseExactly() keeps the source text of numbers that JavaScript would round", () => {
   deepStrictEqual(parseExactly('[1,-9223372036854775808,9.0e+999,0.1,"2",null,true]'), [
     1,
     "-9223372036854775808",
@@ -42,7 +42,7 @@ Deno.test("parseExactly() keeps numbers that JavaScript would round as they were
   ]);
 });
 
-Deno.test("showValue() tells NULL, blobs and numbers from text", () => {
+Deno.test("showValue() distinguishes NULL, blobs and numbers from text", () => {
   deepStrictEqual(showValue(null, "text"), { text: "NULL", kind: "null" });
   deepStrictEqual(showValue("NULL", "text"), { text: "NULL", kind: "text" });
   deepStrictEqual(showValue("9223372036854775807", "integer").kind, "number");
@@ -51,6 +51,6 @@ Deno.test("showValue() tells NULL, blobs and numbers from text", () => {
   strictEqual(long, `x'${"01".repeat(32)}…' (1000 bytes)`);
 });
 
-Deno.test("quoteName() takes any name", () => {
+Deno.test("quoteName() quotes any name", () => {
   strictEqual(quoteName('a "b"; c'), '"a ""b""; c"');
 });

@@ -1,6 +1,6 @@
 /**
- * The endpoints around the database: /status, /nodes, /leader, /readyz, /snapshot, /debug/vars,
- * /metrics, /licenses.
+ * Status and administration endpoints: /status, /nodes, /leader, /readyz, /snapshot, /reap,
+ * /debug/vars, /metrics, /licenses.
  */
 import { formatDuration } from "../../base/duration.ts";
 import { unreachable } from "../../base/assert.ts";
@@ -30,7 +30,7 @@ export class AdminEndpoints {
     readonly responses: Responses;
     readonly counters: Counters;
     readonly queue: WriteQueue;
-    /** What /status shows under `http`, without the queue. */
+    /** The `http` section of /status, except for the queue. */
     readonly httpFacts: { readonly [key: string]: FactTree };
     /** What /debug/vars shows under `cmdline`. */
     readonly commandLine: readonly string[];
@@ -102,13 +102,13 @@ export class AdminEndpoints {
     return this.#responses.empty({ status: outcome === "taken" ? 200 : 204 });
   }
 
-  /** POST /reap would delete old snapshots; Dust keeps none. */
+  /** POST /reap. In rqlite it deletes old snapshots; Dust keeps none. */
   reap(): Response {
     this.#counters.add("user_reaps");
     return this.#responses.json('{"snapshots_reaped":0,"wals_checkpointed":0}\n');
   }
 
-  /** /debug/vars: one line for each name. */
+  /** /debug/vars, with one line per variable. */
   variables(exchange: Exchange): Response {
     const variables: [string, FactTree][] = [
       ["cmdline", this.#commandLine],
@@ -136,7 +136,7 @@ export class AdminEndpoints {
   }
 }
 
-/** The part of the tree at the path `keys`: `{}` if there is none. A value that is no object ends the path early. */
+/** Returns the subtree at the path `keys`, or `{}` if missing. Stops early at a non-object value. */
 function select(tree: FactTree, keys: readonly string[]): FactTree {
   let value = tree;
   for (const key of keys) {
@@ -148,7 +148,7 @@ function select(tree: FactTree, keys: readonly string[]): FactTree {
   return value;
 }
 
-/** One node as JSON, its members in rqlite's order. */
+/** Encodes one node as JSON, with members in rqlite's order. */
 function nodeJson(node: NodeFacts): string {
   const { contact } = node;
   const members: (readonly [name: string, json: string])[] = [];
@@ -172,7 +172,7 @@ function nodeJson(node: NodeFacts): string {
   return `{${members.map(([name, json]) => `"${name}":${json}`).join()}}`;
 }
 
-/** rqlite's lines. All begin with `[+]`, also those of failures. */
+/** Formats the /readyz body as rqlite does: every line starts with `[+]`, even for a failure. */
 function readinessText(readiness: Readiness, options: { readonly sync: boolean }): string {
   const upToStore = "[+]node ok\n[+]leader ok\n[+]store ok\n";
   const synced = options.sync ? "[+]sync ok\n" : "";

@@ -77,7 +77,7 @@ const LEADER_JSON = '{"id":"10","api_addr":"http://localhost:4001","addr":"local
 const GONE_JSON = '{"id":"2","addr":"localhost:5002","version":"","voter":false,' +
   '"reachable":false,"leader":false,"error":"timeout waiting for node to respond"}';
 
-Deno.test("GET /status shows the sections and the API's own, sorted", async () => {
+Deno.test("GET /status shows the node's sections and the API's, sorted", async () => {
   const setup = setUp();
   setup.database.sections = { store: { raft: { term: 2, state: "Leader" }, addr: "x" }, build: {} };
   const { status, type, text } = await call(setup, "/status");
@@ -94,13 +94,13 @@ Deno.test("GET /status shows the sections and the API's own, sorted", async () =
   );
 });
 
-Deno.test("GET /status is refused where no file descriptor is left for it, and ends no node", async () => {
+Deno.test("GET /status fails without crashing the node when file descriptors run out", async () => {
   const setup = setUp();
   setup.database.sections = new Error("Too many open files (os error 24)");
   strictEqual((await call(setup, "/status")).status, 503);
 });
 
-Deno.test("GET /status?key= selects a part", async () => {
+Deno.test("GET /status?key= selects a subtree", async () => {
   const setup = setUp();
   setup.database.sections = { store: { raft: { term: 2 }, list: [1, 2] } };
   for (
@@ -118,7 +118,7 @@ Deno.test("GET /status?key= selects a part", async () => {
   for (const key of ["key", "key="]) deepStrictEqual(await call(setup, `/status?${key}`), all);
 });
 
-Deno.test("GET /nodes has two forms, neither reorders the nodes", async () => {
+Deno.test("GET /nodes has two formats, and neither reorders the nodes", async () => {
   const setup = setUp();
   setup.database.members = [LEADER, GONE];
   deepStrictEqual(await call(setup, "/nodes?nonvoters&timeout=2s"), {
@@ -140,7 +140,7 @@ Deno.test("GET /nodes has two forms, neither reorders the nodes", async () => {
   });
 });
 
-Deno.test("GET /leader shows one node, or says that there is none", async () => {
+Deno.test("GET /leader returns one node, or reports that there is no leader", async () => {
   const setup = setUp();
   setup.database.members = [GONE, LEADER];
   deepStrictEqual(await call(setup, "/leader"), {
@@ -159,7 +159,7 @@ Deno.test("GET /leader shows one node, or says that there is none", async () => 
   }
 });
 
-Deno.test("GET /readyz shows how far the checks came", async () => {
+Deno.test("GET /readyz shows which checks passed", async () => {
   const cases: [string, Readiness, number, string][] = [
     ["", { state: "ready" }, 200, "[+]node ok\n[+]leader ok\n[+]store ok\n[+]db ok"],
     [
@@ -197,7 +197,7 @@ Deno.test("GET /readyz shows how far the checks came", async () => {
   }
 });
 
-Deno.test("GET /readyz?noleader asks nobody", async () => {
+Deno.test("GET /readyz?noleader does not consult the node", async () => {
   const setup = setUp();
   setup.database.ready = { state: "no_leader" };
   deepStrictEqual(await call(setup, "/readyz?noleader&sync"), {
@@ -208,7 +208,7 @@ Deno.test("GET /readyz?noleader asks nobody", async () => {
   deepStrictEqual(setup.database.calls, []);
 });
 
-Deno.test("POST /snapshot answers by what was done, and counts", async () => {
+Deno.test("POST /snapshot returns a status by outcome, and is counted", async () => {
   const setup = setUp();
   const post = { method: "POST" };
   deepStrictEqual(await call(setup, "/snapshot?trailing_logs=7", post), {
@@ -229,7 +229,7 @@ Deno.test("POST /snapshot answers by what was done, and counts", async () => {
   strictEqual(JSON.parse(text).http.user_snapshots, 3);
 });
 
-Deno.test("/debug/vars is a line per name, and key selects one", async () => {
+Deno.test("/debug/vars has one line per variable, and key selects one", async () => {
   const setup = setUp();
   const { text } = await call(setup, "/debug/vars", { method: "DELETE" });
   ok(text.startsWith('{\n"cmdline": ["serve","data"],\n"http": {"'));
@@ -246,7 +246,7 @@ Deno.test("/debug/vars is a line per name, and key selects one", async () => {
   strictEqual((await call(setup, "/debug/vars?key=x")).text, "{\n\n}\n");
 });
 
-Deno.test("GET /metrics joins the node's and the API's", async () => {
+Deno.test("GET /metrics combines the node's metrics and the API's", async () => {
   const setup = setUp();
   await call(setup, "/readyz");
   await call(setup, "/db/query?q=SELECT+1");
@@ -257,7 +257,7 @@ Deno.test("GET /metrics joins the node's and the API's", async () => {
   match(text, /^dust_http_request_seconds_count{endpoint="query"} 1$/m);
 });
 
-Deno.test("GET /licenses names ours", async () => {
+Deno.test("GET /licenses includes Dust's license", async () => {
   const { type, text } = await call(setUp(), "/licenses");
   strictEqual(type, TEXT_TYPE);
   match(text, /MIT License/);

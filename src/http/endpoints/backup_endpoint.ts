@@ -1,8 +1,4 @@
-/**
- * GET /db/backup. The answer begins once the backup is complete, so a failure before that has a status of its
- * own. One that breaks off later is shorter than it says: without its length, clients of HTTP/1.0 would take that for all
- * there is, and so would those behind nginx, which by default speaks that to the node.
- */
+/** The /db/backup endpoint. */
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock } from "../../os/clock.ts";
 import { answerStream } from "../response/result_stream.ts";
@@ -16,7 +12,12 @@ import type { Responses } from "../response/responses.ts";
 const FILE_TYPE = "application/octet-stream";
 const SQL_TYPE = "application/sql";
 
-/** See the file's header. */
+/**
+ * GET /db/backup. The response starts only once the backup is complete, so earlier failures get an
+ * error status. It has a Content-Length so that a later failure is detectable. Without one, HTTP/1.0
+ * clients would take a truncated backup for a complete one, and so would clients behind nginx,
+ * which uses HTTP/1.0 upstream by default.
+ */
 export class BackupEndpoint {
   readonly #admin: AdminPort;
   readonly #responses: Responses;
@@ -35,16 +36,17 @@ export class BackupEndpoint {
     this.#stalls = new DelayedCalls({ clock: options.clock, delayMs: BACKUP_STALL_MS_MAX });
   }
 
-  /** @throws {OperatingError} as `adminErrorAnswer` words it. */
+  /** @throws {OperatingError} which `adminErrorAnswer` turns into a response. */
   async handle(exchange: Exchange): Promise<Response> {
     const { backup: request, noLeader: isStale, redirect, timeoutMs } = exchange.options;
     this.#counters.add("backups");
     if (request.vacuum && request.format !== "binary") {
       throw new OperatingError("bad_request", "invalid backup format");
     }
-    // wget asks so for the rest of one that broke off, leaves out as much of the next, and joins what it has of both.
+    // wget resumes a download with a Range header. Given a whole new backup instead, it would skip
+    // the bytes it already has and splice two different backups together.
     if (!/^(bytes=0-|$)/.test(exchange.request.headers.get("range") ?? "")) {
-      throw new OperatingError("bad_request", "Cannot send the rest of a backup: begin anew");
+      throw new OperatingError("bad_request", "Cannot resume a backup: restart the download");
     }
     if (redirect && !isStale) {
       const leaderUrl = await this.#admin.leaderUrlFor("weak", { timeoutMs });

@@ -1,5 +1,5 @@
 /**
- * /db/backup and /db/load on an `HttpApi` whose database is not there: what is handed on, and what is refused.
+ * Tests /db/backup and /db/load against a fake database: what is passed on and what is rejected.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
@@ -60,7 +60,7 @@ const post = (body: Uint8Array<ArrayBuffer>, headers: HeadersInit = {}): Request
   headers: { "content-length": String(body.length), ...headers },
 });
 
-Deno.test("GET /db/backup hands on what it is asked for, and streams what it gets", async () => {
+Deno.test("GET /db/backup passes on its options and streams the backup", async () => {
   const setup = setUp();
   const plain = await expectText(call(setup, "/db/backup?fmt=other"), {
     status: 200,
@@ -68,7 +68,7 @@ Deno.test("GET /db/backup hands on what it is asked for, and streams what it get
   });
   strictEqual(plain.headers.get("Content-Type"), "application/octet-stream");
   strictEqual(plain.headers.get("Dust-Raft-Index"), "7");
-  // By that a client of HTTP/1.0 knows that it has all.
+  // The length lets an HTTP/1.0 client detect truncation.
   strictEqual(plain.headers.get("Content-Length"), "6");
   const path = "/db/backup?fmt=SQL&compress&tables=a,%20b,,&noleader&timeout=1s";
   const text = await expectText(call(setup, path), { status: 200, text: "backup" });
@@ -86,7 +86,7 @@ Deno.test("GET /db/backup hands on what it is asked for, and streams what it get
   ]);
 });
 
-Deno.test("GET /db/backup waits for a proxy that takes nothing until its own client has what it took", async () => {
+Deno.test("GET /db/backup waits for a proxy that pauses until its own client has caught up", async () => {
   const setup = setUp();
   const answer = await call(setup, "/db/backup");
   setup.clock.advance(10 * 60_000);
@@ -96,18 +96,18 @@ Deno.test("GET /db/backup waits for a proxy that takes nothing until its own cli
   await rejects(left.text(), { code: "canceled" });
 });
 
-Deno.test("GET /db/backup gives no rest of a backup: wget would make one database of two", async () => {
+Deno.test("GET /db/backup rejects resuming, because wget would splice two backups together", async () => {
   const setup = setUp();
   const from = (range: string): Promise<Response> =>
     call(setup, "/db/backup", { headers: { range } });
   await expectText(from("bytes=0-"), { status: 200, text: "backup" });
   await expectText(from("bytes=3-"), {
     status: 400,
-    text: "Cannot send the rest of a backup: begin anew\n",
+    text: "Cannot resume a backup: restart the download\n",
   });
 });
 
-Deno.test("GET /db/backup says why there is none", async () => {
+Deno.test("GET /db/backup reports why a backup failed", async () => {
   const setup = setUp();
   for (const format of ["sql", "delete"]) {
     await expectText(call(setup, `/db/backup?vacuum&fmt=${format}`), {
@@ -126,7 +126,7 @@ Deno.test("GET /db/backup says why there is none", async () => {
   strictEqual(redirected.headers.get("Location"), "http://leader:4001/db/backup?redirect&fmt=sql");
 });
 
-Deno.test("POST /db/load runs all of its body as one string, whatever its content type", async () => {
+Deno.test("POST /db/load runs its whole body as one string, whatever the content type", async () => {
   const setup = setUp();
   setup.database.answer = { results: '[{"rows_affected":1}]', raftIndex: 3 };
   const sql = "BEGIN;\nINSERT INTO t VALUES('é');\nCOMMIT;\n";
@@ -144,7 +144,7 @@ Deno.test("POST /db/load runs all of its body as one string, whatever its conten
   }
 });
 
-Deno.test("POST /db/load refuses what it cannot load as it is, and says what to do", async () => {
+Deno.test("POST /db/load rejects a body that it cannot load, and says what to do", async () => {
   const setup = setUp({ bodyBytesMax: 100 });
   const cases: [Uint8Array<ArrayBuffer>, number, RegExp][] = [
     [new Uint8Array(101), 413, /over 100 bytes \(--http-max-body\); load the dump in parts/],
@@ -160,7 +160,7 @@ Deno.test("POST /db/load refuses what it cannot load as it is, and says what to 
   deepStrictEqual(setup.database.calls, []);
 });
 
-Deno.test("POST /db/load has what is no plain SQL turned into it, and answers for a file as the wire has it", async () => {
+Deno.test("POST /db/load converts files and special dumps to SQL, and responds to a file as rqlite does", async () => {
   const setup = setUp();
   const file = post(new TextEncoder().encode("SQLite format 3\0..."));
   const dump = post(new TextEncoder().encode("BEGIN;\nPRAGMA writable_schema=ON;\nCOMMIT;"));
@@ -181,7 +181,7 @@ Deno.test("POST /db/load has what is no plain SQL turned into it, and answers fo
   });
 });
 
-Deno.test("POST /boot loads a file into a node that is alone, and says what it is not", async () => {
+Deno.test("POST /boot loads a file into a single-node cluster, and otherwise reports why not", async () => {
   const setup = setUp();
   const boot = (text: string): Promise<Response> =>
     call(setup, "/boot", post(new TextEncoder().encode(text)));

@@ -1,7 +1,4 @@
-/**
- * POST /boot: a node that is alone replaces its database by the file sent. rqlite bypasses the log for that;
- * here it is a write like any other, and as durable.
- */
+/** The /boot endpoint. */
 import { isDatabaseFile } from "../../command/parsing/file_head.ts";
 import type { AdminPort, DatabasePort } from "../database_port.ts";
 import type { Counters } from "../counters.ts";
@@ -11,13 +8,16 @@ import { LOAD_TIMEOUT_MS_DEFAULT } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { Responses } from "../response/responses.ts";
 
-/** A shorter body gets rqlite's answer `EOF`. */
+/** A shorter body gets rqlite's error `EOF`. */
 const FILE_BYTES_MIN = 32;
 
-/** With a callback for pieces, `BodyReader.readWhole` gives bytes for small bodies too, not text. */
+/** A chunk callback makes `BodyReader.readWhole` return bytes instead of text for small bodies. */
 const KEPT_AS_BYTES = (): void => {};
 
-/** See the file's header. */
+/**
+ * POST /boot replaces the database of a single-node cluster with the uploaded file. rqlite bypasses
+ * the log for this; in Dust it is an ordinary, equally durable write.
+ */
 export class BootEndpoint {
   readonly #database: DatabasePort;
   readonly #admin: AdminPort;
@@ -39,7 +39,7 @@ export class BootEndpoint {
     this.#bodies = options.bodies;
   }
 
-  /** @throws {OperatingError} as `adminErrorAnswer` words it. */
+  /** @throws {OperatingError} which `adminErrorAnswer` turns into a response. */
   async handle(exchange: Exchange): Promise<Response> {
     this.#counters.add("boot");
     const body = await this.#bodies.readWhole(exchange.request, KEPT_AS_BYTES);
@@ -71,7 +71,7 @@ export class BootEndpoint {
     }
   }
 
-  /** rqlite's words for why this node is not alone; undefined when it is. */
+  /** Returns rqlite's error text if this is not a single-node cluster, otherwise undefined. */
   async #obstacle({ options: { timeoutMs } }: Exchange): Promise<string | undefined> {
     if (await this.#admin.leaderUrlFor(undefined, { timeoutMs }) !== undefined) {
       return "not leader";

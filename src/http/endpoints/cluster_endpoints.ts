@@ -1,7 +1,4 @@
-/**
- * The endpoints that change the cluster: DELETE /remove and POST /leader, and POST /time, which is Dust's own.
- * Any node takes them; the leader carries them out.
- */
+/** The endpoints that change the cluster. */
 import { OperatingError } from "../../base/errors.ts";
 import { decodeBody, type OrderOptions } from "../../command/request.ts";
 import type { AdminPort } from "../database_port.ts";
@@ -10,7 +7,10 @@ import type { ClientRequest, Exchange } from "../exchange.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { Responses } from "../response/responses.ts";
 
-/** See the file's header. */
+/**
+ * DELETE /remove, POST /leader, and POST /time (a Dust extension). Any node accepts these requests,
+ * and the leader executes them.
+ */
 export class ClusterEndpoints {
   readonly #admin: AdminPort;
   readonly #responses: Responses;
@@ -57,7 +57,7 @@ export class ClusterEndpoints {
       await this.#admin.stepDown(id, orderOptions(exchange));
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
-      // On a node alone there is nobody to hand over to, which only who waits wants to know.
+      // A single node has no peer to transfer leadership to. That is an error only with `?wait`.
       if (!options.wait && error.message === "cannot find peer") {
         return this.#responses.empty({ status: 200 });
       }
@@ -77,7 +77,7 @@ export class ClusterEndpoints {
     return this.#done();
   }
 
-  /** Whoever asks for it is sent to the leader. @throws {OperatingError} `not_leader` when none is known. */
+  /** Implements `?redirect`. @throws {OperatingError} `not_leader` if no leader is known. */
   async #redirectToLeader(exchange: Exchange): Promise<Response | undefined> {
     const { redirect, timeoutMs } = exchange.options;
     const leaderUrl = redirect
@@ -106,7 +106,7 @@ function orderOptions({ options, sender }: Exchange): OrderOptions {
   return { timeoutMs: options.timeoutMs, ...sender };
 }
 
-/** An object with exactly one member, `id`, a text. */
+/** Parses `{"id": string}`. Returns undefined for anything else, including extra members. */
 function idToRemove(text: string): string | undefined {
   const value = parse(text);
   if (typeof value !== "object" || value === null || Array.isArray(value)) return undefined;
@@ -115,7 +115,7 @@ function idToRemove(text: string): string | undefined {
   return members.length === 1 && name === "id" && typeof id === "string" ? id : undefined;
 }
 
-/** `{"id": text or null}`, or nothing. */
+/** Parses `{"id": string or null}` or an empty body. */
 function targetOf(
   text: string,
 ):
@@ -124,13 +124,13 @@ function targetOf(
   if (text === "") return { kind: "target", id: undefined };
   const value = parse(text);
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
-    return { kind: "wrong", reason: "it is no object" };
+    return { kind: "wrong", reason: "expected an object" };
   }
   const id = "id" in value ? value.id : undefined;
   if (id === null || id === undefined || id === "") return { kind: "target", id: undefined };
   return typeof id === "string"
     ? { kind: "target", id }
-    : { kind: "wrong", reason: "id is no text" };
+    : { kind: "wrong", reason: "id must be a string" };
 }
 
 function parse(text: string): unknown {

@@ -39,7 +39,7 @@ async function ask(
 
 const JSON_HEADERS = { "content-type": "application/json" };
 
-Deno.test("DELETE /remove takes exactly one id, and hands it on", async () => {
+Deno.test("DELETE /remove requires exactly one id, and passes it on", async () => {
   for (const body of ["", "x", "[]", "{}", '{"id":1}', '{"id":"a","b":1}', '{"ID":"a"}', "null"]) {
     const setup = setUp();
     deepStrictEqual(await ask(setup, "/remove", { method: "DELETE", body }), [400, ""], body);
@@ -57,7 +57,7 @@ Deno.test("DELETE /remove takes exactly one id, and hands it on", async () => {
   deepStrictEqual(await ask(setup, "/remove", request), [500, "Cannot remove the last voter\n"]);
 });
 
-Deno.test("POST /leader hands over to whom the body names, read only with its content type", async () => {
+Deno.test("POST /leader transfers leadership to the node in the body, which is read only if it is typed as JSON", async () => {
   const setup = setUp();
   const calls: [body: string, id: string | undefined][] = [
     ['{"id":"n2"}', "n2"],
@@ -75,11 +75,11 @@ Deno.test("POST /leader hands over to whom the body names, read only with its co
     });
   }
   const wrong = await ask(setup, "/leader", { method: "POST", headers: JSON_HEADERS, body: "{" });
-  deepStrictEqual(wrong, [400, "invalid JSON: it is no object\n"]);
+  deepStrictEqual(wrong, [400, "invalid JSON: expected an object\n"]);
   deepStrictEqual(await ask(setup, "/leader", { method: "POST", body: "{" }), [200, ""]);
 });
 
-Deno.test("POST /leader says why not", async () => {
+Deno.test("POST /leader reports why a transfer failed", async () => {
   const setup = setUp();
   const post = { method: "POST" };
   setup.database.change = new OperatingError("internal", "node not found in cluster");
@@ -96,7 +96,7 @@ Deno.test("POST /leader says why not", async () => {
   deepStrictEqual(await ask(setup, "/leader?wait", post), [500, "stepdown: cannot find peer\n"]);
 });
 
-Deno.test("redirect sends to the leader what only it can do, and nothing else", async () => {
+Deno.test("redirect applies only to requests that need the leader", async () => {
   const setup = setUp();
   setup.database.leaderUrl = "http://leader:4001";
   const post = { method: "POST", headers: JSON_HEADERS, body: '["a"]' };
@@ -122,7 +122,7 @@ Deno.test("redirect sends to the leader what only it can do, and nothing else", 
   }
 });
 
-Deno.test("redirect does not send on what no leader would take", async () => {
+Deno.test("redirect rejects an invalid request instead of redirecting it", async () => {
   const setup = setUp();
   setup.database.leaderUrl = "http://leader:4001";
   const post = (body: string): RequestInit => ({ method: "POST", headers: JSON_HEADERS, body });
@@ -138,10 +138,10 @@ Deno.test("redirect does not send on what no leader would take", async () => {
   }
 });
 
-Deno.test("a redirect holds what a header can hold, whatever the path does", async () => {
+Deno.test("a redirect's Location is a valid header value, whatever the path contains", async () => {
   const setup = setUp();
   setup.database.leaderUrl = "http://leader:4001";
-  // A Request's own URL is escaped; the server's is as it was sent.
+  // A Request escapes its URL, but the server passes the URL as it was sent.
   const url = "http://a:1/db/query/\u2192?redirect&q=\u00e9";
   const request = new Proxy(new Request("http://a:1/"), {
     get: (target, name) => name === "url" ? url : Reflect.get(target, name, target),

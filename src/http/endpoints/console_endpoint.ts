@@ -1,5 +1,5 @@
 /**
- * GET /console/: a page for people, which runs SQL and shows who leads. Its files are part of the program.
+ * GET /console/: a web page that runs SQL and shows the leader. Its files are in the executable.
  */
 import script from "../console/app.js" with { type: "text" };
 import page from "../console/index.html" with { type: "text" };
@@ -10,7 +10,7 @@ import type { Responses } from "../response/responses.ts";
 
 const SCRIPT_TYPE = "text/javascript; charset=utf-8";
 
-/** By their paths, which are rqlite's. */
+/** Keyed by URL path. The paths are the same as rqlite's. */
 const FILES = new Map([
   ["/console/", { text: page, contentType: "text/html; charset=utf-8" }],
   ["/console/static/css/style.css", { text: style, contentType: "text/css; charset=utf-8" }],
@@ -18,7 +18,7 @@ const FILES = new Map([
   ["/console/static/js/sql_text.js", { text: sqlText, contentType: SCRIPT_TYPE }],
 ]);
 
-/** What the page may do: load its own files, and speak to its own node; nobody may show it within another page. */
+/** The page may load only its own files and call only its own node, and must not be framed. */
 const POLICY = [
   "default-src 'none'",
   "script-src 'self'",
@@ -30,14 +30,14 @@ const POLICY = [
   "frame-ancestors 'none'",
 ].join("; ");
 
-/** Answers GET and HEAD. */
+/** Handles GET and HEAD. */
 export function serveConsole({ path }: Exchange, responses: Responses): Response {
   const file = FILES.get(path);
   if (file === undefined) return responses.error({ status: 404, message: "404 page not found" });
   const response = responses.text(file.text, { contentType: file.contentType });
   response.headers.append("Content-Security-Policy", POLICY);
   response.headers.append("X-Content-Type-Options", "nosniff");
-  // After an upgrade the page and its script belong together.
+  // After an upgrade, the browser must not combine a new page with a cached script.
   response.headers.append("Cache-Control", "no-cache");
   return response;
 }

@@ -1,6 +1,7 @@
 /**
- * /db/execute, /db/query and /db/request: from body and options to a request of the database port; and /db/sql. Not
- * here: the answer (response/data_responses.ts); reading statements, which happens behind the port, except for queued writes.
+ * /db/execute, /db/query, /db/request and /db/sql. Turns the body and options into a call to
+ * `DatabasePort`. Responses are built in response/data_responses.ts. Statements are parsed behind
+ * the port, except for queued writes.
  */
 import { notLeader, OperatingError } from "../../base/errors.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
@@ -47,7 +48,7 @@ export class DataEndpoints {
     readonly bodies: BodyReader;
     readonly counters: Counters;
     readonly queue: WriteQueue;
-    /** Names requests to the database that are under way. */
+    /** Generates the ids by which database requests can be canceled. */
     readonly nextId: () => number;
   }) {
     const { clock } = options;
@@ -110,8 +111,9 @@ export class DataEndpoints {
   }
 
   /**
-   * GET and POST /db/sql, which shows how statements are rewritten before they are replicated. Dust has no need of
-   * that, since time and chance are fixed within SQLite: each comes back as it is, and nothing is compiled or run.
+   * GET and POST /db/sql. In rqlite this shows how statements are rewritten before replication.
+   * Dust does not rewrite them, because it makes time and randomness deterministic inside SQLite.
+   * Each statement is returned unchanged, and nothing is compiled or run.
    */
   async sql(exchange: Exchange): Promise<Response> {
     const { options: { q }, request } = exchange;
@@ -127,7 +129,7 @@ export class DataEndpoints {
     }
   }
 
-  /** For /db/execute and /db/query. */
+  /** Reads the body of /db/execute or /db/query, which may be JSON or plain SQL. */
   #readStatements(request: ClientRequest): Promise<ReadBody> {
     return isPlainText(request) ? this.#bodies.readWhole(request) : this.#bodies.read(request);
   }
@@ -137,7 +139,7 @@ export class DataEndpoints {
       if (body.text.length > LARGE_BODY_CHARACTERS) {
         throw new OperatingError(
           "too_large",
-          `Cannot show SQL over ${LARGE_BODY_CHARACTERS} bytes`,
+          `Request too large: /db/sql accepts at most ${LARGE_BODY_CHARACTERS} bytes`,
         );
       }
       const results = parseStatements(body)
@@ -175,10 +177,10 @@ export class DataEndpoints {
     };
   }
 
-  /** Runs what may take long, and cancels it when its client goes away. */
+  /** Runs a query or mixed request, and cancels it if the client disconnects. */
   async #answer(endpoint: "query" | "request", exchange: Exchange): Promise<Response> {
     const { request, options } = exchange;
-    // What is refused for its key need not send its body first.
+    // Validate the key first, so that the client need not send the body of a rejected request.
     const idempotency = endpoint === "request" ? idempotencyKey(request) : undefined;
     const read = request.method === "GET"
       ? { text: options.q ?? "", sizeBytes: 0 }
@@ -239,7 +241,7 @@ function isPlainText(request: ClientRequest): boolean {
   return request.headers.get("content-type")?.startsWith("text/plain") ?? false;
 }
 
-/** What /db/execute and /db/query take; a GET has SQL in its query string. */
+/** The statements of /db/execute or /db/query. A GET has plain SQL in its query string. */
 function statementsBody(request: ClientRequest, text: BodyText): RequestBody {
   const isSql = request.method === "GET" || isPlainText(request);
   return isSql ? { kind: "sql", text } : jsonBody(text);
@@ -249,7 +251,7 @@ function jsonBody(text: BodyText): RequestBody {
   return { kind: "json", text };
 }
 
-/** Undefined when the client gave no timeout: the node has its own default. */
+/** Undefined if the client gave no timeout, so that the node uses its own default. */
 function leaderTimeoutMs({ timeoutMs }: RequestOptions): number | undefined {
   return timeoutMs === TIMEOUT_MS_DEFAULT ? undefined : timeoutMs;
 }

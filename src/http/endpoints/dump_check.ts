@@ -1,6 +1,6 @@
 /**
- * Checks what a client loads while it arrives: whether it is a database file, and if it is SQL, whether all of it
- * is UTF-8. Other bytes would silently become other text.
+ * Inspects the body of a load as it arrives: whether it is a database file and, if it is SQL,
+ * whether it is valid UTF-8. Decoding would silently replace invalid bytes.
  */
 import { Buffer } from "node:buffer";
 import { OperatingError } from "../../base/errors.ts";
@@ -8,18 +8,18 @@ import { FILE_HEAD_BYTES, isCompressed, isDatabaseFile } from "../../command/par
 import type { Answer } from "../../command/request.ts";
 
 const MESSAGE =
-  "Cannot load: the SQL holds bytes that are not UTF-8; write such a value by its bytes, as in " +
+  "Cannot load: the SQL contains bytes that are not UTF-8; write such values in hex, as in " +
   "CAST(X'ff' AS TEXT)";
 
-/** As automatic backups are. */
+/** A likely mistake, because automatic backups are compressed. */
 const COMPRESSED = "Cannot load: the file is compressed; unpack it first (gunzip)";
 
-/** One for each body. Give it the pieces in order, then `end` it. */
+/** Checks one body. Call `add` with each chunk in order, then `end`. */
 export class DumpCheck {
   readonly #decoder = new TextDecoder("utf-8", { fatal: true });
   readonly #head: number[] = [];
 
-  /** Whether it begins as a database file does. */
+  /** Whether the body starts with the SQLite file header. */
   get isFile(): boolean {
     return isDatabaseFile(this.#head);
   }
@@ -49,13 +49,19 @@ export class DumpCheck {
   }
 }
 
-/** Whether a dump creates virtual tables by writing to the schema, as SQLite's shell does and Dust forbids. */
+/**
+ * Whether a dump creates virtual tables by writing to the schema table. SQLite's shell produces
+ * such dumps, and Dust forbids such writes.
+ */
 export function writesSchema(dump: Uint8Array<ArrayBuffer>): boolean {
   const { buffer, byteOffset, length } = dump;
   return Buffer.from(buffer, byteOffset, length).includes("\nPRAGMA writable_schema=ON;");
 }
 
-/** The answer to a file that was loaded as SQL. @throws {OperatingError} `internal` with the SQL's error. */
+/**
+ * Converts the result of loading a database file, which ran as SQL, into an empty result.
+ * @throws {OperatingError} `internal` with the SQL error, if there was one.
+ */
 export function answerOfFile(answer: Answer): Answer {
   const results: unknown = typeof answer.results === "string" ? JSON.parse(answer.results) : [];
   const [result] = Array.isArray(results) ? results : [];

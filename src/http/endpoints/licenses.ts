@@ -1,9 +1,9 @@
 /**
- * What GET /licenses shows: the terms under which Dust and what it is made of may be used. Full texts
- * stand in the packages themselves.
+ * The text of GET /licenses: the licenses of Dust and its components. The full license texts are in
+ * the packages themselves.
  */
 
-/** One line for each part. */
+/** One line per component. */
 export const LICENSES_TEXT = `Dust: MIT License
 Copyright (c) 2026 The Dust authors
 

@@ -1,7 +1,4 @@
-/**
- * POST /db/load: SQL as one string, whatever its content type, or a database file, which replaces the whole
- * database. Errors of a file are answered by status, those of SQL in the envelope.
- */
+/** The /db/load endpoint. */
 import { isCode, OperatingError } from "../../base/errors.ts";
 import type { BodyText } from "../../command/request.ts";
 import type { Counters } from "../counters.ts";
@@ -14,9 +11,13 @@ import { LOAD_TIMEOUT_MS_DEFAULT, TIMEOUT_MS_DEFAULT } from "../limits.ts";
 import type { BodyReader, ReadBody } from "../request/request_body.ts";
 
 const IN_PARTS =
-  "load the dump in parts, each of whole statements, or a database file by .restore of dust shell";
+  "split the dump between statements and load each part, or load a database file with .restore in dust shell";
 
-/** See the file's header. */
+/**
+ * POST /db/load. Whatever the content type, the body is either SQL, run as one string, or a
+ * database file, which replaces the whole database. Errors are reported by HTTP status for a file,
+ * and in the envelope for SQL.
+ */
 export class LoadEndpoint {
   readonly #database: DatabasePort;
   readonly #answers: DataAnswers;
@@ -35,7 +36,7 @@ export class LoadEndpoint {
     this.#counters = options.counters;
   }
 
-  /** @throws {OperatingError} as `adminErrorAnswer` words it. */
+  /** @throws {OperatingError} which `adminErrorAnswer` turns into a response. */
   async handle(exchange: Exchange): Promise<Response> {
     const { request, options: { format, dbTimeoutMs, timeoutMs, redirect } } = exchange;
     this.#counters.add("loads");
@@ -75,7 +76,7 @@ export class LoadEndpoint {
     }
   }
 
-  /** The SQL that loads `content`: itself, or statements with the same effect. */
+  /** Returns the SQL that loads `content`: the content itself, or equivalent statements. */
   async #sqlOf(content: BodyText, check: DumpCheck): Promise<BodyText> {
     if (typeof content === "string") return content;
     if (check.isFile) return await this.#database.readLoad({ kind: "file", content });

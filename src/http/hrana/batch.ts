@@ -1,34 +1,35 @@
 /**
- * Batches of Hrana: steps with conditions on those before. Clients write a transaction as `BEGIN`, steps each of which
- * runs if the one before did, `COMMIT`, and `ROLLBACK` if that failed: such a run of steps is one entry of the log.
+ * Hrana batches: steps that are conditional on earlier steps. Clients encode a transaction as
+ * `BEGIN`, steps that each run if the previous one succeeded, `COMMIT`, and a `ROLLBACK` that runs
+ * if the commit did not succeed. Such a sequence is executed as one log entry.
  */
 import { controlOf, firstWord } from "./control.ts";
 import { refusalOf } from "./refusal.ts";
 import { type Condition, protocolError, type Step } from "./request.ts";
 
-/** They make a run of steps more than all or nothing. */
+/** A sequence with one of these inside it is not a simple all-or-nothing transaction. */
 const CONTROLS = new Set(["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"]);
 
-/** What became of a step; undefined: it was skipped. */
+/** The outcome of a step; undefined if it was skipped. */
 export type StepOutcome =
   | { readonly kind: "ok"; readonly result: string }
   | { readonly kind: "error"; readonly error: StepError }
   | undefined;
 
-/** As the protocol has it. */
+/** A step's error, in the protocol's format. */
 export interface StepError {
   readonly message: string;
   readonly code: string;
 }
 
-/** Steps `[begin, end)`: a whole transaction, whose `COMMIT` stands at `commit`. */
+/** A complete transaction in the steps `[begin, end)`, with its `COMMIT` at index `commit`. */
 export interface WholeTransaction {
   readonly begin: number;
   readonly commit: number;
   readonly end: number;
 }
 
-/** Whether a step is to run. @throws {OperatingError} `bad_request` for one that looks ahead. */
+/** Evaluates step `at`'s condition. @throws {OperatingError} `bad_request` for a forward reference. */
 export function holds(
   condition: Condition | undefined,
   at: number,
@@ -53,7 +54,7 @@ export function holds(
   }
 }
 
-/** The transaction that begins at `begin`, if all of it is there in the form that clients write. */
+/** Returns the transaction that starts at step `begin`, if it is complete and in the usual form. */
 export function findWhole(steps: readonly Step[], begin: number): WholeTransaction | undefined {
   if (controlOf(steps[begin]?.stmt.sql ?? "") !== "begin") return undefined;
   for (let at = begin + 1; at < steps.length; at++) {
@@ -63,7 +64,7 @@ export function findWhole(steps: readonly Step[], begin: number): WholeTransacti
     if (controlOf(sql) === "commit") {
       return { begin, commit: at, end: at + (isUndoing(steps[at + 1], at) ? 2 : 1) };
     }
-    // An empty text has no result, and what is refused an error.
+    // These need their own outcome: empty SQL has no result, and an invalid statement has an error.
     if (sql === "" || refusalOf(stmt) !== undefined || CONTROLS.has(firstWord(sql))) {
       return undefined;
     }

@@ -8,7 +8,7 @@ function steps(...list: readonly (readonly [string, Condition?])[]): readonly St
   return list.map(([sql, condition]) => ({ condition, stmt: { sql } }));
 }
 
-Deno.test("holds() judges each condition by what became of the steps before", () => {
+Deno.test("holds() evaluates each condition against the outcomes of earlier steps", () => {
   const done: StepOutcome = { kind: "ok", result: "" };
   const failed: StepOutcome = { kind: "error", error: { message: "", code: "" } };
   const facts = { outcomes: [done, failed, undefined], isAutocommit: false };
@@ -32,7 +32,7 @@ Deno.test("holds() judges each condition by what became of the steps before", ()
   throws(() => holds(ok(3), 3, facts), { message: /Invalid reference to step/ });
 });
 
-Deno.test("findWhole() knows a transaction that is there from BEGIN to COMMIT, and no other", () => {
+Deno.test("findWhole() recognizes only a complete transaction from BEGIN to COMMIT", () => {
   const undoing: Condition = { type: "not", cond: ok(2) };
   const whole = steps(["BEGIN"], ["A", ok(0)], ["COMMIT", ok(1)], ["ROLLBACK", undoing], ["B"]);
   deepStrictEqual(findWhole(whole, 0), { begin: 0, commit: 2, end: 4 });

@@ -1,23 +1,24 @@
 /**
- * Finds the statements that begin and end transactions, by their text alone. Each function takes time in proportion to
- * its text: one pattern for all that may stand before a word would try comments in ever so many ways.
+ * Recognizes transaction control statements from the SQL text alone. Every function runs in linear
+ * time. A single regex for everything that may precede a keyword would backtrack exponentially on
+ * comments.
  */
 
-/** One piece of what SQLite passes over before a statement. */
+/** One run of whitespace and semicolons, or one comment: what SQLite skips before a statement. */
 const SPACE = /[\s;]+|--[^\n]*|\/\*.*?(?:\*\/|$)/sy;
 const WORD = /[a-z]*/iy;
 
-/** Where words mean nothing. */
+/** Comments and quoted text, in which keywords do not count. */
 const SILENT = /--[^\n]*|\/\*.*?(?:\*\/|$)|"[^"]*"|'[^']*'|`[^`]*`/gs;
 const MORE = /;\s*[^\s;]/;
 const TRIGGER = /\bTRIGGER\b/i;
 const ENDING = /\b(?:COMMIT|END|ROLLBACK|RELEASE)\b/i;
 const TO_SAVEPOINT = /\bTO\b/i;
 
-/** What libSQL adds to SQL. */
+/** A libSQL extension of BEGIN. */
 const READ_ONLY = /\bREADONLY\b/i;
 
-/** Whether a BEGIN is that of a transaction which may only read. */
+/** Whether a BEGIN statement starts a read-only transaction. */
 export function isReadOnly(begin: string): boolean {
   return READ_ONLY.test(begin);
 }
@@ -31,7 +32,7 @@ export function firstWord(sql: string): string {
   return WORD.exec(sql)?.[0].toUpperCase() ?? "";
 }
 
-/** Whether a text has several statements. Those within a trigger are one. */
+/** Whether `sql` contains several statements. CREATE TRIGGER with its body counts as one. */
 export function isScript(sql: string): boolean {
   if (!sql.includes(";")) return false;
   const code = sql.replace(SILENT, " ");
@@ -40,9 +41,9 @@ export function isScript(sql: string): boolean {
 }
 
 /**
- * What a text does to the transaction of its stream: `begin`, `commit` or `rollback` when it is that statement and no
- * other, `open` when it leaves one open that does more, or is a savepoint. Undefined for all else, also for a script
- * that ends what it begins.
+ * Classifies how `sql` affects the stream's transaction. Returns `begin`, `commit` or `rollback` if
+ * it is exactly that one statement, and `open` if it is a savepoint or a script that leaves a
+ * transaction open. Returns undefined otherwise, also for a script that ends its own transaction.
  */
 export function controlOf(sql: string): "begin" | "open" | "commit" | "rollback" | undefined {
   const word = firstWord(sql);

@@ -1,7 +1,7 @@
 import { notStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { controlOf, firstWord, isScript } from "./control.ts";
 
-Deno.test("firstWord() looks behind comments and space", () => {
+Deno.test("firstWord() skips comments and whitespace", () => {
   const cases = {
     "begin": "BEGIN",
     " -- a\n/* b */\t;Commit;": "COMMIT",
@@ -13,7 +13,7 @@ Deno.test("firstWord() looks behind comments and space", () => {
   for (const [sql, word] of Object.entries(cases)) strictEqual(firstWord(sql), word, sql);
 });
 
-Deno.test("No text takes long: one of 200 bytes with many comments held up a node for ever", () => {
+Deno.test("SQL with many comments or quotes causes no catastrophic backtracking", () => {
   for (const piece of ["/**/", "/*", "--\n", "--", " ", ";", "'", "[", "; ", "/**/;"]) {
     strictEqual(firstWord(`${piece.repeat(100_000)}1`), "", piece);
     notStrictEqual(controlOf(`ROLLBACK ${piece.repeat(100_000)}`), "commit");
@@ -21,7 +21,7 @@ Deno.test("No text takes long: one of 200 bytes with many comments held up a nod
   }
 });
 
-Deno.test("isScript() counts statements, and not what is quoted or within a trigger", () => {
+Deno.test("isScript() counts statements, ignoring quoted text and trigger bodies", () => {
   const scripts = ["SELECT 1; SELECT 2", "SELECT 'a';;\n/* b */ DROP TABLE t"];
   const others = [
     "SELECT 1; -- and; that\n ;",
@@ -32,7 +32,7 @@ Deno.test("isScript() counts statements, and not what is quoted or within a trig
   for (const sql of others) ok(!isScript(sql), sql);
 });
 
-Deno.test("controlOf() tells a statement from a script, and a word from what is quoted", () => {
+Deno.test("controlOf() distinguishes a statement from a script, and a keyword from quoted text", () => {
   const cases: readonly (readonly [string, ReturnType<typeof controlOf>])[] = [
     ["BEGIN", "begin"],
     ["begin immediate -- until the end; commit\n;", "begin"],

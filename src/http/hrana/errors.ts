@@ -1,29 +1,29 @@
 /**
- * Errors as libSQL's clients know them: a message and a code, by which programs tell them apart. Codes of SQLite are
- * its own names; the others say what is wrong with the cluster.
+ * Errors in the form that libSQL clients expect: a message, and a code for programs to match.
+ * SQLite errors use SQLite's code names; the other codes describe cluster failures.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { CHANGED_MESSAGE, WRITE_REFUSED } from "../../command/request.ts";
 
-/** As the protocol has it. */
+/** An error in the protocol's format. */
 export interface HranaError {
   readonly message: string;
   readonly code: string;
 }
 
-/** Of a text that is empty. */
+/** The outcome of empty SQL. */
 export const NO_STATEMENT = {
   kind: "error",
   error: { message: "SQL string does not contain any statement", code: "SQL_NO_STATEMENT" },
 } as const;
 
-/** Of a text that has several where one belongs: what is put into it by mistake must not run. */
+/** The outcome of several statements where one is expected. Injected statements must not run. */
 export const MANY_STATEMENTS = {
   kind: "error",
   error: { message: "SQL string contains more than one statement", code: "SQL_MANY_STATEMENTS" },
 } as const;
 
-/** Of a write in a transaction that may only read. */
+/** The outcome of a write in a read-only transaction. */
 export const READ_ONLY = {
   kind: "error",
   error: {
@@ -32,7 +32,7 @@ export const READ_ONLY = {
   },
 } as const;
 
-/** Of a COMMIT where nothing was begun. */
+/** The outcome of COMMIT outside a transaction. */
 export const NO_TRANSACTION = {
   kind: "error",
   error: {
@@ -41,7 +41,7 @@ export const NO_TRANSACTION = {
   },
 } as const;
 
-/** By SQLite's primary result code. */
+/** Code names, by SQLite primary result code. */
 const NAMES: ReadonlyMap<number, string> = new Map([
   [4, "SQLITE_ABORT"],
   [5, "SQLITE_BUSY"],
@@ -62,10 +62,10 @@ const NAMES: ReadonlyMap<number, string> = new Map([
 
 const SQLITE_ERROR = 1;
 
-/** What SQLite says of SQL that it cannot compile. */
+/** Matches SQLite's messages for SQL that does not compile. */
 const INPUT = /^(?:near "|unrecognized token|incomplete input|no such (?:table|column|function))/;
 
-/** Of a statement that failed, as the database answers it (`FORMAT.errorCodes`). */
+/** Converts a statement's error, as the database returns it with `FORMAT.errorCodes`. */
 export function statementError(
   { message, sqlite }: { readonly message: string; readonly sqlite?: { readonly code: number } },
 ): HranaError {
@@ -78,20 +78,21 @@ export function statementError(
   return { message: `SQLite error: ${message}`, code };
 }
 
-/** Of a request that the database could not carry out: `not_leader` becomes `NOT_LEADER`. */
+/** Converts the error of a whole request: `not_leader` becomes `NOT_LEADER`, and so on. */
 export function requestError({ code, message }: OperatingError): HranaError {
-  // A deferred foreign key is looked at when all statements are done.
+  // Deferred foreign keys are checked after the last statement, so they fail the whole request.
   const isConstraint = code === "internal" && message.endsWith(" constraint failed");
   return { message, code: isConstraint ? "SQLITE_CONSTRAINT" : code.toUpperCase() };
 }
 
 /**
- * Of an interactive transaction that has ended by it. SQLite says busy where another one was faster, and programs begin
- * again: so nothing else may have that code, least of all a commit that may have happened.
+ * Converts the error that aborted an interactive transaction. A conflict becomes SQLITE_BUSY, on
+ * which programs retry the transaction. No other error may get that code, least of all a commit
+ * whose outcome is unknown.
  */
 export function transactionError(error: OperatingError): HranaError {
   if (error.code === "outcome_unknown") return requestError(error);
-  // By its message, since the answer to a write that was sent again has no code.
+  // Match the message, because the result of a retried write carries no error code.
   const code = error.message === CHANGED_MESSAGE ? "SQLITE_BUSY" : requestError(error).code;
   return { message: `The transaction was rolled back: ${error.message}`, code };
 }

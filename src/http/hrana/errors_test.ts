@@ -3,7 +3,7 @@ import { OperatingError } from "../../base/errors.ts";
 import { CHANGED_MESSAGE } from "../../command/request.ts";
 import { transactionError } from "./errors.ts";
 
-Deno.test("transactionError() says busy only where beginning again is right", () => {
+Deno.test("transactionError() returns SQLITE_BUSY only when a retry is safe", () => {
   const cases = [
     ["conflict", CHANGED_MESSAGE, "SQLITE_BUSY"],
     ["internal", CHANGED_MESSAGE, "SQLITE_BUSY"],

@@ -1,6 +1,6 @@
 /**
- * POST /v2/pipeline and /v3/pipeline: the protocol of libSQL's clients, Hrana over HTTP in JSON. What a request is
- * stands in request.ts, what a stream does in stream.ts.
+ * Hrana over HTTP with JSON encoding, the protocol of libSQL clients. request.ts parses requests,
+ * and stream.ts executes them.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { decodeBody } from "../../command/request.ts";
@@ -20,13 +20,13 @@ import { DISCONNECT_WATCH_DELAY_MS } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { Responses } from "../response/responses.ts";
 
-/** Clients show what is in an error's body only when it says exactly this. */
+/** Clients show an error's body only if the content type is exactly this, without a charset. */
 const BARE_JSON_TYPE = "application/json";
 
-/** Of a baton whose stream is gone. By the code that libSQL has for it, programs begin their transaction again. */
-const STREAM_ENDED = "The stream has ended: it was unused for 10 s, or is another node's";
+/** The error for an unknown baton. Its code, STREAM_EXPIRED, makes clients retry the transaction. */
+const STREAM_ENDED = "The stream has expired: it was idle for 10 s, or belongs to another node";
 
-/** See the file's header. */
+/** Serves /v2, /v3, /v2/pipeline, /v3/pipeline and /v3/cursor. */
 export class HranaEndpoint {
   readonly #database: DatabasePort;
   readonly #clock: Clock;
@@ -44,7 +44,7 @@ export class HranaEndpoint {
     readonly entropy: Entropy;
     readonly responses: Responses;
     readonly bodies: BodyReader;
-    /** Names requests to the database that are under way. */
+    /** Generates the ids by which database requests can be canceled. */
     readonly nextId: () => number;
   }) {
     const { clock } = options;
@@ -58,12 +58,12 @@ export class HranaEndpoint {
     this.#streams = new HranaStreams(options);
   }
 
-  /** GET /v2 and /v3: whether that version is spoken. */
+  /** GET /v2 and /v3, with which clients probe for a protocol version. */
   version(): Response {
     return this.#responses.text("Hrana over HTTP, in JSON\n");
   }
 
-  /** POST of a pipeline: requests to one stream, and an answer to each. */
+  /** POST /v2/pipeline and /v3/pipeline: runs requests on one stream, with one result for each. */
   pipeline(exchange: Exchange): Promise<Response> {
     return this.#serve(exchange, async ({ requests }, stream, caller) => {
       const results: string[] = [];
@@ -75,7 +75,7 @@ export class HranaEndpoint {
     });
   }
 
-  /** POST of a cursor: one batch, whose answers are lines. */
+  /** POST /v3/cursor: runs one batch, and returns its results as JSON lines. */
   cursor(exchange: Exchange): Promise<Response> {
     return this.#serve(exchange, async ({ batch }, stream, caller) => {
       const lines = await stream.cursor(batch, caller);
@@ -98,7 +98,7 @@ export class HranaEndpoint {
       onDisconnect: () => this.#database.cancel(runningId),
     });
     const assertPresent = (): void => {
-      if (watch.isGone) throw new OperatingError("canceled", "The client has gone away");
+      if (watch.isGone) throw new OperatingError("canceled", "The client has disconnected");
     };
     const begin = (id: number): void => {
       assertPresent();
@@ -114,7 +114,7 @@ export class HranaEndpoint {
       const body = readBody(decodeBody(read.text));
       stream = this.#streamOf(body.baton);
       const response = await answer(body, stream, { sender, begin, assertPresent, takeRoom });
-      // Nobody will come back to it, and others may wait for its turn.
+      // The client will not return, and other transactions may be waiting for its write turn.
       if (watch.isGone) stream.close();
       return response;
     } catch (error) {
@@ -122,7 +122,7 @@ export class HranaEndpoint {
       if (!(error instanceof OperatingError) || error.code !== "bad_request") throw error;
       const { message } = error;
       const code = message === STREAM_ENDED ? "STREAM_EXPIRED" : "HRANA_PROTO_ERROR";
-      // The client for Go shows nothing but `error`, the others `message`.
+      // The Go client shows only `error`; the other clients show `message`.
       const text = JSON.stringify({ message, code, error: message });
       return this.#responses.text(text, { status: 400, contentType: BARE_JSON_TYPE });
     } finally {

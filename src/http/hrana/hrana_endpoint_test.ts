@@ -1,4 +1,4 @@
-/** The protocol of libSQL's clients in front of a database that answers what a test says. */
+/** Tests the Hrana endpoint against a fake database. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
@@ -50,7 +50,7 @@ class Setup {
   }
 }
 
-Deno.test("a pipeline answers each request, and keeps a transaction until it is closed or unused", async () => {
+Deno.test("a pipeline returns a result per request, and keeps a transaction until it is closed or idle", async () => {
   const setup = new Setup();
   const first = await (await setup.post({ requests: [SELECT, BEGIN] })).json();
   deepStrictEqual(first.results[0], {
@@ -71,7 +71,7 @@ Deno.test("a pipeline answers each request, and keeps a transaction until it is 
   strictEqual(code, "STREAM_EXPIRED");
 });
 
-Deno.test("a stream without a transaction goes on after any pause, on any node: clients for Go, Python and Rust failed", async () => {
+Deno.test("a stream without a transaction continues after any pause and on any node, as the Go, Python and Rust clients require", async () => {
   const setup = new Setup();
   const { baton } = await (await setup.post({ requests: [SELECT] })).json();
   await setup.clock.advance(100 * STREAM_IDLE_MS_MAX);
@@ -85,7 +85,7 @@ Deno.test("a stream without a transaction goes on after any pause, on any node: 
   strictEqual((await setup.post({ baton: other.baton, requests: [use] })).status, 200);
 });
 
-Deno.test("what is no pipeline is refused in a form that clients show", async () => {
+Deno.test("an invalid pipeline is rejected in a format that clients display", async () => {
   const wrong: readonly unknown[] = [
     "{",
     "null",
@@ -105,21 +105,21 @@ Deno.test("what is no pipeline is refused in a form that clients show", async ()
   }
 });
 
-Deno.test("a type that is nested deeply is not written down", async () => {
+Deno.test("a deeply nested type is not serialized into the error", async () => {
   const depth = 1_000;
   const type = "[".repeat(depth) + "]".repeat(depth);
   const response = await new Setup().post(`{"requests":[{"type":${type}}]}`);
   strictEqual((await response.json()).message, "Unknown type of request: none");
 });
 
-Deno.test("a request that the cluster cannot carry out is an error of that request", async () => {
+Deno.test("a cluster failure is reported as the error of that request", async () => {
   const setup = new Setup();
   setup.database.answer = new OperatingError("not_leader", "leader not found");
   const { results } = await (await setup.post({ requests: [SELECT, { type: "close" }] })).json();
   deepStrictEqual(results[0].error, { message: "leader not found", code: "NOT_LEADER" });
 });
 
-Deno.test("what runs for a client that goes away is canceled, and nothing more begins", async () => {
+Deno.test("a disconnect cancels the running statement, and no further one starts", async () => {
   const setup = new Setup();
   const abort = new AbortController();
   const { promise, resolve } = Promise.withResolvers<void>();
@@ -141,7 +141,7 @@ Deno.test("what runs for a client that goes away is canceled, and nothing more b
   deepStrictEqual(setup.database.calls.map(({ name }) => name), ["request", "cancel"]);
 });
 
-Deno.test("after the loss of a transaction nothing is written by itself, until its client ends it", async () => {
+Deno.test("after a transaction is aborted, no statement autocommits until the client ends it", async () => {
   const setup = new Setup();
   const run = (sql: string): unknown => ({ type: "execute", stmt: { sql } });
   const requests = ["BEGIN", "INSERT 1", "INSERT 2", "COMMIT", "INSERT 3"].map(run);
@@ -154,29 +154,29 @@ Deno.test("after the loss of a transaction nothing is written by itself, until i
   deepStrictEqual(setup.database.calls.map(({ name }) => name), ["request"]);
 });
 
-Deno.test("whoever goes away while it waits for its turn to write keeps nobody waiting", async () => {
+Deno.test("a client that disconnects while waiting for its write turn does not block others", async () => {
   const setup = new Setup();
   const begin = { requests: [{ type: "execute", stmt: { sql: "BEGIN IMMEDIATE" } }] };
   const { baton } = await (await setup.post(begin)).json();
   const abort = new AbortController();
   const gone = setup.post(begin, { signal: abort.signal });
-  // What is sent behind it is answered, so it waits by now.
+  // Once a later request has its response, the earlier one must be waiting.
   await setup.post({ requests: [] });
   abort.abort();
   await setup.clock.advance(2 * DISCONNECT_WATCH_DELAY_MS);
   await setup.post({ baton, requests: [{ type: "close" }] });
   await (await gone).body?.cancel();
-  // The clock stands still: one that had to wait would do so for ever.
+  // The clock is stopped, so a request that had to wait would never finish.
   strictEqual((await setup.post(begin)).status, 200);
 });
 
-Deno.test("many large results, or one stored text in many statements, are refused and end no node", async () => {
+Deno.test("many large results, or one stored text in many statements, are rejected without crashing the node", async () => {
   const setup = new Setup();
   const large = `{"cols":[],"rows":[[{"type":"text","value":"${"x".repeat(10 * 1024 * 1024)}"}]]}`;
   setup.database.answer = { results: `[${large}]`, raftIndex: 7 };
   const { results } = await (await setup.post({ requests: [SELECT, SELECT] })).json();
   deepStrictEqual([results[0].type, results[1].error], ["ok", {
-    message: "An answer may have 16777216 bytes, but the write has happened",
+    message: "The response exceeds 16777216 bytes, but the write was applied",
     code: "TOO_LARGE",
   }]);
 
@@ -189,7 +189,7 @@ Deno.test("many large results, or one stored text in many statements, are refuse
   const response = await setup.post({ requests: [stored, { type: "batch", batch: { steps } }] });
   deepStrictEqual([response.status, await response.text()], [
     413,
-    "A batch may have 33554432 bytes of SQL\n",
+    "Request too large: a batch has over 33554432 bytes of SQL\n",
   ]);
 });
 

@@ -1,18 +1,22 @@
 /**
- * Whether a large body is of a shape that a client of libSQL would send. JSON.parse runs on the node's own thread, which it
- * holds up by what there is to make, not by the length: 16 MB of brackets take four seconds and half a gigabyte.
+ * Checks, before parsing, that a large body has a shape that a libSQL client could send. JSON.parse
+ * blocks the node's main thread for a time that depends on the number of values it creates, not on
+ * the text's length: 16 MB of brackets take four seconds and half a gigabyte.
  */
 import { OperatingError } from "../../base/errors.ts";
 
-/** Shorter texts take no time, whatever is in them. */
+/** Shorter texts parse quickly, whatever they contain. */
 const CHECKED_LENGTH_MIN = 256 * 1024;
 
-/** Values in all: some 600,000 parameters. */
+/** Total values; enough for about 600,000 parameters. */
 const VALUES_MAX = 2_000_000;
 const DEPTH_MAX = 1_000;
-/** Of one object: no request has ten. */
+/** Members per object. Real requests have fewer than ten. */
 const MEMBERS_MAX = 100;
-/** Different ones in all, and the length of one. Requests have some thirty: each new one costs V8 a shape of its objects. */
+/**
+ * Limits on distinct member names and on their length. Real requests use about thirty, and each new
+ * name makes V8 create a hidden class.
+ */
 const NAMES_MAX = 1_000;
 const NAME_LENGTH_MAX = 100;
 
@@ -23,14 +27,14 @@ const BACKSLASH = 0x5c;
 const BRACKET = { open: 0x5b, close: 0x5d } as const;
 const BRACE = { open: 0x7b, close: 0x7d } as const;
 
-/** What is no JSON may pass. @throws {OperatingError} `too_large` */
+/** Does not validate syntax: invalid JSON may pass. @throws {OperatingError} `too_large` */
 export function assertShape(text: string): void {
   if (text.length < CHECKED_LENGTH_MIN) return;
-  /** Members so far of each object around; -Infinity for an array. */
+  /** The member count so far of each enclosing object; -Infinity for an array. */
   const members: number[] = [];
   const names = new Set<string>();
   let values = 0;
-  /** The last string: in front of a colon it is a name. */
+  /** The bounds of the last string. If a colon follows, it is a member name. */
   let [from, to] = [0, 0];
   for (let at = 0; at < text.length; at++) {
     switch (text.charCodeAt(at)) {
@@ -42,7 +46,7 @@ export function assertShape(text: string): void {
       case COLON:
         if (to - from > NAME_LENGTH_MAX) throw refusal(`${NAME_LENGTH_MAX} characters in a name`);
         names.add(text.slice(from, to));
-        if (names.size > NAMES_MAX) throw refusal(`${NAMES_MAX} names of members`);
+        if (names.size > NAMES_MAX) throw refusal(`${NAMES_MAX} distinct member names`);
         break;
       case COMMA: {
         values += 1;
@@ -55,7 +59,7 @@ export function assertShape(text: string): void {
       case BRACE.open:
         values += 1;
         members.push(text.charCodeAt(at) === BRACE.open ? 0 : -Infinity);
-        if (members.length > DEPTH_MAX) throw refusal(`${DEPTH_MAX} values within each other`);
+        if (members.length > DEPTH_MAX) throw refusal(`${DEPTH_MAX} levels of nesting`);
         break;
       case BRACKET.close:
       case BRACE.close:
@@ -66,7 +70,7 @@ export function assertShape(text: string): void {
   }
 }
 
-/** Of the closing quote; the text's end where there is none. */
+/** Returns the index of the closing quote, or the text's length if there is none. */
 function endOfString(text: string, start: number): number {
   for (let end = text.indexOf('"', start + 1); end >= 0; end = text.indexOf('"', end + 1)) {
     let escapes = 0;
@@ -77,5 +81,5 @@ function endOfString(text: string, start: number): number {
 }
 
 function refusal(what: string): OperatingError {
-  return new OperatingError("too_large", `Cannot take request: over ${what}`);
+  return new OperatingError("too_large", `Request too large: over ${what}`);
 }

@@ -3,12 +3,12 @@ import { assertShape } from "./json_shape.ts";
 
 const LENGTH = 300_000;
 
-/** A text that is long enough to be looked at. */
+/** A text that is long enough to be checked. */
 function long(part: string, length = LENGTH): string {
   return part.repeat(Math.ceil(length / part.length));
 }
 
-Deno.test("assertShape() takes what clients send, however long their texts are", () => {
+Deno.test("assertShape() accepts what clients send, however long their strings are", () => {
   const value = { type: "text", value: long('[{,"\\') };
   const args = Array.from({ length: 1_000 }, () => ({ type: "integer", value: "1" }));
   assertShape(JSON.stringify({ requests: [{ stmt: { sql: "\\", args: [value, ...args] } }] }));
@@ -18,16 +18,16 @@ Deno.test("assertShape() takes what clients send, however long their texts are",
   assertShape(`"a\\\\"${long(" ")}`);
 });
 
-Deno.test("assertShape() refuses what would hold up the node to make", () => {
+Deno.test("assertShape() rejects JSON whose parsing would block the node", () => {
   const cases: readonly (readonly [string, RegExp])[] = [
-    [long("["), /1000 values within each other/],
-    [long('{"a":'), /1000 values within each other/],
+    [long("["), /1000 levels of nesting/],
+    [long('{"a":'), /1000 levels of nesting/],
     [`{${long('"a":1,')}`, /100 members/],
     [`[${long("[],", 4_000_000)}`, /2000000 values/],
     [`[${Array.from({ length: LENGTH }, (_, at) => `{"${at}" : 1}`)}]`, /1000 names/],
     [`{"${long("a")}":1}`, /100 characters in a name/],
-    // A quote behind two backslashes ends a text.
-    [`["\\\\",${long("[")}`, /within each other/],
+    // A quote after two backslashes ends a string.
+    [`["\\\\",${long("[")}`, /levels of nesting/],
   ];
   for (const [text, message] of cases) {
     throws(() => assertShape(text), { code: "too_large", message });

@@ -1,20 +1,20 @@
 /**
- * Answers of the database port as outcomes of steps. Results stay the text that they are: an infinity would not survive
- * being read and written again.
+ * Converts `DatabasePort` results into step outcomes. Results stay JSON text, because an infinity
+ * would not survive parsing and re-encoding.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Answer } from "../../command/request.ts";
 import type { StepOutcome } from "./batch.ts";
 import { statementError } from "./errors.ts";
 
-/** What all results of one HTTP request may have: the whole answer is put together in memory. */
+/** Limit on the total results of one HTTP request, because the response is built in memory. */
 export const RESULT_BYTES_MAX = 16 * 1024 * 1024;
 
-/** None of these can stand in a string, where quotes are escaped. */
+/** These patterns cannot occur inside a JSON string, where quotes are escaped. */
 const ERROR = '{"error_v2":';
 const ERROR_BEHIND_ROWS = '],"error_v2":';
 
-/** The results of an answer. */
+/** Splits a JSON array of results into one outcome per statement. */
 export function outcomesOf(text: string): readonly (StepOutcome & object)[] {
   return membersOf(text).map((result) => {
     const error = errorOf(result);
@@ -23,14 +23,14 @@ export function outcomesOf(text: string): readonly (StepOutcome & object)[] {
   });
 }
 
-/** That of a statement which has failed, maybe behind rows that had been sent. It stands last. */
+/** Extracts a failed statement's error. It is the last member, and may follow rows already sent. */
 function errorOf(result: string): string | undefined {
   const at = result.startsWith(ERROR) ? 0 : result.lastIndexOf(ERROR_BEHIND_ROWS) + 1;
   if (at === 0 && !result.startsWith(ERROR)) return undefined;
   return result.slice(at + ERROR.length, -1);
 }
 
-/** The members of an array of objects or arrays, as they were written. */
+/** Splits a JSON array of objects or arrays into the source text of its elements. */
 export function membersOf(array: string): readonly string[] {
   const members: string[] = [];
   let from = 1;
@@ -46,12 +46,12 @@ export function membersOf(array: string): readonly string[] {
   return members;
 }
 
-/** `isWritten`: it is about a write that has happened. */
+/** `isWritten`: the results are those of a write that was applied. */
 export function answerTooLarge({ isWritten }: { readonly isWritten: boolean }): OperatingError {
-  const limit = `An answer may have ${RESULT_BYTES_MAX} bytes`;
+  const limit = `The response exceeds ${RESULT_BYTES_MAX} bytes`;
   return new OperatingError(
     "too_large",
-    isWritten ? `${limit}, but the write has happened` : limit,
+    isWritten ? `${limit}, but the write was applied` : limit,
   );
 }
 

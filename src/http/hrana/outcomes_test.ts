@@ -7,7 +7,7 @@ function rows(end: string): string {
   return `{"cols":[{"name":"a]","decltype":null}],"rows":[${VALUE},${VALUE}]${end}`;
 }
 
-Deno.test("outcomesOf() leaves results as they are, and finds errors, behind rows too", () => {
+Deno.test("outcomesOf() preserves results and finds errors, including those after rows", () => {
   const whole = rows(',"affected_row_count":0,"last_insert_rowid":null}');
   const failed = '"error_v2":{"message":"no","sqlite":{"code":19,"extended_code":2067}}}';
   const error = { message: "SQLite error: no", code: "SQLITE_CONSTRAINT" };

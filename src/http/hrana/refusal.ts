@@ -1,19 +1,20 @@
 /**
- * What libSQL refuses of a statement before it is run, as the text shows it: more than one where one belongs, and a
- * parameter for which a request with names has no value. The database would take NULL for that.
+ * The checks that libSQL makes before running a statement, done here on the SQL text. They reject
+ * several statements where one is expected, and a named parameter that has no value, for which the
+ * database would otherwise bind NULL.
  */
 import { isScript } from "./control.ts";
 import { type HranaError, MANY_STATEMENTS } from "./errors.ts";
 import type { Stmt } from "./request.ts";
 
-/** A parameter that has a name, or a piece of text in which there is none. What is quoted may lack its end. */
+/** Matches a named parameter, or a token that cannot contain one. Quotes may be unterminated. */
 const PIECE =
   /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|--[^\n]*|\/\*.*?(?:\*\/|$)|[:@$]([\w$\x80-\uffff]+)|[\w$\x80-\uffff]+/gs;
 
-/** What may stand before a name, and need not. */
+/** The optional prefix of an argument's name. */
 const PREFIX = /^[:@$]/;
 
-/** Undefined: it may run. */
+/** Returns the error outcome for an invalid statement, or undefined if it may run. */
 export function refusalOf(
   { sql, args, named_args: named }: Stmt,
 ): { readonly kind: "error"; readonly error: HranaError } | undefined {

@@ -3,7 +3,7 @@ import { refusalOf } from "./refusal.ts";
 
 const named_args = [{ name: "a" }, { name: ":é$1" }];
 
-Deno.test("refusalOf() finds the parameter that has no value, and none in what is quoted", () => {
+Deno.test("refusalOf() finds a parameter without a value, ignoring quoted text", () => {
   const missing = { ":b": "VALUES(:a, :b)", "@b": "SELECT '@a', @b", "$é": "SELECT x$y,$é" };
   for (const [parameter, sql] of Object.entries(missing)) {
     match(refusalOf({ sql, named_args })?.error.message ?? "", new RegExp(`\\${parameter}$`));
@@ -15,7 +15,7 @@ Deno.test("refusalOf() finds the parameter that has no value, and none in what i
   strictEqual(refusalOf({ sql: "SELECT 1; SELECT 2" })?.error.code, "SQL_MANY_STATEMENTS");
 });
 
-Deno.test("refusalOf() takes time in proportion to the text", () => {
+Deno.test("refusalOf() runs in linear time", () => {
   const pieces = ["'", '"', "`", "[", "/*", "/**/", "--", ":", "@a", "$a(", "a"];
   for (const piece of pieces) {
     strictEqual(refusalOf({ sql: piece.repeat(100_001), named_args }), undefined, piece);

@@ -1,35 +1,36 @@
 /**
- * What libSQL's clients send to /v2/pipeline and /v3/pipeline, checked. Values are checked where the statements are
- * read (command/parsing/hrana_statements.ts). Unknown members are passed over, and null is the same as none.
+ * Parses and validates what libSQL clients send to /v2/pipeline and /v3/pipeline. Parameter values
+ * are validated later, in command/parsing/hrana_statements.ts. Unknown members are ignored, and
+ * null is treated as absent.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { assertShape } from "./json_shape.ts";
 
-/** Requests in one pipeline, and steps in one batch. */
+/** Maximum requests in a pipeline, and steps in a batch. */
 const ITEMS_MAX = 100_000;
 
-/** Conditions within conditions. */
+/** Maximum nesting depth of conditions. */
 const CONDITION_DEPTH_MAX = 100;
 
-/** Who asks. */
+/** The HTTP request on whose behalf statements run. */
 export interface Caller {
   readonly sender: { readonly credentials: string } | undefined;
-  /** The request `id` to the database is under way for it: to be canceled if it goes away. */
+  /** Registers database request `id` as running, to be canceled if the client disconnects. */
   begin(id: number): void;
-  /** @throws {OperatingError} `canceled` when the client was seen to have gone. */
+  /** @throws {OperatingError} `canceled` if the client has disconnected. */
   assertPresent(): void;
-  /** Takes room in the answer, all of which is put together in memory. @throws {OperatingError} `too_large` */
+  /** Reserves space in the response, which is built in memory. @throws {OperatingError} `too_large` */
   takeRoom(characters: number, about: { readonly isWritten: boolean }): void;
 }
 
-/** One statement: its SQL, and its values as they came. */
+/** A statement's SQL and its unvalidated arguments. */
 export interface Stmt {
   readonly sql: string;
   readonly args?: unknown;
   readonly named_args?: unknown;
 }
 
-/** When a step of a batch runs. */
+/** The condition under which a batch step runs. */
 export type Condition =
   | { readonly type: "ok" | "error"; readonly step: number }
   | { readonly type: "not"; readonly cond: Condition }
@@ -51,21 +52,24 @@ export type StreamRequest =
   | { readonly type: "close_sql"; readonly sqlId: number }
   | { readonly type: "get_autocommit" | "close" };
 
-/** A whole body, of a pipeline or of a cursor. */
+/** The body of a pipeline or cursor request. */
 export interface HranaBody {
   readonly baton: string | undefined;
-  /** Of a cursor, as it came. */
+  /** A cursor's batch, not validated yet. */
   readonly batch: unknown;
-  /** Of a pipeline. Checked one by one, by `readRequest`: a text may be stored by one and used by the next. */
+  /**
+   * A pipeline's requests. `readRequest` validates them one at a time, because one may store an SQL
+   * text that the next one uses.
+   */
   readonly requests: readonly unknown[];
 }
 
-/** Texts that a client has stored, by its own numbers. */
+/** The SQL texts that a client has stored, by client-chosen id. */
 export type StoredTexts = ReadonlyMap<number, string>;
 
 type Unchecked = { readonly [name: string]: unknown };
 
-/** The request itself is wrong: the stream ends. */
+/** Creates the error for a malformed request, which closes the stream. */
 export function protocolError(message: string): OperatingError {
   return new OperatingError("bad_request", message);
 }
@@ -77,7 +81,7 @@ export function readBody(text: string): HranaBody {
   try {
     body = Object(JSON.parse(text));
   } catch (error) {
-    if (error instanceof SyntaxError) throw protocolError("The body is no JSON");
+    if (error instanceof SyntaxError) throw protocolError("The body is not valid JSON");
     throw error;
   }
   const { baton = null } = body;
@@ -139,7 +143,7 @@ function readCondition(value: unknown, depth: number): Condition {
       if (typeof step === "number" && Number.isSafeInteger(step) && step >= 0) {
         return { type, step };
       }
-      throw protocolError("A condition needs the number of a step");
+      throw protocolError("A condition needs a step index");
     case "not":
       return { type, cond: readCondition(condition.cond, depth - 1) };
     case "and":
@@ -155,7 +159,7 @@ function readCondition(value: unknown, depth: number): Condition {
   }
 }
 
-/** Of `sql` and `sql_id` exactly one is there. */
+/** Returns the SQL given by `sql` or `sql_id`. Exactly one of them must be present. */
 function sqlOf(value: Unchecked, texts: StoredTexts): string {
   const { sql = null, sql_id: id = null } = value;
   if (typeof sql === "string" && id === null) return sql;
@@ -167,17 +171,17 @@ function sqlOf(value: Unchecked, texts: StoredTexts): string {
 
 function idOf({ sql_id: id }: Unchecked): number {
   if (typeof id === "number" && Number.isSafeInteger(id)) return id;
-  throw protocolError("sql_id must be a whole number");
+  throw protocolError("sql_id must be an integer");
 }
 
 function listOf(value: Unchecked, name: string): readonly unknown[] {
   const list = value[name];
   if (!Array.isArray(list)) throw protocolError(`${name} must be an array`);
-  if (list.length > ITEMS_MAX) throw protocolError(`${name} may have ${ITEMS_MAX} members`);
+  if (list.length > ITEMS_MAX) throw protocolError(`${name} exceeds ${ITEMS_MAX} elements`);
   return list;
 }
 
-/** Nothing but a short name is worth it: to write down what is nested deeply takes the runtime seconds. */
+/** Formats `type` for an error. Only strings: serializing a deeply nested value takes seconds. */
 function shown(type: unknown): string {
   return typeof type === "string" ? JSON.stringify(type.slice(0, 100)) : "none";
 }

@@ -1,7 +1,4 @@
-/**
- * Runs the statements of Hrana through the database port, each request by itself: what only reads is a read, the rest
- * one entry of the log.
- */
+/** Connects Hrana streams to the database. */
 import { OperatingError } from "../../base/errors.ts";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import { type Answer, FORMAT, type QueryRequest } from "../../command/request.ts";
@@ -19,7 +16,10 @@ import { Turns } from "./write_turns.ts";
 
 const DEFERRED = /\bDEFERRED\b/i;
 
-/** See the file's header. */
+/**
+ * Runs Hrana statements through `DatabasePort`, one database request per call. A read-only request
+ * runs as a read; any other becomes one log entry.
+ */
 export class HranaSql {
   readonly #database: DatabasePort;
   readonly #clock: Clock;
@@ -31,7 +31,7 @@ export class HranaSql {
     readonly database: DatabasePort;
     readonly clock: Clock;
     readonly entropy: Entropy;
-    /** Names requests to the database that are under way. */
+    /** Generates the ids by which database requests can be canceled. */
     readonly nextId: () => number;
   }) {
     this.#database = options.database;
@@ -42,8 +42,8 @@ export class HranaSql {
   }
 
   /**
-   * An interactive transaction. One that says so in its BEGIN only reads, or writes late: it waits for nobody.
-   * `beginsItself`: `sql` is still to be run in it.
+   * Starts an interactive transaction. It waits for a write turn unless it is READONLY or DEFERRED.
+   * `beginsItself` means that the caller will run `sql` as the transaction's first statement.
    */
   async begin(
     sql: string,
@@ -62,15 +62,16 @@ export class HranaSql {
     });
   }
 
-  /** One statement. */
+  /** Runs one statement. */
   async one(stmt: Stmt, caller: Caller): Promise<StepOutcome & object> {
     const [outcome] = await this.all([stmt], { caller, transaction: false });
     return outcome ?? NO_STATEMENT;
   }
 
   /**
-   * Several in one request. With `transaction` the first error undoes all of it, and is the last outcome; with
-   * `readsOnly`, too, a write is an error. What hinders all of them is an outcome of the last one.
+   * Runs several statements in one request. With `transaction`, the first error rolls back all of
+   * them and is the last outcome. With `readsOnly`, a write is an error. A failure of the whole
+   * request is returned as a single error outcome.
    */
   async all(
     stmts: readonly Stmt[],
@@ -80,21 +81,21 @@ export class HranaSql {
       readonly readsOnly?: boolean;
     },
   ): Promise<readonly (StepOutcome & object)[]> {
-    // Each may be a stored text: all of them can be much more than what the client has sent.
+    // Statements can refer to stored texts, so their total can far exceed the size of the body.
     const characters = stmts.reduce((sum, { sql }) => sum + sql.length, 0);
     if (transaction && characters > BODY_BYTES_DEFAULT) {
-      const message = `A batch may have ${BODY_BYTES_DEFAULT} bytes of SQL`;
+      const message = `Request too large: a batch has over ${BODY_BYTES_DEFAULT} bytes of SQL`;
       throw new OperatingError("too_large", message);
     }
     const query = { ...this.#query(stmts, caller), transaction };
     const ask = (): Promise<Answer> => this.#database[readsOnly ? "query" : "request"](query);
     const outcomes = await this.#outcomes(ask, caller);
-    // Reads go on behind an error.
+    // Reads continue after an error, so drop the outcomes that follow it.
     const failedAt = transaction ? outcomes.findIndex(({ kind }) => kind === "error") : -1;
     return failedAt === -1 ? outcomes : outcomes.slice(0, failedAt + 1);
   }
 
-  /** What a statement is, without running it. */
+  /** Describes a statement without running it. */
   async describe(sql: string, caller: Caller): Promise<StepOutcome & object> {
     const query = this.#query([{ sql }], caller);
     const format = query.format | FORMAT.description;

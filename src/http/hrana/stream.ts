@@ -1,7 +1,4 @@
-/**
- * One stream of Hrana: what a client would have a connection for. It remembers texts of SQL and an open transaction,
- * and answers one request after the other.
- */
+/** Executes the requests of a Hrana stream. */
 import type { HranaTransaction } from "./transaction.ts";
 import { controlOf, isReadOnly } from "./control.ts";
 import { findWhole, holds, type StepOutcome, type WholeTransaction } from "./batch.ts";
@@ -18,15 +15,18 @@ import {
 import { membersOf } from "./outcomes.ts";
 import type { HranaSql } from "./sql.ts";
 
-/** Texts that a client may have stored, and the characters of each. */
+/** Limits on the number of SQL texts that a client may store, and on the length of each. */
 const TEXTS_MAX = 100;
 const TEXT_LENGTH_MAX = 100_000;
 
-/** What a statement answers that does nothing here. */
+/** The result of a statement that is not sent to the database, such as BEGIN. */
 const NOTHING = '{"cols":[],"rows":[],"affected_row_count":0,"last_insert_rowid":null}';
 const DONE = { kind: "ok", result: NOTHING } as const;
 
-/** See the file's header. */
+/**
+ * A Hrana stream, the equivalent of a database connection. It holds stored SQL texts and an open
+ * transaction, and runs one request at a time.
+ */
 export class HranaStream {
   readonly #sql: HranaSql;
   readonly #texts = new Map<number, string>();
@@ -37,20 +37,20 @@ export class HranaStream {
     this.#sql = sql;
   }
 
-  /** Its client is gone, or has closed it. Again is allowed. */
+  /** Closes the stream and rolls back its transaction. Idempotent. */
   close(): void {
     this.#isClosed = true;
     this.#transaction?.rollback();
   }
 
-  /** What it holds for its client. */
+  /** Total length of the stored SQL texts and the transaction's statements. */
   get characters(): number {
     let characters = this.#transaction?.characters ?? 0;
     for (const text of this.#texts.values()) characters += text.length;
     return characters;
   }
 
-  /** Whether a new one would do as well. */
+  /** Whether the stream has no state, and so is equivalent to a new one. */
   get isEmpty(): boolean {
     return this.#isAutocommit && this.#texts.size === 0;
   }
@@ -59,12 +59,14 @@ export class HranaStream {
     return this.#transaction?.isOpen !== true;
   }
 
-  /** Whether the client has ended it. */
   get isClosed(): boolean {
     return this.#isClosed;
   }
 
-  /** @returns a result of the protocol, as JSON. @throws {OperatingError} `bad_request`: the stream is to end. */
+  /**
+   * Runs one request. @returns its Hrana result, as JSON.
+   * @throws {OperatingError} `bad_request`, after which the caller must close the stream.
+   */
   async answer(value: unknown, caller: Caller): Promise<string> {
     if (this.#isClosed) throw protocolError("The stream was closed");
     const request = readRequest(value, this.#texts);
@@ -76,7 +78,7 @@ export class HranaStream {
     return `{"type":"ok","response":{"type":"${request.type}"${result}}}`;
   }
 
-  /** @returns members of the response, if it has any. */
+  /** @returns the JSON members of the response, if it has any. */
   async #run(request: StreamRequest, caller: Caller): Promise<StepOutcome> {
     switch (request.type) {
       case "execute":
@@ -84,7 +86,7 @@ export class HranaStream {
       case "batch":
         return named({ kind: "ok", result: batchResult(await this.#batch(request.steps, caller)) });
       case "sequence": {
-        // A script without statements is one, unlike a statement.
+        // An empty script is valid, unlike an empty statement.
         if (request.sql === "") return undefined;
         const outcome = await this.#statement({ sql: request.sql }, caller);
         return outcome.kind === "error" ? outcome : undefined;
@@ -105,12 +107,12 @@ export class HranaStream {
   }
 
   #store(id: number, sql: string): StepOutcome {
-    if (this.#texts.has(id)) throw protocolError(`The id ${id} has an SQL text already`);
+    if (this.#texts.has(id)) throw protocolError(`SQL text id ${id} is already in use`);
     if (this.#texts.size >= TEXTS_MAX) {
-      return failed(`A stream may store ${TEXTS_MAX} SQL texts`, "SQL_STORE_TOO_MANY");
+      return failed(`A stream can store at most ${TEXTS_MAX} SQL texts`, "SQL_STORE_TOO_MANY");
     }
     if (sql.length > TEXT_LENGTH_MAX) {
-      return failed(`An SQL text may have ${TEXT_LENGTH_MAX} characters`, "SQL_STORE_TOO_LARGE");
+      return failed(`The SQL text exceeds ${TEXT_LENGTH_MAX} characters`, "SQL_STORE_TOO_LARGE");
     }
     this.#texts.set(id, sql);
     return undefined;
@@ -139,8 +141,8 @@ export class HranaStream {
   }
 
   /**
-   * Runs a batch. @returns lines of a cursor, which tell what each step has answered.
-   * @throws {OperatingError} `bad_request`: the stream is to end.
+   * Runs a batch. @returns the cursor entries for the results of its steps, one per line.
+   * @throws {OperatingError} `bad_request`, after which the caller must close the stream.
    */
   async cursor(value: unknown, caller: Caller): Promise<string> {
     if (this.#isClosed) throw protocolError("The stream was closed");
@@ -166,7 +168,7 @@ export class HranaStream {
     return outcomes;
   }
 
-  /** All of it as one request. */
+  /** Runs a complete transaction as one database request. */
   async #wholeTransaction(
     steps: readonly Step[],
     { begin, commit, end }: WholeTransaction,
@@ -186,7 +188,7 @@ export class HranaStream {
   }
 }
 
-/** As the member `result` of a response. */
+/** Wraps a successful outcome as the `result` member of a response. */
 function named(outcome: StepOutcome & object): StepOutcome {
   return outcome.kind === "error" ? outcome : { kind: "ok", result: `"result":${outcome.result}` };
 }
@@ -199,14 +201,14 @@ function batchResult(outcomes: readonly StepOutcome[]): string {
   return `{"step_results":[${results.join()}],"step_errors":[${errors.join()}]}`;
 }
 
-/** What a step has answered, entry by entry; nothing of one that was skipped. */
+/** Converts a step's outcome into cursor entries. A skipped step has none. */
 function cursorLines(outcome: StepOutcome, step: number): readonly string[] {
   if (outcome === undefined) return [];
   if (outcome.kind === "error") {
     return [`{"type":"step_error","step":${step},"error":${JSON.stringify(outcome.error)}}\n`];
   }
   const { result } = outcome;
-  // None of these can stand in a string, where quotes are escaped.
+  // These patterns cannot occur inside a JSON string, where quotes are escaped.
   const rowsAt = result.indexOf('],"rows":[');
   const endAt = result.lastIndexOf('],"affected_row_count":');
   const cols = result.slice('{"cols":'.length, rowsAt + 1);

@@ -1,22 +1,25 @@
 /**
- * The streams that clients go on with, by their batons: one-time names that nobody can guess, a new one with each
- * answer. One that is not used for a while ends. Those that hold nothing are not kept: many clients come back to theirs
- * after minutes, and some would fail from then on. Their batons stand for a new stream, at any time and on any node.
+ * Open Hrana streams, indexed by baton. A baton is an unguessable single-use token with which a
+ * client continues its stream; each response carries a new one. An idle stream expires.
+ *
+ * Streams without state are not stored. Many clients return to a stream after minutes, and some
+ * would fail permanently if it had expired. The baton of such a stream opens a new stream, at any
+ * time and on any node.
  */
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import type { HranaStream } from "./stream.ts";
 
-/** How long a stream waits for its client. */
+/** How long an idle stream is kept. */
 export const STREAM_IDLE_MS_MAX = 10_000;
 
-/** Streams at once, and what all of them may hold: past that a new one is not kept. */
+/** Limits on the number and total size of stored streams. Beyond them a stream is closed. */
 const STREAMS_MAX = 10_000;
 const CHARACTERS_MAX = 64 * 1024 * 1024;
 
 const BATON_BYTES = 16;
 
-/** What the batons of streams that hold nothing begin with. */
+/** The prefix of the batons of streams without state. */
 const EMPTY = "empty-";
 
 interface Waiting {
@@ -25,12 +28,12 @@ interface Waiting {
   readonly timer: Timer;
 }
 
-/** Whether a baton stands for a new stream. */
+/** Whether a baton belongs to a stream without state, and so opens a new stream. */
 export function isOfEmpty(baton: string): boolean {
   return baton.startsWith(EMPTY);
 }
 
-/** See the file's header. */
+/** The streams that are waiting for their client's next request. */
 export class HranaStreams {
   readonly #clock: Clock;
   readonly #waiting = new Map<string, Waiting>();
@@ -42,7 +45,7 @@ export class HranaStreams {
     this.#entropy = entropy;
   }
 
-  /** Keeps a stream until its client comes again. @returns its baton; undefined: it has ended. */
+  /** Stores a stream until its next request. @returns its baton, or undefined if it is closed. */
   keep(stream: HranaStream): string | undefined {
     if (stream.isClosed) return undefined;
     const baton = this.#entropy.bytes(BATON_BYTES).toHex();
@@ -60,7 +63,7 @@ export class HranaStreams {
     return baton;
   }
 
-  /** The stream of a baton, which is used up by that; undefined when there is none any more. */
+  /** Consumes a baton. @returns its stream, or undefined if the baton is unknown or expired. */
   take(baton: string): HranaStream | undefined {
     const found = this.#waiting.get(baton);
     if (found === undefined) return undefined;

@@ -1,7 +1,4 @@
-/**
- * An interactive transaction of a client. Until its commit it is nothing but the list of its statements and what they
- * have answered: see state_machine/writer/speculator.ts for how that becomes one entry of the log.
- */
+/** Interactive transactions over Hrana. */
 import { OperatingError } from "../../base/errors.ts";
 import { FORMAT, type TransactionMark } from "../../command/request.ts";
 import type { DatabasePort } from "../database_port.ts";
@@ -11,13 +8,16 @@ import type { StepOutcome } from "./batch.ts";
 import { NO_STATEMENT, READ_ONLY, transactionError } from "./errors.ts";
 import type { Caller, Stmt } from "./request.ts";
 
-/** All statements run again with each new one. */
+/** The limits are low because each new statement reruns all earlier ones. */
 const STATEMENTS_MAX = 1_000;
 const CHARACTERS_MAX = 1024 * 1024;
 
 const BEGIN = JSON.stringify({ sql: "BEGIN" });
 
-/** See the file's header. */
+/**
+ * A client's interactive transaction. Until it commits, it is only a list of statements and a
+ * digest of their results. state_machine/writer/speculator.ts explains how it becomes a log entry.
+ */
 export class HranaTransaction {
   readonly #database: DatabasePort;
   readonly #endTurn: () => void;
@@ -27,17 +27,17 @@ export class HranaTransaction {
   #mark: TransactionMark;
   #hasWritten = false;
   #isOpen = true;
-  /** Why it cannot go on. */
+  /** The error that aborted the transaction, if any. */
   #failure: (StepOutcome & object) | undefined;
 
   constructor(options: {
     readonly database: DatabasePort;
-    /** When it begins, in milliseconds since 1970. */
+    /** The start time, in milliseconds since 1970. */
     readonly nowMs: number;
     readonly seed: TransactionMark["seed"];
-    /** Lets the next one write. */
+    /** Ends this transaction's write turn. */
     readonly endTurn: () => void;
-    /** Whether the first statement that is run does it itself. */
+    /** Whether the first statement opens the transaction, so that no BEGIN must be added. */
     readonly beginsItself: boolean;
     readonly isReadOnly: boolean;
   }) {
@@ -49,19 +49,19 @@ export class HranaTransaction {
     this.#mark = { answeredCount: 0, nowMs, seed, digest: "" };
   }
 
-  /** Whether its client has yet to end it. */
+  /** True until the client commits or rolls back. */
   get isOpen(): boolean {
     return this.#isOpen;
   }
 
-  /** Of all its statements. */
+  /** Total length of its statements. */
   get characters(): number {
     return this.#characters;
   }
 
   /**
-   * Runs a statement behind the others. One that ends the transaction commits it, as a script may, or the release of
-   * the savepoint that it began with.
+   * Runs the next statement. If that ends the transaction (a script can, and so can releasing the
+   * outermost savepoint), the transaction is committed.
    */
   async run(stmt: Stmt, caller: Caller): Promise<StepOutcome & object> {
     if (this.#failure !== undefined) return this.#failure;
@@ -70,7 +70,7 @@ export class HranaTransaction {
       this.#characters + text.length > CHARACTERS_MAX;
     if (isTooLong) {
       const limit = `${STATEMENTS_MAX} statements and ${CHARACTERS_MAX} characters`;
-      return this.#fail(new OperatingError("too_large", `A transaction may have ${limit}`));
+      return this.#fail(new OperatingError("too_large", `A transaction is limited to ${limit}`));
     }
     this.#stmts.push(text);
     this.#characters += text.length;
@@ -98,7 +98,7 @@ export class HranaTransaction {
     }
   }
 
-  /** Makes it happen, if everything still answers the same. @returns why it did not; undefined: it did. */
+  /** Commits if all statements still give the same results. @returns the error, if it failed. */
   async commit(caller: Caller): Promise<StepOutcome> {
     try {
       if (this.#failure !== undefined || !this.#hasWritten) return this.#failure;
@@ -110,7 +110,7 @@ export class HranaTransaction {
         timeoutMs: 0,
         ...caller.sender,
       });
-      // What belongs to none of its statements can fail, such as a full-text index when it is written.
+      // The commit can fail outside any statement, for example when a full-text index is flushed.
       return outcomesOf(await textOf(answer)).find(({ kind }) => kind === "error");
     } catch (error) {
       return this.#fail(error);
@@ -119,7 +119,7 @@ export class HranaTransaction {
     }
   }
 
-  /** Forgets it, if it was not committed. Again is allowed. */
+  /** Discards the transaction, unless it was committed. Idempotent. */
   rollback(): void {
     this.#isOpen = false;
     this.#forget();
@@ -135,7 +135,7 @@ export class HranaTransaction {
     return { kind: "hrana", text: `[${this.#stmts.join()}]` };
   }
 
-  /** It stays open to its client, or what comes next would be written by itself. */
+  /** Aborts the transaction but leaves it open; otherwise later statements would autocommit. */
   #fail(error: unknown): StepOutcome & object {
     this.#forget();
     if (!(error instanceof OperatingError) || error.code === "bad_request") throw error;

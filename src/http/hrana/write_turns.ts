@@ -1,24 +1,24 @@
 /**
- * Turns of those who want to write. Transactions that write at the same time often see each other's effects, such as the
- * next rowid, and then only one of them can be committed. So on one node they go one after another; whoever takes too
- * long is overtaken, which loses nothing but the chance to be undisturbed.
+ * Makes the interactive write transactions on one node take turns. Concurrent transactions often
+ * conflict, for example over the next rowid, and then only one can commit. A transaction that takes
+ * too long loses its turn. That is safe: it only becomes more likely to conflict.
  */
 import type { Clock } from "../../os/clock.ts";
 
-/** How long one may keep others waiting. */
+/** How long one transaction may block the others. */
 export const TURN_MS_MAX = 5_000;
 
-/** See the file's header. */
+/** A first-in, first-out advisory lock that expires after TURN_MS_MAX. */
 export class Turns {
   readonly #clock: Clock;
-  /** Resolves when the last one that has asked is done, or was overtaken. */
+  /** Resolves when the most recently requested turn ends or expires. */
   #last: Promise<void> = Promise.resolve();
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** Waits for a turn, as long as one takes at most. @returns what ends it; again is allowed. */
+  /** Waits up to TURN_MS_MAX for a turn. @returns an idempotent function that ends the turn. */
   async take(): Promise<() => void> {
     const before = this.#last;
     const { promise, resolve } = Promise.withResolvers<void>();

@@ -2,7 +2,7 @@ import { deepStrictEqual } from "node:assert/strict";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { TURN_MS_MAX, Turns } from "./write_turns.ts";
 
-Deno.test("Turns go one after another, and nobody waits longer than one may take", async () => {
+Deno.test("Turns are granted in order, and no wait exceeds the limit of one turn", async () => {
   const clock = new FakeClock();
   const turns = new Turns(clock);
   const begun: string[] = [];

@@ -1,6 +1,6 @@
 /**
- * The `Idempotency-Key` of a request, which names a write so that it happens once (rule X2). Not here: what a key may
- * be (command/deduplication.ts).
+ * Reads the `Idempotency-Key` header. Idempotency keys (X2) ensure that a retried write is applied
+ * only once. The key's syntax is defined in command/deduplication.ts.
  */
 import { parseAuthorization } from "../../auth/credentials.ts";
 import type { ExecuteRequest } from "../../command/request.ts";
@@ -8,8 +8,9 @@ import { checkIdempotencyKey } from "../../command/deduplication.ts";
 import type { ClientRequest } from "../exchange.ts";
 
 /**
- * The key with its user, in the form of the database port; undefined without a key. The user is whoever the client
- * says it is, also on a node without users: the write may be sent again to one that has them.
+ * Returns the key and its user as `ExecuteRequest` fields, or undefined if there is no key. The
+ * user name comes from `Authorization` even if this node has authentication off, because the write
+ * may be retried on a node that has it on.
  * @throws {OperatingError} `bad_request`
  */
 export function idempotencyKey(

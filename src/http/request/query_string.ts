@@ -1,9 +1,9 @@
 /**
- * Query strings to request options: decoding, and the checks that the wire wants on every path before
- * anything else happens. Flags are true by being there, whatever their value; of a repeated key the
- * first counts; unknown keys are ignored.
+ * Parses and validates query strings. The API does this for every path, before routing. A flag is
+ * true if present, whatever its value. For a repeated key the first value wins. Unknown keys are
+ * ignored.
  *
- * `QueryStrings` keeps the parsed form of recent short strings, since clients send the same few.
+ * `QueryStrings` caches the results for short strings, because clients repeat the same few.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { parseDuration } from "../../base/duration.ts";
@@ -21,16 +21,16 @@ import {
   TIMEOUT_MS_DEFAULT,
 } from "../limits.ts";
 
-/** What a query string asks for. Durations are whole milliseconds, at least 0. */
+/** The parsed query string. Durations are whole milliseconds, at least 0. */
 export interface RequestOptions {
   readonly q: string | undefined;
   readonly pretty: boolean;
   readonly timings: boolean;
   readonly transaction: boolean;
   readonly raftIndex: boolean;
-  /** `associative`, `timings`, `blob_array`, `qualify_columns` and `errors` together. */
+  /** Combines `associative`, `timings`, `blob_array`, `qualify_columns` and `errors`. */
   readonly format: ResultFormat;
-  /** Undefined when the level that was asked for does not exist. */
+  /** Undefined if the requested level is unknown. */
   readonly level: ReadLevel | undefined;
   readonly freshnessMs: number;
   readonly freshnessStrict: boolean;
@@ -47,12 +47,12 @@ export interface RequestOptions {
   readonly nonVoters: boolean;
   readonly version: string | undefined;
   readonly sync: boolean;
-  /** Never empty: that selects everything, as undefined does. */
+  /** Never empty: an empty `key` selects everything, so it becomes undefined. */
   readonly key: string | undefined;
   readonly backup: BackupRequest;
 }
 
-/** The levels, for the check and for the text that lists them. */
+/** The read consistency levels, for validation and for the error message that lists them. */
 export const READ_LEVELS: readonly ReadLevel[] = [
   "none",
   "weak",
@@ -61,11 +61,11 @@ export const READ_LEVELS: readonly ReadLevel[] = [
   "auto",
 ];
 
-/** Parses query strings and remembers the last few. */
+/** A caching parser of query strings. */
 export class QueryStrings {
   readonly #kept = new Map<string, RequestOptions>();
 
-  /** @param query what follows the question mark. @throws {OperatingError} as `parseQueryString`. */
+  /** @param query The text after the question mark. @throws {OperatingError} `bad_request` */
   parse(query: string): RequestOptions {
     const kept = this.#kept.get(query);
     if (kept !== undefined) return kept;
@@ -78,7 +78,7 @@ export class QueryStrings {
   }
 }
 
-/** Parses and checks a query string. @throws {OperatingError} `bad_request` with the wire's text. */
+/** Parses and validates a query string. @throws {OperatingError} `bad_request`, in rqlite's words. */
 export function parseQueryString(query: string): RequestOptions {
   const values = decodePairs(query);
   if (values.has("freshness_strict") && !values.has("freshness")) {
@@ -123,7 +123,7 @@ export function parseQueryString(query: string): RequestOptions {
   };
 }
 
-/** Any other format means the first; names of tables are parted by commas. */
+/** An unknown `fmt` means binary. `tables` is comma-separated. */
 function backupRequest(values: Values): BackupRequest {
   const asked = values.get("fmt")?.toLowerCase();
   const tables = (values.get("tables") ?? "").split(",").map((name) => name.trim());
@@ -152,7 +152,7 @@ function decodePairs(query: string): Values {
   return values;
 }
 
-/** `+` is a blank; escapes spell bytes of UTF-8, and what is not UTF-8 becomes U+FFFD. */
+/** `+` is a space. Escapes encode UTF-8 bytes, and invalid UTF-8 becomes U+FFFD. */
 function decodeComponent(text: string): string {
   const spaced = text.includes("+") ? text.replaceAll("+", " ") : text;
   const percent = spaced.indexOf("%");
@@ -189,7 +189,7 @@ function duration(
   if (durationMs === undefined) {
     throw new OperatingError("bad_request", `${options.name} is not a valid duration`);
   }
-  // Rounded up: what is shorter than a millisecond must not turn into "no limit".
+  // Round up, so that a duration under a millisecond does not become 0, which means "no limit".
   return Math.min(Math.max(Math.ceil(durationMs), 0), DURATION_MS_MAX);
 }
 

@@ -12,7 +12,7 @@ function refused(query: string, message: string): void {
   });
 }
 
-Deno.test("parseQueryString() has the wire's defaults", () => {
+Deno.test("parseQueryString() has rqlite's defaults", () => {
   deepStrictEqual(parseQueryString(""), {
     backup: { format: "binary", vacuum: false, compress: false, tables: [] },
     q: undefined,
@@ -40,14 +40,14 @@ Deno.test("parseQueryString() has the wire's defaults", () => {
   });
 });
 
-Deno.test("parseQueryString() takes flags as true by presence, whatever the value", () => {
+Deno.test("parseQueryString() treats a flag as true if present, whatever its value", () => {
   for (const query of ["pretty", "pretty=", "pretty=false", "a=b&&pretty=yes&"]) {
     ok(parseQueryString(query).pretty, query);
   }
   ok(!parseQueryString("Pretty").pretty);
 });
 
-Deno.test("parseQueryString() knows every flag and value of its own", () => {
+Deno.test("parseQueryString() recognizes every supported flag and value", () => {
   const all = parseQueryString(
     "timings&transaction&raft_index&associative&blob_array&qualify_columns&level=STRONG" +
       "&freshness=1.5s&freshness_strict&linearizable_timeout=2s&timeout=3s&db_timeout=10us&redirect" +
@@ -81,14 +81,14 @@ Deno.test("parseQueryString() knows every flag and value of its own", () => {
   });
 });
 
-Deno.test("parseQueryString() decodes keys and values, the first of a key counts", () => {
+Deno.test("parseQueryString() decodes keys and values, and uses the first value of a repeated key", () => {
   strictEqual(parseQueryString("q=SELECT+1%20+%2B&q=no").q, "SELECT 1  +");
   strictEqual(parseQueryString("%71=a=b").q, "a=b");
   strictEqual(parseQueryString("q=%C3%A9%E2%82%AC").q, "é€");
   strictEqual(parseQueryString("q=%ff+a%C3%A9").q, "\ufffd aé");
 });
 
-Deno.test("parseQueryString() takes levels in any case and marks unknown ones", () => {
+Deno.test("parseQueryString() accepts levels in any case and marks unknown ones", () => {
   for (const level of READ_LEVELS) {
     strictEqual(parseQueryString(`level=${level.toUpperCase()}`).level, level);
   }
@@ -96,7 +96,7 @@ Deno.test("parseQueryString() takes levels in any case and marks unknown ones", 
   strictEqual(parseQueryString("level=snapshot").level, undefined);
 });
 
-Deno.test("parseQueryString() refuses with the wire's texts, in its order", () => {
+Deno.test("parseQueryString() reports errors with rqlite's texts, in rqlite's order", () => {
   refused("q=%ZZ", 'invalid URL escape "%ZZ"');
   refused("q=1%", 'invalid URL escape "%"');
   refused("%4=1", 'invalid URL escape "%4"');
@@ -119,7 +119,7 @@ Deno.test("parseQueryString() clamps durations to what a timer can wait", () => 
   strictEqual(parseQueryString("timeout=100000h").timeoutMs, DURATION_MS_MAX);
 });
 
-Deno.test("QueryStrings.parse() keeps what it has parsed, and not too much of it", () => {
+Deno.test("QueryStrings.parse() caches its results, up to a limit", () => {
   const strings = new QueryStrings();
   const first = strings.parse("pretty");
   strictEqual(strings.parse("pretty"), first);

@@ -1,8 +1,10 @@
 /**
- * Reading a request's body, with limits on its size, its time and the sum of all bodies. Invariant: `#heldBytes` is
- * the sum over all bodies not yet released: of small ones their announced length, of others what has arrived.
+ * Reads request bodies, with limits on size, on time, and on the total size of all bodies.
  *
- * Bytes that are not UTF-8 become U+FFFD, as JSON on the wire has it.
+ * Invariant: `#heldBytes` is the sum over all unreleased bodies of the Content-Length (small
+ * bodies) or the bytes received so far (others).
+ *
+ * Invalid UTF-8 becomes U+FFFD, as in rqlite's JSON decoding.
  */
 import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -18,18 +20,18 @@ import {
 } from "../limits.ts";
 
 const WITHOUT_LENGTH =
-  "Cannot take SQL or a file by HTTP/2 without its length, as it may be cut off: send Content-Length";
+  "SQL or a file sent over HTTP/2 needs a Content-Length header, so that truncation can be detected";
 
-/** A body that was read; `release` it with its size when its request is answered. */
+/** A body that was read. Pass its size to `release` when the request is finished. */
 export interface ReadBody {
   readonly text: BodyText;
   readonly sizeBytes: number;
 }
 
-/** What is read of a request. */
+/** The parts of a request that `BodyReader` uses. */
 type BodySource = Pick<ClientRequest, "headers" | "text" | "body">;
 
-/** Reads bodies within common bounds. */
+/** Reads the bodies of all requests, under shared limits. */
 export class BodyReader {
   readonly #stalls: DelayedCalls;
   readonly #bodyBytesMax: number;
@@ -37,7 +39,7 @@ export class BodyReader {
   #isStopping = false;
 
   constructor(options: {
-    /** Delays by BODY_IDLE_MS_MAX. */
+    /** Must have a delay of BODY_IDLE_MS_MAX. */
     readonly stalls: DelayedCalls;
     /** 1 to BODY_BYTES_MAX. */
     readonly bodyBytesMax: number;
@@ -50,26 +52,26 @@ export class BodyReader {
     this.#bodyBytesMax = options.bodyBytesMax;
   }
 
-  /** Bytes of the bodies held. */
+  /** Total bytes of the unreleased bodies. */
   get heldBytes(): number {
     return this.#heldBytes;
   }
 
-  /** From now on the runtime cuts off bodies that still arrive: their clients get 503 rather than 400. */
+  /** During shutdown Deno cuts off bodies in transit. Makes those fail with 503 instead of 400. */
   onShutdown(): void {
     this.#isStopping = true;
   }
 
   /**
-   * Reads all of the body: as text when it is small, otherwise as its bytes. With `onPiece`, which sees each piece as it
-   * comes and may refuse it, always as its bytes.
-   * @throws {OperatingError} `too_large`; `overloaded` when all bodies together are, or the node is stopping;
-   *   `canceled` when the client stops sending; `bad_request` when what it sends is no body.
+   * Reads the whole body: as text if it is small, otherwise as bytes. If `onPiece` is given, it
+   * sees each chunk as it arrives and may throw to reject the body, and the result is always bytes.
+   * @throws {OperatingError} `too_large`; `overloaded` if the total of all bodies is too large or
+   *   the node is stopping; `canceled` if the client stalls; `bad_request` if the body is malformed.
    */
   read(request: BodySource, onPiece?: (piece: Uint8Array) => void): Promise<ReadBody> {
     const header = request.headers.get("content-length");
-    // The runtime has already refused lengths that are no numbers, and those that contradict. One that a proxy has added
-    // again stands there twice: "2, 2".
+    // Deno has already rejected non-numeric and conflicting lengths. If a proxy has duplicated the
+    // header, the value appears twice: "2, 2".
     const announcedBytes = Number.parseInt(header ?? "0", 10);
     if (!(announcedBytes <= this.#bodyBytesMax)) {
       return Promise.reject(tooLarge(this.#bodyBytesMax));
@@ -83,8 +85,9 @@ export class BodyReader {
   }
 
   /**
-   * As `read`, for what is no JSON. By HTTP/2 the runtime shows a body whose client gives up as one that has ended (Deno
-   * 2.9.6). Half an array is refused anyway, but half of `DELETE FROM t WHERE id = 1` does more than the whole.
+   * Like `read`, but also detects truncation; for bodies that are not JSON. Works around a defect
+   * of Deno 2.9.6: over HTTP/2, a body that the client aborts looks complete. A truncated JSON array
+   * fails to parse anyway, but a truncated `DELETE FROM t WHERE id = 1` can delete every row.
    */
   async readWhole(
     request: ClientRequest,
@@ -93,23 +96,23 @@ export class BodyReader {
     const { headers } = request;
     const hasLength = headers.has("content-length");
     if (hasLength && onPiece === undefined) return await this.read(withWholeText(request));
-    // Chunks, which only HTTP/1.1 has, say themselves where they end.
+    // Chunked encoding, which exists only in HTTP/1.1, marks its own end.
     const hasEnd = hasLength || headers.has("transfer-encoding");
     const { text, sizeBytes } = await this.read(request, (piece) => {
-      // The runtime gives an empty one where there is no body.
+      // Deno delivers an empty chunk for a request without a body.
       if (!hasEnd && piece.length > 0) throw new OperatingError("bad_request", WITHOUT_LENGTH);
       onPiece?.(piece);
     });
     return { text: onPiece === undefined ? textOfSmall(text) : text, sizeBytes };
   }
 
-  /** Gives back what a body held. */
+  /** Returns a body's bytes to the shared budget. */
   release(sizeBytes: number): void {
     assert(sizeBytes <= this.#heldBytes, "BodyReader.release: more than is held");
     this.#heldBytes -= sizeBytes;
   }
 
-  /** Counts bytes of a body of `bodyBytes` so far. Large ones leave room for the small. */
+  /** Reserves bytes for a body of `bodyBytes` so far. Large bodies leave headroom for small ones. */
   #hold(sizeBytes: number, options: { readonly bodyBytes: number }): void {
     const heldBytesMax = options.bodyBytes <= BODY_BYTES_AT_ONCE_MAX
       ? BODIES_IN_FLIGHT_BYTES_MAX
@@ -117,15 +120,16 @@ export class BodyReader {
     if (this.#heldBytes + sizeBytes > heldBytesMax) {
       throw new OperatingError(
         "overloaded",
-        `Cannot read request: ${this.#heldBytes} bytes of others are in work`,
+        `Too many requests: ${this.#heldBytes} bytes of request bodies are in flight`,
       );
     }
     this.#heldBytes += sizeBytes;
   }
 
   /**
-   * The runtime's own way is the fastest, but cannot be stopped: a stall leaves it behind. Whoever looks at
-   * `request.body` before makes a stream of it, which costs a short request a sixth of its time.
+   * Reads with `request.text()`, which is fastest but cannot be canceled: after a stall the read is
+   * abandoned. Accessing `request.body` first would create a stream, which costs a sixth of a short
+   * request.
    */
   #readAtOnce(request: BodySource, sizeBytes: number): Promise<ReadBody> {
     return new Promise((resolve, reject) => {
@@ -143,7 +147,10 @@ export class BodyReader {
     });
   }
 
-  /** Piece by piece. What is only announced counts for nothing: whoever sent it slowly would keep out all others. */
+  /**
+   * Reads chunk by chunk. Only received bytes count against the budget. If Content-Length counted,
+   * a slow sender could lock out all other clients.
+   */
   async #readPieces(
     body: ReadableStream<Uint8Array>,
     options: {
@@ -182,14 +189,14 @@ export class BodyReader {
   }
 }
 
-/** The same body, whose `text` fails where bytes are missing. */
+/** Wraps a request so that `text` fails if the body is shorter than its Content-Length. */
 function withWholeText(request: ClientRequest): BodySource {
   return {
     headers: request.headers,
     text: async () => {
       const bytes = await request.bytes();
       const announcedBytes = Number.parseInt(request.headers.get("content-length") ?? "0", 10);
-      if (bytes.length !== announcedBytes) throw new Error("The body was cut off");
+      if (bytes.length !== announcedBytes) throw new Error("The body was truncated");
       return decodeBody(bytes);
     },
     get body() {
@@ -198,7 +205,7 @@ function withWholeText(request: ClientRequest): BodySource {
   };
 }
 
-/** The pieces of a body in one buffer that grows, of the right size in the end when its length is known. */
+/** Collects chunks in one growing buffer, which ends up exactly sized if the length is known. */
 class PieceBuffer {
   readonly #buffer: ArrayBuffer;
   readonly #bytes: Uint8Array<ArrayBuffer>;
@@ -224,14 +231,14 @@ class PieceBuffer {
   }
 }
 
-/** A small body is text, like those that are read at once. */
+/** Decodes a small body to text, for consistency with bodies that are read in one call. */
 function textOfSmall(text: BodyText): BodyText {
   return text.length <= BODY_BYTES_AT_ONCE_MAX ? decodeBody(text) : text;
 }
 
 /**
- * How one body keeps up: the time begins anew whenever BODY_PACE_BYTES have come, since a client that
- * sends a byte now and then would otherwise keep its place for hours.
+ * Enforces a minimum transfer rate on one body. The timeout restarts only after each
+ * BODY_PACE_BYTES; otherwise a client could hold its memory for hours by sending a byte at a time.
  */
 class BodyPace {
   readonly #stalls: DelayedCalls;
@@ -245,7 +252,7 @@ class BodyPace {
     this.#stall = this.#start();
   }
 
-  /** The next piece; undefined behind the last. @throws {OperatingError} `canceled`, `bad_request`. */
+  /** The next chunk, or undefined at the end. @throws {OperatingError} `canceled`, `bad_request` */
   async read(
     reader: ReadableStreamDefaultReader<Uint8Array>,
   ): Promise<Uint8Array | undefined> {
@@ -266,7 +273,7 @@ class BodyPace {
     return piece;
   }
 
-  /** Stops watching. */
+  /** Cancels the timeout. */
   end(): void {
     this.#stalls.cancel(this.#stall);
   }
@@ -283,7 +290,7 @@ async function cancelQuietly(reader: ReadableStreamDefaultReader<Uint8Array>): P
   try {
     await reader.cancel();
   } catch (error) {
-    // A body that has failed already cannot be cancelled, and need not be.
+    // A stream that has already failed cannot be canceled, and does not need to be.
     if (!(error instanceof Error)) throw error;
   }
 }
@@ -291,12 +298,12 @@ async function cancelQuietly(reader: ReadableStreamDefaultReader<Uint8Array>): P
 function tooLarge(bodyBytesMax: number): OperatingError {
   return new OperatingError(
     "too_large",
-    `Cannot take request: its body is over ${bodyBytesMax} bytes (--http-max-body)`,
+    `Request too large: its body is over ${bodyBytesMax} bytes (--http-max-body)`,
   );
 }
 
 function stalled(): OperatingError {
-  return new OperatingError("canceled", "Cannot read request: its body stopped arriving");
+  return new OperatingError("canceled", "Cannot read request: timed out waiting for the body");
 }
 
 function stopping(cause: unknown): OperatingError {
@@ -304,5 +311,5 @@ function stopping(cause: unknown): OperatingError {
 }
 
 function unreadable(cause: unknown): OperatingError {
-  return new OperatingError("bad_request", "Cannot read request: its body broke off", { cause });
+  return new OperatingError("bad_request", "Cannot read request: incomplete body", { cause });
 }

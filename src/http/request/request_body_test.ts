@@ -23,7 +23,7 @@ function request(body: BodyInit, headers: HeadersInit = {}): Request {
   return new Request("http://h/", { method: "POST", body, headers });
 }
 
-/** A body without length: `count` pieces of `sizeBytes` blanks. */
+/** A body without a length: `count` chunks of `sizeBytes` spaces. */
 function pieces(count: number, sizeBytes: number): ReadableStream<Uint8Array> {
   const piece = new Uint8Array(sizeBytes).fill(0x20);
   let left = count;
@@ -51,17 +51,17 @@ Deno.test("BodyReader.read() reads bodies with and without a length", async () =
   strictEqual(bodies.heldBytes, 0);
 });
 
-Deno.test("BodyReader.read() takes a length that a proxy has added again: the body was called too large", async () => {
+Deno.test("BodyReader.read() accepts a Content-Length that a proxy has duplicated", async () => {
   const body = await reader().read(request("[]", { "content-length": "2, 2" }));
   deepStrictEqual(body, { text: "[]", sizeBytes: 2 });
 });
 
-Deno.test("BodyReader.read() puts U+FFFD for what is not UTF-8", async () => {
+Deno.test("BodyReader.read() replaces invalid UTF-8 with U+FFFD", async () => {
   const bytes = Uint8Array.of(0x61, 0xff, 0x62);
   strictEqual((await reader().read(request(bytes))).text, "a\ufffdb");
 });
 
-Deno.test("BodyReader.read() keeps a large body as its bytes, in one buffer of their size when that is known", async () => {
+Deno.test("BodyReader.read() returns a large body as bytes, in an exactly sized buffer if the length is known", async () => {
   const bodies = reader();
   const size = 3 * BODY_BYTES_AT_ONCE_MAX;
   const text = "é".repeat(size / 2);
@@ -75,7 +75,7 @@ Deno.test("BodyReader.read() keeps a large body as its bytes, in one buffer of t
   ok(streamed.text.every((byte) => byte === 0x20));
 });
 
-Deno.test("BodyReader.read() stops a body without length at the limit, and gives back its room", async () => {
+Deno.test("BodyReader.read() stops a body without a length at the limit, and releases its bytes", async () => {
   const bodies = reader();
   const size = 16 * 1024 * 1024;
   const exact = await bodies.read(request(pieces(BODY_BYTES_MAX / size, size)));
@@ -88,7 +88,7 @@ Deno.test("BodyReader.read() stops a body without length at the limit, and gives
   strictEqual(bodies.heldBytes, 0);
 });
 
-Deno.test("BodyReader.read() bounds the sum of all bodies, and large ones leave room for the small", async () => {
+Deno.test("BodyReader.read() limits the total of all bodies, and large ones leave headroom for small ones", async () => {
   const bodies = reader();
   const never = (sizeBytes: number): Request =>
     request(new ReadableStream(), { "content-length": String(sizeBytes) });
@@ -111,7 +111,7 @@ Deno.test("BodyReader.read() bounds the sum of all bodies, and large ones leave 
   deepStrictEqual([large.length, small.length], [3, 2048]);
 });
 
-Deno.test("BodyReader.read() counts what has arrived: large bodies that were only announced kept out all others", async () => {
+Deno.test("BodyReader.read() counts only received bytes, so announced large bodies do not lock out others", async () => {
   const bodies = reader();
   const headers = { "content-length": String(BODY_BYTES_MAX) };
   const slow = Array.from(
@@ -122,7 +122,7 @@ Deno.test("BodyReader.read() counts what has arrived: large bodies that were onl
   deepStrictEqual([slow.length, bodies.heldBytes], [100, sizeBytes]);
 });
 
-Deno.test("BodyReader.read() gives up on a large body that only drips", async () => {
+Deno.test("BodyReader.read() times out on a large body that arrives too slowly", async () => {
   const clock = new FakeClock();
   const stalls = new DelayedCalls({ clock, delayMs: BODY_IDLE_MS_MAX });
   const bodies = new BodyReader({ stalls, bodyBytesMax: BODY_BYTES_MAX });
@@ -142,7 +142,7 @@ Deno.test("BodyReader.read() gives up on a large body that only drips", async ()
   }
 });
 
-Deno.test("BodyReader.read() gives back the room of a small body once that stalls, however it ends later", async () => {
+Deno.test("BodyReader.read() releases a small body's bytes when it stalls, however it ends later", async () => {
   for (const end of ["close", "error"] as const) {
     const clock = new FakeClock();
     const stalls = new DelayedCalls({ clock, delayMs: BODY_IDLE_MS_MAX });
@@ -158,7 +158,7 @@ Deno.test("BodyReader.read() gives back the room of a small body once that stall
   }
 });
 
-Deno.test("BodyReader.read() refuses a body that breaks off, and gives back its room", async () => {
+Deno.test("BodyReader.read() rejects a truncated body, and releases its bytes", async () => {
   const bodies = reader();
   const broken = (): ReadableStream =>
     new ReadableStream({ pull: (controller) => controller.error(new TypeError("reset")) });
@@ -174,7 +174,7 @@ Deno.test("BodyReader.read() refuses a body that breaks off, and gives back its 
   strictEqual(bodies.heldBytes, 0);
 });
 
-Deno.test("BodyReader.read() makes no stream of a small body, which costs more than to read it", async () => {
+Deno.test("BodyReader.read() creates no stream for a small body, which would cost more than reading it", async () => {
   class Watched extends Request {
     override get body(): Request["body"] {
       throw new Error("made a stream");

@@ -1,7 +1,4 @@
-/**
- * How the endpoints that run a client's SQL answer: with results in an envelope, with a redirect to the leader, or
- * with a refusal, which for some errors is an envelope with status 200 as well (error_response.ts).
- */
+/** The responses of the endpoints that run a client's SQL. */
 import { OperatingError } from "../../base/errors.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import type { Answer, ReadLevel, RequestBody } from "../../command/request.ts";
@@ -18,7 +15,10 @@ import { ANSWER_STALL_MS_MAX, ANSWER_TEXT_CHARACTERS_MAX, INDENTED_BYTES_MAX } f
 import { prettyJson } from "./pretty_json.ts";
 import type { Responses } from "./responses.ts";
 
-/** See the file's header. */
+/**
+ * Builds a result envelope, a redirect to the leader, or an error response. Some errors are also
+ * sent as an envelope with status 200 (error_response.ts).
+ */
 export class DataAnswers {
   readonly #admin: AdminPort;
   readonly #clock: Clock;
@@ -46,10 +46,12 @@ export class DataAnswers {
   }
 
   /**
-   * For `?redirect`: sends the client to the leader when only that one can do the work, otherwise undefined.
-   * @param work.body Statements that are checked first: what no leader would take is refused here. Undefined for none.
+   * Implements `?redirect`. Returns a redirect if the request needs the leader and that is another
+   * node, otherwise undefined.
+   * @param work.body Statements to validate first, so that an invalid request is rejected here
+   *   instead of redirected. Undefined for none.
    * @param work.level Undefined for a write.
-   * @throws {OperatingError} for `refuse`.
+   * @throws {OperatingError} to be passed to `refuse`.
    */
   async redirect(exchange: Exchange, { body, level }: {
     readonly body: RequestBody | undefined;
@@ -61,7 +63,7 @@ export class DataAnswers {
     return leaderUrl === undefined ? undefined : this.#responses.toLeader(leaderUrl, exchange);
   }
 
-  /** The answer to work that was done. */
+  /** Builds the response to a request that succeeded. */
   respond(exchange: Exchange, answer: Answer): Response {
     const response = this.envelope(exchange, {
       results: answer.results,
@@ -73,7 +75,7 @@ export class DataAnswers {
     return response;
   }
 
-  /** The answer to work that failed. Throws on what is a bug. */
+  /** Builds the response to a request that failed. Rethrows anything but an OperatingError. */
   refuse(exchange: Exchange, error: unknown): Response {
     if (!(error instanceof OperatingError)) throw error;
     if (error.code === "not_leader") this.#counters.add("leader_not_found");
@@ -82,7 +84,7 @@ export class DataAnswers {
     return this.envelope(exchange, { results: "[]", error: answer.message });
   }
 
-  /** `{"results":...}` with what else belongs to it. */
+  /** Builds `{"results":...}` with its other members. */
   envelope(exchange: Exchange, members: {
     readonly results: Answer["results"];
     readonly error?: string;

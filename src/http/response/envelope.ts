@@ -1,24 +1,24 @@
 /**
- * The object around the results of execute, query and request: results, error, time,
- * sequence_number, raft_index, in this order. The results come as JSON text, whole or as a stream;
- * here they are only put between a head and a tail.
+ * The JSON object that wraps the results of execute, query and request. Its members are, in order:
+ * results, error, time, sequence_number, raft_index. The results are already JSON, as a string or a
+ * stream, so this module only provides the text before and after them.
  */
 import { goSeconds, goString } from "./go_json.ts";
 
-/** What stands before the results. */
+/** The text before the results. */
 export const ENVELOPE_HEAD = '{"results":';
 
-/** Members of the envelope besides the results; undefined for those that are not there. */
+/** The envelope's members other than the results. Undefined ones are omitted. */
 export interface EnvelopeTail {
   readonly error?: string | undefined;
   /** The whole request's duration in milliseconds. */
   readonly durationMs?: number | undefined;
   readonly sequenceNumber?: bigint | undefined;
-  /** Left out when 0. */
+  /** Omitted if 0. */
   readonly raftIndex?: number | undefined;
 }
 
-/** What stands behind the results. */
+/** Returns the text after the results. */
 export function envelopeTail(tail: EnvelopeTail): string {
   let text = "";
   if (tail.error !== undefined) text += `,"error":${goString(tail.error)}`;

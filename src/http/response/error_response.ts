@@ -1,18 +1,18 @@
 /**
- * The one map from the code of an expected failure to what the client gets. Clients of this API look at three
- * places: the status, the error of the request, and the error of each statement; most failures of the cluster
- * are the second kind, with status 200.
+ * Maps the code of an `OperatingError` to an HTTP response. rqlite clients check three places for
+ * errors: the HTTP status, the envelope's `error`, and each statement's `error`. Most cluster
+ * failures go in the envelope, with status 200.
  */
 import type { ErrorCode, OperatingError } from "../../base/errors.ts";
 
-/** How a failure is answered. */
+/** How an error is sent to the client. */
 export type ErrorAnswer =
   /** Status 200, `{"results":[],"error":message}`. */
   | { readonly kind: "envelope"; readonly message: string }
-  /** A status of its own, the message as text. */
+  /** An error status, with the message as plain text. */
   | { readonly kind: "text"; readonly status: number; readonly message: string };
 
-/** `envelope`, or a status; `message` where the wire wants one text whatever the cause. */
+/** `message` overrides the error's own, where rqlite's API has one fixed text for all causes. */
 type Outcome = "envelope" | { readonly status: number; readonly message?: string };
 
 const OUTCOME: { readonly [code in ErrorCode]: Outcome } = {
@@ -36,14 +36,14 @@ const OUTCOME: { readonly [code in ErrorCode]: Outcome } = {
   internal: "envelope",
 };
 
-/** The answer of `/db/execute`, `/db/query` and `/db/request`. */
+/** Maps an error of `/db/execute`, `/db/query` or `/db/request`. */
 export function dataErrorAnswer(error: OperatingError): ErrorAnswer {
   const outcome = OUTCOME[error.code];
   if (outcome === "envelope") return { kind: "envelope", message: error.message };
   return { kind: "text", status: outcome.status, message: outcome.message ?? error.message };
 }
 
-/** The answer of every other endpoint: there is no envelope, so what would go there is a 500 or 503. */
+/** Maps an error of any other endpoint. These have no envelope, so they use 500 or 503 instead. */
 export function adminErrorAnswer(
   error: OperatingError,
 ): { readonly status: number; readonly message: string } {

@@ -1,6 +1,6 @@
 /**
- * JSON as the wire has it where it differs from JSON.stringify: strings with the escapes that Go
- * adds, and objects with sorted keys.
+ * JSON encoding that matches Go's, and so rqlite's, where JSON.stringify differs: additional
+ * escapes in strings, and sorted object keys.
  */
 import type { FactTree } from "../../telemetry/status_tree.ts";
 
@@ -14,7 +14,7 @@ export function goString(text: string): string {
   );
 }
 
-/** A tree of facts as compact JSON; the keys of objects are sorted by their UTF-16 units. */
+/** Encodes a status tree as compact JSON, with object keys sorted by UTF-16 code units. */
 export function goJson(tree: FactTree): string {
   if (typeof tree === "string") return goString(tree);
   if (tree === null || typeof tree !== "object") return String(tree);
@@ -30,8 +30,8 @@ export function isList(tree: object): tree is readonly FactTree[] {
 }
 
 /**
- * A duration as the wire's `time` members have it: seconds as a number. No finer than a nanosecond,
- * since more digits would only be noise of the division.
+ * Formats a duration as a number of seconds, for `time` members. Rounds to nanoseconds, because
+ * further digits would only be floating-point noise.
  */
 export function goSeconds(durationMs: number): string {
   return String(Math.round(durationMs * 1e6) / 1e9);

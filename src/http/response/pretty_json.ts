@@ -1,8 +1,8 @@
 /**
- * JSON text re-indented by four spaces, one element per line, empty containers in one piece. Works on text,
- * never on values: numbers and escapes stay as they are written. Takes the text in pieces cut anywhere, so
- * that streams can be indented as well. The input is compact, valid JSON; blanks outside strings are not
- * expected.
+ * Pretty-prints JSON: four-space indent, one element per line, empty containers on one line. It
+ * works on the text without parsing values, so numbers and escapes are preserved. The text may be
+ * split at any point, so streams can be printed too. The input must be valid, compact JSON, with
+ * no whitespace outside strings.
  */
 
 const INDENT = "    ";
@@ -16,16 +16,16 @@ const CLOSE_BRACKET = 0x5d;
 const OPEN_BRACE = 0x7b;
 const CLOSE_BRACE = 0x7d;
 
-/** `text`, indented. */
+/** Pretty-prints a complete document. */
 export function prettyJson(text: string): string {
   return new PrettyPrinter().push(text);
 }
 
-/** Indents one document that comes in pieces; what `push` returns, joined, is the whole. */
+/** Pretty-prints one document chunk by chunk. The output is the concatenated results of `push`. */
 export class PrettyPrinter {
   #depth = 0;
   #inString = false;
-  /** Inside a string: the character before was a backslash that escapes the next one. */
+  /** Inside a string: the previous character was a backslash that escapes the next one. */
   #escaped = false;
   /** The last character opened a container, which may turn out to be empty. */
   #opened = false;
@@ -60,7 +60,7 @@ export class PrettyPrinter {
     return closes === this.#opened ? "" : this.#lineBreak();
   }
 
-  /** Takes the character into account and returns what follows it. */
+  /** Updates the state for a character outside strings, and returns the whitespace to add after it. */
   #stepOutside(code: number): string {
     this.#opened = code === OPEN_BRACKET || code === OPEN_BRACE;
     if (this.#opened) this.#depth++;

@@ -2,7 +2,7 @@ import { strictEqual } from "node:assert/strict";
 import fc from "fast-check";
 import { prettyJson, PrettyPrinter } from "./pretty_json.ts";
 
-Deno.test("prettyJson() gives the wire's own example, byte for byte", () => {
+Deno.test("prettyJson() reproduces rqlite's example byte for byte", () => {
   strictEqual(
     prettyJson(
       '{"results":[{"columns":["id","name"],"types":["integer","text"],"values":[[1,"fiona"]]}]}',
@@ -30,7 +30,7 @@ Deno.test("prettyJson() gives the wire's own example, byte for byte", () => {
   );
 });
 
-Deno.test("prettyJson() leaves numbers, escapes and empty containers as they are", () => {
+Deno.test("prettyJson() preserves numbers, escapes and empty containers", () => {
   strictEqual(
     prettyJson('{"a":1e+21,"b":-0,"c":[],"d":{},"e":[{}],"f":"\\"[{,:}]\\\\"}'),
     '{\n    "a": 1e+21,\n    "b": -0,\n    "c": [],\n    "d": {},\n    "e": [\n        {}\n    ],\n' +
@@ -48,7 +48,7 @@ Deno.test("prettyJson() agrees with JSON.stringify's own indentation", () => {
   );
 });
 
-Deno.test("PrettyPrinter.push() gives the same for any cut", () => {
+Deno.test("PrettyPrinter.push() gives the same output wherever the input is split", () => {
   fc.assert(
     fc.property(fc.jsonValue(), fc.array(fc.nat(200)), (value, cuts) => {
       const text = JSON.stringify(value);

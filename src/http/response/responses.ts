@@ -1,22 +1,20 @@
 /**
- * Answers with the headers that every answer carries and the forms that bodies take: JSON, text
- * errors, nothing.
+ * Constructs responses (JSON, text, errors, empty) with the headers that all responses carry.
  *
- * How a Response is made matters here: with one `content-type` in its literal the runtime takes a
- * short way (0.1 µs), and each header appended costs another 0.15 µs; given six headers at once, or a
- * status, it takes 3 to 6 µs, a third of what a whole request may cost.
+ * How a Response is constructed affects performance. With only `content-type` in its init literal,
+ * Deno takes a fast path (0.1 µs), and each appended header costs another 0.15 µs. With six headers
+ * at once, or with a status, it takes 3 to 6 µs, a third of the budget for a whole request.
  */
 
-/** The content type of answers in JSON. */
 export const JSON_TYPE = "application/json; charset=utf-8";
 
-/** The content type of text, and of errors. */
+/** The content type of plain text, including errors. */
 export const TEXT_TYPE = "text/plain; charset=utf-8";
 
-/** An answer that comes in pieces. The text of any other one is there at once (server/nodejs_server.ts). */
+/** Marks a streamed response. server/nodejs_server.ts sends any other response as one string. */
 export class StreamedResponse extends Response {}
 
-/** Makes answers. */
+/** A factory for responses. */
 export class Responses {
   readonly #version: string;
   readonly #allowOrigin: string | undefined;
@@ -27,7 +25,7 @@ export class Responses {
     readonly version: string;
     /** The value of `Access-Control-Allow-Origin`; undefined for none. */
     readonly allowOrigin: string | undefined;
-    /** Whether clients have to say who they are. */
+    /** Whether authentication is on. */
     readonly hasUsers: boolean;
   }) {
     this.#version = options.version;
@@ -43,14 +41,14 @@ export class Responses {
     );
   }
 
-  /** Status 200 with bytes of any kind. */
+  /** Status 200 with a stream of any content type. */
   bytes(body: ReadableStream<Uint8Array>, contentType: string): Response {
     return this.#withHeaders(
       new StreamedResponse(body, { headers: { "content-type": contentType } }),
     );
   }
 
-  /** Text as it is, with the content type given. */
+  /** A text body, by default with status 200 and TEXT_TYPE. */
   text(
     body: string,
     options: { readonly status?: number; readonly contentType?: string } = {},
@@ -61,14 +59,14 @@ export class Responses {
     );
   }
 
-  /** An error as text: the message and a line end. */
+  /** A plain-text error: the message followed by a newline. */
   error(options: { readonly status: number; readonly message: string }): Response {
     const response = this.text(`${options.message}\n`, { status: options.status });
     response.headers.append("X-Content-Type-Options", "nosniff");
     return response;
   }
 
-  /** No body. */
+  /** A response without a body. */
   empty(options: { readonly status: number; readonly contentType?: string | undefined }): Response {
     const response = this.#withHeaders(new Response(null, { status: options.status }));
     if (options.contentType !== undefined) {
@@ -77,7 +75,7 @@ export class Responses {
     return response;
   }
 
-  /** The same request again, to the leader. */
+  /** A redirect to the same path and query on the leader. */
   toLeader(
     leaderUrl: string,
     { path, query = "" }: { readonly path: string; readonly query: string | undefined },
@@ -85,7 +83,7 @@ export class Responses {
     return this.redirect({ status: 301, location: `${leaderUrl}${path}?${query}` });
   }
 
-  /** A redirect; without `body` it is empty. */
+  /** A redirect. Its body is empty unless `html` is given. */
   redirect(options: {
     readonly status: 301 | 302;
     readonly location: string;
@@ -117,7 +115,7 @@ export class Responses {
   }
 }
 
-/** A request's path may hold any text, which the runtime refuses to put into a header. */
+/** A request path may contain characters that Deno rejects in a header value. */
 function escapeNonAscii(url: string): string {
   return url.toWellFormed().replaceAll(/[^\x21-\x7e]/gu, encodeURIComponent);
 }

@@ -1,8 +1,10 @@
 /**
- * Large answers: head, the stream of the results' bytes, and tail as one stream, indented on request.
- * A piece of the results is taken when the client has taken the one before, so memory stays flat.
- * A client that takes nothing for ANSWER_STALL_MS_MAX is cut off, because the results pin a read
- * transaction. Whatever ends the answer early also cancels the results.
+ * Streams large responses: a head, the results and a tail, optionally pretty-printed.
+ *
+ * The stream applies backpressure: it reads a chunk of results only when the client has taken the
+ * previous one, so memory use stays flat. A client that reads nothing for ANSWER_STALL_MS_MAX is
+ * disconnected, because the results hold a read transaction open. If the response ends early for
+ * any reason, the results are canceled.
  */
 import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
@@ -17,9 +19,9 @@ import { PrettyPrinter } from "./pretty_json.ts";
 
 const UTF8 = new TextEncoder();
 const LEFT_TOO_LONG =
-  "Cannot go on with the answer: there are others, and its client has left it for too long";
+  "Response aborted: too many large responses are pending, and this client was idle the longest";
 
-/** Composes the stream; `results` belongs to it from now on. `stalls` delays by the stall limit. */
+/** Builds the stream, which takes ownership of `results`. The delay of `stalls` is the timeout. */
 export function answerStream(options: {
   readonly head: string;
   readonly results: ReadableStream<Uint8Array>;
@@ -31,14 +33,15 @@ export function answerStream(options: {
 }
 
 /**
- * Long texts as streams of their bytes, which at once would hold up everything else. While clients leave too much of them,
- * the one breaks off whose client has taken nothing for longest: with some dozens the runtime would end the process.
+ * Encodes long strings as byte streams, because encoding one at once would block the event loop.
+ * When the pending strings exceed LONG_TEXTS_CHARACTERS_MAX, aborts the stream whose client has
+ * been idle the longest. Otherwise a few dozen of them would make Deno run out of memory.
  */
 export class LongTexts {
-  /** By what ends each; whose client has just taken some comes last. */
+  /** Maps each stream's abort function to its string's length, least recently read first. */
   readonly #lengths = new Map<() => void, number>();
 
-  /** The stream of one more. */
+  /** Returns a stream of the UTF-8 bytes of `text`. */
   stream(text: string): ReadableStream<Uint8Array> {
     let from = 0;
     let rest = text;
@@ -55,7 +58,7 @@ export class LongTexts {
       pull: (controller) => {
         this.#lengths.delete(end);
         let to = Math.min(from + ANSWER_PIECE_CHARACTERS, rest.length);
-        // Both halves of a pair, or neither.
+        // Do not split a surrogate pair.
         if (to < rest.length && isHighSurrogate(rest.charCodeAt(to - 1))) to += 1;
         controller.enqueue(UTF8.encode(rest.substring(from, to)));
         from = to;
@@ -81,13 +84,13 @@ function isHighSurrogate(code: number): boolean {
   return code >= 0xd800 && code <= 0xdbff;
 }
 
-/** Pulled once per piece; see the header. */
+/** The underlying source of `answerStream`. Each pull delivers one chunk. */
 class AnswerSource {
   readonly #options: Parameters<typeof answerStream>[0];
   readonly #reader: ReadableStreamDefaultReader<Uint8Array>;
   readonly #printer: PrettyPrinter | undefined;
   readonly #decoder = new TextDecoder("utf-8", { ignoreBOM: true });
-  /** What is not indented yet of the last piece of the results. */
+  /** The part of the last chunk of results that is not pretty-printed yet. */
   #rest: Uint8Array = new Uint8Array(0);
   #stall: number | undefined;
 
@@ -103,7 +106,7 @@ class AnswerSource {
 
   async pull(controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> {
     this.#endStall();
-    // A piece that becomes nothing when indented must not end the pulling: go on until one is there.
+    // Skip empty chunks: a pull that enqueues nothing would not be followed by another pull.
     for (;;) {
       const piece = await this.#next();
       if (piece === undefined) {
@@ -123,7 +126,7 @@ class AnswerSource {
     await this.#reader.cancel(reason);
   }
 
-  /** The next piece as it is sent; undefined behind the last. */
+  /** Returns the next chunk to send, or undefined at the end. */
   async #next(): Promise<Uint8Array | undefined> {
     const printer = this.#printer;
     if (printer === undefined || this.#rest.length === 0) {
@@ -138,7 +141,7 @@ class AnswerSource {
 
   #enqueue(controller: ReadableStreamDefaultController<Uint8Array>, piece: Uint8Array): void {
     controller.enqueue(piece);
-    assert(this.#stall === undefined, "AnswerSource: a piece is waiting already");
+    assert(this.#stall === undefined, "ResultSource: a chunk is already pending");
     this.#stall = this.#options.stalls.add(() => this.#onStall(controller));
   }
 
@@ -146,11 +149,11 @@ class AnswerSource {
     this.#stall = undefined;
     const reason = new OperatingError(
       "canceled",
-      "Cannot send answer: the client has stopped reading",
+      "Response aborted: the client has stopped reading",
     );
     controller.error(reason);
     runInBackground(this.#reader.cancel(reason), () => {
-      // It fails only when the results have failed themselves: then there is nothing left to end.
+      // Canceling fails only if the results have already failed, so nothing is left to cancel.
     });
   }
 

@@ -11,7 +11,7 @@ interface Source {
   cancelled: unknown;
 }
 
-/** `pieces`, then the end; counts how many were asked for. */
+/** A stream of `pieces` that counts how many were pulled. */
 function source(pieces: readonly Uint8Array[], failure?: Error): Source {
   const state = { pulled: 0, cancelled: undefined as unknown };
   const stream = new ReadableStream<Uint8Array>({
@@ -49,7 +49,7 @@ Deno.test("answerStream() puts results between head and tail", async () => {
   strictEqual(await new Response(answer(results)).text(), '{"results":[{"a":1}],"time":1}');
 });
 
-Deno.test("answerStream() indents, also when a piece ends within a character", async () => {
+Deno.test("answerStream() pretty-prints even when a chunk ends inside a character", async () => {
   const text = '[{"é€":"\u{1f600}"},[]]';
   const pieces = [...bytes(text)].map((byte) => Uint8Array.of(byte));
   strictEqual(
@@ -58,7 +58,7 @@ Deno.test("answerStream() indents, also when a piece ends within a character", a
   );
 });
 
-Deno.test("answerStream() indents a large row little by little, or nothing else would get on", async () => {
+Deno.test("answerStream() pretty-prints a large row incrementally, so as not to block the event loop", async () => {
   const text = `[[${"1,".repeat(500_000)}"é"]]`;
   const pieces: Uint8Array[] = [];
   for await (const piece of answer(source([bytes(text)]), { pretty: true })) pieces.push(piece);
@@ -66,7 +66,7 @@ Deno.test("answerStream() indents a large row little by little, or nothing else 
   ok(await new Blob(pieces as BlobPart[]).text() === prettyJson(`{"results":${text},"time":1}`));
 });
 
-Deno.test("answerStream() takes a piece only when the one before is taken", async () => {
+Deno.test("answerStream() reads a chunk only after the client has taken the previous one", async () => {
   const results = source(Array.from({ length: 100 }, () => bytes("x".repeat(1000))));
   const reader = answer(results).getReader();
   for (let count = 1; count <= 5; count++) {
@@ -78,7 +78,7 @@ Deno.test("answerStream() takes a piece only when the one before is taken", asyn
   strictEqual(results.cancelled, "enough");
 });
 
-Deno.test("answerStream() cuts off a client that stops reading, and ends the results", async () => {
+Deno.test("answerStream() disconnects a client that stops reading, and cancels the results", async () => {
   const clock = new FakeClock();
   const results = source([bytes("[1,"), bytes("2]")]);
   const reader = answer(results, { clock }).getReader();
@@ -89,7 +89,7 @@ Deno.test("answerStream() cuts off a client that stops reading, and ends the res
   await rejects(reader.read(), /stopped reading/);
 });
 
-Deno.test("answerStream() does not blame the client for slow results", async () => {
+Deno.test("answerStream() does not count slow results as a client stall", async () => {
   const clock = new FakeClock();
   const { promise, resolve } = Promise.withResolvers<void>();
   const slow = new ReadableStream<Uint8Array>({
@@ -107,7 +107,7 @@ Deno.test("answerStream() does not blame the client for slow results", async () 
   strictEqual(await text, '{"results":[],"time":1}');
 });
 
-Deno.test("answerStream() breaks off when the results fail", async () => {
+Deno.test("answerStream() fails when the results fail", async () => {
   const reader = answer(source([bytes("[1")], new Error("read failed"))).getReader();
   const seen: string[] = [];
   await rejects(async () => {
@@ -120,7 +120,7 @@ Deno.test("answerStream() breaks off when the results fail", async () => {
   deepStrictEqual(seen, ['{"results":', "[1"]);
 });
 
-Deno.test("LongTexts.stream() ends the one whose client has taken nothing for longest, once there is too much", async () => {
+Deno.test("LongTexts.stream() aborts the least recently read stream when the total exceeds the limit", async () => {
   const texts = new LongTexts();
   const text = `${"x".repeat(LONG_TEXTS_CHARACTERS_MAX / 2 - 2)}\u{1f600}`;
   const [first, second] = [texts.stream(text).getReader(), texts.stream(text).getReader()];

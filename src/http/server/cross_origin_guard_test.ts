@@ -1,7 +1,7 @@
 import { strictEqual } from "node:assert/strict";
 import { isOfBrowser } from "./cross_origin_guard.ts";
 
-Deno.test("isOfBrowser() does not take programs in Node or Deno for browsers, which say a language, too", () => {
+Deno.test("isOfBrowser() does not mistake Node or Deno for a browser, although they send Accept-Language", () => {
   const clients = {
     browser: { "accept-language": "en", "accept-encoding": "gzip, deflate" },
     node: { "accept-language": "*", "accept-encoding": "gzip, deflate", "sec-fetch-mode": "cors" },

@@ -1,21 +1,22 @@
 /**
- * Callbacks that are due after some delay and are nearly always cancelled before: the watch on slow requests, bodies and
- * readers. One timer serves all of them and no clock is read, because either would cost more than the request's own
- * bookkeeping.
+ * Cheap timeouts that are almost always canceled, used to detect slow requests, bodies and readers.
+ * They share one timer and never read the clock, because a timer or a clock read per request would
+ * cost more than the rest of the request's bookkeeping.
  *
- * Invariant: while any call waits, the timer runs. It lasts one delay, and calls those that were there when it began.
+ * Invariant: the timer runs while any call is pending. It lasts one delay, then runs the calls that
+ * were pending when it started.
  */
 import { InFlightMap } from "../../base/in_flight_map.ts";
 import type { Clock } from "../../os/clock.ts";
 
-/** Calls with one common delay. */
+/** A set of pending calls that share one delay. */
 export class DelayedCalls {
   readonly #clock: Clock;
   readonly #delayMs: number;
-  /** In the order in which they came. */
+  /** In insertion order. */
   readonly #waiting = new InFlightMap<() => void>();
   #lastNumber = 0;
-  /** The last one that was there when the timer began. */
+  /** The newest call at the time the timer started. */
   #dueNumber = 0;
   #armed = false;
 
@@ -25,8 +26,8 @@ export class DelayedCalls {
   }
 
   /**
-   * Calls `callback` after the delay, or up to twice as long, unless cancelled. It must not throw.
-   * @returns the call's number, from 1 on.
+   * Calls `callback` after one to two delays, unless canceled. The callback must not throw.
+   * @returns the call's number, starting at 1.
    */
   add(callback: () => void): number {
     this.#lastNumber += 1;
@@ -35,7 +36,7 @@ export class DelayedCalls {
     return this.#lastNumber;
   }
 
-  /** The call will not come any more. @returns false when it already has. */
+  /** Cancels a call. @returns false if it has already run. */
   cancel(number: number): boolean {
     return this.#waiting.delete(number);
   }

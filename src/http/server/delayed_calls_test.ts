@@ -17,7 +17,7 @@ Deno.test("DelayedCalls.add() calls back once, after one to two delays and in or
   deepStrictEqual(log, ["a100", "b200"]);
 });
 
-Deno.test("DelayedCalls.cancel() holds, also for a call that already came", () => {
+Deno.test("DelayedCalls.cancel() prevents a call, and is harmless if it has already run", () => {
   const clock = new FakeClock();
   const calls = new DelayedCalls({ clock, delayMs: 100 });
   const log: string[] = [];
@@ -29,7 +29,7 @@ Deno.test("DelayedCalls.cancel() holds, also for a call that already came", () =
   deepStrictEqual(log, ["second"]);
 });
 
-Deno.test("DelayedCalls has one timer for any number of calls, and none without", () => {
+Deno.test("DelayedCalls uses one timer for any number of calls, and none when idle", () => {
   const clock = new FakeClock();
   const calls = new DelayedCalls({ clock, delayMs: 100 });
   const waiting = Array.from({ length: 1000 }, () => calls.add(() => {}));
@@ -39,7 +39,7 @@ Deno.test("DelayedCalls has one timer for any number of calls, and none without"
   strictEqual(clock.timerCount, 0);
 });
 
-Deno.test("DelayedCalls.add() from within a call is due at least a whole delay later", () => {
+Deno.test("DelayedCalls.add() from within a callback waits at least one full delay", () => {
   const clock = new FakeClock();
   const calls = new DelayedCalls({ clock, delayMs: 100 });
   const log: number[] = [];

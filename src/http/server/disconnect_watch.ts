@@ -1,12 +1,15 @@
 /**
- * Notices when the client of a running query goes away, so that the query can end. Watching begins only after
- * DISCONNECT_WATCH_DELAY_MS: using a request's signal doubles the cost of a short request (9 µs measured), and the
- * signal still tells later of a client that left before.
+ * Detects that the client of a running query has disconnected, so that the query can be canceled.
+ *
+ * Works around a performance defect of Deno: accessing `request.signal` doubles the cost of a short
+ * request (9 µs measured). Watching therefore starts only after DISCONNECT_WATCH_DELAY_MS. Nothing
+ * is missed, because the signal also reports an earlier disconnect. hangup_poller.ts covers the
+ * disconnects that Deno's signal does not report at all.
  */
 import type { DelayedCalls } from "./delayed_calls.ts";
 import type { Exchange } from "../exchange.ts";
 
-/** Watches one request from its construction until `end`. */
+/** Watches one request, from construction until `end`. */
 export class DisconnectWatch {
   readonly #delays: DelayedCalls;
   readonly #exchange: Pick<Exchange, "request" | "client">;
@@ -16,8 +19,8 @@ export class DisconnectWatch {
   #isGone = false;
 
   /**
-   * `onDisconnect` is called until `end`, again and again: what the request has asked for may still wait for a leader,
-   * and begin only then. It must not throw.
+   * After a disconnect, `onDisconnect` is called repeatedly until `end`, because the query may
+   * still be waiting for a leader and only start later. It must not throw.
    */
   constructor(options: {
     readonly delays: DelayedCalls;
@@ -30,12 +33,12 @@ export class DisconnectWatch {
     this.#delay = this.#delays.add(() => this.#listen());
   }
 
-  /** Whether the client was seen to have gone. */
+  /** Whether a disconnect was detected. */
   get isGone(): boolean {
     return this.#isGone;
   }
 
-  /** Stops watching. To be called before the request is answered, since answering aborts the signal. */
+  /** Stops watching. Must be called before responding, because responding aborts the signal. */
   end(): void {
     this.#delays.cancel(this.#delay);
     this.#stopListening?.();

@@ -1,20 +1,22 @@
 /**
- * Notices clients that hang up while their request is in work, where the runtime does not. Deno 2.9.6 looks for that only
- * when a request came whole with its first read, of 512 bytes. For all others the request's signal says nothing until they
- * are answered, so that long queries went on for clients that were long gone.
+ * Detects clients that disconnect during a request, by polling the state of their TCP connections.
+ *
+ * Works around a defect of Deno 2.9.6: `Deno.serve` aborts `request.signal` on a disconnect only if
+ * the whole request arrived in its first read, of 512 bytes. For other requests the signal stays
+ * silent until the response is sent, so long queries would keep running without a client.
  */
 import type { Clock, Timer } from "../../os/clock.ts";
 import { hungUpPorts } from "../../os/deno_workarounds/deno_connections.ts";
 import type { Client } from "../exchange.ts";
 
-/** How often it is looked, while anybody is watched: a look takes a millisecond, with 500 connections some more. */
+/** Poll interval while any client is watched. A poll takes 1 ms, a bit more at 500 connections. */
 const LOOK_MS = 1_000;
 
-/** Those of one server. */
+/** Polls for disconnected clients of one server. */
 export class HangUps {
   readonly #clock: Clock;
   readonly #serverPort: number;
-  /** The port of each client, by what is called once it has hung up. */
+  /** Maps each callback to its client's port. */
   readonly #watched = new Map<() => void, number>();
   #timer: Timer | undefined;
 
@@ -23,7 +25,7 @@ export class HangUps {
     this.#serverPort = options.serverPort;
   }
 
-  /** As `Client.watch`. */
+  /** Implements `Client.watch`. */
   watch(clientPort: number, onHangUp: () => void): () => void {
     this.#watched.set(onHangUp, clientPort);
     this.#timer ??= this.#clock.startTimer(LOOK_MS, () => this.#look());
@@ -48,7 +50,7 @@ export class HangUps {
   }
 }
 
-/** A client as the runtime tells of it. */
+/** The `Client` of a `Deno.serve` request. */
 export class WatchedClient implements Client {
   readonly #info: { readonly remoteAddr: Deno.NetAddr };
   readonly #hangUps: HangUps;

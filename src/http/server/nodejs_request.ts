@@ -1,6 +1,6 @@
 /**
- * A request to Node's server, as the API wants it. A `Request` would cost more than all the rest, tidies up paths, and
- * there is none for methods such as TRACE.
+ * Adapts a `node:http` request to `ClientRequest`. A real `Request` is unsuitable: it costs more
+ * than the rest of the handling, normalizes paths, and rejects methods such as TRACE.
  */
 import { Buffer } from "node:buffer";
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -8,7 +8,7 @@ import type { ClientRequest } from "../exchange.ts";
 
 const UTF8 = new TextDecoder();
 
-/** One request. Its body is read once, by `text`, `bytes` or `body`. */
+/** The body can be read only once, through `text`, `bytes` or `body`. */
 export class NodeRequest implements ClientRequest {
   readonly method: string;
   readonly url: string;
@@ -20,7 +20,7 @@ export class NodeRequest implements ClientRequest {
   constructor(incoming: IncomingMessage, outgoing: ServerResponse) {
     const { method = "GET", url = "/", headers } = incoming;
     this.method = method;
-    // As the runtime's server has it, also where the client names the host before the path.
+    // Build the same URL as Deno.serve does, also when the request target is an absolute URL.
     this.url = url.startsWith("/") ? `http://${headers.host ?? ""}${url}` : url;
     this.headers = {
       get: (name) => incoming.headersDistinct[name]?.join(", ") ?? null,
@@ -30,7 +30,7 @@ export class NodeRequest implements ClientRequest {
     this.#outgoing = outgoing;
   }
 
-  /** Aborted once the client has hung up, or is answered. */
+  /** Aborted once the client disconnects or the response is complete. */
   get signal(): AbortSignal {
     if (this.#gone !== undefined) return this.#gone.signal;
     const gone = new AbortController();
@@ -41,7 +41,7 @@ export class NodeRequest implements ClientRequest {
   }
 
   get body(): ReadableStream<Uint8Array<ArrayBuffer>> {
-    // Whoever lets go of the body still wants to answer.
+    // Canceling the body must not destroy the socket: the caller still has to respond.
     return ReadableStream.from(this.#incoming.iterator({ destroyOnReturn: false }));
   }
 
@@ -54,7 +54,7 @@ export class NodeRequest implements ClientRequest {
     const pieces: Uint8Array[] = [];
     const incoming = this.#incoming;
     incoming.on("error", reject);
-    if (incoming.destroyed) reject(new Error("The client has hung up"));
+    if (incoming.destroyed) reject(new Error("The client has disconnected"));
     incoming.on("data", (piece: Uint8Array) => pieces.push(piece));
     incoming.on("end", () => {
       const [first] = pieces;

@@ -1,7 +1,12 @@
 /**
- * A server for what the runtime's own one (server.ts) does not take: clients that must show a certificate, and requests
- * that ask for another protocol beside a body, as Java's client sends them without TLS. It is Node's, and a request costs
- * more. What fails in a listener here ends the node.
+ * An alternative HTTP server on `node:http`, which costs more per request than `Deno.serve`
+ * (server.ts). It works around two defects of `Deno.serve`:
+ *
+ * - It cannot require client certificates (mutual TLS).
+ * - It rejects a request that has both a body and an `Upgrade` header. Java's HttpClient sends such
+ *   requests (`Upgrade: h2c`) when it does not use TLS.
+ *
+ * An exception in one of the event listeners here terminates the node.
  */
 import { Buffer } from "node:buffer";
 import { once } from "node:events";
@@ -27,40 +32,39 @@ import { NodeRequest } from "./nodejs_request.ts";
 import { StreamedResponse } from "../response/responses.ts";
 import type { HttpServer, ServerCertificate } from "./server.ts";
 
-/** Whom to let in by their certificates. */
+/** Which client certificates to accept. */
 export interface ClientCertificates {
-  /** That theirs must have; undefined: any. */
+  /** The required common name; undefined accepts any. */
   readonly commonName: string | undefined;
 }
 
-/** What a server needs. */
 export interface NodeServerOptions {
   readonly api: HttpApi;
   readonly hostname: string;
-  /** 0 for any that is free. */
+  /** 0 picks a free port. */
   readonly port: number;
-  /** Undefined: in the clear. */
+  /** Undefined for plain HTTP. */
   readonly certificate?: ServerCertificate | undefined;
-  /** Only with a certificate of the server. Undefined: whoever comes. */
+  /** Requires `certificate`. If undefined, clients need no certificate. */
   readonly clients?: ClientCertificates | undefined;
   readonly clock: Clock;
   readonly crash: (error: unknown) => void;
 }
 
-/** Requests that a client may send ahead of answers on one connection. Who sends more is cut off: Node would keep them all. */
+/** Pipelined requests per connection. Beyond it the connection is closed: Node would buffer all. */
 const WAITING_MAX = 64;
 
-/** How long the rest of a body is taken that was answered already. */
+/** How long to keep draining a request body after the response was sent. */
 const REST_MS_MAX = 1_000;
 
-/** As the runtime's own: a connection that is idle stays, and a body has its time from the API. */
+/** Matches Deno.serve: idle connections stay open, and the API enforces the body timeout. */
 const SERVER_OPTIONS: ServerOptions = {
   maxHeaderSize: HEAD_BYTES_MAX,
   keepAliveTimeout: 0,
   requestTimeout: 0,
 };
 
-/** Listens and serves. @throws {Error} of the system, when it cannot listen. */
+/** Starts the server. @throws {Error} the system error, if it cannot listen. */
 export async function startNodeServer(options: NodeServerOptions): Promise<HttpServer> {
   const { hostname: host, port, certificate } = options;
   const server = certificate === undefined
@@ -79,12 +83,12 @@ class NodeServer implements HttpServer {
   readonly #options: NodeServerOptions;
   readonly #server: Server | TlsServer;
   readonly #watch: AcceptWatch;
-  /** Those that may bring another request. */
+  /** The connections that may carry further requests. */
   readonly #sockets = new Set<Socket>();
   readonly #waitingCounts = new WeakMap<Socket, number>();
   readonly #underWay = new Set<IncomingMessage>();
   readonly #sessions: ResumedSessions;
-  /** Resolves once all is answered; undefined until it stops. */
+  /** Set when shutdown starts; resolves once all requests in flight are finished. */
   #end: PromiseWithResolvers<void> | undefined;
 
   constructor(server: Server | TlsServer, options: NodeServerOptions) {
@@ -101,7 +105,7 @@ class NodeServer implements HttpServer {
       clock,
       dropAll: () => {
         server.closeAllConnections();
-        // Those are no connections of HTTP yet that have said nothing.
+        // Connections that have not completed the TLS handshake are not HTTP connections yet.
         if (isSecure) endConnections(port);
       },
       onBug: crash,
@@ -132,10 +136,10 @@ class NodeServer implements HttpServer {
     this.#end = Promise.withResolvers<void>();
     this.#options.api.onShutdown();
     this.#watch.end();
-    // That of HTTP would also end connections whose request is not answered yet.
+    // http.Server.close() would also close connections that are still waiting for a response.
     NetServer.prototype.close.call(this.#server);
     this.#letGo();
-    // What still arrives is refused, as by the runtime's server.
+    // Reject requests whose body is still arriving, as Deno.serve does.
     for (const incoming of this.#underWay) {
       const isRead = incoming.listenerCount("error") > 0;
       if (!incoming.complete && isRead) incoming.emit("error", new Error("This node is stopping"));
@@ -143,7 +147,7 @@ class NodeServer implements HttpServer {
     if (this.#underWay.size > 0) await this.#end.promise;
   }
 
-  /** Ends all connections, those with a request under way behind its answer. */
+  /** Closes idle connections now, and busy ones after their response. */
   #letGo(): void {
     const busy = new Set([...this.#underWay].map(({ socket }) => socket));
     for (const socket of this.#sockets) if (!busy.has(socket)) socket.destroy();
@@ -155,7 +159,7 @@ class NodeServer implements HttpServer {
       (commonName === undefined || socket.getPeerCertificate().subject?.CN === commonName);
   }
 
-  /** Its connection has another one under way, which may write what this one reads. */
+  /** Defers a pipelined request until the previous one is done, since it may read that write. */
   #wait(incoming: IncomingMessage, outgoing: ServerResponse): void {
     const { socket } = incoming;
     const count = this.#waitingCounts.get(socket) ?? 0;
@@ -169,9 +173,9 @@ class NodeServer implements HttpServer {
   }
 
   #take(incoming: IncomingMessage, outgoing: ServerResponse): void {
-    // The request forgets it with its answer.
+    // Saved because `incoming.socket` is cleared once the response is sent.
     const { socket } = incoming;
-    // What a client had sent ahead goes on arriving for a moment.
+    // Pipelined requests keep arriving briefly after the socket is destroyed.
     if (socket.destroyed) return;
     this.#underWay.add(incoming);
     outgoing.once("close", () => {
@@ -194,7 +198,7 @@ class NodeServer implements HttpServer {
     const answer = await this.#options.api.handle(request, { remoteAddr });
     if (!this.#sockets.has(socket)) answer.headers.set("connection", "close");
     const isLast = !outgoing.shouldKeepAlive;
-    // Where the client has asked for the end of the connection, Node would hang up while it is still sending.
+    // With `Connection: close`, Node would close the socket while the client is still sending.
     const isSending = !incoming.complete;
     if (isSending) outgoing.shouldKeepAlive = true;
     const headers = Object.fromEntries(answer.headers);
@@ -211,7 +215,10 @@ class NodeServer implements HttpServer {
     this.#readOn(incoming, socket);
   }
 
-  /** A client may look for the answer only once it has sent its body; one that never ends does not count. */
+  /**
+   * Drains the rest of a body, because some clients read the response only after sending all of it.
+   * Gives up after REST_MS_MAX.
+   */
   #readOn(incoming: IncomingMessage, socket: Socket): void {
     incoming.resume();
     this.#options.clock.startTimer(REST_MS_MAX, () => {
@@ -220,7 +227,10 @@ class NodeServer implements HttpServer {
   }
 }
 
-/** An answer that breaks off is incomplete HTTP: by that the client knows. `gone`: aborted when it has hung up. */
+/**
+ * Streams a response body. On failure the socket is destroyed, so the client sees an incomplete
+ * response. `gone` is aborted when the client disconnects.
+ */
 async function send(
   body: ReadableStream<Uint8Array>,
   outgoing: ServerResponse,

@@ -1,7 +1,10 @@
 /**
- * The listening socket in front of an `HttpApi`; the only file of src/http that knows the runtime.
- * Starts before the node is open, so that scripts which poll /status find it. What the runtime's parser
- * refuses never gets here.
+ * The default HTTP server: `Deno.serve` in front of an `HttpApi`. It starts before the node is
+ * open, so that scripts can poll /status. Requests that Deno's parser rejects never get here.
+ *
+ * Works around three defects of `Deno.serve`: it stops accepting permanently when file descriptors
+ * run out, it cannot replace its certificate (both in `RestartingServer`), and it sends a body in
+ * response to HEAD over HTTP/2 (`withoutBody`).
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -13,41 +16,41 @@ import type { HttpApi } from "../http_api.ts";
 
 /** The server's certificate and its private key, PEM. */
 export interface ServerCertificate {
-  /** The chain: its own first, then the intermediate ones. */
+  /** The chain: the server's certificate first, then the intermediates. */
   readonly certificate: string;
   readonly key: string;
-  /** Who vouches for clients, where they have to show a certificate; undefined: those that the runtime trusts. */
+  /** The CAs for client certificates, if those are required; undefined for Deno's trust store. */
   readonly clientAuthorities?: string | undefined;
 }
 
 /** A running server. */
 export interface HttpServer {
-  /** Where it listens; the port is the real one also when 0 was asked for. */
+  /** The bound address. The port is the actual one, even if 0 was requested. */
   readonly hostname: string;
   readonly port: number;
   /**
-   * New connections get this certificate from now on; those that are open are closed once nothing is under way on
-   * them. Only with TLS.
-   * @throws {OperatingError} `conflict` when the runtime cannot use it: the old one stays.
+   * Uses this certificate for new connections, and closes existing connections once they are idle.
+   * TLS only.
+   * @throws {OperatingError} `conflict` if Deno cannot use the certificate; the old one stays.
    */
   renew(certificate: ServerCertificate): void;
-  /** Refuses new connections, and resolves when the requests in flight are answered. */
+  /** Stops accepting connections, and resolves when the requests in flight are finished. */
   shutdown(): Promise<void>;
 }
 
-/** How long to wait until a port is opened again that could not be. */
+/** Delay before retrying to listen on the port. */
 const LISTEN_RETRY_MS = 100;
 
 /**
- * Listens and serves.
- * @throws {Deno.errors.AddrInUse} and other errors of the system, when it cannot listen.
+ * Starts the server.
+ * @throws {Deno.errors.AddrInUse} or another system error, if it cannot listen.
  */
 export function startHttpServer(options: {
   readonly api: HttpApi;
   readonly hostname: string;
-  /** 0 for any that is free. */
+  /** 0 picks a free port. */
   readonly port: number;
-  /** Undefined: in the clear. */
+  /** Undefined for plain HTTP. */
   readonly certificate?: ServerCertificate | undefined;
   readonly clock: Clock;
   readonly crash: (error: unknown) => void;
@@ -56,10 +59,11 @@ export function startHttpServer(options: {
 }
 
 /**
- * Replaces the runtime's server in two cases. When the process runs out of file descriptors, the runtime stops
- * accepting for good: all connections are closed, which frees descriptors, and a new server listens. A new
- * certificate needs a new server too: with TLS the port can be shared, so it listens before the old one stops.
- * A client that connects at that very moment may be cut off, before it has sent anything.
+ * Restarts `Deno.serve` in two cases. When the process runs out of file descriptors, Deno stops
+ * accepting permanently, so this closes all connections to free descriptors and starts a new
+ * server. A new certificate also needs a new server. TLS servers use `reusePort`, so the new one
+ * listens before the old one stops. A client that connects at that instant may be disconnected
+ * before it has sent anything.
  */
 class RestartingServer implements HttpServer {
   readonly hostname: string;
@@ -68,7 +72,7 @@ class RestartingServer implements HttpServer {
   readonly #hangUps: HangUps;
   #server: Deno.HttpServer<Deno.NetAddr> | undefined;
   #certificate: ServerCertificate | undefined;
-  /** Settles when all requests to earlier servers are answered. */
+  /** Settles when all requests to replaced servers are finished. */
   #earlier: Promise<unknown> = Promise.resolve();
   #connections = new AbortController();
   #isStopping = false;
@@ -105,7 +109,7 @@ class RestartingServer implements HttpServer {
 
   #listen(port: number): Deno.HttpServer<Deno.NetAddr> {
     const { hostname } = this.#options;
-    // With a shared port, Deno.serve would not fail when another process has it.
+    // With `reusePort`, Deno.serve would not fail if another process is using the port.
     if (this.#certificate !== undefined && port !== 0) Deno.listen({ hostname, port }).close();
     return this.#serve(port);
   }
@@ -119,8 +123,8 @@ class RestartingServer implements HttpServer {
       ...tlsOptions(this.#certificate),
       signal: connections.signal,
       onListen: () => {},
-      // The API answers its own failures. What arrives here is a streamed answer that broke off, of
-      // which the client learns by the missing end, or a bug in the API or the runtime.
+      // The API handles its own errors. This is either a streamed response that failed, which the
+      // client sees as truncated, or a bug in the API or in Deno.
       onError: (error) => {
         if (!(error instanceof OperatingError)) crash(error);
         return new Response(null, { status: 500 });
@@ -137,7 +141,7 @@ class RestartingServer implements HttpServer {
 
   #onEnd(server: Deno.HttpServer<Deno.NetAddr>, error: unknown): void {
     if (!isOutOfFiles(error)) return this.#options.crash(error);
-    // Another one has taken its place already.
+    // This server was already replaced.
     if (server !== this.#server) return;
     this.#server = undefined;
     this.#connections.abort();
@@ -150,7 +154,7 @@ class RestartingServer implements HttpServer {
     try {
       this.#listen(this.port);
     } catch (error) {
-      // The old listener, or the files of the connections, are not closed yet.
+      // The old listener, or the connections' file descriptors, are not closed yet.
       if (!(error instanceof Deno.errors.AddrInUse) && !isOutOfFiles(error)) {
         return this.#options.crash(error);
       }
@@ -159,7 +163,7 @@ class RestartingServer implements HttpServer {
   }
 }
 
-/** For HEAD. The runtime leaves out what there is of a body in HTTP/1.1, but not in HTTP/2, where clients fail at it. */
+/** Strips the body for HEAD. Deno does so for HTTP/1.1 but not HTTP/2, where clients then fail. */
 async function withoutBody(answer: Promise<Response>): Promise<Response> {
   const response = await answer;
   const { length } = await response.bytes();

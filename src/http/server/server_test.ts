@@ -1,5 +1,6 @@
 /**
- * The servers on a real socket: what only parsers, streams and signals can show. Both behave alike, but for what is said.
+ * Tests both servers on a real socket, for behavior that depends on parsers, streams and signals.
+ * The servers behave the same unless a test says otherwise.
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { once } from "node:events";
@@ -49,7 +50,7 @@ async function setUp(kind: Kind): Promise<Setup> {
   return { server, database, crashes, [Symbol.asyncDispose]: () => server.shutdown() };
 }
 
-/** Sends bytes as they are and reads until the server closes, or until `done` is content. */
+/** Sends raw bytes, then reads until the server closes the connection or `done` returns true. */
 async function exchange(
   { server }: Setup,
   request: string,
@@ -72,7 +73,7 @@ const head = (line: string, ...headers: string[]): string =>
   [line, "Host: x", ...headers, "", ""].join("\r\n");
 
 for (const kind of ["runtime", "node"] as const) {
-  Deno.test(`${kind}: serves, and keeps the exact headers and bytes`, async () => {
+  Deno.test(`${kind}: serves requests, preserving the exact headers and bytes`, async () => {
     await using setup = await setUp(kind);
     setup.database.answer = { results: '[{"rows_affected":1}]', raftIndex: 5 };
     const body = '["x"]';
@@ -87,7 +88,7 @@ for (const kind of ["runtime", "node"] as const) {
     ok(text.includes('\r\n{"results":[{"rows_affected":1}]}'), text);
   });
 
-  Deno.test(`${kind}: never sees a request with two meanings`, async () => {
+  Deno.test(`${kind}: an ambiguous request never reaches the API`, async () => {
     await using setup = await setUp(kind);
     const execute = "POST /db/execute HTTP/1.1";
     const bad = [
@@ -107,7 +108,7 @@ for (const kind of ["runtime", "node"] as const) {
     deepStrictEqual([setup.database.calls, setup.crashes], [[], []]);
   });
 
-  Deno.test(`${kind}: takes 64 KB of URL and headers, which bounds queries that are sent by GET`, async () => {
+  Deno.test(`${kind}: accepts 64 KB of URL and headers, which limits queries sent by GET`, async () => {
     await using setup = await setUp(kind);
     const path = "/db/query?q=";
     for (const [size, status] of [[65_000, "200"], [66_000, "4\\d\\d"]] as const) {
@@ -118,7 +119,7 @@ for (const kind of ["runtime", "node"] as const) {
     strictEqual(setup.database.calls.length, 1);
   });
 
-  Deno.test(`${kind}: a broken chunk is a refused request, and the connection ends`, async () => {
+  Deno.test(`${kind}: a malformed chunk fails the request and closes the connection`, async () => {
     await using setup = await setUp(kind);
     const request = head("POST /db/execute HTTP/1.1", "Transfer-Encoding: chunked") +
       "5\r\n[1234\r\nzz\r\n";
@@ -127,7 +128,7 @@ for (const kind of ["runtime", "node"] as const) {
     deepStrictEqual([setup.database.calls, setup.crashes], [[], []]);
   });
 
-  Deno.test(`${kind}: an announced length past the limit is refused before a byte of it is sent`, async () => {
+  Deno.test(`${kind}: a Content-Length over the limit is rejected before any of the body is sent`, async () => {
     await using setup = await setUp(kind);
     const text = await exchange(
       setup,
@@ -138,7 +139,7 @@ for (const kind of ["runtime", "node"] as const) {
     deepStrictEqual(setup.database.calls, []);
   });
 
-  Deno.test(`${kind}: SQL as text may have any length that HTTP/1.1 tells, and none`, async () => {
+  Deno.test(`${kind}: plain-text SQL is accepted with any HTTP/1.1 framing, and when empty`, async () => {
     await using setup = await setUp(kind);
     const post = [
       "POST /db/query HTTP/1.1",
@@ -156,7 +157,7 @@ for (const kind of ["runtime", "node"] as const) {
     deepStrictEqual(sent, ["", "é", "é"]);
   });
 
-  Deno.test(`${kind}: who looks for an answer only once all of a large body is sent finds it`, async () => {
+  Deno.test(`${kind}: a client that reads only after sending all of a large body still gets the response`, async () => {
     await using setup = await setUp(kind);
     const size = 8_000_000;
     const headers = [`Content-Length: ${size}`, "Connection: close"];
@@ -167,7 +168,7 @@ for (const kind of ["runtime", "node"] as const) {
     match(await new Response(connection.readable).text(), /^HTTP\/1\.1 405 /);
   });
 
-  Deno.test(`${kind}: a connection ends behind its last answer, also where a body came during that`, async () => {
+  Deno.test(`${kind}: a connection closes after its last response, even if the body was still arriving`, async () => {
     await using setup = await setUp(kind);
     setup.database.backupText = "x".repeat(32_000_000);
     using connection = await Deno.connect(setup.server);
@@ -181,7 +182,7 @@ for (const kind of ["runtime", "node"] as const) {
     while (!(await reader.read()).done);
   });
 
-  Deno.test(`${kind}: chunked bodies and bodies in many pieces arrive whole`, async () => {
+  Deno.test(`${kind}: chunked and fragmented bodies arrive intact`, async () => {
     await using setup = await setUp(kind);
     const { hostname, port } = setup.server;
     const text = `["${"é".repeat(300_000)}"]`;
@@ -197,11 +198,11 @@ for (const kind of ["runtime", "node"] as const) {
     }
     const bodies = setup.database.calls.map(({ argument }) => (argument as ExecuteRequest).body);
     deepStrictEqual(bodies.map(({ kind }) => kind), ["json", "json"]);
-    // Not compared as a whole: the difference of two such texts takes minutes to show.
+    // Not strictEqual: printing the diff of two such strings would take minutes.
     for (const body of bodies) ok(decodeBody(body.text) === text);
   });
 
-  Deno.test(`${kind}: a query is cancelled when its client hangs up, however its request came`, async () => {
+  Deno.test(`${kind}: a query is canceled when its client disconnects, however the request arrived`, async () => {
     const get = head("GET /db/query?q=x HTTP/1.1");
     const post = head("POST /db/query HTTP/1.1", "Content-Length: 5");
     const long = head("POST /db/query HTTP/1.1", "Content-Length: 2000") + '["x"]'.padEnd(2000);
@@ -227,7 +228,7 @@ for (const kind of ["runtime", "node"] as const) {
     }
   });
 
-  Deno.test(`${kind}: takes methods and targets as they are, and knows no such path`, async () => {
+  Deno.test(`${kind}: methods and targets are not normalized, so odd paths are not found`, async () => {
     await using setup = await setUp(kind);
     const lines = [
       ["TRACE /readyz HTTP/1.1", 405],
@@ -246,7 +247,7 @@ for (const kind of ["runtime", "node"] as const) {
     deepStrictEqual(setup.crashes, []);
   });
 
-  Deno.test(`${kind}: a request is run once the one before it on its connection is answered`, async () => {
+  Deno.test(`${kind}: a pipelined request runs only after the previous one has its response`, async () => {
     await using setup = await setUp(kind);
     const empty = { results: "[]", raftIndex: 0 };
     const answer = Promise.withResolvers<typeof empty>();
@@ -263,7 +264,7 @@ for (const kind of ["runtime", "node"] as const) {
     strictEqual(setup.database.calls.length, 1);
     answer.resolve(empty);
     strictEqual((await text).match(/ 200 OK/g)?.length, 3);
-    // Who hangs up behind requests that wait does not keep the server from stopping.
+    // A client that disconnects with pipelined requests pending does not block shutdown.
     const late = Promise.withResolvers<typeof empty>();
     setup.database.answer = () => late.promise;
     const connection = await Deno.connect(setup.server);
@@ -273,7 +274,7 @@ for (const kind of ["runtime", "node"] as const) {
     late.resolve(empty);
   });
 
-  Deno.test(`${kind}: an answer ends with its client also while the next piece is awaited`, async () => {
+  Deno.test(`${kind}: a disconnect cancels a response even while it waits for its next chunk`, async () => {
     await using setup = await setUp(kind);
     const cancelled = Promise.withResolvers<void>();
     const results = new ReadableStream<Uint8Array>({
@@ -287,7 +288,7 @@ for (const kind of ["runtime", "node"] as const) {
     deepStrictEqual(setup.crashes, []);
   });
 
-  Deno.test(`${kind}: a large answer flows with the client, and ends with it`, async () => {
+  Deno.test(`${kind}: a large response follows the client's pace, and is canceled on disconnect`, async () => {
     await using setup = await setUp(kind);
     const cancelled = Promise.withResolvers<void>();
     const piece = new TextEncoder().encode("1,".repeat(32_768));
@@ -305,7 +306,7 @@ for (const kind of ["runtime", "node"] as const) {
     const buffer = new Uint8Array(1024);
     await connection.read(buffer);
     match(new TextDecoder().decode(buffer), /^HTTP\/1\.1 200 OK\r\n/);
-    // What nobody reads stays unread: only what fits into the buffers on the way was taken.
+    // Backpressure: the server reads only as much as fits in the buffers along the way.
     let before = -1;
     while (before !== pieces) {
       before = pieces;
@@ -318,7 +319,7 @@ for (const kind of ["runtime", "node"] as const) {
   });
 }
 
-Deno.test("node: who sends thousands of requests ahead of their answers is cut off", async () => {
+Deno.test("node: a client that pipelines thousands of requests is disconnected", async () => {
   await using setup = await setUp("node");
   const answer = Promise.withResolvers<{ results: string; raftIndex: number }>();
   setup.database.answer = () => answer.promise;
@@ -330,7 +331,7 @@ Deno.test("node: who sends thousands of requests ahead of their answers is cut o
   strictEqual(setup.database.calls.filter(({ name }) => name === "query").length, 1);
 });
 
-Deno.test("runtime: an answer to HEAD has no body in HTTP/2 either: clients failed at it", async () => {
+Deno.test("runtime: a response to HEAD has no body over HTTP/2 either", async () => {
   await using setup = await setUp("runtime");
   const client = connect(`http://127.0.0.1:${setup.server.port}`);
   const request = client.request({ ":method": "HEAD", ":path": "/console/" });
@@ -342,7 +343,7 @@ Deno.test("runtime: an answer to HEAD has no body in HTTP/2 either: clients fail
   ok(Number(headers["content-length"]) > 0);
 });
 
-Deno.test("runtime: SQL whose client gives up in its midst is not run: by HTTP/2 it looked as if it ended there", async () => {
+Deno.test("runtime: SQL that the client aborts midway is not run, although over HTTP/2 it looks complete", async () => {
   await using setup = await setUp("runtime");
   const client = connect(`http://127.0.0.1:${setup.server.port}`);
   const post = (path: string, headers: OutgoingHttpHeaders): ClientHttp2Stream =>
@@ -369,10 +370,10 @@ Deno.test("runtime: SQL whose client gives up in its midst is not run: by HTTP/2
 });
 
 /**
- * As Java's HttpClient sends it in the clear. Once a newer runtime takes these, docs/http-api.md need not send users of
- * Java to --http-take-upgrades any more.
+ * Java's HttpClient sends such requests over plain HTTP. Once a newer Deno accepts them, the manual
+ * no longer needs to tell Java users to set --http-take-upgrades.
  */
-Deno.test("a body beside an Upgrade header is refused by the runtime's server, and taken by Node's", async () => {
+Deno.test("a body with an Upgrade header is rejected by Deno's server and accepted by Node's", async () => {
   const upgrade = [
     "Connection: Upgrade, HTTP2-Settings",
     "HTTP2-Settings: AAEAAEAA",

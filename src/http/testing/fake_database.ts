@@ -1,5 +1,5 @@
 /**
- * A database for the tests of src/http: records what it is asked, and answers what the test says.
+ * A fake database for the tests of src/http. Records calls and returns what the test configures.
  */
 import { OperatingError } from "../../base/errors.ts";
 import {
@@ -16,21 +16,21 @@ import {
 import type { AdminPort, DatabasePort, NodeFacts, Readiness } from "../database_port.ts";
 import type { FactTree } from "../../telemetry/status_tree.ts";
 
-/** Answers with its fields; a field that is an Error is thrown. */
+/** Each method returns the value of a public field, or rejects with it if it is an Error. */
 export class FakeDatabase implements DatabasePort, AdminPort {
   readonly calls: { readonly name: string; readonly argument: unknown }[] = [];
   answer: Answer | Error | (() => Promise<Answer>) = { results: "[]", raftIndex: 0 };
   leaderKnown = true;
-  /** The API of the leader, when that is another node. */
+  /** The leader's API URL, if another node is the leader. */
   leaderUrl: string | undefined;
-  /** Why the cluster cannot be changed. */
+  /** The error that `remove`, `stepDown` and `setTime` fail with. */
   change: Error | undefined;
   sections: { readonly [section: string]: FactTree } | Error = { store: { open: false } };
   members: readonly NodeFacts[] | Error = [];
   ready: Readiness | Error = { state: "ready" };
   snapshotOutcome: "taken" | "nothing_new" | Error = "taken";
   metrics: string | Error = "metric 1\n";
-  /** The text of a backup. */
+  /** The content of a backup. */
   backupText: string | Error = "backup";
 
   execute(request: ExecuteRequest): Promise<Answer> {
