@@ -50,12 +50,12 @@ export class Counters {
   }
 
   /** Records the latency from receiving a request to the start of its response. */
-  answered(endpoint: SqlEndpoint, durationMs: number): void {
+  recordLatency(endpoint: SqlEndpoint, durationMs: number): void {
     this.#durations[endpoint].observe(durationMs);
   }
 
   /** All counters by name. */
-  facts(): { readonly [name: string]: number } {
+  stats(): { readonly [name: string]: number } {
     return Object.fromEntries(this.#values);
   }
 

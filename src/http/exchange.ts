@@ -46,7 +46,7 @@ export interface Endpoint {
   readonly methods: readonly string[] | "any";
   /** The content type to set even on an empty 401 or 405; undefined for none. */
   readonly contentType?: string;
-  /** @throws {OperatingError} which `adminErrorAnswer` turns into a response. */
+  /** @throws {OperatingError} which `adminErrorResponse` turns into a response. */
   readonly handle: (exchange: Exchange) => Response | Promise<Response>;
 }
 

@@ -17,13 +17,13 @@ import { BackupEndpoint } from "./endpoints/backup_endpoint.ts";
 import { BootEndpoint } from "./endpoints/boot_endpoint.ts";
 import { serveConsole } from "./endpoints/console_endpoint.ts";
 import { Counters } from "./counters.ts";
-import { DataAnswers } from "./response/data_responses.ts";
+import { DataResponses } from "./response/data_responses.ts";
 import { DataEndpoints } from "./endpoints/data_endpoints.ts";
 import { ClusterEndpoints } from "./endpoints/cluster_endpoints.ts";
 import type { AdminPort, DatabasePort } from "./database_port.ts";
 import type { FactTree } from "../telemetry/status_tree.ts";
 import { DelayedCalls } from "./server/delayed_calls.ts";
-import { adminErrorAnswer } from "./response/error_response.ts";
+import { adminErrorResponse } from "./response/error_response.ts";
 import {
   type Client,
   type ClientRequest,
@@ -33,7 +33,7 @@ import {
   Routes,
   splitUrl,
 } from "./exchange.ts";
-import { isOfBrowser, isOfForeignPage, isOwnName } from "./server/cross_origin_guard.ts";
+import { isFromBrowser, isCrossOrigin, isOwnName } from "./server/cross_origin_guard.ts";
 import { BODY_IDLE_MS_MAX } from "./limits.ts";
 import { HranaEndpoint } from "./hrana/hrana_endpoint.ts";
 import { LoadEndpoint } from "./endpoints/load_endpoint.ts";
@@ -42,9 +42,9 @@ import { BodyReader } from "./request/request_body.ts";
 import { JSON_TYPE, Responses } from "./response/responses.ts";
 import { WriteQueue, type WriteQueueSettings } from "./write_queue.ts";
 
-const FOREIGN_PAGE = "Cross-origin request rejected: -http-allow-origin does not allow this origin";
+const CROSS_ORIGIN_MESSAGE = "Cross-origin request rejected: -http-allow-origin does not allow this origin";
 
-const FOREIGN_NAME =
+const UNKNOWN_HOST_MESSAGE =
   "Browser request for an unknown host name rejected (possible DNS rebinding): use localhost, or allow the origin with " +
   "-http-allow-origin";
 
@@ -95,7 +95,7 @@ export class HttpApi {
   readonly #allowOrigin: string | undefined;
   readonly #ownHosts: readonly string[] | undefined;
   /** The last Host header that passed validation. Cached because clients repeat it. */
-  #goodHost = "";
+  #lastValidHost = "";
   readonly #bodies: BodyReader;
   readonly #crash: (error: unknown) => void;
   readonly #inFlightMax: number;
@@ -123,7 +123,7 @@ export class HttpApi {
     const servedBy = options.advertisedAddress;
     let lastId = 0;
     const nextId = (): number => lastId = lastId === Number.MAX_SAFE_INTEGER ? 1 : lastId + 1;
-    const answers = new DataAnswers({ admin, clock, responses, counters, servedBy });
+    const dataResponses = new DataResponses({ admin, clock, responses, counters, servedBy });
     this.#clock = clock;
     this.#users = options.users;
     this.#allowOrigin = options.allowOrigin;
@@ -137,17 +137,17 @@ export class HttpApi {
       backup: new BackupEndpoint({ admin, clock, responses, counters }),
       boot: new BootEndpoint({ database, admin, responses, counters, bodies }),
       data: new DataEndpoints({
-        ...{ database, admin, clock, responses, answers, bodies, counters, queue, nextId },
+        ...{ database, admin, clock, responses, dataResponses, bodies, counters, queue, nextId },
       }),
       hrana: new HranaEndpoint({ database, clock, counters, entropy, responses, bodies, nextId }),
-      load: new LoadEndpoint({ database, answers, bodies, counters }),
+      load: new LoadEndpoint({ database, dataResponses, bodies, counters }),
       cluster: new ClusterEndpoints({ admin, responses, bodies, servedBy }),
       admin: new AdminEndpoints({
         admin,
         responses,
         counters,
         queue,
-        httpFacts: httpFacts(options),
+        httpStatus: httpStatus(options),
         commandLine: options.commandLine,
       }),
     });
@@ -180,15 +180,15 @@ export class HttpApi {
     const { method } = request;
     if (method === "OPTIONS") return this.#responses.empty({ status: 200 });
     const host = request.headers.get("host") ?? "";
-    if (host !== this.#goodHost && !this.#isGoodHost(host, request)) {
-      return this.#responses.error({ status: 403, message: FOREIGN_NAME });
+    if (host !== this.#lastValidHost && !this.#isValidHost(host, request)) {
+      return this.#responses.error({ status: 403, message: UNKNOWN_HOST_MESSAGE });
     }
     const { path, query } = splitUrl(request.url);
     const options = this.#queryStrings.parse(query ?? "");
     const route = this.#routes.find(path);
     if (route === undefined) return this.#responses.empty({ status: 404 });
-    if (isOfForeignPage(request, this.#allowOrigin)) {
-      return this.#responses.error({ status: 403, message: FOREIGN_PAGE });
+    if (isCrossOrigin(request, this.#allowOrigin)) {
+      return this.#responses.error({ status: 403, message: CROSS_ORIGIN_MESSAGE });
     }
     const exchange = { request, client, path, query, options, startedMs, sender: undefined };
     return this.#users === undefined
@@ -196,15 +196,15 @@ export class HttpApi {
       : this.#serveUser(this.#users, { route, exchange });
   }
 
-  #isGoodHost(host: string, request: ClientRequest): boolean {
+  #isValidHost(host: string, request: ClientRequest): boolean {
     // Deno concatenates host and path into the URL, so a slash in the host would change the path.
     if (host.includes("/")) {
       throw new OperatingError("bad_request", "Invalid request: the Host header contains a slash");
     }
     if (this.#ownHosts !== undefined && !isOwnName(host, this.#ownHosts)) {
-      return !isOfBrowser(request);
+      return !isFromBrowser(request);
     }
-    this.#goodHost = host;
+    this.#lastValidHost = host;
     return true;
   }
 
@@ -237,7 +237,7 @@ export class HttpApi {
   }
 
   #fail(error: unknown): Response {
-    if (error instanceof OperatingError) return this.#responses.error(adminErrorAnswer(error));
+    if (error instanceof OperatingError) return this.#responses.error(adminErrorResponse(error));
     // Connections have used up the file descriptors. server/server.ts closes them and recovers.
     if (isOutOfFiles(error)) {
       return this.#responses.error({ status: 503, message: "Request failed: too many open files" });
@@ -247,7 +247,7 @@ export class HttpApi {
   }
 }
 
-function httpFacts(options: HttpApiOptions): { readonly [key: string]: FactTree } {
+function httpStatus(options: HttpApiOptions): { readonly [key: string]: FactTree } {
   return {
     ...(options.allowOrigin === undefined ? {} : { allow_origin: options.allowOrigin }),
     auth: options.users === undefined ? "disabled" : "enabled",

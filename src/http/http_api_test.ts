@@ -440,9 +440,9 @@ Deno.test("a long response is pretty-printed as the client reads it, so unread o
   const results = `[{"values":[${"[1],".repeat(60_000)}[1]]}]`;
   setup.database.answer = { results, raftIndex: 0 };
   const { body } = await call(setup, "/db/query?pretty&q=x");
-  const pieces: Uint8Array[] = [];
-  for await (const piece of body ?? []) pieces.push(piece);
-  ok(pieces.length > 3, `${pieces.length} pieces`);
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of body ?? []) chunks.push(chunk);
+  ok(chunks.length > 3, `${chunks.length} pieces`);
 });
 
 Deno.test("each error code maps to its response", async () => {

@@ -9,7 +9,7 @@ import { ENTRY_SIZE_BYTES_MAX } from "../base/limits.ts";
 export const BODY_BYTES_MAX = ENTRY_SIZE_BYTES_MAX;
 
 /** A body whose Content-Length is at most this is "small" and read in one call, not in chunks. */
-export const BODY_BYTES_AT_ONCE_MAX = 65_536;
+export const SMALL_BODY_BYTES_MAX = 65_536;
 
 /**
  * Total bytes of all request bodies in flight; beyond it, 503. A small body counts in full from the
@@ -30,7 +30,7 @@ export const BODY_PACE_BYTES = 1024 * 1024;
 export const HEAD_BYTES_MAX = 64 * 1024;
 
 /** How long a client may leave a streamed response unread before it is disconnected. */
-export const ANSWER_STALL_MS_MAX = 30_000;
+export const RESPONSE_STALL_MS_MAX = 30_000;
 
 /**
  * The same limit for a backup. It can be longer because the backup is a file by then, and is
@@ -40,8 +40,8 @@ export const ANSWER_STALL_MS_MAX = 30_000;
 export const BACKUP_STALL_MS_MAX = 15 * 60_000;
 
 /** A response up to this length is sent as one string, a longer one as a stream of chunks. */
-export const ANSWER_TEXT_CHARACTERS_MAX = 256 * 1024;
-export const ANSWER_PIECE_CHARACTERS = 256 * 1024;
+export const RESPONSE_TEXT_CHARACTERS_MAX = 256 * 1024;
+export const RESPONSE_CHUNK_CHARACTERS = 256 * 1024;
 
 /** Total length of the long responses that clients have not finished reading. One may exceed it. */
 export const LONG_TEXTS_CHARACTERS_MAX = 128 * 1024 * 1024;
@@ -53,8 +53,8 @@ export const INDENTED_BYTES_MAX = 64 * 1024;
 export const DISCONNECT_WATCH_DELAY_MS = 25;
 
 /** Size of the cache of parsed query strings, and the longest string that is cached. */
-export const QUERY_STRINGS_KEPT_MAX = 64;
-export const QUERY_STRING_KEPT_LENGTH_MAX = 256;
+export const QUERY_STRINGS_CACHED_MAX = 64;
+export const QUERY_STRING_CACHED_LENGTH_MAX = 256;
 
 /** rqlite's default for waits on other nodes and on the queue. Milliseconds. */
 export const TIMEOUT_MS_DEFAULT = 30_000;

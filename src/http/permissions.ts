@@ -6,7 +6,7 @@ import { assertDefined } from "../base/assert.ts";
 import type { Permission } from "../auth/permission.ts";
 
 /** Keys are exact paths, or prefixes if they end in `*`. */
-const NEEDED: Readonly<Record<string, readonly Permission[]>> = {
+const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   "": [],
   "/": [],
   "/boot": ["load"],
@@ -39,5 +39,5 @@ const NEEDED: Readonly<Record<string, readonly Permission[]>> = {
 
 /** Returns the permissions that a route requires; empty for a public route. */
 export function permissionsOf(route: string): readonly Permission[] {
-  return assertDefined(NEEDED[route], `permissionsOf: no permissions are defined for ${route}`);
+  return assertDefined(REQUIRED_PERMISSIONS[route], `permissionsOf: no permissions are defined for ${route}`);
 }

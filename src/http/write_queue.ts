@@ -49,7 +49,7 @@ export interface QueuedWrite {
   /** The number of non-empty statements, each of which produces a result. */
   readonly resultCount: number;
   /** Whether it needs its own log entry. */
-  readonly isAlone: boolean;
+  readonly needsOwnEntry: boolean;
   /**
    * The client's `Authorization`. Only requests with the same value share a log entry, because the
    * leader checks credentials once per entry.
@@ -72,17 +72,17 @@ const SAFE_TO_RETRY: ReadonlySet<string> = new Set([
  * Statements that need their own log entry. A transaction left open is rolled back at the end of
  * the entry, so the entry must not contain other clients' writes. VACUUM only works alone.
  */
-const STANDS_ALONE = /\b(?:begin|savepoint|vacuum)\b/i;
+const NEEDS_OWN_ENTRY = /\b(?:begin|savepoint|vacuum)\b/i;
 
 /** The statement summary of a flush request. */
-const NO_STATEMENTS: Pick<QueuedWrite, "statementCount" | "resultCount" | "isAlone"> = {
+const NO_STATEMENTS: Pick<QueuedWrite, "statementCount" | "resultCount" | "needsOwnEntry"> = {
   statementCount: 0,
   resultCount: 0,
-  isAlone: false,
+  needsOwnEntry: false,
 };
 
 /** Maximum length of the results of an entry that was aborted as a runaway write (A4). */
-const VOIDED_LENGTH_MAX = 1024;
+const ABORTED_RESULTS_LENGTH_MAX = 1024;
 
 /** A node's write queue. */
 export class WriteQueue {
@@ -120,7 +120,7 @@ export class WriteQueue {
   }
 
   /** The queue's section of /status. */
-  facts(): FactTree {
+  stats(): FactTree {
     return {
       batch_size: this.#settings.batchSize,
       max_size: this.#settings.capacity,
@@ -149,11 +149,11 @@ export class WriteQueue {
     }
     if (this.#isFull) this.#assertMayWait();
     const text = decodeBody(request.text).trim();
-    const isMarker = request.wait && /^(null|\[\s*\])$/.test(text);
-    const facts = isMarker ? NO_STATEMENTS : factsOf(text);
-    const characters = isMarker ? 0 : text.length - 2;
+    const isFlush = request.wait && /^(null|\[\s*\])$/.test(text);
+    const stats = isFlush ? NO_STATEMENTS : summarizeStatements(text);
+    const characters = isFlush ? 0 : text.length - 2;
     if (this.#isFull) {
-      await this.#waitForPlace({ characters, timeoutMs: request.timeoutMs });
+      await this.#waitForSlot({ characters, timeoutMs: request.timeoutMs });
       this.#reserved--;
     } else this.#characters += characters;
     const done = Promise.withResolvers<void>();
@@ -162,8 +162,8 @@ export class WriteQueue {
     const queued = {
       sequenceNumber: ++this.#nextSequenceNumber,
       addedMs: this.#clock.monotonicMs(),
-      statements: isMarker ? "" : text.slice(1, -1),
-      ...facts,
+      statements: isFlush ? "" : text.slice(1, -1),
+      ...stats,
       credentials: request.credentials,
       done,
     };
@@ -193,7 +193,7 @@ export class WriteQueue {
   }
 
   /** Resolves once a slot is reserved. @throws {OperatingError} `overloaded` */
-  async #waitForPlace(
+  async #waitForSlot(
     { characters, timeoutMs }: { readonly characters: number; readonly timeoutMs: number },
   ): Promise<void> {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
@@ -206,7 +206,7 @@ export class WriteQueue {
     timer.cancel();
   }
 
-  #givePlaces(): void {
+  #grantSlots(): void {
     for (const [resolve, characters] of this.#blocked) {
       if (this.#isFull) return;
       this.#blocked.delete(resolve);
@@ -260,18 +260,18 @@ export class WriteQueue {
     let statements = 0;
     const credentials = this.#queue[0]?.credentials;
     for (const queued of this.#queue) {
-      if (count > 0 && (queued.isAlone || queued.credentials !== credentials)) break;
+      if (count > 0 && (queued.needsOwnEntry || queued.credentials !== credentials)) break;
       characters += queued.statements.length;
       statements += queued.statementCount;
       const fits = count < this.#settings.batchSize && characters <= QUEUE_BATCH_BYTES_MAX &&
         statements <= STATEMENTS_MAX;
       if (count > 0 && !fits) break;
       count++;
-      if (queued.isAlone) break;
+      if (queued.needsOwnEntry) break;
     }
     const batch = this.#queue.splice(0, count);
     for (const queued of batch) this.#characters -= queued.statements.length;
-    this.#givePlaces();
+    this.#grantSlots();
     return batch;
   }
 
@@ -283,7 +283,7 @@ export class WriteQueue {
 
   async #settle(batch: readonly QueuedWrite[]): Promise<void> {
     const failure = await this.#write(batch);
-    if (failure === "voided") {
+    if (failure === "aborted") {
       for (const queued of batch) await this.#settle([queued]);
       return;
     }
@@ -303,14 +303,14 @@ export class WriteQueue {
    *   several requests was aborted as a runaway write (A4): nothing was written, and it is unknown
    *   which request caused it.
    */
-  async #write(batch: readonly QueuedWrite[]): Promise<OperatingError | "voided" | undefined> {
+  async #write(batch: readonly QueuedWrite[]): Promise<OperatingError | "aborted" | undefined> {
     const statements = batch.map((queued) => queued.statements).filter((text) => text !== "");
     if (statements.length === 0) return undefined;
     const text = `[${statements.join()}]`;
     const credentials = batch[0]?.credentials;
     for (let attempt = 1;; attempt++) {
       try {
-        const answer = await this.#database.execute({
+        const result = await this.#database.execute({
           body: { kind: "json", text },
           isPromised: true,
           transaction: this.#settings.transaction,
@@ -318,8 +318,8 @@ export class WriteQueue {
           timeoutMs: 0,
           ...(credentials === undefined ? {} : { credentials }),
         });
-        const mayBeOthers = batch.length > 1 && !this.#settings.transaction;
-        return mayBeOthers && isVoided(batch, answer) ? "voided" : undefined;
+        const maySplit = batch.length > 1 && !this.#settings.transaction;
+        return maySplit && isAborted(batch, result) ? "aborted" : undefined;
       } catch (error) {
         if (!(error instanceof OperatingError)) throw error;
         if (!SAFE_TO_RETRY.has(error.code) || attempt === QUEUE_ATTEMPTS_MAX) return error;
@@ -334,19 +334,19 @@ export class WriteQueue {
  * because they take many times the size of the text.
  * @throws {OperatingError}
  */
-function factsOf(text: string): typeof NO_STATEMENTS {
+function summarizeStatements(text: string): typeof NO_STATEMENTS {
   const parsed = parseStatements({ kind: "json", text });
   return {
     statementCount: parsed.length,
     resultCount: parsed.filter(({ sql }) => sql !== "").length,
-    isAlone: parsed.some(({ sql }) => STANDS_ALONE.test(sql)),
+    needsOwnEntry: parsed.some(({ sql }) => NEEDS_OWN_ENTRY.test(sql)),
   };
 }
 
 /** Whether the entry was aborted, which yields a single error instead of a result per statement. */
-function isVoided(batch: readonly QueuedWrite[], { results }: Answer): boolean {
+function isAborted(batch: readonly QueuedWrite[], { results }: Answer): boolean {
   const resultCount = batch.reduce((count, queued) => count + queued.resultCount, 0);
   if (resultCount < 2 || typeof results !== "string") return false;
-  if (results.length > VOIDED_LENGTH_MAX || !results.startsWith('[{"error":')) return false;
+  if (results.length > ABORTED_RESULTS_LENGTH_MAX || !results.startsWith('[{"error":')) return false;
   return JSON.parse(results).length === 1;
 }

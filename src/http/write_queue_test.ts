@@ -74,8 +74,8 @@ Deno.test("WriteQueue writes a batch when it is full, or else after the delay", 
   clock.advance(1);
   await settle();
   deepStrictEqual(batches(database)[1], '["e"]');
-  strictEqual(counters.facts()["queued_executions_ok"], 4);
-  deepStrictEqual(queue.facts(), {
+  strictEqual(counters.stats()["queued_executions_ok"], 4);
+  deepStrictEqual(queue.stats(), {
     batch_size: 3,
     max_size: 8,
     sequence_number: 1785000000000000004n,
@@ -222,10 +222,10 @@ Deno.test("WriteQueue.submit() stops waiting for a slot after its timeout", asyn
 });
 
 Deno.test("WriteQueue.written() resolves for a flush request when all earlier requests are written", async () => {
-  for (const marker of ["[]", "null", " [ ] "]) {
+  for (const flush of ["[]", "null", " [ ] "]) {
     const { queue, database, clock } = setUp();
     await queue.submit({ text: '["a"]', ...now });
-    const outcome = queue.written(await queue.submit({ text: marker, ...WAITING }), {
+    const outcome = queue.written(await queue.submit({ text: flush, ...WAITING }), {
       timeoutMs: 1000,
     });
     clock.advance(50);
@@ -277,7 +277,7 @@ Deno.test("WriteQueue fails a batch that is rejected repeatedly", async () => {
   }
   await outcome;
   strictEqual(database.calls.length, QUEUE_ATTEMPTS_MAX);
-  strictEqual(counters.facts()["queued_executions_failed"], 1);
+  strictEqual(counters.stats()["queued_executions_failed"], 1);
 });
 
 Deno.test("WriteQueue does not retry a write with an unknown outcome, and continues with the next batch", async () => {

@@ -8,7 +8,7 @@ import { OperatingError } from "../../base/errors.ts";
 import type { Counters } from "../counters.ts";
 import type { AdminPort, NodeFacts, Readiness } from "../database_port.ts";
 import type { FactTree } from "../../telemetry/status_tree.ts";
-import { adminErrorAnswer } from "../response/error_response.ts";
+import { adminErrorResponse } from "../response/error_response.ts";
 import type { Exchange } from "../exchange.ts";
 import { goJson, goSeconds, goString, isList } from "../response/go_json.ts";
 import { LICENSES_TEXT } from "./licenses.ts";
@@ -22,7 +22,7 @@ export class AdminEndpoints {
   readonly #responses: Responses;
   readonly #counters: Counters;
   readonly #queue: WriteQueue;
-  readonly #httpFacts: { readonly [key: string]: FactTree };
+  readonly #httpStatus: { readonly [key: string]: FactTree };
   readonly #commandLine: readonly string[];
 
   constructor(options: {
@@ -31,7 +31,7 @@ export class AdminEndpoints {
     readonly counters: Counters;
     readonly queue: WriteQueue;
     /** The `http` section of /status, except for the queue. */
-    readonly httpFacts: { readonly [key: string]: FactTree };
+    readonly httpStatus: { readonly [key: string]: FactTree };
     /** What /debug/vars shows under `cmdline`. */
     readonly commandLine: readonly string[];
   }) {
@@ -39,7 +39,7 @@ export class AdminEndpoints {
     this.#responses = options.responses;
     this.#counters = options.counters;
     this.#queue = options.queue;
-    this.#httpFacts = options.httpFacts;
+    this.#httpStatus = options.httpStatus;
     this.#commandLine = options.commandLine;
   }
 
@@ -47,8 +47,8 @@ export class AdminEndpoints {
   async status(exchange: Exchange): Promise<Response> {
     this.#counters.add("num_status");
     const sections = await this.#admin.status();
-    const queue = { _default: this.#queue.facts() };
-    const tree = { ...sections, http: { ...this.#httpFacts, queue } };
+    const queue = { _default: this.#queue.stats() };
+    const tree = { ...sections, http: { ...this.#httpStatus, queue } };
     const { key, pretty } = exchange.options;
     if (key !== undefined) return this.#responses.json(goJson(select(tree, key.split("."))));
     const text = goJson(tree);
@@ -63,7 +63,7 @@ export class AdminEndpoints {
       nodes = await this.#admin.nodes({ timeoutMs, nonVoters });
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
-      const { status, message } = adminErrorAnswer(error);
+      const { status, message } = adminErrorResponse(error);
       return this.#responses.error({ status, message: `store nodes: ${message}` });
     }
     const text = version === "2"
@@ -112,7 +112,7 @@ export class AdminEndpoints {
   variables(exchange: Exchange): Response {
     const variables: [string, FactTree][] = [
       ["cmdline", this.#commandLine],
-      ["http", this.#counters.facts()],
+      ["http", this.#counters.stats()],
       ...Object.entries(this.#admin.variables()),
     ];
     const { key } = exchange.options;

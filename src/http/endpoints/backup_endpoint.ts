@@ -1,7 +1,7 @@
 /** The /db/backup endpoint. */
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock } from "../../os/clock.ts";
-import { answerStream } from "../response/result_stream.ts";
+import { resultStream } from "../response/result_stream.ts";
 import type { Counters } from "../counters.ts";
 import type { AdminPort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
@@ -36,7 +36,7 @@ export class BackupEndpoint {
     this.#stalls = new DelayedCalls({ clock: options.clock, delayMs: BACKUP_STALL_MS_MAX });
   }
 
-  /** @throws {OperatingError} which `adminErrorAnswer` turns into a response. */
+  /** @throws {OperatingError} which `adminErrorResponse` turns into a response. */
   async handle(exchange: Exchange): Promise<Response> {
     const { backup: request, noLeader: isStale, redirect, timeoutMs } = exchange.options;
     this.#counters.add("backups");
@@ -56,7 +56,7 @@ export class BackupEndpoint {
     const { content, sizeBytes, stateIndex } = backup;
     const stalls = this.#stalls;
     const response = this.#responses.bytes(
-      answerStream({ head: "", results: content, tail: "", pretty: false, stalls }),
+      resultStream({ head: "", results: content, tail: "", pretty: false, stalls }),
       request.format === "sql" ? SQL_TYPE : FILE_TYPE,
     );
     response.headers.append("Content-Length", String(sizeBytes));

@@ -2,7 +2,7 @@
 import { isDatabaseFile } from "../../command/parsing/file_head.ts";
 import type { AdminPort, DatabasePort } from "../database_port.ts";
 import type { Counters } from "../counters.ts";
-import { answerOfFile } from "./dump_check.ts";
+import { fileLoadResult } from "./dump_check.ts";
 import type { Exchange } from "../exchange.ts";
 import { LOAD_TIMEOUT_MS_DEFAULT } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
@@ -11,7 +11,7 @@ import type { Responses } from "../response/responses.ts";
 /** A shorter body gets rqlite's error `EOF`. */
 const FILE_BYTES_MIN = 32;
 
-/** A chunk callback makes `BodyReader.readWhole` return bytes instead of text for small bodies. */
+/** A chunk callback makes `BodyReader.readComplete` return bytes instead of text for small bodies. */
 const KEPT_AS_BYTES = (): void => {};
 
 /**
@@ -39,10 +39,10 @@ export class BootEndpoint {
     this.#bodies = options.bodies;
   }
 
-  /** @throws {OperatingError} which `adminErrorAnswer` turns into a response. */
+  /** @throws {OperatingError} which `adminErrorResponse` turns into a response. */
   async handle(exchange: Exchange): Promise<Response> {
     this.#counters.add("boot");
-    const body = await this.#bodies.readWhole(exchange.request, KEPT_AS_BYTES);
+    const body = await this.#bodies.readComplete(exchange.request, KEPT_AS_BYTES);
     try {
       const { text: content } = body;
       if (typeof content === "string" || content.length < FILE_BYTES_MIN) {
@@ -51,11 +51,11 @@ export class BootEndpoint {
       if (!isDatabaseFile(content)) {
         return this.#responses.error({ status: 400, message: "invalid SQLite data" });
       }
-      const obstacle = await this.#obstacle(exchange);
-      if (obstacle !== undefined) return this.#responses.error({ status: 503, message: obstacle });
+      const notSingleNodeError = await this.#notSingleNodeError(exchange);
+      if (notSingleNodeError !== undefined) return this.#responses.error({ status: 503, message: notSingleNodeError });
       const text = await this.#database.readLoad({ kind: "file", content });
       const { format, dbTimeoutMs: timeoutMs } = exchange.options;
-      answerOfFile(
+      fileLoadResult(
         await this.#database.execute({
           body: { kind: "sql", text },
           transaction: false,
@@ -72,7 +72,7 @@ export class BootEndpoint {
   }
 
   /** Returns rqlite's error text if this is not a single-node cluster, otherwise undefined. */
-  async #obstacle({ options: { timeoutMs } }: Exchange): Promise<string | undefined> {
+  async #notSingleNodeError({ options: { timeoutMs } }: Exchange): Promise<string | undefined> {
     if (await this.#admin.leaderUrlFor(undefined, { timeoutMs }) !== undefined) {
       return "not leader";
     }

@@ -2,7 +2,7 @@
 import { OperatingError } from "../../base/errors.ts";
 import { decodeBody, type OrderOptions } from "../../command/request.ts";
 import type { AdminPort } from "../database_port.ts";
-import { adminErrorAnswer } from "../response/error_response.ts";
+import { adminErrorResponse } from "../response/error_response.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { Responses } from "../response/responses.ts";
@@ -36,7 +36,7 @@ export class ClusterEndpoints {
     if (id === undefined) return this.#responses.empty({ status: 400 });
     const redirected = await this.#redirectToLeader(exchange);
     if (redirected !== undefined) return redirected;
-    await this.#admin.remove(id, orderOptions(exchange));
+    await this.#admin.remove(id, adminOptions(exchange));
     return this.#done();
   }
 
@@ -54,16 +54,16 @@ export class ClusterEndpoints {
     const redirected = await this.#redirectToLeader(exchange);
     if (redirected !== undefined) return redirected;
     try {
-      await this.#admin.stepDown(id, orderOptions(exchange));
+      await this.#admin.stepDown(id, adminOptions(exchange));
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       // A single node has no peer to transfer leadership to. That is an error only with `?wait`.
       if (!options.wait && error.message === "cannot find peer") {
         return this.#responses.empty({ status: 200 });
       }
-      const { status, message } = adminErrorAnswer(error);
-      const isWhole = error.code === "not_leader" || error.code === "unauthorized";
-      const text = isWhole ? message : `stepdown: ${message}`;
+      const { status, message } = adminErrorResponse(error);
+      const omitsPrefix = error.code === "not_leader" || error.code === "unauthorized";
+      const text = omitsPrefix ? message : `stepdown: ${message}`;
       return this.#responses.error({ status, message: text });
     }
     return this.#done();
@@ -73,7 +73,7 @@ export class ClusterEndpoints {
   async setTime(exchange: Exchange): Promise<Response> {
     const redirected = await this.#redirectToLeader(exchange);
     if (redirected !== undefined) return redirected;
-    await this.#admin.setTime(orderOptions(exchange));
+    await this.#admin.setTime(adminOptions(exchange));
     return this.#done();
   }
 
@@ -102,7 +102,7 @@ export class ClusterEndpoints {
   }
 }
 
-function orderOptions({ options, sender }: Exchange): OrderOptions {
+function adminOptions({ options, sender }: Exchange): OrderOptions {
   return { timeoutMs: options.timeoutMs, ...sender };
 }
 

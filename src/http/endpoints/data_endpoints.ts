@@ -9,7 +9,7 @@ import type { BodyText, MixedRequest, QueryRequest, RequestBody } from "../../co
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Counters } from "../counters.ts";
-import type { DataAnswers } from "../response/data_responses.ts";
+import type { DataResponses } from "../response/data_responses.ts";
 import type { AdminPort, DatabasePort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
@@ -32,7 +32,7 @@ export class DataEndpoints {
   readonly #admin: AdminPort;
   readonly #clock: Clock;
   readonly #responses: Responses;
-  readonly #answers: DataAnswers;
+  readonly #dataResponses: DataResponses;
   readonly #bodies: BodyReader;
   readonly #counters: Counters;
   readonly #queue: WriteQueue;
@@ -44,7 +44,7 @@ export class DataEndpoints {
     readonly admin: AdminPort;
     readonly clock: Clock;
     readonly responses: Responses;
-    readonly answers: DataAnswers;
+    readonly dataResponses: DataResponses;
     readonly bodies: BodyReader;
     readonly counters: Counters;
     readonly queue: WriteQueue;
@@ -57,7 +57,7 @@ export class DataEndpoints {
     this.#admin = options.admin;
     this.#clock = clock;
     this.#responses = options.responses;
-    this.#answers = options.answers;
+    this.#dataResponses = options.dataResponses;
     this.#bodies = options.bodies;
     this.#counters = options.counters;
     this.#queue = options.queue;
@@ -77,9 +77,9 @@ export class DataEndpoints {
       if (options.queue) return await this.#enqueue(exchange, body.text);
       const statements = statementsBody(request, body.text);
       const work = { body: statements, level: undefined };
-      const elsewhere = options.redirect ? await this.#answers.redirect(exchange, work) : undefined;
-      if (elsewhere !== undefined) return elsewhere;
-      const answer = await this.#database.execute({
+      const redirected = options.redirect ? await this.#dataResponses.redirect(exchange, work) : undefined;
+      if (redirected !== undefined) return redirected;
+      const result = await this.#database.execute({
         body: statements,
         transaction: options.transaction,
         format: options.format,
@@ -89,25 +89,25 @@ export class DataEndpoints {
         idempotencyKey: idempotency?.idempotencyKey,
         idempotencyUser: idempotency?.idempotencyUser,
       });
-      return this.#answers.respond(exchange, answer);
+      return this.#dataResponses.respond(exchange, result);
     } catch (error) {
-      return this.#answers.refuse(exchange, error);
+      return this.#dataResponses.respondWithError(exchange, error);
     } finally {
       this.#bodies.release(body.sizeBytes);
-      this.#answered("execute", exchange);
+      this.#recordLatency("execute", exchange);
     }
   }
 
   /** GET and POST /db/query. */
   query(exchange: Exchange): Promise<Response> {
     this.#counters.add("queries");
-    return this.#answer("query", exchange);
+    return this.#runCancelable("query", exchange);
   }
 
   /** POST /db/request. */
   request(exchange: Exchange): Promise<Response> {
     this.#counters.add("requests");
-    return this.#answer("request", exchange);
+    return this.#runCancelable("request", exchange);
   }
 
   /**
@@ -119,11 +119,11 @@ export class DataEndpoints {
     const { options: { q }, request } = exchange;
     if (request.method === "GET") {
       if (q === undefined) throw new OperatingError("bad_request", "query not specified");
-      return this.#asTheyAre(exchange, { kind: "sql", text: q });
+      return this.#echoStatements(exchange, { kind: "sql", text: q });
     }
     const body = await this.#bodies.read(request);
     try {
-      return this.#asTheyAre(exchange, jsonBody(body.text));
+      return this.#echoStatements(exchange, jsonBody(body.text));
     } finally {
       this.#bodies.release(body.sizeBytes);
     }
@@ -131,10 +131,10 @@ export class DataEndpoints {
 
   /** Reads the body of /db/execute or /db/query, which may be JSON or plain SQL. */
   #readStatements(request: ClientRequest): Promise<ReadBody> {
-    return isPlainText(request) ? this.#bodies.readWhole(request) : this.#bodies.read(request);
+    return isPlainText(request) ? this.#bodies.readComplete(request) : this.#bodies.read(request);
   }
 
-  #asTheyAre(exchange: Exchange, body: RequestBody): Response {
+  #echoStatements(exchange: Exchange, body: RequestBody): Response {
     try {
       if (body.text.length > LARGE_BODY_CHARACTERS) {
         throw new OperatingError(
@@ -145,9 +145,9 @@ export class DataEndpoints {
       const results = parseStatements(body)
         .map(({ sql }) => goString(sql))
         .map((text) => `{"original":${text},"rewritten":${text}}`);
-      return this.#answers.envelope(exchange, { results: `[${results.join()}]` });
+      return this.#dataResponses.envelope(exchange, { results: `[${results.join()}]` });
     } catch (error) {
-      return this.#answers.refuse(exchange, error);
+      return this.#dataResponses.respondWithError(exchange, error);
     }
   }
 
@@ -178,7 +178,7 @@ export class DataEndpoints {
   }
 
   /** Runs a query or mixed request, and cancels it if the client disconnects. */
-  async #answer(endpoint: "query" | "request", exchange: Exchange): Promise<Response> {
+  async #runCancelable(endpoint: "query" | "request", exchange: Exchange): Promise<Response> {
     const { request, options } = exchange;
     // Validate the key first, so that the client need not send the body of a rejected request.
     const idempotency = endpoint === "request" ? idempotencyKey(request) : undefined;
@@ -198,23 +198,23 @@ export class DataEndpoints {
           ...idempotency,
           linearizableTimeoutMs: LINEARIZABLE_TIMEOUT_MS_ON_REQUEST,
         };
-      const elsewhere = options.redirect
-        ? await this.#answers.redirect(exchange, query)
+      const redirected = options.redirect
+        ? await this.#dataResponses.redirect(exchange, query)
         : undefined;
-      return elsewhere ??
-        this.#answers.respond(exchange, await this.#database[endpoint](query));
+      return redirected ??
+        this.#dataResponses.respond(exchange, await this.#database[endpoint](query));
     } catch (error) {
-      return this.#answers.refuse(exchange, error);
+      return this.#dataResponses.respondWithError(exchange, error);
     } finally {
       watch.end();
       this.#bodies.release(read.sizeBytes);
-      if (watch.isGone) this.#counters.add("clients_gone");
-      this.#answered(endpoint, exchange);
+      if (watch.isDisconnected) this.#counters.add("clients_gone");
+      this.#recordLatency(endpoint, exchange);
     }
   }
 
-  #answered(endpoint: "execute" | "query" | "request", { startedMs }: Exchange): void {
-    this.#counters.answered(endpoint, this.#clock.monotonicMs() - startedMs);
+  #recordLatency(endpoint: "execute" | "query" | "request", { startedMs }: Exchange): void {
+    this.#counters.recordLatency(endpoint, this.#clock.monotonicMs() - startedMs);
   }
 
   async #enqueue(exchange: Exchange, text: BodyText): Promise<Response> {
@@ -233,7 +233,7 @@ export class DataEndpoints {
       }
     }
     const { sequenceNumber } = queued;
-    return this.#answers.envelope(exchange, { results: "[]", sequenceNumber });
+    return this.#dataResponses.envelope(exchange, { results: "[]", sequenceNumber });
   }
 }
 

@@ -25,12 +25,12 @@ export class DumpCheck {
   }
 
   /** @throws {OperatingError} `bad_request` */
-  add(piece: Uint8Array): void {
+  add(chunk: Uint8Array): void {
     if (this.#head.length < FILE_HEAD_BYTES) {
-      this.#head.push(...piece.subarray(0, FILE_HEAD_BYTES - this.#head.length));
+      this.#head.push(...chunk.subarray(0, FILE_HEAD_BYTES - this.#head.length));
     }
     if (this.isFile) return;
-    this.#decode(piece);
+    this.#decode(chunk);
   }
 
   /** @throws {OperatingError} `bad_request` */
@@ -38,9 +38,9 @@ export class DumpCheck {
     if (!this.isFile) this.#decode(undefined);
   }
 
-  #decode(piece: Uint8Array | undefined): void {
+  #decode(chunk: Uint8Array | undefined): void {
     try {
-      this.#decoder.decode(piece, { stream: piece !== undefined });
+      this.#decoder.decode(chunk, { stream: chunk !== undefined });
     } catch (error) {
       if (!(error instanceof TypeError)) throw error;
       const message = isCompressed(this.#head) ? COMPRESSED : MESSAGE;
@@ -62,11 +62,11 @@ export function writesSchema(dump: Uint8Array<ArrayBuffer>): boolean {
  * Converts the result of loading a database file, which ran as SQL, into an empty result.
  * @throws {OperatingError} `internal` with the SQL error, if there was one.
  */
-export function answerOfFile(answer: Answer): Answer {
-  const results: unknown = typeof answer.results === "string" ? JSON.parse(answer.results) : [];
-  const [result] = Array.isArray(results) ? results : [];
-  if (typeof result?.error === "string") {
-    throw new OperatingError("internal", `Cannot load database: ${result.error}`);
+export function fileLoadResult(result: Answer): Answer {
+  const results: unknown = typeof result.results === "string" ? JSON.parse(result.results) : [];
+  const [first] = Array.isArray(results) ? results : [];
+  if (typeof first?.error === "string") {
+    throw new OperatingError("internal", `Cannot load database: ${first.error}`);
   }
-  return { ...answer, results: "[]" };
+  return { ...result, results: "[]" };
 }

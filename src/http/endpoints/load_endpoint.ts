@@ -2,15 +2,15 @@
 import { isCode, OperatingError } from "../../base/errors.ts";
 import type { BodyText } from "../../command/request.ts";
 import type { Counters } from "../counters.ts";
-import type { DataAnswers } from "../response/data_responses.ts";
+import type { DataResponses } from "../response/data_responses.ts";
 import type { DatabasePort } from "../database_port.ts";
-import { answerOfFile, DumpCheck, writesSchema } from "./dump_check.ts";
+import { fileLoadResult, DumpCheck, writesSchema } from "./dump_check.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";
 import { idempotencyKey } from "../request/idempotency_key.ts";
 import { LOAD_TIMEOUT_MS_DEFAULT, TIMEOUT_MS_DEFAULT } from "../limits.ts";
 import type { BodyReader, ReadBody } from "../request/request_body.ts";
 
-const IN_PARTS =
+const TOO_LARGE_ADVICE =
   "split the dump between statements and load each part, or load a database file with .restore in dust shell";
 
 /**
@@ -20,23 +20,23 @@ const IN_PARTS =
  */
 export class LoadEndpoint {
   readonly #database: DatabasePort;
-  readonly #answers: DataAnswers;
+  readonly #dataResponses: DataResponses;
   readonly #bodies: BodyReader;
   readonly #counters: Counters;
 
   constructor(options: {
     readonly database: DatabasePort;
-    readonly answers: DataAnswers;
+    readonly dataResponses: DataResponses;
     readonly bodies: BodyReader;
     readonly counters: Counters;
   }) {
     this.#database = options.database;
-    this.#answers = options.answers;
+    this.#dataResponses = options.dataResponses;
     this.#bodies = options.bodies;
     this.#counters = options.counters;
   }
 
-  /** @throws {OperatingError} which `adminErrorAnswer` turns into a response. */
+  /** @throws {OperatingError} which `adminErrorResponse` turns into a response. */
   async handle(exchange: Exchange): Promise<Response> {
     const { request, options: { format, dbTimeoutMs, timeoutMs, redirect } } = exchange;
     this.#counters.add("loads");
@@ -46,10 +46,10 @@ export class LoadEndpoint {
     try {
       check.end();
       const work = { body: undefined, level: undefined };
-      const elsewhere = redirect ? await this.#answers.redirect(exchange, work) : undefined;
-      if (elsewhere !== undefined) return elsewhere;
+      const redirected = redirect ? await this.#dataResponses.redirect(exchange, work) : undefined;
+      if (redirected !== undefined) return redirected;
       const text = await this.#sqlOf(body.text, check);
-      const answer = await this.#database.execute({
+      const result = await this.#database.execute({
         body: { kind: "sql", text },
         transaction: false,
         format,
@@ -58,10 +58,10 @@ export class LoadEndpoint {
         ...exchange.sender,
         ...idempotency,
       });
-      return this.#answers.respond(exchange, check.isFile ? answerOfFile(answer) : answer);
+      return this.#dataResponses.respond(exchange, check.isFile ? fileLoadResult(result) : result);
     } catch (error) {
       if (check.isFile) throw error;
-      return this.#answers.refuse(exchange, error);
+      return this.#dataResponses.respondWithError(exchange, error);
     } finally {
       this.#bodies.release(body.sizeBytes);
     }
@@ -69,10 +69,10 @@ export class LoadEndpoint {
 
   async #read(request: ClientRequest, check: DumpCheck): Promise<ReadBody> {
     try {
-      return await this.#bodies.readWhole(request, (piece) => check.add(piece));
+      return await this.#bodies.readComplete(request, (chunk) => check.add(chunk));
     } catch (error) {
       if (!isCode(error, "too_large")) throw error;
-      throw new OperatingError("too_large", `${error.message}; ${IN_PARTS}`, { cause: error });
+      throw new OperatingError("too_large", `${error.message}; ${TOO_LARGE_ADVICE}`, { cause: error });
     }
   }
 

@@ -3,8 +3,8 @@
  * `BEGIN`, steps that each run if the previous one succeeded, `COMMIT`, and a `ROLLBACK` that runs
  * if the commit did not succeed. Such a sequence is executed as one log entry.
  */
-import { controlOf, firstWord } from "./control.ts";
-import { refusalOf } from "./refusal.ts";
+import { transactionControlOf, firstWord } from "./control.ts";
+import { validateStatement } from "./statement_validation.ts";
 import { type Condition, protocolError, type Step } from "./request.ts";
 
 /** A sequence with one of these inside it is not a simple all-or-nothing transaction. */
@@ -23,17 +23,17 @@ export interface StepError {
 }
 
 /** A complete transaction in the steps `[begin, end)`, with its `COMMIT` at index `commit`. */
-export interface WholeTransaction {
+export interface CompleteTransaction {
   readonly begin: number;
   readonly commit: number;
   readonly end: number;
 }
 
 /** Evaluates step `at`'s condition. @throws {OperatingError} `bad_request` for a forward reference. */
-export function holds(
+export function evaluateCondition(
   condition: Condition | undefined,
   at: number,
-  facts: { readonly outcomes: readonly StepOutcome[]; readonly isAutocommit: boolean },
+  state: { readonly outcomes: readonly StepOutcome[]; readonly isAutocommit: boolean },
 ): boolean {
   if (condition === undefined) return true;
   switch (condition.type) {
@@ -42,30 +42,30 @@ export function holds(
       if (condition.step >= at) {
         throw protocolError("Invalid reference to step in a batch condition");
       }
-      return facts.outcomes[condition.step]?.kind === condition.type;
+      return state.outcomes[condition.step]?.kind === condition.type;
     case "not":
-      return !holds(condition.cond, at, facts);
+      return !evaluateCondition(condition.cond, at, state);
     case "and":
-      return condition.conds.every((each) => holds(each, at, facts));
+      return condition.conds.every((each) => evaluateCondition(each, at, state));
     case "or":
-      return condition.conds.some((each) => holds(each, at, facts));
+      return condition.conds.some((each) => evaluateCondition(each, at, state));
     case "is_autocommit":
-      return facts.isAutocommit;
+      return state.isAutocommit;
   }
 }
 
 /** Returns the transaction that starts at step `begin`, if it is complete and in the usual form. */
-export function findWhole(steps: readonly Step[], begin: number): WholeTransaction | undefined {
-  if (controlOf(steps[begin]?.stmt.sql ?? "") !== "begin") return undefined;
+export function findCompleteTransaction(steps: readonly Step[], begin: number): CompleteTransaction | undefined {
+  if (transactionControlOf(steps[begin]?.stmt.sql ?? "") !== "begin") return undefined;
   for (let at = begin + 1; at < steps.length; at++) {
     const step = steps[at];
     if (step === undefined || !isAfter(step.condition, at - 1)) return undefined;
     const { stmt, stmt: { sql } } = step;
-    if (controlOf(sql) === "commit") {
-      return { begin, commit: at, end: at + (isUndoing(steps[at + 1], at) ? 2 : 1) };
+    if (transactionControlOf(sql) === "commit") {
+      return { begin, commit: at, end: at + (isRollbackStep(steps[at + 1], at) ? 2 : 1) };
     }
     // These need their own outcome: empty SQL has no result, and an invalid statement has an error.
-    if (sql === "" || refusalOf(stmt) !== undefined || CONTROLS.has(firstWord(sql))) {
+    if (sql === "" || validateStatement(stmt) !== undefined || CONTROLS.has(firstWord(sql))) {
       return undefined;
     }
   }
@@ -76,7 +76,7 @@ function isAfter(condition: Condition | undefined, step: number): boolean {
   return condition?.type === "ok" && condition.step === step;
 }
 
-function isUndoing(step: Step | undefined, commit: number): boolean {
+function isRollbackStep(step: Step | undefined, commit: number): boolean {
   return step?.condition?.type === "not" && isAfter(step.condition.cond, commit) &&
-    controlOf(step.stmt.sql) === "rollback";
+    transactionControlOf(step.stmt.sql) === "rollback";
 }

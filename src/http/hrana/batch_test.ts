@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
-import { findWhole, holds, type StepOutcome } from "./batch.ts";
+import { findCompleteTransaction, evaluateCondition, type StepOutcome } from "./batch.ts";
 import type { Condition, Step } from "./request.ts";
 
 const ok = (step: number): Condition => ({ type: "ok", step });
@@ -8,7 +8,7 @@ function steps(...list: readonly (readonly [string, Condition?])[]): readonly St
   return list.map(([sql, condition]) => ({ condition, stmt: { sql } }));
 }
 
-Deno.test("holds() evaluates each condition against the outcomes of earlier steps", () => {
+Deno.test("evaluateCondition() evaluates each condition against the outcomes of earlier steps", () => {
   const done: StepOutcome = { kind: "ok", result: "" };
   const failed: StepOutcome = { kind: "error", error: { message: "", code: "" } };
   const facts = { outcomes: [done, failed, undefined], isAutocommit: false };
@@ -27,22 +27,22 @@ Deno.test("holds() evaluates each condition against the outcomes of earlier step
     [{ type: "is_autocommit" }, false],
   ];
   for (const [condition, expected] of cases) {
-    strictEqual(holds(condition, 3, facts), expected, JSON.stringify(condition));
+    strictEqual(evaluateCondition(condition, 3, facts), expected, JSON.stringify(condition));
   }
-  throws(() => holds(ok(3), 3, facts), { message: /Invalid reference to step/ });
+  throws(() => evaluateCondition(ok(3), 3, facts), { message: /Invalid reference to step/ });
 });
 
-Deno.test("findWhole() recognizes only a complete transaction from BEGIN to COMMIT", () => {
+Deno.test("findCompleteTransaction() recognizes only a complete transaction from BEGIN to COMMIT", () => {
   const undoing: Condition = { type: "not", cond: ok(2) };
   const whole = steps(["BEGIN"], ["A", ok(0)], ["COMMIT", ok(1)], ["ROLLBACK", undoing], ["B"]);
-  deepStrictEqual(findWhole(whole, 0), { begin: 0, commit: 2, end: 4 });
-  strictEqual(findWhole(whole, 1), undefined);
-  deepStrictEqual(findWhole(whole.slice(0, 3), 0), { begin: 0, commit: 2, end: 3 });
+  deepStrictEqual(findCompleteTransaction(whole, 0), { begin: 0, commit: 2, end: 4 });
+  strictEqual(findCompleteTransaction(whole, 1), undefined);
+  deepStrictEqual(findCompleteTransaction(whole.slice(0, 3), 0), { begin: 0, commit: 2, end: 3 });
   const others = [
     steps(["BEGIN"], ["A", ok(0)]),
     steps(["BEGIN"], ["A"], ["COMMIT", ok(1)]),
     steps(["BEGIN"], ["A", ok(0)], ["B", ok(0)], ["COMMIT", ok(2)]),
     steps(["BEGIN"], ["SAVEPOINT a", ok(0)], ["COMMIT", ok(1)]),
   ];
-  for (const each of others) strictEqual(findWhole(each, 0), undefined);
+  for (const each of others) strictEqual(findCompleteTransaction(each, 0), undefined);
 });

@@ -9,8 +9,8 @@ const SPACE = /[\s;]+|--[^\n]*|\/\*.*?(?:\*\/|$)/sy;
 const WORD = /[a-z]*/iy;
 
 /** Comments and quoted text, in which keywords do not count. */
-const SILENT = /--[^\n]*|\/\*.*?(?:\*\/|$)|"[^"]*"|'[^']*'|`[^`]*`/gs;
-const MORE = /;\s*[^\s;]/;
+const COMMENT_OR_QUOTED = /--[^\n]*|\/\*.*?(?:\*\/|$)|"[^"]*"|'[^']*'|`[^`]*`/gs;
+const NEXT_STATEMENT = /;\s*[^\s;]/;
 const TRIGGER = /\bTRIGGER\b/i;
 const ENDING = /\b(?:COMMIT|END|ROLLBACK|RELEASE)\b/i;
 const TO_SAVEPOINT = /\bTO\b/i;
@@ -35,9 +35,9 @@ export function firstWord(sql: string): string {
 /** Whether `sql` contains several statements. CREATE TRIGGER with its body counts as one. */
 export function isScript(sql: string): boolean {
   if (!sql.includes(";")) return false;
-  const code = sql.replace(SILENT, " ");
+  const code = sql.replace(COMMENT_OR_QUOTED, " ");
   const isTrigger = firstWord(sql) === "CREATE" && TRIGGER.test(code.slice(0, code.indexOf(";")));
-  return MORE.test(code) && !isTrigger;
+  return NEXT_STATEMENT.test(code) && !isTrigger;
 }
 
 /**
@@ -45,14 +45,14 @@ export function isScript(sql: string): boolean {
  * it is exactly that one statement, and `open` if it is a savepoint or a script that leaves a
  * transaction open. Returns undefined otherwise, also for a script that ends its own transaction.
  */
-export function controlOf(sql: string): "begin" | "open" | "commit" | "rollback" | undefined {
+export function transactionControlOf(sql: string): "begin" | "open" | "commit" | "rollback" | undefined {
   const word = firstWord(sql);
   if (!/^(?:BEGIN|SAVEPOINT|COMMIT|END|ROLLBACK)$/.test(word)) return undefined;
-  const code = sql.replace(SILENT, " ");
-  const isAlone = !MORE.test(code);
-  if (word === "BEGIN" && isAlone) return "begin";
+  const code = sql.replace(COMMENT_OR_QUOTED, " ");
+  const isSingle = !NEXT_STATEMENT.test(code);
+  if (word === "BEGIN" && isSingle) return "begin";
   if (word === "BEGIN" || word === "SAVEPOINT") return ENDING.test(code) ? undefined : "open";
-  if (!isAlone) return undefined;
+  if (!isSingle) return undefined;
   if (word !== "ROLLBACK") return "commit";
   return TO_SAVEPOINT.test(code) ? undefined : "rollback";
 }

@@ -1,5 +1,5 @@
 import { notStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { controlOf, firstWord, isScript } from "./control.ts";
+import { transactionControlOf, firstWord, isScript } from "./control.ts";
 
 Deno.test("firstWord() skips comments and whitespace", () => {
   const cases = {
@@ -16,7 +16,7 @@ Deno.test("firstWord() skips comments and whitespace", () => {
 Deno.test("SQL with many comments or quotes causes no catastrophic backtracking", () => {
   for (const piece of ["/**/", "/*", "--\n", "--", " ", ";", "'", "[", "; ", "/**/;"]) {
     strictEqual(firstWord(`${piece.repeat(100_000)}1`), "", piece);
-    notStrictEqual(controlOf(`ROLLBACK ${piece.repeat(100_000)}`), "commit");
+    notStrictEqual(transactionControlOf(`ROLLBACK ${piece.repeat(100_000)}`), "commit");
     isScript(`CREATE ${piece.repeat(100_000)}; 1`);
   }
 });
@@ -32,8 +32,8 @@ Deno.test("isScript() counts statements, ignoring quoted text and trigger bodies
   for (const sql of others) ok(!isScript(sql), sql);
 });
 
-Deno.test("controlOf() distinguishes a statement from a script, and a keyword from quoted text", () => {
-  const cases: readonly (readonly [string, ReturnType<typeof controlOf>])[] = [
+Deno.test("transactionControlOf() distinguishes a statement from a script, and a keyword from quoted text", () => {
+  const cases: readonly (readonly [string, ReturnType<typeof transactionControlOf>])[] = [
     ["BEGIN", "begin"],
     ["begin immediate -- until the end; commit\n;", "begin"],
     ["BEGIN; INSERT INTO t VALUES(1)", "open"],
@@ -49,5 +49,5 @@ Deno.test("controlOf() distinguishes a statement from a script, and a keyword fr
     ["SELECT 'BEGIN'", undefined],
     ["beginning", undefined],
   ];
-  for (const [sql, control] of cases) strictEqual(controlOf(sql), control, sql);
+  for (const [sql, control] of cases) strictEqual(transactionControlOf(sql), control, sql);
 });

@@ -11,11 +11,11 @@ import type { DatabasePort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
 import type { Exchange } from "../exchange.ts";
-import { answerTooLarge, RESULT_BYTES_MAX } from "./outcomes.ts";
+import { responseTooLarge, RESULT_BYTES_MAX } from "./outcomes.ts";
 import { type Caller, type HranaBody, protocolError, readBody } from "./request.ts";
 import { HranaSql } from "./sql.ts";
 import { HranaStream } from "./stream.ts";
-import { HranaStreams, isOfEmpty } from "./streams.ts";
+import { HranaStreams, isStatelessBaton } from "./streams.ts";
 import { DISCONNECT_WATCH_DELAY_MS } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { Responses } from "../response/responses.ts";
@@ -24,7 +24,7 @@ import type { Responses } from "../response/responses.ts";
 const BARE_JSON_TYPE = "application/json";
 
 /** The error for an unknown baton. Its code, STREAM_EXPIRED, makes clients retry the transaction. */
-const STREAM_ENDED = "The stream has expired: it was idle for 10 s, or belongs to another node";
+const STREAM_EXPIRED_MESSAGE = "The stream has expired: it was idle for 10 s, or belongs to another node";
 
 /** Serves /v2, /v3, /v2/pipeline, /v3/pipeline and /v3/cursor. */
 export class HranaEndpoint {
@@ -67,7 +67,7 @@ export class HranaEndpoint {
   pipeline(exchange: Exchange): Promise<Response> {
     return this.#serve(exchange, async ({ requests }, stream, caller) => {
       const results: string[] = [];
-      for (const each of requests) results.push(await stream.answer(each, caller));
+      for (const each of requests) results.push(await stream.handle(each, caller));
       const baton = JSON.stringify(this.#streams.keep(stream) ?? null);
       return this.#responses.json(
         `{"baton":${baton},"base_url":null,"results":[${results.join()}]}`,
@@ -86,7 +86,7 @@ export class HranaEndpoint {
 
   async #serve(
     exchange: Exchange,
-    answer: (body: HranaBody, stream: HranaStream, caller: Caller) => Promise<Response>,
+    handle: (body: HranaBody, stream: HranaStream, caller: Caller) => Promise<Response>,
   ): Promise<Response> {
     const { request, sender, startedMs } = exchange;
     this.#counters.add("pipelines");
@@ -97,46 +97,46 @@ export class HranaEndpoint {
       exchange,
       onDisconnect: () => this.#database.cancel(runningId),
     });
-    const assertPresent = (): void => {
-      if (watch.isGone) throw new OperatingError("canceled", "The client has disconnected");
+    const assertConnected = (): void => {
+      if (watch.isDisconnected) throw new OperatingError("canceled", "The client has disconnected");
     };
     const begin = (id: number): void => {
-      assertPresent();
+      assertConnected();
       runningId = id;
     };
     let characters = 0;
-    const takeRoom: Caller["takeRoom"] = (count, about) => {
-      if (characters + count > RESULT_BYTES_MAX) throw answerTooLarge(about);
+    const reserveSpace: Caller["reserveSpace"] = (count, about) => {
+      if (characters + count > RESULT_BYTES_MAX) throw responseTooLarge(about);
       characters += count;
     };
     let stream: HranaStream | undefined;
     try {
       const body = readBody(decodeBody(read.text));
       stream = this.#streamOf(body.baton);
-      const response = await answer(body, stream, { sender, begin, assertPresent, takeRoom });
+      const response = await handle(body, stream, { sender, begin, assertConnected, reserveSpace });
       // The client will not return, and other transactions may be waiting for its write turn.
-      if (watch.isGone) stream.close();
+      if (watch.isDisconnected) stream.close();
       return response;
     } catch (error) {
       stream?.close();
       if (!(error instanceof OperatingError) || error.code !== "bad_request") throw error;
       const { message } = error;
-      const code = message === STREAM_ENDED ? "STREAM_EXPIRED" : "HRANA_PROTO_ERROR";
+      const code = message === STREAM_EXPIRED_MESSAGE ? "STREAM_EXPIRED" : "HRANA_PROTO_ERROR";
       // The Go client shows only `error`; the other clients show `message`.
       const text = JSON.stringify({ message, code, error: message });
       return this.#responses.text(text, { status: 400, contentType: BARE_JSON_TYPE });
     } finally {
       watch.end();
-      if (watch.isGone) this.#counters.add("clients_gone");
-      this.#counters.answered("pipeline", this.#clock.monotonicMs() - startedMs);
+      if (watch.isDisconnected) this.#counters.add("clients_gone");
+      this.#counters.recordLatency("pipeline", this.#clock.monotonicMs() - startedMs);
       this.#bodies.release(read.sizeBytes);
     }
   }
 
   #streamOf(baton: string | undefined): HranaStream {
-    if (baton === undefined || isOfEmpty(baton)) return new HranaStream(this.#sql);
+    if (baton === undefined || isStatelessBaton(baton)) return new HranaStream(this.#sql);
     const stream = this.#streams.take(baton);
     if (stream !== undefined) return stream;
-    throw protocolError(STREAM_ENDED);
+    throw protocolError(STREAM_EXPIRED_MESSAGE);
   }
 }

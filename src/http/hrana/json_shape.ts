@@ -44,29 +44,29 @@ export function assertShape(text: string): void {
         to = at;
         break;
       case COLON:
-        if (to - from > NAME_LENGTH_MAX) throw refusal(`${NAME_LENGTH_MAX} characters in a name`);
+        if (to - from > NAME_LENGTH_MAX) throw tooLarge(`${NAME_LENGTH_MAX} characters in a name`);
         names.add(text.slice(from, to));
-        if (names.size > NAMES_MAX) throw refusal(`${NAMES_MAX} distinct member names`);
+        if (names.size > NAMES_MAX) throw tooLarge(`${NAMES_MAX} distinct member names`);
         break;
       case COMMA: {
         values += 1;
         const count = (members.at(-1) ?? 0) + 1;
         members[members.length - 1] = count;
-        if (count > MEMBERS_MAX) throw refusal(`${MEMBERS_MAX} members in an object`);
+        if (count > MEMBERS_MAX) throw tooLarge(`${MEMBERS_MAX} members in an object`);
         break;
       }
       case BRACKET.open:
       case BRACE.open:
         values += 1;
         members.push(text.charCodeAt(at) === BRACE.open ? 0 : -Infinity);
-        if (members.length > DEPTH_MAX) throw refusal(`${DEPTH_MAX} levels of nesting`);
+        if (members.length > DEPTH_MAX) throw tooLarge(`${DEPTH_MAX} levels of nesting`);
         break;
       case BRACKET.close:
       case BRACE.close:
         members.pop();
         break;
     }
-    if (values > VALUES_MAX) throw refusal(`${VALUES_MAX} values`);
+    if (values > VALUES_MAX) throw tooLarge(`${VALUES_MAX} values`);
   }
 }
 
@@ -80,6 +80,6 @@ function endOfString(text: string, start: number): number {
   return text.length;
 }
 
-function refusal(what: string): OperatingError {
+function tooLarge(what: string): OperatingError {
   return new OperatingError("too_large", `Request too large: over ${what}`);
 }

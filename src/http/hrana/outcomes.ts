@@ -12,7 +12,7 @@ export const RESULT_BYTES_MAX = 16 * 1024 * 1024;
 
 /** These patterns cannot occur inside a JSON string, where quotes are escaped. */
 const ERROR = '{"error_v2":';
-const ERROR_BEHIND_ROWS = '],"error_v2":';
+const ERROR_AFTER_ROWS = '],"error_v2":';
 
 /** Splits a JSON array of results into one outcome per statement. */
 export function outcomesOf(text: string): readonly (StepOutcome & object)[] {
@@ -25,7 +25,7 @@ export function outcomesOf(text: string): readonly (StepOutcome & object)[] {
 
 /** Extracts a failed statement's error. It is the last member, and may follow rows already sent. */
 function errorOf(result: string): string | undefined {
-  const at = result.startsWith(ERROR) ? 0 : result.lastIndexOf(ERROR_BEHIND_ROWS) + 1;
+  const at = result.startsWith(ERROR) ? 0 : result.lastIndexOf(ERROR_AFTER_ROWS) + 1;
   if (at === 0 && !result.startsWith(ERROR)) return undefined;
   return result.slice(at + ERROR.length, -1);
 }
@@ -47,7 +47,7 @@ export function membersOf(array: string): readonly string[] {
 }
 
 /** `isWritten`: the results are those of a write that was applied. */
-export function answerTooLarge({ isWritten }: { readonly isWritten: boolean }): OperatingError {
+export function responseTooLarge({ isWritten }: { readonly isWritten: boolean }): OperatingError {
   const limit = `The response exceeds ${RESULT_BYTES_MAX} bytes`;
   return new OperatingError(
     "too_large",
@@ -61,10 +61,10 @@ export async function textOf({ results }: Answer): Promise<string> {
   const decoder = new TextDecoder();
   let text = "";
   let sizeBytes = 0;
-  for await (const piece of results) {
-    sizeBytes += piece.length;
-    if (sizeBytes > RESULT_BYTES_MAX) throw answerTooLarge({ isWritten: false });
-    text += decoder.decode(piece, { stream: true });
+  for await (const chunk of results) {
+    sizeBytes += chunk.length;
+    if (sizeBytes > RESULT_BYTES_MAX) throw responseTooLarge({ isWritten: false });
+    text += decoder.decode(chunk, { stream: true });
   }
   return text + decoder.decode();
 }

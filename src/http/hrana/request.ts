@@ -18,9 +18,9 @@ export interface Caller {
   /** Registers database request `id` as running, to be canceled if the client disconnects. */
   begin(id: number): void;
   /** @throws {OperatingError} `canceled` if the client has disconnected. */
-  assertPresent(): void;
+  assertConnected(): void;
   /** Reserves space in the response, which is built in memory. @throws {OperatingError} `too_large` */
-  takeRoom(characters: number, about: { readonly isWritten: boolean }): void;
+  reserveSpace(characters: number, about: { readonly isWritten: boolean }): void;
 }
 
 /** A statement's SQL and its unvalidated arguments. */
@@ -115,7 +115,7 @@ export function readRequest(value: unknown, texts: StoredTexts): StreamRequest {
     case "close":
       return { type };
     default:
-      throw protocolError(`Unknown type of request: ${shown(type)}`);
+      throw protocolError(`Unknown type of request: ${formatType(type)}`);
   }
 }
 
@@ -155,7 +155,7 @@ function readCondition(value: unknown, depth: number): Condition {
     case "is_autocommit":
       return { type };
     default:
-      throw protocolError(`Unknown type of condition: ${shown(type)}`);
+      throw protocolError(`Unknown type of condition: ${formatType(type)}`);
   }
 }
 
@@ -182,6 +182,6 @@ function listOf(value: Unchecked, name: string): readonly unknown[] {
 }
 
 /** Formats `type` for an error. Only strings: serializing a deeply nested value takes seconds. */
-function shown(type: unknown): string {
+function formatType(type: unknown): string {
   return typeof type === "string" ? JSON.stringify(type.slice(0, 100)) : "none";
 }

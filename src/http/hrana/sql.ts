@@ -12,7 +12,7 @@ import { isReadOnly } from "./control.ts";
 import { NO_STATEMENT, requestError } from "./errors.ts";
 import type { Caller, Stmt } from "./request.ts";
 import { HranaTransaction } from "./transaction.ts";
-import { Turns } from "./write_turns.ts";
+import { WriteTurns } from "./write_turns.ts";
 
 const DEFERRED = /\bDEFERRED\b/i;
 
@@ -25,7 +25,7 @@ export class HranaSql {
   readonly #clock: Clock;
   readonly #entropy: Entropy;
   readonly #nextId: () => number;
-  readonly #turns: Turns;
+  readonly #turns: WriteTurns;
 
   constructor(options: {
     readonly database: DatabasePort;
@@ -38,7 +38,7 @@ export class HranaSql {
     this.#clock = options.clock;
     this.#entropy = options.entropy;
     this.#nextId = options.nextId;
-    this.#turns = new Turns(options.clock);
+    this.#turns = new WriteTurns(options.clock);
   }
 
   /**
@@ -50,8 +50,8 @@ export class HranaSql {
     { beginsItself }: { readonly beginsItself: boolean },
   ): Promise<HranaTransaction> {
     const readsOnly = isReadOnly(sql);
-    const isLate = readsOnly || DEFERRED.test(sql);
-    const endTurn = isLate ? () => {} : await this.#turns.take();
+    const skipsTurn = readsOnly || DEFERRED.test(sql);
+    const endTurn = skipsTurn ? () => {} : await this.#turns.take();
     const [low, high] = [this.#entropy.below(2 ** 32), this.#entropy.below(2 ** 32)];
     const nowMs = this.#clock.wallMs();
     const database = this.#database;
@@ -88,8 +88,8 @@ export class HranaSql {
       throw new OperatingError("too_large", message);
     }
     const query = { ...this.#query(stmts, caller), transaction };
-    const ask = (): Promise<Answer> => this.#database[readsOnly ? "query" : "request"](query);
-    const outcomes = await this.#outcomes(ask, caller);
+    const send = (): Promise<Answer> => this.#database[readsOnly ? "query" : "request"](query);
+    const outcomes = await this.#outcomes(send, caller);
     // Reads continue after an error, so drop the outcomes that follow it.
     const failedAt = transaction ? outcomes.findIndex(({ kind }) => kind === "error") : -1;
     return failedAt === -1 ? outcomes : outcomes.slice(0, failedAt + 1);
@@ -99,8 +99,8 @@ export class HranaSql {
   async describe(sql: string, caller: Caller): Promise<StepOutcome & object> {
     const query = this.#query([{ sql }], caller);
     const format = query.format | FORMAT.description;
-    const ask = (): Promise<Answer> => this.#database.query({ ...query, format });
-    const [outcome] = await this.#outcomes(ask, caller);
+    const send = (): Promise<Answer> => this.#database.query({ ...query, format });
+    const [outcome] = await this.#outcomes(send, caller);
     return outcome ?? NO_STATEMENT;
   }
 
@@ -122,13 +122,13 @@ export class HranaSql {
   }
 
   async #outcomes(
-    ask: () => Promise<Answer>,
+    send: () => Promise<Answer>,
     caller: Caller,
   ): Promise<readonly (StepOutcome & object)[]> {
     try {
-      const answer = await ask();
-      const text = await textOf(answer);
-      caller.takeRoom(text.length, { isWritten: answer.raftIndex > 0 });
+      const result = await send();
+      const text = await textOf(result);
+      caller.reserveSpace(text.length, { isWritten: result.raftIndex > 0 });
       return outcomesOf(text);
     } catch (error) {
       if (!(error instanceof OperatingError) || error.code === "bad_request") throw error;

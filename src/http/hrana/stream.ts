@@ -1,9 +1,9 @@
 /** Executes the requests of a Hrana stream. */
 import type { HranaTransaction } from "./transaction.ts";
-import { controlOf, isReadOnly } from "./control.ts";
-import { findWhole, holds, type StepOutcome, type WholeTransaction } from "./batch.ts";
+import { transactionControlOf, isReadOnly } from "./control.ts";
+import { findCompleteTransaction, evaluateCondition, type StepOutcome, type CompleteTransaction } from "./batch.ts";
 import { NO_STATEMENT, NO_TRANSACTION } from "./errors.ts";
-import { refusalOf } from "./refusal.ts";
+import { validateStatement } from "./statement_validation.ts";
 import {
   type Caller,
   protocolError,
@@ -20,8 +20,8 @@ const TEXTS_MAX = 100;
 const TEXT_LENGTH_MAX = 100_000;
 
 /** The result of a statement that is not sent to the database, such as BEGIN. */
-const NOTHING = '{"cols":[],"rows":[],"affected_row_count":0,"last_insert_rowid":null}';
-const DONE = { kind: "ok", result: NOTHING } as const;
+const EMPTY_RESULT = '{"cols":[],"rows":[],"affected_row_count":0,"last_insert_rowid":null}';
+const DONE = { kind: "ok", result: EMPTY_RESULT } as const;
 
 /**
  * A Hrana stream, the equivalent of a database connection. It holds stored SQL texts and an open
@@ -67,7 +67,7 @@ export class HranaStream {
    * Runs one request. @returns its Hrana result, as JSON.
    * @throws {OperatingError} `bad_request`, after which the caller must close the stream.
    */
-  async answer(value: unknown, caller: Caller): Promise<string> {
+  async handle(value: unknown, caller: Caller): Promise<string> {
     if (this.#isClosed) throw protocolError("The stream was closed");
     const request = readRequest(value, this.#texts);
     const outcome = await this.#run(request, caller);
@@ -82,9 +82,9 @@ export class HranaStream {
   async #run(request: StreamRequest, caller: Caller): Promise<StepOutcome> {
     switch (request.type) {
       case "execute":
-        return named(await this.#single(request.stmt, caller));
+        return asResultMember(await this.#single(request.stmt, caller));
       case "batch":
-        return named({ kind: "ok", result: batchResult(await this.#batch(request.steps, caller)) });
+        return asResultMember({ kind: "ok", result: batchResult(await this.#batch(request.steps, caller)) });
       case "sequence": {
         // An empty script is valid, unlike an empty statement.
         if (request.sql === "") return undefined;
@@ -102,7 +102,7 @@ export class HranaStream {
         this.close();
         return undefined;
       case "describe":
-        return named(await this.#sql.describe(request.sql, caller));
+        return asResultMember(await this.#sql.describe(request.sql, caller));
     }
   }
 
@@ -119,13 +119,13 @@ export class HranaStream {
   }
 
   async #single(stmt: Stmt, caller: Caller): Promise<StepOutcome & object> {
-    return refusalOf(stmt) ?? await this.#statement(stmt, caller);
+    return validateStatement(stmt) ?? await this.#statement(stmt, caller);
   }
 
   async #statement(stmt: Stmt, caller: Caller): Promise<StepOutcome & object> {
-    caller.assertPresent();
+    caller.assertConnected();
     if (stmt.sql === "") return NO_STATEMENT;
-    const control = controlOf(stmt.sql);
+    const control = transactionControlOf(stmt.sql);
     const transaction = this.#isAutocommit ? undefined : this.#transaction;
     if (transaction === undefined) {
       if (control === "commit") return NO_TRANSACTION;
@@ -157,21 +157,21 @@ export class HranaStream {
     while (outcomes.length < steps.length) {
       const at = outcomes.length;
       const step = steps[at] as Step;
-      if (!holds(step.condition, at, { outcomes, isAutocommit: this.#isAutocommit })) {
+      if (!evaluateCondition(step.condition, at, { outcomes, isAutocommit: this.#isAutocommit })) {
         outcomes.push(undefined);
       } else {
-        const whole = this.#isAutocommit ? findWhole(steps, at) : undefined;
-        if (whole === undefined) outcomes.push(await this.#single(step.stmt, caller));
-        else outcomes.push(...await this.#wholeTransaction(steps, whole, caller));
+        const complete = this.#isAutocommit ? findCompleteTransaction(steps, at) : undefined;
+        if (complete === undefined) outcomes.push(await this.#single(step.stmt, caller));
+        else outcomes.push(...await this.#runCompleteTransaction(steps, complete, caller));
       }
     }
     return outcomes;
   }
 
   /** Runs a complete transaction as one database request. */
-  async #wholeTransaction(
+  async #runCompleteTransaction(
     steps: readonly Step[],
-    { begin, commit, end }: WholeTransaction,
+    { begin, commit, end }: CompleteTransaction,
     caller: Caller,
   ): Promise<readonly StepOutcome[]> {
     const stmts = steps.slice(begin + 1, commit).map(({ stmt }) => stmt);
@@ -189,7 +189,7 @@ export class HranaStream {
 }
 
 /** Wraps a successful outcome as the `result` member of a response. */
-function named(outcome: StepOutcome & object): StepOutcome {
+function asResultMember(outcome: StepOutcome & object): StepOutcome {
   return outcome.kind === "error" ? outcome : { kind: "ok", result: `"result":${outcome.result}` };
 }
 

@@ -29,7 +29,7 @@ interface Waiting {
 }
 
 /** Whether a baton belongs to a stream without state, and so opens a new stream. */
-export function isOfEmpty(baton: string): boolean {
+export function isStatelessBaton(baton: string): boolean {
   return baton.startsWith(EMPTY);
 }
 

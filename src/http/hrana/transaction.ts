@@ -88,7 +88,7 @@ export class HranaTransaction {
       }
       this.#mark = mark;
       this.#hasWritten = hasWritten;
-      caller.takeRoom(results.length, { isWritten: false });
+      caller.reserveSpace(results.length, { isWritten: false });
       const outcome = outcomesOf(results).at(-1) ?? NO_STATEMENT;
       if (isOpen) return outcome;
       const failure = await this.commit(caller);
@@ -102,7 +102,7 @@ export class HranaTransaction {
   async commit(caller: Caller): Promise<StepOutcome> {
     try {
       if (this.#failure !== undefined || !this.#hasWritten) return this.#failure;
-      const answer = await this.#database.execute({
+      const result = await this.#database.execute({
         body: this.#body,
         transaction: false,
         replay: this.#mark,
@@ -111,7 +111,7 @@ export class HranaTransaction {
         ...caller.sender,
       });
       // The commit can fail outside any statement, for example when a full-text index is flushed.
-      return outcomesOf(await textOf(answer)).find(({ kind }) => kind === "error");
+      return outcomesOf(await textOf(result)).find(({ kind }) => kind === "error");
     } catch (error) {
       return this.#fail(error);
     } finally {

@@ -9,7 +9,7 @@ import type { Clock } from "../../os/clock.ts";
 export const TURN_MS_MAX = 5_000;
 
 /** A first-in, first-out advisory lock that expires after TURN_MS_MAX. */
-export class Turns {
+export class WriteTurns {
   readonly #clock: Clock;
   /** Resolves when the most recently requested turn ends or expires. */
   #last: Promise<void> = Promise.resolve();

@@ -1,10 +1,10 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import { TURN_MS_MAX, Turns } from "./write_turns.ts";
+import { TURN_MS_MAX, WriteTurns } from "./write_turns.ts";
 
-Deno.test("Turns are granted in order, and no wait exceeds the limit of one turn", async () => {
+Deno.test("WriteTurns are granted in order, and no wait exceeds the limit of one turn", async () => {
   const clock = new FakeClock();
-  const turns = new Turns(clock);
+  const turns = new WriteTurns(clock);
   const begun: string[] = [];
   const take = async (name: string): Promise<() => void> => {
     const end = await turns.take();

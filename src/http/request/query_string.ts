@@ -16,8 +16,8 @@ import {
 import {
   DURATION_MS_MAX,
   LINEARIZABLE_TIMEOUT_MS_DEFAULT,
-  QUERY_STRING_KEPT_LENGTH_MAX,
-  QUERY_STRINGS_KEPT_MAX,
+  QUERY_STRING_CACHED_LENGTH_MAX,
+  QUERY_STRINGS_CACHED_MAX,
   TIMEOUT_MS_DEFAULT,
 } from "../limits.ts";
 
@@ -63,16 +63,16 @@ export const READ_LEVELS: readonly ReadLevel[] = [
 
 /** A caching parser of query strings. */
 export class QueryStrings {
-  readonly #kept = new Map<string, RequestOptions>();
+  readonly #cache = new Map<string, RequestOptions>();
 
   /** @param query The text after the question mark. @throws {OperatingError} `bad_request` */
   parse(query: string): RequestOptions {
-    const kept = this.#kept.get(query);
-    if (kept !== undefined) return kept;
+    const cached = this.#cache.get(query);
+    if (cached !== undefined) return cached;
     const options = parseQueryString(query);
-    if (query.length <= QUERY_STRING_KEPT_LENGTH_MAX) {
-      if (this.#kept.size === QUERY_STRINGS_KEPT_MAX) this.#kept.clear();
-      this.#kept.set(query, options);
+    if (query.length <= QUERY_STRING_CACHED_LENGTH_MAX) {
+      if (this.#cache.size === QUERY_STRINGS_CACHED_MAX) this.#cache.clear();
+      this.#cache.set(query, options);
     }
     return options;
   }
@@ -125,10 +125,10 @@ export function parseQueryString(query: string): RequestOptions {
 
 /** An unknown `fmt` means binary. `tables` is comma-separated. */
 function backupRequest(values: Values): BackupRequest {
-  const asked = values.get("fmt")?.toLowerCase();
+  const requested = values.get("fmt")?.toLowerCase();
   const tables = (values.get("tables") ?? "").split(",").map((name) => name.trim());
   return {
-    format: asked === "sql" || asked === "delete" ? asked : "binary",
+    format: requested === "sql" || requested === "delete" ? requested : "binary",
     vacuum: values.has("vacuum"),
     compress: values.has("compress"),
     tables: tables.filter((name) => name !== ""),

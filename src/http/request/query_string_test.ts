@@ -1,7 +1,7 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { FORMAT } from "../../command/request.ts";
-import { DURATION_MS_MAX, QUERY_STRINGS_KEPT_MAX } from "../limits.ts";
+import { DURATION_MS_MAX, QUERY_STRINGS_CACHED_MAX } from "../limits.ts";
 import { parseQueryString, QueryStrings, READ_LEVELS } from "./query_string.ts";
 
 function refused(query: string, message: string): void {
@@ -123,7 +123,7 @@ Deno.test("QueryStrings.parse() caches its results, up to a limit", () => {
   const strings = new QueryStrings();
   const first = strings.parse("pretty");
   strictEqual(strings.parse("pretty"), first);
-  for (let at = 0; at < QUERY_STRINGS_KEPT_MAX; at++) strings.parse(`a=${at}`);
+  for (let at = 0; at < QUERY_STRINGS_CACHED_MAX; at++) strings.parse(`a=${at}`);
   ok(strings.parse("pretty") !== first);
   const long = `q=${"x".repeat(1000)}`;
   ok(strings.parse(long) !== strings.parse(long));

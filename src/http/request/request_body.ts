@@ -13,7 +13,7 @@ import type { DelayedCalls } from "../server/delayed_calls.ts";
 import type { ClientRequest } from "../exchange.ts";
 import {
   BODIES_IN_FLIGHT_BYTES_MAX,
-  BODY_BYTES_AT_ONCE_MAX,
+  SMALL_BODY_BYTES_MAX,
   BODY_BYTES_MAX,
   BODY_PACE_BYTES,
   LARGE_BODIES_IN_FLIGHT_BYTES_MAX,
@@ -63,12 +63,12 @@ export class BodyReader {
   }
 
   /**
-   * Reads the whole body: as text if it is small, otherwise as bytes. If `onPiece` is given, it
+   * Reads the whole body: as text if it is small, otherwise as bytes. If `onChunk` is given, it
    * sees each chunk as it arrives and may throw to reject the body, and the result is always bytes.
    * @throws {OperatingError} `too_large`; `overloaded` if the total of all bodies is too large or
    *   the node is stopping; `canceled` if the client stalls; `bad_request` if the body is malformed.
    */
-  read(request: BodySource, onPiece?: (piece: Uint8Array) => void): Promise<ReadBody> {
+  read(request: BodySource, onChunk?: (chunk: Uint8Array) => void): Promise<ReadBody> {
     const header = request.headers.get("content-length");
     // Deno has already rejected non-numeric and conflicting lengths. If a proxy has duplicated the
     // header, the value appears twice: "2, 2".
@@ -76,12 +76,12 @@ export class BodyReader {
     if (!(announcedBytes <= this.#bodyBytesMax)) {
       return Promise.reject(tooLarge(this.#bodyBytesMax));
     }
-    const isSmall = header !== null && announcedBytes <= BODY_BYTES_AT_ONCE_MAX;
-    if (isSmall && onPiece === undefined) return this.#readAtOnce(request, announcedBytes);
+    const isSmall = header !== null && announcedBytes <= SMALL_BODY_BYTES_MAX;
+    if (isSmall && onChunk === undefined) return this.#readAtOnce(request, announcedBytes);
     const { body } = request;
     return body === null
       ? Promise.resolve({ text: "", sizeBytes: 0 })
-      : this.#readPieces(body, { announcedBytes, onPiece });
+      : this.#readChunks(body, { announcedBytes, onChunk });
   }
 
   /**
@@ -89,21 +89,21 @@ export class BodyReader {
    * of Deno 2.9.6: over HTTP/2, a body that the client aborts looks complete. A truncated JSON array
    * fails to parse anyway, but a truncated `DELETE FROM t WHERE id = 1` can delete every row.
    */
-  async readWhole(
+  async readComplete(
     request: ClientRequest,
-    onPiece?: (piece: Uint8Array) => void,
+    onChunk?: (chunk: Uint8Array) => void,
   ): Promise<ReadBody> {
     const { headers } = request;
     const hasLength = headers.has("content-length");
-    if (hasLength && onPiece === undefined) return await this.read(withWholeText(request));
+    if (hasLength && onChunk === undefined) return await this.read(withLengthCheck(request));
     // Chunked encoding, which exists only in HTTP/1.1, marks its own end.
     const hasEnd = hasLength || headers.has("transfer-encoding");
-    const { text, sizeBytes } = await this.read(request, (piece) => {
+    const { text, sizeBytes } = await this.read(request, (chunk) => {
       // Deno delivers an empty chunk for a request without a body.
-      if (!hasEnd && piece.length > 0) throw new OperatingError("bad_request", WITHOUT_LENGTH);
-      onPiece?.(piece);
+      if (!hasEnd && chunk.length > 0) throw new OperatingError("bad_request", WITHOUT_LENGTH);
+      onChunk?.(chunk);
     });
-    return { text: onPiece === undefined ? textOfSmall(text) : text, sizeBytes };
+    return { text: onChunk === undefined ? decodeIfSmall(text) : text, sizeBytes };
   }
 
   /** Returns a body's bytes to the shared budget. */
@@ -114,7 +114,7 @@ export class BodyReader {
 
   /** Reserves bytes for a body of `bodyBytes` so far. Large bodies leave headroom for small ones. */
   #hold(sizeBytes: number, options: { readonly bodyBytes: number }): void {
-    const heldBytesMax = options.bodyBytes <= BODY_BYTES_AT_ONCE_MAX
+    const heldBytesMax = options.bodyBytes <= SMALL_BODY_BYTES_MAX
       ? BODIES_IN_FLIGHT_BYTES_MAX
       : LARGE_BODIES_IN_FLIGHT_BYTES_MAX;
     if (this.#heldBytes + sizeBytes > heldBytesMax) {
@@ -134,15 +134,15 @@ export class BodyReader {
   #readAtOnce(request: BodySource, sizeBytes: number): Promise<ReadBody> {
     return new Promise((resolve, reject) => {
       this.#hold(sizeBytes, { bodyBytes: sizeBytes });
-      const refuse = (error: OperatingError): void => {
+      const fail = (error: OperatingError): void => {
         this.release(sizeBytes);
         reject(this.#isStopping ? stopping(error) : error);
       };
-      const stall = this.#stalls.add(() => refuse(stalled()));
+      const stall = this.#stalls.add(() => fail(stalled()));
       request.text().then((text) => {
         if (this.#stalls.cancel(stall)) resolve({ text, sizeBytes });
       }, (error) => {
-        if (this.#stalls.cancel(stall)) refuse(unreadable(error));
+        if (this.#stalls.cancel(stall)) fail(unreadable(error));
       });
     });
   }
@@ -151,33 +151,33 @@ export class BodyReader {
    * Reads chunk by chunk. Only received bytes count against the budget. If Content-Length counted,
    * a slow sender could lock out all other clients.
    */
-  async #readPieces(
+  async #readChunks(
     body: ReadableStream<Uint8Array>,
     options: {
       readonly announcedBytes: number;
-      readonly onPiece: ((piece: Uint8Array) => void) | undefined;
+      readonly onChunk: ((chunk: Uint8Array) => void) | undefined;
     },
   ): Promise<ReadBody> {
     const reader = body.getReader();
-    const { announcedBytes, onPiece } = options;
-    const pieces = new PieceBuffer(announcedBytes > 0 ? announcedBytes : this.#bodyBytesMax);
+    const { announcedBytes, onChunk } = options;
+    const chunks = new ChunkBuffer(announcedBytes > 0 ? announcedBytes : this.#bodyBytesMax);
     let sizeBytes = 0;
     let heldBytes = 0;
     const pace = new BodyPace(this.#stalls);
     try {
       for (;;) {
-        const piece = await pace.read(reader);
-        if (piece === undefined) {
+        const chunk = await pace.read(reader);
+        if (chunk === undefined) {
           if (announcedBytes > 0 && sizeBytes !== announcedBytes) throw unreadable(undefined);
-          const bytes = pieces.take();
-          return { text: onPiece === undefined ? textOfSmall(bytes) : bytes, sizeBytes };
+          const bytes = chunks.take();
+          return { text: onChunk === undefined ? decodeIfSmall(bytes) : bytes, sizeBytes };
         }
-        sizeBytes += piece.length;
+        sizeBytes += chunk.length;
         if (sizeBytes > this.#bodyBytesMax) throw tooLarge(this.#bodyBytesMax);
-        this.#hold(piece.length, { bodyBytes: sizeBytes });
-        heldBytes += piece.length;
-        onPiece?.(piece);
-        pieces.add(piece);
+        this.#hold(chunk.length, { bodyBytes: sizeBytes });
+        heldBytes += chunk.length;
+        onChunk?.(chunk);
+        chunks.add(chunk);
       }
     } catch (error) {
       this.release(heldBytes);
@@ -190,7 +190,7 @@ export class BodyReader {
 }
 
 /** Wraps a request so that `text` fails if the body is shorter than its Content-Length. */
-function withWholeText(request: ClientRequest): BodySource {
+function withLengthCheck(request: ClientRequest): BodySource {
   return {
     headers: request.headers,
     text: async () => {
@@ -206,7 +206,7 @@ function withWholeText(request: ClientRequest): BodySource {
 }
 
 /** Collects chunks in one growing buffer, which ends up exactly sized if the length is known. */
-class PieceBuffer {
+class ChunkBuffer {
   readonly #buffer: ArrayBuffer;
   readonly #bytes: Uint8Array<ArrayBuffer>;
   #sizeBytes = 0;
@@ -216,13 +216,13 @@ class PieceBuffer {
     this.#bytes = new Uint8Array(this.#buffer);
   }
 
-  add(piece: Uint8Array): void {
-    const sizeBytes = this.#sizeBytes + piece.length;
+  add(chunk: Uint8Array): void {
+    const sizeBytes = this.#sizeBytes + chunk.length;
     if (sizeBytes > this.#buffer.byteLength) {
-      const roomBytes = sizeBytes - sizeBytes % BODY_PACE_BYTES + BODY_PACE_BYTES;
-      this.#buffer.resize(Math.min(roomBytes, this.#buffer.maxByteLength));
+      const capacityBytes = sizeBytes - sizeBytes % BODY_PACE_BYTES + BODY_PACE_BYTES;
+      this.#buffer.resize(Math.min(capacityBytes, this.#buffer.maxByteLength));
     }
-    this.#bytes.set(piece, this.#sizeBytes);
+    this.#bytes.set(chunk, this.#sizeBytes);
     this.#sizeBytes = sizeBytes;
   }
 
@@ -232,8 +232,8 @@ class PieceBuffer {
 }
 
 /** Decodes a small body to text, for consistency with bodies that are read in one call. */
-function textOfSmall(text: BodyText): BodyText {
-  return text.length <= BODY_BYTES_AT_ONCE_MAX ? decodeBody(text) : text;
+function decodeIfSmall(text: BodyText): BodyText {
+  return text.length <= SMALL_BODY_BYTES_MAX ? decodeBody(text) : text;
 }
 
 /**
@@ -245,7 +245,7 @@ class BodyPace {
   #stall: number;
   #missingBytes = BODY_PACE_BYTES;
   #isStalled = false;
-  #refuse: ((error: OperatingError) => void) | undefined;
+  #fail: ((error: OperatingError) => void) | undefined;
 
   constructor(stalls: DelayedCalls) {
     this.#stalls = stalls;
@@ -258,19 +258,19 @@ class BodyPace {
   ): Promise<Uint8Array | undefined> {
     if (this.#isStalled) throw stalled();
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array | undefined>();
-    this.#refuse = reject;
+    this.#fail = reject;
     reader.read().then(
       (result) => resolve(result.value),
       (error) => reject(unreadable(error)),
     );
-    const piece = await promise;
-    this.#missingBytes -= piece?.length ?? 0;
+    const chunk = await promise;
+    this.#missingBytes -= chunk?.length ?? 0;
     if (this.#missingBytes <= 0) {
       this.end();
       this.#missingBytes = BODY_PACE_BYTES;
       this.#stall = this.#start();
     }
-    return piece;
+    return chunk;
   }
 
   /** Cancels the timeout. */
@@ -281,7 +281,7 @@ class BodyPace {
   #start(): number {
     return this.#stalls.add(() => {
       this.#isStalled = true;
-      this.#refuse?.(stalled());
+      this.#fail?.(stalled());
     });
   }
 }

@@ -4,7 +4,7 @@ import { DelayedCalls } from "../server/delayed_calls.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import {
   BODIES_IN_FLIGHT_BYTES_MAX,
-  BODY_BYTES_AT_ONCE_MAX,
+  SMALL_BODY_BYTES_MAX,
   BODY_BYTES_MAX,
   BODY_IDLE_MS_MAX,
   BODY_PACE_BYTES,
@@ -24,11 +24,11 @@ function request(body: BodyInit, headers: HeadersInit = {}): Request {
 }
 
 /** A body without a length: `count` chunks of `sizeBytes` spaces. */
-function pieces(count: number, sizeBytes: number): ReadableStream<Uint8Array> {
-  const piece = new Uint8Array(sizeBytes).fill(0x20);
+function chunks(count: number, sizeBytes: number): ReadableStream<Uint8Array> {
+  const chunk = new Uint8Array(sizeBytes).fill(0x20);
   let left = count;
   return new ReadableStream({
-    pull: (controller) => left-- > 0 ? controller.enqueue(piece) : controller.close(),
+    pull: (controller) => left-- > 0 ? controller.enqueue(chunk) : controller.close(),
   });
 }
 
@@ -39,7 +39,7 @@ Deno.test("BodyReader.read() reads bodies with and without a length", async () =
   const bodies = reader();
   const announced = await bodies.read(request("é", { "content-length": "2" }));
   deepStrictEqual(announced, { text: "é", sizeBytes: 2 });
-  const streamed = await bodies.read(request(pieces(3, 10)));
+  const streamed = await bodies.read(request(chunks(3, 10)));
   deepStrictEqual(streamed, { text: " ".repeat(30), sizeBytes: 30 });
   deepStrictEqual(await bodies.read(new Request("http://h/", { method: "POST" })), {
     text: "",
@@ -63,13 +63,13 @@ Deno.test("BodyReader.read() replaces invalid UTF-8 with U+FFFD", async () => {
 
 Deno.test("BodyReader.read() returns a large body as bytes, in an exactly sized buffer if the length is known", async () => {
   const bodies = reader();
-  const size = 3 * BODY_BYTES_AT_ONCE_MAX;
+  const size = 3 * SMALL_BODY_BYTES_MAX;
   const text = "é".repeat(size / 2);
   const announced = await bodies.read(request(text, { "content-length": String(size) }));
   ok(announced.text instanceof Uint8Array);
   deepStrictEqual([announced.text.length, announced.text.buffer.byteLength], [size, size]);
   strictEqual(new TextDecoder().decode(announced.text), text);
-  const streamed = await bodies.read(request(pieces(size / 1000, 1000)));
+  const streamed = await bodies.read(request(chunks(size / 1000, 1000)));
   ok(streamed.text instanceof Uint8Array);
   strictEqual(streamed.text.length, streamed.sizeBytes);
   ok(streamed.text.every((byte) => byte === 0x20));
@@ -78,11 +78,11 @@ Deno.test("BodyReader.read() returns a large body as bytes, in an exactly sized 
 Deno.test("BodyReader.read() stops a body without a length at the limit, and releases its bytes", async () => {
   const bodies = reader();
   const size = 16 * 1024 * 1024;
-  const exact = await bodies.read(request(pieces(BODY_BYTES_MAX / size, size)));
+  const exact = await bodies.read(request(chunks(BODY_BYTES_MAX / size, size)));
   strictEqual(exact.sizeBytes, BODY_BYTES_MAX);
   bodies.release(exact.sizeBytes);
   await rejects(
-    bodies.read(request(pieces(BODY_BYTES_MAX / size + 1, size))),
+    bodies.read(request(chunks(BODY_BYTES_MAX / size + 1, size))),
     withCode("too_large"),
   );
   strictEqual(bodies.heldBytes, 0);
@@ -95,19 +95,19 @@ Deno.test("BodyReader.read() limits the total of all bodies, and large ones leav
   const large: unknown[] = [];
   const size = 16 * 1024 * 1024;
   while (bodies.heldBytes < LARGE_BODIES_IN_FLIGHT_BYTES_MAX) {
-    large.push(await bodies.read(request(pieces(BODY_BYTES_MAX / size, size))));
+    large.push(await bodies.read(request(chunks(BODY_BYTES_MAX / size, size))));
   }
-  await rejects(bodies.read(request(pieces(2, 40_000))), withCode("overloaded"));
+  await rejects(bodies.read(request(chunks(2, 40_000))), withCode("overloaded"));
   strictEqual(bodies.heldBytes, LARGE_BODIES_IN_FLIGHT_BYTES_MAX);
-  bodies.release((await bodies.read(request(pieces(1, 1)))).sizeBytes);
+  bodies.release((await bodies.read(request(chunks(1, 1)))).sizeBytes);
   const left = BODIES_IN_FLIGHT_BYTES_MAX - LARGE_BODIES_IN_FLIGHT_BYTES_MAX;
   const small = Array.from(
-    { length: left / BODY_BYTES_AT_ONCE_MAX },
-    () => bodies.read(never(BODY_BYTES_AT_ONCE_MAX)),
+    { length: left / SMALL_BODY_BYTES_MAX },
+    () => bodies.read(never(SMALL_BODY_BYTES_MAX)),
   );
   strictEqual(bodies.heldBytes, BODIES_IN_FLIGHT_BYTES_MAX);
   await rejects(bodies.read(never(1)), withCode("overloaded"));
-  await rejects(bodies.read(request(pieces(1, 1))), withCode("overloaded"));
+  await rejects(bodies.read(request(chunks(1, 1))), withCode("overloaded"));
   deepStrictEqual([large.length, small.length], [3, 2048]);
 });
 
@@ -118,7 +118,7 @@ Deno.test("BodyReader.read() counts only received bytes, so announced large bodi
     { length: 100 },
     () => bodies.read(request(new ReadableStream(), headers)),
   );
-  const { sizeBytes } = await bodies.read(request(pieces(2, BODY_BYTES_AT_ONCE_MAX)));
+  const { sizeBytes } = await bodies.read(request(chunks(2, SMALL_BODY_BYTES_MAX)));
   deepStrictEqual([slow.length, bodies.heldBytes], [100, sizeBytes]);
 });
 

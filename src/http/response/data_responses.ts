@@ -4,14 +4,14 @@ import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import type { Answer, ReadLevel, RequestBody } from "../../command/request.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
-import { answerStream, LongTexts } from "./result_stream.ts";
+import { resultStream, LongTexts } from "./result_stream.ts";
 import type { Counters } from "../counters.ts";
 import type { AdminPort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { ENVELOPE_HEAD, envelopeTail } from "./envelope.ts";
-import { dataErrorAnswer } from "./error_response.ts";
+import { dataErrorResponse } from "./error_response.ts";
 import type { Exchange } from "../exchange.ts";
-import { ANSWER_STALL_MS_MAX, ANSWER_TEXT_CHARACTERS_MAX, INDENTED_BYTES_MAX } from "../limits.ts";
+import { RESPONSE_STALL_MS_MAX, RESPONSE_TEXT_CHARACTERS_MAX, INDENTED_BYTES_MAX } from "../limits.ts";
 import { prettyJson } from "./pretty_json.ts";
 import type { Responses } from "./responses.ts";
 
@@ -19,7 +19,7 @@ import type { Responses } from "./responses.ts";
  * Builds a result envelope, a redirect to the leader, or an error response. Some errors are also
  * sent as an envelope with status 200 (error_response.ts).
  */
-export class DataAnswers {
+export class DataResponses {
   readonly #admin: AdminPort;
   readonly #clock: Clock;
   readonly #responses: Responses;
@@ -42,7 +42,7 @@ export class DataAnswers {
     this.#responses = options.responses;
     this.#counters = options.counters;
     this.#servedBy = options.servedBy;
-    this.#stalls = new DelayedCalls({ clock, delayMs: ANSWER_STALL_MS_MAX });
+    this.#stalls = new DelayedCalls({ clock, delayMs: RESPONSE_STALL_MS_MAX });
   }
 
   /**
@@ -51,7 +51,7 @@ export class DataAnswers {
    * @param work.body Statements to validate first, so that an invalid request is rejected here
    *   instead of redirected. Undefined for none.
    * @param work.level Undefined for a write.
-   * @throws {OperatingError} to be passed to `refuse`.
+   * @throws {OperatingError} to be passed to `respondWithError`.
    */
   async redirect(exchange: Exchange, { body, level }: {
     readonly body: RequestBody | undefined;
@@ -64,24 +64,24 @@ export class DataAnswers {
   }
 
   /** Builds the response to a request that succeeded. */
-  respond(exchange: Exchange, answer: Answer): Response {
+  respond(exchange: Exchange, result: Answer): Response {
     const response = this.envelope(exchange, {
-      results: answer.results,
-      raftIndex: exchange.options.raftIndex ? answer.raftIndex : undefined,
+      results: result.results,
+      raftIndex: exchange.options.raftIndex ? result.raftIndex : undefined,
     });
     response.headers.append("X-RQLITE-SERVED-BY", this.#servedBy);
-    const index = answer.stateIndex ?? answer.raftIndex;
+    const index = result.stateIndex ?? result.raftIndex;
     if (index > 0) response.headers.append("Dust-Raft-Index", String(index));
     return response;
   }
 
   /** Builds the response to a request that failed. Rethrows anything but an OperatingError. */
-  refuse(exchange: Exchange, error: unknown): Response {
+  respondWithError(exchange: Exchange, error: unknown): Response {
     if (!(error instanceof OperatingError)) throw error;
     if (error.code === "not_leader") this.#counters.add("leader_not_found");
-    const answer = dataErrorAnswer(error);
-    if (answer.kind === "text") return this.#responses.error(answer);
-    return this.envelope(exchange, { results: "[]", error: answer.message });
+    const result = dataErrorResponse(error);
+    if (result.kind === "text") return this.#responses.error(result);
+    return this.envelope(exchange, { results: "[]", error: result.message });
   }
 
   /** Builds `{"results":...}` with its other members. */
@@ -95,7 +95,7 @@ export class DataAnswers {
     const { results, error, sequenceNumber, raftIndex } = members;
     const durationMs = timings ? this.#clock.monotonicMs() - exchange.startedMs : undefined;
     const tail = envelopeTail({ error, durationMs, sequenceNumber, raftIndex });
-    const textLengthMax = pretty ? INDENTED_BYTES_MAX : ANSWER_TEXT_CHARACTERS_MAX;
+    const textLengthMax = pretty ? INDENTED_BYTES_MAX : RESPONSE_TEXT_CHARACTERS_MAX;
     if (typeof results === "string" && results.length <= textLengthMax) {
       const text = ENVELOPE_HEAD + results + tail;
       return this.#responses.json(pretty ? prettyJson(text) : text);
@@ -103,7 +103,7 @@ export class DataAnswers {
     const stalls = this.#stalls;
     const stream = typeof results === "string" ? this.#longTexts.stream(results) : results;
     return this.#responses.json(
-      answerStream({ head: ENVELOPE_HEAD, results: stream, tail, pretty, stalls }),
+      resultStream({ head: ENVELOPE_HEAD, results: stream, tail, pretty, stalls }),
     );
   }
 }

@@ -6,7 +6,7 @@
 import type { ErrorCode, OperatingError } from "../../base/errors.ts";
 
 /** How an error is sent to the client. */
-export type ErrorAnswer =
+export type ErrorResponse =
   /** Status 200, `{"results":[],"error":message}`. */
   | { readonly kind: "envelope"; readonly message: string }
   /** An error status, with the message as plain text. */
@@ -37,17 +37,17 @@ const OUTCOME: { readonly [code in ErrorCode]: Outcome } = {
 };
 
 /** Maps an error of `/db/execute`, `/db/query` or `/db/request`. */
-export function dataErrorAnswer(error: OperatingError): ErrorAnswer {
+export function dataErrorResponse(error: OperatingError): ErrorResponse {
   const outcome = OUTCOME[error.code];
   if (outcome === "envelope") return { kind: "envelope", message: error.message };
   return { kind: "text", status: outcome.status, message: outcome.message ?? error.message };
 }
 
 /** Maps an error of any other endpoint. These have no envelope, so they use 500 or 503 instead. */
-export function adminErrorAnswer(
+export function adminErrorResponse(
   error: OperatingError,
 ): { readonly status: number; readonly message: string } {
-  const answer = dataErrorAnswer(error);
-  if (answer.kind === "text") return answer;
-  return { status: error.code === "not_ready" ? 503 : 500, message: answer.message };
+  const response = dataErrorResponse(error);
+  if (response.kind === "text") return response;
+  return { status: error.code === "not_ready" ? 503 : 500, message: response.message };
 }

@@ -2,7 +2,7 @@
  * Streams large responses: a head, the results and a tail, optionally pretty-printed.
  *
  * The stream applies backpressure: it reads a chunk of results only when the client has taken the
- * previous one, so memory use stays flat. A client that reads nothing for ANSWER_STALL_MS_MAX is
+ * previous one, so memory use stays flat. A client that reads nothing for RESPONSE_STALL_MS_MAX is
  * disconnected, because the results hold a read transaction open. If the response ends early for
  * any reason, the results are canceled.
  */
@@ -11,25 +11,25 @@ import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { DelayedCalls } from "../server/delayed_calls.ts";
 import {
-  ANSWER_PIECE_CHARACTERS,
+  RESPONSE_CHUNK_CHARACTERS,
   INDENTED_BYTES_MAX,
   LONG_TEXTS_CHARACTERS_MAX,
 } from "../limits.ts";
 import { PrettyPrinter } from "./pretty_json.ts";
 
 const UTF8 = new TextEncoder();
-const LEFT_TOO_LONG =
+const EVICTED_MESSAGE =
   "Response aborted: too many large responses are pending, and this client was idle the longest";
 
 /** Builds the stream, which takes ownership of `results`. The delay of `stalls` is the timeout. */
-export function answerStream(options: {
+export function resultStream(options: {
   readonly head: string;
   readonly results: ReadableStream<Uint8Array>;
   readonly tail: string;
   readonly pretty: boolean;
   readonly stalls: DelayedCalls;
 }): ReadableStream<Uint8Array> {
-  return new ReadableStream(new AnswerSource(options));
+  return new ReadableStream(new ResultSource(options));
 }
 
 /**
@@ -50,14 +50,14 @@ export class LongTexts {
       start: (controller) => {
         end = () => {
           rest = "";
-          controller.error(new OperatingError("overloaded", LEFT_TOO_LONG));
+          controller.error(new OperatingError("overloaded", EVICTED_MESSAGE));
         };
         this.#lengths.set(end, text.length);
-        this.#makeRoom();
+        this.#evictIdle();
       },
       pull: (controller) => {
         this.#lengths.delete(end);
-        let to = Math.min(from + ANSWER_PIECE_CHARACTERS, rest.length);
+        let to = Math.min(from + RESPONSE_CHUNK_CHARACTERS, rest.length);
         // Do not split a surrogate pair.
         if (to < rest.length && isHighSurrogate(rest.charCodeAt(to - 1))) to += 1;
         controller.enqueue(UTF8.encode(rest.substring(from, to)));
@@ -69,7 +69,7 @@ export class LongTexts {
     }, { highWaterMark: 0 });
   }
 
-  #makeRoom(): void {
+  #evictIdle(): void {
     let all = this.#lengths.values().reduce((sum, length) => sum + length, 0);
     for (const [end, length] of this.#lengths) {
       if (all <= LONG_TEXTS_CHARACTERS_MAX || this.#lengths.size === 1) return;
@@ -84,9 +84,9 @@ function isHighSurrogate(code: number): boolean {
   return code >= 0xd800 && code <= 0xdbff;
 }
 
-/** The underlying source of `answerStream`. Each pull delivers one chunk. */
-class AnswerSource {
-  readonly #options: Parameters<typeof answerStream>[0];
+/** The underlying source of `resultStream`. Each pull delivers one chunk. */
+class ResultSource {
+  readonly #options: Parameters<typeof resultStream>[0];
   readonly #reader: ReadableStreamDefaultReader<Uint8Array>;
   readonly #printer: PrettyPrinter | undefined;
   readonly #decoder = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -94,7 +94,7 @@ class AnswerSource {
   #rest: Uint8Array = new Uint8Array(0);
   #stall: number | undefined;
 
-  constructor(options: Parameters<typeof answerStream>[0]) {
+  constructor(options: Parameters<typeof resultStream>[0]) {
     this.#options = options;
     this.#reader = options.results.getReader();
     this.#printer = options.pretty ? new PrettyPrinter() : undefined;
@@ -108,15 +108,15 @@ class AnswerSource {
     this.#endStall();
     // Skip empty chunks: a pull that enqueues nothing would not be followed by another pull.
     for (;;) {
-      const piece = await this.#next();
-      if (piece === undefined) {
+      const chunk = await this.#next();
+      if (chunk === undefined) {
         this.#enqueue(controller, this.#text(this.#options.tail));
         this.#endStall();
         controller.close();
         return;
       }
-      if (piece.length === 0) continue;
-      this.#enqueue(controller, piece);
+      if (chunk.length === 0) continue;
+      this.#enqueue(controller, chunk);
       return;
     }
   }
@@ -139,8 +139,8 @@ class AnswerSource {
     return this.#indented(printer, part);
   }
 
-  #enqueue(controller: ReadableStreamDefaultController<Uint8Array>, piece: Uint8Array): void {
-    controller.enqueue(piece);
+  #enqueue(controller: ReadableStreamDefaultController<Uint8Array>, chunk: Uint8Array): void {
+    controller.enqueue(chunk);
     assert(this.#stall === undefined, "ResultSource: a chunk is already pending");
     this.#stall = this.#options.stalls.add(() => this.#onStall(controller));
   }
@@ -166,7 +166,7 @@ class AnswerSource {
     return UTF8.encode(this.#printer === undefined ? text : this.#printer.push(text));
   }
 
-  #indented(printer: PrettyPrinter, piece: Uint8Array): Uint8Array {
-    return UTF8.encode(printer.push(this.#decoder.decode(piece, { stream: true })));
+  #indented(printer: PrettyPrinter, chunk: Uint8Array): Uint8Array {
+    return UTF8.encode(printer.push(this.#decoder.decode(chunk, { stream: true })));
   }
 }

@@ -1,8 +1,8 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { answerStream, LongTexts } from "./result_stream.ts";
+import { resultStream, LongTexts } from "./result_stream.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import { ANSWER_STALL_MS_MAX, LONG_TEXTS_CHARACTERS_MAX } from "../limits.ts";
+import { RESPONSE_STALL_MS_MAX, LONG_TEXTS_CHARACTERS_MAX } from "../limits.ts";
 import { prettyJson } from "./pretty_json.ts";
 
 interface Source {
@@ -11,13 +11,13 @@ interface Source {
   cancelled: unknown;
 }
 
-/** A stream of `pieces` that counts how many were pulled. */
-function source(pieces: readonly Uint8Array[], failure?: Error): Source {
+/** A stream of `chunks` that counts how many were pulled. */
+function source(chunks: readonly Uint8Array[], failure?: Error): Source {
   const state = { pulled: 0, cancelled: undefined as unknown };
   const stream = new ReadableStream<Uint8Array>({
     pull: (controller) => {
-      const piece = pieces[state.pulled++];
-      if (piece !== undefined) controller.enqueue(piece);
+      const chunk = chunks[state.pulled++];
+      if (chunk !== undefined) controller.enqueue(chunk);
       else if (failure !== undefined) controller.error(failure);
       else controller.close();
     },
@@ -33,40 +33,40 @@ function answer(
   options: { readonly clock?: FakeClock; readonly pretty?: boolean } = {},
 ): ReadableStream<Uint8Array> {
   const clock = options.clock ?? new FakeClock();
-  return answerStream({
+  return resultStream({
     head: '{"results":',
     results: results.stream,
     tail: ',"time":1}',
     pretty: options.pretty ?? false,
-    stalls: new DelayedCalls({ clock, delayMs: ANSWER_STALL_MS_MAX }),
+    stalls: new DelayedCalls({ clock, delayMs: RESPONSE_STALL_MS_MAX }),
   });
 }
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-Deno.test("answerStream() puts results between head and tail", async () => {
+Deno.test("resultStream() puts results between head and tail", async () => {
   const results = source([bytes('[{"a"'), bytes(":1}]")]);
   strictEqual(await new Response(answer(results)).text(), '{"results":[{"a":1}],"time":1}');
 });
 
-Deno.test("answerStream() pretty-prints even when a chunk ends inside a character", async () => {
+Deno.test("resultStream() pretty-prints even when a chunk ends inside a character", async () => {
   const text = '[{"é€":"\u{1f600}"},[]]';
-  const pieces = [...bytes(text)].map((byte) => Uint8Array.of(byte));
+  const chunks = [...bytes(text)].map((byte) => Uint8Array.of(byte));
   strictEqual(
-    await new Response(answer(source(pieces), { pretty: true })).text(),
+    await new Response(answer(source(chunks), { pretty: true })).text(),
     prettyJson(`{"results":${text},"time":1}`),
   );
 });
 
-Deno.test("answerStream() pretty-prints a large row incrementally, so as not to block the event loop", async () => {
+Deno.test("resultStream() pretty-prints a large row incrementally, so as not to block the event loop", async () => {
   const text = `[[${"1,".repeat(500_000)}"é"]]`;
-  const pieces: Uint8Array[] = [];
-  for await (const piece of answer(source([bytes(text)]), { pretty: true })) pieces.push(piece);
-  ok(pieces.length > 15, `${pieces.length} pieces`);
-  ok(await new Blob(pieces as BlobPart[]).text() === prettyJson(`{"results":${text},"time":1}`));
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of answer(source([bytes(text)]), { pretty: true })) chunks.push(chunk);
+  ok(chunks.length > 15, `${chunks.length} pieces`);
+  ok(await new Blob(chunks as BlobPart[]).text() === prettyJson(`{"results":${text},"time":1}`));
 });
 
-Deno.test("answerStream() reads a chunk only after the client has taken the previous one", async () => {
+Deno.test("resultStream() reads a chunk only after the client has taken the previous one", async () => {
   const results = source(Array.from({ length: 100 }, () => bytes("x".repeat(1000))));
   const reader = answer(results).getReader();
   for (let count = 1; count <= 5; count++) {
@@ -78,18 +78,18 @@ Deno.test("answerStream() reads a chunk only after the client has taken the prev
   strictEqual(results.cancelled, "enough");
 });
 
-Deno.test("answerStream() disconnects a client that stops reading, and cancels the results", async () => {
+Deno.test("resultStream() disconnects a client that stops reading, and cancels the results", async () => {
   const clock = new FakeClock();
   const results = source([bytes("[1,"), bytes("2]")]);
   const reader = answer(results, { clock }).getReader();
   await reader.read();
   await new Promise((resolve) => setTimeout(resolve));
-  clock.advance(2 * ANSWER_STALL_MS_MAX);
+  clock.advance(2 * RESPONSE_STALL_MS_MAX);
   ok(results.cancelled instanceof Error);
   await rejects(reader.read(), /stopped reading/);
 });
 
-Deno.test("answerStream() does not count slow results as a client stall", async () => {
+Deno.test("resultStream() does not count slow results as a client stall", async () => {
   const clock = new FakeClock();
   const { promise, resolve } = Promise.withResolvers<void>();
   const slow = new ReadableStream<Uint8Array>({
@@ -102,12 +102,12 @@ Deno.test("answerStream() does not count slow results as a client stall", async 
   const text = new Response(answer({ stream: slow, pulled: 0, cancelled: undefined }, { clock }))
     .text();
   await new Promise((done) => setTimeout(done));
-  clock.advance(10 * ANSWER_STALL_MS_MAX);
+  clock.advance(10 * RESPONSE_STALL_MS_MAX);
   resolve();
   strictEqual(await text, '{"results":[],"time":1}');
 });
 
-Deno.test("answerStream() fails when the results fail", async () => {
+Deno.test("resultStream() fails when the results fail", async () => {
   const reader = answer(source([bytes("[1")], new Error("read failed"))).getReader();
   const seen: string[] = [];
   await rejects(async () => {

@@ -26,13 +26,13 @@ export function isOwnName(host: string, ownHosts: readonly string[]): boolean {
  * accepts Brotli. Browsers do those only over HTTPS, where rebinding fails the certificate check,
  * and a page cannot add either header.
  */
-export function isOfBrowser({ headers }: ClientRequest): boolean {
+export function isFromBrowser({ headers }: ClientRequest): boolean {
   return headers.has("accept-language") && !headers.has("sec-fetch-mode") &&
     !/\bbr\b/.test(headers.get("accept-encoding") ?? "");
 }
 
 /** Whether a non-GET request comes from a page whose origin is not this node or `allowOrigin`. */
-export function isOfForeignPage(request: ClientRequest, allowOrigin: string | undefined): boolean {
+export function isCrossOrigin(request: ClientRequest, allowOrigin: string | undefined): boolean {
   if (request.method === "GET") return false;
   const origin = request.headers.get("origin");
   if (origin === null || allowOrigin === "*" || origin === allowOrigin) return false;

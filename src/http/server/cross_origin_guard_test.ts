@@ -1,7 +1,7 @@
 import { strictEqual } from "node:assert/strict";
-import { isOfBrowser } from "./cross_origin_guard.ts";
+import { isFromBrowser } from "./cross_origin_guard.ts";
 
-Deno.test("isOfBrowser() does not mistake Node or Deno for a browser, although they send Accept-Language", () => {
+Deno.test("isFromBrowser() does not mistake Node or Deno for a browser, although they send Accept-Language", () => {
   const clients = {
     browser: { "accept-language": "en", "accept-encoding": "gzip, deflate" },
     node: { "accept-language": "*", "accept-encoding": "gzip, deflate", "sec-fetch-mode": "cors" },
@@ -10,6 +10,6 @@ Deno.test("isOfBrowser() does not mistake Node or Deno for a browser, although t
   };
   for (const [name, headers] of Object.entries(clients)) {
     const request = new Request("http://host.docker.internal:4001", { headers });
-    strictEqual(isOfBrowser(request), name === "browser", name);
+    strictEqual(isFromBrowser(request), name === "browser", name);
   }
 });

@@ -16,7 +16,7 @@ export class DisconnectWatch {
   readonly #onDisconnect: () => void;
   #delay: number;
   #stopListening: (() => void) | undefined;
-  #isGone = false;
+  #isDisconnected = false;
 
   /**
    * After a disconnect, `onDisconnect` is called repeatedly until `end`, because the query may
@@ -34,8 +34,8 @@ export class DisconnectWatch {
   }
 
   /** Whether a disconnect was detected. */
-  get isGone(): boolean {
-    return this.#isGone;
+  get isDisconnected(): boolean {
+    return this.#isDisconnected;
   }
 
   /** Stops watching. Must be called before responding, because responding aborts the signal. */
@@ -46,10 +46,10 @@ export class DisconnectWatch {
 
   #listen(): void {
     const { request: { signal }, client } = this.#exchange;
-    if (signal.aborted) return this.#tell();
+    if (signal.aborted) return this.#notify();
     const onDisconnect = (): void => {
       this.#stopListening?.();
-      this.#tell();
+      this.#notify();
     };
     signal.addEventListener("abort", onDisconnect, { once: true });
     const unwatch = client?.watch?.(onDisconnect);
@@ -59,9 +59,9 @@ export class DisconnectWatch {
     };
   }
 
-  readonly #tell = (): void => {
-    this.#isGone = true;
+  readonly #notify = (): void => {
+    this.#isDisconnected = true;
     this.#onDisconnect();
-    this.#delay = this.#delays.add(this.#tell);
+    this.#delay = this.#delays.add(this.#notify);
   };
 }

@@ -10,10 +10,10 @@ import { hungUpPorts } from "../../os/deno_workarounds/deno_connections.ts";
 import type { Client } from "../exchange.ts";
 
 /** Poll interval while any client is watched. A poll takes 1 ms, a bit more at 500 connections. */
-const LOOK_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 
 /** Polls for disconnected clients of one server. */
-export class HangUps {
+export class HangUpPoller {
   readonly #clock: Clock;
   readonly #serverPort: number;
   /** Maps each callback to its client's port. */
@@ -28,7 +28,7 @@ export class HangUps {
   /** Implements `Client.watch`. */
   watch(clientPort: number, onHangUp: () => void): () => void {
     this.#watched.set(onHangUp, clientPort);
-    this.#timer ??= this.#clock.startTimer(LOOK_MS, () => this.#look());
+    this.#timer ??= this.#clock.startTimer(POLL_INTERVAL_MS, () => this.#poll());
     return () => {
       this.#watched.delete(onHangUp);
       if (this.#watched.size > 0) return;
@@ -37,7 +37,7 @@ export class HangUps {
     };
   }
 
-  #look(): void {
+  #poll(): void {
     const ports = hungUpPorts(this.#serverPort);
     for (const [onHangUp, port] of this.#watched) {
       if (!ports.has(port)) continue;
@@ -46,18 +46,18 @@ export class HangUps {
     }
     this.#timer = this.#watched.size === 0
       ? undefined
-      : this.#clock.startTimer(LOOK_MS, () => this.#look());
+      : this.#clock.startTimer(POLL_INTERVAL_MS, () => this.#poll());
   }
 }
 
 /** The `Client` of a `Deno.serve` request. */
 export class WatchedClient implements Client {
   readonly #info: { readonly remoteAddr: Deno.NetAddr };
-  readonly #hangUps: HangUps;
+  readonly #hangUpPoller: HangUpPoller;
 
-  constructor(info: { readonly remoteAddr: Deno.NetAddr }, hangUps: HangUps) {
+  constructor(info: { readonly remoteAddr: Deno.NetAddr }, hangUpPoller: HangUpPoller) {
     this.#info = info;
-    this.#hangUps = hangUps;
+    this.#hangUpPoller = hangUpPoller;
   }
 
   get remoteAddr(): Deno.NetAddr {
@@ -65,6 +65,6 @@ export class WatchedClient implements Client {
   }
 
   watch(onHangUp: () => void): () => void {
-    return this.#hangUps.watch(this.remoteAddr.port, onHangUp);
+    return this.#hangUpPoller.watch(this.remoteAddr.port, onHangUp);
   }
 }

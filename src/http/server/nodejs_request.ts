@@ -9,13 +9,13 @@ import type { ClientRequest } from "../exchange.ts";
 const UTF8 = new TextDecoder();
 
 /** The body can be read only once, through `text`, `bytes` or `body`. */
-export class NodeRequest implements ClientRequest {
+export class NodejsRequest implements ClientRequest {
   readonly method: string;
   readonly url: string;
   readonly headers: ClientRequest["headers"];
   readonly #incoming: IncomingMessage;
   readonly #outgoing: ServerResponse;
-  #gone: AbortController | undefined;
+  #closed: AbortController | undefined;
 
   constructor(incoming: IncomingMessage, outgoing: ServerResponse) {
     const { method = "GET", url = "/", headers } = incoming;
@@ -32,12 +32,12 @@ export class NodeRequest implements ClientRequest {
 
   /** Aborted once the client disconnects or the response is complete. */
   get signal(): AbortSignal {
-    if (this.#gone !== undefined) return this.#gone.signal;
-    const gone = new AbortController();
-    if (this.#outgoing.destroyed) gone.abort();
-    else this.#outgoing.once("close", () => gone.abort());
-    this.#gone = gone;
-    return gone.signal;
+    if (this.#closed !== undefined) return this.#closed.signal;
+    const closed = new AbortController();
+    if (this.#outgoing.destroyed) closed.abort();
+    else this.#outgoing.once("close", () => closed.abort());
+    this.#closed = closed;
+    return closed.signal;
   }
 
   get body(): ReadableStream<Uint8Array<ArrayBuffer>> {
@@ -51,14 +51,14 @@ export class NodeRequest implements ClientRequest {
 
   text(): Promise<string> {
     const { promise, resolve, reject } = Promise.withResolvers<string>();
-    const pieces: Uint8Array[] = [];
+    const chunks: Uint8Array[] = [];
     const incoming = this.#incoming;
     incoming.on("error", reject);
     if (incoming.destroyed) reject(new Error("The client has disconnected"));
-    incoming.on("data", (piece: Uint8Array) => pieces.push(piece));
+    incoming.on("data", (chunk: Uint8Array) => chunks.push(chunk));
     incoming.on("end", () => {
-      const [first] = pieces;
-      resolve(UTF8.decode(pieces.length === 1 ? first : Buffer.concat(pieces)));
+      const [first] = chunks;
+      resolve(UTF8.decode(chunks.length === 1 ? first : Buffer.concat(chunks)));
     });
     return promise;
   }

@@ -28,7 +28,7 @@ import { endConnections } from "../../os/deno_workarounds/deno_connections.ts";
 import { ResumedSessions } from "../../os/deno_workarounds/deno_resumed_sessions.ts";
 import type { HttpApi } from "../http_api.ts";
 import { HEAD_BYTES_MAX } from "../limits.ts";
-import { NodeRequest } from "./nodejs_request.ts";
+import { NodejsRequest } from "./nodejs_request.ts";
 import { StreamedResponse } from "../response/responses.ts";
 import type { HttpServer, ServerCertificate } from "./server.ts";
 
@@ -38,7 +38,7 @@ export interface ClientCertificates {
   readonly commonName: string | undefined;
 }
 
-export interface NodeServerOptions {
+export interface NodejsServerOptions {
   readonly api: HttpApi;
   readonly hostname: string;
   /** 0 picks a free port. */
@@ -52,10 +52,10 @@ export interface NodeServerOptions {
 }
 
 /** Pipelined requests per connection. Beyond it the connection is closed: Node would buffer all. */
-const WAITING_MAX = 64;
+const PIPELINED_REQUESTS_MAX = 64;
 
 /** How long to keep draining a request body after the response was sent. */
-const REST_MS_MAX = 1_000;
+const DRAIN_MS_MAX = 1_000;
 
 /** Matches Deno.serve: idle connections stay open, and the API enforces the body timeout. */
 const SERVER_OPTIONS: ServerOptions = {
@@ -65,7 +65,7 @@ const SERVER_OPTIONS: ServerOptions = {
 };
 
 /** Starts the server. @throws {Error} the system error, if it cannot listen. */
-export async function startNodeServer(options: NodeServerOptions): Promise<HttpServer> {
+export async function startNodeServer(options: NodejsServerOptions): Promise<HttpServer> {
   const { hostname: host, port, certificate } = options;
   const server = certificate === undefined
     ? createServer(SERVER_OPTIONS)
@@ -74,24 +74,24 @@ export async function startNodeServer(options: NodeServerOptions): Promise<HttpS
   server.once("error", reject);
   server.listen({ host, port }, resolve);
   await promise;
-  return new NodeServer(server, options);
+  return new NodejsServer(server, options);
 }
 
-class NodeServer implements HttpServer {
+class NodejsServer implements HttpServer {
   readonly hostname: string;
   readonly port: number;
-  readonly #options: NodeServerOptions;
+  readonly #options: NodejsServerOptions;
   readonly #server: Server | TlsServer;
   readonly #watch: AcceptWatch;
   /** The connections that may carry further requests. */
   readonly #sockets = new Set<Socket>();
   readonly #waitingCounts = new WeakMap<Socket, number>();
-  readonly #underWay = new Set<IncomingMessage>();
+  readonly #inFlight = new Set<IncomingMessage>();
   readonly #sessions: ResumedSessions;
   /** Set when shutdown starts; resolves once all requests in flight are finished. */
   #end: PromiseWithResolvers<void> | undefined;
 
-  constructor(server: Server | TlsServer, options: NodeServerOptions) {
+  constructor(server: Server | TlsServer, options: NodejsServerOptions) {
     const { address, port } = server.address() as AddressInfo;
     const { clock, clients, crash } = options;
     const isSecure = options.certificate !== undefined;
@@ -112,7 +112,7 @@ class NodeServer implements HttpServer {
     });
     server.on("request", (incoming: IncomingMessage, outgoing: ServerResponse) => {
       if (outgoing.socket === null) this.#wait(incoming, outgoing);
-      else this.#take(incoming, outgoing);
+      else this.#startRequest(incoming, outgoing);
     });
     server.on(isSecure ? "secureConnection" : "connection", (socket: Socket | TLSSocket) => {
       this.#sockets.add(socket);
@@ -129,7 +129,7 @@ class NodeServer implements HttpServer {
       if (!(error instanceof Error)) throw error;
       throw new OperatingError("conflict", `Cannot use the new certificate: ${error.message}`);
     }
-    this.#letGo();
+    this.#closeConnections();
   }
 
   async shutdown(): Promise<void> {
@@ -138,18 +138,18 @@ class NodeServer implements HttpServer {
     this.#watch.end();
     // http.Server.close() would also close connections that are still waiting for a response.
     NetServer.prototype.close.call(this.#server);
-    this.#letGo();
+    this.#closeConnections();
     // Reject requests whose body is still arriving, as Deno.serve does.
-    for (const incoming of this.#underWay) {
+    for (const incoming of this.#inFlight) {
       const isRead = incoming.listenerCount("error") > 0;
       if (!incoming.complete && isRead) incoming.emit("error", new Error("This node is stopping"));
     }
-    if (this.#underWay.size > 0) await this.#end.promise;
+    if (this.#inFlight.size > 0) await this.#end.promise;
   }
 
   /** Closes idle connections now, and busy ones after their response. */
-  #letGo(): void {
-    const busy = new Set([...this.#underWay].map(({ socket }) => socket));
+  #closeConnections(): void {
+    const busy = new Set([...this.#inFlight].map(({ socket }) => socket));
     for (const socket of this.#sockets) if (!busy.has(socket)) socket.destroy();
     this.#sockets.clear();
   }
@@ -163,65 +163,65 @@ class NodeServer implements HttpServer {
   #wait(incoming: IncomingMessage, outgoing: ServerResponse): void {
     const { socket } = incoming;
     const count = this.#waitingCounts.get(socket) ?? 0;
-    if (count === WAITING_MAX) socket.destroy();
+    if (count === PIPELINED_REQUESTS_MAX) socket.destroy();
     if (socket.destroyed) return;
     this.#waitingCounts.set(socket, count + 1);
     outgoing.once("socket", () => {
       this.#waitingCounts.set(socket, (this.#waitingCounts.get(socket) ?? 0) - 1);
-      this.#take(incoming, outgoing);
+      this.#startRequest(incoming, outgoing);
     });
   }
 
-  #take(incoming: IncomingMessage, outgoing: ServerResponse): void {
+  #startRequest(incoming: IncomingMessage, outgoing: ServerResponse): void {
     // Saved because `incoming.socket` is cleared once the response is sent.
     const { socket } = incoming;
     // Pipelined requests keep arriving briefly after the socket is destroyed.
     if (socket.destroyed) return;
-    this.#underWay.add(incoming);
+    this.#inFlight.add(incoming);
     outgoing.once("close", () => {
-      this.#underWay.delete(incoming);
+      this.#inFlight.delete(incoming);
       if (!this.#sockets.has(socket)) socket.end();
-      if (this.#underWay.size === 0) this.#end?.resolve();
+      if (this.#inFlight.size === 0) this.#end?.resolve();
     });
-    runInBackground(this.#answer(incoming, outgoing), this.#options.crash);
+    runInBackground(this.#respond(incoming, outgoing), this.#options.crash);
   }
 
-  async #answer(incoming: IncomingMessage, outgoing: ServerResponse): Promise<void> {
+  async #respond(incoming: IncomingMessage, outgoing: ServerResponse): Promise<void> {
     const [, otherHost] = incoming.headersDistinct.host ?? [];
     if (otherHost !== undefined) {
       outgoing.writeHead(400, { connection: "close" }).end();
       return;
     }
     const { socket } = incoming;
-    const request = new NodeRequest(incoming, outgoing);
+    const request = new NodejsRequest(incoming, outgoing);
     const remoteAddr = { hostname: socket.remoteAddress ?? "" };
-    const answer = await this.#options.api.handle(request, { remoteAddr });
-    if (!this.#sockets.has(socket)) answer.headers.set("connection", "close");
+    const reply = await this.#options.api.handle(request, { remoteAddr });
+    if (!this.#sockets.has(socket)) reply.headers.set("connection", "close");
     const isLast = !outgoing.shouldKeepAlive;
     // With `Connection: close`, Node would close the socket while the client is still sending.
     const isSending = !incoming.complete;
     if (isSending) outgoing.shouldKeepAlive = true;
-    const headers = Object.fromEntries(answer.headers);
-    if (answer instanceof StreamedResponse && answer.body !== null) {
-      outgoing.writeHead(answer.status, headers);
-      await send(answer.body, outgoing, request.signal);
+    const headers = Object.fromEntries(reply.headers);
+    if (reply instanceof StreamedResponse && reply.body !== null) {
+      outgoing.writeHead(reply.status, headers);
+      await send(reply.body, outgoing, request.signal);
     } else {
-      const text = await answer.text();
+      const text = await reply.text();
       headers["content-length"] = `${Buffer.byteLength(text)}`;
-      outgoing.writeHead(answer.status, headers).end(text);
+      outgoing.writeHead(reply.status, headers).end(text);
     }
     if (!isSending) return;
     if (isLast) incoming.once("end", () => socket.end());
-    this.#readOn(incoming, socket);
+    this.#drainBody(incoming, socket);
   }
 
   /**
    * Drains the rest of a body, because some clients read the response only after sending all of it.
-   * Gives up after REST_MS_MAX.
+   * Gives up after DRAIN_MS_MAX.
    */
-  #readOn(incoming: IncomingMessage, socket: Socket): void {
+  #drainBody(incoming: IncomingMessage, socket: Socket): void {
     incoming.resume();
-    this.#options.clock.startTimer(REST_MS_MAX, () => {
+    this.#options.clock.startTimer(DRAIN_MS_MAX, () => {
       if (!incoming.complete) socket.destroy();
     });
   }
@@ -229,24 +229,24 @@ class NodeServer implements HttpServer {
 
 /**
  * Streams a response body. On failure the socket is destroyed, so the client sees an incomplete
- * response. `gone` is aborted when the client disconnects.
+ * response. `closed` is aborted when the client disconnects.
  */
 async function send(
   body: ReadableStream<Uint8Array>,
   outgoing: ServerResponse,
-  gone: AbortSignal,
+  closed: AbortSignal,
 ): Promise<void> {
   const sink = new WritableStream<Uint8Array>({
-    write: async (piece) => {
-      if (!outgoing.write(piece)) await once(outgoing, "drain", { signal: gone });
+    write: async (chunk) => {
+      if (!outgoing.write(chunk)) await once(outgoing, "drain", { signal: closed });
     },
   });
   try {
-    await body.pipeTo(sink, { signal: gone });
+    await body.pipeTo(sink, { signal: closed });
     outgoing.end();
   } catch (error) {
     outgoing.destroy();
-    if (!gone.aborted && !(error instanceof OperatingError)) throw error;
+    if (!closed.aborted && !(error instanceof OperatingError)) throw error;
   }
 }
 

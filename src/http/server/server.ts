@@ -11,7 +11,7 @@ import { OperatingError } from "../../base/errors.ts";
 import type { Clock } from "../../os/clock.ts";
 import { endConnections } from "../../os/deno_workarounds/deno_connections.ts";
 import { isOutOfFiles } from "../../os/deno_workarounds/deno_out_of_files.ts";
-import { HangUps, WatchedClient } from "./hangup_poller.ts";
+import { HangUpPoller, WatchedClient } from "./hangup_poller.ts";
 import type { HttpApi } from "../http_api.ts";
 
 /** The server's certificate and its private key, PEM. */
@@ -69,7 +69,7 @@ class RestartingServer implements HttpServer {
   readonly hostname: string;
   readonly port: number;
   readonly #options: Parameters<typeof startHttpServer>[0];
-  readonly #hangUps: HangUps;
+  readonly #hangUpPoller: HangUpPoller;
   #server: Deno.HttpServer<Deno.NetAddr> | undefined;
   #certificate: ServerCertificate | undefined;
   /** Settles when all requests to replaced servers are finished. */
@@ -83,7 +83,7 @@ class RestartingServer implements HttpServer {
     const { addr } = this.#listen(options.port);
     this.hostname = addr.hostname;
     this.port = addr.port;
-    this.#hangUps = new HangUps({ clock: options.clock, serverPort: addr.port });
+    this.#hangUpPoller = new HangUpPoller({ clock: options.clock, serverPort: addr.port });
   }
 
   renew(certificate: ServerCertificate): void {
@@ -130,8 +130,8 @@ class RestartingServer implements HttpServer {
         return new Response(null, { status: 500 });
       },
     }, (request, info) => {
-      const answer = api.handle(request, new WatchedClient(info, this.#hangUps));
-      return request.method === "HEAD" ? withoutBody(answer) : answer;
+      const reply = api.handle(request, new WatchedClient(info, this.#hangUpPoller));
+      return request.method === "HEAD" ? withoutBody(reply) : reply;
     });
     this.#server = server;
     this.#connections = connections;
@@ -164,8 +164,8 @@ class RestartingServer implements HttpServer {
 }
 
 /** Strips the body for HEAD. Deno does so for HTTP/1.1 but not HTTP/2, where clients then fail. */
-async function withoutBody(answer: Promise<Response>): Promise<Response> {
-  const response = await answer;
+async function withoutBody(reply: Promise<Response>): Promise<Response> {
+  const response = await reply;
   const { length } = await response.bytes();
   response.headers.set("content-length", String(length));
   return new Response(null, response);

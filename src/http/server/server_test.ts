@@ -21,7 +21,7 @@ interface Setup extends AsyncDisposable {
   readonly crashes: unknown[];
 }
 
-type Kind = "runtime" | "node";
+type Kind = "deno" | "node";
 
 async function setUp(kind: Kind): Promise<Setup> {
   const database = new FakeDatabase();
@@ -72,7 +72,7 @@ async function exchange(
 const head = (line: string, ...headers: string[]): string =>
   [line, "Host: x", ...headers, "", ""].join("\r\n");
 
-for (const kind of ["runtime", "node"] as const) {
+for (const kind of ["deno", "node"] as const) {
   Deno.test(`${kind}: serves requests, preserving the exact headers and bytes`, async () => {
     await using setup = await setUp(kind);
     setup.database.answer = { results: '[{"rows_affected":1}]', raftIndex: 5 };
@@ -206,7 +206,7 @@ for (const kind of ["runtime", "node"] as const) {
     const get = head("GET /db/query?q=x HTTP/1.1");
     const post = head("POST /db/query HTTP/1.1", "Content-Length: 5");
     const long = head("POST /db/query HTTP/1.1", "Content-Length: 2000") + '["x"]'.padEnd(2000);
-    for (const pieces of [[get], [post + '["x"]'], [post, '["x"]'], [long]]) {
+    for (const chunks of [[get], [post + '["x"]'], [post, '["x"]'], [long]]) {
       await using setup = await setUp(kind);
       const { promise, resolve } = Promise.withResolvers<{ results: string; raftIndex: number }>();
       const started = Promise.withResolvers<void>();
@@ -217,8 +217,8 @@ for (const kind of ["runtime", "node"] as const) {
       };
       setup.database.cancel = (id) => cancelled.resolve(id);
       const connection = await Deno.connect(setup.server);
-      for (const piece of pieces) {
-        await connection.write(new TextEncoder().encode(piece));
+      for (const chunk of chunks) {
+        await connection.write(new TextEncoder().encode(chunk));
         await new Promise((done) => setTimeout(done, 20));
       }
       await started.promise;
@@ -291,12 +291,12 @@ for (const kind of ["runtime", "node"] as const) {
   Deno.test(`${kind}: a large response follows the client's pace, and is canceled on disconnect`, async () => {
     await using setup = await setUp(kind);
     const cancelled = Promise.withResolvers<void>();
-    const piece = new TextEncoder().encode("1,".repeat(32_768));
-    let pieces = 0;
+    const chunk = new TextEncoder().encode("1,".repeat(32_768));
+    let chunks = 0;
     const results = new ReadableStream<Uint8Array>({
       pull: (controller) => {
-        pieces++;
-        controller.enqueue(piece);
+        chunks++;
+        controller.enqueue(chunk);
       },
       cancel: () => cancelled.resolve(),
     }, { highWaterMark: 0 });
@@ -308,11 +308,11 @@ for (const kind of ["runtime", "node"] as const) {
     match(new TextDecoder().decode(buffer), /^HTTP\/1\.1 200 OK\r\n/);
     // Backpressure: the server reads only as much as fits in the buffers along the way.
     let before = -1;
-    while (before !== pieces) {
-      before = pieces;
+    while (before !== chunks) {
+      before = chunks;
       await new Promise((resolve) => setTimeout(resolve, 100));
     }
-    ok(pieces < 400, `${pieces} pieces were taken`);
+    ok(chunks < 400, `${chunks} pieces were taken`);
     connection.close();
     await cancelled.promise;
     deepStrictEqual(setup.crashes, []);
@@ -331,8 +331,8 @@ Deno.test("node: a client that pipelines thousands of requests is disconnected",
   strictEqual(setup.database.calls.filter(({ name }) => name === "query").length, 1);
 });
 
-Deno.test("runtime: a response to HEAD has no body over HTTP/2 either", async () => {
-  await using setup = await setUp("runtime");
+Deno.test("deno: a response to HEAD has no body over HTTP/2 either", async () => {
+  await using setup = await setUp("deno");
   const client = connect(`http://127.0.0.1:${setup.server.port}`);
   const request = client.request({ ":method": "HEAD", ":path": "/console/" });
   const closed = once(request.resume(), "close");
@@ -343,8 +343,8 @@ Deno.test("runtime: a response to HEAD has no body over HTTP/2 either", async ()
   ok(Number(headers["content-length"]) > 0);
 });
 
-Deno.test("runtime: SQL that the client aborts midway is not run, although over HTTP/2 it looks complete", async () => {
-  await using setup = await setUp("runtime");
+Deno.test("deno: SQL that the client aborts midway is not run, although over HTTP/2 it looks complete", async () => {
+  await using setup = await setUp("deno");
   const client = connect(`http://127.0.0.1:${setup.server.port}`);
   const post = (path: string, headers: OutgoingHttpHeaders): ClientHttp2Stream =>
     client.request({ ":method": "POST", ":path": path, "content-type": "text/plain", ...headers });
@@ -381,7 +381,7 @@ Deno.test("a body with an Upgrade header is rejected by Deno's server and accept
   ];
   const length = ["Content-Length: 5", "Connection: close"];
   const request = head("POST /db/query HTTP/1.1", ...upgrade, ...length) + '["x"]';
-  for (const [kind, status] of [["runtime", 400], ["node", 200]] as const) {
+  for (const [kind, status] of [["deno", 400], ["node", 200]] as const) {
     await using setup = await setUp(kind);
     match(await exchange(setup, request), new RegExp(`^HTTP/1.1 ${status} `));
     deepStrictEqual([setup.database.calls.length, setup.crashes], [status === 200 ? 1 : 0, []]);

@@ -8,20 +8,20 @@ import { type HranaError, MANY_STATEMENTS } from "./errors.ts";
 import type { Stmt } from "./request.ts";
 
 /** Matches a named parameter, or a token that cannot contain one. Quotes may be unterminated. */
-const PIECE =
+const TOKEN =
   /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|--[^\n]*|\/\*.*?(?:\*\/|$)|[:@$]([\w$\x80-\uffff]+)|[\w$\x80-\uffff]+/gs;
 
 /** The optional prefix of an argument's name. */
 const PREFIX = /^[:@$]/;
 
 /** Returns the error outcome for an invalid statement, or undefined if it may run. */
-export function refusalOf(
+export function validateStatement(
   { sql, args, named_args: named }: Stmt,
 ): { readonly kind: "error"; readonly error: HranaError } | undefined {
   if (isScript(sql)) return MANY_STATEMENTS;
   if (!isFilled(named) || isFilled(args)) return undefined;
   const names = new Set(named.map((each) => String(Object(each).name).replace(PREFIX, "")));
-  for (const [parameter, name] of sql.matchAll(PIECE)) {
+  for (const [parameter, name] of sql.matchAll(TOKEN)) {
     if (name === undefined || names.has(name)) continue;
     const message = `There is no value for the parameter ${parameter}`;
     return { kind: "error", error: { message, code: "ARGS_INVALID" } };
