@@ -33,7 +33,7 @@ import {
   Routes,
   splitUrl,
 } from "./exchange.ts";
-import { isFromBrowser, isCrossOrigin, isOwnName } from "./server/cross_origin_guard.ts";
+import { isCrossOrigin, isFromBrowser, isOwnName } from "./server/cross_origin_guard.ts";
 import { BODY_IDLE_MS_MAX } from "./limits.ts";
 import { HranaEndpoint } from "./hrana/hrana_endpoint.ts";
 import { LoadEndpoint } from "./endpoints/load_endpoint.ts";
@@ -42,7 +42,8 @@ import { BodyReader } from "./request/request_body.ts";
 import { JSON_TYPE, Responses } from "./response/responses.ts";
 import { WriteQueue, type WriteQueueSettings } from "./write_queue.ts";
 
-const CROSS_ORIGIN_MESSAGE = "Cross-origin request rejected: -http-allow-origin does not allow this origin";
+const CROSS_ORIGIN_MESSAGE =
+  "Cross-origin request rejected: -http-allow-origin does not allow this origin";
 
 const UNKNOWN_HOST_MESSAGE =
   "Browser request for an unknown host name rejected (possible DNS rebinding): use localhost, or allow the origin with " +

@@ -62,11 +62,11 @@ export const TIMEOUT_MS_DEFAULT = 30_000;
 /** The default for a load, which every member must receive and run. */
 export const LOAD_TIMEOUT_MS_DEFAULT = 600_000;
 
-/** How long a linearizable read waits: on /db/query by default, and on /db/request. Milliseconds. */
+/** Timeout of a linearizable read: the default on /db/query, and the fixed one on /db/request. */
 export const LINEARIZABLE_TIMEOUT_MS_DEFAULT = 10_000;
 export const LINEARIZABLE_TIMEOUT_MS_ON_REQUEST = 1_000;
 
-/** The longest wait a client can request (12 days): half the maximum of timers and gRPC deadlines. */
+/** The longest wait a client can request (12 days): half the limit of timers and gRPC deadlines. */
 export const DURATION_MS_MAX = 2 ** 30;
 
 /**

@@ -39,5 +39,8 @@ const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
 
 /** Returns the permissions that a route requires; empty for a public route. */
 export function permissionsOf(route: string): readonly Permission[] {
-  return assertDefined(REQUIRED_PERMISSIONS[route], `permissionsOf: no permissions are defined for ${route}`);
+  return assertDefined(
+    REQUIRED_PERMISSIONS[route],
+    `permissionsOf: no permissions are defined for ${route}`,
+  );
 }

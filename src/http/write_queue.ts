@@ -131,9 +131,9 @@ export class WriteQueue {
 
   /**
    * Enqueues a request, waiting for a free slot if necessary. With `wait`, a body of `[]` or `null`
-   * is a flush request: it writes nothing, but `written` reports when all earlier requests are done.
+   * is a flush request: it writes nothing, but `written` reports when earlier requests are done.
    * @throws {OperatingError} `bad_request` and others for an invalid body; `too_large`;
-   *   `overloaded` if no slot frees up within `timeoutMs`, or too many requests are waiting for one.
+   *   `overloaded` if no slot frees up within `timeoutMs`, or too many are waiting for one.
    */
   async submit(request: {
     readonly text: BodyText;
@@ -347,6 +347,8 @@ function summarizeStatements(text: string): typeof NO_STATEMENTS {
 function isAborted(batch: readonly QueuedWrite[], { results }: Answer): boolean {
   const resultCount = batch.reduce((count, queued) => count + queued.resultCount, 0);
   if (resultCount < 2 || typeof results !== "string") return false;
-  if (results.length > ABORTED_RESULTS_LENGTH_MAX || !results.startsWith('[{"error":')) return false;
+  if (results.length > ABORTED_RESULTS_LENGTH_MAX || !results.startsWith('[{"error":')) {
+    return false;
+  }
   return JSON.parse(results).length === 1;
 }

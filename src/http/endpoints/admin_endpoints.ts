@@ -136,7 +136,7 @@ export class AdminEndpoints {
   }
 }
 
-/** Returns the subtree at the path `keys`, or `{}` if missing. Stops early at a non-object value. */
+/** Returns the subtree at the path `keys`, or `{}` if missing. Stops early at a non-object. */
 function select(tree: FactTree, keys: readonly string[]): FactTree {
   let value = tree;
   for (const key of keys) {

@@ -14,9 +14,9 @@ const SQL_TYPE = "application/sql";
 
 /**
  * GET /db/backup. The response starts only once the backup is complete, so earlier failures get an
- * error status. It has a Content-Length so that a later failure is detectable. Without one, HTTP/1.0
- * clients would take a truncated backup for a complete one, and so would clients behind nginx,
- * which uses HTTP/1.0 upstream by default.
+ * error status. It has a Content-Length so that a later failure is detectable. Without one,
+ * HTTP/1.0 clients would take a truncated backup for a complete one, and so would clients behind
+ * nginx, which uses HTTP/1.0 upstream by default.
  */
 export class BackupEndpoint {
   readonly #admin: AdminPort;

@@ -147,8 +147,12 @@ Deno.test("POST /db/load runs its whole body as one string, whatever the content
 Deno.test("POST /db/load rejects a body that it cannot load, and says what to do", async () => {
   const setup = setUp({ bodyBytesMax: 100 });
   const cases: [Uint8Array<ArrayBuffer>, number, RegExp][] = [
-    [new Uint8Array(101), 413, /over 100 bytes \(--http-max-body\); load the dump in parts/],
-    [Uint8Array.of(0x27, 0xff, 0x27), 400, /not UTF-8; write such a value by its bytes/],
+    [
+      new Uint8Array(101),
+      413,
+      /over 100 bytes \(--http-max-body\); split the dump between statements/,
+    ],
+    [Uint8Array.of(0x27, 0xff, 0x27), 400, /not UTF-8; write such values in hex/],
     [Uint8Array.of(0x1f, 0x8b, 8), 400, /the file is compressed; unpack it first/],
     [Uint8Array.of(0x27, 0xc3), 400, /not UTF-8/],
   ];

@@ -11,7 +11,7 @@ import type { Responses } from "../response/responses.ts";
 /** A shorter body gets rqlite's error `EOF`. */
 const FILE_BYTES_MIN = 32;
 
-/** A chunk callback makes `BodyReader.readComplete` return bytes instead of text for small bodies. */
+/** A chunk callback makes `BodyReader.readComplete` return bytes even for small bodies. */
 const KEPT_AS_BYTES = (): void => {};
 
 /**
@@ -52,7 +52,9 @@ export class BootEndpoint {
         return this.#responses.error({ status: 400, message: "invalid SQLite data" });
       }
       const notSingleNodeError = await this.#notSingleNodeError(exchange);
-      if (notSingleNodeError !== undefined) return this.#responses.error({ status: 503, message: notSingleNodeError });
+      if (notSingleNodeError !== undefined) {
+        return this.#responses.error({ status: 503, message: notSingleNodeError });
+      }
       const text = await this.#database.readLoad({ kind: "file", content });
       const { format, dbTimeoutMs: timeoutMs } = exchange.options;
       fileLoadResult(

@@ -77,7 +77,9 @@ export class DataEndpoints {
       if (options.queue) return await this.#enqueue(exchange, body.text);
       const statements = statementsBody(request, body.text);
       const work = { body: statements, level: undefined };
-      const redirected = options.redirect ? await this.#dataResponses.redirect(exchange, work) : undefined;
+      const redirected = options.redirect
+        ? await this.#dataResponses.redirect(exchange, work)
+        : undefined;
       if (redirected !== undefined) return redirected;
       const result = await this.#database.execute({
         body: statements,

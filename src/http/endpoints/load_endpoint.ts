@@ -4,7 +4,7 @@ import type { BodyText } from "../../command/request.ts";
 import type { Counters } from "../counters.ts";
 import type { DataResponses } from "../response/data_responses.ts";
 import type { DatabasePort } from "../database_port.ts";
-import { fileLoadResult, DumpCheck, writesSchema } from "./dump_check.ts";
+import { DumpCheck, fileLoadResult, writesSchema } from "./dump_check.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";
 import { idempotencyKey } from "../request/idempotency_key.ts";
 import { LOAD_TIMEOUT_MS_DEFAULT, TIMEOUT_MS_DEFAULT } from "../limits.ts";
@@ -72,7 +72,9 @@ export class LoadEndpoint {
       return await this.#bodies.readComplete(request, (chunk) => check.add(chunk));
     } catch (error) {
       if (!isCode(error, "too_large")) throw error;
-      throw new OperatingError("too_large", `${error.message}; ${TOO_LARGE_ADVICE}`, { cause: error });
+      throw new OperatingError("too_large", `${error.message}; ${TOO_LARGE_ADVICE}`, {
+        cause: error,
+      });
     }
   }
 

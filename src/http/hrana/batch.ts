@@ -3,7 +3,7 @@
  * `BEGIN`, steps that each run if the previous one succeeded, `COMMIT`, and a `ROLLBACK` that runs
  * if the commit did not succeed. Such a sequence is executed as one log entry.
  */
-import { transactionControlOf, firstWord } from "./control.ts";
+import { firstWord, transactionControlOf } from "./control.ts";
 import { validateStatement } from "./statement_validation.ts";
 import { type Condition, protocolError, type Step } from "./request.ts";
 
@@ -29,7 +29,7 @@ export interface CompleteTransaction {
   readonly end: number;
 }
 
-/** Evaluates step `at`'s condition. @throws {OperatingError} `bad_request` for a forward reference. */
+/** Whether step `at` runs. @throws {OperatingError} `bad_request` for a forward reference. */
 export function evaluateCondition(
   condition: Condition | undefined,
   at: number,
@@ -55,7 +55,10 @@ export function evaluateCondition(
 }
 
 /** Returns the transaction that starts at step `begin`, if it is complete and in the usual form. */
-export function findCompleteTransaction(steps: readonly Step[], begin: number): CompleteTransaction | undefined {
+export function findCompleteTransaction(
+  steps: readonly Step[],
+  begin: number,
+): CompleteTransaction | undefined {
   if (transactionControlOf(steps[begin]?.stmt.sql ?? "") !== "begin") return undefined;
   for (let at = begin + 1; at < steps.length; at++) {
     const step = steps[at];

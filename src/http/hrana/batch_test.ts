@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
-import { findCompleteTransaction, evaluateCondition, type StepOutcome } from "./batch.ts";
+import { evaluateCondition, findCompleteTransaction, type StepOutcome } from "./batch.ts";
 import type { Condition, Step } from "./request.ts";
 
 const ok = (step: number): Condition => ({ type: "ok", step });

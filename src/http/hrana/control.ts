@@ -45,7 +45,9 @@ export function isScript(sql: string): boolean {
  * it is exactly that one statement, and `open` if it is a savepoint or a script that leaves a
  * transaction open. Returns undefined otherwise, also for a script that ends its own transaction.
  */
-export function transactionControlOf(sql: string): "begin" | "open" | "commit" | "rollback" | undefined {
+export function transactionControlOf(
+  sql: string,
+): "begin" | "open" | "commit" | "rollback" | undefined {
   const word = firstWord(sql);
   if (!/^(?:BEGIN|SAVEPOINT|COMMIT|END|ROLLBACK)$/.test(word)) return undefined;
   const code = sql.replace(COMMENT_OR_QUOTED, " ");

@@ -1,5 +1,5 @@
 import { notStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { transactionControlOf, firstWord, isScript } from "./control.ts";
+import { firstWord, isScript, transactionControlOf } from "./control.ts";
 
 Deno.test("firstWord() skips comments and whitespace", () => {
   const cases = {

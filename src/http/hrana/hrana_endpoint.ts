@@ -23,8 +23,9 @@ import type { Responses } from "../response/responses.ts";
 /** Clients show an error's body only if the content type is exactly this, without a charset. */
 const BARE_JSON_TYPE = "application/json";
 
-/** The error for an unknown baton. Its code, STREAM_EXPIRED, makes clients retry the transaction. */
-const STREAM_EXPIRED_MESSAGE = "The stream has expired: it was idle for 10 s, or belongs to another node";
+/** The error for an unknown baton. On its code, STREAM_EXPIRED, programs retry the transaction. */
+const STREAM_EXPIRED_MESSAGE =
+  "The stream has expired: it was idle for 10 s, or belongs to another node";
 
 /** Serves /v2, /v3, /v2/pipeline, /v3/pipeline and /v3/cursor. */
 export class HranaEndpoint {

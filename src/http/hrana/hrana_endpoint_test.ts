@@ -59,7 +59,7 @@ Deno.test("a pipeline returns a result per request, and keeps a transaction unti
   });
   const { baton } = first;
   const second = await (await setup.post({ baton, requests: [] })).json();
-  ok(typeof baton === "string" && second.baton !== baton, "a baton is good for once");
+  ok(typeof baton === "string" && second.baton !== baton, "a baton is single-use");
   strictEqual((await setup.post({ baton, requests: [] })).status, 400);
   const closed = await (await setup.post({ baton: second.baton, requests: [{ type: "close" }] }))
     .json();
@@ -67,7 +67,7 @@ Deno.test("a pipeline returns a result per request, and keeps a transaction unti
   const idle = await (await setup.post({ requests: [BEGIN] })).json();
   await setup.clock.advance(STREAM_IDLE_MS_MAX);
   const { message, code } = await (await setup.post({ baton: idle.baton, requests: [] })).json();
-  match(message, /unused for 10 s/);
+  match(message, /idle for 10 s/);
   strictEqual(code, "STREAM_EXPIRED");
 });
 

@@ -24,7 +24,10 @@ Deno.test("assertShape() rejects JSON whose parsing would block the node", () =>
     [long('{"a":'), /1000 levels of nesting/],
     [`{${long('"a":1,')}`, /100 members/],
     [`[${long("[],", 4_000_000)}`, /2000000 values/],
-    [`[${Array.from({ length: LENGTH }, (_, at) => `{"${at}" : 1}`)}]`, /1000 names/],
+    [
+      `[${Array.from({ length: LENGTH }, (_, at) => `{"${at}" : 1}`)}]`,
+      /1000 distinct member names/,
+    ],
     [`{"${long("a")}":1}`, /100 characters in a name/],
     // A quote after two backslashes ends a string.
     [`["\\\\",${long("[")}`, /levels of nesting/],

@@ -19,7 +19,7 @@ export interface Caller {
   begin(id: number): void;
   /** @throws {OperatingError} `canceled` if the client has disconnected. */
   assertConnected(): void;
-  /** Reserves space in the response, which is built in memory. @throws {OperatingError} `too_large` */
+  /** Reserves space in the in-memory response. @throws {OperatingError} `too_large` */
   reserveSpace(characters: number, about: { readonly isWritten: boolean }): void;
 }
 

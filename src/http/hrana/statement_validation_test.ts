@@ -6,7 +6,10 @@ const named_args = [{ name: "a" }, { name: ":é$1" }];
 Deno.test("validateStatement() finds a parameter without a value, ignoring quoted text", () => {
   const missing = { ":b": "VALUES(:a, :b)", "@b": "SELECT '@a', @b", "$é": "SELECT x$y,$é" };
   for (const [parameter, sql] of Object.entries(missing)) {
-    match(validateStatement({ sql, named_args })?.error.message ?? "", new RegExp(`\\${parameter}$`));
+    match(
+      validateStatement({ sql, named_args })?.error.message ?? "",
+      new RegExp(`\\${parameter}$`),
+    );
   }
   const quoted = `SELECT ':b', "@b", [$b], \`:b\`, x'00' /* :b */, x$b, $a, @é$1, :a -- :b`;
   strictEqual(validateStatement({ sql: quoted, named_args }), undefined);

@@ -1,7 +1,12 @@
 /** Executes the requests of a Hrana stream. */
 import type { HranaTransaction } from "./transaction.ts";
-import { transactionControlOf, isReadOnly } from "./control.ts";
-import { findCompleteTransaction, evaluateCondition, type StepOutcome, type CompleteTransaction } from "./batch.ts";
+import { isReadOnly, transactionControlOf } from "./control.ts";
+import {
+  type CompleteTransaction,
+  evaluateCondition,
+  findCompleteTransaction,
+  type StepOutcome,
+} from "./batch.ts";
 import { NO_STATEMENT, NO_TRANSACTION } from "./errors.ts";
 import { validateStatement } from "./statement_validation.ts";
 import {
@@ -84,7 +89,10 @@ export class HranaStream {
       case "execute":
         return asResultMember(await this.#single(request.stmt, caller));
       case "batch":
-        return asResultMember({ kind: "ok", result: batchResult(await this.#batch(request.steps, caller)) });
+        return asResultMember({
+          kind: "ok",
+          result: batchResult(await this.#batch(request.steps, caller)),
+        });
       case "sequence": {
         // An empty script is valid, unlike an empty statement.
         if (request.sql === "") return undefined;

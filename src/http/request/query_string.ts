@@ -78,7 +78,7 @@ export class QueryStrings {
   }
 }
 
-/** Parses and validates a query string. @throws {OperatingError} `bad_request`, in rqlite's words. */
+/** Parses a query string. @throws {OperatingError} `bad_request`, with rqlite's error text. */
 export function parseQueryString(query: string): RequestOptions {
   const values = decodePairs(query);
   if (values.has("freshness_strict") && !values.has("freshness")) {

@@ -13,10 +13,10 @@ import type { DelayedCalls } from "../server/delayed_calls.ts";
 import type { ClientRequest } from "../exchange.ts";
 import {
   BODIES_IN_FLIGHT_BYTES_MAX,
-  SMALL_BODY_BYTES_MAX,
   BODY_BYTES_MAX,
   BODY_PACE_BYTES,
   LARGE_BODIES_IN_FLIGHT_BYTES_MAX,
+  SMALL_BODY_BYTES_MAX,
 } from "../limits.ts";
 
 const WITHOUT_LENGTH =
@@ -66,7 +66,7 @@ export class BodyReader {
    * Reads the whole body: as text if it is small, otherwise as bytes. If `onChunk` is given, it
    * sees each chunk as it arrives and may throw to reject the body, and the result is always bytes.
    * @throws {OperatingError} `too_large`; `overloaded` if the total of all bodies is too large or
-   *   the node is stopping; `canceled` if the client stalls; `bad_request` if the body is malformed.
+   *   the node is stopping; `canceled` if the client stalls; `bad_request` if it is malformed.
    */
   read(request: BodySource, onChunk?: (chunk: Uint8Array) => void): Promise<ReadBody> {
     const header = request.headers.get("content-length");
@@ -86,7 +86,7 @@ export class BodyReader {
 
   /**
    * Like `read`, but also detects truncation; for bodies that are not JSON. Works around a defect
-   * of Deno 2.9.6: over HTTP/2, a body that the client aborts looks complete. A truncated JSON array
+   * of Deno 2.9.6: over HTTP/2, a body that the client aborts looks complete. Truncated JSON
    * fails to parse anyway, but a truncated `DELETE FROM t WHERE id = 1` can delete every row.
    */
   async readComplete(
@@ -112,7 +112,7 @@ export class BodyReader {
     this.#heldBytes -= sizeBytes;
   }
 
-  /** Reserves bytes for a body of `bodyBytes` so far. Large bodies leave headroom for small ones. */
+  /** Reserves bytes for a body of `bodyBytes` so far. Large bodies leave space for small ones. */
   #hold(sizeBytes: number, options: { readonly bodyBytes: number }): void {
     const heldBytesMax = options.bodyBytes <= SMALL_BODY_BYTES_MAX
       ? BODIES_IN_FLIGHT_BYTES_MAX

@@ -4,11 +4,11 @@ import { DelayedCalls } from "../server/delayed_calls.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import {
   BODIES_IN_FLIGHT_BYTES_MAX,
-  SMALL_BODY_BYTES_MAX,
   BODY_BYTES_MAX,
   BODY_IDLE_MS_MAX,
   BODY_PACE_BYTES,
   LARGE_BODIES_IN_FLIGHT_BYTES_MAX,
+  SMALL_BODY_BYTES_MAX,
 } from "../limits.ts";
 import { BodyReader } from "./request_body.ts";
 

@@ -4,14 +4,18 @@ import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import type { Answer, ReadLevel, RequestBody } from "../../command/request.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
-import { resultStream, LongTexts } from "./result_stream.ts";
+import { LongTexts, resultStream } from "./result_stream.ts";
 import type { Counters } from "../counters.ts";
 import type { AdminPort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { ENVELOPE_HEAD, envelopeTail } from "./envelope.ts";
 import { dataErrorResponse } from "./error_response.ts";
 import type { Exchange } from "../exchange.ts";
-import { RESPONSE_STALL_MS_MAX, RESPONSE_TEXT_CHARACTERS_MAX, INDENTED_BYTES_MAX } from "../limits.ts";
+import {
+  INDENTED_BYTES_MAX,
+  RESPONSE_STALL_MS_MAX,
+  RESPONSE_TEXT_CHARACTERS_MAX,
+} from "../limits.ts";
 import { prettyJson } from "./pretty_json.ts";
 import type { Responses } from "./responses.ts";
 

@@ -60,7 +60,7 @@ export class PrettyPrinter {
     return closes === this.#opened ? "" : this.#lineBreak();
   }
 
-  /** Updates the state for a character outside strings, and returns the whitespace to add after it. */
+  /** Updates the state for a character outside strings, and returns the whitespace after it. */
   #stepOutside(code: number): string {
     this.#opened = code === OPEN_BRACKET || code === OPEN_BRACE;
     if (this.#opened) this.#depth++;

@@ -11,9 +11,9 @@ import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { DelayedCalls } from "../server/delayed_calls.ts";
 import {
-  RESPONSE_CHUNK_CHARACTERS,
   INDENTED_BYTES_MAX,
   LONG_TEXTS_CHARACTERS_MAX,
+  RESPONSE_CHUNK_CHARACTERS,
 } from "../limits.ts";
 import { PrettyPrinter } from "./pretty_json.ts";
 

@@ -1,8 +1,8 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { resultStream, LongTexts } from "./result_stream.ts";
+import { LongTexts, resultStream } from "./result_stream.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import { RESPONSE_STALL_MS_MAX, LONG_TEXTS_CHARACTERS_MAX } from "../limits.ts";
+import { LONG_TEXTS_CHARACTERS_MAX, RESPONSE_STALL_MS_MAX } from "../limits.ts";
 import { prettyJson } from "./pretty_json.ts";
 
 interface Source {
