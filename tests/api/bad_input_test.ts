@@ -1,7 +1,7 @@
 /**
- * Input that cannot be meant: bodies, parameters, flags, data directories. Each gets one clear sentence
- * with the status of its kind (4xx, or a non-zero exit), and nothing on disk is changed by it, which
- * is judged by the bytes of all files before and after.
+ * Invalid input: request bodies, parameters, flags and data directories. Each must produce a
+ * one-sentence error with the appropriate status (4xx, or a non-zero exit) and leave the disk
+ * unchanged, which is checked by comparing the bytes of all files before and after.
  */
 import { deepStrictEqual, match, notStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -9,10 +9,10 @@ import { execute, post } from "../limits/client.ts";
 import { waitUntil } from "../limits/process_figures.ts";
 import { startNode, type TestNode } from "../support/process.ts";
 
-/** A segment that is being prepared, empty: made anew at each start. */
+/** The empty, preallocated log segment, which is recreated at every start. */
 const PREPARED_NAME = "prepared.tmp";
 
-/** Every file below a folder: its path and a hash of its bytes. */
+/** Maps the path of every file under `folder` to a hash of its bytes. */
 function contents(folder: string): ReadonlyMap<string, string> {
   const found = new Map<string, string>();
   const look = (path: string): void => {
@@ -75,7 +75,7 @@ const QUERY_STRINGS: readonly (readonly [query: string, answer: RegExp])[] = [
   ["a;b", /^invalid semicolon separator in query\n$/],
 ];
 
-Deno.test("bad bodies and parameters are refused with 400 and one sentence, and change nothing", async () => {
+Deno.test("invalid bodies and parameters get 400 with a one-sentence error and change nothing", async () => {
   await using node = await startNode();
   await execute(node.url, ["CREATE TABLE t(x)"]);
   const before = await settledContents(node);
@@ -104,7 +104,7 @@ interface Refusal {
   readonly stderr: string;
 }
 
-/** Starts a node that is to refuse. One that starts after all is killed, and fails the test. */
+/** Starts a node that is expected to refuse. If it starts anyway, kills it and fails the test. */
 async function refuse(...args: readonly string[]): Promise<Refusal> {
   const child = new Deno.Command(Deno.execPath(), {
     args: ["run", "-A", "--no-prompt", "--quiet", "main.ts", "serve", ...args],
@@ -120,7 +120,7 @@ async function refuse(...args: readonly string[]): Promise<Refusal> {
   return { code, stderr: new TextDecoder().decode(stderr) };
 }
 
-/** Flags of a node that could start here. */
+/** Address flags that are valid on this machine. */
 function addresses(): readonly string[] {
   using http = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   using raft = Deno.listen({ hostname: "127.0.0.1", port: 0 });
@@ -128,7 +128,7 @@ function addresses(): readonly string[] {
   return ["-http-addr", address(http), "-raft-addr", address(raft)];
 }
 
-/** One line of prose, then at most the pointer to --help: no stack, no cause dumped as JSON. */
+/** Expects one line, optionally followed by the --help hint: no stack trace, no JSON dump. */
 function assertSentence({ code, stderr }: Refusal, wanted: RegExp): void {
   notStrictEqual(code, 0, stderr);
   match(stderr, wanted);
@@ -150,7 +150,7 @@ const FLAGS: readonly (readonly [args: readonly string[], wanted: RegExp])[] = [
   [["-on-disk", "true"], /./],
 ];
 
-Deno.test("bad flags are refused with one sentence, before a directory is made", async () => {
+Deno.test("invalid flags get a one-sentence error before any directory is created", async () => {
   const parent = await Deno.makeTempDir({ prefix: "dust-test-" });
   try {
     for (let at = 0; at < FLAGS.length; at += 2) {
@@ -166,7 +166,7 @@ Deno.test("bad flags are refused with one sentence, before a directory is made",
   }
 });
 
-/** Runs `test` with a data directory that a node has used, and stopped. */
+/** Runs `test` with the data directory of a node that has run and been stopped. */
 async function withUsedDirectory(
   test: (directory: string) => Promise<void>,
   options: { readonly flags?: readonly string[] } = {},
@@ -178,7 +178,7 @@ async function withUsedDirectory(
   await test(node.dataDirectory);
 }
 
-/** The data directory is refused, and is as it was. */
+/** Asserts that a node refuses the data directory and leaves it unchanged. */
 async function assertRefused(
   directory: string,
   wanted: RegExp,
@@ -201,7 +201,7 @@ function patch(path: string, offset: number, change: (byte: number) => number): 
   Deno.writeFileSync(path, bytes);
 }
 
-Deno.test("a directory of another program, or that is no directory, is refused and left alone", async () => {
+Deno.test("another program's directory, or a path that is not a directory, is refused and left unchanged", async () => {
   const parent = await Deno.makeTempDir({ prefix: "dust-test-" });
   try {
     for (const name of ["raft.db", "db.sqlite", "member"]) {
@@ -209,7 +209,7 @@ Deno.test("a directory of another program, or that is no directory, is refused a
       await Deno.writeTextFile(`${parent}/${name}-data/${name}`, "not ours");
       await assertRefused(`${parent}/${name}-data`, new RegExp(`it holds ${name} of another`));
     }
-    // Behind a name that is ours as well.
+    // Foreign files inside a subdirectory whose name Dust also uses.
     await Deno.mkdir(`${parent}/app/log`, { recursive: true });
     await Deno.writeTextFile(`${parent}/app/log/upload.tmp`, "not ours");
     await assertRefused(`${parent}/app`, /it holds log\/upload\.tmp of another/);
@@ -222,7 +222,7 @@ Deno.test("a directory of another program, or that is no directory, is refused a
   }
 });
 
-Deno.test("a directory in use is refused by its lock, and its owner goes on", async () => {
+Deno.test("a directory in use is protected by its lock, and the running node is unaffected", async () => {
   await using node = await startNode();
   await execute(node.url, ["CREATE TABLE t(x)"]);
   await settledContents(node);
@@ -230,14 +230,14 @@ Deno.test("a directory in use is refused by its lock, and its owner goes on", as
   await execute(node.url, ["INSERT INTO t VALUES(1)"]);
 });
 
-Deno.test("a damaged log is refused with file and offset, and not repaired", async () => {
+Deno.test("a corrupt log is refused with file and offset, and is not repaired", async () => {
   await withUsedDirectory(async (directory) => {
     patch(firstSegment(directory), 200, (byte) => byte ^ 0x10);
     await assertRefused(directory, /\.log.*\d/s);
   });
 });
 
-Deno.test("a log of a newer format is refused by that name", async () => {
+Deno.test("a log in a newer format is refused with an error that says so", async () => {
   await withUsedDirectory(async (directory) => {
     // The fourth byte of a frame's magic is its version.
     patch(firstSegment(directory), 3, (byte) => byte + 1);
@@ -245,7 +245,7 @@ Deno.test("a log of a newer format is refused by that name", async () => {
   });
 });
 
-Deno.test("a directory whose log is gone is refused, and its state is not begun anew", async () => {
+Deno.test("a directory whose log is missing is refused, and its database is not reinitialized", async () => {
   for (const flags of [[], ["--on-disk"]]) {
     await withUsedDirectory(async (directory) => {
       await Deno.remove(`${directory}/log`, { recursive: true });
@@ -255,7 +255,7 @@ Deno.test("a directory whose log is gone is refused, and its state is not begun 
   }
 });
 
-Deno.test("a damaged or missing state file is refused on disk, where nothing else has its content", async () => {
+Deno.test("a corrupt or missing database file is refused in disk mode, where it is the only copy", async () => {
   const disk = ["--on-disk"];
   await withUsedDirectory(async (directory) => {
     const path = `${directory}/state/1/db.sqlite`;
@@ -275,12 +275,12 @@ Deno.test("a damaged or missing state file is refused on disk, where nothing els
   }, { flags: disk });
 });
 
-Deno.test("a read-only file system is refused with one sentence", async () => {
+Deno.test("a read-only file system is refused with a one-sentence error", async () => {
   const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
   const mount = (...args: readonly string[]): boolean =>
     new Deno.Command(args[0] ?? "", { args: args.slice(1), stderr: "null" }).outputSync().success;
   try {
-    // Permissions do not hold root back; a read-only mount does, where one may be made.
+    // Permissions do not restrict root. A read-only mount does, if mounting is allowed here.
     if (!mount("mount", "-t", "tmpfs", "-o", "ro", "tmpfs", folder)) {
       await Deno.chmod(folder, 0o500);
       if (Deno.uid() === 0) return;

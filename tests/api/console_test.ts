@@ -1,13 +1,13 @@
 /**
- * The web console in a real browser: its scripts run under its own policy, and show what is in the database. Left out
- * where there is no Chromium.
+ * The web console in a real browser: its scripts must run under its content security policy and
+ * display the database's contents. Skipped if Chromium is not installed.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
 import { startNode } from "../support/process.ts";
 
 const BROWSERS = ["chromium", "google-chrome"];
 
-/** Without them it looks for hosts outside of this machine. */
+/** Flags that stop Chromium from contacting hosts outside this machine. */
 const QUIET = [
   "--headless",
   "--disable-gpu",
@@ -18,13 +18,13 @@ const QUIET = [
   "--disable-sync",
 ];
 
-/** Time on the page's clock, which runs ahead while nothing is loading. Milliseconds. */
+/** Virtual time budget of the page, in ms. Its clock fast-forwards while nothing is loading. */
 const PAGE_MS = 20_000;
 
 const browser = await findBrowser();
 
 Deno.test({
-  name: "the console shows tables, whatever their names, and who leads",
+  name: "the console shows the leader and the tables, whatever their names",
   ignore: browser === undefined,
   fn: async () => {
     await using node = await startNode();
@@ -42,13 +42,13 @@ Deno.test({
   },
 });
 
-/** The page as it is once its scripts have run. */
+/** Returns the page's DOM after its scripts have run. */
 async function render(program: string, url: string): Promise<string> {
   const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
   try {
     const args = [
       ...QUIET,
-      // Root may not have Chromium's sandbox.
+      // Chromium's sandbox cannot be used by root.
       ...(Deno.uid() === 0 ? ["--no-sandbox"] : []),
       `--user-data-dir=${folder}`,
       `--virtual-time-budget=${PAGE_MS}`,

@@ -1,20 +1,20 @@
 /**
- * Golden answers, part four: what a cluster answers, by the part that the asked node has in it. What is the
- * same as on a node alone is in the other parts. Two tables: with a leader, and with none because a
- * majority is gone.
+ * Golden responses, part four: responses of a cluster, by the role of the node that receives the
+ * request. Behavior shared with a single node is covered by the other parts. There are two tables:
+ * one with a leader, and one without a leader after loss of quorum.
  */
 import { get, post, type Step, step } from "./golden_table.ts";
 
-/** The part of a node in the cluster. */
+/** A node's role in the cluster. */
 export type Part = "leader" | "follower" | "reader";
 
-/** A step, and who has to answer it so. */
+/** A step and the roles that must give its expected response. */
 export interface ClusterStep {
   readonly parts: readonly Part[];
   readonly step: Step;
 }
 
-/** What the tables say of nodes: the leader's addresses. */
+/** The leader's addresses, which appear in expected responses. */
 export interface Addresses {
   readonly leaderUrl: string;
   readonly leaderRaft: string;
@@ -33,7 +33,7 @@ const INSERT = ["INSERT INTO foo(name) VALUES('fiona')"];
 const DISALLOWED = '{"results":[],"error":"disallowed pragma"}';
 const SEQUENCE = /^{"results":\[\],"sequence_number":\d+}$/;
 const NOBODY = '{"id":"nobody"}';
-/** How a database file begins, and no more than that. */
+/** A database file that ends after its header. */
 const FILE_HEAD = `SQLite format 3\0${"\0".repeat(84)}`;
 
 const NO_TABLES = "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\nCOMMIT;\n";
@@ -110,7 +110,7 @@ const writes = (): readonly ClusterStep[] => [
 const reads = (): readonly ClusterStep[] => [
   ...["none", "weak", "WEAK", "linearizable", "strong", "auto", ""].flatMap((level) => [
     all(post(`query?level=${level}`, [ONE], ONE_RESULT)),
-    // What is linearizable has a second there, which a busy machine may need.
+    // A linearizable read times out after one second here, too little on a busy machine.
     ...(level === "linearizable" ? [] : [all(post(`request?level=${level}`, [ONE], ONE_RESULT))]),
   ]),
   all(get(COUNT, /"values":\[\[\d+\]\]/)),
@@ -179,7 +179,7 @@ const redirects = ({ leaderUrl }: Addresses): readonly ClusterStep[] => {
     all(sql("execute?redirect&queue", INSERT, SEQUENCE)),
     all(sql("execute?redirect", ["PRAGMA journal_mode=DELETE"], DISALLOWED)),
     all(text("POST /db/query?redirect", 400, "invalid JSON body", "junk")),
-    // Text that is no ASCII ended the process: no header can hold it.
+    // Non-ASCII text cannot be put into a header, and once crashed the process.
     others(
       step("GET /db/query?redirect&q=\u2192", "", {
         status: 301,
@@ -256,7 +256,7 @@ const ends = ({ leaderUrl, leaderRaft, leaderName }: Addresses): readonly Cluste
   ];
 };
 
-/** Only what is refused: nobody is to lose its office here. */
+/** Only step-down requests that are refused, because the leader must not change here. */
 function stepDowns(leaderName: string): readonly ClusterStep[] {
   return ["POST /leader", "POST /leader?wait"].flatMap((request) => [
     all(stepDown(request, NOBODY, 500, "stepdown: node not found in cluster\n")),
@@ -278,12 +278,18 @@ function stepDown(request: string, body: string, status: number, answer: string 
   return step(request, answer, { body, status, contentType: JSON_ONLY });
 }
 
-/** With a leader, block by block: all nodes have ended one before the next begins. `foo(id, name)` is there. */
+/**
+ * The table for a cluster with a leader. All nodes finish one block before the next begins.
+ * Requires the table `foo(id, name)`.
+ */
 export function withLeader(addresses: Addresses): readonly (readonly ClusterStep[])[] {
   return [writes(), reads(), redirects(addresses), ends(addresses)];
 }
 
-/** Two voters of three are gone: the old leader, and the node that only reads. In any order, also at once. */
+/**
+ * The table for the former leader and the read-only node, with two of three voters down. The steps
+ * can run in any order, or concurrently.
+ */
 export function withoutLeader(): readonly ClusterStep[] {
   const parts = ["leader", "reader"] as const;
   const both = (each: Step): ClusterStep => ({ parts, step: each });

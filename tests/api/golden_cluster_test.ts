@@ -1,6 +1,6 @@
 /**
- * Runs the cluster's golden tables: against each part of one cluster, then against what is left of it without
- * a majority. The nodes are asked at the same time, each one question after the other.
+ * Runs the cluster's golden tables against each role of one cluster, then against the surviving
+ * nodes after loss of quorum. Nodes are tested concurrently, each with one request at a time.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { eventually, execute, get, type Member, TestCluster } from "../support/cluster.ts";
@@ -9,10 +9,10 @@ import { checkStep } from "./golden_step.ts";
 
 type Nodes = { readonly [part in Part]: Member };
 
-/** A machine that is too busy may cost the leader its office in the middle of the table: once more, then. */
+/** Maximum attempts: on an overloaded machine the leader can change in the middle of the table. */
 const LEADERS_MAX = 5;
 
-/** @returns what went wrong. */
+/** @returns the failures. */
 async function run(nodes: Nodes, steps: readonly ClusterStep[]): Promise<readonly string[]> {
   const failures: string[] = [];
   await Promise.all((["leader", "follower", "reader"] as const).map(async (part) => {
@@ -45,7 +45,7 @@ async function runWithLeader(cluster: TestCluster): Promise<Nodes> {
   }
 }
 
-Deno.test("golden: what a leader, a follower and a read-only node answer, and with the majority gone", async () => {
+Deno.test("golden: responses of a leader, a follower and a read-only node, with and without a quorum", async () => {
   await using cluster = await TestCluster.start(1);
   const [first] = cluster.members;
   ok(first !== undefined);

@@ -1,5 +1,5 @@
 /**
- * Golden answers, part three: HTTP itself, and the endpoints around the database.
+ * Golden responses, part three: HTTP behavior and the auxiliary endpoints.
  */
 import { type Block, execute, prepare, query, type Step, step } from "./golden_table.ts";
 
@@ -153,7 +153,7 @@ const QUEUE: Block = {
 };
 
 const LARGE: Block = {
-  name: "5 large answers",
+  name: "5 large responses",
   steps: [
     prepare("CREATE TABLE t(x INTEGER, y TEXT)"),
     prepare(
@@ -169,7 +169,6 @@ const LARGE: Block = {
   ],
 };
 
-/** All blocks of this part. */
 export const HTTP_BLOCKS: readonly Block[] = [
   METHODS,
   QUERY_STRINGS,

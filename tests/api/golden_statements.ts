@@ -1,5 +1,5 @@
 /**
- * Golden answers, part one: how statements run.
+ * Golden responses, part one: statement execution.
  */
 import { type Block, execute, get, post, prepare, query, request, step } from "./golden_table.ts";
 
@@ -118,7 +118,7 @@ const PARAMETERS_NULL: Block = {
 };
 
 const INJECTION: Block = {
-  name: "19.3 parameters are no SQL",
+  name: "19.3 parameters are not parsed as SQL",
   steps: [
     execute([FOO], "{}"),
     query([["SELECT * FROM foo WHERE name=?", '"baz";DROP TABLE FOO']], NO_ROWS),
@@ -344,7 +344,7 @@ const READ_ONLY: Block = {
 };
 
 const ERROR_TEXTS: Block = {
-  name: "6.10 and 6.11 texts of errors",
+  name: "6.10 and 6.11 error messages",
   steps: [
     prepare(FOO, "CREATE TABLE parent(id INTEGER PRIMARY KEY)"),
     execute(
@@ -362,7 +362,7 @@ const ERROR_TEXTS: Block = {
   ],
 };
 
-/** A result of `errors=v2`. */
+/** An error result in the `errors=v2` format. */
 function coded(message: string, [code, extended]: readonly [number, number]): string {
   const codes = `{"code":${code},"extended_code":${extended}}`;
   return `{"error_v2":{"message":"${message}","sqlite":${codes}}}`;
@@ -417,7 +417,6 @@ const RAFT_INDEX: Block = {
   ],
 };
 
-/** All blocks of this part. */
 export const STATEMENT_BLOCKS: readonly Block[] = [
   basics("execute"),
   basics("request"),

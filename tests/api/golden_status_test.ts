@@ -1,11 +1,11 @@
 /**
- * What the e2e scripts of rqlite read from JSON answers, by key, and the order in which they ask: /status
- * first, as soon as the port is open.
+ * Checks the JSON keys that rqlite's end-to-end scripts read, in the order in which the scripts
+ * request them: /status first, as soon as the port is open.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { startNode } from "../support/process.ts";
 
-/** A JSON document whose members are looked at one by one. */
+/** A JSON document with accessors for individual members. */
 class Document {
   readonly #value: unknown;
 
@@ -13,7 +13,7 @@ class Document {
     this.#value = value;
   }
 
-  /** The value at a path of keys separated by dots; undefined when there is none. */
+  /** Returns the value at a dot-separated path of keys, or undefined if there is none. */
   at(path: string): unknown {
     let value: unknown = this.#value;
     for (const key of path.split(".")) {
@@ -36,7 +36,7 @@ async function getJson(url: string): Promise<Document> {
   return new Document(await response.json());
 }
 
-/** Waits, within bounds, until a counter of /debug/vars has reached `count`. */
+/** Waits, with a timeout, until a counter in /debug/vars has reached `count`. */
 async function untilCounted(
   url: string,
   expected: { readonly counter: string; readonly count: number },
@@ -99,7 +99,7 @@ Deno.test("golden: 13.1 and 15.4 /status as the e2e scripts read it", async () =
   }
 });
 
-Deno.test("golden: 13.1 indexes move with writes, and /nodes agrees", async () => {
+Deno.test("golden: 13.1 indexes advance with writes, and /nodes agrees", async () => {
   await using node = await startNode();
   const before = await getJson(`${node.url}/status`);
   const response = await fetch(`${node.url}/db/execute?raft_index`, {
@@ -118,7 +118,7 @@ Deno.test("golden: 13.1 indexes move with writes, and /nodes agrees", async () =
   strictEqual(nodes.at(`${node.nodeId}.error`), undefined);
 });
 
-Deno.test("golden: a node that is killed comes back with what it acknowledged", async () => {
+Deno.test("golden: a killed node restarts with all acknowledged writes", async () => {
   await using first = await startNode();
   const write = async (url: string, sql: string): Promise<unknown> => {
     const response = await fetch(`${url}/db/execute`, {
@@ -137,7 +137,7 @@ Deno.test("golden: a node that is killed comes back with what it acknowledged", 
   strictEqual((await second.stop("SIGTERM")).code, 0);
 });
 
-Deno.test("golden: queries of clients that went away do not hold up the others", async () => {
+Deno.test("golden: queries of disconnected clients do not block other queries", async () => {
   await using node = await startNode();
   const endless = encodeURIComponent(
     "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c) SELECT max(x) FROM c",

@@ -1,13 +1,14 @@
 /**
- * One step of a golden table, sent to a node and compared with what the contract says. The requests are
- * sent as they stand, over a socket, because `fetch` would add a content type and tidy the path.
+ * Sends one step of a golden table to a node and compares the response with the wire contract.
+ * Requests go verbatim over a socket, because `fetch` would add a content type and normalize the
+ * path.
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import type { Step } from "./golden_table.ts";
 import type { TestNode } from "../support/process.ts";
 import { type RawAnswer, sendRaw } from "../support/raw_http.ts";
 
-/** Sends a step to a node. @throws {AssertionError} when another answer comes than the table has. */
+/** Sends a step to a node. @throws {AssertionError} if the response differs from the table. */
 export async function checkStep(node: TestNode, step: Step): Promise<void> {
   compare(await send(node, step), step);
 }

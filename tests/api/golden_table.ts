@@ -1,26 +1,27 @@
 /**
- * The form of the golden tables: blocks of requests to one fresh node, each with the answer that the
- * wire contract gives, byte for byte. State carries over within a block. The tables themselves are
- * golden_statements.ts, golden_values.ts and golden_http.ts; golden_test.ts runs them.
+ * Types and builders for the golden tables. A block is a sequence of requests to one fresh node,
+ * each with the response that the wire contract specifies, byte for byte. State carries over within
+ * a block. The tables are in golden_statements.ts, golden_values.ts and golden_http.ts;
+ * golden_test.ts runs them.
  */
 
-/** One request and what must come back. */
+/** One request and its expected response. */
 export interface Step {
   readonly method: string;
   /** Path and query string, as sent. */
   readonly path: string;
-  /** Sent as it is; undefined for no body. */
+  /** Sent verbatim; undefined for no body. */
   readonly body: string | undefined;
-  /** Undefined for no header at all, as the e2e scripts have it. */
+  /** Undefined omits the header, as rqlite's end-to-end scripts do. */
   readonly contentType: string | undefined;
   readonly status: number;
   /** The whole body, or a pattern for it. */
   readonly answer: string | RegExp;
-  /** Headers that must be there, by lower-case name. */
+  /** Required response headers, by lower-case name. */
   readonly headers: { readonly [name: string]: string | RegExp };
 }
 
-/** Steps that begin on an empty node. `name` says which part of the contract they come from. */
+/** Steps that start on an empty node. `name` identifies the section of the contract they cover. */
 export interface Block {
   readonly name: string;
   readonly steps: readonly Step[];
@@ -29,7 +30,7 @@ export interface Block {
 /** A statement: SQL, or SQL and parameters. */
 export type GoldenStatement = string | readonly unknown[];
 
-/** Any step; what is not given is a GET without body, answered with 200. */
+/** Builds a step. The defaults are GET, no body and status 200. */
 export function step(
   request: string,
   answer: string | RegExp,
@@ -45,7 +46,7 @@ export function step(
   return { method, path, body, contentType, status, answer, headers };
 }
 
-/** POSTs statements to a path below /db/; `results` is what stands between the brackets. */
+/** POSTs statements to a path under /db/. `results` is the content of the results array. */
 export function post(
   path: string,
   statements: readonly GoldenStatement[],
@@ -70,12 +71,12 @@ export function request(statements: readonly GoldenStatement[], results: string 
   return post("request", statements, results);
 }
 
-/** Statements of the block's preparation: any answer without an error. */
+/** Setup statements for a block. Any response without an error is accepted. */
 export function prepare(...statements: readonly GoldenStatement[]): Step {
   return execute(statements, /^(?!.*"error")/);
 }
 
-/** GET /db/query with SQL in the query string; `options` are parameters before it, `level=none&`. */
+/** GET /db/query with SQL in the query string, preceded by `options` such as `level=none&`. */
 export function get(sql: string, results: string | RegExp, options = ""): Step {
   const answer = typeof results === "string" ? `{"results":[${results}]}` : results;
   return step(`GET /db/query?${options}q=${encodeURIComponent(sql)}`, answer);

@@ -1,5 +1,5 @@
 /**
- * Runs the golden tables against whole nodes, one fresh node for each block.
+ * Runs the golden tables against node processes, using a fresh node for each block.
  */
 import { HTTP_BLOCKS } from "./golden_http.ts";
 import { STATEMENT_BLOCKS } from "./golden_statements.ts";

@@ -1,11 +1,11 @@
 /**
- * Golden answers, part two: values, types and forms of results.
+ * Golden responses, part two: values, types and result formats.
  */
 import { type Block, execute, get, post, prepare, query, step } from "./golden_table.ts";
 
 const FOO = "CREATE TABLE foo (id integer not null primary key, name text)";
 
-/** A value as JSON in a body, bound to `SELECT ?`, and the type and JSON that come back. */
+/** A step that binds a JSON value to `SELECT ?` and expects the given type and JSON value. */
 function bound(json: string, type: string, value: string): ReturnType<typeof step> {
   return step(
     "POST /db/query",
@@ -246,7 +246,7 @@ const COLUMN_VALUES: Block = {
 };
 
 const FORMS: Block = {
-  name: "5.2 to 5.4, 5.8, 5.9 forms of results",
+  name: "5.2 to 5.4, 5.8, 5.9 result formats",
   steps: [
     execute([FOO], "{}"),
     post(
@@ -319,7 +319,6 @@ const FORMS: Block = {
   ],
 };
 
-/** All blocks of this part. */
 export const VALUE_BLOCKS: readonly Block[] = [
   BLOBS,
   BLOBS_STRICT,

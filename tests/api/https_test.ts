@@ -1,6 +1,6 @@
 /**
- * HTTPS for clients (`--http-cert`, `--http-key`) of whole processes, and the change of a certificate while a request is
- * under way, on a server in this process.
+ * HTTPS for clients (`--http-cert`, `--http-key`), tested on node processes. Certificate rotation
+ * with a request in flight is tested on an in-process server.
  */
 import { match, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import type { Answer } from "../../src/command/request.ts";
@@ -21,7 +21,7 @@ interface Signed {
   readonly own: TestCertificate;
 }
 
-/** A certificate for this machine, and who vouches for it. */
+/** Creates a certificate for 127.0.0.1 and the CA that signs it. */
 function makeSigned(days = 1): Signed {
   const authority = makeTestCertificate({ commonName: "authority", isAuthority: true });
   const addresses = ["127.0.0.1"];
@@ -29,7 +29,7 @@ function makeSigned(days = 1): Signed {
   return { authority, own };
 }
 
-/** A folder with `cert.pem`, `key.pem` and `ca.pem`, as long as it is held. */
+/** A temporary directory with `cert.pem`, `key.pem` and `ca.pem`, removed on disposal. */
 class CertificateFolder implements AsyncDisposable {
   readonly path = Deno.makeTempDirSync({ prefix: "dust-https-" });
   readonly flags = ["-http-cert", `${this.path}/cert.pem`, "-http-key", `${this.path}/key.pem`];
@@ -49,13 +49,13 @@ class CertificateFolder implements AsyncDisposable {
   }
 }
 
-/** Somebody with a certificate that the authority vouches for. */
+/** Creates a client certificate and key signed by `authority`. */
 function makeClient(authority: TestCertificate, commonName: string): Deno.TlsCertifiedKeyPem {
   const { certificate: cert, key } = makeTestCertificate({ commonName, authority });
   return { cert, key };
 }
 
-/** A client that trusts one authority. */
+/** Creates an HTTP client that trusts one CA. */
 function trusting(
   { authority }: Signed,
   options: Partial<Deno.TlsCertifiedKeyPem> & { readonly http1?: false } = {},
@@ -71,7 +71,7 @@ async function statusOf(url: string, client: Deno.HttpClient): Promise<number> {
 
 const SILENCE_MS_MAX = 10_000;
 
-Deno.test("a node serves HTTPS, tells others so, and takes up a changed certificate", async () => {
+Deno.test("a node serves HTTPS, advertises it, and reloads a changed certificate", async () => {
   const first = makeSigned();
   await using folder = new CertificateFolder(first);
   await using node = await startNode({ flags: folder.flags, isNotAwaited: true });
@@ -111,7 +111,7 @@ Deno.test("a node serves HTTPS, tells others so, and takes up a changed certific
 });
 
 for (const more of [[], ["-http-take-upgrades"]]) {
-  Deno.test(`a node with HTTPS ${more} that runs out of files lets its connections go, and serves again (P11)`, async () => {
+  Deno.test(`a node with HTTPS ${more} that runs out of file descriptors drops its connections and serves again (P11)`, async () => {
     const signed = makeSigned();
     await using folder = new CertificateFolder(signed);
     const flags = [...folder.flags, ...more];
@@ -124,14 +124,14 @@ for (const more of [[], ["-http-take-upgrades"]]) {
       try {
         connections.push(await Deno.connect({ hostname, port: Number(port) }));
       } catch (error) {
-        // For a moment nobody listens, and who waits to be accepted is let go with the rest.
+        // The listener is briefly closed, and connections waiting to be accepted are dropped too.
         const isLetGo = error instanceof Deno.errors.ConnectionRefused ||
           error instanceof Deno.errors.ConnectionReset || error instanceof Deno.errors.NotConnected;
         if (!isLetGo) throw error;
       }
     }
-    // Not only once a thread of the node's happens to start, for which it keeps some files. The last ones may have reached
-    // the next server.
+    // The drop must not depend on the node starting a thread, for which it reserves some file
+    // descriptors. Check the first connection: the last ones may have reached the new server.
     ok(connections[0] !== undefined);
     strictEqual(await endOf(connections[0]), "ended");
     await eventually(() => isTrusted(url, signed), "a node that serves again");
@@ -141,7 +141,7 @@ for (const more of [[], ["-http-take-upgrades"]]) {
   });
 }
 
-Deno.test("a node that wants certificates of its clients serves those with the right name alone", async () => {
+Deno.test("a node that requires client certificates serves only clients with the right name", async () => {
   const signed = makeSigned();
   const authority = makeTestCertificate({ commonName: "clients", isAuthority: true });
   await using folder = new CertificateFolder(signed);
@@ -165,7 +165,7 @@ Deno.test("a node that wants certificates of its clients serves those with the r
   await eventually(async () => await statusOf(url, second) === 200, "the new certificate");
   using without = trusting(renewed);
   await rejects(statusOf(url, without), TypeError);
-  // The client remembers a session, in which it need not show its certificate again.
+  // The client has cached a TLS session, which it can resume without presenting its certificate.
   const next = makeTestCertificate({ commonName: "clients", isAuthority: true });
   Deno.writeTextFileSync(authorityFile, next.certificate);
   using third = trusting(renewed, makeClient(next, "app"));
@@ -174,7 +174,7 @@ Deno.test("a node that wants certificates of its clients serves those with the r
   strictEqual((await node.stop("SIGTERM")).code, 0);
 });
 
-Deno.test("a certificate that cannot be used ends the start in one sentence", async () => {
+Deno.test("an unusable certificate fails startup with a one-sentence error", async () => {
   await using folder = new CertificateFolder(makeSigned());
   const start = async (): Promise<string> => {
     const { code, stdout, stderr } = await dust("serve", ...folder.flags, `${folder.path}/data`);
@@ -192,7 +192,7 @@ Deno.test("a certificate that cannot be used ends the start in one sentence", as
   match(await start(), /^fatal: Cannot use \/cert.pem: it has run out on .* GMT\n$/);
 });
 
-Deno.test("HttpServer.renew() lets requests end that are under way, and stays with what it has for what is none", async () => {
+Deno.test("HttpServer.renew() lets in-flight requests finish, and keeps its certificate if the new one is invalid", async () => {
   const database = new FakeDatabase();
   const crash = (error: unknown): void => {
     throw error;
@@ -225,7 +225,7 @@ Deno.test("HttpServer.renew() lets requests end that are under way, and stays wi
   await eventually(() => Promise.resolve(database.calls.length === 1), "the request");
   server.renew(second.own);
   database.answer = { results: "[]", raftIndex: 0 };
-  // Who connects at that very moment may have to do so again.
+  // A client that connects during the switch may have to retry.
   await eventually(() => isTrusted(url, second), "the new one");
   ok(!(await isTrusted(url, first)));
   answer.resolve(database.answer);
@@ -235,7 +235,7 @@ Deno.test("HttpServer.renew() lets requests end that are under way, and stays wi
   await server.shutdown();
 });
 
-/** What comes of a connection on which nobody says anything. */
+/** Reports what happens to a connection on which the client sends nothing. */
 async function endOf(connection: Deno.Conn): Promise<string> {
   const timer = setTimeout(() => connection.close(), SILENCE_MS_MAX);
   try {
@@ -247,7 +247,7 @@ async function endOf(connection: Deno.Conn): Promise<string> {
   }
 }
 
-/** Whether somebody who connects anew finds what that authority vouches for. */
+/** Whether a new connection is offered a certificate signed by the given CA. */
 async function isTrusted(url: string, signed: Signed): Promise<boolean> {
   using client = trusting(signed);
   try {

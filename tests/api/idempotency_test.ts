@@ -1,7 +1,7 @@
 /**
- * Writes that are sent again, to whole nodes in both modes (rule X2): the first answer,
- * byte for byte, after retries, clean restarts and `kill -9`, also for those whose answer nobody got.
- * And reads that wait for an index (`min_index`).
+ * Idempotency keys (X2) on node processes in both storage modes. A retried write must return the
+ * original response byte for byte, including after clean restarts and `kill -9`, and when the
+ * original response was never received. Also covers reads that wait for an index (`min_index`).
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { waitUntil } from "../limits/process_figures.ts";
@@ -10,10 +10,10 @@ import { startNode, type TestNode } from "../support/process.ts";
 const MODES = ["ram", "disk"] as const;
 const KILLS = 4;
 const WRITERS = 6;
-/** So many are answered before each kill. */
+/** Number of writes acknowledged before each kill. */
 const ROUND_WRITES = 40;
 
-/** An answer with what a client could compare. */
+/** The parts of a response that a client could compare. */
 interface Answered {
   readonly status: number;
   readonly text: string;
@@ -38,12 +38,12 @@ async function post(
 }
 
 function flagsOf(mode: (typeof MODES)[number], ramDirectory: string): readonly string[] {
-  // Snapshots come often, so that keys go through them too.
+  // Snapshot often, so that keys are also restored from snapshots.
   const flags = ["--ram-dir", ramDirectory, "--raft-snap", "40", "--raft-snap-int", "200ms"];
   return mode === "disk" ? ["--on-disk", ...flags] : flags;
 }
 
-/** Two folders that are gone afterwards. */
+/** Provides two temporary directories and removes them afterward. */
 async function withFolders(
   work: (folders: { readonly data: string; readonly ram: string }) => Promise<void>,
 ): Promise<void> {
@@ -58,7 +58,7 @@ async function withFolders(
 }
 
 for (const mode of MODES) {
-  Deno.test(`The first answer comes again, after restarts and kill -9, ${mode} mode`, async () => {
+  Deno.test(`A retry returns the original response after restarts and kill -9, ${mode} mode`, async () => {
     await withFolders(async ({ data, ram }) => {
       const flags = flagsOf(mode, ram);
       const start = (): Promise<TestNode> => startNode({ flags, dataDirectory: data });
@@ -101,7 +101,7 @@ for (const mode of MODES) {
     });
   });
 
-  Deno.test(`Writes that are sent until they are answered happen once, killed time after time, ${mode} mode`, async () => {
+  Deno.test(`Writes retried until acknowledged are applied once despite repeated kills, ${mode} mode`, async () => {
     await withFolders(async ({ data, ram }) => {
       const flags = flagsOf(mode, ram);
       const answers = new Map<string, Answered>();
@@ -151,7 +151,7 @@ for (const mode of MODES) {
   });
 }
 
-/** One attempt; undefined when the node went away. */
+/** Makes one attempt. Returns undefined if the node is down. */
 async function tryPost(url: string, key: string): Promise<Answered | undefined> {
   try {
     return await post(`${url}/db/execute`, [["INSERT INTO t(k) VALUES(?)", key]], key);
@@ -161,7 +161,7 @@ async function tryPost(url: string, key: string): Promise<Answered | undefined> 
   }
 }
 
-Deno.test("Keys that cannot be are refused, and one on a query means nothing", async () => {
+Deno.test("Invalid keys are refused, and a key on a query is ignored", async () => {
   await using node = await startNode();
   const execute = `${node.url}/db/execute`;
   const sql = ["CREATE TABLE IF NOT EXISTS t(x)"];
@@ -182,7 +182,7 @@ Deno.test("Keys that cannot be are refused, and one on a query means nothing", a
   for (const { text } of timed) match(text, /^\{"results":\[\{\}\],"time":[\d.e-]+\}$/);
 });
 
-Deno.test("Every answer has its index; min_index waits for one, and says so when it does not come", async () => {
+Deno.test("Every response has an index; min_index waits for an index and reports a timeout", async () => {
   await using node = await startNode();
   const execute = `${node.url}/db/execute`;
   const query = `${node.url}/db/query`;

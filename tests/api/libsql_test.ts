@@ -1,6 +1,6 @@
 /**
- * What libSQL's clients speak by, unmodified: statements, batches and interactive transactions, through any node, and
- * with another leader than at their beginning.
+ * Unmodified libSQL clients against Dust: statements, batches and interactive transactions, through
+ * any node and across a leader change.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { BatchCond, type HttpStream, openHttp } from "@libsql/hrana-client";
@@ -14,7 +14,7 @@ function open(url: string): HttpStream {
   return openHttp(url).openStream();
 }
 
-/** All or nothing, in the form in which clients write it. */
+/** Runs the statements atomically, as the conditional batch that libSQL clients send. */
 function transact(url: string, ...statements: readonly string[]): Promise<void> {
   return transactAs("BEGIN IMMEDIATE", url, statements);
 }
@@ -42,7 +42,7 @@ async function transactAs(
   }
 }
 
-/** Reads a number and writes the next one, as programs do. */
+/** Increments a counter by read-modify-write, as an application would. */
 async function increment(url: string): Promise<void> {
   const stream = open(url);
   try {
@@ -62,7 +62,7 @@ async function count(url: string): Promise<number> {
   return Number(value);
 }
 
-Deno.test("libSQL's clients write, read, and see types and errors", async () => {
+Deno.test("libSQL clients can write and read, and receive types and errors", async () => {
   await using node = await startNode();
   const client = openHttp(node.url);
   client.intMode = "bigint";
@@ -82,7 +82,7 @@ Deno.test("libSQL's clients write, read, and see types and errors", async () => 
   });
   await rejects(stream.run("SELEC"), { code: "SQL_INPUT_ERROR", message: /syntax error/ });
   await rejects(stream.run("SELECT 1; DROP TABLE t"), { code: "SQL_MANY_STATEMENTS" });
-  // It was NULL.
+  // Regression: the parameter was bound as NULL.
   await rejects(stream.run(["INSERT INTO t(a, r) VALUES(:a, :r)", { a: 3, R: 1 }]), {
     code: "ARGS_INVALID",
     message: /:r/,
@@ -101,7 +101,7 @@ Deno.test("libSQL's clients write, read, and see types and errors", async () => 
   stream.close();
 });
 
-Deno.test("interactive transactions: nobody else sees them, and of two that collide one is told", async () => {
+Deno.test("interactive transactions are isolated, and one of two conflicting transactions fails", async () => {
   await using node = await startNode();
   const { url } = node;
   await transact(url, COUNTER, "INSERT INTO counter(id, n) VALUES(1, 0)");
@@ -132,7 +132,7 @@ Deno.test("interactive transactions: nobody else sees them, and of two that coll
   strictEqual(await count(url), 1 + together);
 });
 
-Deno.test("scripts may begin and end transactions, and so may savepoints: nothing that was answered is lost", async () => {
+Deno.test("scripts and savepoints can begin and end transactions without losing acknowledged writes", async () => {
   await using node = await startNode();
   const { url } = node;
   const stream = open(url);
@@ -169,7 +169,7 @@ Deno.test("scripts may begin and end transactions, and so may savepoints: nothin
   stream.close();
 });
 
-Deno.test("a transaction that begins READONLY writes nothing, in one request or in many", async () => {
+Deno.test("a READONLY transaction cannot write, whether it spans one request or several", async () => {
   await using node = await startNode();
   const stream = open(node.url);
   await stream.run("CREATE TABLE t(a)");
@@ -187,7 +187,7 @@ Deno.test("a transaction that begins READONLY writes nothing, in one request or 
   stream.close();
 });
 
-Deno.test("transactions through all nodes of a cluster lose no update, also when the leader dies", async () => {
+Deno.test("transactions through all nodes of a cluster lose no update, even when the leader dies", async () => {
   await using cluster = await TestCluster.start(3);
   const urls = cluster.members.map(({ node }) => node.url);
   const [, second, third] = urls;
@@ -201,7 +201,7 @@ Deno.test("transactions through all nodes of a cluster lose no update, also when
         time++;
         done++;
       } catch (error) {
-        // Somebody at another node was faster.
+        // A transaction on another node committed first.
         if (!(error instanceof Error && "code" in error && error.code === "SQLITE_BUSY")) {
           throw error;
         }

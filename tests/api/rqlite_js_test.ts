@@ -1,12 +1,12 @@
 /**
- * The published JavaScript client of rqlite, unmodified, against a running node: what it writes it
- * reads back, and errors arrive where it looks for them.
+ * rqlite's published JavaScript client, unmodified, against a running node: it must read back what
+ * it writes and find errors where it expects them.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { DataApiClient, StatusApiClient } from "rqlite-js";
 import { startNode } from "../support/process.ts";
 
-/** What is used of the package, which comes without types. */
+/** Types for the parts of the package that are used here. The package ships without types. */
 interface Results {
   hasError(): boolean;
   getFirstError(): Error;
@@ -23,7 +23,7 @@ interface Status {
   status(): Promise<{ readonly body: { readonly store: { readonly raft: { state: string } } } }>;
 }
 
-Deno.test("rqlite-js writes, reads, and sees errors and status", async () => {
+Deno.test("rqlite-js can write and read, and receives errors and status", async () => {
   await using node = await startNode();
   const data: Data = new DataApiClient(node.url);
   const created = await data.execute(

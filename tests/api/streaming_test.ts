@@ -1,7 +1,7 @@
 /**
- * Large results leave as a stream: memory stays flat, also when the client takes nothing more, and
- * then neither the answer nor what it pins stays for long. Small sizes; the full ones
- * are `deno run -A tests/limits/main.ts`.
+ * Large results are streamed. Memory use stays flat even if the client stops reading, in which case
+ * the response and the resources it pins are soon released. These tests use small sizes; for the
+ * full sizes, run `deno run -A tests/limits/main.ts`.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { SHORT_READ_CHARACTERS_MAX } from "../../src/state_machine/limits.ts";
@@ -11,10 +11,13 @@ import { isEstablished, MIB, waitUntil } from "../limits/process_figures.ts";
 import { RawClient } from "../limits/raw_client.ts";
 import { startNode } from "../support/process.ts";
 
-/** Of the live file's `-wal` with a reader in the way: the gate closes at 64 MiB, and waits a while. */
+/**
+ * Bound on the live database's `-wal` while a reader blocks checkpoints. The read gate closes at 64
+ * MiB and then waits for a while.
+ */
 const WAL_BYTES_MAX = 256 * MIB;
 
-Deno.test("a result of a million rows streams in less than 64 MiB of further memory", async () => {
+Deno.test("a result of a million rows streams with less than 64 MiB of additional memory", async () => {
   await using node = await startNode();
   await streamRows(node, 1000);
   const { sizeBytes, grownBytes } = await streamRows(node, 1_000_000);
@@ -24,7 +27,7 @@ Deno.test("a result of a million rows streams in less than 64 MiB of further mem
 
 for (const flags of [[], ["--on-disk"]]) {
   const mode = flags.length === 0 ? "in memory" : "on disk";
-  Deno.test(`a client that stops reading is cut off before the WAL grows far, ${mode}`, async () => {
+  Deno.test(`a client that stops reading is disconnected before the WAL grows large, ${mode}`, async () => {
     await using node = await startNode({ flags });
     const figures = await stopReading(node, { writeBytes: 200 * MIB, stallMs: 0 });
     ok(figures.walBytesMax < WAL_BYTES_MAX, `the WAL grew to ${figures.walBytesMax} bytes`);
@@ -37,9 +40,10 @@ for (const flags of [[], ["--on-disk"]]) {
   });
 }
 
-Deno.test("a query that is cut by its time limit in mid-stream says so where its rows end", async () => {
+Deno.test("a query that times out in mid-stream reports the error after its last row", async () => {
   await using node = await startNode();
-  // A thread that has yet to start would use up the time before the first row. Short reads start none.
+  // Start a reader thread now, or its startup would use up the timeout before the first row. Short
+  // reads do not start one.
   await query(node.url, ["SELECT 1".padEnd(SHORT_READ_CHARACTERS_MAX + 1)]);
   const sql = encodeURIComponent(rowsSql(1e12));
   const response = await fetch(`${node.url}/db/query?db_timeout=1s&q=${sql}`);
@@ -47,7 +51,7 @@ Deno.test("a query that is cut by its time limit in mid-stream says so where its
   strictEqual(text.slice(-64).replace(/^.*?\]\]/, "]]"), ']],"error":"query timeout"}]}');
 });
 
-Deno.test("a client that leaves in mid-stream frees its reader", async () => {
+Deno.test("a client that disconnects in mid-stream frees its reader", async () => {
   await using node = await startNode({ flags: ["--readers", "1"] });
   await execute(node.url, ["CREATE TABLE t(x)"]);
   for (let count = 0; count < 10; count++) {

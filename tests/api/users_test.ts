@@ -1,6 +1,7 @@
 /**
- * Users and permissions (`--auth`) of whole processes: at the start, at each node of a cluster, and between nodes.
- * What each endpoint needs is tested beside the HTTP API, the file beside its parser.
+ * Users and permissions (`--auth`) on node processes: at startup, on each node of a cluster, and
+ * between nodes. Per-endpoint permissions and the file format have unit tests next to the HTTP API
+ * and the parser.
  */
 import { match, ok, rejects, strictEqual } from "node:assert/strict";
 import { hashSync } from "bcryptjs";
@@ -14,11 +15,11 @@ const WRITER = { username: "writer", password: "secret-writer", perms: ["execute
 const LOADER = { username: "loader", password: "secret-loader", perms: ["load"] };
 const NODE = { username: "node", password: "secret-node", perms: ["join"] };
 const REPLICA = { username: "replica", password: "secret-replica", perms: ["join-read-only"] };
-/** So that the tests see who is ready. */
+/** Lets the tests check readiness without credentials. */
 const EVERYBODY = { username: "*", perms: ["ready"] };
 const ALL = [ADMIN, READER, WRITER, LOADER, NODE, REPLICA, EVERYBODY];
 
-/** A file of users, as long as it is held. */
+/** A temporary users file, removed on disposal. */
 class UserFile implements Disposable {
   readonly path = Deno.makeTempFileSync({ prefix: "dust-users-" });
 
@@ -80,7 +81,7 @@ async function leaderOf(members: readonly Member[]): Promise<Member> {
   return leader;
 }
 
-Deno.test("a node with users lets in who may, and says no password anywhere (X5)", async () => {
+Deno.test("a node with users admits authorized requests and never reveals a password (X5)", async () => {
   const hashed = { ...READER, password: hashSync(READER.password, 10) };
   using file = new UserFile([ADMIN, hashed, WRITER, EVERYBODY]);
   await using node = await startNode({ flags: ["-auth", file.path] });
@@ -101,7 +102,7 @@ Deno.test("a node with users lets in who may, and says no password anywhere (X5)
   ok(!/secret|\$2b\$/.test(said));
 });
 
-Deno.test("a file of users that cannot be used ends the start in one sentence (X4)", async () => {
+Deno.test("an unusable users file fails startup with a one-sentence error (X4)", async () => {
   using file = new UserFile([ADMIN, { username: "eve", password: "secret" }]);
   const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
   const start = async (...flags: readonly string[]): Promise<string> => {
@@ -126,7 +127,7 @@ Deno.test("a file of users that cannot be used ends the start in one sentence (X
   await Deno.remove(folder, { recursive: true });
 });
 
-Deno.test("any node takes a user's requests, and the one that answers judges them by its own file (X2)", async () => {
+Deno.test("any node accepts a user's requests, and the node that executes them authorizes them by its own file (X2)", async () => {
   using file = new UserFile(ALL);
   using lax = new UserFile([...ALL.slice(0, -1), { username: "*", perms: ["all"] }]);
   const flags = [...STEADY_LEADER, "-join-as", "node", "-auth"];
@@ -135,7 +136,7 @@ Deno.test("any node takes a user's requests, and the one that answers judges the
   });
   const [strict, open] = cluster.members;
   ok(strict !== undefined && open !== undefined);
-  // The one whose file lets everybody in follows the one whose file does not.
+  // Make the node with the strict file the leader, and the permissive node its follower.
   if (await leaderOf(cluster.members) !== strict) {
     match(await ask(open.node, ADMIN, { path: "/leader?wait" }), /^200/);
   }
@@ -167,7 +168,7 @@ Deno.test("any node takes a user's requests, and the one that answers judges the
   match(await ask(open.node, LOADER, load), /^200 \{"results":\[\{/);
   strictEqual(await ask(open.node, READER, load), "401 remote Execute not authorized");
   match(await ask(open.node, READER, count), /^200 .*\[\[2\]\]/);
-  // Sent again to another node it is the same user's, and happens once.
+  // A retry through another node belongs to the same user and is applied once.
   const keyed = { ...insert, headers: { "idempotency-key": "k1" } };
   const first = await ask(open.node, WRITER, keyed);
   strictEqual(await ask(strict.node, WRITER, keyed), first);
@@ -175,7 +176,7 @@ Deno.test("any node takes a user's requests, and the one that answers judges the
   match(await ask(strict.node, READER, count), /^200 .*\[\[4\]\]/);
 });
 
-Deno.test("a node joins by the permission of its user, and a read replica gets no vote by it", async () => {
+Deno.test("joining requires the user's permission, and the read replica permission does not grant a vote", async () => {
   using file = new UserFile(ALL);
   const auth = ["-auth", file.path];
   await using cluster = await TestCluster.start(1, { flags: auth });
@@ -198,7 +199,7 @@ Deno.test("a node joins by the permission of its user, and a read replica gets n
   match(await ask(first.node, ADMIN, nodes), /"id":"n5"[^}]*"voter":false/);
 });
 
-Deno.test("nodes with users form a cluster by the permission to join, and leave it without one", async () => {
+Deno.test("nodes with users need the join permission to bootstrap a cluster, and no permission to leave it", async () => {
   using file = new UserFile(ALL);
   const places = ["a", "b"].map((nodeId) => {
     const [http, raft] = [freePort(), freePort()];
@@ -219,7 +220,7 @@ Deno.test("nodes with users form a cluster by the permission to join, and leave 
   ok(!(await ask(first, ADMIN, nodes)).includes('"b"'));
 });
 
-Deno.test("the shell and the load generator say who they are", async () => {
+Deno.test("the shell and the load generator authenticate", async () => {
   using file = new UserFile([ADMIN, READER, EVERYBODY]);
   await using node = await startNode({ flags: ["-auth", file.path] });
   const [, port = ""] = node.httpAddress.split(":");

@@ -1,19 +1,19 @@
 /**
- * Values at the edges of what SQLite and JSON can hold go in by every way and come back the same: on
- * execute, query and request, as literals and as parameters, in memory and on disk, before and after a
- * restart. Answers are compared as text, since a parsed number would have lost what is looked for.
- * And two things that are right only together: a new column is there for all readers at once.
+ * Values at the limits of SQLite and JSON must round-trip unchanged: through execute, query and
+ * request, as literals and as parameters, in memory and on disk, before and after a restart.
+ * Responses are compared as text, because parsing a number would lose the precision under test.
+ * Also checks that all readers see a new column immediately.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { execute, post, query } from "../limits/client.ts";
 import { startNode } from "../support/process.ts";
 
 interface ValueCase {
-  /** In SQL. */
+  /** The value as an SQL literal. */
   readonly literal: string;
-  /** As a parameter in JSON; undefined where JSON has no such value. */
+  /** The value as a JSON parameter; undefined if JSON cannot represent it. */
   readonly parameter: string | undefined;
-  /** What typeof(), hex() and the value itself answer, as text on the wire. */
+  /** Expected results of typeof(), hex() and the value itself, as text on the wire. */
   readonly kind: "integer" | "real" | "text" | "blob" | "null";
   readonly hex?: string;
   readonly wire: string;
@@ -67,7 +67,7 @@ const CASES: readonly ValueCase[] = [
   },
 ];
 
-/** Ways in; each answers with an error when the value does not arrive. */
+/** The ways to write a value. Each returns an error if the value is not stored. */
 const WAYS: readonly {
   readonly path: string;
   readonly body: (each: ValueCase, id: number) => string | undefined;
@@ -88,9 +88,9 @@ const WAYS: readonly {
   },
 ]);
 
-/** Writes all cases by all ways. @returns which case each id is. */
+/** Writes every case in every way. @returns the case for each row id. */
 async function writeAll(url: string): Promise<ReadonlyMap<number, ValueCase>> {
-  // The declared type decides how a blob comes back, and none of these changes a value.
+  // The declared type determines how a blob is returned. BLOB affinity converts no value.
   await execute(url, ["CREATE TABLE v(id INTEGER PRIMARY KEY, x BLOB)"]);
   const written = new Map<number, ValueCase>();
   for (const way of WAYS) {
@@ -125,7 +125,7 @@ async function readAll(url: string, written: ReadonlyMap<number, ValueCase>): Pr
 
 for (const flags of [[], ["--on-disk"]]) {
   const mode = flags.length === 0 ? "in memory" : "on disk";
-  Deno.test(`values at the edges survive a round trip and a restart, ${mode}`, async () => {
+  Deno.test(`boundary values survive a round trip and a restart, ${mode}`, async () => {
     await using node = await startNode({ flags });
     const written = await writeAll(node.url);
     await readAll(node.url, written);
@@ -135,11 +135,11 @@ for (const flags of [[], ["--on-disk"]]) {
   });
 }
 
-Deno.test("a literal means the same to a query without a table", async () => {
+Deno.test("a literal has the same value in a query without a table", async () => {
   await using node = await startNode();
   for (const path of ["/db/query", "/db/request"]) {
     for (const { literal, parameter, kind, wire } of CASES) {
-      // Without a declared type a blob is answered as text.
+      // Without a declared type, a blob is returned as text.
       if (kind === "blob") continue;
       const statements = [JSON.stringify(`SELECT typeof(${literal}), ${literal}`)];
       if (parameter !== undefined) {
@@ -153,7 +153,7 @@ Deno.test("a literal means the same to a query without a table", async () => {
   }
 });
 
-Deno.test("infinity is no number in JSON: as a parameter it is refused, in arithmetic it is a value", async () => {
+Deno.test("infinity, which JSON lacks, is refused as a parameter but is a valid result of arithmetic", async () => {
   await using node = await startNode();
   for (const number of ["1e999", "-1e999", "9.0e+999"]) {
     const { status, text } = await post(node.url, "/db/query", `[["SELECT ?", ${number}]]`);
@@ -169,10 +169,10 @@ Deno.test("infinity is no number in JSON: as a parameter it is refused, in arith
   }
 });
 
-Deno.test("32,000 parameters reach their places, named ones too; one past SQLite's limit does not", async () => {
+Deno.test("32,000 parameters and named parameters are bound correctly; one more than SQLite's limit fails", async () => {
   await using node = await startNode();
   const values = Array.from({ length: 32_000 }, (_, at) => at + 1);
-  // Names are looked up one by one in a list, by SQLite's parser too: they cost their square.
+  // Names are found by linear search, also in SQLite's parser, so their cost is quadratic.
   const few = values.slice(0, 2000);
   await execute(node.url, ["CREATE TABLE p(x)"]);
   await execute(node.url, [
@@ -195,7 +195,7 @@ Deno.test("32,000 parameters reach their places, named ones too; one past SQLite
   }
 });
 
-Deno.test("positional values go to the parameters that no name fills: those behind a name were NULL", async () => {
+Deno.test("positional values fill the parameters that no name fills, including those after a named one", async () => {
   await using node = await startNode();
   const rows = [
     ["INSERT INTO p VALUES(?, :a, ?)", 1, { a: 2 }, 3],
@@ -208,7 +208,7 @@ Deno.test("positional values go to the parameters that no name fills: those behi
   ok(text.includes('"values":[[1,2,3]]'), text);
 });
 
-Deno.test("after ALTER TABLE every reader shows the new column at once", async () => {
+Deno.test("after ALTER TABLE every reader sees the new column immediately", async () => {
   await using node = await startNode({ flags: ["--readers", "4"] });
   const { url } = node;
   await execute(url, ["CREATE TABLE a(c0)", "INSERT INTO a VALUES(0)"]);
@@ -232,7 +232,7 @@ Deno.test("after ALTER TABLE every reader shows the new column at once", async (
   ok(reads > 300, `only ${reads} reads`);
 });
 
-Deno.test("an unknown level is refused with the list of those there are", async () => {
+Deno.test("an unknown consistency level is refused with the list of valid levels", async () => {
   await using node = await startNode();
   for (const path of ["/db/query", "/db/request"]) {
     const { status, text } = await post(node.url, `${path}?level=strnog`, '["SELECT 1"]');

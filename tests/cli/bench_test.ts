@@ -1,6 +1,6 @@
 /**
- * `dust bench`: its connection against a server that answers in awkward pieces, its loop against one
- * that fails, and the whole command as a process.
+ * `dust bench`: its connection against a server that fragments responses, its load loop against a
+ * failing server, and the whole command as a process.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { BenchConnection } from "../../src/cli/bench/bench_connection.ts";
@@ -8,7 +8,7 @@ import { runLoad } from "../../src/cli/bench/bench_load.ts";
 
 const REQUEST = new TextEncoder().encode("POST / HTTP/1.1\r\n\r\n");
 
-/** A server that sends `pieces` one by one for the first request, then closes. */
+/** A server that responds to the first request with `parts`, one at a time, then closes. */
 function pieces(parts: readonly string[]): { address: string; done: Promise<void> } {
   const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const serve = async (): Promise<void> => {
@@ -34,12 +34,12 @@ async function exchange(parts: readonly string[]): Promise<unknown> {
   }
 }
 
-Deno.test("BenchConnection reads an answer that comes byte by byte", async () => {
+Deno.test("BenchConnection reads a response that arrives byte by byte", async () => {
   const text = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nX: y\r\n\r\nhello";
   deepStrictEqual(await exchange([...text]), { status: 200, body: "hello" });
 });
 
-Deno.test("BenchConnection reads chunks, cut anywhere", async () => {
+Deno.test("BenchConnection reads a chunked response split at any position", async () => {
   const text =
     "HTTP/1.1 503 No\r\ntransfer-encoding: chunked\r\n\r\n5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n";
   deepStrictEqual(await exchange([text]), { status: 503, body: "hello world" });
@@ -60,7 +60,7 @@ Deno.test("BenchConnection fails when the server closes, or never ends its heade
   await rejects(exchange([`HTTP/1.1 200 OK\r\nX: ${"y".repeat(40_000)}`]), /too long/);
 });
 
-Deno.test("runLoad() counts good answers, bad answers and broken connections apart", async () => {
+Deno.test("runLoad() counts successes, error responses and broken connections separately", async () => {
   let count = 0;
   await using server = Deno.serve(
     { hostname: "127.0.0.1", port: 0, onListen: () => {} },
@@ -83,7 +83,7 @@ Deno.test("runLoad() counts good answers, bad answers and broken connections apa
     requests: () => ({ next: () => body }),
   };
   let result = await runLoad({ ...load, addresses: [address] });
-  // A busy machine may stand still for all that time.
+  // A busy machine may stall for the whole run, so retry with a longer one.
   for (let seconds = 1; result.latencies.count <= 20 && seconds < 30; seconds *= 2) {
     count = 0;
     result = await runLoad({ ...load, seconds, addresses: [address] });
@@ -135,7 +135,7 @@ Deno.test("dust bench prints one line of JSON, and its limits", async () => {
   ok(figures.diskSyncsPerSecond > 0 && figures.bareServerPerSecond > 0);
 });
 
-Deno.test("dust bench says in one sentence why it cannot measure", async () => {
+Deno.test("dust bench explains in one sentence why it cannot measure", async () => {
   const refused = await runBench(["--addr", "127.0.0.1:1"]);
   strictEqual(refused.code, 1);
   ok(/^fatal: .*refused/.test(refused.stderr), refused.stderr);

@@ -1,6 +1,7 @@
 /**
- * `dust check` and `dust recover` as processes, on directories that real nodes have left: what is whole is called so,
- * a byte that changed is found with its file, and a check changes nothing, judged by the bytes of all files.
+ * `dust check` and `dust recover` as processes, on data directories left by real nodes. Intact data
+ * is reported as intact, a changed byte is reported with its file, and a check modifies nothing,
+ * which is verified by comparing the bytes of all files.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { look } from "../../src/cli/check.ts";
@@ -10,7 +11,7 @@ import { dust, startNode, type TestNode } from "../support/process.ts";
 
 const FLAGS = { "ram-dir": "/dev/shm", "sqlite-lib": "" };
 
-/** Every file below a folder with its bytes' hash, and every folder. */
+/** Lists every directory under `folder`, and every file with a hash of its bytes. */
 async function contents(folder: string): Promise<ReadonlyMap<string, string>> {
   const found = new Map<string, string>();
   for await (const { name, isDirectory } of Deno.readDir(folder)) {
@@ -54,7 +55,7 @@ async function fill(node: TestNode): Promise<void> {
   }
 }
 
-/** What a check finds in this process; nothing may have changed behind it. */
+/** Runs a check in this process and asserts that it modified nothing. */
 async function check(directory: string): Promise<NodeReport> {
   const before = await contents(directory);
   const report = await look(directory, FLAGS);
@@ -67,7 +68,7 @@ function firstSegment(directory: string): string {
   return `${directory}/log/${names.find((name) => name.endsWith(".log"))}`;
 }
 
-/** A change in a copy of a directory, and what the check says of it. */
+/** Modifies a copy of a data directory and checks the copy. */
 async function checkChanged(
   directory: string,
   change: (copy: string) => Promise<void>,
@@ -85,7 +86,7 @@ async function checkChanged(
   }
 }
 
-Deno.test("dust check finds a node on disk whole, and each byte that changed in its log, file and -wal", async () => {
+Deno.test("dust check accepts an intact node in disk mode, and detects a changed byte in its log, database and -wal", async () => {
   await using node = await startNode({ flags: ["-on-disk"] });
   const { dataDirectory } = node;
   const early = await Deno.readFile(firstSegment(dataDirectory));
@@ -102,7 +103,7 @@ Deno.test("dust check finds a node on disk whole, and each byte that changed in 
     [(copy) => flip(firstSegment(copy), 4000), /^damaged\ndamaged +log +\S+\.log at offset \d+: /],
     [
       (copy) => flip(`${copy}/state/1/db.sqlite-wal`, 32 + 4120 + 500),
-      // The log has what was there.
+      // The log still has the affected entries.
       /^whole\n[^]*^note +state +\S+\/db\.sqlite-wal is not whole behind offset 4152, /m,
     ],
     [
@@ -110,7 +111,7 @@ Deno.test("dust check finds a node on disk whole, and each byte that changed in 
       /^damaged\n[^]*^damaged +state +\S+\/db\.sqlite: the file is missing/m,
     ],
     [
-      // The log has it all: a file without its -wal is only behind.
+      // The log has every entry, so a database without its -wal is merely behind.
       async (copy) => {
         for (const end of ["wal", "shm"]) await Deno.remove(`${copy}/state/1/db.sqlite-${end}`);
       },
@@ -134,7 +135,7 @@ Deno.test("dust check finds a node on disk whole, and each byte that changed in 
   }
 });
 
-Deno.test("dust check finds a node in memory whole, a changed page of its snapshot, and names what lies about", async () => {
+Deno.test("dust check accepts an intact node in RAM mode, detects a changed snapshot page, and lists stray files", async () => {
   await using node = await startNode();
   const { dataDirectory } = node;
   await fill(node);
@@ -149,7 +150,7 @@ Deno.test("dust check finds a node in memory whole, a changed page of its snapsh
   ok(report.log.lastIndex >= report.state.appliedIndex && report.state.appliedIndex > 40);
   const path = `state/${report.log.generation}/db.sqlite`;
   const damaged = /^damaged\n[^]*^damaged +state +\S+\/db\.sqlite: /m;
-  // What kind of page it is, and what kind of file.
+  // Corrupt a page's type byte, then the file's magic string.
   for (const offset of [4096 * 4, 3]) {
     match(await checkChanged(dataDirectory, (copy) => flip(`${copy}/${path}`, offset)), damaged);
   }
@@ -164,7 +165,7 @@ Deno.test("dust check finds a node in memory whole, a changed page of its snapsh
   );
 });
 
-/** Root could write into the directory of a node that has another user, which then could not read it. */
+/** Root must be refused: it could create files that the node's own user could not read. */
 async function assertRefusedToRoot(
   dataDirectory: string,
   write: readonly string[],
@@ -179,7 +180,7 @@ async function assertRefusedToRoot(
   await Deno.chown(log, 0, null);
 }
 
-Deno.test("dust recover tells who is newest, and writes peers.json only after the words that accept the loss", async () => {
+Deno.test("dust recover identifies the most up-to-date node, and writes peers.json only after the data loss is confirmed", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const [left, lost] = cluster.others(leader);
@@ -200,7 +201,7 @@ Deno.test("dust recover tells who is newest, and writes peers.json only after th
   const [, words] = /--accept-data-loss="(lose what only .* had)"\n$/.exec(refused.stderr) ?? [];
   ok(words !== undefined, refused.stderr);
   deepStrictEqual(await contents(dataDirectory), before);
-  // As an operator may have written it by hand: what is to go is this file, not the node's data.
+  // A malformed, hand-written file. The advice must be to remove this file, not the node's data.
   Deno.writeTextFileSync(`${dataDirectory}/raft/peers.json`, `[{id: ${name}}]`);
   const slip = await dust("check", dataDirectory);
   match(slip.stdout, /^damaged +recovery .*: mend or remove it\n$/m);
@@ -213,7 +214,7 @@ Deno.test("dust recover tells who is newest, and writes peers.json only after th
   match(reportText(await check(dataDirectory)), /^note +recovery +raft\/peers\.json waits/m);
 });
 
-Deno.test("dust check and dust recover refuse what is no data, and what they cannot read, in a sentence", async () => {
+Deno.test("dust check and dust recover refuse a path without data, and unreadable input, in one sentence", async () => {
   const empty = await Deno.makeTempDir({ prefix: "dust-test-" });
   try {
     const cases: readonly (readonly [readonly string[], number, RegExp])[] = [

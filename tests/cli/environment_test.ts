@@ -1,6 +1,6 @@
 /**
- * Where a node has to run that nobody has prepared for it: data behind a symbolic link, a user without an
- * account, as containers have them, and standard streams that take nothing.
+ * A node in unprepared environments: a data directory behind a symbolic link, a user without an
+ * account (common in containers), and standard streams that cannot be written.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { execute, post } from "../limits/client.ts";
@@ -9,7 +9,7 @@ import { freePort, mainPath, startNode } from "../support/process.ts";
 
 const NODE = ["run", "-A", "--no-prompt", "--quiet", mainPath(), "serve"] as const;
 
-Deno.test("a data directory behind a symbolic link is as good as any, in memory and on disk", async () => {
+Deno.test("a data directory behind a symbolic link works in RAM mode and in disk mode", async () => {
   const parent = await Deno.makeTempDir({ prefix: "dust-test-" });
   try {
     await Deno.mkdir(`${parent}/real`);
@@ -31,7 +31,7 @@ Deno.test("a data directory behind a symbolic link is as good as any, in memory 
   }
 });
 
-/** Runs a node by a shell command, in which `"$@"` is the node, until `/readyz` answers. */
+/** Runs a node through a shell command, in which `"$@"` is the node, until `/readyz` responds. */
 async function runsBy(command: string): Promise<boolean> {
   const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
   const address = `127.0.0.1:${freePort()}`;
@@ -75,10 +75,10 @@ Deno.test("a node runs as a user that has no account", async () => {
     args: ["-c", `${asNobody} true`],
     stderr: "null",
   }).output();
-  // Not every machine lets a process be somebody else.
+  // Not every machine allows user namespaces.
   if (success) ok(await runsBy(`exec ${asNobody} "$@" > /dev/null 2> /dev/null`));
 });
 
-Deno.test("a node runs although nothing takes what it says", async () => {
+Deno.test("a node runs even if stdout and stderr cannot be written", async () => {
   ok(await runsBy('exec "$@" > /dev/full 2> /dev/full'));
 });

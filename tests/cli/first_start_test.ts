@@ -1,7 +1,8 @@
 /**
- * The first start of a source tree, which compiles SQLite: nobody can connect before that is done,
- * progress is on standard error, and a stop meanwhile ends the compiler too. A script stands in for
- * the compiler: it takes its time and gives the library that this tree has built already.
+ * The first start of a source tree, which compiles SQLite. No client can connect until the build is
+ * done, progress goes to standard error, and stopping the node also stops the compiler. The
+ * compiler is replaced by a script that waits and then delivers the library already built in this
+ * tree.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
 import { join } from "node:path";
@@ -11,12 +12,12 @@ import { freePort } from "../support/process.ts";
 const PROJECT = fileURLToPath(new URL("../..", import.meta.url));
 const TREE = ["src", "scripts", "main.ts", "deno.json", "deno.lock"];
 
-/** A copy of the program without lib/, and a compiler for it. */
+/** A copy of the source tree without lib/, and a fake compiler for it. */
 class FreshTree implements AsyncDisposable {
   readonly folder: string;
   /** Exists while the compiler runs; holds its process id. */
   readonly compiling: string;
-  /** The compiler goes on once this exists. */
+  /** The compiler continues once this file exists. */
   readonly proceed: string;
   readonly compiler: string;
 
@@ -55,14 +56,14 @@ function copy(from: string, to: string): void {
   for (const { name } of Deno.readDirSync(from)) copy(join(from, name), join(to, name));
 }
 
-/** A node of the fresh tree that has just been started. */
+/** A newly started node of the fresh tree. */
 class StartingNode implements AsyncDisposable {
   readonly port: number;
   readonly process: Deno.ChildProcess;
   readonly #reading: Promise<void>;
   log = "";
 
-  /** `programAt`: what is run, with its arguments, to serve at a port; `dust serve` otherwise. */
+  /** `programAt` gives the program and arguments that serve on a port. Default: `dust serve`. */
   constructor(tree: FreshTree, programAt?: (port: number) => readonly string[]) {
     this.port = freePort();
     const program = programAt?.(this.port) ?? [
@@ -80,7 +81,7 @@ class StartingNode implements AsyncDisposable {
     this.#reading = this.#read();
   }
 
-  /** The status of /readyz, 0 while nobody listens. */
+  /** Returns the status of /readyz, or 0 if the port is not open yet. */
   async readiness(): Promise<number> {
     try {
       const response = await fetch(`http://127.0.0.1:${this.port}/readyz`);
@@ -103,7 +104,7 @@ class StartingNode implements AsyncDisposable {
     try {
       this.process.kill("SIGKILL");
     } catch (error) {
-      // It has ended by itself.
+      // The process has already exited.
       if (!(error instanceof TypeError)) throw error;
     }
     await this.process.status;
@@ -139,7 +140,7 @@ function exists(path: string): boolean {
   }
 }
 
-Deno.test("the first start builds SQLite before anyone can connect, and says so", async () => {
+Deno.test("the first start builds SQLite before accepting connections, and reports its progress", async () => {
   await using tree = new FreshTree();
   await using node = new StartingNode(tree);
   await until(node, () => exists(tree.compiling));
@@ -151,7 +152,7 @@ Deno.test("the first start builds SQLite before anyone can connect, and says so"
   strictEqual((await node.stop()).code, 0, node.log);
 });
 
-Deno.test("SIGTERM during the first build ends the node and the compiler", async () => {
+Deno.test("SIGTERM during the first build stops the node and the compiler", async () => {
   await using tree = new FreshTree();
   await using node = new StartingNode(tree);
   await until(node, () => exists(tree.compiling));
@@ -161,7 +162,7 @@ Deno.test("SIGTERM during the first build ends the node and the compiler", async
   await until(node, () => !exists(`/proc/${compiler}`));
 });
 
-Deno.test("a first cluster starts its nodes behind the build, which takes longer than they may", async () => {
+Deno.test("a first cluster starts its nodes after the build, which outlasts their startup timeout", async () => {
   await using tree = new FreshTree();
   const data = join(tree.folder, "data");
   await using cluster = new StartingNode(tree, (port) => [

@@ -1,6 +1,7 @@
 /**
- * A node by itself whose log is damaged in the middle: it does not start, and says what can be done;
- * `dust recover --cut-log` keeps all that can be known, and nothing changes before the loss is accepted in words.
+ * A single node whose log is corrupt in the middle refuses to start and explains the options. `dust
+ * recover --cut-log` keeps all recoverable data, and changes nothing until the operator confirms
+ * the data loss.
  */
 import { deepStrictEqual, doesNotMatch, match, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
@@ -13,7 +14,7 @@ const ROWS = 50;
 const DAMAGED_ROW = 30;
 const COUNT = "SELECT count(*), max(id) FROM t";
 
-/** A node that has ended, and whose log is damaged at one of its rows. */
+/** Creates a stopped node whose log is corrupt at the entry for one of its rows. */
 async function damaged(
   flags: readonly string[] = [],
   { schema = [] }: { readonly schema?: readonly string[] } = {},
@@ -41,7 +42,7 @@ async function cutLog(node: Member, words = ""): Promise<Outcome> {
   return await dust("recover", "--cut-log", ...ram, ...accepted, node.dataDirectory);
 }
 
-/** Cuts the log with the words that the refusal names. @returns them. */
+/** Truncates the log using the confirmation phrase from the refusal. @returns the phrase. */
 async function cutAsTold(node: Member): Promise<string> {
   const shown = await dust("recover", node.dataDirectory);
   match(shown.stdout, /go on with what is before the damage.*: dust recover --cut-log /);
@@ -54,7 +55,7 @@ async function cutAsTold(node: Member): Promise<string> {
   return words;
 }
 
-/** It serves what it has, and takes more, which the next start finds. */
+/** Asserts that the node serves its data and accepts new writes that survive a restart. */
 async function assertGoesOn(cluster: TestCluster, content: string): Promise<void> {
   const node = only(cluster);
   await cluster.restart(node);
@@ -67,10 +68,10 @@ async function assertGoesOn(cluster: TestCluster, content: string): Promise<void
   strictEqual(await values(node, "SELECT v FROM t WHERE id = 1000"), '[["more"]]');
 }
 
-Deno.test("a log that is damaged in the middle is cut there, once the loss is accepted in words (D2)", async () => {
+Deno.test("a log that is corrupt in the middle is truncated there once the data loss is confirmed (D2)", async () => {
   await using cluster = await damaged();
   const node = only(cluster);
-  // As after a power cut: only the log has the rows.
+  // Simulate a power failure: only the log has the rows.
   const memory = ramDirectoryOf(node);
   for (const { name } of Deno.readDirSync(memory)) {
     await Deno.remove(`${memory}/${name}`, { recursive: true });
@@ -89,7 +90,7 @@ Deno.test("a log that is damaged in the middle is cut there, once the loss is ac
   await assertGoesOn(cluster, `[[${DAMAGED_ROW - 1},${DAMAGED_ROW - 1}]]`);
 });
 
-Deno.test("the log of a node that has others is not cut: they have everything (D2, D5)", async () => {
+Deno.test("the log of a node with peers is not truncated, because the peers have all the data (D2, D5)", async () => {
   await using cluster = await TestCluster.start(2);
   const [node, other] = cluster.members;
   if (node === undefined || other === undefined) throw new Error("no member");
@@ -98,26 +99,26 @@ Deno.test("the log of a node that has others is not cut: they have everything (D
   await damageLog(node, "some text");
   const { code, stderr } = await cutLog(node, "lose what was written behind entry 1");
   deepStrictEqual([code, /it is not alone in its cluster/.test(stderr)], [1, true], stderr);
-  // Its report goes to the other machine, where the whole data may have the same path.
+  // The report is taken to the other machine, whose intact data may have the same path.
   const report = `${node.dataDirectory}/report.json`;
   await Deno.writeTextFile(report, (await dust("check", "--json", node.dataDirectory)).stdout);
   const { stdout } = await dust("recover", other.dataDirectory, report);
   match(stdout, /^ {2}Move \S+ on the machine of \S+report\.json aside; once the others run/m);
 });
 
-Deno.test("a node by itself whose log somebody has removed goes on with what its state has (D2)", async () => {
+Deno.test("a single node whose log was deleted continues from its database (D2)", async () => {
   await using cluster = await damaged();
   await Deno.remove(`${only(cluster).dataDirectory}/log`, { recursive: true });
   await cutAsTold(only(cluster));
   await assertGoesOn(cluster, `[[${ROWS},${ROWS}]]`);
 });
 
-Deno.test("what a cut-off recovery has made is kept for the next start, which finishes it: nothing else may have it (D2)", async () => {
+Deno.test("the output of an interrupted recovery is kept as the only copy, and the next start finishes the recovery (D2)", async () => {
   await using cluster = await damaged();
   const node = only(cluster);
   const { dataDirectory } = node;
   await cutAsTold(node);
-  // As a power cut leaves it that comes before the last step: the state is from memory, which is gone.
+  // Simulate a power failure before the last step. The database came from memory, which is lost.
   const [archive = ""] = [...Deno.readDirSync(dataDirectory)].map(({ name }) => name)
     .filter((name) => name.startsWith("recovered-"));
   await Deno.mkdir(`${dataDirectory}/recovery`);
@@ -140,14 +141,14 @@ Deno.test("what a cut-off recovery has made is kept for the next start, which fi
 
 for (const flags of [[], ["--on-disk"]]) {
   const where = flags.length === 0 ? "in memory" : "on disk";
-  Deno.test(`a state ${where} that has more than the log before its damage is gone on with (D2)`, async () => {
+  Deno.test(`a database ${where} that is ahead of the log's intact prefix is kept (D2)`, async () => {
     await using cluster = await damaged(flags);
     await cutAsTold(only(cluster));
     await assertGoesOn(cluster, `[[${ROWS},${ROWS}]]`);
   });
 }
 
-Deno.test("a state in memory is gone on with whose indexes a SQLite extension has computed (D2)", async () => {
+Deno.test("a database in memory is kept if its indexes were computed by a SQLite extension (D2)", async () => {
   using folder = new TemporaryFolder();
   const flags = ["--extensions-path", compileExtension(folder.path, "!")];
   await using cluster = await damaged(flags, { schema: ["CREATE INDEX i ON t(lower(v))"] });

@@ -1,6 +1,7 @@
 /**
- * The command line as a process: which command a first word means, what is printed where, and the
- * exit status; TZ; and the shell against a real node as rqlite's end-to-end test drives it.
+ * The command line as a process: command selection, what goes to stdout and stderr, and exit
+ * statuses. Also covers TZ, and the shell against a real node as driven by rqlite's end-to-end
+ * test.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { startNode } from "../support/process.ts";
@@ -35,7 +36,7 @@ Deno.test("dust --help lists commands and flags on stdout, status 0", async () =
   }
 });
 
-Deno.test("dust --help ends without a stack trace when nobody reads it, as before head", async () => {
+Deno.test("dust --help exits without a stack trace when its pipe is closed, as by head", async () => {
   for (const args of [["--help"], ["check", "--help"], ["bench", "--help"]]) {
     const child = new Deno.Command(Deno.execPath(), {
       args: ["run", "-A", "--no-prompt", "--quiet", "main.ts", ...args],
@@ -48,7 +49,7 @@ Deno.test("dust --help ends without a stack trace when nobody reads it, as befor
   }
 });
 
-Deno.test("dust -version is one line on stderr, status 0, also among flags of a node", async () => {
+Deno.test("dust -version prints one line on stderr with status 0, even among node flags", async () => {
   const ways = [
     "-version",
     "--version",
@@ -67,7 +68,7 @@ Deno.test("dust -version is one line on stderr, status 0, also among flags of a 
   }
 });
 
-Deno.test("dust refuses: 2 for what it cannot read, 1 for what cannot be", async () => {
+Deno.test("dust exits with 2 for arguments it cannot parse and with 1 for an invalid configuration", async () => {
   const unknown = await dust(["-nope", "x"]);
   strictEqual(unknown.code, 2);
   ok(unknown.stderr.startsWith("Unknown flag: -nope\nUsage: "), unknown.stderr);
@@ -76,13 +77,13 @@ Deno.test("dust refuses: 2 for what it cannot read, 1 for what cannot be", async
   ok(missing.stderr.startsWith("fatal: No data directory given"), missing.stderr);
 });
 
-Deno.test("dust takes no command that it lacks for a data directory, and says what there is", async () => {
+Deno.test("dust does not mistake an unknown command for a data directory, and lists the commands", async () => {
   const { code, stderr } = await dust(["backup"]);
   strictEqual(code, 2);
   ok(stderr.startsWith("No such command: dust backup; type .backup FILE in dust shell"), stderr);
 });
 
-Deno.test("dust shell does against a node what rqlite's end-to-end test wants", async () => {
+Deno.test("dust shell behaves against a node as rqlite's end-to-end test expects", async () => {
   await using node = await startNode();
   const port = node.httpAddress.split(":")[1] ?? "";
   const lines = [
@@ -111,7 +112,7 @@ Deno.test("dust shell does against a node what rqlite's end-to-end test wants", 
   }
 });
 
-Deno.test("a node computes with UTC, whatever the machine's zone", async () => {
+Deno.test("a node uses UTC regardless of the machine's time zone", async () => {
   const before = Deno.env.get("TZ");
   Deno.env.set("TZ", "EST5");
   const starting = startNode();

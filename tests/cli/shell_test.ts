@@ -1,6 +1,7 @@
 /**
- * `dust shell` as a process, lines on standard input, against small HTTP servers of the test: what
- * scripts see. Against real nodes are tests/lint/readme_test.ts and rqlite's own, and here what takes a large file.
+ * `dust shell` as a process, as scripts use it: lines on standard input, against small mock HTTP
+ * servers. Only the test that needs a large file uses a real node here. Other tests against real
+ * nodes are tests/lint/readme_test.ts and rqlite's own.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Connection } from "../../src/sqlite/connection.ts";
@@ -59,7 +60,7 @@ interface TestServer extends AsyncDisposable {
   readonly requests: string[];
 }
 
-/** A node that answers with `respond`, /status apart. */
+/** Starts a mock node that handles every request except /status with `respond`. */
 function startServer(respond: (request: Request) => Response | Promise<Response>): TestServer {
   const requests: string[] = [];
   const server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen: () => {} }, (request) => {
@@ -74,7 +75,7 @@ function startServer(respond: (request: Request) => Response | Promise<Response>
   };
 }
 
-/** Answers everything with a table, and writes down what it was sent. */
+/** Starts a mock node that responds to everything with a table and records the request bodies. */
 function startListener(bodies: string[]): TestServer {
   return startServer(async (request) => {
     bodies.push(await request.text());
@@ -82,13 +83,13 @@ function startListener(bodies: string[]): TestServer {
   });
 }
 
-/** A port where nobody listens. */
+/** Returns a port with no listener. */
 function freePort(): string {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   return String(listener.addr.port);
 }
 
-Deno.test("dust shell ends without a word when nobody reads any more, as before head", async () => {
+Deno.test("dust shell exits silently when its output pipe is closed, as by head", async () => {
   await using server = startServer(() => new Response(TABLE));
   const child = spawnShell(["--port", server.port]);
   await child.stdout.cancel();
@@ -112,7 +113,7 @@ Deno.test("dust shell runs the lines of a pipe in order and exits with 0", async
   ok(stdout.endsWith("1\n1\n1 = 1\n"), stdout);
 });
 
-Deno.test("dust shell sends a write once, though its connection ends before the answer", async () => {
+Deno.test("dust shell does not resend a write whose connection closes before the response", async () => {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   let writes = 0;
   const serve = async (connection: Deno.Conn): Promise<void> => {
@@ -122,7 +123,7 @@ Deno.test("dust shell sends a write once, though its connection ends before the 
       if (count === null) return connection.close();
       const isWrite = new TextDecoder().decode(buffer.subarray(0, count)).startsWith("POST");
       writes += isWrite ? 1 : 0;
-      // The first is answered, so that there is a connection to keep.
+      // Respond to the first write, so that the shell has a keep-alive connection.
       if (isWrite && writes > 1) return connection.close();
       const text = isWrite ? TABLE : "{}";
       const head = `HTTP/1.1 200 OK\r\ncontent-length: ${text.length}\r\n\r\n`;
@@ -147,13 +148,13 @@ Deno.test("dust shell sends a write once, though its connection ends before the 
   await accepting;
 });
 
-Deno.test("dust shell waits for the WHERE of a slow pipe, and answers at a semicolon", async () => {
+Deno.test("dust shell waits for a WHERE clause from a slow pipe, and executes at a semicolon", async () => {
   const bodies: string[] = [];
   await using server = startListener(bodies);
   const child = spawnShell(["-p", server.port]);
   const [writer, reader] = [child.stdin.getWriter(), child.stdout.getReader()];
   await writer.write(new TextEncoder().encode("SELECT 1;\nDELETE FROM t\n"));
-  // The pipe stays open: a program may want this before it writes on.
+  // The pipe stays open: a program may wait for this output before it writes more.
   ok((await reader.read()).value);
   await new Promise((resolve) => setTimeout(resolve, 500));
   await writer.write(new TextEncoder().encode("WHERE a = 1\nSELECT 2"));
@@ -163,7 +164,7 @@ Deno.test("dust shell waits for the WHERE of a slow pipe, and answers at a semic
   deepStrictEqual(bodies, ['["SELECT 1;"]', '["DELETE FROM t\\nWHERE a = 1"]', '["SELECT 2"]']);
 });
 
-Deno.test("dust shell waits for no line behind a semicolon and its comment, nor behind quit", async () => {
+Deno.test("dust shell does not wait for more input after a semicolon and a comment, or after quit", async () => {
   const bodies: string[] = [];
   await using server = startListener(bodies);
   const child = spawnShell(["-p", server.port]);
@@ -182,7 +183,7 @@ Deno.test("dust shell waits for no line behind a semicolon and its comment, nor 
   deepStrictEqual(bodies, lines.map((line) => JSON.stringify([line])));
 });
 
-Deno.test("dust shell --bail runs nothing behind a line that fails, and exits with 1", async () => {
+Deno.test("dust shell --bail stops at the first failing line and exits with 1", async () => {
   using folder = new TemporaryFolder();
   const file = folder.file("script.sql");
   Deno.writeTextFileSync(file, "SELECT wrong;\nSELECT 2;\n");
@@ -205,12 +206,12 @@ Deno.test("dust shell --bail runs nothing behind a line that fails, and exits wi
   }
 });
 
-/** Runs the shell at a narrow terminal of its own, and types one of `inputs` whenever it offers to. */
+/** Runs the shell in a narrow pseudo-terminal and types the next of `inputs` at each prompt. */
 function typeAt(port: string, ...inputs: string[]): Promise<string> {
   return typeWith({ port, columns: 30 }, ...inputs);
 }
 
-/** As `typeAt`. A line that wraps redraws the prompt, so the next input is then typed ahead. */
+/** Like `typeAt`. A line that wraps redraws the prompt, so the next input is typed ahead. */
 async function typeWith(
   { port, columns, redirect = "" }: {
     readonly port: string;
@@ -222,7 +223,7 @@ async function typeWith(
   const shell =
     `${Deno.execPath()} run -A --no-prompt --quiet main.ts shell -p ${port} ${redirect}`;
   const child = new Deno.Command("script", {
-    // What Ctrl-Z stops goes on at once.
+    // A process suspended by Ctrl-Z resumes immediately.
     args: [
       ...["--quiet", "--return", "--command"],
       `bash --norc -ic "stty cols ${columns}; ${shell}; while fg; do :; done"`,
@@ -232,7 +233,7 @@ async function typeWith(
     stdout: "piped",
     env: { HOME: "/nowhere", TERM: "xterm" },
   }).spawn();
-  // A shell that does not hear any more would not end.
+  // A shell that has stopped reading input would never exit.
   const limit = setTimeout(() => child.kill("SIGKILL"), TERMINAL_MS_MAX);
   const writer = child.stdin.getWriter();
   let all = "";
@@ -308,12 +309,12 @@ Deno.test("dust shell needs no semicolons in a pipe, nor in a file read at a ter
   deepStrictEqual(bodies, [...lines, ...lines].map((sql) => JSON.stringify([sql])));
 });
 
-Deno.test("dust shell goes on after Ctrl-Z", async () => {
+Deno.test("dust shell resumes after Ctrl-Z", async () => {
   await using server = startServer(() => new Response(TABLE));
   match(await typeAt(server.port, "\x1a", "SELECT 1;\nexit\n"), /Stopped[^]*\| 1 \|[^]*bye~/);
 });
 
-Deno.test("dust shell cancels at Ctrl-C, also when Ctrl-D came before", async () => {
+Deno.test("dust shell cancels at Ctrl-C, even after Ctrl-D", async () => {
   const { promise: never, resolve } = Promise.withResolvers<void>();
   await using server = startServer(async () => {
     await never;
@@ -322,11 +323,11 @@ Deno.test("dust shell cancels at Ctrl-C, also when Ctrl-D came before", async ()
   const text = await typeAt(server.port, "SELECT 1;\n\x04", "\x03");
   resolve();
   match(text, /Canceled; a write may[^]*bye~/);
-  // A line that wraps could not be taken back.
+  // The progress line must fit the terminal, because a wrapped line cannot be erased.
   match(text, /running for 1\.\d s, Ctrl-C can[^c]/);
 });
 
-Deno.test("dust shell ends at a line that is not UTF-8: it would store another text", async () => {
+Deno.test("dust shell exits at a line that is not UTF-8 rather than store altered text", async () => {
   await using server = startServer(() => new Response(TABLE));
   const child = spawnShell(["-p", server.port]);
   const writer = child.stdin.getWriter();
@@ -339,7 +340,7 @@ Deno.test("dust shell ends at a line that is not UTF-8: it would store another t
   deepStrictEqual(server.requests, ["GET /status", "POST /db/request"]);
 });
 
-Deno.test("dust shell runs no DELETE without the WHERE that follows an empty line or a comment", async () => {
+Deno.test("dust shell does not run a DELETE without the WHERE that follows an empty line or a comment", async () => {
   const sent: string[] = [];
   await using server = startListener(sent);
   const statements = ["DELETE FROM t\n\nWHERE a;", "DELETE FROM t\n-- WHERE a;\nWHERE b;"];
@@ -354,14 +355,14 @@ Deno.test("dust shell stops at .exit, and prints no prompt into a pipe", async (
   deepStrictEqual(server.requests, ["GET /status"]);
 });
 
-Deno.test("dust shell says that nobody answers, with status 1", async () => {
+Deno.test("dust shell reports an unreachable node and exits with 1", async () => {
   const port = freePort();
   const { code, stdout, stderr } = await runShell(["-p", port], ["SELECT 1"]);
   deepStrictEqual({ code, stdout }, { code: 1, stdout: "" });
   match(stderr, new RegExp(`^ERR! Cannot reach http://127.0.0.1:${port}: .*refused`));
 });
 
-Deno.test("dust shell does not begin where no node's API is", async () => {
+Deno.test("dust shell refuses to start against a server that is not a node's API", async () => {
   await using server = Deno.serve(
     { hostname: "127.0.0.1", port: 0, onListen: () => {} },
     () => new Response("page not found", { status: 404 }),
@@ -371,7 +372,7 @@ Deno.test("dust shell does not begin where no node's API is", async () => {
   match(stderr, /has no API there: see --prefix\n$/);
 });
 
-Deno.test("dust shell says which file of its options it cannot use", async () => {
+Deno.test("dust shell names the file in its options that it cannot use", async () => {
   for (
     const [args, said] of [
       [["-c", "/none.pem"], /^ERR! Cannot read certificates and keys: .*none\.pem'\n$/],
@@ -384,7 +385,7 @@ Deno.test("dust shell says which file of its options it cannot use", async () =>
   }
 });
 
-Deno.test("dust shell says in words what is wrong with HTTPS", async () => {
+Deno.test("dust shell explains HTTPS errors", async () => {
   const authority = makeTestCertificate({ commonName: "authority", isAuthority: true });
   const own = makeTestCertificate({ commonName: "dust", authority, addresses: ["127.0.0.1"] });
   const serve = ({ certificate: cert, key }: TestCertificate): Deno.HttpServer<Deno.NetAddr> =>
@@ -406,7 +407,7 @@ Deno.test("dust shell says in words what is wrong with HTTPS", async () => {
   }
 });
 
-Deno.test("dust shell goes to an alternative when the first node cannot be reached", async () => {
+Deno.test("dust shell fails over to an alternative when the first node is unreachable", async () => {
   await using server = startServer(() => new Response(TABLE));
   const args = ["-p", freePort(), "-a", `127.0.0.1:${server.port}`];
   const { code, stdout } = await runShell(args, [".show", ".mode csv", "SELECT 1"]);
@@ -437,13 +438,13 @@ Deno.test("dust shell sends credentials and prefix, and follows 301", async () =
   ]);
 });
 
-Deno.test("dust shell gives up at its time limit, and says what a write may have done", async () => {
+Deno.test("dust shell gives up at its timeout and warns that a write may have been applied", async () => {
   const { promise: never, resolve } = Promise.withResolvers<void>();
   await using server = startServer(async () => {
     await never;
     return new Response(TABLE);
   });
-  // The limit holds for the shell's greeting as well, which has to be answered.
+  // The timeout also applies to the shell's initial request, which must succeed.
   const { code, stdout } = await runShell(["-p", server.port, "-t", "3s"], ["INSERT", ".ready"]);
   resolve();
   strictEqual(code, 0);
@@ -459,7 +460,7 @@ Deno.test("dust shell refuses an unknown option with status 2", async () => {
   strictEqual(stderr, "Unknown flag: -nope\nUsage: dust shell [options]; see dust shell --help\n");
 });
 
-Deno.test(".restore loads a file that is larger than a request may be", async () => {
+Deno.test(".restore loads a file that exceeds the request size limit", async () => {
   await using node = await startNode();
   using folder = new TemporaryFolder();
   const path = folder.file("large.sqlite");

@@ -1,7 +1,8 @@
 /**
- * Stopping a node, as a process: SIGTERM answers what is in flight, refuses what is new, and ends with
- * status 0 within 10 s, also when clients hold on and while the node is still starting; a second
- * SIGTERM ends it at once. What was acknowledged meanwhile is there after the next start.
+ * Shutdown of a node process. On SIGTERM the node finishes in-flight requests, refuses new ones and
+ * exits with status 0 within 10 s, even if clients keep connections open or the node is still
+ * starting. A second SIGTERM ends it immediately. Writes acknowledged during shutdown survive a
+ * restart.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { freePort, startNode, type TestNode } from "../support/process.ts";
@@ -10,14 +11,14 @@ import { freePort, startNode, type TestNode } from "../support/process.ts";
 const ENDLESS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT COUNT(*) FROM c";
 
-/** More than all buffers between SQLite and a client that does not read. */
+/** A result larger than all buffers between SQLite and a client that does not read. */
 const HUGE =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT 3000000) SELECT x, hex(zeroblob(20)) FROM c";
 
-/** Less than the 5 s for which a stop waits for requests in flight: whoever ends sooner waited for none. */
+/** Below the 5 s drain timeout: a node that exits sooner did not wait for any request. */
 const UNDRAINED_MS = 4500;
 
-/** Status 0 also says that it took less than 10 s: past that a node ends itself with another. */
+/** Status 0 implies that shutdown took under 10 s: after that, a node exits with an error. */
 async function stop(node: TestNode): Promise<Deno.CommandStatus> {
   return await node.stop("SIGTERM");
 }
@@ -31,7 +32,7 @@ async function stopAtOnce(node: TestNode): Promise<Deno.CommandStatus> {
   return status;
 }
 
-/** Sends the beginning of something and never reads. */
+/** Sends the beginning of a request and never reads. */
 async function holdOn(node: TestNode, text: string): Promise<Deno.TcpConn> {
   const [hostname = "", port = ""] = node.httpAddress.split(":");
   const connection = await Deno.connect({ hostname, port: Number(port) });
@@ -82,7 +83,7 @@ async function until(what: string, condition: () => boolean | Promise<boolean>):
   }
 }
 
-Deno.test("SIGTERM answers what is in flight and refuses new connections, whoever holds on", async () => {
+Deno.test("SIGTERM finishes in-flight requests and refuses new connections, even with stalled clients", async () => {
   await using node = await startNode({ flags: ["-raft-log-level", "INFO"] });
   await post(`${node.url}/db/execute`, ["CREATE TABLE t(x)"]);
   using _halfBody = await holdOn(
@@ -96,7 +97,7 @@ Deno.test("SIGTERM answers what is in flight and refuses new connections, whoeve
     queryText(`INSERT INTO t ${ENDLESS}`).replace("/db/query", "/db/execute"),
   );
   using _idle = await holdOn(node, "GET /readyz HTTP/1.1\r\nHost: h\r\n\r\n");
-  // It ends by its own limit, before the stop has waited for 5 s, however slow the machine is.
+  // The query hits its own timeout before the 5 s drain timeout, however slow the machine is.
   const inFlight = post(`${node.url}/db/query?db_timeout=3s`, [ENDLESS]);
   await until("all three queries have come", () => hasMetric(node, /^dust_http_queries_total 3$/m));
   const stopping = stop(node);
@@ -108,7 +109,7 @@ Deno.test("SIGTERM answers what is in flight and refuses new connections, whoeve
   ok(node.log().includes("Stopped"), node.log());
 });
 
-Deno.test("SIGTERM ends an idle node at once, with a kept connection, and a second one ends any", async () => {
+Deno.test("SIGTERM stops an idle node immediately despite a keep-alive connection, and a second SIGTERM stops any node", async () => {
   {
     await using node = await startNode();
     using _idle = await holdOn(node, "GET /readyz HTTP/1.1\r\nHost: h\r\n\r\n");
@@ -122,7 +123,7 @@ Deno.test("SIGTERM ends an idle node at once, with a kept connection, and a seco
   strictEqual((await stopAtOnce(node)).code, 1, node.log());
 });
 
-Deno.test("SIGTERM under load loses nothing that was acknowledged, in memory and on disk", async () => {
+Deno.test("SIGTERM under load loses no acknowledged write, in RAM mode and in disk mode", async () => {
   for (const flags of [[], ["--on-disk"]]) {
     await using first = await startNode({ flags });
     const { dataDirectory } = first;
@@ -157,14 +158,14 @@ async function write(
   }
 }
 
-Deno.test("SIGTERM while a node starts ends it with status 0, and the next start is none the worse", async () => {
+Deno.test("SIGTERM during startup exits with status 0 and does not harm the next start", async () => {
   const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
   const ramDirectory = `${folder}/memory`;
   const dataDirectory = `${folder}/data`;
   const flags = ["--ram-dir", ramDirectory];
   try {
     await Deno.mkdir(ramDirectory, { mode: 0o700 });
-    // The first is stopped in its birth, the second in its recovery, or shortly behind.
+    // The first start is stopped during initialization, the second during or just after recovery.
     for (let round = 0; round < 3; round++) {
       const status = await startAndStop([...flags, dataDirectory]);
       deepStrictEqual([status.code, status.signal], [0, null]);
@@ -176,7 +177,7 @@ Deno.test("SIGTERM while a node starts ends it with status 0, and the next start
   }
 });
 
-/** Stops a node in the moment in which its port opens. */
+/** Starts a node and stops it as soon as its port opens. */
 async function startAndStop(args: readonly string[]): Promise<Deno.CommandStatus> {
   const [http, raft] = [freePort(), freePort()];
   const process = new Deno.Command(Deno.execPath(), {
@@ -201,7 +202,7 @@ async function startAndStop(args: readonly string[]): Promise<Deno.CommandStatus
   return await process.status;
 }
 
-Deno.test("a request whose body is still on its way at SIGTERM is refused as one that may be sent again", async () => {
+Deno.test("a request whose body is still arriving at SIGTERM is refused as retryable", async () => {
   await using node = await startNode();
   const body = JSON.stringify([`SELECT '${"x".repeat(500_000)}'`]);
   const head = `POST /db/query HTTP/1.1\r\nHost: h\r\nContent-Length: ${body.length}\r\n\r\n`;

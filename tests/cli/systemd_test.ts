@@ -1,6 +1,6 @@
 /**
- * Dust as a service of systemd: the notices that the manager waits for come when they are true, and the unit
- * file says nothing that systemd does not understand. What is missing on this machine is left out.
+ * Dust as a systemd service: notifications are sent at the right moments, and systemd accepts the
+ * unit file. Tests are skipped if the programs they need are not installed.
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { hasListener, NotifySocket } from "../support/fakes/notify_socket.ts";
@@ -10,7 +10,7 @@ const UNIT = new URL("../../scripts/systemd/dust.service", import.meta.url);
 const SETTINGS = new URL("../../scripts/systemd/dust.env", import.meta.url);
 
 Deno.test({
-  name: "a node tells systemd when it is ready, that it lives, and when it stops",
+  name: "a node sends systemd its ready, watchdog and stopping notifications",
   ignore: !(await hasListener()),
   fn: async () => {
     const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
@@ -32,12 +32,12 @@ Deno.test({
 });
 
 Deno.test({
-  name: "systemd understands the unit file",
+  name: "systemd accepts the unit file",
   ignore: !(await hasAnalyzer()),
   fn: async () => {
     const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
     try {
-      // The executable must be there for systemd to be content; any will do.
+      // systemd requires the executable to exist. Any executable will do.
       const text = (await Deno.readTextFile(UNIT)).replace("/usr/local/bin/dust", "/bin/sh");
       await Deno.writeTextFile(`${folder}/dust.service`, text);
       const args = ["verify", "--man=no", `${folder}/dust.service`];
@@ -52,7 +52,7 @@ Deno.test({
   },
 });
 
-Deno.test("every variable of the service's settings is a flag of dust", async () => {
+Deno.test("every variable in the service's settings corresponds to a dust flag", async () => {
   const args = ["run", "-A", "--no-prompt", "main.ts", "serve", "--help"];
   const { stdout } = await new Deno.Command(Deno.execPath(), { args }).output();
   const help = new TextDecoder().decode(stdout);

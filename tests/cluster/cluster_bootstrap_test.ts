@@ -1,6 +1,6 @@
 /**
- * Empty nodes that form a cluster together (`--bootstrap-expect`, rule M2): exactly one comes to be, whoever
- * starts when, and existing data wins over the flags.
+ * Bootstrap (M2) with `--bootstrap-expect`: empty nodes form exactly one cluster regardless of
+ * their start order, and existing data takes precedence over the flags.
  */
 import { deepStrictEqual, fail, match, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -52,7 +52,7 @@ async function clusterOf(member: Member): Promise<string[]> {
   return Object.keys(JSON.parse(await get(member, "/nodes"))).sort();
 }
 
-Deno.test("three empty nodes form one cluster, come back to it, and a fourth joins it (M2, M12)", async () => {
+Deno.test("three empty nodes bootstrap one cluster and restart into it, and a fourth joins (M2, M12)", async () => {
   const folder = await Deno.makeTempDir({ prefix: "dust-forming-" });
   const places = makePlaces(folder, ["c", "a", "b", "d"]);
   const three = places.slice(0, 3);
@@ -75,7 +75,7 @@ Deno.test("three empty nodes form one cluster, come back to it, and a fourth joi
     const [, , , last] = places;
     ok(last !== undefined);
     members.push(await startAt(last, { all: places, expect: 3 }));
-    // It has its vote by a majority, of which this one need not be a part.
+    // The promotion was committed by a majority, which need not include this node.
     const names = async (): Promise<string> => (await clusterOf(members[0] ?? first)).join();
     await eventually(async () => await names() === "a,b,c,d", "the fourth to be known");
   } finally {
@@ -84,7 +84,10 @@ Deno.test("three empty nodes form one cluster, come back to it, and a fourth joi
   }
 });
 
-/** Until its pledge is on its disk; or its state, where the pledge came and went between two looks. */
+/**
+ * Waits until the node's bootstrap promise is on disk, or its database, in case the promise was
+ * written and removed between two polls.
+ */
 async function untilPledged({ dataDirectory }: Member): Promise<void> {
   const untilMs = performance.now() + READY_MS_MAX;
   while (!["raft/pledge.json", "state"].some((name) => existsSync(`${dataDirectory}/${name}`))) {
@@ -93,7 +96,7 @@ async function untilPledged({ dataDirectory }: Member): Promise<void> {
   }
 }
 
-Deno.test("a member that pledged itself and was told nothing more finds out how the cluster began", async () => {
+Deno.test("a member that made a bootstrap promise and heard nothing more learns the bootstrap's outcome", async () => {
   const folder = await Deno.makeTempDir({ prefix: "dust-forming-" });
   const places = makePlaces(folder, ["a", "b"]);
   const [one, two] = places;
@@ -114,7 +117,7 @@ Deno.test("a member that pledged itself and was told nothing more finds out how 
   }
 });
 
-Deno.test("what a node was pledged to is forgotten once it is a member: it comes back to a cluster that was begun anew", async () => {
+Deno.test("a member discards its bootstrap promise, so it can rejoin a cluster that was bootstrapped again", async () => {
   const folder = await Deno.makeTempDir({ prefix: "dust-forming-" });
   const places = makePlaces(folder, ["a", "b"]);
   const start = (): Promise<Member[]> =>

@@ -1,6 +1,6 @@
 /**
- * Data directories that are not what they were: a copy of one that is in use, and one put
- * back from an old backup. Neither may count as a member's word, and nothing acknowledged is lost by them.
+ * Cloned and stale data directories: a copy of a directory that is in use, and one restored from an
+ * old backup. Neither may act as the member, and neither may cause the loss of acknowledged writes.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
 import { eventually, execute, get, type Member, TestCluster, values } from "../support/cluster.ts";
@@ -31,7 +31,7 @@ Deno.test("a copied directory is fenced off, and an alarm is raised (M5)", async
   strictEqual(await values(original, "SELECT count(*) FROM t WHERE a = 2"), "[[1]]");
 });
 
-Deno.test("a directory that was put back from an old copy does not go on as the member it was (D17)", async () => {
+Deno.test("a directory restored from an old copy does not resume as the same member (D17)", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const [restored, other] = cluster.others(leader);
@@ -47,7 +47,7 @@ Deno.test("a directory that was put back from an old copy does not go on as the 
   await Deno.remove(restored.dataDirectory, { recursive: true });
   await copyFolder(backup, restored.dataDirectory);
   await startOld(restored);
-  // As any that lost its directory: its place is free, and it comes back as a new member.
+  // Like any node that lost its directory, it rejoins as a new member in place of the old one.
   await restored.node.stop("SIGKILL");
   await Deno.remove(restored.dataDirectory, { recursive: true });
   await cluster.restart(restored, ["--join", other.node.raftAddress]);
@@ -55,13 +55,13 @@ Deno.test("a directory that was put back from an old copy does not go on as the 
   strictEqual(Object.keys(JSON.parse(await get(other, "/nodes"))).length, 3);
 });
 
-/** It ends by itself, as soon as the leader shows it what it has lost. */
+/** Starts the stale node, which exits as soon as the leader reveals that it has lost entries. */
 async function startOld(member: Member): Promise<void> {
   const { name: nodeId, dataDirectory, flags, node: at } = member;
   const node = await startNode({ nodeId, dataDirectory, flags, at, isNotAwaited: true });
   member.node = node;
   await eventually(() => Promise.resolve(node.ended() !== undefined), "the node to end");
-  // For the rest of what it has said.
+  // Collects the rest of its log output.
   await node.stop("SIGKILL");
   match(node.log(), /lost|missing|amnesi|durable/i);
 }

@@ -1,6 +1,6 @@
 /**
- * Members come and go: nobody takes the place of somebody else who is alive, whoever
- * lost its directory or was removed comes back as a new member, and what a quorum acknowledged stays.
+ * Membership changes. No node can replace a live member, a node that lost its directory or was
+ * removed rejoins as a new member, and writes acknowledged by a quorum are kept.
  */
 import { match, ok, rejects, strictEqual } from "node:assert/strict";
 import {
@@ -51,7 +51,7 @@ Deno.test("a read-only node has all data and no vote", async () => {
   match(await execute(first, ["INSERT INTO t VALUES(3)"]), /"rows_affected":1/);
 });
 
-Deno.test("a member that was removed is gone at once, and comes back as a new one, its old data set aside (M4)", async () => {
+Deno.test("a removed member leaves immediately, and rejoins as a new member with its old data archived (M4)", async () => {
   await using cluster = await TestCluster.start(3);
   const [first, second, third] = cluster.members;
   ok(first !== undefined && second !== undefined && third !== undefined);
@@ -81,7 +81,7 @@ Deno.test("a leader can be removed, and the last voter cannot", async () => {
   strictEqual(await remove(other, other.name), 500);
 });
 
-Deno.test("a voter stays while the others would be no majority without it, until who is gone is removed", async () => {
+Deno.test("a voter cannot be removed if the rest would lack a quorum, until the dead member is removed", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const [gone, alive] = cluster.others(leader);
@@ -98,7 +98,7 @@ Deno.test("a voter stays while the others would be no majority without it, until
   match(await execute(leader, ["INSERT INTO t VALUES(2)"]), /"rows_affected":1/);
 });
 
-Deno.test("who lost its directory comes back in its own place, under a new number (D16)", async () => {
+Deno.test("a node that lost its directory replaces its old membership under a new Raft id (D16)", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const [lost, other] = cluster.others(leader);
@@ -113,7 +113,7 @@ Deno.test("who lost its directory comes back in its own place, under a new numbe
   match(await execute(lost, ["INSERT INTO t VALUES(2)"]), /"rows_affected":1/);
 });
 
-Deno.test("a name or address of somebody alive is refused, and the cluster does not notice (M4, M10)", async () => {
+Deno.test("joining with a live member's name or address is refused without disturbing the cluster (M4, M10)", async () => {
   await using cluster = await TestCluster.start(2);
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
@@ -127,7 +127,7 @@ Deno.test("a name or address of somebody alive is refused, and the cluster does 
   strictEqual((await names(first)).join(), "n1,n2");
 });
 
-Deno.test("who is told to join at the port for clients is told so, alone or forming a cluster", async () => {
+Deno.test("a node that is given a client port to join or bootstrap with reports the mistake", async () => {
   await using cluster = await TestCluster.start(1);
   const [first] = cluster.members;
   ok(first !== undefined);
@@ -140,7 +140,7 @@ Deno.test("who is told to join at the port for clients is told so, alone or form
   }
 });
 
-Deno.test("a member comes back with other addresses, and all know them", async () => {
+Deno.test("a member restarts with new addresses, and all members learn them", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const [moved, other] = cluster.others(leader);
@@ -162,7 +162,7 @@ function newPlace(): Place {
   return { httpAddress: `127.0.0.1:${freePort()}`, raftAddress: `127.0.0.1:${freePort()}` };
 }
 
-/** Starts all members again at once, each in its new place, all but the first with `flags`. */
+/** Restarts all members at once on their new addresses, all but the first with `flags`. */
 async function moveAll(
   { members }: TestCluster,
   { places, flags }: { readonly places: readonly Place[]; readonly flags: readonly string[] },
@@ -176,7 +176,7 @@ async function moveAll(
   }));
 }
 
-Deno.test("all members may come back with other addresses at once, each other's too (M10)", async () => {
+Deno.test("all members can restart at once with new addresses, including each other's (M10)", async () => {
   await using cluster = await TestCluster.start(3);
   const { members } = cluster;
   const [first] = members;
@@ -191,7 +191,7 @@ Deno.test("all members may come back with other addresses at once, each other's 
   await moveAll(cluster, { places: [...rest, one], flags: [] });
   await eventually(isKnown, "the addresses of each other");
   const places = members.map(newPlace);
-  // None that they know leads to anybody now.
+  // None of the addresses that the members know is in use now.
   await moveAll(cluster, { places, flags: ["--join", places[0]?.raftAddress ?? ""] });
   await eventually(isKnown, "new addresses");
   for (const member of members) {
@@ -199,7 +199,7 @@ Deno.test("all members may come back with other addresses at once, each other's 
   }
 });
 
-Deno.test("members with new addresses find each other by one that all know and that cannot lead (M10)", async () => {
+Deno.test("members with new addresses find each other through a commonly known member that cannot lead (M10)", async () => {
   await using cluster = await TestCluster.start(5);
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
@@ -210,7 +210,7 @@ Deno.test("members with new addresses find each other by one that all know and t
   match(await execute(first, ["INSERT INTO t VALUES(1)"]), /"rows_affected":1/);
 });
 
-Deno.test("a node alone that is to be read-only votes until another one does", async () => {
+Deno.test("a single node configured as read-only remains a voter until there is another voter", async () => {
   await using cluster = await TestCluster.start(1);
   const [first] = cluster.members;
   ok(first !== undefined);
@@ -224,7 +224,7 @@ Deno.test("a node alone that is to be read-only votes until another one does", a
   match(await execute(second, ["CREATE TABLE t(a)"]), /"results":\[\{\}\]/);
 });
 
-Deno.test("leadership goes to whom POST /leader names", async () => {
+Deno.test("POST /leader transfers leadership to the named node", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const [target, witness] = cluster.others(leader);
@@ -237,7 +237,7 @@ Deno.test("leadership goes to whom POST /leader names", async () => {
   match(await get(witness, "/leader"), new RegExp(`"id":"${target.name}"`));
 });
 
-Deno.test("POST /time on any node has the leader write the time that all clocks show (T1)", async () => {
+Deno.test("POST /time on any node makes the leader set the replicated time from the nodes' clocks (T1)", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const indexes = new Set([await appliedIndex(leader)]);
@@ -250,7 +250,7 @@ Deno.test("POST /time on any node has the leader write the time that all clocks 
   match(await execute(leader, ["CREATE TABLE t(id)"]), /\{\}/);
 });
 
-Deno.test("a node of another cluster is refused by the cluster's id (M3)", async () => {
+Deno.test("a node of another cluster is refused because of its cluster id (M3)", async () => {
   await using cluster = await TestCluster.start(2);
   await using foreign = await TestCluster.start(2);
   const [first, second] = cluster.members;
@@ -261,7 +261,7 @@ Deno.test("a node of another cluster is refused by the cluster's id (M3)", async
   await second.node.stop("SIGKILL");
   await stranger.node.stop("SIGKILL");
   await home.node.stop("SIGKILL");
-  // It takes the address of the second one, whose cluster is up, while its own is not.
+  // The foreign node takes the second member's address. Its own cluster is down; this one is up.
   const { dataDirectory, flags } = stranger;
   const at = second.node;
   await using lost = await startNode({
@@ -278,7 +278,7 @@ Deno.test("a node of another cluster is refused by the cluster's id (M3)", async
   match(await execute(second, ["INSERT INTO t VALUES(1)"]), /"rows_affected":1/);
 });
 
-Deno.test("a node that has begun a cluster of its own says so when it is told to join another", async () => {
+Deno.test("a node that has bootstrapped its own cluster logs that when told to join another", async () => {
   await using cluster = await TestCluster.start(1);
   await using other = await TestCluster.start(1);
   const [home] = cluster.members;
@@ -293,7 +293,7 @@ Deno.test("a node that has begun a cluster of its own says so when it is told to
   );
 });
 
-Deno.test("members that are gone for long are removed, if the operator says so", async () => {
+Deno.test("members that stay unreachable are removed automatically, if configured", async () => {
   await using cluster = await TestCluster.start(3, {
     flags: ["--raft-reap-node-timeout", "1s"],
   });
@@ -304,7 +304,7 @@ Deno.test("members that are gone for long are removed, if the operator says so",
   await eventually(async () => !(await names(other)).includes(gone.name), "the removal");
 });
 
-Deno.test("a node that leaves at its stop is gone at once, and the other goes on alone", async () => {
+Deno.test("a node that removes itself at shutdown leaves immediately, and the other continues alone", async () => {
   await using cluster = await TestCluster.start(2, {
     flags: ["--raft-cluster-remove-shutdown=true"],
   });
@@ -317,7 +317,7 @@ Deno.test("a node that leaves at its stop is gone at once, and the other goes on
   match(await execute(other, ["INSERT INTO t VALUES(1)"]), /"rows_affected":1/);
 });
 
-Deno.test("a node that leaves at its stop is a member until it has answered what is in flight", async () => {
+Deno.test("a node that removes itself at shutdown remains a member until its in-flight requests finish", async () => {
   await using cluster = await TestCluster.start(3, { flags: ["--raft-cluster-remove-shutdown"] });
   const leader = await cluster.leader();
   const [follower] = cluster.others(leader);
@@ -327,7 +327,7 @@ Deno.test("a node that leaves at its stop is a member until it has answered what
     try {
       for (;;) match(await execute(follower, ["INSERT INTO t VALUES(1)"]), /"rows_affected":1/);
     } catch (error) {
-      // It takes no more connections.
+      // The node has stopped accepting connections.
       if (!(error instanceof TypeError)) throw error;
     }
   };
@@ -339,7 +339,7 @@ Deno.test("a node that leaves at its stop is a member until it has answered what
   ok(!(await names(leader)).includes(follower.name));
 });
 
-Deno.test("a node that leaves at its stop, and stops when it is removed, stops once and in order", async () => {
+Deno.test("a node that removes itself at shutdown and shuts down on removal stops once, cleanly", async () => {
   await using cluster = await TestCluster.start(3, {
     flags: ["--raft-cluster-remove-shutdown", "--raft-remove-shutdown"],
   });
@@ -349,7 +349,7 @@ Deno.test("a node that leaves at its stop, and stops when it is removed, stops o
   strictEqual((await names(first)).join(), first.name);
 });
 
-Deno.test("/status shows the connections to the others", async () => {
+Deno.test("/status shows the connections to peers", async () => {
   await using cluster = await TestCluster.start(2);
   const [first] = cluster.members;
   ok(first !== undefined);

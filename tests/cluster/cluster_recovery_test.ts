@@ -1,6 +1,7 @@
 /**
- * A majority is lost for good (rule M3): those that are left, listed in raft/peers.json, become a
- * new cluster with all that the furthest of them holds; who was not listed belongs to another cluster.
+ * Quorum recovery (M3) after a majority is permanently lost. The survivors listed in
+ * raft/peers.json form a new cluster with all the data of the most up-to-date one. Unlisted nodes
+ * then belong to a different cluster.
  */
 import { match, ok, rejects, strictEqual } from "node:assert/strict";
 import {
@@ -27,7 +28,7 @@ async function startAgain(member: Member): Promise<void> {
   member.node = await startNode({ nodeId, dataDirectory, at, flags: ram });
 }
 
-Deno.test("one node that is left goes on alone, and the others are of another cluster then", async () => {
+Deno.test("a single survivor continues alone, and the other nodes then belong to a different cluster", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const [survivor, late] = cluster.others(leader);
@@ -57,7 +58,7 @@ Deno.test("one node that is left goes on alone, and the others are of another cl
   strictEqual(await values(member, "SELECT count(*) FROM t"), "[[2]]");
 });
 
-Deno.test("two nodes that are left agree on the one that is furthest, and the other joins it", async () => {
+Deno.test("two survivors agree on the more up-to-date one, and the other joins it", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const [behind, ahead] = cluster.others(leader);
@@ -78,7 +79,7 @@ Deno.test("two nodes that are left agree on the one that is furthest, and the ot
   }
 });
 
-/** Starts a member and kills it once its data is set aside, before it has joined anybody. */
+/** Starts a member and kills it after it has archived its data, before it has joined. */
 async function killWhileItJoins({ name, dataDirectory, node, flags }: Member): Promise<void> {
   const child = new Deno.Command(Deno.execPath(), {
     args: [
@@ -99,12 +100,12 @@ async function killWhileItJoins({ name, dataDirectory, node, flags }: Member): P
   await child.status;
 }
 
-Deno.test("a node that ends after its data was set aside goes on joining, and never begins alone", async () => {
+Deno.test("a node killed after archiving its data resumes joining and never bootstraps alone", async () => {
   await using cluster = await TestCluster.start(2);
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
   await execute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
-  // The leader has at least what the other has; of two that are equally far the one with the lower name goes on.
+  // The leader is at least as up to date as the other node, and a tie goes to the lower name.
   for (const { node } of cluster.members) await node.stop("SIGKILL");
   await list([first, second]);
   await Promise.all([startAgain(first), killWhileItJoins(second)]);
@@ -113,7 +114,7 @@ Deno.test("a node that ends after its data was set aside goes on joining, and ne
   strictEqual(Object.keys(JSON.parse(await get(second, "/nodes"))).join(), "n1,n2");
 });
 
-Deno.test("the one that goes on may end before the new cluster is there: the others have set their data aside by then", async () => {
+Deno.test("the chosen survivor can crash before the new cluster exists, after the others have archived their data", async () => {
   await using cluster = await TestCluster.start(2);
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
@@ -125,7 +126,7 @@ Deno.test("the one that goes on may end before the new cluster is there: the oth
   await new Deno.Command("cp", { args: ["-r", dataDirectory, before] }).output();
   await Promise.all([startAgain(first), killWhileItJoins(second)]);
   await first.node.stop("SIGKILL");
-  // As a power cut leaves it that comes before the last step of the recovery.
+  // Simulate a power failure before the last step of the recovery.
   await Deno.remove(dataDirectory, { recursive: true });
   await Deno.rename(before, dataDirectory);
   for (const { name } of [...Deno.readDirSync(ramDirectoryOf({ flags }))]) {
@@ -136,7 +137,7 @@ Deno.test("the one that goes on may end before the new cluster is there: the oth
   strictEqual(Object.keys(JSON.parse(await get(second, "/nodes"))).join(), "n1,n2");
 });
 
-Deno.test("SIGTERM while a node waits for others to recover with ends it with status 0, and its list stays", async () => {
+Deno.test("SIGTERM while a node waits for the other survivors exits with status 0 and keeps peers.json", async () => {
   await using cluster = await TestCluster.start(2);
   const [first] = cluster.members;
   ok(first !== undefined);

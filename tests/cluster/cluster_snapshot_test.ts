@@ -1,13 +1,13 @@
 /**
- * Whoever is further behind than the leader's log reaches gets the state itself, in both modes, while the
- * leader goes on: a node that was down, and one that joins late.
+ * A node that needs entries the leader has already compacted receives a snapshot while the leader
+ * keeps serving. Covers a node that was down and a node that joins late, in both storage modes.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
 import { eventually, execute, get, type Member, TestCluster, values } from "../support/cluster.ts";
 
 const ROWS = 400;
 
-/** Writes rows, one entry each, and compacts the log behind them. */
+/** Writes rows, one entry each, then compacts the log. */
 async function writeAndCompact(member: Member): Promise<void> {
   const writes = Array.from({ length: ROWS }, () => execute(member, ["INSERT INTO t VALUES(1)"]));
   for (const text of await Promise.all(writes)) match(text, /"rows_affected":1/);
@@ -30,7 +30,7 @@ for (const mode of [[], ["--on-disk"]]) {
     await execute(leader, ["CREATE TABLE t(a)"]);
     await late.node.stop("SIGKILL");
     await writeAndCompact(leader);
-    // Whole segments go, so the log must have begun a new one: enough is written until it has.
+    // Compaction removes only whole segments, so keep writing until the log starts a new one.
     await eventually(async () => {
       if (await firstLogIndex(leader) > 10) return true;
       const text = "x".repeat(2_000_000);

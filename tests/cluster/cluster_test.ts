@@ -1,6 +1,6 @@
 /**
- * Three processes are one database: every node takes every request, and what one of them acknowledged is
- * there on all, whoever dies or leaves.
+ * Three processes act as one database: every node accepts every request, and a write acknowledged
+ * by one node is present on all, whichever node dies or leaves.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
 import {
@@ -19,7 +19,7 @@ Deno.test("three nodes: writes and reads of every level on every node", async ()
   await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER });
   const [first, second, third] = cluster.members;
   ok(first !== undefined && second !== undefined && third !== undefined);
-  // A node that joins is ready only once it has its vote (rule M5).
+  // A joining voter is ready only after its promotion: readiness of joiners (M5).
   strictEqual(await get(third, "/status?key=store.raft.voter"), "true");
   match(await execute(third, ["CREATE TABLE t(a)"]), /\{"results":\[\{\}\]\}/);
   let count = 0;
@@ -56,14 +56,14 @@ Deno.test("three nodes: writes and reads of every level on every node", async ()
   }
   match(metrics, /^dust_log_sync_seconds_count [1-9]/m);
   match(metrics, /^dust_http_request_seconds_count{endpoint="execute"} [1-9]/m);
-  // As `promtool check metrics` wants it.
+  // The naming convention that `promtool check metrics` enforces.
   for (const [, name = "", kind] of metrics.matchAll(/^# TYPE (\S+) (\S+)$/gm)) {
     ok(metrics.includes(`# HELP ${name} `), name);
     strictEqual(name.endsWith("_total"), kind === "counter", name);
   }
 });
 
-Deno.test("a leader that is killed has a successor, nothing acknowledged is lost, and it comes back", async () => {
+Deno.test("a killed leader is replaced without losing acknowledged writes, and rejoins", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   await execute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
@@ -84,7 +84,7 @@ Deno.test("a leader that is killed has a successor, nothing acknowledged is lost
   }
 });
 
-Deno.test("who asks for the leader while one is elected waits for it, and is told no other thing (8.2)", async () => {
+Deno.test("a request for the leader during an election waits for the new leader (8.2)", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const [witness] = cluster.others(leader);
@@ -97,12 +97,12 @@ Deno.test("who asks for the leader while one is elected waits for it, and is tol
     await answer.body?.cancel();
     const location = answer.headers.get("location") ?? "";
     ok(answer.status === 200 || location !== "", `Status ${answer.status}`);
-    // Until its death is noticed, the old one is the leader.
+    // The old leader is still reported until its death is detected.
     isOver = !location.startsWith(leader.node.url);
   }
 });
 
-Deno.test("a write sent again with its key gives the first answer, on any node, after a failover (X2)", async () => {
+Deno.test("a write retried with its idempotency key returns the original response on any node after a failover (X2)", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const [one, two] = cluster.others(leader);
@@ -125,7 +125,7 @@ Deno.test("a write sent again with its key gives the first answer, on any node, 
   strictEqual(await values(one, "SELECT count(*) FROM t"), "[[2]]");
 });
 
-Deno.test("a leader that is told to stop hands over, and no request fails meanwhile", async () => {
+Deno.test("a leader that shuts down transfers leadership, and no request fails meanwhile", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   const [witness] = cluster.others(leader);

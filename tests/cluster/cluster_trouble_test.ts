@@ -1,5 +1,5 @@
 /**
- * What nodes say of trouble that only an operator can end: it has to be true, and enough to go by.
+ * Diagnostics for problems that only an operator can fix. They must be accurate and actionable.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import {
@@ -13,15 +13,15 @@ import {
 import { hasListener, NotifySocket } from "../support/fakes/notify_socket.ts";
 import { freePort, startNode } from "../support/process.ts";
 
-Deno.test("a node that lost its directory and began a cluster of its own is not shown as the member it was", async () => {
+Deno.test("a node that lost its directory and bootstrapped its own cluster is not shown as the former member", async () => {
   await using cluster = await TestCluster.start(3);
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
   await first.node.stop("SIGKILL");
   await Deno.remove(first.dataDirectory, { recursive: true });
-  // As its flags were when it began the cluster: without -join.
+  // Restart with the flags that it bootstrapped the cluster with, that is, without -join.
   await cluster.restart(first);
-  // It opens its port for others only when one has knocked.
+  // The node starts serving its peer port only after a peer has tried to connect.
   await eventually(async () => {
     const { n1 } = JSON.parse(await get(second, "/nodes"));
     ok(!n1.reachable && !n1.leader);
@@ -29,7 +29,7 @@ Deno.test("a node that lost its directory and began a cluster of its own is not 
   }, "the other n1 to be told apart");
 });
 
-Deno.test("who is left of a lost majority says that there is no leader, who is missing and what to do", async () => {
+Deno.test("a survivor of quorum loss logs that there is no leader, which members are missing and what to do", async () => {
   await using cluster = await TestCluster.start(3);
   const [left, ...lost] = cluster.members;
   ok(left !== undefined);
@@ -41,7 +41,7 @@ Deno.test("who is left of a lost majority says that there is no leader, who is m
   }, "the warning");
 });
 
-Deno.test("a member that advertises a wrong address says so, and nothing of dust recover", async () => {
+Deno.test("a member that advertises a wrong address logs that, and does not suggest dust recover", async () => {
   await using cluster = await TestCluster.start(2);
   const [, second] = cluster.members;
   ok(second !== undefined);
@@ -57,7 +57,7 @@ Deno.test("a member that advertises a wrong address says so, and nothing of dust
   doesNotMatch(second.node.log(), /dust recover/);
 });
 
-/** Starts a member that was removed while it was down, as its service did before. */
+/** Starts a member that was removed while it was down, with its previous service settings. */
 async function startRemoved(member: Member, notifySocket: string): Promise<void> {
   const { name: nodeId, dataDirectory, node: at } = member;
   member.node = await startNode({
@@ -71,7 +71,7 @@ async function startRemoved(member: Member, notifySocket: string): Promise<void>
 }
 
 Deno.test({
-  name: "a node that finds that it was removed while it was down does not say that it is ready",
+  name: "a node that learns it was removed while it was down does not report ready",
   ignore: !(await hasListener()),
   fn: async () => {
     await using cluster = await TestCluster.start(3);

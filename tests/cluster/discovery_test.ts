@@ -1,7 +1,7 @@
 /**
- * Nodes that find each other by DNS (`--disco-mode`), as rqlite's manifests for Kubernetes start them: by a short
- * name, which the system completes. After a restart each has another address, as pods do. Each node sees a
- * resolv.conf of the test's own, which takes root.
+ * DNS discovery (`--disco-mode`) as rqlite's Kubernetes manifests use it: with a short name that
+ * the resolver completes. As with pods, each node has a new address after a restart. Each node gets
+ * a resolv.conf provided by the test, which requires root.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { eventually, execute, get, type Member, values } from "../support/cluster.ts";
@@ -17,7 +17,7 @@ const REPLICA = [
   "--raft-non-voter",
 ];
 
-/** Whether this machine lets the test give a process another resolv.conf, and answer names. */
+/** Whether the test can give a process its own resolv.conf and run a name server here. */
 async function mayResolve(): Promise<boolean> {
   const mount = ["-m", "mount", "--bind", "/etc/hosts", "/etc/resolv.conf"];
   try {
@@ -27,7 +27,7 @@ async function mayResolve(): Promise<boolean> {
     await server.listen(NAME_SERVER);
     return true;
   } catch (error) {
-    // No such command, or a port that this user may not have or somebody else has.
+    // The command is missing, or the port is privileged or already in use.
     if (error instanceof Error && "code" in error) return false;
     throw error;
   }
@@ -40,7 +40,7 @@ function freePort(): number {
 
 Deno.test({
   name:
-    "nodes form a cluster by the name of all, and find each other again when all have new addresses",
+    "nodes form a cluster through a shared DNS name, and find each other again after all addresses change",
   ignore: !(await mayResolve()),
   fn: async () => {
     const folder = await Deno.makeTempDir({ prefix: "dust-discovery-" });

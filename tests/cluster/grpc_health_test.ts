@@ -1,5 +1,5 @@
 /**
- * The health service on the peer port of a whole node, for load balancers that ask by gRPC: it says what /readyz says.
+ * The gRPC health service on a node's peer port, for load balancers. It must agree with /readyz.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -11,9 +11,9 @@ import { eventually, TestCluster } from "../support/cluster.ts";
 
 const [SERVING, NOT_SERVING] = ["0801", "0802"];
 
-/** The answer's bytes in hex, or why there is none. */
+/** Returns the response bytes in hex, or the reason for the failure. */
 function healthAt(address: string): Promise<string> {
-  // It ends without a goodbye: the runtime may crash on either side of one, also on this.
+  // Close the sockets abruptly: a graceful close can crash Deno on either side, including this one.
   const sockets = new OpenSockets();
   const onSocket = (socket: Socket): void => sockets.add(socket);
   const credentials = channelCredentials(grpc, { tls: undefined, address, onSocket });
@@ -33,7 +33,7 @@ function healthAt(address: string): Promise<string> {
   });
 }
 
-Deno.test("a node's gRPC health is SERVING while /readyz says ready, and not without a majority", async () => {
+Deno.test("a node's gRPC health is SERVING while /readyz reports ready, and not without a quorum", async () => {
   await using cluster = await TestCluster.start(2);
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
@@ -52,7 +52,7 @@ Deno.test("a node's gRPC health is SERVING while /readyz says ready, and not wit
   await eventually(async () => await healthAt(raftAddress) === SERVING, "SERVING again");
 });
 
-Deno.test("a node that stops is NOT_SERVING while it answers what is in flight", async () => {
+Deno.test("a node that is shutting down is NOT_SERVING while it finishes in-flight requests", async () => {
   await using cluster = await TestCluster.start(2);
   const [, second] = cluster.members;
   ok(second !== undefined);
@@ -60,7 +60,7 @@ Deno.test("a node that stops is NOT_SERVING while it answers what is in flight",
   await eventually(async () => await healthAt(raftAddress) === SERVING, "SERVING");
   const endless =
     "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n";
-  // The end of the test cuts it off.
+  // The query is aborted when the test ends.
   fetch(`${url}/db/query?level=none&q=${encodeURIComponent(endless)}`).catch(() => {});
   await eventually(async () => {
     const metrics = await (await fetch(`${url}/metrics`)).text();

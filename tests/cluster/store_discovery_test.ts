@@ -1,6 +1,6 @@
 /**
- * Nodes that find each other by a key of etcd (`--disco-mode etcd-kv`): started at the same moment they form one cluster,
- * the key follows their leader, and they come back to each other though all have new addresses.
+ * Discovery through an etcd key (`--disco-mode etcd-kv`). Nodes started simultaneously form one
+ * cluster, the key tracks their leader, and they find each other again after all addresses change.
  */
 import { deepStrictEqual } from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
@@ -10,13 +10,13 @@ import { startNode } from "../support/process.ts";
 
 const NAMES = ["a", "b", "c"];
 
-/** The node that the key names. */
+/** Returns the node that is registered under the key. */
 function registered(server: FakeEtcd): { readonly id: string; readonly addr: string } {
   const { id, addr } = JSON.parse(server.valueOf("/test/leader") ?? "{}");
   return { id, addr };
 }
 
-Deno.test("three nodes form one cluster by a key of etcd, which follows their leader and brings them together again (M6)", async () => {
+Deno.test("three nodes form one cluster through an etcd key, which tracks the leader and lets them reconnect (M6)", async () => {
   await using server = new FakeEtcd();
   const folder = await Deno.makeTempDir({ prefix: "dust-store-" });
   const settings = JSON.stringify({ endpoints: [server.address] });

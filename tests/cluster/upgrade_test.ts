@@ -1,7 +1,7 @@
 /**
- * Nodes are upgraded one by one (rule F1): the cluster's feature level follows the last of them, until then each
- * can go back, and from then on an older build is refused. Real processes: the newer build is this one with its
- * feature level raised.
+ * Rolling upgrades and feature levels (F1). The cluster's feature level rises when the last member
+ * is upgraded. Until then any member can be downgraded; afterward an older build is refused. The
+ * tests use real processes, and the newer build is this one with its feature level raised.
  */
 import { match, strictEqual } from "node:assert/strict";
 import { eventually, execute, get, type Member, TestCluster, values } from "../support/cluster.ts";
@@ -11,10 +11,10 @@ const PROJECT = decodeURIComponent(new URL("../..", import.meta.url).pathname);
 const LEVEL_FILE = "src/command/feature_level.ts";
 const LEVEL = /^export const FEATURE_LEVEL = (\d+);$/m;
 
-/** Past the leader's next look at its members. */
+/** Long enough for the leader's next check of its members. */
 const LOOKS_MS = 2_000;
 
-/** This project with a higher feature level, in a folder that goes with it. */
+/** A copy of this project with a higher feature level, removed on disposal. */
 class NewerBuild implements AsyncDisposable {
   readonly #folder: string;
 
@@ -70,7 +70,7 @@ async function restartAs(
   await cluster.restart(member);
 }
 
-Deno.test("the feature level rises with the last member that is upgraded, and older builds are refused from then on (F1)", async () => {
+Deno.test("the feature level rises when the last member is upgraded, after which older builds are refused (F1)", async () => {
   await using newer = await NewerBuild.make();
   await using cluster = await TestCluster.start(3);
   const [first, second, third] = cluster.members as [Member, Member, Member];
@@ -83,7 +83,7 @@ Deno.test("the feature level rises with the last member that is upgraded, and ol
   }
   await sleep(LOOKS_MS);
   strictEqual(await levelOf(first, "cluster"), old);
-  // It can go back still.
+  // A downgrade is still possible.
   await restartAs(cluster, first, undefined);
   await restartAs(cluster, first, newer.program);
   await restartAs(cluster, third, newer.program);

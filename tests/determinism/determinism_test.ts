@@ -1,6 +1,7 @@
 /**
- * The same log, the same state: the hazards of replicating statements (hazards.ts), the
- * rules against them (rules.ts), and processes that differ in all that should not matter.
+ * Determinism: the same log must produce the same database. Checks the tables of statement
+ * replication hazards (hazards.ts) and of the rules that prevent them (rules.ts), and compares
+ * processes that differ in everything that should not matter.
  */
 import { deepStrictEqual, match, notStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { type Hazard, HAZARDS } from "./hazards.ts";
@@ -11,13 +12,13 @@ import { startNode } from "../support/process.ts";
 
 const ROOT = new URL("../../", import.meta.url);
 const HAZARD_COUNT = 33;
-/** Of SQLite and its binding. */
+/** Number of rules for SQLite and its binding (Q1 to Q16). */
 const RULE_COUNT = 16;
-/** A write without end. */
+/** A runaway write. */
 const ENDLESS =
   "INSERT INTO t WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c";
 
-/** All TypeScript of a folder. */
+/** Yields the text of every TypeScript file under `folder`. */
 function* sources(folder: URL): Generator<string> {
   for (const { name, isDirectory } of Deno.readDirSync(folder)) {
     if (isDirectory) yield* sources(new URL(`${name}/`, folder));
@@ -25,7 +26,7 @@ function* sources(folder: URL): Generator<string> {
   }
 }
 
-/** Runs the fixed log in a process of its own. */
+/** Applies the fixed log in a separate process. */
 async function runTwin(
   batchSize: number,
   environment: Readonly<Record<string, string>>,
@@ -40,10 +41,10 @@ async function runTwin(
   return JSON.parse(new TextDecoder().decode(stdout));
 }
 
-/** What tests are registered with; some folders have a function of their own for it. */
+/** Matches test registrations. Some directories use their own wrapper function. */
 const TEST_CALL = /\b(?:Deno\.test|testPinned)\(\s*(?:\{\s*name:\s*)?"((?:[^"\\]|\\.)*)"/g;
 
-/** Every row has tests, and each of them is somewhere in the project. */
+/** Asserts that every row cites tests, and that each cited test exists in the project. */
 function assertTestsExist(table: Readonly<Record<string, Hazard>>): void {
   const texts = [...sources(new URL("src/", ROOT)), ...sources(new URL("tests/", ROOT))];
   const names = new Set(texts.flatMap((text) => [...text.matchAll(TEST_CALL)].map(([, n]) => n)));
@@ -53,19 +54,19 @@ function assertTestsExist(table: Readonly<Record<string, Hazard>>): void {
   }
 }
 
-Deno.test("Every hazard has its tests, and every test named is there", () => {
+Deno.test("Every hazard cites tests, and every cited test exists", () => {
   const numbers = Array.from({ length: HAZARD_COUNT }, (_, at) => `S${at + 1}`);
   deepStrictEqual(Object.keys(HAZARDS), numbers);
   assertTestsExist(HAZARDS);
 });
 
-Deno.test("Every rule of apply and of SQLite has its tests, and every test named is there", () => {
+Deno.test("Every apply and SQLite rule cites tests, and every cited test exists", () => {
   const numbered = Array.from({ length: RULE_COUNT }, (_, at) => `Q${at + 1}`);
   deepStrictEqual(Object.keys(RULES), ["A1 A2 A3 A4 A4b A4c A5 A6".split(" "), numbered].flat());
   assertTestsExist(RULES);
 });
 
-Deno.test("Two processes that differ in all but the log hold the same state", async () => {
+Deno.test("Two processes that share only the log reach the same state", async () => {
   const one = await runTwin(1, { TZ: "Asia/Kolkata", LC_ALL: "C" });
   const other = await runTwin(64, { TZ: "America/St_Johns", LC_ALL: "de_DE.UTF-8" });
   notStrictEqual(one.zone, other.zone);
@@ -74,7 +75,7 @@ Deno.test("Two processes that differ in all but the log hold the same state", as
   ok(one.content.length > 100_000);
 });
 
-Deno.test("Mathematics does not depend on what the processor can do (Q2)", async () => {
+Deno.test("Math functions do not depend on CPU features (Q2)", async () => {
   const plain = await runTwin(7, { TZ: "UTC" });
   const without = "-FMA,-AVX2,-AVX,-AVX512F,-FMA4,-SSE4_2";
   const poor = await runTwin(7, { TZ: "UTC", GLIBC_TUNABLES: `glibc.cpu.hwcaps=${without}` });
@@ -95,7 +96,7 @@ Deno.test("A node in any time zone computes in UTC (S5)", async () => {
   ok(rows.includes("[[1,1,1]]"), rows);
 });
 
-Deno.test("A node that is started with other flags keeps the database's settings (S25)", async () => {
+Deno.test("A node restarted with different flags keeps the database's settings (S25)", async () => {
   const dataDirectory = await Deno.makeTempDir({ prefix: "dust-test-" });
   try {
     for (const flags of [["-fk=true"], ["-fk=false"], []]) {
@@ -113,7 +114,7 @@ Deno.test("A node that is started with other flags keeps the database's settings
   }
 });
 
-Deno.test("A write without end is ended, and a restart neither hangs on it nor decides anew (A4)", async () => {
+Deno.test("A runaway write is aborted, and a restart neither hangs on it nor decides again (A4)", async () => {
   const dataDirectory = await Deno.makeTempDir({ prefix: "dust-test-" });
   const mode = ["-on-disk"];
   try {
@@ -136,7 +137,7 @@ Deno.test("A write without end is ended, and a restart neither hangs on it nor d
   }
 });
 
-Deno.test("Nothing is built on sessions of SQLite (S33)", () => {
+Deno.test("Dust does not use SQLite's session extension (S33)", () => {
   const name = ["sqlite3", "session"].join("");
   for (const text of sources(new URL("src/", ROOT))) ok(!text.includes(`${name}_`));
 });

@@ -1,15 +1,16 @@
 /**
- * The rules of apply, A1 to A6, and of SQLite and its binding, Q1 to Q16, and the tests that fail
- * without them. determinism_test.ts checks that every rule is here and that every test named here exists.
+ * The rules for applying entries (A1 to A6) and for SQLite and its binding (Q1 to Q16), each with
+ * the tests that fail without it. determinism_test.ts checks that every rule is listed and that
+ * every cited test exists.
  */
 import type { Hazard } from "./hazards.ts";
 
 const BOUNDARIES = "Writer.apply() gives one state whatever the batches and restarts";
 
-/** All rules by their name. */
+/** The rules, keyed by id. */
 export const RULES: Readonly<Record<string, Hazard>> = {
   A1: {
-    what: "Batch boundaries change nothing",
+    what: "Batch independence: batch boundaries do not affect the result",
     tests: [
       BOUNDARIES,
       "Deferred foreign keys are checked where SQLite would commit (A1)",
@@ -18,7 +19,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   A2: {
-    what: "One entry, one commit, with its index",
+    what: "One commit per entry, which includes the applied index",
     tests: [
       "A client's transaction is a transaction within its entry, with SQLite's errors (A2, 6.5)",
       "VACUUM runs alone in its entry, and nowhere else (A2)",
@@ -26,7 +27,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   A3: {
-    what: "The extended code says which errors are results",
+    what: "Error classes: the extended result code determines which errors are results",
     tests: [
       "classifyError() goes by the extended code (rule A3)",
       "A full disk is no result: nothing is applied, and the same entries fit later (A3, S29)",
@@ -36,7 +37,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   A4: {
-    what: "Writes without end are aborted by a verdict in the log",
+    what: "Runaway writes are aborted by a decision in the log",
     tests: [
       "An entry past its limit parks behind a committed prefix, and nothing of it stays (A4)",
       "A verdict is obeyed: run to the end, or never happened (A4)",
@@ -45,7 +46,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   A4b: {
-    what: "What cannot be interrupted is bounded",
+    what: "Crash-loop breaker: work that cannot be interrupted is bounded",
     tests: [
       "Patches for searches and polygons: long ones count, and can be interrupted (A4b)",
       "Patches for functions without end: what no interrupt stops is bounded (A4b)",
@@ -55,27 +56,27 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   A4c: {
-    what: "A transaction that was rolled back takes nothing of its batch along",
+    what: "Transaction rollback does not affect other entries in the batch",
     tests: [
       "A statement that rolls back ends the client's transaction, as in SQLite (A4c)",
       BOUNDARIES,
     ],
   },
   A5: {
-    what: "Strong reads are barriers, shared by all that wait",
+    what: "Strong-read barrier: one barrier is shared by all waiting reads",
     tests: [
       "Node.barrier() is shared by reads that wait for its turn, and by none that come later (A5)",
     ],
   },
   A6: {
-    what: "What anybody writes into statistics counts at once, as it does after a restart",
+    what: "Writes to planner statistics take effect immediately, as they would after a restart",
     tests: [
       "Statistics that a dump writes count at once, as they do after a restart (A6)",
       "Triggers do not write statistics; ANALYZE and DROP do (A6)",
     ],
   },
   Q1: {
-    what: "The pinned build is patched, each site exactly once",
+    what: "The pinned build is patched, and each patch site matches exactly once",
     tests: [
       "applyPatchFile() rejects a source in which a hunk matches nowhere or twice",
       "Patched ends of rowids are results, not a full disk (Q1, S20)",
@@ -85,7 +86,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   Q2: {
-    what: "Mathematics does not depend on the processor",
+    what: "Math functions do not depend on the CPU",
     tests: [
       "Mathematics does not depend on what the processor can do (Q2)",
       "freezeArithmetic() gives the values of V8, whatever the processor has",
@@ -99,14 +100,14 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   Q4: {
-    what: "random() and randomblob() are innocuous, and not deterministic",
+    what: "random() and randomblob() are registered as innocuous and not as deterministic",
     tests: [
       "random() and randomblob() work in DEFAULT, CHECK, triggers and views (rule Q4)",
       "A random() that is not innocuous fails in a DEFAULT when the schema is not trusted (rule Q4)",
     ],
   },
   Q5: {
-    what: "Schema and statistics in memory are those of the file",
+    what: "The in-memory schema and statistics match the database file",
     tests: [
       "Statistics that were rolled back leave no trace in later plans (Q5)",
       "Statistics of an entry that never happened leave no trace in later plans (Q5, A4)",
@@ -114,7 +115,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   Q6: {
-    what: "Nothing leaks between entries",
+    what: "No connection state leaks between entries",
     tests: [
       "changes(), last_insert_rowid() and total_changes() begin anew with each entry (Q6, S6)",
       "PRAGMA defer_foreign_keys ends with its entry (Q6)",
@@ -123,14 +124,14 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   Q7: {
-    what: "Tables of ours are out of reach",
+    what: "Dust's internal tables are inaccessible to clients",
     tests: [
       "Tables of ours cannot be read, changed, referenced or imitated (Q7)",
       "Tables of ours are hidden from reads (Q7, 19.5)",
     ],
   },
   Q8: {
-    what: "An exception in a callback stops what called it",
+    what: "An exception in a callback fails the call that triggered it",
     tests: [
       "An exception in the authorizer denies and is thrown by prepare (rule Q8)",
       "Another exception is thrown by step(), and nothing is written (rule Q8)",
@@ -138,7 +139,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   Q9: {
-    what: "The clock is the entry's, and what is no time is refused",
+    what: "The clock returns the entry's time, and invalid times are refused",
     tests: [
       "One time per entry, in every spelling and place (S2, S3, Q9)",
       "ClockVfs refuses times that SQLite would turn into NULL (rule Q9)",
@@ -153,17 +154,17 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   Q11: {
-    what: "A writer that died is the process's end",
+    what: "The process exits if the writer thread dies",
     tests: ["A writer that cannot go on says so, and nothing pretends that it did (Q11)"],
   },
   Q12: {
-    what: "An interrupt meant for another query is no answer",
+    what: "An interrupt meant for another query is never returned as a result",
     tests: [
       "An interrupt that was meant for another query is not an answer: it is run again (Q12)",
     ],
   },
   Q13: {
-    what: "Values cross the binding whole",
+    what: "Values cross the binding unchanged",
     tests: [
       "bindBlob() keeps an empty blob apart from NULL",
       "bindInteger() refuses what would wrap or be cut",
@@ -171,18 +172,18 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   Q14: {
-    what: "Temporary storage is memory",
+    what: "Temporary storage is in memory",
     tests: ["Large sorts stay in memory, where the pinned build keeps what is temporary (Q14)"],
   },
   Q15: {
-    what: "Copies are made by the backup API, of one point in time",
+    what: "Copies use the backup API and are point-in-time consistent",
     tests: [
       "Backup inside a read transaction is of one point in time (rule Q15)",
       "A copy of the state keeps rowids that nobody declared (S19)",
     ],
   },
   Q16: {
-    what: "Builds are compared by a hash of all that changes results",
+    what: "Build fingerprint: builds are compared by a hash of everything that affects results",
     tests: [
       "A build with another patch is not the pinned one (rule Q16)",
       "sqliteFingerprint() says the library, the runtime, and our own limits and policy (Q16)",

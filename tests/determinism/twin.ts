@@ -1,7 +1,7 @@
 /**
- * One of two processes that must compute the same: `twin.ts BATCH_SIZE`. It applies a fixed log, in
- * batches of so many entries, to a fresh state and prints what came of it, as one line of JSON. Time
- * zone and processor are those of the process.
+ * One of two processes that must compute the same result: `twin.ts BATCH_SIZE`. Applies a fixed log
+ * to a fresh database in batches of the given size and prints the outcome as one line of JSON. The
+ * time zone and CPU features come from the process's environment.
  */
 import { entryChainText } from "../../src/base/entry_chain.ts";
 import { Real } from "../../src/command/value.ts";
@@ -18,9 +18,9 @@ import {
 export interface TwinReport {
   /** All rows of all tables. */
   readonly content: string;
-  /** Over the results of all entries. */
+  /** Hash chain over the results of all entries. */
   readonly resultChain: string;
-  /** The zone in which the process was started, as proof that it was another. */
+  /** The time zone that the process started in, to prove that the twins differed. */
   readonly zone: string;
 }
 
@@ -62,7 +62,7 @@ function statements(round: number): readonly ShortStatement[] {
   ];
 }
 
-/** The fixed log. */
+/** Builds the fixed log. */
 function makeLog(): readonly ApplyEntry[] {
   const log = [entry(2, SCHEMA)];
   for (let round = 0; round < 150; round++) {

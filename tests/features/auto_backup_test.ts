@@ -1,5 +1,5 @@
 /**
- * Automatic backups of a whole node (`--auto-backup`): files that any SQLite reads, in a folder.
+ * Automatic backups (`--auto-backup`) of a node process, as files that any SQLite can read.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { Connection } from "../../src/sqlite/connection.ts";
@@ -8,7 +8,7 @@ import { eventually } from "../support/cluster.ts";
 import { FakeS3 } from "../support/fakes/fake_s3.ts";
 import { dust, startNode } from "../support/process.ts";
 
-Deno.test("a node saves its database by itself, compressed, whenever something was written", async () => {
+Deno.test("a node automatically writes a compressed backup whenever there are new writes", async () => {
   using folder = new TemporaryFolder();
   const settings = folder.file("backup.json");
   const sub = { dir: "$PLACE", name: "db.gz" };
@@ -23,7 +23,7 @@ Deno.test("a node saves its database by itself, compressed, whenever something w
     const response = await fetch(`${node.url}/db/execute`, { method: "POST", body: sql });
     doesNotMatch(await response.text(), /error/);
   };
-  // A few intervals. Nothing was written, and an empty database is no backup.
+  // Wait a few intervals. Nothing has been written, and an empty database is not backed up.
   await new Promise((resolve) => setTimeout(resolve, 1_000));
   strictEqual(await Deno.readTextFile(`${place}/db.gz`), "of a cluster that was lost");
   await write("CREATE TABLE t(a)");
@@ -48,7 +48,7 @@ Deno.test("a node saves its database by itself, compressed, whenever something w
   );
 });
 
-Deno.test("a node that stops during an upload takes back the parts, which would be paid for", async () => {
+Deno.test("a node that stops during a multipart upload aborts it, because stored parts are billed", async () => {
   using folder = new TemporaryFolder();
   await using storage = new FakeS3("backups");
   storage.isStuck = true;
@@ -72,7 +72,7 @@ Deno.test("a node that stops during an upload takes back the parts, which would 
   strictEqual(storage.uploads.size, 0);
 });
 
-/** What the table of a backup holds. */
+/** Returns the rows of the table in a backup. */
 async function valuesIn(path: string, folder: TemporaryFolder): Promise<unknown[][]> {
   const content = await Deno.readFile(path);
   const stream = new Blob([content]).stream().pipeThrough(new DecompressionStream("gzip"));
@@ -82,7 +82,7 @@ async function valuesIn(path: string, folder: TemporaryFolder): Promise<unknown[
   return found.query("SELECT a FROM t");
 }
 
-Deno.test("a node does not start with a file for backups that it cannot use", async () => {
+Deno.test("a node refuses to start with an unusable backup configuration file", async () => {
   using folder = new TemporaryFolder();
   const settings = folder.file("backup.json");
   await Deno.writeTextFile(settings, '{"version": 1, "type": "gcs", "interval": "1m", "sub": {}}');

@@ -1,6 +1,6 @@
 /**
- * Clusters that begin with the data of a backup (`--auto-restore`): once, whole or not at all, and never over what is
- * there already.
+ * Initializing a cluster from a backup (`--auto-restore`). The restore happens once, is atomic, and
+ * never overwrites existing data.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { Connection } from "../../src/sqlite/connection.ts";
@@ -17,10 +17,10 @@ import {
   waitUntilReady,
 } from "../support/process.ts";
 
-/** How long a node may take that waits for others and copies their data. */
+/** Readiness timeout for a node that must wait for its peers and copy their data. */
 const READY_MS_MAX = 90_000;
 
-/** A database file in mode WAL, as rqlite's backups are. */
+/** Creates a database file in WAL mode, like rqlite's backups. */
 function databaseOf(folder: TemporaryFolder, ...values: readonly number[]): Uint8Array {
   const path = folder.file(`made-${values.join("-")}`);
   using made = Connection.open(testLibrary(), { path, mode: "create" });
@@ -30,7 +30,7 @@ function databaseOf(folder: TemporaryFolder, ...values: readonly number[]): Uint
   return Deno.readFileSync(path);
 }
 
-/** Flags of a node that restores as `members` say, with its memory in the folder. */
+/** Returns flags for a node with the restore configuration `members` and RAM files in `folder`. */
 async function flagsFor(folder: TemporaryFolder, members: object): Promise<string[]> {
   const path = folder.file("restore.json");
   await Deno.writeTextFile(path, JSON.stringify({ version: 1, ...members }));
@@ -45,14 +45,14 @@ async function execute({ url }: TestNode, sql: string): Promise<string> {
   return await (await fetch(`${url}/db/execute`, { method: "POST", body: sql })).text();
 }
 
-/** What the table holds, by this node's own data. */
+/** Returns the table's rows from this node's local replica. */
 async function valuesOf({ url }: TestNode): Promise<unknown> {
   const sql = encodeURIComponent("SELECT a FROM t");
   const { results: [result] } = await (await fetch(`${url}/db/query?level=none&q=${sql}`)).json();
   return result.values?.flat() ?? result.error;
 }
 
-Deno.test("a node begins with a backup from S3, after a crash as well, and never loads it again", async () => {
+Deno.test("a node initializes from an S3 backup, even after a crash, and never loads it again", async () => {
   using folder = new TemporaryFolder();
   await using storage = new FakeS3("backups");
   const packing = new Blob([databaseOf(folder, 1, 2).slice()]).stream()
@@ -62,7 +62,7 @@ Deno.test("a node begins with a backup from S3, after a crash as well, and never
   const flags = await flagsFor(folder, { type: "s3", sub });
   const start = { flags, environment: { KEY: "KEY" }, dataDirectory: folder.file("data") };
   storage.isStuck = true;
-  // As a crash leaves it while the state is filled.
+  // Simulate a crash while the database is being restored.
   const fetched = `${start.dataDirectory}/state/incoming/backup.sqlite`;
   await Deno.mkdir(`${start.dataDirectory}/state/incoming`, { recursive: true });
   await Deno.writeTextFile(`${start.dataDirectory}/BIRTH`, "");
@@ -85,7 +85,7 @@ Deno.test("a node begins with a backup from S3, after a crash as well, and never
   strictEqual(storage.readCount, 2);
 });
 
-/** Nodes a, b and c, and their flags, by which they restore a backup of 1 and 2. */
+/** Prepares nodes a, b and c with flags that restore a backup containing the values 1 and 2. */
 async function threeIn(
   folder: TemporaryFolder,
 ): Promise<{ readonly members: readonly StartOptions[]; readonly flags: readonly string[] }> {
@@ -103,14 +103,14 @@ async function threeIn(
   return { members, flags: ["--bootstrap-expect", "3", "--join", join, ...restore] };
 }
 
-Deno.test("nodes that form a cluster begin with a backup that one of them has fetched (M5)", async () => {
+Deno.test("bootstrapping nodes initialize from a backup that one of them has downloaded (M5)", async () => {
   using folder = new TemporaryFolder();
   const { members, flags } = await threeIn(folder);
   {
     await using nodes = await startAll(members, flags);
     const [a, b, c] = nodes.all;
     await waitUntilReady(a, READY_MS_MAX);
-    // Before that a write could be on its disk alone.
+    // If the node were ready before its peers vote, a write could be on its disk only.
     const voters = await (await fetch(`${a.url}/nodes`)).json();
     deepStrictEqual(Object.keys(voters), ["a", "b", "c"]);
     for (const node of [b, c]) {
@@ -126,7 +126,7 @@ Deno.test("nodes that form a cluster begin with a backup that one of them has fe
   }
 });
 
-Deno.test("a node that has restored a backup for several waits for them after a crash as well (M5)", async () => {
+Deno.test("a node that has restored a backup for a cluster still waits for its peers after a crash (M5)", async () => {
   using folder = new TemporaryFolder();
   const { members, flags } = await threeIn(folder);
   const [first] = members;
@@ -150,7 +150,7 @@ Deno.test("a node that has restored a backup for several waits for them after a 
   for (const node of nodes.all) await waitUntilReady(node, READY_MS_MAX);
 });
 
-/** Three processes, ready or not; disposing of them ends all. */
+/** Starts three processes without waiting for readiness. Disposal stops them all. */
 async function startAll(
   members: readonly StartOptions[],
   flags: readonly string[],
@@ -166,7 +166,7 @@ async function startAll(
   };
 }
 
-Deno.test("a node that finds the others by etcd waits until the first one has restored the backup", async () => {
+Deno.test("a node that uses etcd discovery waits until the first node has restored the backup", async () => {
   using folder = new TemporaryFolder();
   await using storage = new FakeS3("backups");
   await using store = new FakeEtcd();
@@ -194,7 +194,7 @@ Deno.test("a node that finds the others by etcd waits until the first one has re
   deepStrictEqual(await valuesOf(second), [1]);
 });
 
-Deno.test("a node does not begin without its backup, unless the file says that it may", async () => {
+Deno.test("a node does not initialize without its backup unless the configuration allows it", async () => {
   using folder = new TemporaryFolder();
   const place = folder.file("db");
   const sub = { dir: folder.path, name: "db" };
@@ -220,11 +220,11 @@ Deno.test("a node does not begin without its backup, unless the file says that i
   match(await execute(node, "CREATE TABLE t(a)"), /\{\}/);
 });
 
-Deno.test("a cluster does not begin without its backup because the storage was busy", async () => {
+Deno.test("a cluster does not start empty because the storage service was busy", async () => {
   using folder = new TemporaryFolder();
   await using storage = new FakeS3("backups");
   storage.objects.set("db", databaseOf(folder, 1));
-  // It is asked four times at once.
+  // One download makes four attempts in quick succession.
   storage.busyCount = 5;
   const sub = { ...bucketAt(storage), path: "db", access_key_id: "KEY" };
   const flags = await flagsFor(folder, { type: "s3", continue_on_failure: true, sub });
@@ -276,7 +276,7 @@ Deno.test("a cluster that starts empty after a failed restore does not destroy t
 });
 
 Deno.test({
-  name: "a cluster does not begin without its backup because the disk is too small",
+  name: "a cluster does not start empty because the disk is too small for the backup",
   ignore: await reasonAgainstLoopDisk() !== undefined,
   fn: async () => {
     using folder = new TemporaryFolder();
@@ -292,7 +292,7 @@ Deno.test({
   },
 });
 
-Deno.test("a node does not wait for ever for a backup that does not come", async () => {
+Deno.test("a node does not wait forever for a stalled backup download", async () => {
   using folder = new TemporaryFolder();
   await using storage = new FakeS3("backups");
   storage.objects.set("db", databaseOf(folder, 1));

@@ -1,13 +1,13 @@
 /**
- * Backups of whole clusters, and what is loaded into them: by any node, of one point
- * in time beside writes, readable by the SQLite that others have, and loaded once.
+ * Backup and load on clusters. Both work through any node. A backup is a consistent point-in-time
+ * copy despite concurrent writes and is readable by stock SQLite, and a load is applied once.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, execute, get, type Member, TestCluster, values } from "../support/cluster.ts";
 
-/** As SQLite's shell writes it, of a database that was analyzed. */
+/** A dump of an analyzed database, as SQLite's shell writes it. */
 const SHELL_DUMP = `PRAGMA foreign_keys=OFF;
 BEGIN TRANSACTION;
 CREATE TABLE child(id INTEGER PRIMARY KEY AUTOINCREMENT, p REFERENCES parent(id), t);
@@ -26,7 +26,7 @@ CREATE TRIGGER tr AFTER INSERT ON parent BEGIN INSERT INTO child(p) VALUES(new.i
 COMMIT;
 `;
 
-/** Prints what a stock SQLite finds in the file, and its own dump of it. */
+/** A script that reads the file with stock SQLite and prints its contents and a dump. */
 const PYTHON = `
 import sqlite3, sys
 c = sqlite3.connect(sys.argv[1])
@@ -47,7 +47,7 @@ async function backup({ node }: Member, query = ""): Promise<Response> {
   return response;
 }
 
-/** A database file in a folder, as a client keeps it. */
+/** Downloads a backup into a file in `folder`, as a client would. */
 async function backupFile(member: Member, folder: TemporaryFolder): Promise<string> {
   const path = folder.file(`${member.name}.sqlite`);
   const { body } = await backup(member);
@@ -66,7 +66,7 @@ function hasPython(): boolean {
   }
 }
 
-Deno.test("a dump is loaded once through any node, and every node backs up the same", async () => {
+Deno.test("a dump is loaded once through any node, and every node returns the same backup", async () => {
   await using cluster = await TestCluster.start(3, { flags: ["-fk=true"] });
   const leader = await cluster.leader();
   const [follower = leader] = cluster.others(leader);
@@ -97,7 +97,7 @@ Deno.test("a dump is loaded once through any node, and every node backs up the s
   strictEqual(await (await backup(follower, "?fmt=sql")).text(), text);
 });
 
-Deno.test("backups beside writes are each of one point in time, and miss nothing", async () => {
+Deno.test("backups taken during writes are consistent and complete", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
   await execute(leader, ["CREATE TABLE pair(n)", "CREATE TABLE other(n)"]);
@@ -141,7 +141,7 @@ Deno.test("backups beside writes are each of one point in time, and miss nothing
 });
 
 Deno.test({
-  name: "a backup is a database to any SQLite, whose dump loads",
+  name: "stock SQLite can read a backup, and its dump can be loaded",
   ignore: !hasPython(),
   fn: async () => {
     await using cluster = await TestCluster.start(1);
@@ -159,7 +159,7 @@ Deno.test({
   },
 });
 
-Deno.test("a node that is alone boots from a backup, and has it after a crash", async () => {
+Deno.test("a single node boots from a backup and keeps the data after a crash", async () => {
   await using cluster = await TestCluster.start(1);
   const [member] = cluster.members;
   ok(member !== undefined);

@@ -1,5 +1,5 @@
 /**
- * Change data capture of whole nodes (`--cdc-config`): what clients write arrives elsewhere, whatever happens.
+ * Change data capture (`--cdc-config`) on node processes: writes are delivered despite failures.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
@@ -9,13 +9,13 @@ import { dust, startNode } from "../support/process.ts";
 
 const SECRET = "hush";
 
-Deno.test("rows that clients write arrive at the endpoint of -cdc-config, as rqlite sends them", async () => {
+Deno.test("written rows are delivered to the -cdc-config endpoint in rqlite's format", async () => {
   await using receiver = new ChangeReceiver();
   const endpoint = `http://me:${SECRET}@${receiver.address}/${SECRET}?token=${SECRET}`;
   await using cluster = await TestCluster.start(1, { flags: ["--cdc-config", endpoint] });
   const [member] = cluster.members;
   ok(member !== undefined);
-  // The first write of all.
+  // The cluster's very first write.
   await execute(member, [
     "CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT, size REAL, picture)",
     "INSERT INTO t VALUES(7, 'fiona', 9e999, x'0102')",
@@ -35,7 +35,7 @@ Deno.test("rows that clients write arrive at the endpoint of -cdc-config, as rql
   match(await get(member, "/metrics"), /dust_cdc_requests_total\{outcome="delivered"} [1-9]/);
 });
 
-Deno.test("an endpoint that is away holds up no write, and misses none when it is back", async () => {
+Deno.test("an unavailable endpoint blocks no write, and receives every event when it is back", async () => {
   await using receiver = new ChangeReceiver();
   using folder = new TemporaryFolder();
   const settings = folder.file("cdc.json");
@@ -64,7 +64,7 @@ Deno.test("an endpoint that is away holds up no write, and misses none when it i
   deepStrictEqual(received(), values);
 });
 
-Deno.test("no acknowledged write is missing where the leader is killed while it sends", async () => {
+Deno.test("no acknowledged write is missed when the leader is killed during delivery", async () => {
   await using receiver = new ChangeReceiver();
   const flags = ["--cdc-config", `http://${receiver.address}`];
   await using cluster = await TestCluster.start(3, { flags });
@@ -102,7 +102,7 @@ Deno.test("no acknowledged write is missing where the leader is killed while it 
   strictEqual(receiver.firstEntries.flatMap(({ events }) => events).length, received().size);
 });
 
-Deno.test("nothing comes twice where the leader is stopped in good order", async () => {
+Deno.test("no event is delivered twice when the leader shuts down cleanly", async () => {
   await using receiver = new ChangeReceiver();
   using folder = new TemporaryFolder();
   const settings = folder.file("cdc.json");
@@ -111,7 +111,7 @@ Deno.test("nothing comes twice where the leader is stopped in good order", async
   await using cluster = await TestCluster.start(3, { flags: ["--cdc-config", settings] });
   const leader = await cluster.leader();
   await execute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
-  // Until the leader has heard that it arrived: what is on its way at the stop may come twice.
+  // Wait until the leader has the acknowledgment: events in flight at shutdown may be sent twice.
   await eventually(async () => {
     const deliveredIndex = Number(await get(leader, "/status?key=cdc.delivered_index"));
     return deliveredIndex >= (receiver.entries[0]?.index ?? Infinity);
@@ -126,7 +126,7 @@ Deno.test("nothing comes twice where the leader is stopped in good order", async
   deepStrictEqual(received(), [1, 2]);
 });
 
-Deno.test("-cdc-config stdout prints the changes, one JSON object in a line, and nothing else is there", async () => {
+Deno.test("-cdc-config stdout prints change events, one JSON object per line, and nothing else", async () => {
   using folder = new TemporaryFolder();
   const path = folder.file("changes.json");
   await using node = await startNode({
@@ -143,7 +143,7 @@ Deno.test("-cdc-config stdout prints the changes, one JSON object in a line, and
   deepStrictEqual([JSON.parse(change).payload.length, others], [1, [""]]);
 });
 
-Deno.test("a node does not start with an endpoint that it cannot use", async () => {
+Deno.test("a node refuses to start with an unusable endpoint", async () => {
   using folder = new TemporaryFolder();
   const settings = folder.file("cdc.json");
   await Deno.writeTextFile(settings, '{"endpoint": "ftp://hush"}');

@@ -1,6 +1,6 @@
 /**
- * A change of SQLite's extensions in one state machine, and what else is asked of that meanwhile. Whole nodes:
- * extensions_test.ts.
+ * Changing SQLite extensions in one state machine while other operations are in progress. Tests
+ * with node processes are in extensions_test.ts.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { encodeCommand } from "../../src/command/command_encoder.ts";
@@ -28,12 +28,12 @@ async function answerOf(machine: StateMachine, sql: string): Promise<string | un
   return results.map(String)[0];
 }
 
-Deno.test("entryNames() are those that SQLite looks for", () => {
+Deno.test("entryNames() returns the entry points that SQLite looks for", () => {
   const names = ["sqlite3_extension_init", "sqlite3_h_init", "sqlite3_h3_init"];
   deepStrictEqual(entryNames("/a/libH-3.5.so"), names);
 });
 
-Deno.test("loadExtensions() takes one that is to stay loaded, and those behind it", () => {
+Deno.test("loadExtensions() accepts a permanently loaded extension and those listed after it", () => {
   using folder = new TemporaryFolder();
   const paths = [".", "!"].map((mark) => {
     const place = folder.file(mark === "." ? "one" : "two");
@@ -48,7 +48,7 @@ Deno.test("loadExtensions() takes one that is to stay loaded, and those behind i
   loadExtensions(testLibrary(), []);
 });
 
-Deno.test("a change of extensions goes behind batches that wait for a comparison", async () => {
+Deno.test("an extension change is applied after batches that wait for a consistency check", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.path, "disk");
   const list = install(folder.path, "!");
@@ -63,7 +63,7 @@ Deno.test("a change of extensions goes behind batches that wait for a comparison
   await machine.close();
 });
 
-Deno.test("snapshot() on disk ends, also when extensions change meanwhile", async () => {
+Deno.test("snapshot() in disk mode completes even if extensions change meanwhile", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.path, "disk");
   let isChanged = false;
@@ -80,11 +80,14 @@ Deno.test("snapshot() on disk ends, also when extensions change meanwhile", asyn
   await machine.close();
 });
 
-/** What depends on a function and a collation of the extension: those of `?` compute and compare otherwise. */
+/**
+ * A schema that depends on the extension's function and collation. In the `?` variant of the
+ * extension, they compute and compare differently.
+ */
 const SCHEMA = [
   "CREATE TABLE t(a, b AS (shout(a)))",
   "CREATE INDEX i ON t(lower(a))",
-  // Whoever looks for indexes by the pragma of that name finds this table.
+  // This table shadows the table-valued pragma function that lists indexes.
   "CREATE TABLE pragma_index_list(a)",
   "CREATE INDEX marked ON t(a COLLATE marked)",
   "CREATE INDEX computed ON t(b)",
@@ -94,7 +97,7 @@ const SCHEMA = [
   "INSERT INTO k SELECT a, 1 FROM t WHERE a='x' UNION ALL SELECT 'y', 2",
 ];
 
-Deno.test("apply() of a change to extensions that are not there fails, for whoever started it", async () => {
+Deno.test("apply() of a change to missing extensions returns the failure to its caller", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.path, "disk");
   const change = machine.apply([use(2, `gone.so ${"0".repeat(64)}\n`)]);
@@ -102,7 +105,7 @@ Deno.test("apply() of a change to extensions that are not there fails, for whoev
   await machine.abandon();
 });
 
-Deno.test("a function of an extension ends no transaction", async () => {
+Deno.test("an extension function cannot end the transaction", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.path, "disk");
   await machine.apply([use(2, install(folder.path, "!"))]);
@@ -116,7 +119,7 @@ Deno.test("a function of an extension ends no transaction", async () => {
   await machine.close();
 });
 
-Deno.test("a read that runs while extensions change comes to its end", async () => {
+Deno.test("a read that is running while extensions change completes", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.path, "disk");
   const extensions = install(folder.path, "!");
@@ -138,7 +141,7 @@ Deno.test("a read that runs while extensions change comes to its end", async () 
   await machine.close();
 });
 
-Deno.test("a transaction that has read before extensions change is refused behind that", async () => {
+Deno.test("a transaction that read before an extension change is refused after it", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.path, "disk");
   await machine.apply([entry(2, ["CREATE TABLE t(a)"])]);
@@ -148,14 +151,14 @@ Deno.test("a transaction that has read before extensions change is refused behin
   await machine.close();
 });
 
-Deno.test("inspectState() compares indexes with the extensions that they were made with", async () => {
+Deno.test("inspectState() verifies indexes using the extensions they were built with", async () => {
   using folder = new TemporaryFolder();
   const machine = await openNode(folder.path, "disk");
   await machine.apply([use(2, install(folder.path, "!"))]);
   const sql = ["CREATE TABLE t(a)", "CREATE INDEX i ON t(lower(a))", "INSERT INTO t VALUES('x')"];
   await machine.apply([entry(3, sql)]);
   await machine.close();
-  // As in a process that has just begun.
+  // Simulate a newly started process.
   loadExtensions(testLibrary(), []);
   const dataDirectory = folder.file("data");
   const hear = (): void => undefined;
@@ -163,7 +166,7 @@ Deno.test("inspectState() compares indexes with the extensions that they were ma
   deepStrictEqual(inspectState(testLibrary(), place).damages, []);
 });
 
-Deno.test("a node that was down while extensions changed takes a snapshot from behind that", async () => {
+Deno.test("a node that was down while extensions changed installs a snapshot taken after the change", async () => {
   using folder = new TemporaryFolder();
   using other = new TemporaryFolder();
   const snapshot = other.file("snapshot");
@@ -173,7 +176,7 @@ Deno.test("a node that was down while extensions changed takes a snapshot from b
     await machine.apply([entry(3, SCHEMA)]);
     await machine.snapshot();
     await machine.apply([use(4, install(folder.path, "?"))]);
-    // Of the copy that was made before.
+    // The scan covers the copy that was made earlier.
     strictEqual((await machine.scan())?.damage, undefined);
     await Deno.rename((await machine.exportState()).path, snapshot);
     await machine.close();

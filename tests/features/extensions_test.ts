@@ -1,6 +1,6 @@
 /**
- * Extensions of SQLite in whole nodes (`-extensions-path`): replicas that differ in them would compute different data, so
- * all of them have the same, or none.
+ * SQLite extensions (`-extensions-path`) on node processes. Replicas with different extensions
+ * would diverge, so an extension is active on all replicas or on none.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
@@ -28,7 +28,7 @@ async function shout(member: Member): Promise<string> {
   return await values(member, "SELECT shout('a')", "none");
 }
 
-Deno.test("a node has the extensions of -extensions-path from its first moment on, and others after a restart", async () => {
+Deno.test("a node has the extensions in -extensions-path from its first start, and can change them at a restart", async () => {
   using folder = new TemporaryFolder();
   compileExtension(folder.path, "!");
   await using cluster = await TestCluster.start(1, { flags: ["--extensions-path", folder.path] });
@@ -40,7 +40,7 @@ Deno.test("a node has the extensions of -extensions-path from its first moment o
     "CREATE VIRTUAL TABLE v USING bag",
     "INSERT INTO v VALUES('x1')",
     "INSERT INTO t(a) SELECT value FROM v",
-    // This module does not say that a schema may use it.
+    // This virtual table module does not declare itself safe for use in a schema.
     "CREATE TRIGGER kept AFTER INSERT ON t BEGIN INSERT INTO v VALUES(new.a); END",
     "CREATE VIEW w AS SELECT value FROM v",
     "INSERT INTO t(a) VALUES('x2')",
@@ -60,12 +60,12 @@ Deno.test("a node has the extensions of -extensions-path from its first moment o
   compileExtension(folder.path, "?");
   await cluster.restart(member);
   strictEqual(await values(member, "SELECT loud, shout('b') FROM t"), '[["X1!","B?"]]');
-  // It has the new file alone, and the log needs the old one.
+  // The new node has only the new file, but replaying the log needs the old one.
   const second = await cluster.add("n2");
   strictEqual(await values(second, "SELECT loud, shout('b') FROM t", "none"), '[["X1!","B?"]]');
 });
 
-Deno.test("a database keeps an extension that one of its indexes needs, though no flag names it any more", async () => {
+Deno.test("a database keeps an extension that an index needs, even if no flag lists it anymore", async () => {
   using folder = new TemporaryFolder();
   const flags = ["--extensions-path", compileExtension(folder.path, "!")];
   await using cluster = await TestCluster.start(1, { flagsOf: () => flags });
@@ -82,7 +82,7 @@ Deno.test("a database keeps an extension that one of its indexes needs, though n
   match(await shout(member), /no such function: shout/);
 });
 
-Deno.test("who joins needs no extension that an index has refused", async () => {
+Deno.test("a joining node does not need an extension that was refused because of an index", async () => {
   using folder = new TemporaryFolder();
   using other = new TemporaryFolder();
   const flags = ["--extensions-path", compileExtension(folder.path, "!")];
@@ -98,7 +98,7 @@ Deno.test("who joins needs no extension that an index has refused", async () => 
   strictEqual(await values(second, "SELECT shout(a) FROM t", "none"), '[["X!"],["Y!"]]');
 });
 
-Deno.test("a cluster that begins with a backup has the extensions that its data needs", async () => {
+Deno.test("a cluster initialized from a backup has the extensions that its data needs", async () => {
   using folder = new TemporaryFolder();
   const extensions = ["--extensions-path", compileExtension(folder.path, "!")];
   const sub = { dir: folder.path, name: "backup.sqlite" };
@@ -124,7 +124,7 @@ Deno.test("a cluster that begins with a backup has the extensions that its data 
   strictEqual(await values(joined, "SELECT b FROM t", "none"), '[["X!"]]');
 });
 
-Deno.test("the nodes of a cluster use an extension once the last of them has it, and who joins needs it", async () => {
+Deno.test("a cluster activates an extension once every node has it, and joining nodes then need it", async () => {
   using folder = new TemporaryFolder();
   const flags = ["--extensions-path", compileExtension(folder.path, "!")];
   await using cluster = await TestCluster.start(3);
@@ -146,7 +146,7 @@ Deno.test("the nodes of a cluster use an extension once the last of them has it,
   const [, second, third] = cluster.members;
   if (second === undefined || third === undefined) throw new Error("No cluster");
   strictEqual(await values(second, "SELECT * FROM t"), '[["LATE!"]]');
-  // Its flags no longer name it, and the cluster still uses it.
+  // The node's flags no longer list the extension, but the cluster still uses it.
   await third.node.stop("SIGKILL");
   await cluster.restart(third);
   match(await execute(third, ["INSERT INTO t VALUES(shout('still'))"]), /"rows_affected":1/);
@@ -157,7 +157,7 @@ Deno.test("the nodes of a cluster use an extension once the last of them has it,
   await cluster.add("n4", flags);
 });
 
-Deno.test("a write in which an extension ends the process is voided after some starts", async () => {
+Deno.test("a write that crashes the process in an extension is aborted after a few restarts", async () => {
   using folder = new TemporaryFolder();
   const flags = ["--extensions-path", compileExtension(folder.path, "!")];
   await using cluster = await TestCluster.start(1, { flagsOf: () => flags });
@@ -170,7 +170,7 @@ Deno.test("a write in which an extension ends the process is voided after some s
   strictEqual(await values(member, "SELECT * FROM t"), '[["x"]]');
 });
 
-Deno.test("an extension that ends the process while indexes are made with it is refused after some starts", async () => {
+Deno.test("an extension that crashes the process while indexes are rebuilt is refused after a few restarts", async () => {
   using folder = new TemporaryFolder();
   using other = new TemporaryFolder();
   const flags = ["--extensions-path", compileExtension(folder.path, "!")];
@@ -188,7 +188,7 @@ Deno.test("an extension that ends the process while indexes are made with it is 
   strictEqual(await values(member, "SELECT a FROM t WHERE shout(a)='X!'"), '[["x"]]');
 });
 
-Deno.test("a node that is left of a cluster recovers from a log in which extensions change", async () => {
+Deno.test("a surviving node recovers from a log that contains an extension change", async () => {
   using folder = new TemporaryFolder();
   const flags = ["--extensions-path", compileExtension(folder.path, "!")];
   await using cluster = await TestCluster.start(2, { flagsOf: () => flags });
@@ -197,7 +197,7 @@ Deno.test("a node that is left of a cluster recovers from a log in which extensi
   await eventually(async () => /A!/.test(await shout(survivor)), "the function");
   await execute(survivor, ["CREATE TABLE t AS SELECT shout('x') AS a"]);
   for (const { node } of cluster.members) await node.stop("SIGKILL");
-  // As after a power cut: all comes from the log.
+  // Simulate a power failure: the database is rebuilt from the log.
   await emptyFolder(ramDirectoryOf(survivor));
   const { name: id, node: { raftAddress: address }, dataDirectory } = survivor;
   Deno.writeTextFileSync(`${dataDirectory}/raft/peers.json`, JSON.stringify([{ id, address }]));

@@ -1,5 +1,6 @@
 /**
- * Periodic upkeep of whole nodes (`--auto-vacuum-int`, `--auto-optimize-int`): the cluster does it once in each period.
+ * Periodic maintenance (`--auto-vacuum-int`, `--auto-optimize-int`) on node processes. It runs once
+ * per period for the whole cluster.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import {
@@ -17,18 +18,18 @@ import { sleep } from "../support/process.ts";
 const PERIOD_MS = 2_000;
 const FLAGS = ["--auto-vacuum-int", "2s", "--auto-optimize-int", "2s"];
 
-/** Leaves a large part of the file free. */
+/** Statements that leave a large part of the file as free pages. */
 const FREEING = ["INSERT INTO large VALUES(zeroblob(500000))", "DELETE FROM large"];
 const NUMBERS = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 999)";
 
-/** How often a node has done something, or found it needless, by /metrics. */
+/** Reads from /metrics how often a node has run a job or skipped it as unnecessary. */
 async function countOf(member: Member, job: string, outcome = "done"): Promise<number> {
   const line = `dust_upkeep_total{job="${job}",outcome="${outcome}"} `;
   const text = await get(member, "/metrics");
   return Number(text.split("\n").find((each) => each.startsWith(line))?.slice(line.length));
 }
 
-/** Writes, so that periods go by, until `isSo`. */
+/** Keeps writing, so that periods elapse, until `isSo` returns true. */
 async function writeUntil(member: Member, isSo: () => Promise<boolean>): Promise<void> {
   await eventually(async () => {
     doesNotMatch(await execute(member, FREEING), /error/);
@@ -36,7 +37,7 @@ async function writeUntil(member: Member, isSo: () => Promise<boolean>): Promise
   }, "upkeep");
 }
 
-Deno.test("a node gives free pages back, and its queries go by what the tables are like", async () => {
+Deno.test("a node releases free pages, and its query plans use table statistics", async () => {
   await using cluster = await TestCluster.start(1, { flags: FLAGS });
   const [member] = cluster.members;
   ok(member !== undefined);
@@ -59,7 +60,7 @@ Deno.test("a node gives free pages back, and its queries go by what the tables a
   match(facts, /^\{"last_vacuum":"2\d{3}-.*","next_vacuum_after":"2\d{3}-.*"\}$/);
 });
 
-Deno.test("a node that was down when a period began does the work at the first write", async () => {
+Deno.test("a node that was down when a period began runs maintenance at the first write", async () => {
   await using cluster = await TestCluster.start(1, { flags: FLAGS });
   const [member] = cluster.members;
   ok(member !== undefined);
@@ -72,7 +73,7 @@ Deno.test("a node that was down when a period began does the work at the first w
   await eventually(async () => await countOf(member, "vacuum") === 1, "VACUUM");
 });
 
-Deno.test("tables are analyzed again when they have changed much, of whatever kind they are", async () => {
+Deno.test("tables of every kind are analyzed again after large changes", async () => {
   await using cluster = await TestCluster.start(1, { flags: FLAGS });
   const [member] = cluster.members;
   ok(member !== undefined);
@@ -85,7 +86,7 @@ Deno.test("tables are analyzed again when they have changed much, of whatever ki
     "CREATE TABLE empty(a PRIMARY KEY)",
     "CREATE VIRTUAL TABLE text USING fts5(a)",
     "CREATE VIEW v AS SELECT * FROM nowhere",
-    // Whoever asks the pragma of that name as a function finds this table.
+    // This table shadows the table-valued pragma function of the same name.
     "CREATE TABLE pragma_table_list(a)",
     "INSERT INTO plain VALUES(1), (2)",
     `INSERT INTO "a ""quoted"" one" ${NUMBERS} SELECT i, i FROM n`,
@@ -104,7 +105,7 @@ Deno.test("tables are analyzed again when they have changed much, of whatever ki
   strictEqual(await values(member, statistics), '[["a \\"quoted\\" one",999],["plain",1001]]');
 });
 
-Deno.test("a cluster is kept up by its leader alone, once a period, whoever that is", async () => {
+Deno.test("only the current leader starts maintenance, once per period", async () => {
   await using cluster = await TestCluster.start(3, { flags: [...FLAGS, ...STEADY_LEADER] });
   const first = await cluster.leader();
   const [second] = cluster.others(first);
@@ -116,7 +117,7 @@ Deno.test("a cluster is kept up by its leader alone, once a period, whoever that
       .reduce((one, other) => one + other);
   await writeUntil(second, async () => await sum([first]) >= 2);
   strictEqual(await sum(cluster.others(first)), 0);
-  // Who begins to lead before it has seen the new period looks for work itself.
+  // A node that becomes leader before it has seen the new period would check for work itself.
   await eventually(async () => {
     const path = "/status?key=store.auto_vacuum.next_vacuum_after";
     const seen = await Promise.all(cluster.members.map((member) => get(member, path)));

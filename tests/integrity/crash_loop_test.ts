@@ -1,6 +1,7 @@
 /**
- * The crash-loop breaker (A4b) on real processes under a supervisor: a write that kills every node that runs it is aborted on all
- * replicas, and a write that was acknowledged never is. Prints the restarts and seconds until service is back.
+ * The crash-loop breaker (A4b) on real processes under a supervisor. A write that crashes every
+ * node that runs it is aborted on all replicas, and an acknowledged write is never aborted
+ * automatically. Prints the number of restarts and the seconds until service resumes.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
@@ -46,7 +47,7 @@ class Scene implements AsyncDisposable {
   }
 }
 
-/** The text of an answer; empty when the node is down or dies meanwhile. */
+/** Returns the response body, or an empty string if the node is down or dies meanwhile. */
 async function orNothing(answer: Promise<string>): Promise<string> {
   try {
     return await answer;
@@ -68,7 +69,7 @@ function isAcknowledged(answer: string): boolean {
   return answer.includes('"last_insert_id"') && !answer.includes("error");
 }
 
-/** Waits until each member takes a write, and holds the same rows as the others. @returns the rows. */
+/** Waits until every member accepts a write and all have the same rows. @returns the rows. */
 async function untilEqual(members: readonly Member[]): Promise<string[]> {
   for (const member of members) {
     await until(() => execute(member, ["INSERT INTO t VALUES('probe')"]), isAcknowledged);
@@ -177,7 +178,7 @@ Deno.test("a write that crashes nodes only in its dry run is aborted, and no lat
   deepStrictEqual(await untilEqual(cluster.members), []);
 });
 
-Deno.test("an acknowledged write that crashes two of three nodes stays, though its leader is down meanwhile", async () => {
+Deno.test("an acknowledged write that crashes two of three nodes is kept, even while its leader is down", async () => {
   await using scene = await Scene.start(3);
   const { cluster, leader } = scene;
   const followers = cluster.others(leader);
@@ -218,7 +219,7 @@ Deno.test("an acknowledged write that crashes its replay is aborted only by --ab
   deepStrictEqual(await untilEqual([member]), ["later"]);
 });
 
-Deno.test("a write that is acknowledged and crashes its replay runs again once the cause is gone", async () => {
+Deno.test("an acknowledged write that crashes its replay runs again once the cause is gone", async () => {
   await using scene = await Scene.start(1);
   const { leader: member } = scene;
   await execute(member, ["INSERT INTO t VALUES('kept')", "SELECT die('if fragile')"]);
@@ -230,7 +231,7 @@ Deno.test("a write that is acknowledged and crashes its replay runs again once t
   deepStrictEqual(await untilEqual([member]), ["kept"]);
 });
 
-Deno.test("an I/O error is not the fault of the write that meets it", async () => {
+Deno.test("an I/O error is not blamed on the write that encounters it", async () => {
   await using scene = await Scene.start(1);
   const { leader: member } = scene;
   await using supervisor = new Supervisor([member]);

@@ -1,6 +1,7 @@
 /**
- * A replica whose data differs is found, contained and renewed by the cluster itself (rules V1, V2):
- * real processes, and a row that another process changes in the live file of one of them.
+ * Consistency check (V1) and quarantine (V2): the cluster detects, isolates and re-seeds a diverged
+ * replica without an operator. Uses real processes; another process changes a row in one node's
+ * live database.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { eventually, execute, get, type Member, TestCluster, values } from "../support/cluster.ts";
@@ -36,7 +37,7 @@ async function filled(flags: readonly string[]): Promise<TestCluster> {
   return cluster;
 }
 
-/** One row differs at `victim`, and `heir` begins to lead: what comes of it. */
+/** Changes a row on `victim`, makes `heir` the leader, and checks detection and re-seeding. */
 async function findAndRenew(
   cluster: TestCluster,
   { victim, heir }: { readonly victim: Member; readonly heir: Member },
@@ -50,7 +51,7 @@ async function findAndRenew(
   const acknowledged = await stop();
   ok(acknowledged.length > 0);
   match(victim.node.log(), /serves no reads until it is renewed/);
-  // While it knew that its data was wrong, it answered none of it.
+  // The node must not serve wrong data once it knows that it has diverged.
   for (const answer of answers) match(answer, /^\[\[0\]\]$|differs/);
   for (const answer of leaderAnswers) match(answer, /^\[\[0\]\]$|leader|differs/);
   for (const { node } of cluster.members) strictEqual(node.ended(), undefined);
@@ -60,32 +61,32 @@ async function findAndRenew(
   ok(Number((await replicaFacts(heir)).alarms) >= 1);
 }
 
-Deno.test("a follower with another row is found, serves no reads, and takes its leader's state, in memory (V1, V2)", async () => {
+Deno.test("a diverged follower is detected, serves no reads and is re-seeded by the leader, in RAM mode (V1, V2)", async () => {
   await using cluster = await filled([]);
   const [victim, heir] = cluster.others(await cluster.leader());
   ok(victim !== undefined && heir !== undefined);
   const first = await cluster.leader();
   await findAndRenew(cluster, { victim, heir });
   match(await get(heir, "/metrics"), /dust_replica_diverged [01]\n/);
-  // The one that was wrong counts again, or nobody knew now who is right.
+  // The re-seeded node must count again, or there would be no majority for this check.
   await findAndRenew(cluster, { victim: first, heir: victim });
   for (const { node } of cluster.members) doesNotMatch(node.log(), /nobody knows/);
 });
 
-Deno.test("a leader with another row hands over and is renewed; no acknowledged write is lost (V1, V2)", async () => {
+Deno.test("a diverged leader transfers leadership and is re-seeded; no acknowledged write is lost (V1, V2)", async () => {
   await using cluster = await filled(["--on-disk"]);
   const leader = await cluster.leader();
   const [heir] = cluster.others(leader);
   ok(heir !== undefined);
-  // It leads again by the time that states are compared.
+  // The node will be the leader again when the consistency check runs.
   await handOverTo(leader, heir);
-  // The heir compares at once, and is to find nothing yet.
+  // A new leader runs a consistency check immediately, and this one must not find anything yet.
   await eventually(async () => (await replicaFacts(heir)).compared_members === 3, "a comparison");
   await findAndRenew(cluster, { victim: leader, heir: leader });
   ok((await cluster.leader(heir)).name !== leader.name);
 });
 
-Deno.test("nodes that have never met a member that is gone compare all the same (V1)", async () => {
+Deno.test("the consistency check runs even if nodes have never contacted a member that is down (V1)", async () => {
   await using cluster = await filled([]);
   const [absent, ...present] = cluster.members;
   ok(absent !== undefined);
@@ -97,13 +98,13 @@ Deno.test("nodes that have never met a member that is gone compare all the same 
   }, "states to be compared");
 });
 
-Deno.test("a follower whose file is damaged ends, and the next process takes its leader's state (V2, D4)", async () => {
+Deno.test("a follower with a corrupt database exits, and is re-seeded by the leader after its restart (V2, D4)", async () => {
   await using cluster = await filled(["--on-disk"]);
   const leader = await cluster.leader();
   const [victim] = cluster.others(leader);
   ok(victim !== undefined);
   await damagePages(victim, "t");
-  // Nothing of what it says of that table is a row.
+  // The node must not return any rows from the corrupt table.
   await values(victim, "SELECT sum(length(v)) FROM t", "none").then(
     (answer) => match(answer, /malformed/),
     (error) => ok(error instanceof TypeError, String(error)),
@@ -121,7 +122,7 @@ Deno.test("a follower whose file is damaged ends, and the next process takes its
   deepStrictEqual(await everywhere(cluster, "SELECT sum(length(v)) FROM t"), new Set(["[[5000]]"]));
 });
 
-Deno.test("a file in memory that is damaged is built anew from its copy and the log, whoever meets the damage", async () => {
+Deno.test("a corrupt database in memory is rebuilt from its snapshot and the log, whichever operation finds the corruption", async () => {
   await using cluster = await filled([]);
   const [victim] = cluster.others(await cluster.leader());
   ok(victim !== undefined);

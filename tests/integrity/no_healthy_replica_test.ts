@@ -1,6 +1,6 @@
 /**
- * All nodes of a cluster in quarantine at once, as several disks may leave them (rule V2): nobody is left who could
- * renew a state. Each says what an operator can do, and that works.
+ * All nodes of a cluster are in quarantine (V2) at once, as after corruption on several disks, so
+ * no healthy replica can re-seed the others. Each node logs a recovery procedure, which must work.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { changeBytes } from "../../src/state_machine/testing/fixtures.ts";
@@ -22,7 +22,7 @@ async function takeCopy({ node }: Member): Promise<void> {
   strictEqual(response.status, 200, await response.text());
 }
 
-/** Memory is gone, as after a power cut, and a row has changed in the copy on the disk. */
+/** Simulates a power failure and changes a row in the snapshot on disk. */
 async function damageCopy(member: Member, row: string): Promise<void> {
   const folder = `${member.dataDirectory}/state`;
   const names = [...Deno.readDirSync(folder)].map(({ name }) => Number(name));
@@ -37,13 +37,13 @@ async function damageCopy(member: Member, row: string): Promise<void> {
   }
 }
 
-/** Starts a node that will not be ready. */
+/** Starts a node that will not become ready. */
 async function startStranded(member: Member): Promise<void> {
   const { name: nodeId, dataDirectory, flags, node: at } = member;
   member.node = await startNode({ nodeId, dataDirectory, flags, at, isNotAwaited: true });
 }
 
-Deno.test("nodes that are all in quarantine say what to do, and go on with the state that is chosen (V2)", async () => {
+Deno.test("nodes that are all in quarantine log what to do, and continue from the replica that the operator chooses (V2)", async () => {
   await using cluster = await TestCluster.start(3);
   const numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100)";
   await execute(cluster.members[0] as Member, [

@@ -1,7 +1,7 @@
 /**
- * Damage in the log of a node that runs: found and mended while it runs, also when a slow member asks
- * for the damaged entry first; no row is lost, and no start needs what is damaged. Real processes, whose files
- * are written to behind their backs.
+ * Log corruption on a running node is detected and repaired without a restart, even if a slow
+ * follower requests the corrupt entry first. No row is lost, and no later start needs the corrupt
+ * part. The tests modify the files of real processes.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import {
@@ -18,14 +18,14 @@ import { damageLog, type ScrubFacts, scrubFacts } from "../support/damaged_log.t
 import { everywhere } from "../support/diverging.ts";
 import { mainPath } from "../support/process.ts";
 
-/** Damage is reported for one interval, until the next pass: the test must see it in that time. */
+/** Corruption is reported only until the next scrub, so the test has one interval to see it. */
 const SCRUB_SOON = ["--scrub-int=5s"];
 const FOUND_MS_MAX = 40_000;
 const MENDED_MS_MAX = 50_000;
 
 const COUNT = "SELECT count(*), sum(length(v)) FROM t";
 
-/** Rows `from` to `to`, an entry each, which hold `row FROM ` and so on. */
+/** Writes rows `from` to `to`, one entry each, with the text `row N `. */
 async function write(member: Member, [from, to]: readonly [number, number]): Promise<void> {
   for (let id = from; id <= to; id++) {
     const text = `row ${id} `.padEnd(100, ".");
@@ -63,7 +63,7 @@ async function statusIn(shell: Deno.ChildProcess): Promise<string> {
   return new TextDecoder().decode((await shell.output()).stdout);
 }
 
-Deno.test("a damaged entry is found while the node runs, its part of the log goes, and the next start has all rows (D2)", async () => {
+Deno.test("a corrupt entry is detected at run time, its part of the log is compacted, and a restart has all rows (D2)", async () => {
   await using cluster = await TestCluster.start(1, { flags: SCRUB_SOON });
   const [node] = cluster.members;
   ok(node !== undefined);
@@ -86,7 +86,7 @@ Deno.test("a damaged entry is found while the node runs, its part of the log goe
   strictEqual(await values(node, COUNT), "[[70,7000]]");
 });
 
-Deno.test("a slow follower that needs a damaged entry gets a copy of the state, and the leader goes on (D2)", async () => {
+Deno.test("a slow follower that needs a corrupt entry gets a snapshot, and the leader keeps running (D2)", async () => {
   await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER });
   const leader = await cluster.leader();
   const [slow] = cluster.others(leader);
@@ -105,7 +105,7 @@ Deno.test("a slow follower that needs a damaged entry gets a copy of the state, 
   deepStrictEqual(await everywhere(cluster, COUNT), new Set(["[[60,6000]]"]));
   const { damage } = await scrubFacts(leader);
   match(damage, /Cannot use log file/);
-  // It was told of once, however often the follower has asked.
+  // The corruption is logged once, however often the follower requested the entry.
   strictEqual(leader.node.log().split("The log is damaged").length, 2);
   doesNotMatch(leader.node.log(), /fatal/);
   strictEqual((await cluster.leader()).name, leader.name);

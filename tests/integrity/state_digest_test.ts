@@ -1,6 +1,7 @@
 /**
- * The digest in C against its slow twin (tests/diverge/content_hash.ts): of any two small databases both say that
- * they are equal, or both that they are not. Few tables and few values, so that many pairs are equal.
+ * Compares the C digest with its slow reference implementation (tests/diverge/content_hash.ts):
+ * they must agree on whether two small databases are equal. The generator uses few tables and
+ * values, so that many pairs are equal.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
@@ -24,7 +25,10 @@ const anyDatabase = fc.record({
   schema: fc.constantFrom(...SCHEMAS),
   rows: fc.array(fc.tuple(anyValue, anyValue), { maxLength: 3 }),
 });
-/** Every other pair is one database in two ways, to be found equal where nothing came of the difference. */
+/**
+ * About half of the pairs are two variants of one database, which must compare equal if the
+ * variation had no effect.
+ */
 const anyPair = fc.tuple(anyDatabase, fc.boolean(), anyDatabase, fc.nat(3)).map(
   ([first, isSame, other, detour]) => ({ first, second: isSame ? first : other, detour }),
 );
@@ -45,7 +49,7 @@ function make(
   if (detour === 3) connection.exec("REINDEX; VACUUM");
 }
 
-/** A key of WITHOUT ROWID must not be NULL, nor a rowid anything but an integer: such rows stay out. */
+/** Omits rows with a NULL key in a WITHOUT ROWID table or a non-integer rowid. */
 function valuesOf([a, b]: readonly [string, string]): string {
   return `SELECT ${a}, ${b} WHERE (SELECT pk FROM pragma_table_info('t') WHERE name = 'a') = 0
     OR typeof(${a}) = 'integer' AND ${b} IS NOT NULL`;
@@ -61,7 +65,7 @@ function digestOf(path: string): string {
 }
 
 Deno.test({
-  name: "digestState() and its slow twin find the same databases equal",
+  name: "digestState() and the reference implementation agree on which databases are equal",
   ignore: !hasRowDigest(testLibrary()),
   fn(): void {
     using folder = new TemporaryFolder();

@@ -1,7 +1,7 @@
 /**
- * Damage in the state's file of a node that runs, or that was off meanwhile: found by the node itself,
- * served to nobody and mended from what is right: memory, or the leader's state. Real processes, whose files are
- * written to behind their backs.
+ * Corruption of a node's database file, while the node runs or while it is down. The node detects
+ * the corruption, serves no corrupt data, and repairs it from a good copy: its memory or the
+ * leader's database. The tests modify the files of real processes.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Connection } from "../../src/sqlite/connection.ts";
@@ -20,7 +20,7 @@ import {
 import { endOf, everywhere, liveFile, RENEWED, replicaFacts } from "../support/diverging.ts";
 import { dust, startNode } from "../support/process.ts";
 
-/** The state's file is scanned right after a start, then every three seconds. */
+/** The database file is scanned right after startup, then every three seconds. */
 const SCRUB_SOON = ["--scrub-int=100ms"];
 const SCANNED_MS_MAX = 60_000;
 
@@ -28,7 +28,7 @@ const ROWS = 500;
 const CONTENT = "SELECT count(*), sum(length(v)), count(*) FILTER (WHERE v LIKE 'row%') FROM t";
 const RIGHT = `[[${ROWS},${ROWS * 100},${ROWS}]]`;
 
-/** A cluster of so many nodes that all have the rows, and one of them: none that leads, if there are others. */
+/** Starts a cluster whose nodes all have the rows, and picks one node, a follower if possible. */
 async function filled(
   size: number,
   flags: readonly string[] = [],
@@ -44,14 +44,14 @@ async function fill(member: Member): Promise<void> {
   const numbers = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${ROWS})`;
   const answer = await execute(member, [
     "CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)",
-    // What the index holds can be told from what the table holds.
+    // The prefix distinguishes index content from table content in the file.
     "CREATE INDEX by_text ON t('of the index: ' || id)",
     `${numbers} INSERT INTO t SELECT i, substr('row ' || i || ' ' || hex(zeroblob(50)), 1, 100) FROM n`,
   ]);
   ok(!answer.includes("error"), answer);
 }
 
-/** Has a durable copy made. @returns its path. */
+/** Triggers a snapshot. @returns its path. */
 async function copyOf(member: Member): Promise<string> {
   const response = await fetch(`${member.node.url}/snapshot`, { method: "POST" });
   strictEqual(response.status, 200, await response.text());
@@ -60,7 +60,7 @@ async function copyOf(member: Member): Promise<string> {
   return `${folder}/${Math.max(...names.filter((name) => name > 0))}/db.sqlite`;
 }
 
-/** What memory held is gone, as after a power cut. The process has ended. */
+/** Simulates a power failure by deleting the RAM files. The process must have exited. */
 async function losePower(member: Member): Promise<void> {
   const folder = ramDirectoryOf(member);
   for (const { name } of Deno.readDirSync(folder)) {
@@ -86,7 +86,7 @@ async function untilRenewedByLeader(member: Member): Promise<void> {
   );
 }
 
-Deno.test("a row that changes in the copy of a state in memory is found, and a new copy replaces it (D2)", async () => {
+Deno.test("a changed row in the snapshot of a RAM mode node is detected, and a new snapshot replaces it (D2)", async () => {
   const { cluster, node } = await filled(1, SCRUB_SOON);
   await using _ = cluster;
   const copy = await copyOf(node);
@@ -103,7 +103,7 @@ Deno.test("a row that changes in the copy of a state in memory is found, and a n
   strictEqual(await values(node, CONTENT), RIGHT);
 });
 
-Deno.test("a node by itself does not start on a copy that has changed, unless it is told to (D2)", async () => {
+Deno.test("a single node does not start from a corrupt snapshot unless the operator forces it (D2)", async () => {
   const { cluster, node } = await filled(1);
   await using _ = cluster;
   const copy = await copyOf(node);
@@ -112,7 +112,7 @@ Deno.test("a node by itself does not start on a copy that has changed, unless it
   const checked = await dust("check", node.dataDirectory);
   ok(checked.code !== 0);
   match(checked.stdout, /its content has changed/);
-  // Memory has it still.
+  // The database is still in memory.
   await cluster.restart(node);
   strictEqual(await values(node, CONTENT), RIGHT);
   await node.node.stop("SIGKILL");
@@ -125,7 +125,7 @@ Deno.test("a node by itself does not start on a copy that has changed, unless it
   strictEqual(await values(node, CONTENT), RIGHT.replace(`${ROWS}]]`, `${ROWS - 1}]]`));
 });
 
-Deno.test("a member whose copy has changed serves nothing of it, and takes its leader's state (D2, V2)", async () => {
+Deno.test("a member with a corrupt snapshot serves none of it, and is re-seeded by the leader (D2, V2)", async () => {
   const { cluster, node: victim } = await filled(3);
   await using _ = cluster;
   const copy = await copyOf(victim);
@@ -136,14 +136,14 @@ Deno.test("a member whose copy has changed serves nothing of it, and takes its l
   match(victim.node.log(), /The copy of the state is damaged/);
   await untilRenewedByLeader(victim);
   deepStrictEqual(await everywhere(cluster, CONTENT), new Set([RIGHT]));
-  // It is a copy that the next start can use.
+  // The next start must be able to use the new snapshot.
   await victim.node.stop("SIGKILL");
   await losePower(victim);
   await cluster.restart(victim);
   await eventually(async () => (await values(victim, CONTENT, "none")) === RIGHT, "its rows");
 });
 
-Deno.test("a damaged index of a live file on disk is found, and its node takes the leader's state (D2, V2)", async () => {
+Deno.test("a corrupt index in a live database on disk is detected, and the leader re-seeds the node (D2, V2)", async () => {
   const { cluster, node: victim } = await filled(3, ["--on-disk"]);
   await using _ = cluster;
   await victim.node.stop("SIGTERM");
@@ -154,7 +154,7 @@ Deno.test("a damaged index of a live file on disk is found, and its node takes t
   }
   await changeBytes(path, "of the index: 250", "bad");
   await cluster.restart(victim);
-  // Rows do not need it.
+  // Reading the rows does not use the index.
   await eventually(async () => (await values(victim, CONTENT, "none")) === RIGHT, "its rows");
   await victim.node.stop("SIGKILL");
   // The scan may stop this process before it is ready.

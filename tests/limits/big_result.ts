@@ -1,6 +1,6 @@
 /**
- * Results larger than memory should hold, and clients who do not take them: measured on a node that is
- * running already, at any size (the regular test takes a small one, main.ts the full one).
+ * Measures results too large to buffer, and clients that stop reading them. Works on a running node
+ * at any size: the regular test uses a small one, main.ts the full one.
  */
 import { execute } from "./client.ts";
 import { sleep } from "../support/process.ts";
@@ -8,23 +8,23 @@ import { MIB, readFigures, resetPeak } from "./process_figures.ts";
 import { RawClient } from "./raw_client.ts";
 import type { TestNode } from "../support/process.ts";
 
-/** What a streamed result took. */
+/** Measurements of a streamed result. */
 export interface StreamFigures {
   readonly rows: number;
   readonly sizeBytes: number;
   readonly elapsedMs: number;
-  /** Resident memory at its peak, beyond what it was before the query. */
+  /** Peak resident memory minus resident memory before the query. */
   readonly grownBytes: number;
 }
 
 const OPEN_BRACKET = 0x5b;
-/** What a client may still find that was cut off: pieces and buffers that were on their way. */
+/** Upper bound on data that was already buffered or in flight when a response was aborted. */
 export const LEFTOVER_BYTES_MAX = 16 * MIB;
 
-/** Of the envelope: results, columns, types, values. */
+/** Brackets in the response envelope: results, columns, types and values. */
 const ENVELOPE_BRACKETS = 4;
 
-/** A result of so many rows, of some 30 bytes each. */
+/** A query that returns `rows` rows of about 30 bytes each. */
 export function rowsSql(rows: number): string {
   return "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT " + rows +
     ") SELECT x, 'row number ' || x FROM c";
@@ -32,7 +32,7 @@ export function rowsSql(rows: number): string {
 
 /**
  * Reads the whole result and counts its rows.
- * @throws {Error} when a row is missing or the answer breaks off.
+ * @throws {Error} if a row is missing or the response is truncated.
  */
 export async function streamRows(node: TestNode, rows: number): Promise<StreamFigures> {
   resetPeak(node.pid);
@@ -56,22 +56,22 @@ export async function streamRows(node: TestNode, rows: number): Promise<StreamFi
   return { rows, sizeBytes, elapsedMs, grownBytes };
 }
 
-/** What a client did to a node that asked for a large result, took a little, and stopped reading. */
+/** Measurements of a node whose client stopped reading a large result. */
 export interface StallFigures {
-  /** Resident memory at its peak, beyond what it was before the query. */
+  /** Peak resident memory minus resident memory before the query. */
   readonly grownBytes: number;
-  /** Size of the `-wal` at its largest while others went on writing. */
+  /** Peak size of the `-wal` while other clients kept writing. */
   readonly walBytesMax: number;
   /** Size of the `-wal` at the end. */
   readonly walBytesLeft: number;
-  /** What the client still finds when it reads on: less than all, when it was cut off. */
+  /** What the client receives when it resumes reading: a partial result if it was aborted. */
   readonly leftover: { readonly sizeBytes: number; readonly tail: string };
 }
 
 /**
- * Asks for an endless result of a table, takes 64 KiB, and stops reading for `stallMs`, in which others
- * write `writeBytes`, a MiB at a time. The runtime has no way to close a connection whose client takes
- * nothing, so what tells is that the answer does not go on when the client reads again.
+ * Requests an endless result from a table, reads 64 KiB, then stops reading for `stallMs` while
+ * other clients write `writeBytes`, 1 MiB at a time. Deno cannot close a connection whose client
+ * does not read, so the evidence of an abort is that the response ends when the client resumes.
  */
 export async function stopReading(
   node: TestNode,
@@ -97,7 +97,7 @@ export async function stopReading(
   return { grownBytes, walBytesMax, walBytesLeft, leftover };
 }
 
-/** Size of the live file's `-wal`, which is only looked at, never opened. */
+/** Returns the size of the live database's `-wal`, using stat only: the file is never opened. */
 export function walBytes(node: TestNode): number {
   const name = node.dataDirectory.slice(node.dataDirectory.lastIndexOf("/"));
   return Math.max(largestWal(node.dataDirectory), largestWal(`/dev/shm${name}`));
@@ -112,7 +112,7 @@ function largestWal(folder: string): number {
       else if (name.endsWith("-wal")) largest = Math.max(largest, Deno.statSync(path).size);
     }
   } catch (error) {
-    // A folder or file that went away meanwhile has no size.
+    // Ignore a directory or file that was removed meanwhile.
     if (!(error instanceof Deno.errors.NotFound)) throw error;
   }
   return largest;

@@ -1,32 +1,32 @@
 /**
- * Bodies that are too large, too deep or too many, sent to a running node while another client reads:
- * each is answered as told, and the reader hardly notices.
+ * Sends bodies that are too large, too deeply nested or have too many statements to a running node
+ * while another client reads. Each must get its expected response and barely delay the reader.
  */
 import { post, type TextAnswer } from "./client.ts";
 import { readFigures, resetPeak } from "./process_figures.ts";
 import { type TickerFigures, underTicker } from "./ticker.ts";
 import type { TestNode } from "../support/process.ts";
 
-/** One body, and how it is to be answered. */
+/** A request body and its expected response. */
 export interface BodyCase {
   readonly name: string;
   readonly path: string;
   readonly body: () => BodyInit;
   readonly status: number;
-  /** How the answer begins. */
+  /** Expected prefix of the response body. */
   readonly answer: string;
 }
 
-/** What a body did. */
+/** Measurements of one request. */
 export interface BodyFigures {
   readonly answer: TextAnswer;
   readonly elapsedMs: number;
   readonly ticker: TickerFigures;
-  /** Resident memory at its peak, beyond what it was before. */
+  /** Peak resident memory minus resident memory before the request. */
   readonly grownBytes: number;
 }
 
-/** All kinds, for bodies of about `sizeBytes`; the table `big(x)` must be there. */
+/** Returns all cases, with bodies of about `sizeBytes`. Requires the table `big(x)`. */
 export function bodyCases(sizeBytes: number, statements: number): readonly BodyCase[] {
   const path = "/db/execute";
   const written = { path, status: 200, answer: '{"results":[{"last_insert_id":' };
@@ -72,7 +72,7 @@ export function bodyCases(sizeBytes: number, statements: number): readonly BodyC
   ];
 }
 
-/** What no node takes, whatever its size: refused without being read to the end. */
+/** Endless bodies, which a node must refuse without reading them to the end. */
 export const ENDLESS_CASES: readonly BodyCase[] = [
   {
     name: "over the limit, announced",
@@ -90,7 +90,7 @@ export const ENDLESS_CASES: readonly BodyCase[] = [
   },
 ];
 
-/** Sends a body under the ticker's eyes. @throws {Error} when it is answered otherwise. */
+/** Sends a body while the ticker measures latency. @throws {Error} on an unexpected response. */
 export async function sendBody(node: TestNode, each: BodyCase): Promise<BodyFigures> {
   const body = each.body();
   resetPeak(node.pid);
@@ -117,7 +117,7 @@ function byteArray(count: number): string {
   return `[${"255,".repeat(count - 1)}255]`;
 }
 
-/** Stops at a gigabyte all the same, so that a node which takes it fails the test and not the machine. */
+/** Stops at 1 GB, so that a node that accepts it fails the test without exhausting memory. */
 function endlessBlanks(): ReadableStream<Uint8Array> {
   const piece = new Uint8Array(65_536).fill(0x20);
   let leftBytes = 1e9;

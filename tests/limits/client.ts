@@ -1,15 +1,14 @@
 /**
- * Requests of the limit tests: SQL in, the answer's text out, since numbers must not pass through
- * doubles on their way to a comparison.
+ * HTTP client for the limit tests. It returns responses as text, because parsing numbers into
+ * doubles would lose precision before they are compared.
  */
 
-/** An answer. */
 export interface TextAnswer {
   readonly status: number;
   readonly text: string;
 }
 
-/** Sends a JSON body, which may be a stream. `path` has the query string with it. */
+/** Sends a JSON body, which may be a stream. `path` includes the query string. */
 export async function post(
   url: string,
   path: string,
@@ -43,6 +42,6 @@ async function succeed(url: string, path: string, body: readonly unknown[]): Pro
   return text;
 }
 
-/** A select that counts for ever. */
+/** A SELECT that counts forever. */
 export const ENDLESS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT max(x) FROM c";

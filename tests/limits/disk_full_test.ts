@@ -1,8 +1,8 @@
 /**
- * A disk without room (rule A3), for real: writes are refused with 507, reads go on, writing
- * goes on by itself when there is room again, nothing is lost, and a restart finds all of it. In disk
- * mode, in RAM mode, and with the file of RAM mode on a full file system. Wants root, mkfs.ext4 and loop
- * devices.
+ * A full disk on a real file system, as specified by the error classes (A3). Writes are refused
+ * with 507, reads continue, writes resume automatically when space is freed, and no data is lost,
+ * including after a restart. Covers disk mode, RAM mode, and RAM mode with its database file on a
+ * full file system. Requires root, mkfs.ext4 and loop devices.
  */
 import {
   deepStrictEqual,
@@ -36,21 +36,24 @@ import { LoopDisk, reasonAgainstLoopDisk } from "../crash/loop_disk.ts";
 import { extensionsEntry, installExtension } from "../support/test_extension.ts";
 
 const reason = await reasonAgainstLoopDisk();
-/** What may be done on a disk of 8 MiB before it is full. */
+/** Upper bound on the number of writes needed to fill an 8 MiB disk. */
 const WRITES_MAX = 2000;
 const VALUE_CHARACTERS = 20_000;
-/** A write that is in the log's queue when the disk fills waits for its turn: nobody knows how it ends. */
+/**
+ * Response timeout. A write that is queued for the log when the disk fills has to wait, and its
+ * outcome is unknown.
+ */
 const ANSWER_MS_MAX = 4_000;
 const RESUME_MS_MAX = 10_000;
 const WRITERS = 48;
 
-/** A test where disks can be made; says why not where they cannot. */
+/** Registers a test that is skipped, with the reason, if loop disks cannot be created. */
 function diskTest(name: string, body: () => Promise<void>): void {
   const suffix = reason === undefined ? "" : ` (skipped: ${reason})`;
   Deno.test({ name: `${name}${suffix}`, ignore: reason !== undefined, fn: body });
 }
 
-/** What was sent, by number: whether it was acknowledged, or nobody knows. Refused ones are not in it. */
+/** Tracks writes by number as acknowledged or of unknown outcome. Omits refused writes. */
 class Sent {
   readonly address: string;
   readonly acknowledged = new Set<number>();
@@ -62,7 +65,7 @@ class Sent {
     this.address = address;
   }
 
-  /** Sends one row. @returns its status; undefined when no answer came in time. */
+  /** Writes one row. @returns the status, or undefined on a timeout. */
   async write(): Promise<number | undefined> {
     const id = this.#next++;
     const value = `${id} `.padEnd(VALUE_CHARACTERS, "z");
@@ -99,7 +102,7 @@ class Sent {
     throw new Error(`Writing has not resumed in ${RESUME_MS_MAX} ms`);
   }
 
-  /** All that was acknowledged is there, once and whole, and nothing that was refused. */
+  /** Asserts that each acknowledged row is present once and intact, and no refused row is. */
   async compare(context: string, level: "weak" | "none" = "weak"): Promise<void> {
     const body = JSON.stringify([
       "SELECT id, length(value), substr(value, 1, 9) FROM t ORDER BY id",
@@ -107,7 +110,7 @@ class Sent {
     const deadlineMs = performance.now() + READY_MS_MAX;
     let answer = await ask(this.address, { path: `/db/query?level=${level}`, body });
     while (level === "none" && !isRows(answer) && performance.now() < deadlineMs) {
-      // A node that has just been started.
+      // The node has only just started.
       await sleep(50);
       answer = await ask(this.address, { path: `/db/query?level=${level}`, body });
     }
@@ -142,7 +145,7 @@ async function startReady(site: CrashSite): Promise<CrashNode> {
   return node;
 }
 
-/** Everything that a full disk may ask of a node at `site`; `disk` is the one to fill. */
+/** Checks all full-disk behavior of a node at `site`, by filling `disk`. */
 async function checkFullDisk(site: CrashSite, disk: LoopDisk): Promise<void> {
   const sent = new Sent(site.address);
   let node = await startReady(site);
@@ -167,7 +170,8 @@ async function checkFullDisk(site: CrashSite, disk: LoopDisk): Promise<void> {
     disk.fill();
     await sent.writeUntilFull();
     await node.kill();
-    // Ready it is once an entry of its own term is applied, which may want room. Reads do not.
+    // Readiness requires applying an entry of the node's own term, which may need free space. Reads
+    // do not.
     node = CrashNode.start(site);
     await sent.compare("restarted on the full disk", "none");
     disk.empty();
@@ -201,7 +205,7 @@ for (const mode of ["disk", "ram"] as const) {
 }
 
 diskTest(
-  "Writes that are under way when the disk fills are answered soon, on disk (A3)",
+  "Writes in flight when the disk fills get a prompt response, in disk mode (A3)",
   async () => {
     await using disk = await LoopDisk.make(32);
     const site = await makeCrashSite({ mode: "disk", flags: ["--raft-snap-int", "100ms"] });
@@ -211,7 +215,7 @@ diskTest(
     try {
       const create = '["CREATE TABLE t(id INTEGER PRIMARY KEY, value TEXT)"]';
       strictEqual((await ask(place.address, { path: "/db/execute", body: create }))?.status, 200);
-      // `write` tells what took longer than ANSWER_MS_MAX from what was answered.
+      // `write` distinguishes requests that exceeded ANSWER_MS_MAX from those that got a response.
       const writers = Array.from({ length: WRITERS }, () => sent.writeUntilFull());
       await Promise.all(writers);
       strictEqual(sent.unknown.size, 0, `${sent.unknown.size} writes had to wait`);
@@ -225,13 +229,13 @@ diskTest(
 );
 
 diskTest(
-  "A state that comes from others or goes to them is refused on a full disk (A3)",
+  "Receiving or exporting a snapshot is refused on a full disk (A3)",
   async () => {
     await using disk = await LoopDisk.make(8);
     const arrived = `${disk.path}/arrived`;
     Deno.writeTextFileSync(arrived, "a state");
     disk.fill();
-    // Any other error ends the node.
+    // Any other error would stop the node.
     throws(() => makeIncoming(disk.path), { code: "disk_full" });
     throws(() => outgoingPath(disk.path, 1), { code: "disk_full" });
     const place = { dataDirectory: disk.path, generation: 2 };
@@ -244,16 +248,16 @@ diskTest(
 );
 
 diskTest(
-  "A disk that has no room for another file is a full one, however many bytes are free (A3)",
+  "A disk that is out of inodes counts as full, however many bytes are free (A3)",
   async () => {
     await using disk = await LoopDisk.make(64);
     const machine = await openNode(disk.path, "disk");
     try {
       await machine.apply([entry(2, ["CREATE TABLE t(a)"])]);
       disk.fillWithFiles();
-      // The folder takes one, the copy another, and what SQLite has beside it two.
+      // An export needs four inodes: the directory, the copy and SQLite's two auxiliary files.
       for (let filesLeft = 0; filesLeft < 4; filesLeft++) {
-        // Any other error ends the node.
+        // Any other error would stop the node.
         await rejects(machine.exportState(), { code: "disk_full" }, `${filesLeft} files`);
         disk.removeFile(filesLeft);
       }
@@ -265,7 +269,7 @@ diskTest(
 );
 
 diskTest(
-  "A node starts on a full disk though an entry has ended it twice, and does not run that (A3)",
+  "A node that an entry has crashed twice starts on a full disk and does not run the entry (A3)",
   async () => {
     await using disk = await LoopDisk.make(64);
     await (await openNode(disk.path, "disk")).close();
@@ -278,7 +282,7 @@ diskTest(
 );
 
 diskTest(
-  "A change of SQLite extensions waits for room for its indexes, and the state can be read",
+  "A change of SQLite extensions waits for space for its indexes, and the database stays readable",
   async () => {
     await using disk = await LoopDisk.make(128);
     const machine = await openNode(disk.path, "disk");
@@ -291,7 +295,7 @@ diskTest(
       for (let part = 0; part < 50; part++) {
         await apply(`INSERT INTO t SELECT hex(zeroblob(250000)) || ${part}`);
       }
-      // What this process has loaded holds its disk.
+      // A library loaded by this process would keep the disk from being unmounted.
       Deno.symlinkSync(folder.path, `${disk.path}/data/extensions`);
       const extensions = installExtension(disk.path, "!");
       disk.fill();
@@ -312,7 +316,7 @@ diskTest(
 );
 
 diskTest(
-  "A dump that is looked through leaves room for others, however many rows it makes",
+  "Validating a dump leaves free space for other writes, however many rows it generates",
   async () => {
     await using disk = await LoopDisk.make(128);
     const machine = await openNode(disk.path, "disk");
@@ -336,7 +340,7 @@ diskTest(
 );
 
 diskTest(
-  "A write that no disk could hold gives back the room it took, on disk (A3)",
+  "A write too large for the disk releases the space it used, in disk mode (A3)",
   async () => {
     await using disk = await LoopDisk.make(128);
     const site = await makeCrashSite({ mode: "disk", flags: [] });
@@ -347,7 +351,7 @@ diskTest(
     try {
       await execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value TEXT)");
       await execute("CREATE TABLE large(id INTEGER PRIMARY KEY, value TEXT)");
-      // Too little for a checkpoint yet: it wants room in the database when there is none.
+      // Stay below the checkpoint threshold, so that the checkpoint later finds no space.
       for (let id = 1; id <= 6; id++) {
         strictEqual(
           await execute("INSERT INTO large(value) VALUES(hex(zeroblob(500000)))"),
@@ -368,9 +372,9 @@ diskTest(
 );
 
 diskTest(
-  "A full file system under both the state of RAM mode and its data directory refuses writes and loses nothing",
+  "A full file system that holds both the RAM mode database and the data directory refuses writes and loses nothing",
   async () => {
-    // Smaller, and the node would not choose it.
+    // The node would not use a smaller file system.
     await using disk = await LoopDisk.make(128);
     const site = await makeCrashSite({ mode: "ram", flags: ["--raft-snap-int", "100ms"] });
     const ramDirectory = `${disk.path}/ram`;
@@ -384,7 +388,7 @@ diskTest(
   },
 );
 
-diskTest("A log whose state does not fit into memory is applied on disk (A3)", async () => {
+diskTest("A log whose database does not fit into memory is applied on disk (A3)", async () => {
   await using disk = await LoopDisk.make(64);
   const site = await makeCrashSite({ mode: "ram", flags: [] });
   const execute = async (sql: string): Promise<string | undefined> =>
@@ -396,7 +400,7 @@ diskTest("A log whose state does not fit into memory is applied on disk (A3)", a
       match(await execute("INSERT INTO t VALUES(zeroblob(20000000))") ?? "", /rows_affected/);
     }
     await node.kill();
-    // As on a member whose memory is smaller than that of the others.
+    // Simulate a member with less memory than the others.
     const small = { ...site, ramDirectory: `${disk.path}/ram` };
     await Deno.mkdir(small.ramDirectory, { mode: 0o700 });
     node = await startReady(small);
@@ -410,26 +414,29 @@ diskTest("A log whose state does not fit into memory is applied on disk (A3)", a
   }
 });
 
-diskTest("A state from another node that does not fit into memory goes to disk (A3)", async () => {
-  await using disk = await LoopDisk.make(64);
-  using folder = new TemporaryFolder();
-  const write = (machine: StateMachine, sql: string): Promise<unknown> =>
-    machine.apply([entry(machine.applied.index + 1, [sql])]);
-  const sender = await openNode(folder.file("a"), "disk");
-  await write(sender, "CREATE TABLE t(value)");
-  for (let id = 1; id <= 4; id++) await write(sender, "INSERT INTO t VALUES(zeroblob(20000000))");
-  const { path } = await sender.exportState();
-  await sender.close();
-  await (await openNode(folder.file("b"), "ram")).close();
-  await Deno.remove(folder.file("b/ram"), { recursive: true });
-  await Deno.mkdir(`${disk.path}/ram`, { mode: 0o700 });
-  await Deno.symlink(`${disk.path}/ram`, folder.file("b/ram"));
-  const receiver = await openNode(folder.file("b"), "ram");
-  match((await receiver.stats()).path, /\/ram\/dust-/);
-  const { generation } = await receiver.stageFile(path);
-  await receiver.activateGeneration(generation);
-  match((await receiver.stats()).path, /\/data\/state\/live\//);
-  await write(receiver, "INSERT INTO t VALUES(1)");
-  strictEqual(receiver.applied.index, 7);
-  await receiver.close();
-});
+diskTest(
+  "A received snapshot that does not fit into memory is installed on disk (A3)",
+  async () => {
+    await using disk = await LoopDisk.make(64);
+    using folder = new TemporaryFolder();
+    const write = (machine: StateMachine, sql: string): Promise<unknown> =>
+      machine.apply([entry(machine.applied.index + 1, [sql])]);
+    const sender = await openNode(folder.file("a"), "disk");
+    await write(sender, "CREATE TABLE t(value)");
+    for (let id = 1; id <= 4; id++) await write(sender, "INSERT INTO t VALUES(zeroblob(20000000))");
+    const { path } = await sender.exportState();
+    await sender.close();
+    await (await openNode(folder.file("b"), "ram")).close();
+    await Deno.remove(folder.file("b/ram"), { recursive: true });
+    await Deno.mkdir(`${disk.path}/ram`, { mode: 0o700 });
+    await Deno.symlink(`${disk.path}/ram`, folder.file("b/ram"));
+    const receiver = await openNode(folder.file("b"), "ram");
+    match((await receiver.stats()).path, /\/ram\/dust-/);
+    const { generation } = await receiver.stageFile(path);
+    await receiver.activateGeneration(generation);
+    match((await receiver.stats()).path, /\/data\/state\/live\//);
+    await write(receiver, "INSERT INTO t VALUES(1)");
+    strictEqual(receiver.applied.index, 7);
+    await receiver.close();
+  },
+);

@@ -1,32 +1,38 @@
 /**
- * Thousands of connections that stay open and ask for little, while an ordinary client goes on.
+ * Holds thousands of mostly idle connections open while an ordinary client keeps working.
  */
 import { RawClient } from "./raw_client.ts";
 import { openFilesMax, readFigures } from "./process_figures.ts";
 import { type TickerFigures, underTicker } from "./ticker.ts";
 import type { TestNode } from "../support/process.ts";
 
-/** What they cost. */
+/** The measured cost of the connections. */
 export interface ConnectionFigures {
   readonly connections: number;
-  /** Resident memory before them, with them open and silent, and after each has asked once. */
+  /** Resident memory before connecting, while idle, and after one query per connection. */
   readonly beforeBytes: number;
   readonly idleBytes: number;
   readonly askedBytes: number;
   readonly ticker: TickerFigures;
 }
 
-/** Files that this process and a node need besides the connections. */
+/** File descriptors that this process and a node need besides the connections. */
 const OTHER_FILES = 200;
 const AT_ONCE = 100;
 
-/** Why so many connections cannot be held here, or undefined. A node may open as many files as this process. */
+/**
+ * Returns why this many connections cannot be opened here, or undefined. A node has the same file
+ * descriptor limit as this process.
+ */
 export function connectionsProblem(connections: number): string | undefined {
   const filesMax = openFilesMax("self");
   return filesMax < connections + OTHER_FILES ? `at most ${filesMax} open files` : undefined;
 }
 
-/** Opens them, has each ask one query and keeps it open. @throws {Error} when one is not answered. */
+/**
+ * Opens the connections, sends one query on each and keeps them open.
+ * @throws {Error} if a query gets no response.
+ */
 export async function holdConnections(
   node: TestNode,
   connections: number,

@@ -1,7 +1,7 @@
 /**
- * A node under clients who mean harm, or do it: SQL that never ends, bodies without measure, thousands
- * of connections, bytes that drip. Judged by /proc and by what another client feels. Small sizes; the
- * full ones, with figures: `deno run -A tests/limits/main.ts`.
+ * A node under hostile or careless clients: runaway SQL, unbounded bodies, thousands of connections
+ * and slow requests. Measured through /proc and the latency that another client sees. These tests
+ * use small sizes; for the full sizes and measurements, run `deno run -A tests/limits/main.ts`.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
 import { BenchConnection, encodeRequest } from "../../src/cli/bench/bench_connection.ts";
@@ -13,7 +13,10 @@ import { measureCpuShare, MIB, readFigures, waitUntil } from "./process_figures.
 import { RawClient } from "./raw_client.ts";
 import { sleep, startNode, type TestNode } from "../support/process.ts";
 
-/** Who waits so long waits for another's request. The gaps themselves are figures of tests/limits/main.ts. */
+/**
+ * A latency this high means that the request was blocked by another one. Actual latencies are
+ * reported by tests/limits/main.ts.
+ */
 const GAP_MS_MAX = 5000;
 
 const CONNECTIONS = 1000;
@@ -25,7 +28,7 @@ async function untilIdle(node: TestNode): Promise<void> {
   );
 }
 
-Deno.test("runaway queries end at their limit or with their client, and the processor rests", async () => {
+Deno.test("runaway queries stop at their timeout or when the client disconnects, and the CPU goes idle", async () => {
   await using node = await startNode();
   await execute(node.url, ["CREATE TABLE t(x)"]);
   const { text } = await post(node.url, "/db/query?db_timeout=300ms", JSON.stringify([ENDLESS]));
@@ -43,7 +46,7 @@ Deno.test("runaway queries end at their limit or with their client, and the proc
   await untilIdle(node);
 });
 
-Deno.test("more runaway queries than there are readers leave readers for the others", async () => {
+Deno.test("more runaway queries than readers do not starve other queries", async () => {
   await using node = await startNode();
   const body = JSON.stringify([ENDLESS]);
   const runaways = Array.from(
@@ -51,13 +54,13 @@ Deno.test("more runaway queries than there are readers leave readers for the oth
     () => post(node.url, "/db/query?db_timeout=1500ms", body),
   );
   await query(node.url, ["SELECT 1"]);
-  // The second is what those hear whose time was over before a reader was free.
+  // The second error is for queries that timed out before a reader became free.
   const ends = /query timeout|context deadline exceeded/;
   for (const { text } of await Promise.all(runaways)) match(text, ends);
   await untilIdle(node);
 });
 
-Deno.test("a runaway write ends by verdict; others go on, also after a restart in its midst", async () => {
+Deno.test("a runaway write is aborted by a decision, and other writes continue, even after a restart during it", async () => {
   await using node = await startNode();
   const { url, dataDirectory } = node;
   const runaway = JSON.stringify([`INSERT INTO t ${ENDLESS}`]);
@@ -77,7 +80,7 @@ Deno.test("a runaway write ends by verdict; others go on, also after a restart i
   await untilIdle(again);
 });
 
-Deno.test("large, deep, many and endless: answered or refused, while others are served", async (t) => {
+Deno.test("large, deep, many-statement and endless bodies are handled or refused while other clients are served", async (t) => {
   await using node = await startNode();
   await execute(node.url, ["CREATE TABLE big(x)"]);
   for (const each of [...bodyCases(8e6, 20_000), ...ENDLESS_CASES]) {
@@ -90,21 +93,21 @@ Deno.test("large, deep, many and endless: answered or refused, while others are 
   }
 });
 
-/** How many files the nodes may open that are to run out of them. */
+/** File descriptor limit for nodes that are meant to reach it. */
 const FILES_MAX = 200;
 
 const problem = connectionsProblem(CONNECTIONS);
 const suffix = problem === undefined ? "" : ` (skipped: ${problem})`;
 
 Deno.test({
-  name: `idle connections are held while requests go on${suffix}`,
+  name: `idle connections stay open while requests continue${suffix}`,
   ignore: problem !== undefined,
   fn: holdManyConnections,
 });
 
 async function holdManyConnections(): Promise<void> {
   await using node = await startNode();
-  // A node grows by its reader threads, too, until they are all there.
+  // Warm up: a node's memory also grows until all its reader threads have started.
   await holdConnections(node, 100);
   const { ticker, beforeBytes, askedBytes } = await holdConnections(node, CONNECTIONS);
   strictEqual(ticker.failures.join("\n"), "");
@@ -112,7 +115,7 @@ async function holdManyConnections(): Promise<void> {
   ok(askedBytes - beforeBytes < 64 * MIB, `${askedBytes - beforeBytes} bytes`);
 }
 
-Deno.test("headers and bodies that drip hold up nobody", async () => {
+Deno.test("slowly sent headers and bodies do not block other clients", async () => {
   await using node = await startNode();
   const post = `POST /db/execute HTTP/1.1\r\nHost: ${node.httpAddress}\r\n`;
   const clients: RawClient[] = [];
@@ -133,14 +136,14 @@ Deno.test("headers and bodies that drip hold up nobody", async () => {
   for (const client of clients) client.close();
 });
 
-Deno.test("a node that runs out of files lets its connections go, and serves again", async () => {
+Deno.test("a node that runs out of file descriptors drops its connections and serves again", async () => {
   await using node = await startNode({ openFilesMax: FILES_MAX });
   const clients: RawClient[] = [];
   for (let count = 0; count < 300; count++) {
     try {
       clients.push(await RawClient.open(node.httpAddress));
     } catch (error) {
-      // For a moment nobody listens, and who waits to be accepted is let go with the rest.
+      // The listener is briefly closed, and connections waiting to be accepted are dropped too.
       const isLetGo = error instanceof Deno.errors.ConnectionRefused ||
         error instanceof Deno.errors.ConnectionReset ||
         error instanceof Deno.errors.NotConnected;
@@ -148,7 +151,7 @@ Deno.test("a node that runs out of files lets its connections go, and serves aga
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
   }
-  // Until then it may be out of reach, or answer that it can open no file; it must not stay so.
+  // The node may be temporarily unreachable or unable to open files, but it must recover.
   let complaint: unknown = "";
   await waitUntil(async () => {
     try {
@@ -163,21 +166,24 @@ Deno.test("a node that runs out of files lets its connections go, and serves aga
   for (const client of clients) client.close();
 });
 
-/** Connects until the node can open `free` files more. One connection too many, and it would let them all go. */
+/**
+ * Opens connections until the node has only `free` file descriptors left. One connection too many
+ * would make it drop them all.
+ */
 async function takeFilesBut(free: number, node: TestNode): Promise<RawClient[]> {
   const clients: RawClient[] = [];
   while (readFigures(node.pid).openFiles < FILES_MAX - free) {
     ok(clients.length < FILES_MAX, "the node does not keep its connections");
     const client = await RawClient.open(node.httpAddress);
     clients.push(client);
-    // The system lets it in before the node does: only an answer shows that it has taken a file.
+    // The kernel accepts before the node does. Only a response proves that a descriptor is used.
     await client.send("GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n");
     match(await client.read(1), /^HTTP\/1\.1 200 /);
   }
   return clients;
 }
 
-/** Files that a node keeps open only to have them. */
+/** Counts the file descriptors that a node holds in reserve. */
 function countKeptFiles({ pid }: TestNode): number {
   const folder = `/proc/${pid}/fd`;
   return [...Deno.readDirSync(folder)].filter(({ name }) => {
@@ -191,17 +197,17 @@ function countKeptFiles({ pid }: TestNode): number {
   }).length;
 }
 
-/** Gives `value`, and is too long for the main thread. */
+/** A query that returns `value` and is too long to run on the main thread. */
 function slowCount(value: number): string {
   return `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT 300000) SELECT ${value} FROM c LIMIT 1 OFFSET 299999`;
 }
 
-Deno.test("threads start although connections have taken all files but a few (P11)", async () => {
+Deno.test("threads start even if connections hold nearly all file descriptors (P11)", async () => {
   for (const free of [2, 6, 10]) {
     await using node = await startNode({ openFilesMax: FILES_MAX });
     const clients = await takeFilesBut(free, node);
-    // The first that is not short starts a thread, and so does each that finds the others busy; where the
-    // connection itself is one too many, it may be let go.
+    // The first long query starts a thread, as does each query that finds the other threads busy. A
+    // query may fail if its own connection exceeds the limit.
     await Promise.allSettled([1, 2, 3].map((value) => query(node.url, [slowCount(value)])));
     for (const sql of [slowCount(1), "SELECT 1"]) {
       const answer = await query(node.url, [sql]);
@@ -211,12 +217,13 @@ Deno.test("threads start although connections have taken all files but a few (P1
   }
 });
 
-// Without snapshots: while one is made, the log can have the files that were kept for its thread.
-Deno.test("the log begins its next files and backups are sent, although connections have taken all that there are (P11)", async () => {
+// Without snapshots, because during a snapshot the log can use the file descriptors that were
+// reserved for the snapshot thread.
+Deno.test("the log creates new segments and backups are sent even if connections hold all file descriptors (P11)", async () => {
   await writeWithoutFiles([]);
 });
 
-Deno.test("snapshots are made and old copies go, although connections have taken all files (P11)", async () => {
+Deno.test("snapshots are taken and old ones removed even if connections hold all file descriptors (P11)", async () => {
   await writeWithoutFiles(["--raft-snap=2", "--raft-snap-int=100ms"]);
 });
 
@@ -234,7 +241,7 @@ async function writeWithoutFiles(flags: readonly string[]): Promise<void> {
     strictEqual(answer.status, 200);
   };
   await write("CREATE TABLE t(x)");
-  // What is kept for threads is lent to those that this starts, and connections must not get it.
+  // Reserved descriptors are lent to the threads that this starts. Connections must not get them.
   await sleep(2_000);
   await waitUntil(() => countKeptFiles(node) >= RESERVE_FILES, "the files for threads are back");
   const clients = await takeFilesBut(1, node);
@@ -250,11 +257,11 @@ async function writeWithoutFiles(flags: readonly string[]): Promise<void> {
   for (const client of clients) client.close();
 }
 
-Deno.test("others can join a node that ran out of files by connections to its peer port that say nothing", async () => {
+Deno.test("nodes can join a node that ran out of file descriptors through silent connections to its peer port", async () => {
   await using node = await startNode({ nodeId: "a", openFilesMax: FILES_MAX });
   const [hostname = "", port] = node.raftAddress.split(":");
   const connect = (): Promise<Deno.Conn> => Deno.connect({ hostname, port: Number(port) });
-  // It opens the port for good when one has knocked.
+  // The node starts serving its peer port after the first connection attempt.
   (await connect()).close();
   await sleep(1_000);
   const silent = await Promise.all(Array.from({ length: 2 * FILES_MAX }, connect));

@@ -1,6 +1,7 @@
 /**
- * The limits at full size, with figures: `deno run -A tests/limits/main.ts [NAME...]`, where a name is
- * one of those below. Takes minutes and some gigabytes of disk; the regular tests do the same smaller.
+ * Runs the limit scenarios at full size and prints measurements: `deno run -A tests/limits/main.ts
+ * [NAME...]`, with the scenario names listed below. Takes minutes and a few gigabytes of disk. The
+ * regular tests run the same scenarios at smaller sizes.
  */
 import { bodyCases, ENDLESS_CASES, sendBody } from "./bodies.ts";
 import { LEFTOVER_BYTES_MAX, stopReading, streamRows } from "./big_result.ts";
@@ -15,7 +16,7 @@ const BODY_BYTES = 100_000_000;
 const STATEMENTS = 1_000_000;
 const CONNECTIONS = 10_000;
 const WRITE_BYTES = 400 * MIB;
-/** Past the time that a client may leave an answer unread. */
+/** Longer than the time for which a client may leave a response unread. */
 const STALL_MS = 35_000;
 
 type Measurement = () => Promise<void>;
@@ -82,7 +83,7 @@ async function connections(): Promise<void> {
   print(`after they left: ${mib(residentBytes)}, ${openFiles} files`);
 }
 
-/** A write without a time limit of its own: its steps end it. */
+/** A write without a timeout, which is aborted by the step limit. */
 async function runaway(): Promise<void> {
   await using node = await startNode();
   await execute(node.url, ["CREATE TABLE t(x)"]);

@@ -1,6 +1,6 @@
 /**
- * Memory of nodes whose data directory was deleted, across processes: another node's start gives it
- * back, but not while a node still runs on it.
+ * The RAM files of a node whose data directory was deleted are released when another node starts,
+ * but not while a node is still using them.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { startNode, type TestNode } from "../support/process.ts";
@@ -21,7 +21,7 @@ function folderCount(path: string): number {
 }
 
 Deno.test({
-  name: "a start gives back the memory of a deleted data directory once no node runs on it",
+  name: "startup releases the memory of a deleted data directory once no node is using it",
   ignore: Deno.build.os !== "linux",
   fn: async () => {
     const ramDirectory = await Deno.makeTempDir({ dir: MEMORY_FOLDER, prefix: "dust-test-" });
@@ -35,7 +35,7 @@ Deno.test({
         await using _second = await startNode({ flags });
         strictEqual(folderCount(ramDirectory), 2);
       }
-      // A new reader opens the file by its name: it is still there.
+      // A new reader opens the file by name, which proves that it still exists.
       ok((await query(first, "SELECT COUNT(*) FROM t")).includes("[[0]]"));
       await first.stop("SIGKILL");
       await using _third = await startNode({ flags });

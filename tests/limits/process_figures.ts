@@ -1,16 +1,16 @@
 /**
- * What the kernel says about a process, from /proc: memory, processor time, open files. Limits are
- * judged by these figures and never by what the process says of itself.
+ * Reads a process's memory, CPU time and open files from /proc. Limits are checked against these
+ * kernel statistics, never against what the process reports about itself.
  */
 import { sleep } from "../support/process.ts";
 
-/** One look at a process. */
+/** One sample of a process's statistics. */
 export interface ProcessFigures {
-  /** Resident now, everything that is mapped included. */
+  /** Current resident memory, including all mappings. */
   readonly residentBytes: number;
-  /** Resident at most since the start, or since `resetPeak`. */
+  /** Peak resident memory since the process started, or since `resetPeak`. */
   readonly peakBytes: number;
-  /** Processor time of all threads since the start, in seconds. */
+  /** CPU time of all threads since the process started. */
   readonly cpuSeconds: number;
   readonly openFiles: number;
 }
@@ -21,7 +21,7 @@ const CLOCK_TICKS = 100;
 /** A mebibyte, for thresholds and for printing. */
 export const MIB = 1024 * 1024;
 
-/** Looks at a process. @throws {Deno.errors.NotFound} when it has ended. */
+/** Samples a process. @throws {Deno.errors.NotFound} if it has exited. */
 export function readFigures(pid: number): ProcessFigures {
   const status = Deno.readTextFileSync(`/proc/${pid}/status`);
   const stat = Deno.readTextFileSync(`/proc/${pid}/stat`);
@@ -34,12 +34,12 @@ export function readFigures(pid: number): ProcessFigures {
   };
 }
 
-/** From now on `peakBytes` counts anew. */
+/** Restarts the measurement of `peakBytes`. */
 export function resetPeak(pid: number): void {
   Deno.writeTextFileSync(`/proc/${pid}/clear_refs`, "5");
 }
 
-/** The share of one processor that a process uses over `durationMs`, from now. */
+/** Measures the fraction of one CPU that a process uses over the next `durationMs`. */
 export async function measureCpuShare(pid: number, durationMs: number): Promise<number> {
   const before = readFigures(pid).cpuSeconds;
   const startedMs = performance.now();
@@ -47,15 +47,15 @@ export async function measureCpuShare(pid: number, durationMs: number): Promise<
   return (readFigures(pid).cpuSeconds - before) / ((performance.now() - startedMs) / 1000);
 }
 
-/** How many files a process may open, the soft limit. */
+/** Returns a process's soft limit on file descriptors. */
 export function openFilesMax(pid: number | "self"): number {
   const match = /^Max open files\s+(\d+)/m.exec(Deno.readTextFileSync(`/proc/${pid}/limits`));
   return Number(match?.[1] ?? 0);
 }
 
 /**
- * Whether the server's end of a loopback connection is open: established, so neither closed nor only
- * waiting until what it has sent is taken.
+ * Whether the server's end of a loopback connection is in state ESTABLISHED, as opposed to closed
+ * or waiting for its sent data to be read.
  */
 export function isEstablished(
   pid: number,
@@ -66,10 +66,10 @@ export function isEstablished(
   return entry.test(Deno.readTextFileSync(`/proc/${pid}/net/tcp`));
 }
 
-/** So late something counts as never: tests find what hangs, benchmarks say how long things take. */
+/** A generous timeout: tests detect hangs, and benchmarks measure durations. */
 const NEVER_MS = 30_000;
 
-/** Waits until `isTrue`, looking every 20 ms. @throws {Error} naming `what` when it seems to be never. */
+/** Polls `isTrue` every 20 ms. @throws {Error} naming `what` on a timeout. */
 export async function waitUntil(
   isTrue: () => boolean | Promise<boolean>,
   what: string | (() => string),

@@ -1,6 +1,6 @@
 /**
- * A quota that is used up, of which the file system's free space says nothing: for SQLite's files as
- * for any others that is a full disk, and not one that has failed. Wants strace.
+ * An exhausted disk quota, which the file system's free space does not reveal. For SQLite's files
+ * as for all others, it must be treated as a full disk and not as a disk failure. Requires strace.
  */
 import { match, ok } from "node:assert/strict";
 import { ask, CrashNode, makeCrashSite, removeCrashSite } from "../crash/crash_node.ts";
@@ -9,12 +9,12 @@ import { reasonAgainstStrace } from "../crash/tracer.ts";
 const reason = await reasonAgainstStrace();
 const suffix = reason === undefined ? "" : ` (skipped: ${reason})`;
 
-/** SQLite's writes that fail, of each thread: the writer's first ones come before it serves. */
+/** Which of each thread's SQLite writes fail. The writer's first ones happen during startup. */
 const FAILING = "when=20..35";
 const WRITES = 40;
 
 Deno.test({
-  name: `A node whose quota is used up goes on once there is room again (D9)${suffix}`,
+  name: `A node whose quota is exhausted resumes once space is available (D9)${suffix}`,
   ignore: reason !== undefined,
   fn: async () => {
     const site = await makeCrashSite({ mode: "disk", flags: [] });
@@ -23,7 +23,7 @@ Deno.test({
       ...["strace", "-D", "-f", "-qq", "-o", trace, "--seccomp-bpf"],
       ...["-e", "trace=pwrite64", "-e", `inject=pwrite64:error=EDQUOT:${FAILING}`],
     ];
-    // A node is not born without room.
+    // A node cannot initialize without free space.
     let node = CrashNode.start(site);
     try {
       ok(await node.untilReady() !== undefined, node.text);

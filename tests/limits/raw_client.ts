@@ -1,11 +1,10 @@
 /**
- * A client that behaves as badly as a test wants: it sends bytes when it is told to, reads as much as
- * it is told to, and then leaves its connection alone.
+ * A raw TCP client for simulating misbehavior. It sends and reads exactly what the test asks for,
+ * and otherwise leaves its connection idle.
  */
 
-/** One connection. */
 export class RawClient implements Disposable {
-  /** Of both ends, which name the connection in /proc. */
+  /** The ports of both ends, which identify the connection in /proc. */
   readonly ports: { readonly server: number; readonly client: number };
   readonly #connection: Deno.TcpConn;
   #isClosed = false;
@@ -28,7 +27,7 @@ export class RawClient implements Disposable {
     for (let at = 0; at < bytes.length;) at += await this.#connection.write(bytes.subarray(at));
   }
 
-  /** Reads until at least `countMin` bytes are there, or the other side ends. */
+  /** Reads until at least `countMin` bytes have arrived or the peer closes the connection. */
   async read(countMin: number): Promise<string> {
     const decoder = new TextDecoder();
     const buffer = new Uint8Array(65_536);
@@ -43,8 +42,8 @@ export class RawClient implements Disposable {
   }
 
   /**
-   * Reads to the end, or a little past `sizeBytesMax`, and keeps only the last few bytes.
-   * @returns them, and how many there were.
+   * Reads to the end, or slightly past `sizeBytesMax`, and keeps only the last few bytes.
+   * @returns those bytes and the total number read.
    */
   async drain(
     options: { readonly sizeBytesMax: number },
@@ -69,7 +68,7 @@ export class RawClient implements Disposable {
     this.close();
   }
 
-  /** 0 at the end, however it came about. */
+  /** Returns 0 at the end of the stream, whether it was closed or reset. */
   async #readSome(buffer: Uint8Array): Promise<number> {
     try {
       return await this.#connection.read(buffer) ?? 0;

@@ -1,6 +1,6 @@
 /**
- * RAM mode on a real tmpfs that is too small: the state spills to the data directory, and no write is refused or aborted
- * while that has space. Needs permission to mount.
+ * RAM mode on a real tmpfs that is too small. The database spills to the data directory, and no
+ * write is refused or aborted while that directory has space. Requires permission to mount.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -66,7 +66,9 @@ async function write(member: Member, sql: string): Promise<void> {
   match(await execute(member, [sql]), ACKNOWLEDGED);
 }
 
-/** Writes `rows` rows from 40 clients, enough for batches to be pipelined, while one client reads. */
+/**
+ * Writes `rows` rows from 40 clients, enough for batches to be pipelined, while one client reads.
+ */
 async function writeSteadily(member: Member, rows: number, rowBytes = MB / 10): Promise<void> {
   let left = rows;
   const writer = async (): Promise<void> => {
@@ -80,7 +82,7 @@ async function writeSteadily(member: Member, rows: number, rowBytes = MB / 10): 
 
 async function assertSpilled(member: Member, rows: number): Promise<void> {
   strictEqual(await values(member, "SELECT count(*) FROM t"), `[[${rows}]]`);
-  // While the writer is busy, /status repeats its last figures.
+  // While the writer is busy, /status returns stale statistics.
   await eventually(async () => SPILLED.test(await status(member)), `the spill on ${member.name}`);
 }
 
@@ -178,13 +180,13 @@ for (const isPowerCut of [false, true]) {
     }
     await cluster.restart(node);
     await write(node, insert(1));
-    // The pending write was in the log before it found the tmpfs full.
+    // The pending write was already in the log when the tmpfs filled up.
     await assertSpilled(node, 171);
     strictEqual(await values(node, "SELECT sum(length(value)) FROM t"), `[[${171 * MB}]]`);
   });
 }
 
-tmpfsTest("Three nodes outgrow their tmpfs, one by a snapshot, and the leader stays", {
+tmpfsTest("Three nodes outgrow their tmpfs, one through a snapshot, without a leader change", {
   mebibytes: 64,
   nodes: 3,
 }, async (leader, { cluster }) => {
@@ -207,12 +209,12 @@ tmpfsTest("Three nodes outgrow their tmpfs, one by a snapshot, and the leader st
   strictEqual(await cluster.leader(), leader);
 });
 
-tmpfsTest("Writes are refused only while the data directory cannot hold the state either", {
+tmpfsTest("Writes are refused only while the data directory cannot hold the database either", {
   mebibytes: 64,
 }, async (member, { tmpfs }) => {
   await member.node.stop("SIGKILL");
   await using memory = await LoopDisk.makeTmpfs(64);
-  // The first tmpfs serves as a disk with space for the log, but not for the state.
+  // The first tmpfs serves as a disk with space for the log, but not for the database.
   const start = { dataDirectory: `${tmpfs.path}/data`, flags: ["--ram-dir", memory.path] };
   tmpfs.fill(38 * MB);
   const node = { ...member, node: await startNode(start) };

@@ -1,18 +1,18 @@
 /**
- * Point reads at a steady pace while something heavy happens to the same node: what an ordinary
- * client feels of it. The longest answer time counts, since that is how long nothing else moved.
+ * Sends point reads at a steady rate while a node is under heavy load, to measure the effect on an
+ * ordinary client. The maximum latency matters, because it shows how long the node was stalled.
  */
 
-/** What the reads met. */
+/** Measurements of the point reads. */
 export interface TickerFigures {
-  /** The longest time from a request to its answer. */
+  /** The maximum latency. */
   readonly longestMs: number;
   readonly count: number;
-  /** What was no answer to the read; wanted empty. */
+  /** Failed or unexpected responses. Should be empty. */
   readonly failures: readonly string[];
 }
 
-/** Runs `heavy` while a thread reads every 20 ms. @returns both outcomes. */
+/** Runs `heavy` while a thread reads every 20 ms. @returns its result and the measurements. */
 export async function underTicker<Result>(
   url: string,
   heavy: () => Promise<Result>,
@@ -28,7 +28,7 @@ export async function underTicker<Result>(
   }
 }
 
-/** Sends one message and waits for the next that comes. */
+/** Sends a message to the worker and waits for the next message from it. */
 function message(worker: Worker, text: string): Promise<unknown> {
   return new Promise((resolve, reject) => {
     worker.onmessage = (event) => resolve(event.data);

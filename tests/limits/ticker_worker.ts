@@ -1,6 +1,6 @@
 /**
- * The ticker's own thread (ticker.ts): a point read every 20 ms until it is told to stop. A thread of
- * its own, because the gaps of the server are wanted, not those of a test that builds large bodies.
+ * Worker thread for ticker.ts: sends a point read every 20 ms until told to stop. A separate thread
+ * ensures that it measures the server's stalls, not those of a test that builds large bodies.
  */
 import { runInBackground } from "../../src/base/background.ts";
 import type { TickerFigures } from "./ticker.ts";

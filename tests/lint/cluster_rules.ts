@@ -1,20 +1,20 @@
 /**
- * The rules of a cluster (identity and membership, elections and reads, exactly once, time, transport and
- * snapshots, formats) and the tests that fail without them; cluster_rules_test.ts checks that every rule is
- * here and that every test named here exists. `lacks` says what of a rule is not built.
+ * The cluster rules (identity and membership, elections and reads, exactly-once writes, time,
+ * transport and snapshots, formats), each with the tests that fail without it.
+ * cluster_rules_test.ts checks that every rule is listed and that every cited test exists. `lacks`
+ * describes any part of a rule that is not implemented.
  */
 
-/** One rule. */
 export interface ClusterRule {
   readonly what: string;
   readonly tests: readonly string[];
   readonly lacks?: string;
 }
 
-/** All of them by their name. */
+/** The rules, keyed by id. */
 export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
   M1: {
-    what: "Node ids come from a replicated counter and are never reused",
+    what: "Unique node ids: they come from a replicated counter and are never reused",
     tests: [
       "changeMembers() never gives a number again, also not that of who is gone (M1)",
       "who lost its directory comes back in its own place, under a new number (D16)",
@@ -22,7 +22,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   M2: {
-    what: "--bootstrap-expect cannot form two clusters",
+    what: "Bootstrap: --bootstrap-expect cannot form two clusters",
     tests: [
       "Forming.pledge() gives one of two proposers that ask at the same moment its pledge (M2)",
       "Forming.pledge() is kept through a power cut once it is given (M2)",
@@ -33,28 +33,29 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   M3: {
-    what: "raft/peers.json: the furthest of those listed begins a new cluster, the others join it",
+    what:
+      "Quorum recovery: the most up-to-date node in raft/peers.json starts a new cluster, and the others join it",
     tests: [
       "one node that is left goes on alone, and the others are of another cluster then",
       "two nodes that are left agree on the one that is furthest, and the other joins it",
     ],
   },
   M4: {
-    what: "A removed node comes back as a new one, its old data set aside",
+    what: "A removed node rejoins as a new member, with its old data archived",
     tests: [
       "a member that was removed is gone at once, and comes back as a new one, its old data set aside (M4)",
     ],
   },
   M5: {
     what:
-      "A joining voter is ready only once it is promoted, and who restored for others once they are",
+      "A joining voter is ready only once promoted; a node that restored a backup, once its peers are",
     tests: [
       "three nodes: writes and reads of every level on every node",
       "nodes that form a cluster begin with a backup that one of them has fetched (M5)",
     ],
   },
   M6: {
-    what: "A shared key of etcd or Consul cannot begin two clusters",
+    what: "A shared etcd or Consul key cannot bootstrap two clusters",
     tests: [
       "Registration.mayBegin(): one of two empty nodes begins, also after a crash; one that lost its disk does not (M6)",
       "Registration.mayBegin() gives a cluster time to come back to a store that has lost its key (M6)",
@@ -63,7 +64,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   E1: {
-    what: "Timers; a turn steps all messages before it ticks, and ticks at most once",
+    what: "Timers: a loop iteration steps all messages before it ticks, and ticks at most once",
     tests: [
       "EventLoop that stood still hears its leader first, and counts one tick for all the time (E1)",
       "a pre-candidate keeps term and vote, and asks every preVoteRetryTicks (rule E1)",
@@ -71,7 +72,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   E2: {
-    what: "A dead process is noticed by its connections",
+    what: "Dead-leader detection: a dead process is detected through its connections",
     tests: [
       "LeaderWatch asks for votes at once when the leader's process is gone, and again and again (E2)",
       "LeaderWatch waits by its rank among the other voters (E2)",
@@ -86,7 +87,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   E3: {
-    what: "Nothing rests on there being no other leader: no lease reads",
+    what: "Nothing assumes that there is no other leader: no lease reads",
     tests: [
       "forgetLeader() is refused where lease reads would rest on the leader",
       "readIndex() on a leader is answered when a quorum has confirmed it, not before",
@@ -95,7 +96,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   E4: {
-    what: "weak: followed within an election timeout, and an entry of the own term applied",
+    what: "Weak reads need a quorum within an election timeout and an applied current-term entry",
     tests: [
       "Node is ready only once an entry of its own term is applied (E4)",
       "confirmedMs() is when the round began that a majority has answered, not when it did (E4)",
@@ -104,14 +105,14 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   E5: {
-    what: "Proposals are held during a hand-over and go to the new leader",
+    what: "Proposals are held during a leadership transfer and forwarded to the new leader",
     tests: [
       "a leader that is told to stop hands over, and no request fails meanwhile",
       "transferLeadership() is given up after one election timeout; proposals are taken again",
     ],
   },
   V1: {
-    what: "States that differ are found behind one entry, and who differs by a verdict in the log",
+    what: "Consistency check: replicas are compared at one index, and the result goes in the log",
     tests: [
       "a follower with another row is found, serves no reads, and takes its leader's state, in memory (V1, V2)",
       "judgeDigests() never finds a majority of the voters diverged, and does not look at the order (V1)",
@@ -120,10 +121,11 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "ReplicaHealth sends no state in quarantine, nor while nobody knows who is right (V1, V2)",
       "Simulated clusters find states that differ, contain and renew them (V1, V2)",
     ],
-    lacks: "chains compared all the time: they are compared with the digests, every 20 seconds",
+    lacks:
+      "continuous comparison of hash chains: they are compared with the digests, every 20 seconds",
   },
   V2: {
-    what: "Quarantine concerns the state, not the log; never a majority in it",
+    what: "Quarantine applies to the database, not the log, and never to a majority",
     tests: [
       "a leader with another row hands over and is renewed; no acknowledged write is lost (V1, V2)",
       "A node that a majority finds different is in quarantine, durably, and keeps acknowledging (V2)",
@@ -134,7 +136,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   X1: {
-    what: "A forwarded write happens once",
+    what: "Forwarded-write deduplication: a forwarded write is applied once",
     tests: [
       "a forwarded write is run once; its answer is there until its sender needs it no more (X1)",
       "a forwarded write of an unknown session is refused, and of a process that is gone (X1)",
@@ -142,21 +144,21 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   X2: {
-    what: "A write with a key happens once and gives its first answer again",
+    what: "Idempotency keys: a write is applied once, and a retry returns the original response",
     tests: [
       "a write sent again with its key gives the first answer, on any node, after a failover (X2)",
       "Forwarding.write() does not call refused what an earlier attempt may have done (X1, X2)",
     ],
   },
   T1: {
-    what: "Time never goes back, and no single clock moves it",
+    what: "Replicated time never goes back, and no single clock can move it",
     tests: [
       "Time never goes back, survives a restart, and ignores what is no time (T1, Q9)",
       "ProposedTime is the lower median: one clock that is far off moves nothing (T1)",
     ],
   },
   N1: {
-    what: "Control never waits behind bulk; what is committed can be delivered",
+    what: "Control traffic never waits behind bulk traffic; any committed entry can be delivered",
     tests: [
       "PeerNetwork: a heartbeat overtakes entries that were sent before it",
       "PeerNetwork.send() delivers an entry larger than gRPC takes, and small ones around it",
@@ -166,7 +168,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   N2: {
-    what: "The engine names ranges, the driver fetches the bytes",
+    what: "The Raft core refers to index ranges, and the driver fetches the bytes",
     tests: [
       "entriesFetched() resumes sending and applying where storage said `unavailable`",
       "LogView.fetchNext() reads one range at a time, each once however often it is asked for",
@@ -174,7 +176,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   N3: {
-    what: "A snapshot to be sent is a shared file, resumable; the log behind it is kept",
+    what: "An outgoing snapshot is a shared, resumable file, and the log after it is retained",
     tests: [
       "Peers makes one copy for all who need it, and removes it when nobody has for a while (N3)",
       "Peers lets the log go past its bound; whom it overtook gets more, and slows writes in the end (N3)",
@@ -183,16 +185,16 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     ],
   },
   N4: {
-    what: "RAM mode: --raft-snap and POST /snapshot override the amortised rule",
+    what: "RAM mode: --raft-snap and POST /snapshot override the amortized rule",
     tests: [
       "Compaction waits for no more than the entries that were asked for by hand (N4)",
       "Compaction.snapshot() records the marker before log and old state go",
     ],
-    lacks: "a fresh copy for a follower that is further behind than the size of the database: it " +
-      "gets the log as long as that reaches back",
+    lacks: "a fresh snapshot for a follower that lags by more than the size of the database: it " +
+      "receives log entries as long as the log still has them",
   },
   F1: {
-    what: "Formats and versions; nothing newer is written before all can read it",
+    what: "Feature levels: no newer format is written until every member can read it",
     tests: [
       "An entry of a newer build stops the node; it is no result",
       "Database.carryOut() proposes nothing that this build cannot read: it would stop every node (F1)",

@@ -1,5 +1,5 @@
 /**
- * Every rule of a cluster (cluster_rules.ts) is in the table, and each test that it names is in the project.
+ * Checks that cluster_rules.ts lists every cluster rule, and that each cited test exists.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { CLUSTER_RULES } from "./cluster_rules.ts";
@@ -7,7 +7,7 @@ import { CLUSTER_RULES } from "./cluster_rules.ts";
 const RULES = "M1 M2 M3 M4 M5 M6 E1 E2 E3 E4 E5 V1 V2 X1 X2 T1 N1 N2 N3 N4 F1";
 const ROOT = new URL("../../", import.meta.url);
 
-/** What tests are registered with, in double quotes or in plain backquotes. */
+/** Matches test registrations whose name is a string or a template without substitutions. */
 const TEST_CALL = /Deno\.test\(\s*(?:\{\s*name:\s*)?(?:"((?:[^"\\]|\\.)*)"|`((?:[^`\\$]|\\.)*)`)/g;
 
 function* testNames(folder: URL): Generator<string> {
@@ -22,7 +22,7 @@ function* testNames(folder: URL): Generator<string> {
   }
 }
 
-Deno.test("Every rule of a cluster has its tests, and every test named is there", () => {
+Deno.test("Every cluster rule cites tests, and every cited test exists", () => {
   deepStrictEqual(Object.keys(CLUSTER_RULES), RULES.split(" "));
   const names = new Set([
     ...testNames(new URL("src/", ROOT)),

@@ -1,13 +1,13 @@
 /**
- * Tidy rule about tests: each asserts something, itself or through a function of its file, and can
- * therefore fail. A function with an asserting name from another file counts as an assertion.
+ * Tidy rule for tests: every test must assert something, directly or through a function in its
+ * file, so that it can fail. An imported function whose name suggests an assertion counts as one.
  */
 import ts from "typescript";
 import { type Finding, findingAt, type Rule, type Source } from "./tidy_source.ts";
 
 const ASSERTING_NAME = /^(assert|check|expect|verify|run.*Suite|run.*Contract)/;
 
-/** Every test reaches an assertion; also those that go through a function which calls `Deno.test`. */
+/** Every test must reach an assertion, including tests registered by a `Deno.test` wrapper. */
 export const checkAssertions: Rule = (sources) =>
   sources.filter(({ path }) => path.endsWith("_test.ts")).flatMap((source) => {
     const functions = localFunctions(source);
@@ -54,7 +54,7 @@ function localFunctions(source: Source): Map<string, ts.Node> {
   return functions;
 }
 
-/** Names that assert: imported assertions, then local functions that reach one, over any steps. */
+/** Returns the imported assertions and the local functions that transitively call one. */
 function assertingNames(source: Source, functions: ReadonlyMap<string, ts.Node>): Set<string> {
   const names = new Set<string>();
   for (const statement of source.tree.statements) {

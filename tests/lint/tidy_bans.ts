@@ -1,7 +1,7 @@
 /**
- * Tidy rules about what may not be written: the machine in pure code, escape hatches of the type
- * system, bit operators on offsets, swallowed errors, file calls on SQLite's files (rule S1).
- * Lint says some of it too; here it cannot be switched off by a comment.
+ * Tidy rules for banned constructs: system access in pure code, type system escape hatches, bit
+ * operators on offsets, swallowed errors, and file calls that violate "SQLite owns its files" (S1).
+ * The linter checks some of these too, but here they cannot be disabled by a comment.
  */
 import ts from "typescript";
 import {
@@ -13,7 +13,7 @@ import {
   walk,
 } from "./tidy_source.ts";
 
-/** Same input, same output: no clock, chance, timer, machine or promise. */
+/** Deterministic code: no clock, randomness, timers, system access or promises. */
 const PURE = /^src\/(raft|command)\//;
 const IMPURE_NAMES: ReadonlySet<string> = new Set([
   "Deno",
@@ -63,7 +63,7 @@ const OPENING_CALL =
   /^(open|create|readFile|readTextFile|writeFile|writeTextFile|copyFile)(Sync)?$/;
 const SQLITE_FILE = /(^|[^\w])(db\.sqlite|[\w.]*-wal|[\w.]*-shm)\b/;
 
-/** raft/ and command/ compute; they do not look at the world. */
+/** raft/ and command/ must be pure computation, without I/O. */
 export const checkPurity: Rule = (sources) =>
   search(sources.filter(({ path }) => PURE.test(path) && !isTestPath(path)), "purity", (node) => {
     if (ts.isIdentifier(node) && IMPURE_NAMES.has(node.text) && isReference(node)) {
@@ -74,7 +74,7 @@ export const checkPurity: Rule = (sources) =>
     return isMathRandom(node) ? "Math.random may not be used here" : undefined;
   });
 
-/** `Deno.*` only where the machine is. Its types are no use of it. */
+/** `Deno.*` is allowed only in code that interfaces with the system. Its types are exempt. */
 export const checkMachine: Rule = (sources) =>
   search(
     sources.filter(({ path }) => !MACHINE_ALLOWED.test(path) && !isTestPath(path)),
@@ -85,7 +85,7 @@ export const checkMachine: Rule = (sources) =>
         : undefined,
   );
 
-/** Time, chance and timers come through the interfaces of os/, so that a simulator can give them. */
+/** Time, randomness and timers must come through os/, so that a simulator can replace them. */
 export const checkClock: Rule = (sources) =>
   search(
     sources.filter(({ path }) => !MACHINE_ALLOWED.test(path) && !isTestPath(path)),
@@ -103,7 +103,7 @@ export const checkClock: Rule = (sources) =>
     },
   );
 
-/** No way around the compiler: any, x!, enum, namespace, private, a comment that switches it off. */
+/** Bans any, x!, enum, namespace, private, and comments that disable compiler checks. */
 export const checkTypes: Rule = (sources) => [
   ...search(sources, "types", (node) => {
     if (node.kind === ts.SyntaxKind.AnyKeyword) return "Type any";
@@ -130,7 +130,7 @@ export const checkCatches: Rule = (sources) =>
       ts.isCatchClause(node) && node.block.statements.length === 0 ? "Empty catch" : undefined,
   );
 
-/** Standard output belongs to the commands, log lines to telemetry. */
+/** Bans `console`: commands own standard output, and log lines go through telemetry. */
 export const checkConsole: Rule = (sources) =>
   search(
     sources,
@@ -141,7 +141,7 @@ export const checkConsole: Rule = (sources) =>
         : undefined,
   );
 
-/** Numbers from disk pass 4 GiB; bit operators cut at 32 bits. */
+/** File offsets can exceed 4 GiB, but bit operators truncate to 32 bits. */
 export const checkBitOperators: Rule = (sources) =>
   search(sources, "bit-operator", (node) => {
     if (!ts.isBinaryExpression(node) || !BIT_OPERATORS.has(node.operatorToken.kind)) {
@@ -151,7 +151,7 @@ export const checkBitOperators: Rule = (sources) =>
     return name === undefined ? undefined : `Bit operator on ${name}, which may pass 32 bits`;
   });
 
-/** Only SQLite opens SQLite's files (rule S1). */
+/** SQLite owns its files (S1): no other code may open them. */
 export const checkDatabaseFiles: Rule = (sources) =>
   search(sources.filter(({ path }) => !isTestPath(path)), "database-file", (node) => {
     if (!ts.isCallExpression(node) || !OPENING_CALL.test(lastName(node.expression))) {
@@ -162,7 +162,7 @@ export const checkDatabaseFiles: Rule = (sources) =>
     return isOnDatabase ? "File call on a file of SQLite's" : undefined;
   });
 
-/** A test that runs alone skips all others; a task without issue is forgotten. */
+/** A focused test skips all others, and a to-do without an issue gets forgotten. */
 export const checkLeftovers: Rule = (sources) => [
   ...search(sources, "leftover", (node) => {
     if (
@@ -174,7 +174,7 @@ export const checkLeftovers: Rule = (sources) => [
       node.initializer.kind === ts.SyntaxKind.TrueKeyword;
     return isOnly ? "only: true" : undefined;
   }),
-  // Written so that these lines are no finding themselves.
+  // The patterns are split so that these lines do not match themselves.
   ...searchText(sources, "leftover", new RegExp("FIX" + "ME|XX" + "X:"), "Unfinished work"),
   ...searchText(sources, "leftover", new RegExp("TO" + "DO(?!\\(#\\d+\\):)"), "Task without issue"),
 ];
@@ -194,7 +194,7 @@ function search(
   return findings;
 }
 
-/** For what stands in comments. String literals count too: use another spelling there. */
+/** Searches raw text, to cover comments. String literals match too and must be split. */
 function searchText(
   sources: readonly Source[],
   rule: string,
@@ -213,7 +213,7 @@ function isMathRandom(node: ts.Node): boolean {
     ts.isIdentifier(node.expression) && node.expression.text === "Math";
 }
 
-/** Not the name of a member, a property or a declaration. */
+/** Whether the identifier is a reference, not the name of a member, property or declaration. */
 function isReference(node: ts.Identifier): boolean {
   const { parent } = node;
   if (ts.isPropertyAccessExpression(parent) && parent.name === node) return false;
@@ -222,7 +222,7 @@ function isReference(node: ts.Identifier): boolean {
   return !(ts.isPropertySignature(parent) || ts.isMethodSignature(parent));
 }
 
-/** Inside a type annotation; `instanceof Deno.errors.X` is none. */
+/** Whether the node is inside a type annotation. `instanceof Deno.errors.X` is not. */
 function isInType(node: ts.Node): boolean {
   for (let at: ts.Node | undefined = node; at !== undefined; at = at.parent) {
     if (ts.isTypeNode(at)) return true;
@@ -231,7 +231,7 @@ function isInType(node: ts.Node): boolean {
   return false;
 }
 
-/** `c` of `a.b.c`, `b` of `b(...)`; "" for what has no name. */
+/** Returns `c` for `a.b.c`, `b` for `b(...)`, and "" for an expression without a name. */
 function lastName(node: ts.Expression): string {
   if (ts.isIdentifier(node)) return node.text;
   if (ts.isPropertyAccessExpression(node)) return node.name.text;

@@ -1,18 +1,19 @@
 /**
- * The ratchet: what breaks a tidy rule for a reason. An exception names one file, one rule, the reason
- * and how many places; a place more is a failure, and so is a place less, which must be taken off here.
+ * Justified exceptions to the tidy rules. Each names a file, a rule, the reason and the exact
+ * number of findings. The list is a ratchet: one finding more fails the test, and so does one
+ * fewer, until the count here is lowered.
  */
 
-/** One file's leave to break one rule. */
+/** Permission for one file to break one rule. */
 export interface Exception {
   readonly rule: string;
   readonly path: string;
-  /** How many findings, exactly. */
+  /** The exact number of findings. */
   readonly count: number;
   readonly reason: string;
 }
 
-/** All of them. Keep short. */
+/** Keep this list short. */
 export const EXCEPTIONS: readonly Exception[] = [
   {
     rule: "database-file",

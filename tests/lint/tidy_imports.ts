@@ -1,12 +1,13 @@
 /**
- * Tidy rules about imports (architecture 3): folders import one way, the node's ports are only types
- * to their adapters, no file imports itself in a circle, and packages stay where the machine is.
- * Invariant: a folder that is not in the table is a finding, so that a new one must be placed.
+ * Tidy rules for imports (architecture 3): dependencies between folders go one way, adapters import
+ * only types from the node, there are no import cycles, and only code that interfaces with the
+ * system imports packages. A folder missing from the table is a finding, so every new folder must
+ * be given a place in the layering.
  */
 import ts from "typescript";
 import { type Finding, findingAt, isTestPath, type Rule, type Source } from "./tidy_source.ts";
 
-/** What server/ wires together. */
+/** The modules that server/ wires together. */
 const PARTS: readonly (readonly [string, readonly string[]])[] = [
   ["base", []],
   ["raft", ["base"]],
@@ -34,10 +35,10 @@ const FOLDERS: ReadonlyMap<string, readonly string[]> = new Map([
   ["cli", [...PARTS.map(([name]) => name), "server"]],
 ]);
 
-/** Adapters know the node by its interfaces only. */
+/** Adapters depend only on the node's interfaces. */
 const ADAPTERS: ReadonlySet<string> = new Set(["log", "state_machine", "transport", "http"]);
 
-/** Folders without anything of the runtime, not even Node's modules. */
+/** Folders that may import nothing from Deno, not even Node's modules. */
 const PURE: ReadonlySet<string> = new Set([
   "raft",
   "command",
@@ -51,7 +52,7 @@ const PURE: ReadonlySet<string> = new Set([
 const PACKAGES_ALLOWED =
   /^(scripts\/|main\.ts$|src\/((sqlite|transport|server|cli)\/|(auth\/bcrypt_worker|backup\/s3_storage|command\/table_filter)\.ts$))/;
 
-/** Threads that every node has. */
+/** Threads that run on every node. */
 const LASTING_THREADS = ["writer", "reader"].map((name) =>
   `src/state_machine/${name}/${name}_worker.ts`
 );
@@ -62,7 +63,7 @@ interface Import {
   readonly typeOnly: boolean;
 }
 
-/** Imports between folders follow the table. */
+/** Imports between folders must follow the table. */
 export const checkFolders: Rule = (sources) => {
   const findings: Finding[] = [];
   for (const source of sources) {
@@ -95,7 +96,7 @@ export const checkFolders: Rule = (sources) => {
   return findings;
 };
 
-/** No file is imported, over any number of steps, by what it imports; types do not count. */
+/** Bans import cycles of any length. Type-only imports do not count. */
 export const checkCircles: Rule = (sources) => {
   const edges = new Map(sources.map((source) => [source.path, filesLoadedBy(source)]));
   const findings: Finding[] = [];
@@ -115,12 +116,15 @@ export const checkCircles: Rule = (sources) => {
   return findings;
 };
 
-/** Node's file system and cryptography take 2 MB of each thread that loads them: those that every node has do without. */
+/**
+ * The threads that run on every node must not load Node's file system and crypto modules, which
+ * cost 2 MB per thread.
+ */
 export const checkThreads: Rule = (sources) => {
   const byPath = new Map(sources.map((source) => [source.path, source]));
   const paths = new Set(LASTING_THREADS);
   const findings: Finding[] = [];
-  // Grows as it is walked through.
+  // The collection grows during the iteration.
   for (const path of paths) {
     const source = byPath.get(path);
     if (source === undefined) continue;
@@ -134,7 +138,10 @@ export const checkThreads: Rule = (sources) => {
   return findings;
 };
 
-/** Packages only where the machine is; no second SQLite; nothing of the runtime in pure folders. */
+/**
+ * Restricts packages to system-facing code, and bans a second SQLite as well as runtime modules in
+ * pure folders.
+ */
 export const checkPackages: Rule = (sources) => {
   const findings: Finding[] = [];
   for (const source of sources) {
@@ -159,7 +166,7 @@ export const checkPackages: Rule = (sources) => {
   return findings;
 };
 
-/** Import from the file that defines: no re-exports, no default exports, no catch-all files. */
+/** Imports must name the defining file: no re-exports, default exports or catch-all files. */
 export const checkExports: Rule = (sources) => {
   const findings: Finding[] = [];
   for (const source of sources) {
@@ -201,7 +208,7 @@ function importsOf(source: Source): Import[] {
   return imports;
 }
 
-/** What is loaded together with a file. */
+/** Returns the imports that are loaded together with a file. */
 function loadsOf(source: Source): Import[] {
   return importsOf(source).filter((each) => !each.typeOnly && !isDynamic(each.node));
 }
@@ -229,7 +236,7 @@ function folderOf(path: string): string | undefined {
   return /^src\/([^/]+)\//.exec(path)?.[1];
 }
 
-/** A relative specifier as a path of the project; undefined for packages. */
+/** Resolves a relative specifier to a project path. Returns undefined for packages. */
 function resolve(from: string, specifier: string): string | undefined {
   if (!specifier.startsWith(".")) return undefined;
   const parts = from.split("/").slice(0, -1);

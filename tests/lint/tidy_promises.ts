@@ -1,8 +1,8 @@
 /**
- * Tidy rule about promises: each is awaited, returned, kept,
- * or given to `runInBackground`. Found with the compiler's own types, since only they know what a call
- * returns. Two-handler `then` and `catch` pass: there the failure has an owner.
- * Packages and Node's modules are not resolved: what they return is unknown here and passes.
+ * Tidy rule for floating promises: every promise must be awaited, returned, stored or passed to
+ * `runInBackground`. The check uses the compiler's types, the only way to know what a call returns.
+ * `catch` and `then` with two handlers are accepted, because they handle the rejection. Packages
+ * and Node's modules are not resolved, so their return types are unknown and accepted.
  */
 import ts from "typescript";
 import { type Finding, findingAt, type Rule, type Source } from "./tidy_source.ts";
@@ -10,7 +10,7 @@ import { type Finding, findingAt, type Rule, type Source } from "./tidy_source.t
 const RUNTIME_TYPES = "/runtime/deno.d.ts";
 const ROOT = "/project/";
 
-/** Statements that drop a promise, and asynchronous functions where nobody looks at the result. */
+/** Finds statements that drop a promise, and async functions whose result is ignored. */
 export const checkPromises: Rule = (sources) => {
   const program = createProgram(sources);
   const checker = program.getTypeChecker();
@@ -47,7 +47,7 @@ function judge(node: ts.Node, checker: ts.TypeChecker): string | undefined {
   return undefined;
 }
 
-/** `void f()`, `(f())` and `a, f()` drop what `f()` does. */
+/** `void f()`, `(f())` and `a, f()` all drop the result of `f()`. */
 function unwrap(expression: ts.Expression): ts.Expression {
   if (ts.isVoidExpression(expression) || ts.isParenthesizedExpression(expression)) {
     return unwrap(expression.expression);
@@ -73,7 +73,7 @@ function isAssignment(expression: ts.Expression): boolean {
     expression.operatorToken.kind <= ts.SyntaxKind.LastAssignment;
 }
 
-/** The function is an argument where one is expected whose result is `void` and nothing else. */
+/** Whether the function is passed where a callback that returns only `void` is expected. */
 function expectsNothing(node: ts.Expression, checker: ts.TypeChecker): boolean {
   if (!ts.isCallExpression(node.parent) && !ts.isNewExpression(node.parent)) return false;
   const expected = checker.getContextualType(node);
@@ -132,7 +132,7 @@ function resolveModule(
   return { resolvedFileName, extension: ts.Extension.Ts, isExternalLibraryImport: false };
 }
 
-/** The declarations of this very runtime. */
+/** Returns the type declarations of the running Deno version. */
 function runtimeTypes(): string {
   const { stdout } = new Deno.Command(Deno.execPath(), { args: ["types"] }).outputSync();
   return new TextDecoder().decode(stdout);

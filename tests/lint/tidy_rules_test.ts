@@ -1,7 +1,7 @@
 /**
- * Shows that each tidy rule can fail: a sample that breaks it is planted in a project of one or a few
- * files, beside a sample that comes close and is allowed. Samples that would break a rule of this very
- * file are put together from pieces.
+ * Shows that each tidy rule can fail. Each test puts a violating sample into a project of one or a
+ * few files, next to a similar sample that is allowed. Samples that would make this file itself
+ * break a rule are assembled from pieces.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { checkAssertions } from "./tidy_assertions.ts";
@@ -38,7 +38,7 @@ function judge(rule: Rule, path: string, text: string): string[] {
   return findings(rule, { [path]: text }).map((line) => line.slice(path.length + 1));
 }
 
-Deno.test("checkFolders() finds an import that goes up, sideways or out", () => {
+Deno.test("checkFolders() finds imports that go up, sideways or out of the layering", () => {
   deepStrictEqual(judge(checkFolders, "src/base/a.ts", 'import { b } from "../raft/b.ts";'), [
     "1 src/base may not import src/raft",
   ]);
@@ -55,7 +55,7 @@ Deno.test("checkFolders() finds an import that goes up, sideways or out", () => 
   deepStrictEqual(judge(checkFolders, "src/node/a.ts", 'import { b } from "./b.ts";'), []);
 });
 
-Deno.test("checkFolders() lets adapters take only types from the node", () => {
+Deno.test("checkFolders() lets adapters import only types from the node", () => {
   const path = "src/log/a.ts";
   const message = '1 src/log may import src/node only with "import type"';
   deepStrictEqual(judge(checkFolders, path, 'import { P } from "../node/ports.ts";'), [message]);
@@ -70,7 +70,7 @@ Deno.test("checkFolders() lets adapters take only types from the node", () => {
   );
 });
 
-Deno.test("checkCircles() finds a circle over any number of steps, types left out", () => {
+Deno.test("checkCircles() finds a cycle of any length and ignores type imports", () => {
   const files = {
     "src/a/x.ts": 'import { y } from "./y.ts";',
     "src/a/y.ts": 'import { z } from "../b/z.ts";',
@@ -86,7 +86,7 @@ Deno.test("checkCircles() finds a circle over any number of steps, types left ou
   ]);
 });
 
-Deno.test("checkThreads() finds what a thread loads over any number of steps, and nothing that it does not", () => {
+Deno.test("checkThreads() finds exactly what a thread loads transitively", () => {
   const files = {
     "src/state_machine/writer/writer_worker.ts":
       'import { a } from "./a.ts";\nimport type { c } from "./c.ts";',
@@ -99,7 +99,7 @@ Deno.test("checkThreads() finds what a thread loads over any number of steps, an
   ]);
 });
 
-Deno.test("checkPackages() finds packages, the runtime and a second SQLite out of place", () => {
+Deno.test("checkPackages() finds misplaced packages, runtime modules and a second SQLite", () => {
   deepStrictEqual(judge(checkPackages, "src/log/a.ts", 'import x from "fast-check";'), [
     "1 Package fast-check may not be imported here",
   ]);
@@ -126,7 +126,7 @@ Deno.test("checkExports() finds default exports and re-exports", () => {
   deepStrictEqual(judge(checkExports, "src/a.ts", "const a = 1; export { a };"), []);
 });
 
-Deno.test("checkHeaders() wants a comment at the top", () => {
+Deno.test("checkHeaders() requires a comment at the top", () => {
   const header = "/** What it is. */\n";
   deepStrictEqual(judge(checkHeaders, "src/a.ts", `const a = 1;\n${header}`), [
     "1 File must open with a header comment",
@@ -137,7 +137,7 @@ Deno.test("checkHeaders() wants a comment at the top", () => {
   deepStrictEqual(judge(checkHeaders, "tests/a_test.ts", "const a = 1;\n").length, 1);
 });
 
-Deno.test("checkFileNames() wants snake_case and a meaning", () => {
+Deno.test("checkFileNames() requires descriptive snake_case names", () => {
   for (const name of ["utils.ts", "index.ts", "fileName.ts", "file-name.ts", "Segment.ts"]) {
     deepStrictEqual(judge(checkFileNames, `src/${name}`, ""), [
       `1 File name ${name} must be snake_case and say what is inside`,
@@ -146,7 +146,7 @@ Deno.test("checkFileNames() wants snake_case and a meaning", () => {
   deepStrictEqual(judge(checkFileNames, "src/segmented_log2.ts", ""), []);
 });
 
-Deno.test("checkPurity() finds the world in raft/ and command/", () => {
+Deno.test("checkPurity() finds impure code in raft/ and command/", () => {
   const path = "src/raft/a.ts";
   const samples: readonly (readonly [string, string])[] = [
     ["const a = Date.now();", "1 Date may not be used here"],
@@ -166,7 +166,7 @@ Deno.test("checkPurity() finds the world in raft/ and command/", () => {
   deepStrictEqual(judge(checkPurity, "src/raft/a_test.ts", "const a = Date.now();"), []);
 });
 
-Deno.test("checkMachine() finds Deno out of place, and lets its types be", () => {
+Deno.test("checkMachine() finds misplaced uses of Deno and allows its types", () => {
   const text = "const a = Deno.readFileSync(b);";
   for (const path of ["src/node/a.ts", "src/os/clock.ts", "src/http/a.ts", "src/config/a.ts"]) {
     deepStrictEqual(judge(checkMachine, path, text), ["1 Deno may not be used here"], path);
@@ -186,7 +186,7 @@ Deno.test("checkMachine() finds Deno out of place, and lets its types be", () =>
   deepStrictEqual(judge(checkMachine, "src/node/a.ts", "let a: Deno.FsFile | undefined;"), []);
 });
 
-Deno.test("checkClock() finds time, chance and timers that a simulator could not give", () => {
+Deno.test("checkClock() finds time, randomness and timers that a simulator cannot replace", () => {
   const path = "src/node/a.ts";
   const samples: readonly (readonly [string, string])[] = [
     ["a = Date.now();", "1 Date.now may not be used here"],
@@ -203,7 +203,7 @@ Deno.test("checkClock() finds time, chance and timers that a simulator could not
   deepStrictEqual(judge(checkClock, path, "a = new Date(ms); b = clock.setTimeout(f);"), []);
 });
 
-Deno.test("checkTypes() finds the ways around the compiler", () => {
+Deno.test("checkTypes() finds type system escape hatches", () => {
   const samples: readonly (readonly [string, string])[] = [
     ["let a: " + "any;", "1 Type any"],
     ["f(a as " + "any);", "1 Type any"],
@@ -219,7 +219,7 @@ Deno.test("checkTypes() finds the ways around the compiler", () => {
   deepStrictEqual(judge(checkTypes, "src/a.ts", "let a: unknown; if (!a) b = a !== c;"), []);
 });
 
-Deno.test("checkCatches() finds an empty catch, a comment is no content", () => {
+Deno.test("checkCatches() finds an empty catch, even if it contains a comment", () => {
   const path = "src/a.ts";
   deepStrictEqual(judge(checkCatches, path, "try { a; } catch {}"), ["1 Empty catch"]);
   deepStrictEqual(judge(checkCatches, path, "try { a; } catch (e) { /* why */ }"), [
@@ -235,7 +235,7 @@ Deno.test("checkConsole() finds console", () => {
   deepStrictEqual(judge(checkConsole, "src/cli/a.ts", "a.console.log(1);"), []);
 });
 
-Deno.test("checkBitOperators() finds them on offsets and positions", () => {
+Deno.test("checkBitOperators() finds bit operators on offsets and positions", () => {
   const path = "src/log/a.ts";
   const samples = ["offset | 0", "this.#endOffset >>> 0", "1 << position", "(fileOffset) & 7"];
   for (const sample of samples) {
@@ -249,7 +249,7 @@ Deno.test("checkBitOperators() finds them on offsets and positions", () => {
   );
 });
 
-Deno.test("checkDatabaseFiles() finds file calls on SQLite's files (rule S1)", () => {
+Deno.test("checkDatabaseFiles() finds file calls on SQLite's files (S1)", () => {
   const path = "src/state_machine/a.ts";
   const samples = [
     'Deno.readFileSync(join(dir, "db.sqlite"));',
@@ -266,7 +266,7 @@ Deno.test("checkDatabaseFiles() finds file calls on SQLite's files (rule S1)", (
   deepStrictEqual(judge(checkDatabaseFiles, "src/log/a.ts", 'files.openSync("0001.log");'), []);
 });
 
-Deno.test("checkLeftovers() finds lone tests and tasks without issue", () => {
+Deno.test("checkLeftovers() finds focused tests and to-dos without an issue", () => {
   const path = "src/a_test.ts";
   deepStrictEqual(judge(checkLeftovers, path, 'Deno.test.only("a", f);'), ["1 .only"]);
   deepStrictEqual(judge(checkLeftovers, path, "Deno.test({ only: true });"), ["1 only: true"]);
@@ -293,7 +293,7 @@ Deno.test("checkAssertions() finds a test that cannot fail", () => {
   ]);
 });
 
-Deno.test("checkPromises() finds a promise that nobody waits for", () => {
+Deno.test("checkPromises() finds a floating promise", () => {
   const text = [
     'import { f } from "./b.ts";',
     "export async function g(): Promise<void> {",

@@ -1,5 +1,5 @@
 /**
- * Tidy rules about the shape of files: a header that says what the file is, and a name that says what is inside.
+ * Tidy rules for files: each needs a header that describes it and a descriptive name.
  */
 import type { Finding, Rule } from "./tidy_source.ts";
 
@@ -15,7 +15,7 @@ const EMPTY_NAMES: ReadonlySet<string> = new Set([
   "misc.ts",
 ]);
 
-/** A comment opens each file; unit tests beside their file need none. */
+/** Every file must start with a comment, except unit tests next to their source file. */
 export const checkHeaders: Rule = (sources) =>
   sources.flatMap(({ path, text }): Finding[] => {
     const isUnitTest = !path.startsWith("tests/") && path.endsWith("_test.ts");
@@ -23,7 +23,7 @@ export const checkHeaders: Rule = (sources) =>
     return [{ rule: "header", path, line: 1, message: "File must open with a header comment" }];
   });
 
-/** snake_case, and not a name for whatever is left over. */
+/** File names must be snake_case and must not be catch-all names. */
 export const checkFileNames: Rule = (sources) =>
   sources.flatMap((source): Finding[] => {
     const name = source.path.split("/").at(-1) ?? "";

@@ -1,7 +1,7 @@
 /**
- * What the tidy rules look at: the project's files, parsed once, and what a rule says about them.
- * Paths are relative to the project, with `/`. A rule is a function from all files to findings, so
- * that a test can plant a sample (tidy_rules_test.ts) where tidy_test.ts has the real tree.
+ * Input and output of the tidy rules: the project's files, parsed once, and findings. Paths are
+ * relative to the project and use `/`. A rule is a function from all files to findings, so
+ * tidy_rules_test.ts can run it on samples and tidy_test.ts on the real tree.
  */
 import ts from "typescript";
 
@@ -14,24 +14,24 @@ export interface Source {
 
 /** One place that breaks a rule. */
 export interface Finding {
-  /** The rule's name, as exceptions give it. */
+  /** The rule's name, as used in exceptions. */
   readonly rule: string;
   readonly path: string;
-  /** From 1. */
+  /** One-based. */
   readonly line: number;
   readonly message: string;
 }
 
-/** A rule: everything that breaks it, in any order. */
+/** Returns all violations of a rule, in any order. */
 export type Rule = (sources: readonly Source[]) => Finding[];
 
 /** Folders and files that the rules cover. */
 const ROOTS = ["src", "tests", "scripts", "main.ts"] as const;
 
-/** Written by a generator, not by people. */
+/** Generated code, which the rules skip. */
 const GENERATED = /^src\/transport\/generated\//;
 
-/** Reads and parses the project under `root`, a path without a slash at its end. */
+/** Reads and parses the project under `root`, a path without a trailing slash. */
 export function loadSources(root: string): Source[] {
   const paths = ROOTS.flatMap((part) => [...listFiles(root, part)]);
   return paths.filter((path) => path.endsWith(".ts") && !GENERATED.test(path)).sort().map((path) =>
@@ -39,7 +39,6 @@ export function loadSources(root: string): Source[] {
   );
 }
 
-/** One file from its text. */
 export function parseSource(file: { readonly path: string; readonly text: string }): Source {
   const WITH_PARENTS = true;
   const tree = ts.createSourceFile(file.path, file.text, ts.ScriptTarget.ESNext, WITH_PARENTS);
@@ -55,7 +54,7 @@ export function walk(source: Source, visit: (node: ts.Node) => void): void {
   step(source.tree);
 }
 
-/** A finding at a node. */
+/** Creates a finding at the position of a syntax node. */
 export function findingAt(
   source: Source,
   node: ts.Node,
@@ -65,12 +64,12 @@ export function findingAt(
   return { ...what, path: source.path, line: line + 1 };
 }
 
-/** `path:line rule: message`, as editors open it. */
+/** Formats a finding as `path:line rule: message`, which editors can jump to. */
 export function describeFinding(finding: Finding): string {
   return `${finding.path}:${finding.line} ${finding.rule}: ${finding.message}`;
 }
 
-/** Whether the file holds tests or serves only them. */
+/** Whether the file contains tests or is used only by tests. */
 export function isTestPath(path: string): boolean {
   return path.startsWith("tests/") || /_test\.ts$|\/testing\//.test(path);
 }

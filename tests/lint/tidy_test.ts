@@ -1,7 +1,7 @@
 /**
- * The tidy test: the house rules that neither the formatter nor lint nor the compiler knows, over all
- * files of the project. A finding fails unless tidy_exceptions.ts allows it; an exception without its
- * finding fails too. That each rule can fail is shown in tidy_rules_test.ts.
+ * Checks every file against the project rules that the formatter, linter and compiler do not cover.
+ * A finding fails the test unless tidy_exceptions.ts allows it, and so does an exception without a
+ * finding. tidy_rules_test.ts shows that each rule can fail.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { fileURLToPath } from "node:url";
@@ -52,7 +52,7 @@ const RULES: readonly (readonly [string, Rule])[] = [
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url)).replace(/\/$/, "");
 
-/** What the project's root may hold, besides hidden files. The last four are made, and not committed. */
+/** Allowed names in the project root, besides hidden files. The last four are not committed. */
 const ROOT_NAMES = new Set([
   ...["CHANGELOG.md", "LICENSE", "README.md", "deno.json", "deno.lock", "main.ts"],
   ...["docs", "proto", "scripts", "src", "tests"],
@@ -61,7 +61,7 @@ const ROOT_NAMES = new Set([
 
 const sources = loadSources(ROOT);
 
-/** Findings beyond the exceptions, as lines; and exceptions beyond the findings. */
+/** Returns, as lines, the findings that the exceptions do not cover. */
 function judge(findings: readonly Finding[]): string[] {
   const complaints: string[] = [];
   const groups = Map.groupBy(findings, ({ rule, path }) => `${rule} ${path}`);
@@ -82,14 +82,14 @@ for (const [name, rule] of RULES) {
   });
 }
 
-Deno.test("tidy: no exception is larger than it must be", () => {
+Deno.test("tidy: no exception is larger than necessary", () => {
   const stale = EXCEPTIONS.filter(({ rule, path, count }) =>
     found.filter((finding) => finding.rule === rule && finding.path === path).length < count
   );
   deepStrictEqual(stale.map(({ rule, path }) => `${path} ${rule}`), []);
 });
 
-Deno.test("tidy: the whole project is looked at", () => {
+Deno.test("tidy: the whole project is checked", () => {
   ok(sources.length > 100);
   for (
     const path of ["main.ts", "src/base/assert.ts", "tests/lint/tidy_test.ts", "scripts/test.ts"]
@@ -98,7 +98,8 @@ Deno.test("tidy: the whole project is looked at", () => {
   }
 });
 
-Deno.test("tidy: nothing lies about in the project's root, where a measurement once left 170 MB", () => {
+// A measurement once left 170 MB there.
+Deno.test("tidy: the project root has no stray files", () => {
   const names = [...Deno.readDirSync(ROOT)].map(({ name }) => name);
   ok(names.includes("README.md"));
   deepStrictEqual(names.filter((name) => !name.startsWith(".") && !ROOT_NAMES.has(name)), []);

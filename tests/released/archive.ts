@@ -4,9 +4,10 @@
  *   NODE/data/   the data directory, byte for byte
  *   NODE/ram/    the node's folder below --ram-dir, if it has one
  *
- * A RAM folder is bound to its place: its name is a hash of the data directory's path, and its files
- * `owner` and `identity` hold that path and the kernel's boot id. The archive has placeholders for
- * both, so that an unpacked folder looks as if the release had just left it on this machine.
+ * A RAM folder is bound to its place: its name is a hash of the data directory's path, and its
+ * files `owner` and `identity` hold that path and the kernel's boot id. The archive has
+ * placeholders for both, so that an unpacked folder looks as if the release had just left it on
+ * this machine.
  */
 import { ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";

@@ -1,6 +1,7 @@
 /**
- * What a release stored opens in this build: same contents, same responses for its idempotency keys,
- * pending CDC events delivered, and a new write accepted. Runs every fixture of every recorded release.
+ * What a release stored opens in this build: same contents, same responses for its idempotency
+ * keys, pending CDC events delivered, and a new write accepted. Runs every fixture of every
+ * recorded release.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { checkFixture, type Fixture } from "./fixture.ts";
@@ -24,7 +25,9 @@ for (const release of releases()) {
   }
 }
 
-/** A single node in memory runs with and without its RAM folder. A cluster covers both in one run. */
+/**
+ * A single node in memory runs with and without its RAM folder. A cluster covers both in one run.
+ */
 function ramLosses({ nodes }: Fixture): string[][] {
   const last = nodes.findLast(({ onDisk }) => !onDisk);
   if (last === undefined) return [[]];

@@ -69,7 +69,9 @@ export async function post(node: TestNode, call: Call): Promise<Reply> {
   return { status: response.status, body: await response.text(), index };
 }
 
-/** Runs queries on the node's own replica once it has applied `minIndex`. Returns bodies by query. */
+/**
+ * Runs queries on the node's own replica once it has applied `minIndex`. Returns bodies by query.
+ */
 export async function readContents(
   node: TestNode,
   queries: readonly string[],
@@ -81,7 +83,10 @@ export async function readContents(
   return contents;
 }
 
-/** The flags of a fixture's node. Periodic ANALYZE is off: it would add tables, depending on the date. */
+/**
+ * The flags of a fixture's node. Periodic ANALYZE is off: it would add tables, depending on the
+ * date.
+ */
 export function nodeFlags(
   root: string,
   node: FixtureNode,
@@ -186,8 +191,9 @@ async function startNodes(
 }
 
 /**
- * Listens on a member's stored address and drops every connection. Its peers dial that address until
- * they learn the new one, and must not reach an unrelated process. Waits while another run holds it.
+ * Listens on a member's stored address and drops every connection. Its peers dial that address
+ * until they learn the new one, and must not reach an unrelated process. Waits while another run
+ * holds it.
  */
 async function occupy(stack: AsyncDisposableStack, address: string): Promise<void> {
   const { hostname, port } = new URL(`http://${address}`);

@@ -22,8 +22,8 @@ const SAMPLES: Readonly<Record<string, string>> = {
 };
 
 /**
- * Runs a command without network access, unless `denoFlags` grant it: no command can start a server or
- * connect to a default port.
+ * Runs a command without network access, unless `denoFlags` grant it: no command can start a server
+ * or connect to a default port.
  */
 export async function run(project: string, args: readonly string[], options: {
   readonly denoFlags?: readonly string[];
@@ -57,7 +57,10 @@ export async function listCommands(project: string): Promise<string[]> {
   return [...stdout.matchAll(/^ {2}dust \[?(\w+)/gm)].map(([, name = ""]) => name);
 }
 
-/** Every spelling of every flag in a command's help, as `--flag` or `--flag VALUE`; one for each choice. */
+/**
+ * Every spelling of every flag in a command's help, as `--flag` or `--flag VALUE`; one for each
+ * choice.
+ */
 export async function listFlags(project: string, command: string): Promise<string[]> {
   const { stdout, stderr } = await run(project, [command, "--help"]);
   const flags = (stdout + stderr).split(/\n(?= {2}-)/).slice(1).flatMap((text) => {
@@ -73,7 +76,9 @@ export async function listFlags(project: string, command: string): Promise<strin
   return flags.filter((flag) => flag !== "--help");
 }
 
-/** Has a command parse `flags` and then --help, which exits with 0 only if all before it are valid. */
+/**
+ * Has a command parse `flags` and then --help, which exits with 0 only if all before it are valid.
+ */
 export function parseFlags(
   project: string,
   command: string,

@@ -1,6 +1,6 @@
 /**
- * Observes the names that running nodes publish: metrics with their types and labels, and the keys of
- * /status, /nodes and /debug/vars.
+ * Observes the names that running nodes publish: metrics with their types and labels, and the keys
+ * of /status, /nodes and /debug/vars.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { ChangeReceiver } from "../support/fakes/change_receiver.ts";
@@ -19,8 +19,8 @@ const OPEN_OBJECT = /^network\.interfaces$|\.(sent|received)_messages$/;
 const JSON_ENDPOINTS = ["/status", "/nodes", "/nodes?ver=2", "/debug/vars"];
 
 /**
- * Calls `visit` with a single node in memory, then with that node as the leader of two, and with its
- * --on-disk follower. CDC and automatic backups are on, since they add names.
+ * Calls `visit` with a single node in memory, then with that node as the leader of two, and with
+ * its --on-disk follower. CDC and automatic backups are on, since they add names.
  */
 export async function visitRoles(
   project: string,
@@ -63,7 +63,9 @@ export async function listNames(node: TestNode): Promise<Names> {
   return names;
 }
 
-/** `NAME TYPE` for each family, `NAME` for each series, and `NAME{LABEL}` for each of its labels. */
+/**
+ * `NAME TYPE` for each family, `NAME` for each series, and `NAME{LABEL}` for each of its labels.
+ */
 function metricNames(text: string): string[] {
   return text.split("\n").flatMap((line) => {
     if (line.startsWith("# TYPE ")) return [line.slice("# TYPE ".length)];

@@ -13,7 +13,9 @@ export interface RouteProbe {
 const SELECT = '["SELECT 1"]';
 const PIPELINE = '{"requests":[{"type":"close"}]}';
 
-/** The requests to /boot, /remove and POST /leader are invalid on purpose: they must change nothing. */
+/**
+ * The requests to /boot, /remove and POST /leader are invalid on purpose: they must change nothing.
+ */
 export const ROUTE_PROBES: readonly RouteProbe[] = [
   { request: "POST /db/execute", body: '["CREATE TABLE probe(x)"]' },
   { request: "GET /db/query?q=SELECT+1" },

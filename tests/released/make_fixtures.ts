@@ -5,7 +5,8 @@
  *
  * runs the build in CHECKOUT (after `deno task sqlite` there) and writes tests/released/RELEASE/.
  * Files that exist are kept, so a new scenario can be added to an old release. Before recording a
- * release, add its new kinds of log entries to workload.ts and its new routes to interface_routes.ts.
+ * release, add its new kinds of log entries to workload.ts and its new routes to
+ * interface_routes.ts.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -28,7 +29,9 @@ import { recordInterface } from "./interface.ts";
 import { releaseFolder } from "./releases.ts";
 import { Workload } from "./workload.ts";
 
-/** A loopback address that other servers do not use, so that a test can occupy the stored addresses. */
+/**
+ * A loopback address that other servers do not use, so that a test can occupy the stored addresses.
+ */
 const RAFT_HOST = "127.68.0.1";
 
 interface Scenario {
@@ -49,7 +52,9 @@ const SCENARIOS: readonly Scenario[] = [
   { name: "cluster_killed", onDisk: [false, true, false], end: "SIGKILL" },
 ];
 
-/** Aborted inside FTS5 while a WAL checkpoint is due: release 25382b2 exits, also at every restart. */
+/**
+ * Aborted inside FTS5 while a WAL checkpoint is due: release 25382b2 exits, also at every restart.
+ */
 const CRASHING_WRITE: Call = {
   path: "/db/execute?db_timeout=100ms",
   body: [

@@ -1,6 +1,7 @@
 /**
  * The writes that go into a fixture: a part before the snapshot, and a log tail with every kind of
- * entry whose replay could differ in a later build. Each step checks that it had the intended outcome.
+ * entry whose replay could differ in a later build. Each step checks that it had the intended
+ * outcome.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import type { TestNode } from "../support/process.ts";
@@ -124,7 +125,10 @@ export class Workload {
     for (const call of calls) match((await this.#send(call)).body, /"error"/);
   }
 
-  /** Writes past a soft limit: the log holds the leader's decision to abort one and to run the other. */
+  /**
+   * Writes past a soft limit: the log holds the leader's decision to abort one and to run the
+   * other.
+   */
   async #writeDecided(): Promise<void> {
     const aborted = await this.#send({
       path: "/db/execute?db_timeout=100ms",
@@ -134,7 +138,9 @@ export class Workload {
     await this.accepted([insert("large", LARGE), insert("after large", "random()")]);
   }
 
-  /** Two interactive transactions that read the same row: the first commits, the second conflicts. */
+  /**
+   * Two interactive transactions that read the same row: the first commits, the second conflicts.
+   */
   async #writeHrana(): Promise<void> {
     const pipeline = async (baton: string | null, ...sqls: string[]): Promise<string> => {
       const requests = sqls.map((sql) => ({ type: "execute", stmt: { sql } }));
