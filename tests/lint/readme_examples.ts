@@ -1,33 +1,42 @@
 /**
- * The examples of README.md and docs/: in each ```console block, a line `$ COMMAND` and below it what it prints.
- * Those of a page run in their order against one new node on another port. `deno run -A tests/lint/readme_examples.ts`
- * writes the real outputs into the pages; readme_test.ts compares.
+ * The examples in README.md and docs/. In a ```console block, a line `$ COMMAND` is followed by the
+ * command's output. The examples of a page run in order against one new node, in an empty directory.
+ * Commands that need anything else belong in a ```sh block, which is not run.
+ * `deno run -A tests/lint/readme_examples.ts` writes the actual outputs into the pages, and
+ * readme_test.ts compares them.
  */
 import { startNode } from "../support/process.ts";
 
-/** One command, and the lines below it. */
 export interface ReadmeExample {
-  /** As written, continued lines joined. */
+  /** The command, with continuation lines joined. */
   readonly command: string;
-  /** Lines of the page from 0: `[outputFrom, outputTo)`. */
+  /** Zero-based line range of the output in the page: `[outputFrom, outputTo)`. */
   readonly outputFrom: number;
   readonly outputTo: number;
   readonly expected: string;
 }
 
-/** Pages with examples, from the project's folder. */
-export const EXAMPLE_PAGES: readonly string[] = ["README.md", "docs/http-api.md"];
-
-/** Where the pages say that a node runs. */
+/** The node's address in the pages. It is replaced by the address of the test node. */
 const PAGE_ADDRESS = "localhost:4001";
-const PROJECT = new URL("../../", import.meta.url);
+export const PROJECT = new URL("../../", import.meta.url);
 
-/** The text of a page. */
+/** Every page of the manual, relative to the project root. */
+export const PAGES: readonly string[] = [
+  "README.md",
+  ...[...Deno.readDirSync(new URL("docs", PROJECT))]
+    .filter(({ name }) => name.endsWith(".md"))
+    .map(({ name }) => `docs/${name}`)
+    .sort(),
+];
+
+/** The pages that have examples. */
+export const EXAMPLE_PAGES: readonly string[] = PAGES
+  .filter((page) => parseExamples(readPage(page)).length > 0);
+
 export function readPage(page: string): string {
   return Deno.readTextFileSync(new URL(page, PROJECT));
 }
 
-/** All examples of `text`, in order. */
 export function parseExamples(text: string): ReadmeExample[] {
   const lines = text.split("\n");
   const examples: ReadmeExample[] = [];
@@ -51,21 +60,26 @@ export function parseExamples(text: string): ReadmeExample[] {
   return examples;
 }
 
-/** What each command prints, run by the system's shell against a new node. */
+/** Runs the commands with `sh` against a new node, and returns the stdout and stderr of each. */
 export async function runExamples(examples: readonly ReadmeExample[]): Promise<string[]> {
   await using node = await startNode();
-  const outputs: string[] = [];
-  for (const { command } of examples) {
-    const script = command.replaceAll(PAGE_ADDRESS, node.httpAddress);
-    const { stdout, stderr } = await new Deno.Command("sh", { args: ["-c", script], stdin: "null" })
-      .output();
-    const text = new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
-    outputs.push(text.trim().replaceAll("\r\n", "\n").replaceAll(node.httpAddress, PAGE_ADDRESS));
+  const cwd = await Deno.makeTempDir({ prefix: "dust-examples-" });
+  try {
+    const outputs: string[] = [];
+    for (const { command } of examples) {
+      const args = ["-c", command.replaceAll(PAGE_ADDRESS, node.httpAddress)];
+      const { stdout, stderr } = await new Deno.Command("sh", { args, cwd, stdin: "null" })
+        .output();
+      const text = new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
+      outputs.push(text.trim().replaceAll("\r\n", "\n").replaceAll(node.httpAddress, PAGE_ADDRESS));
+    }
+    return outputs;
+  } finally {
+    await Deno.remove(cwd, { recursive: true });
   }
-  return outputs;
 }
 
-async function renewOutputs(page: string): Promise<void> {
+async function updateOutputs(page: string): Promise<void> {
   const text = readPage(page);
   const examples = parseExamples(text);
   const outputs = await runExamples(examples);
@@ -78,5 +92,5 @@ async function renewOutputs(page: string): Promise<void> {
 }
 
 if (import.meta.main) {
-  for (const page of EXAMPLE_PAGES) await renewOutputs(page);
+  for (const page of EXAMPLE_PAGES) await updateOutputs(page);
 }

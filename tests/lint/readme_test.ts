@@ -1,17 +1,46 @@
 /**
- * The pages for users tell the truth: each example prints what stands below it, and each flag exists. Needs
- * `curl`, as their readers do.
+ * Checks README.md and docs/ against the product: example outputs, links, flags, tasks and rules.
+ * The examples need `curl`.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
+import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { dust } from "../support/process.ts";
-import { EXAMPLE_PAGES, parseExamples, readPage, runExamples } from "./readme_examples.ts";
+import { FLAGS_PAGE, generateFlagsPage, helpToMarkdown } from "../../scripts/flags_page.ts";
+import {
+  EXAMPLE_PAGES,
+  PAGES,
+  parseExamples,
+  PROJECT,
+  readPage,
+  runExamples,
+} from "./readme_examples.ts";
 import { loadSources } from "./tidy_source.ts";
 
+/** Pages for contributors, which also name the flags of test tools and compilers. */
+const CONTRIBUTOR_PAGES: ReadonlySet<string> = new Set(
+  ["architecture", "performance", "sqlite", "testing"].map((name) => `docs/${name}.md`),
+);
+
+function withoutCodeBlocks(text: string): string {
+  return text.replace(/^```[^]*?^```/gm, "");
+}
+
+/** The targets of a page's links to files of the project. */
+function localLinks(text: string): string[] {
+  return [...withoutCodeBlocks(text).matchAll(/\]\((?!https?:)([^)\s]+)\)/g)]
+    .map(([, target = ""]) => target);
+}
+
+/** The anchors that GitHub gives to a page's headings. */
+function anchors(text: string): string[] {
+  return [...withoutCodeBlocks(text).matchAll(/^#+ (.+)$/gm)].map(([, heading = ""]) =>
+    `#${heading.toLowerCase().replace(/[^\w -]/g, "").replaceAll(" ", "-")}`
+  );
+}
+
 for (const page of EXAMPLE_PAGES) {
-  Deno.test(`${page}: every example prints what stands below it`, async () => {
+  Deno.test(`${page}: every example prints the output shown`, async () => {
     const examples = parseExamples(readPage(page));
-    ok(examples.length >= 2, `only ${examples.length} examples found`);
     const outputs = await runExamples(examples);
     for (const [at, { command, expected }] of examples.entries()) {
       strictEqual(outputs[at], expected, command);
@@ -19,33 +48,83 @@ for (const page of EXAMPLE_PAGES) {
   });
 }
 
-Deno.test("README.md and docs/: every flag of dust exists", async () => {
-  let help = "";
-  for (const command of ["serve", "shell", "bench", "check", "recover"]) {
-    help += (await dust(command, "--help")).stdout;
+Deno.test("the introductory pages have tested examples", () => {
+  for (const page of ["README.md", "docs/getting-started.md", "docs/http-api.md"]) {
+    ok(parseExamples(readPage(page)).length >= 2, page);
   }
-  const text = [...EXAMPLE_PAGES, "docs/operating.md"].map(readPage).join("\n");
-  const used = [...text.matchAll(/`--[a-z-]+|^dust .*/gm)]
-    .flatMap(([words]) => [...words.matchAll(/--[a-z][a-z-]+/g)].map(([flag]) => flag));
+});
+
+Deno.test("README.md and docs/: every link leads to an existing file and heading", () => {
+  const broken = PAGES.flatMap((page) =>
+    localLinks(readPage(page)).filter((link) => {
+      const target = new URL(link, new URL(page, PROJECT));
+      const path = fileURLToPath(target);
+      if (!existsSync(path)) return true;
+      return target.hash !== "" && !anchors(Deno.readTextFileSync(path)).includes(target.hash);
+    }).map((link) => `${page}: ${link}`)
+  );
+  deepStrictEqual(broken, []);
+});
+
+Deno.test("README.md links to every page of docs/", () => {
+  const linked = new Set(["README.md", ...localLinks(readPage("README.md"))]);
+  deepStrictEqual(PAGES.filter((page) => !linked.has(page)), []);
+});
+
+Deno.test("README.md shows the commands that CI runs", () => {
+  const commands = readPage(".ci/run").match(/^npx .*/gm) ?? [];
+  ok(commands.length > 0);
+  for (const command of commands) ok(readPage("README.md").includes(`\n${command} `), command);
+});
+
+Deno.test(`${FLAGS_PAGE} matches the flag definitions`, async () => {
+  ok(
+    readPage(FLAGS_PAGE) === await generateFlagsPage(),
+    `${FLAGS_PAGE} is stale; run: deno run -A scripts/flags_page.ts`,
+  );
+});
+
+Deno.test("README.md and docs/: every flag of dust exists", () => {
+  const flagsIn = (text: string): string[] => text.match(/--[a-z][a-z-]+/g) ?? [];
+  const defined = new Set((readPage(FLAGS_PAGE).match(/^\| `[^`]+/gm) ?? []).flatMap(flagsIn));
+  const used = PAGES.filter((page) => page !== FLAGS_PAGE).flatMap((page) => {
+    const pattern = CONTRIBUTOR_PAGES.has(page) ? /^dust .*/gm : /`--[a-z-]+|^dust .*/gm;
+    return (readPage(page).match(pattern) ?? []).flatMap(flagsIn).map((flag) => ({ page, flag }));
+  });
   ok(used.length > 20);
-  for (const flag of new Set(used)) ok(new RegExp(`^ .*${flag}( |$)`, "m").test(help), flag);
+  deepStrictEqual(used.filter(({ flag }) => !defined.has(flag)), []);
+});
+
+Deno.test("README.md and docs/: every task exists", () => {
+  const { tasks } = JSON.parse(readPage("deno.json"));
+  for (const page of PAGES) {
+    for (const [, name = ""] of readPage(page).matchAll(/\bdeno\S* task ([a-z][\w:-]*\w)/g)) {
+      ok(name in tasks, `${page}: deno task ${name}`);
+    }
+  }
 });
 
 Deno.test("docs/rules.md has every rule that the code cites, and no other", () => {
+  const list = String.raw`[A-Z]\d+[a-c]?((,| and| to)[\s*/]+[A-Z]\d+[a-c]?)*`;
+  const idsIn = (text: string, pattern: string): string[] =>
+    (text.match(new RegExp(pattern, "g")) ?? []).flatMap((ids) =>
+      ids.match(/[A-Z]\d+[a-c]?/g) ?? []
+    );
   const cited = new Set<string>();
-  for (const { text } of loadSources(fileURLToPath(new URL("../..", import.meta.url)))) {
-    for (
-      const [names] of text.matchAll(
-        /\brules? [A-Z]\d+[a-c]?((,| and| to)[\s*/]+[A-Z]\d+[a-c]?)*/gi,
-      )
-    ) {
-      for (const [name] of names.matchAll(/[A-Z]\d+[a-c]?/g)) cited.add(name);
-    }
+  const mentioned = new Set<string>();
+  for (const { path, text } of loadSources(fileURLToPath(PROJECT))) {
+    // Tests also put hazards and faults in parentheses, so there a rule is certain only as "rule A4".
+    const isProduct = path.startsWith("src/") && !/_test\.ts$|\/testing\//.test(path);
+    for (const id of idsIn(text, String.raw`\b[Rr]ules? ${list}`)) cited.add(id);
+    for (const id of isProduct ? idsIn(text, String.raw`\(${list}\)`) : []) cited.add(id);
+    for (const id of idsIn(text, String.raw`\b${list}\)`)) mentioned.add(id);
   }
   const explained = [...readPage("docs/rules.md").matchAll(/^\| ([A-Z]\d+[a-c]?) \|/gm)]
-    .map(([, name]) => name ?? "");
+    .map(([, id = ""]) => id);
   ok(explained.length > 40);
-  deepStrictEqual(explained.sort(), [...cited].sort());
+  deepStrictEqual([...cited].filter((id) => !explained.includes(id)), [], "not explained");
+  deepStrictEqual(explained.filter((id) => !cited.has(id) && !mentioned.has(id)), [], "not cited");
+  strictEqual(new Set(explained).size, explained.length, "explained twice");
 });
 
 Deno.test("parseExamples() reads commands, continued lines and outputs, in console blocks only", () => {
@@ -54,5 +133,16 @@ Deno.test("parseExamples() reads commands, continued lines and outputs, in conso
     ["a b", "one\ntwo"],
     ["c", ""],
     ["d", "three"],
+  ]);
+});
+
+Deno.test("helpToMarkdown() joins wrapped descriptions and escapes table cells", () => {
+  const help = "Usage: dust x\n\nSee --mode.\n\nLoad:\n  -m, --mode a|b\n      Wrapped\n" +
+    "      text\n  --json    Like --mode=a\n";
+  deepStrictEqual(helpToMarkdown(help).split("\n").filter((line) => line !== ""), [
+    ...["```text", "Usage: dust x", "```", "See `--mode`.", "### Load"],
+    ...["| Flag | Description |", "| --- | --- |"],
+    "| `-m, --mode a\\|b` | Wrapped text |",
+    "| `--json` | Like `--mode=a` |",
   ]);
 });
