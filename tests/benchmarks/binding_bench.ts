@@ -1,7 +1,7 @@
 /**
- * What the binding costs: `deno bench -A tests/benchmarks/binding_bench.ts`. Rule Q13's numbers are the
- * yardstick: column_int64 30 ns, bind_int64 51, bind_text 292, text decode 928, insert with two binds
- * 1,260, savepoint pair 202, a JavaScript function 330 more.
+ * Overhead of the SQLite binding: `deno bench -A tests/benchmarks/binding_bench.ts`.
+ * Reference figures (Q13), in ns: column_int64 30, bind_int64 51, bind_text 292, text decode 928,
+ * insert with two binds 1,260, savepoint pair 202, a JavaScript function 330 more.
  */
 import { createFunction } from "../../src/sqlite/hooks/functions.ts";
 import { hasDeferredForeignKeys } from "../../src/sqlite/settings.ts";

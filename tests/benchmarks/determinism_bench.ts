@@ -1,8 +1,9 @@
 /**
- * What the frozen world costs: `deno run -A tests/benchmarks/determinism_bench.ts [SECONDS]`.
- * Inserts per second of one-insert entries in batches of 64: plain, with time and chance in defaults,
- * and with the same two from SQLite itself; statements compiled per second with and without the
- * authorizer; entries and results chained per second (rule S3). Each figure is the best of three runs.
+ * Cost of deterministic execution: `deno run -A tests/benchmarks/determinism_bench.ts [SECONDS]`.
+ * Measures inserts per second for one-insert entries in batches of 64 (plain, with time and
+ * randomness in defaults, and with SQLite's own time and randomness); statements compiled per
+ * second with and without the authorizer; and entries and results per second for the hash chains
+ * (S3). Each figure is the best of three runs.
  */
 import { nextEntryChain, startEntryChain } from "../../src/base/entry_chain.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
@@ -28,7 +29,7 @@ function print(name: string, perSecond: number): void {
   Deno.stdout.writeSync(new TextEncoder().encode(`${name.padEnd(62)}${text}/s\n`));
 }
 
-/** Runs `work`, which says how much it did, again and again. @returns the best rate of three runs. */
+/** Repeats `work`, which returns its operation count. @returns the best rate of three runs. */
 function best(work: () => number): number {
   let rate = 0;
   for (let run = 0; run < RUNS; run++) {
@@ -40,7 +41,7 @@ function best(work: () => number): number {
   return rate;
 }
 
-/** Entries applied per second by the production's writer. */
+/** Entries applied per second by the production writer. */
 function applied(schema: string, statement: ShortStatement): number {
   const path = Deno.makeTempDirSync({ dir: MEMORY_FOLDER, prefix: "dust-bench-" });
   try {
@@ -58,7 +59,7 @@ function applied(schema: string, statement: ShortStatement): number {
   }
 }
 
-/** The same two values from SQLite's own clock and chance, on a bare connection. */
+/** The same inserts on a bare connection, with SQLite's own clock and randomness. */
 function bare(schema: string, sql: string): number {
   using folder = new TemporaryFolder();
   using connection = Connection.open(testLibrary(), { path: folder.file("db"), mode: "create" });

@@ -1,8 +1,9 @@
 /**
- * `deno bench -A tests/benchmarks/engine_bench.ts`: proposals through a cluster of three engines in memory, in
- * batches of 64, from propose to applied on all three; production settings, asynchronous storage that
- * is always done at once. Each iteration is 64 proposals: the engine's own cost, without bytes or disks.
- * Wanted: at least 200,000 proposals a second, so less than 320 us for an iteration.
+ * Throughput of the Raft core: `deno bench -A tests/benchmarks/engine_bench.ts`.
+ * Each iteration takes a batch of 64 proposals through three in-memory nodes, from propose to
+ * applied on all three. It uses production settings and asynchronous storage that completes
+ * immediately, so it excludes encoding and disk I/O.
+ * Target: at least 200,000 proposals per second, or under 320 us per iteration.
  */
 import { assert } from "../../src/base/assert.ts";
 import { nodeId } from "../../src/base/ids.ts";
@@ -33,7 +34,7 @@ class BenchNode {
     });
   }
 
-  /** One Ready, carried out at once. */
+  /** Handles one Ready immediately. */
   work(wire: Message[]): boolean {
     if (!this.raft.hasReady()) return false;
     const { messages, append, apply } = this.raft.ready();

@@ -1,7 +1,8 @@
 /**
- * The API in front of a database that answers at once, to be put under load from outside: what the
- * room costs, apart from what it calls. `deno run -A tests/benchmarks/http_api_bench.ts PORT [bare]`; with
- * `bare` a server that only reads the body, for comparison in the same run.
+ * Serves the HTTP API over a stub database that responds immediately, so that an external load
+ * generator can measure the HTTP layer alone:
+ * `deno run -A tests/benchmarks/http_api_bench.ts PORT [bare]`.
+ * With `bare`, the server only reads the request body, as a baseline.
  */
 import { REQUESTS_IN_FLIGHT_MAX } from "../../src/base/limits.ts";
 import { DenoClock } from "../../src/os/deno_clock.ts";

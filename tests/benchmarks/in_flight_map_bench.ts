@@ -1,19 +1,21 @@
 /**
- * Why requests are not kept in a `Map`: `deno run --v8-flags=--expose-gc tests/benchmarks/in_flight_map_bench.ts`.
- * Nanoseconds for one that comes and goes while 64 others are there, before and after a full collection.
+ * Shows why in-flight requests are not kept in a `Map`:
+ * `deno run --v8-flags=--expose-gc tests/benchmarks/in_flight_map_bench.ts`.
+ * Measures nanoseconds per insert and delete with 64 other entries present, before and after a full
+ * garbage collection.
  */
 import { InFlightMap } from "../../src/base/in_flight_map.ts";
 
 const COUNT = 3_000_000;
 const IN_FLIGHT = 64;
 
-/** What both kinds can do. */
+/** The operations common to both maps. */
 interface Numbered {
   set(number: number, item: object): unknown;
   delete(number: number): boolean;
 }
 
-/** Milliseconds that so many take. */
+/** Milliseconds taken to insert and delete `count` entries. */
 function churn(map: Numbered, { from, count }: { from: number; count: number }): number {
   const startMs = performance.now();
   for (let number = from; number < from + count; number++) {

@@ -1,6 +1,7 @@
 /**
- * What the log costs: `deno run -A tests/benchmarks/segmented_log_bench.ts [entries]`. Prints the processor time
- * of appending 64 entries of 150 bytes, durable appends one after the other, recovery, reading back.
+ * Cost of the Raft log: `deno run -A tests/benchmarks/segmented_log_bench.ts [entries]`.
+ * Measures the CPU time to append 64 entries of 150 bytes, sequential durable appends, recovery,
+ * and reads.
  */
 import { logIndex, nodeId, term } from "../../src/base/ids.ts";
 import type { LogEntry } from "../../src/node/ports.ts";
@@ -41,7 +42,7 @@ async function main(entryCount: number): Promise<void> {
     log.append({ entries, hardState });
     const written = performance.now();
     appends.push(written - before);
-    // Many appends for each sync here: the sync's own cost is the disk's.
+    // Many appends per sync, since the cost of a sync depends on the disk, not on the log.
     if (appends.length % 16 === 0) await log.sync();
     syncMs += performance.now() - written;
   }

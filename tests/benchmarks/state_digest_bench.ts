@@ -1,7 +1,7 @@
 /**
- * What a comparison costs: `deno run -A tests/benchmarks/state_digest_bench.ts [MB]`.
- * MB/s of the digest alone, for rows of some sizes, and then beside writes in batches of 64: how long it takes,
- * and applies per second before and during.
+ * Cost of a consistency check: `deno run -A tests/benchmarks/state_digest_bench.ts [MB]`.
+ * Measures the digest's MB/s for several row sizes. Then, alongside writes in batches of 64,
+ * measures its duration and the entries applied per second before and during it.
  */
 import { type LogIndex, logIndex, term } from "../../src/base/ids.ts";
 import { encodeCommand } from "../../src/command/command_encoder.ts";
@@ -23,7 +23,7 @@ function print(text: string): void {
   Deno.stdout.writeSync(new TextEncoder().encode(`${text}\n`));
 }
 
-/** Rows of a key, two numbers and text that make up `sizeBytes` together. */
+/** Inserts rows of a key, two numbers and a text, `sizeBytes` in total. */
 function fillTable(
   path: string,
   options: { readonly sizeBytes: number; readonly rowBytes: number },
@@ -65,7 +65,7 @@ async function startMachine(path: string, folder: string): Promise<StateMachine>
   });
 }
 
-/** Writes to a machine, and what they come to. */
+/** Writes to a state machine and measures the rate. */
 class Writes {
   readonly #machine: StateMachine;
   readonly #clock = new DenoClock();
@@ -85,7 +85,7 @@ class Writes {
     return index;
   }
 
-  /** Keeps two batches under way, as the node does, until `isOver`. */
+  /** Keeps two batches in flight, as the node does, until `isOver`. */
   async rate(isOver: () => boolean): Promise<string> {
     const started = performance.now();
     const first = this.#index;

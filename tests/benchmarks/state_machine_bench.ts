@@ -1,7 +1,8 @@
 /**
- * What the threads carry: `deno run -A tests/benchmarks/state_machine_bench.ts [SECONDS]`.
- * Applies per second of one-insert entries in batches of 64, point reads per second with 64 clients,
- * rows per second of range reads (int, 40-byte text, int), and the memory that a thread costs.
+ * Throughput of the writer and reader threads:
+ * `deno run -A tests/benchmarks/state_machine_bench.ts [SECONDS]`.
+ * Measures one-insert entries applied per second in batches of 64, point reads per second with 64
+ * clients, rows per second of range reads (int, 40-byte text, int), and memory per thread.
  */
 import type { ApplyEntry } from "../../src/node/ports.ts";
 import { DenoClock } from "../../src/os/deno_clock.ts";
@@ -52,7 +53,7 @@ async function ask(machine: StateMachine, request: QueryRequest): Promise<number
   return await readAll(outcome.results);
 }
 
-/** Keeps two batches under way, as the node does. */
+/** Keeps two batches in flight, as the node does. */
 async function applies(machine: StateMachine, seconds: number): Promise<void> {
   let index: number = machine.applied.index;
   const text = "forty bytes of text for each of the rows";

@@ -1,7 +1,8 @@
 /**
- * What the transport costs between two processes on loopback: `deno run -A tests/benchmarks/transport_bench.ts
- * [--tls]`. Prints latencies, rates, and the processor time of both sides, which other load changes least.
- * The other process is transport/testing/talking_process.ts.
+ * Cost of the transport between two processes on loopback:
+ * `deno run -A tests/benchmarks/transport_bench.ts [--tls]`.
+ * Prints latencies, rates, and the CPU time of both sides, which is the least sensitive to other
+ * load. The peer process is transport/testing/talking_process.ts.
  */
 import { type LogIndex, logIndex, nodeId, term } from "../../src/base/ids.ts";
 import type { Message } from "../../src/raft/message.ts";
@@ -55,7 +56,7 @@ function peerAt(id: number, address: string): Peer {
   return { nodeId: nodeId(id), incarnation: new Uint8Array(16).fill(id), address };
 }
 
-/** Processor time of a process so far, user and system. */
+/** A process's CPU time so far, user plus system. */
 function processorMs(pid: number): number {
   const fields = Deno.readTextFileSync(`/proc/${pid}/stat`).split(") ")[1]?.split(" ") ?? [];
   return (Number(fields[11]) + Number(fields[12])) * TICK_MS;
@@ -68,7 +69,7 @@ function quantiles(values: number[]): string {
   return `p50 ${at(0.5)} ms, p99 ${at(0.99)} ms, max ${at(1)} ms`;
 }
 
-/** Messages out and answers in, with so many in flight; how long all took. */
+/** Sends messages with a fixed number in flight and measures the total time. */
 class Pump {
   readonly network: () => PeerNetwork;
   #onAnswer: (message: Message) => void = () => undefined;
@@ -77,7 +78,7 @@ class Pump {
     this.network = network;
   }
 
-  /** What a stream of large appends does with its answers, beside `run`. */
+  /** Handles the responses to a stream of large appends that runs alongside `run`. */
   onAppended: () => void = () => undefined;
 
   receive(message: Message): void {
@@ -113,7 +114,7 @@ interface Bench {
   readonly folder: string;
 }
 
-/** Runs `work` and says how long it took by the clock and on both processors. */
+/** Runs `work` and reports the elapsed time and the CPU time of both processes. */
 async function measure(
   { childPid }: Bench,
   work: () => Promise<unknown>,
@@ -172,7 +173,7 @@ async function benchBulk(bench: Bench, payloadBytes: number, count: number): Pro
   );
 }
 
-/** Heartbeats while the bulk lane always has something to do. */
+/** Measures heartbeats while the bulk stream is saturated. */
 async function benchBehindBulk(bench: Bench): Promise<void> {
   const { node, pump } = bench;
   const payload = new Uint8Array(1024 * 1024);
@@ -225,7 +226,7 @@ async function benchCalls({ node }: Bench, address: string): Promise<void> {
   print(`calls, one at a time: ${quantiles(latencies)}`);
 }
 
-/** From a `kill -9` to the evidence of it (rule E2). */
+/** Time from a `kill -9` until the evidence for dead-leader detection (E2) arrives. */
 async function benchDeath({ node }: Bench, kill: () => void): Promise<void> {
   const startMs = performance.now();
   kill();

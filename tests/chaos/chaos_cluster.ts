@@ -1,5 +1,6 @@
 /**
- * The cluster under test: its nodes, the links between them, and what the judge asks past all faults.
+ * The cluster under test: its nodes, the links between them, and direct access for the judge that
+ * bypasses all faults.
  */
 import { ChaosNode } from "./chaos_node.ts";
 import { GOOD_LINK, type LinkState } from "./fault_proxy.ts";
@@ -7,10 +8,9 @@ import { GOOD_LINK, type LinkState } from "./fault_proxy.ts";
 const READY_MS_MAX = 60_000;
 const ASK_MS_MAX = 5_000;
 
-/** See the file's header. */
 export class ChaosCluster {
   readonly nodes: ChaosNode[] = [];
-  /** Faults by `from>to`; of clients, `client>to`. */
+  /** Link faults by `from>to`; for clients, `client>to`. */
   readonly #links = new Map<string, LinkState>();
 
   constructor(folder: string, modes: readonly boolean[]) {
@@ -33,8 +33,8 @@ export class ChaosCluster {
   }
 
   /**
-   * Starts one, which joins any other when it is new. The others are named even when all of them are down:
-   * a new node that is told of nobody is a cluster of its own.
+   * Starts a node; a new one joins through any other node. The others are listed even if all are
+   * down, because a new node without join addresses would bootstrap its own cluster.
    */
   startNode(node: ChaosNode, tracer?: readonly string[]): void {
     const others = this.nodes.filter((each) => each !== node && each.hasBegun);
@@ -49,12 +49,12 @@ export class ChaosCluster {
     this.#links.set(`${from}>${to}`, state);
   }
 
-  /** All links are good again. */
+  /** Clears all link faults. */
   heal(): void {
     this.#links.clear();
   }
 
-  /** @throws {Error} when it takes too long. */
+  /** @throws {Error} on timeout. */
   async untilReady(node: ChaosNode): Promise<void> {
     const untilMs = performance.now() + READY_MS_MAX;
     while (performance.now() < untilMs) {
@@ -64,7 +64,7 @@ export class ChaosCluster {
     throw new Error(`${node.site.name} is not ready after ${READY_MS_MAX} ms`);
   }
 
-  /** Who leads, by what the nodes say; undefined when none of them knows. */
+  /** The leader according to the nodes; undefined if none knows of one. */
   async leader(): Promise<ChaosNode | undefined> {
     for (const { directUrl, isRunning } of this.nodes) {
       if (!isRunning) continue;
@@ -99,7 +99,7 @@ function ownsSocket(pid: number | undefined, inode: string): boolean {
       if (linkOf(`/proc/${pid}/fd/${name}`) === inode) return true;
     }
   } catch (error) {
-    // The process has just ended.
+    // The process has just exited.
     if (!(error instanceof Deno.errors.NotFound)) throw error;
   }
   return false;
@@ -109,20 +109,20 @@ function linkOf(path: string): string | undefined {
   try {
     return Deno.readLinkSync(path);
   } catch (error) {
-    // A file that was closed meanwhile.
+    // The file descriptor was closed in the meantime.
     if (error instanceof Deno.errors.NotFound) return undefined;
     throw error;
   }
 }
 
-/** The body of a GET that is answered with 200; undefined otherwise. */
+/** The body of a GET that returns 200; undefined otherwise. */
 export async function get(url: string): Promise<string | undefined> {
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(ASK_MS_MAX) });
     const text = await response.text();
     return response.ok ? text : undefined;
   } catch {
-    // Nobody answers there now.
+    // The node is unreachable.
     return undefined;
   }
 }

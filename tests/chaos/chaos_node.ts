@@ -1,13 +1,13 @@
 /**
- * One node of a cluster under faults: a process that is started, killed, paused and replaced again and
- * again, with its data on a real file system and a fault proxy in front of both of its ports. It tells
- * others the addresses of its proxies.
+ * One node of the chaos cluster: a process that is repeatedly started, killed, paused and replaced.
+ * Its data is on a real file system, and each of its two ports is behind a fault proxy, whose
+ * address it advertises.
  */
 import { freePort, mainPath } from "../support/process.ts";
 import { FaultProxy, type LinkOf, type SourceOf } from "./fault_proxy.ts";
 
 const STOP_MS_MAX = 20_000;
-/** Faults pass in less time than that takes. */
+/** Enough attempts to outlast any fault. */
 const JOIN_ATTEMPTS = "600";
 
 /** Where a node lives. */
@@ -17,7 +17,6 @@ export interface NodeSite {
   readonly isOnDisk: boolean;
 }
 
-/** See the file's header. */
 export class ChaosNode {
   readonly site: NodeSite;
   readonly httpAddress = `127.0.0.1:${freePort()}`;
@@ -28,9 +27,9 @@ export class ChaosNode {
   #child: Deno.ChildProcess | undefined;
   #ended: Promise<void> = Promise.resolve();
   #isPaused = false;
-  /** Counts replacements: each is a new directory. */
+  /** Counts replacements; each uses a new directory. */
   #life = 1;
-  /** How processes ended that nobody told to. */
+  /** Unexpected process exits. */
   readonly surprises: string[] = [];
   #isExpected = false;
   /** Whether it was ever started. */
@@ -57,12 +56,12 @@ export class ChaosNode {
     return `http://${this.httpProxy.address}`;
   }
 
-  /** Past the proxy, for the judge. */
+  /** Bypasses the proxy, for the judge. */
   get directUrl(): string {
     return `http://${this.httpAddress}`;
   }
 
-  /** Starts the process; `tracer` is a command to run it under, which may end or fail it. */
+  /** Starts the process. `tracer` is a wrapper command that may kill it or inject errors. */
   start(options: { readonly join: string | undefined; readonly tracer?: readonly string[] }): void {
     if (this.#child !== undefined) return;
     this.hasBegun = true;
@@ -75,7 +74,7 @@ export class ChaosNode {
       ...["--node-id", name, "--http-addr", this.httpAddress, "--raft-addr", this.raftAddress],
       ...["--http-adv-addr", this.httpProxy.address, "--raft-adv-addr", this.raftProxy.address],
       ...["--ram-dir", ramDirectory, ...(isOnDisk ? ["--on-disk"] : [])],
-      // So that snapshots and catching up by one happen within minutes.
+      // Makes snapshots and catch-up by snapshot happen within minutes.
       ...["--raft-snap", "500", "--raft-snap-int", "1s"],
       ...(options.join === undefined
         ? []
@@ -99,13 +98,12 @@ export class ChaosNode {
     const { code, signal } = await child.status;
     this.#child = undefined;
     this.#isPaused = false;
-    // 74: the disk failed, which is a fault of ours; 75: it asks to be started again.
+    // 74: a disk failure, which the harness injected. 75: the node asks to be restarted.
     if (!this.#isExpected && code !== 0 && signal === null) {
       this.surprises.push(`${this.site.name} ended with status ${code}`);
     }
   }
 
-  /** Ends the process. */
   async kill(signal: "SIGKILL" | "SIGTERM"): Promise<void> {
     if (this.#child === undefined) return;
     if (signal === "SIGKILL") this.#isExpected = true;
@@ -127,7 +125,7 @@ export class ChaosNode {
     this.#isPaused = false;
   }
 
-  /** From the next start on it has nothing: it was removed, or its disk is lost. */
+  /** Makes the next start use an empty directory, as after removal or disk loss. */
   async wipe(): Promise<void> {
     await this.kill("SIGKILL");
     await Deno.remove(`${this.site.folder}/ram-${this.site.name}`, { recursive: true });
@@ -144,7 +142,7 @@ export class ChaosNode {
     try {
       this.#child?.kill(signal);
     } catch (error) {
-      // It has ended by itself.
+      // The process has already exited.
       if (!(error instanceof TypeError) && !(error instanceof Deno.errors.NotFound)) throw error;
     }
   }

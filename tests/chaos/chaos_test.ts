@@ -1,5 +1,6 @@
 /**
- * The parts of `deno task chaos`, by histories of which it is known whether they are good; and a short run.
+ * Tests the components of `deno task chaos`: the checkers, on histories known to be valid or
+ * invalid, and the fault proxy.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
@@ -8,7 +9,7 @@ import { checkRows } from "./judge.ts";
 import { checkLists, type ListStep, type ListTransaction } from "./list_checker.ts";
 import { checkRegister, type RegisterOperation } from "./register_checker.ts";
 
-/** `[from, to]` in milliseconds; without `to` nobody knows how it ended. */
+/** `[from, to]` in milliseconds; without `to`, the outcome is unknown. */
 type Span = readonly [from: number, to?: number];
 
 function write(value: number, [from, to = Infinity]: Span): RegisterOperation {
@@ -113,14 +114,14 @@ const REGISTERS: readonly (readonly [string, "linearizable" | "violated", Regist
     ]],
   ];
 
-Deno.test("checkRegister() tells good histories from bad ones", () => {
+Deno.test("checkRegister() distinguishes linearizable histories from others", () => {
   for (const [name, verdict, history] of REGISTERS) {
     strictEqual(checkRegister(history), verdict, name);
     strictEqual(checkRegister(history.toReversed()), verdict, `${name}, written down backwards`);
   }
 });
 
-Deno.test("checkRegister() ends on long histories with much at once", () => {
+Deno.test("checkRegister() terminates on long, highly concurrent histories", () => {
   const history: RegisterOperation[] = [];
   for (let at = 0; at < 300; at++) {
     history.push(at % 7 === 0 ? write(1000 + at, [at * 10]) : write(at, [at * 10, at * 10 + 15]));
@@ -131,7 +132,7 @@ Deno.test("checkRegister() ends on long histories with much at once", () => {
   strictEqual(checkRegister(history), "linearizable");
 });
 
-Deno.test("checkRegister() decides what dozens of requests to a cut-off cluster leave behind", () => {
+Deno.test("checkRegister() decides histories with dozens of unknown outcomes from a partitioned cluster", () => {
   const unknown = Array.from(
     { length: 60 },
     (_, at): RegisterOperation =>
@@ -145,7 +146,7 @@ Deno.test("checkRegister() decides what dozens of requests to a cut-off cluster 
   );
 });
 
-/** Every order and every choice of those whose outcome is unknown, without any cleverness. */
+/** Brute force: tries every order, and every subset of the operations with unknown outcome. */
 function isLinearizable(rest: readonly RegisterOperation[], state: number | undefined): boolean {
   const isDone = ({ returnedMs }: RegisterOperation): boolean => returnedMs !== Infinity;
   if (!rest.some(isDone)) return true;
@@ -160,7 +161,7 @@ function isLinearizable(rest: readonly RegisterOperation[], state: number | unde
   });
 }
 
-Deno.test("checkRegister() agrees with trying everything", () => {
+Deno.test("checkRegister() agrees with a brute-force search", () => {
   const time = fc.integer({ min: 0, max: 12 });
   const small = fc.integer({ min: 1, max: 4 });
   const operation = fc.record({
@@ -313,7 +314,7 @@ const BAD_LISTS: readonly (readonly [string, readonly ListTransaction[], Lists, 
   ],
 ];
 
-Deno.test("checkLists() finds nothing in good histories, and what is wrong in bad ones", () => {
+Deno.test("checkLists() accepts valid histories and reports the anomalies in invalid ones", () => {
   for (const [name, history, lists] of GOOD_LISTS) {
     deepStrictEqual(checkLists(history, new Map(lists)), [], name);
   }
@@ -322,7 +323,7 @@ Deno.test("checkLists() finds nothing in good histories, and what is wrong in ba
   }
 });
 
-Deno.test("checkRows() finds rows that are lost, doubled, refused or foreign", () => {
+Deno.test("checkRows() finds rows that are lost, duplicated, refused or never sent", () => {
   const row = { id: "1", hasKey: true } as const;
   deepStrictEqual(checkRows([{ ...row, outcome: "done" }], [["1", 1]]), []);
   deepStrictEqual(checkRows([{ ...row, outcome: "unknown" }], []), []);
@@ -332,7 +333,7 @@ Deno.test("checkRows() finds rows that are lost, doubled, refused or foreign", (
   strictEqual(checkRows([], [["1", 1]]).length, 1);
 });
 
-Deno.test("FaultProxy passes, stalls one direction, and cuts", async () => {
+Deno.test("FaultProxy forwards data, stalls one direction, and cuts connections", async () => {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   let back: LinkState = GOOD_LINK;
   const proxy = new FaultProxy({

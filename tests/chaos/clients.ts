@@ -1,7 +1,7 @@
 /**
- * Clients of the cluster: each speaks to any node, one request at a time, and writes down what it asked and
- * what came of it. An answer that did not come, or that says so, leaves the outcome unknown; 4xx and 5xx
- * with a status of their own mean that nothing happened, and the judge holds the nodes to that.
+ * Clients of the chaos cluster. Each sends one request at a time to an arbitrary node and records
+ * the request and its outcome. A missing response, or one that says so, leaves the outcome unknown.
+ * Specific 4xx and 5xx statuses mean that nothing happened, and the judge verifies that.
  */
 import { sleep } from "../support/process.ts";
 import type { ChaosCluster } from "./chaos_cluster.ts";
@@ -9,16 +9,16 @@ import type { ListStep, ListTransaction } from "./list_checker.ts";
 import type { SeededRandom } from "../raft_chaos/random.ts";
 import type { RegisterOperation } from "./register_checker.ts";
 
-/** Registers and lists that are in use at a time; they are left for new ones, so that histories stay short. */
+/** Registers and lists in use at a time. They are rotated to keep histories short. */
 const KEYS = 4;
 const KEY_MS = 8_000;
 const TIMEOUT_MS = 4_000;
 const RETRIES_MAX = 6;
 
-/** On a connection that is kept, the runtime sends a POST again by itself when it ends before the answer. */
+/** Deno automatically resends a POST if a reused connection closes before the response. */
 const CONNECTION_EACH = Deno.createHttpClient({ poolMaxIdlePerHost: 0 });
 
-/** Statuses by which a node says that it has done nothing. */
+/** Statuses that mean that the request had no effect. */
 const REFUSALS: ReadonlySet<number> = new Set([400, 413, 422, 429, 503, 507]);
 
 /** The tables that the clients use. */
@@ -29,7 +29,7 @@ export const SCHEMA = [
   "CREATE TABLE IF NOT EXISTS row(id TEXT)",
 ];
 
-/** A row that was inserted, and how sure that is. */
+/** An attempted insert and its outcome. */
 export interface InsertedRow {
   readonly id: string;
   readonly hasKey: boolean;
@@ -44,7 +44,7 @@ interface Reply {
 
 const UNKNOWN: Reply = { outcome: "unknown", results: [], index: 0 };
 
-/** All that was done. */
+/** All recorded operations. */
 export class History {
   readonly registers = new Map<number, RegisterOperation[]>();
   readonly lists: ListTransaction[] = [];
@@ -61,7 +61,6 @@ export class History {
   };
 }
 
-/** One of them. */
 export class Client {
   readonly #cluster: ChaosCluster;
   readonly #random: SeededRandom;
@@ -88,7 +87,7 @@ export class Client {
     this.#isOver = true;
   }
 
-  /** Goes on until `end`. */
+  /** Sends requests until `end` is called. */
   async run(): Promise<void> {
     const works = [
       () => this.#register(),
@@ -179,7 +178,10 @@ export class Client {
     this.#history.lists.push({ outcome: reply.outcome, index, steps, invokedMs, returnedMs });
   }
 
-  /** A row of its own: with a key it is sent until it is answered, without one only once. */
+  /**
+   * Inserts a unique row. With an idempotency key it retries until answered; without, it sends
+   * once.
+   */
   async #insert(): Promise<void> {
     const id = `${this.#unique()}`;
     const hasKey = this.#random.below(2) === 0;
@@ -193,12 +195,14 @@ export class Client {
       reply = await this.#send("/db/execute", [["INSERT INTO row VALUES(?)", id]], headers);
     }
     this.#count(reply);
-    // Refused now, but what was sent before may have happened.
+    // This attempt was refused, but an earlier one may have been applied.
     const isSure = !hasKey || reply.outcome === "done";
     this.#history.rows.push({ id, hasKey, outcome: isSure ? reply.outcome : "unknown" });
   }
 
-  /** What was written by one node is seen through another that is told to wait for it. */
+  /**
+   * Checks that a write through one node is visible on another that is asked to wait for its index.
+   */
   async #waitForIndex(): Promise<void> {
     const id = `${this.#unique()}`;
     const reply = await this.#send("/db/execute", [["INSERT INTO row VALUES(?)", id]]);
@@ -250,7 +254,7 @@ export class Client {
       const index = Number(response.headers.get("dust-raft-index") ?? 0);
       return { outcome: "done", results, index };
     } catch (error) {
-      // No answer, or half of one: nobody knows.
+      // No response, or a partial one: the outcome is unknown.
       if (
         error instanceof TypeError || error instanceof DOMException || error instanceof SyntaxError
       ) {

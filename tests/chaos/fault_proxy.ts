@@ -1,29 +1,29 @@
 /**
- * A TCP proxy that stands for the network in front of one address: links can be cut, stalled in one or both
- * directions, slowed down and throttled, by who connects. Bytes are never changed or dropped in the middle
- * of a stream, as TCP would not either: what a stall holds back comes late, or the connection breaks.
+ * A TCP proxy that simulates the network in front of one address. Links can be cut, stalled in one
+ * or both directions, delayed and throttled, per source. As with TCP, bytes are never changed or
+ * dropped in mid-stream: stalled data arrives late, or the connection breaks.
  */
 
 import { sleep } from "../support/process.ts";
 import { runInBackground } from "../../src/base/background.ts";
 
-/** What happens to the bytes of one direction. */
+/** The faults on one direction of a link. */
 export interface LinkState {
   /** Nothing passes. */
   readonly isStalled: boolean;
-  /** Each piece waits so long. */
+  /** Delay added to each chunk. */
   readonly delayMs: number;
-  /** At most so many bytes a second; Infinity for no limit. */
+  /** Bandwidth limit; Infinity for none. */
   readonly bytesPerSecond: number;
 }
 
 /** A link without faults. */
 export const GOOD_LINK: LinkState = { isStalled: false, delayMs: 0, bytesPerSecond: Infinity };
 
-/** Who connects through the proxy, from his own end's port; undefined when that is not known (any more). */
+/** Identifies a connection's source by its local port; undefined if unknown. */
 export type SourceOf = (port: number) => string | undefined;
 
-/** The state of the link from `from` to `to`, asked again and again. */
+/** The current state of the link from `from` to `to`; polled repeatedly. */
 export type LinkOf = (from: string, to: string) => LinkState;
 
 const PIECE_BYTES = 64 * 1024;
@@ -53,12 +53,12 @@ export class FaultProxy {
     runInBackground(this.#accept(), failLoudly);
   }
 
-  /** host:port that others are told. */
+  /** The host:port to advertise. */
   get address(): string {
     return `127.0.0.1:${this.#listener.addr.port}`;
   }
 
-  /** Breaks the connections that `from` has. @returns how many. */
+  /** Breaks all connections from `from`. @returns how many there were. */
   cut(from: string): number {
     let count = 0;
     for (const pair of this.#pairs) {
@@ -69,7 +69,7 @@ export class FaultProxy {
     return count;
   }
 
-  /** Ends the listener and every connection. */
+  /** Closes the listener and every connection. */
   close(): void {
     this.#isClosed = true;
     this.#listener.close();
@@ -83,7 +83,7 @@ export class FaultProxy {
         runInBackground(this.#serve(client), failLoudly);
       } catch (error) {
         if (this.#isClosed) return;
-        // Who connected has left again already.
+        // The client has already disconnected.
         if (!isBroken(error)) throw error;
       }
     }
@@ -95,7 +95,7 @@ export class FaultProxy {
     const [hostname = "", port = ""] = target.split(":");
     let server: Deno.TcpConn;
     try {
-      // A link that is stalled lets no handshake through either.
+      // A stalled link blocks the handshake too.
       while (linkOf(from, name).isStalled || linkOf(name, from).isStalled) {
         if (this.#isClosed) return client.close();
         await sleep(LOOK_MS);
@@ -103,7 +103,7 @@ export class FaultProxy {
       server = await Deno.connect({ hostname, port: Number(port) });
     } catch (error) {
       if (!isBroken(error)) throw error;
-      // Nobody is there: the client sees a connection that ends.
+      // The target is down, so the client sees its connection close.
       return client.close();
     }
     client.setNoDelay();
@@ -122,7 +122,7 @@ export class FaultProxy {
     for (const end of pair.ends) end.close();
   }
 
-  /** Passes on until one end is gone. */
+  /** Forwards data until either end closes. */
   async #pump(from: Deno.TcpConn, to: Deno.TcpConn, link: () => LinkState): Promise<void> {
     const buffer = new Uint8Array(PIECE_BYTES);
     try {
@@ -141,12 +141,12 @@ export class FaultProxy {
   }
 }
 
-/** The proxy's own bug, never the network's doing. */
+/** Reports a bug in the proxy itself, as opposed to a network error. */
 function failLoudly(error: unknown): void {
   throw error;
 }
 
-/** Whether a connection has ended, by whichever end, or found nobody. */
+/** Whether the error means that a connection was closed by either end or refused. */
 function isBroken(error: unknown): boolean {
   const kinds = [
     Deno.errors.BadResource,

@@ -1,7 +1,7 @@
 /**
- * What must be true when all is over: every node comes back and holds the same rows, nothing that was
- * acknowledged is missing, nothing that was refused is there, nothing is there twice, and the histories of
- * registers and lists are what one database on its own could have given.
+ * The final checks of a chaos run: every node recovers and holds the same rows, no acknowledged
+ * write is missing, no refused write is present, nothing is duplicated, and the register and list
+ * histories are ones that a single database could have produced.
  */
 import { type ChaosCluster, get } from "./chaos_cluster.ts";
 import type { History, InsertedRow } from "./clients.ts";
@@ -21,7 +21,10 @@ interface Content {
   readonly tables: readonly (readonly (readonly unknown[])[])[];
 }
 
-/** Heals everything, waits, and judges. @returns one sentence for each anomaly. */
+/**
+ * Heals all faults, waits for convergence, and runs the checks.
+ * @returns one sentence per anomaly.
+ */
 export async function judge(cluster: ChaosCluster, history: History): Promise<readonly string[]> {
   cluster.heal();
   for (const node of cluster.nodes) {
@@ -44,7 +47,7 @@ export async function judge(cluster: ChaosCluster, history: History): Promise<re
   ];
 }
 
-/** What all nodes hold, once it is the same. */
+/** The nodes' content, once it is the same on all of them. */
 async function untilEqual(cluster: ChaosCluster): Promise<Content | undefined> {
   const untilMs = performance.now() + EQUAL_MS_MAX;
   while (performance.now() < untilMs) {
@@ -88,7 +91,7 @@ function listsOf(rows: readonly (readonly unknown[])[]): ReadonlyMap<number, rea
   return lists;
 }
 
-/** Rows that were inserted, by what became of the requests. */
+/** Checks the inserted rows against the outcomes of their requests. */
 export function checkRows(
   inserted: readonly InsertedRow[],
   rows: readonly (readonly unknown[])[],

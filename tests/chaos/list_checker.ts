@@ -1,27 +1,28 @@
 /**
- * Strict serializability of transactions that append to lists and read them (Elle's list-append). Every
- * element is unique, so a list tells the order of its writers, and every committed transaction says at which
- * entry of the log it stands. That makes the check stronger than a search for cycles: there is one order, of
- * the indexes, and every transaction must have seen exactly what is before it in that order (which leaves
- * no room for G0, G1a to G1c, G-single and G2), and the order must be that of real time.
+ * Checks strict serializability of transactions that append to lists and read them (Elle's
+ * list-append). Every element is unique, so a list reveals the order of its writers, and every
+ * committed transaction reports its log index. That allows a stronger check than cycle detection:
+ * the indexes define a single order, every transaction must have seen exactly its predecessors in
+ * that order (which excludes G0, G1a to G1c, G-single and G2), and the order must respect real
+ * time.
  */
 
 /** One transaction. */
 export interface ListTransaction {
-  /** `refused`: nothing happened. `unknown`: all of it may have happened, or nothing. */
+  /** `refused`: no effect. `unknown`: applied either completely or not at all. */
   readonly outcome: "done" | "refused" | "unknown";
-  /** The entry of the log, of a transaction that is done; of one that only read, the last it saw and a half. */
+  /** The log index of a `done` transaction; if read-only, the last index that it saw plus 0.5. */
   readonly index: number;
   readonly steps: readonly ListStep[];
-  /** When it was sent, and when its answer came. */
+  /** When it was sent, and when its response arrived. */
   readonly invokedMs: number;
   readonly returnedMs: number;
 }
 
-/** In their order. */
+/** One step of a transaction; steps are listed in execution order. */
 export type ListStep =
   | { readonly kind: "append"; readonly list: number; readonly element: number }
-  /** What was seen; of a transaction that is done. */
+  /** The elements read, for a `done` transaction. */
   | { readonly kind: "read"; readonly list: number; readonly elements: readonly number[] };
 
 /** Where an element comes from. */
@@ -30,7 +31,7 @@ interface Writer {
   readonly list: number;
 }
 
-/** Judges a history by the lists as they are at its end. @returns one sentence for each anomaly. */
+/** Checks a history against the final lists. @returns one sentence per anomaly. */
 export function checkLists(
   history: readonly ListTransaction[],
   final: ReadonlyMap<number, readonly number[]>,
@@ -50,7 +51,9 @@ export function checkLists(
   ];
 }
 
-/** Each element is there once, in its list, not refused, and in the order of the log. */
+/**
+ * Each element must appear once, in the right list, in log order, and not be from a refused write.
+ */
 function checkFinal(
   writers: ReadonlyMap<number, Writer>,
   final: ReadonlyMap<number, readonly number[]>,
@@ -81,7 +84,7 @@ function checkFinal(
   return anomalies;
 }
 
-/** What was acknowledged is there; of what nobody knows, all or nothing. */
+/** Acknowledged appends must be present; those with unknown outcome must be all or nothing. */
 function checkCompleteness(
   history: readonly ListTransaction[],
   final: ReadonlyMap<number, readonly number[]>,
@@ -100,7 +103,7 @@ function checkCompleteness(
   });
 }
 
-/** Whoever began when another had ended stands behind him in the log. */
+/** A transaction that started after another finished must follow it in the log. */
 function checkRealTime(history: readonly ListTransaction[]): readonly string[] {
   const done = history.filter(({ outcome }) => outcome === "done");
   const byEnd = done.toSorted((left, right) => left.returnedMs - right.returnedMs);
@@ -111,7 +114,7 @@ function checkRealTime(history: readonly ListTransaction[]): readonly string[] {
     for (; (byEnd[at]?.returnedMs ?? Infinity) < transaction.invokedMs; at++) {
       indexMax = Math.max(indexMax, byEnd[at]?.index ?? 0);
     }
-    // Transactions that only read share the entry whose effects they saw.
+    // Read-only transactions may share the index of the entry whose effects they saw.
     const isReader = !Number.isInteger(transaction.index);
     if (isReader ? transaction.index < indexMax : transaction.index <= indexMax) {
       anomalies.push(`Entry ${transaction.index} began when ${indexMax} had ended`);
@@ -120,7 +123,7 @@ function checkRealTime(history: readonly ListTransaction[]): readonly string[] {
   return anomalies;
 }
 
-/** A read sees what stands before it in the log, and what its own transaction has appended so far. */
+/** A read must see all earlier log entries, plus its own transaction's appends so far. */
 function checkReads(
   transaction: ListTransaction,
   facts: {

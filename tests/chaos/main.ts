@@ -1,9 +1,9 @@
 /**
- * `deno task chaos -- --minutes N [--seed S] [--nodes 3|5]`: a cluster of real processes under faults for N
- * minutes, with clients that write down what they were told; then all is healed and judged. Prints what was done
- * and survived; ends with status 1 when something was violated, or when too little happened. What is needed
- * to look into an anomaly stays in the folder that it names. The seed decides faults and requests, not how
- * long anything takes: a second run with it is alike, not equal.
+ * `deno task chaos -- --minutes N [--seed S] [--nodes 3|5]` runs a cluster of real processes under
+ * faults for N minutes while clients record their responses, then heals all faults and checks the
+ * history. It prints a summary, and exits with status 1 on a violation or if too little happened.
+ * The data needed to investigate an anomaly is kept in the folder that it prints. The seed
+ * determines faults and requests but not timing, so a rerun is similar, not identical.
  */
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { readCampaignOptions } from "../support/campaign_options.ts";
@@ -24,20 +24,20 @@ function print(text: string): void {
   for (let at = 0; at < bytes.length;) at += Deno.stdout.writeSync(bytes.subarray(at));
 }
 
-/** One run. @returns whether all is well. */
+/** Performs one run. @returns whether it passed. */
 export async function runChaos(
   options: { readonly minutes: number; readonly seed: number; readonly nodes: number },
 ): Promise<boolean> {
   const { minutes, seed, nodes } = options;
   const random = new SeededRandom(seed);
-  // One for each of them, so that one more draw here does not change what is drawn there.
+  // A separate stream per component, so an extra draw in one does not affect the others.
   const stream = (): SeededRandom => new SeededRandom(random.below(2 ** 32));
   const folder = await Deno.makeTempDir({ prefix: `dust-chaos-${seed}-` });
   const reason = await reasonAgainstStrace();
   print(`Chaos: ${minutes} minutes, ${nodes} nodes, seed ${seed}, in ${folder}`);
   if (reason !== undefined) print(`No disk faults: ${reason}`);
   const modes = Array.from({ length: nodes }, () => random.below(2) === 0);
-  // A first start compiles it, which takes longer than a node may.
+  // The first use compiles the library, which takes longer than a node's startup timeout.
   testLibrary();
   const cluster = new ChaosCluster(folder, modes);
   const history = new History();
@@ -102,7 +102,7 @@ function summary(history: History, nemesis: Nemesis): string {
   return Object.entries(facts).map(([name, count]) => `${name} ${count}`).join(", ");
 }
 
-/** What happened less often than a run of this length must see. */
+/** The events that occurred less often than a run of this length requires. */
 function tooFew(
   { counts }: History,
   nemesis: Nemesis,
@@ -117,7 +117,7 @@ function tooFew(
     sets: run.minutes,
     waits: 5 * run.minutes,
     retries: run.minutes,
-    // One round of faults takes a minute or two; of orders that need a majority some fail.
+    // A round of faults takes a minute or two, and some operations that need a majority fail.
     ...Object.fromEntries(Object.keys(all).map((name) => [name, Math.floor(rounds / 2)])),
   };
   const done: Record<string, number> = { ...counts, ...all };

@@ -1,7 +1,7 @@
 /**
- * Does harm, one fault after the other: each round deals all of them in another order, so that none is
- * left out. What it counts has happened, and is not only intended. Faults overlap by chance; a majority need
- * not be alive at any moment, but no acknowledged write may depend on a disk that is thrown away.
+ * Injects faults one after another. Each round runs all kinds in a new order, so none is skipped,
+ * and only faults that actually occurred are counted. Faults may overlap, and a majority need not
+ * be alive at all times, but no acknowledged write may depend on a disk that is discarded.
  */
 import type { ChaosCluster } from "./chaos_cluster.ts";
 import type { ChaosNode } from "./chaos_node.ts";
@@ -10,7 +10,7 @@ import type { SeededRandom } from "../raft_chaos/random.ts";
 
 const STALLED: LinkState = { ...GOOD_LINK, isStalled: true };
 const ORDER_MS_MAX = 8_000;
-/** Calls of strace's that make files durable. */
+/** The system calls that make files durable, in strace's syntax. */
 const SYNCS = "fdatasync,fsync";
 
 /** How often each fault has happened. */
@@ -30,7 +30,6 @@ export interface FaultCounts {
   snapshots: number;
 }
 
-/** See the file's header. */
 export class Nemesis {
   readonly counts: FaultCounts = {
     kills: 0,
@@ -72,7 +71,7 @@ export class Nemesis {
     this.#isOver = true;
   }
 
-  /** Goes on until `end`, then leaves the faults as they are. */
+  /** Injects faults until `end` is called. Active faults stay in place. */
   async run(): Promise<void> {
     const faults: readonly (readonly [string, () => Promise<void>])[] = [
       ["kill", () => this.#kill()],
@@ -162,7 +161,7 @@ export class Nemesis {
     await this.#heal();
   }
 
-  /** Connections between two nodes break, again and again. */
+  /** Repeatedly breaks the connections between two nodes. */
   async #cut(): Promise<void> {
     const one = this.#random.pick(this.#cluster.nodes);
     const other = this.#random.pick(this.#cluster.nodes);
@@ -188,7 +187,7 @@ export class Nemesis {
     await this.#heal();
   }
 
-  /** Requests that arrive and whose answers do not, and connections that break in between. */
+  /** Delivers client requests but not their responses, and breaks connections in between. */
   async #clientFault(): Promise<void> {
     const victim = await this.#victim();
     const { name } = victim.site;
@@ -200,7 +199,7 @@ export class Nemesis {
     await this.#heal();
   }
 
-  /** A node whose disk fails, is full or slow: under strace, until its process ends. */
+  /** Runs a node under strace with a failing, full or slow disk, until its process ends. */
   async #diskFault(): Promise<void> {
     if (!this.#canTrace) return;
     const victim = await this.#victim();
@@ -219,7 +218,7 @@ export class Nemesis {
     ]);
     this.counts.diskFaults += 1;
     await this.#sleep(4000, 8000);
-    // It may have ended by itself, as it should when its disk fails.
+    // It may already have exited, as it should when its disk fails.
     await victim.kill("SIGKILL");
     this.#start(victim);
   }
@@ -230,7 +229,7 @@ export class Nemesis {
     if (isDone) this.counts.transfers += 1;
   }
 
-  /** A member is removed for certain, and comes back with nothing. */
+  /** Removes a member, confirms the removal, and restarts it with an empty directory. */
   async #replace(): Promise<void> {
     const victim = this.#random.pick(this.#cluster.nodes);
     const witness = this.#cluster.nodes.find((node) => node !== victim && node.isRunning);
@@ -249,7 +248,7 @@ export class Nemesis {
     }
   }
 
-  /** The leader, more often than not. */
+  /** Picks a node, usually the leader. */
   async #victim(): Promise<ChaosNode> {
     const leader = this.#random.below(3) > 0 ? await this.#cluster.leader() : undefined;
     return leader ?? this.#random.pick(this.#cluster.nodes);
@@ -264,7 +263,7 @@ export class Nemesis {
     this.#cluster.setLink(other.site.name, one.site.name, state);
   }
 
-  /** Links are good again; half of the time what was held back never arrives. */
+  /** Restores the links; half of the time, stalled data is discarded. */
   async #heal(): Promise<void> {
     if (this.#random.below(2) === 0) {
       for (const node of this.#cluster.nodes) {
@@ -291,7 +290,7 @@ export class Nemesis {
   }
 }
 
-/** @returns whether a node says that it was done. */
+/** @returns whether the node reported success. */
 async function order(url: string, method: string, body: string): Promise<boolean> {
   try {
     const signal = AbortSignal.timeout(ORDER_MS_MAX);
@@ -300,7 +299,7 @@ async function order(url: string, method: string, body: string): Promise<boolean
     await response.text();
     return response.ok;
   } catch {
-    // Nobody answers there now.
+    // The node is unreachable.
     return false;
   }
 }

@@ -1,22 +1,23 @@
 /**
- * Is the history of one register linearizable? Wing and Gong's search (1993) with Lowe's memory of what was
- * tried. Operations whose outcome nobody knows may have happened at any time after they began, or never: 21 of
- * them after one another, as many as a cut-off cluster leaves behind, make 2^21 states when each is tried with
- * each. So values that nobody ever saw or expected count as one, and of operations of unknown outcome that do
- * the same only the earliest is tried next: whenever another could have happened, it could, too.
+ * Checks whether the history of one register is linearizable, using Wing and Gong's search (1993)
+ * with Lowe's memoization. An operation with unknown outcome may have taken effect at any time
+ * after it started, or never. A partitioned cluster can leave 21 of them in a row, which would make
+ * 2^21 states. Two reductions avoid that: values that were never read or expected are treated as
+ * one value, and among equivalent operations with unknown outcome only the earliest is tried next,
+ * since it could have taken effect whenever a later one could.
  */
 
-/** What was asked of a register and what came of it. Values are unique, or small; undefined: not there yet. */
+/** A register operation and its result. Values are unique or small; undefined means not yet set. */
 export interface RegisterOperation {
   readonly kind: "read" | "write" | "compare_and_set";
   /** What is written. */
   readonly value?: number | undefined;
-  /** What a compare-and-set wants to find. */
+  /** The value that a compare-and-set expects. */
   readonly expected?: number | undefined;
-  /** What a read saw; whether a compare-and-set did set. */
+  /** The value that a read returned, or whether a compare-and-set succeeded. */
   readonly seen?: number | undefined;
   readonly isSet?: boolean;
-  /** When it was sent, and when its answer came: Infinity for one whose outcome nobody knows. */
+  /** When it was sent, and when its response arrived (Infinity if the outcome is unknown). */
   readonly invokedMs: number;
   readonly returnedMs: number;
 }
@@ -28,10 +29,10 @@ type State = number | undefined;
 
 const STATES_MAX = 500_000;
 
-/** Any value that nobody ever saw or expected. */
+/** Stands for any value that was never read or expected. */
 const UNSEEN = -1;
 
-/** Judges one register, from `initial` on. Refused operations must not be in `history`. */
+/** Checks one register, starting from `initial`. `history` must not contain refused operations. */
 export function checkRegister(
   history: readonly RegisterOperation[],
   initial: State = undefined,
@@ -57,7 +58,7 @@ export function checkRegister(
   return "violated";
 }
 
-/** With one value for all that nobody can tell apart. */
+/** Replaces all indistinguishable values with `UNSEEN`. */
 function blurred(history: readonly RegisterOperation[]): RegisterOperation[] {
   const told = new Set(history.flatMap(({ seen, expected }) => [seen, expected]));
   return history.map((operation) =>
@@ -65,17 +66,17 @@ function blurred(history: readonly RegisterOperation[]): RegisterOperation[] {
   );
 }
 
-/** A point of the search: who has had his turn, and what the register holds behind them. */
+/** A search state: the operations linearized so far, and the register's value after them. */
 interface Node {
   readonly done: bigint;
-  /** All before this one have had their turn. */
+  /** All operations before this one are linearized. */
   readonly first: number;
   readonly state: State;
-  /** How many of those whose outcome is known have had their turn. */
+  /** How many operations with known outcome are linearized. */
   readonly known: number;
 }
 
-/** Those who may be next: nobody else's answer came before they were sent. */
+/** The operations that may come next: those sent before any other pending one returned. */
 function candidates(operations: readonly RegisterOperation[], node: Node): readonly number[] {
   const open: number[] = [];
   const deeds = new Set<string>();
@@ -92,7 +93,7 @@ function candidates(operations: readonly RegisterOperation[], node: Node): reado
     open.push(at);
     returnedMinMs = Math.min(returnedMinMs, operation.returnedMs);
   }
-  // Known ones in their order first: nearly always that is how it was.
+  // Try known outcomes first, in order: that is nearly always the true order.
   return open.filter((at) => (operations[at]?.invokedMs ?? 0) <= returnedMinMs).reverse();
 }
 
@@ -106,7 +107,7 @@ function take(
   const isKnown = operation.returnedMs !== Infinity;
   const state = step(operation, node.state);
   if (state === IMPOSSIBLE) return undefined;
-  // What may never have happened need not, where it changes nothing.
+  // Skip an operation with unknown outcome if it would change nothing.
   if (!isKnown && state === node.state) return undefined;
   const done = node.done | 1n << BigInt(at);
   let { first } = node;

@@ -1,7 +1,7 @@
 /**
- * A node that is meant to be killed: `dust serve` as a process of its own on ports and folders that
- * stay the same over many starts, returned at once and not when it is ready, if wanted under strace.
- * Who makes a `CrashSite` owns its folders; who starts a node waits for its end.
+ * A node for crash tests: `dust serve` in its own process, optionally under strace, with ports and
+ * folders that stay the same across restarts. Starting one does not wait until it is ready. The
+ * creator of a `CrashSite` owns its folders, and the caller that starts a node must await its exit.
  */
 import { BenchConnection, encodeRequest } from "../../src/cli/bench/bench_connection.ts";
 import { freePort, mainPath, sleep } from "../support/process.ts";
@@ -9,21 +9,21 @@ import { freePort, mainPath, sleep } from "../support/process.ts";
 /** How the state is kept. */
 export type NodeMode = "ram" | "disk";
 
-/** How long a start may take until the node counts as one that needs help. */
+/** A node that takes longer than this to start has failed to recover by itself. */
 export const READY_MS_MAX = 30_000;
 const READY_PAUSE_MS = 10;
 
 /** tmpfs. */
 const MEMORY_FOLDER = "/dev/shm";
 
-/** How long a node may take to end after SIGTERM, or after its disk has failed. */
+/** How long a node may take to exit after SIGTERM or a disk failure. */
 const END_MS_MAX = 15_000;
 
 /** Folders, ports and flags of one node over many starts. */
 export interface CrashSite {
   readonly mode: NodeMode;
   readonly dataDirectory: string;
-  /** Where the state lives in memory; removed to act as a power cut. */
+  /** Holds the in-memory state; removed to simulate a power cut. */
   readonly ramDirectory: string;
   /** host:port of the HTTP API. */
   readonly address: string;
@@ -42,13 +42,13 @@ export async function makeCrashSite(options: {
   return { ...options, dataDirectory: `${parent}/data`, ramDirectory, address, raftAddress };
 }
 
-/** Removes a site's folders. Its node must have ended. */
+/** Removes a site's folders. Its node must have exited. */
 export async function removeCrashSite(site: CrashSite): Promise<void> {
   await Deno.remove(site.dataDirectory.slice(0, -"/data".length), { recursive: true });
   await Deno.remove(site.ramDirectory, { recursive: true });
 }
 
-/** What a power cut does to memory. @returns whether there was anything. */
+/** Deletes the in-memory state, as a power cut would. @returns whether there was any. */
 export async function clearMemory(site: CrashSite): Promise<boolean> {
   let isFound = false;
   for await (const entry of Deno.readDir(site.ramDirectory)) {
@@ -80,7 +80,7 @@ export class CrashNode {
     });
   }
 
-  /** Starts a node. With `tracer`, a command and its arguments, as its child's child: kill works as without. */
+  /** Starts a node, optionally under the command `tracer`. Signals still reach the node itself. */
   static start(site: CrashSite, options: { readonly tracer?: readonly string[] } = {}): CrashNode {
     const [command = "", ...args] = [
       ...(options.tracer ?? []),
@@ -108,23 +108,26 @@ export class CrashNode {
     return this.#status !== undefined;
   }
 
-  /** Kills it, as often as wanted, and waits for its end. */
+  /** Kills the node and waits for its exit. Idempotent. */
   async kill(): Promise<Deno.CommandStatus> {
     this.signal("SIGKILL");
     return await this.ended;
   }
 
-  /** Sends a signal unless it has ended. */
+  /** Sends a signal unless the process has exited. */
   signal(signal: "SIGTERM" | "SIGKILL"): void {
     try {
       this.#process.kill(signal);
     } catch (error) {
-      // It has ended by itself.
+      // The process has already exited.
       if (!(error instanceof TypeError) && !(error instanceof Deno.errors.NotFound)) throw error;
     }
   }
 
-  /** Waits for its end. @throws {Error} with its output, killed, when it takes too long. */
+  /**
+   * Waits for the process to exit.
+   * @throws {Error} with its output on timeout, after killing it.
+   */
   async untilEnded(): Promise<Deno.CommandStatus> {
     const deadlineMs = performance.now() + END_MS_MAX;
     while (!this.isEnded && performance.now() < deadlineMs) await sleep(READY_PAUSE_MS);
@@ -134,9 +137,9 @@ export class CrashNode {
   }
 
   /**
-   * Waits until /readyz answers 200, or the process has ended.
-   * @returns milliseconds from its start, or undefined when it has ended.
-   * @throws {Error} with its output, killed, when it takes too long.
+   * Waits until /readyz returns 200 or the process exits.
+   * @returns milliseconds since its start, or undefined if it exited.
+   * @throws {Error} with its output on timeout, after killing it.
    */
   async untilReady(): Promise<number | undefined> {
     while (!this.isEnded) {
@@ -156,7 +159,7 @@ export class CrashNode {
       await response.body?.cancel();
       return response.status === 200;
     } catch (error) {
-      // Nobody listens yet, or the process has just ended.
+      // The node is not listening yet, or has just exited.
       if (error instanceof TypeError) return false;
       throw error;
     }
@@ -170,7 +173,7 @@ export class CrashNode {
   }
 }
 
-/** An answer to one request over a connection of its own; undefined when there is none. */
+/** Sends one request on a new connection; undefined if there is no response. */
 export async function ask(
   address: string,
   request: { readonly path: string; readonly body: string },

@@ -1,8 +1,9 @@
 /**
- * Ends a node at the Nth call of every kind that changes files, SQLite's own included, while it is
- * born, starts, writes, cuts its log into segments, copies its state, purges and stops; or lets that
- * call fail with EIO, upon which it must stop by itself. Then starts it without faults and compares as
- * the kill storm does. First runs without faults count the calls; the points are spread over them.
+ * Kills a node at the Nth occurrence of each system call that changes files, including SQLite's,
+ * while it initializes, starts, writes, rotates log segments, takes snapshots, purges and stops.
+ * Alternatively fails that call with EIO, after which the node must exit by itself. Then restarts
+ * it without faults and verifies the data as kill_storm.ts does. Initial fault-free runs count the
+ * calls, and the fault points are spread over them.
  *
  *   deno run -A tests/crash/kill_points.ts --rounds 100 --errors 20 --mode ram|disk --seed 1
  *   ... --call unlinkat    kills at calls of one kind only
@@ -37,21 +38,20 @@ const OPERATIONS = 20;
 const FLAGS = ["--raft-snap", "20", "--raft-snap-int", "50ms", "--raft-log-level", "ERROR"];
 /** Large values fill the first segment, which is small. */
 const LARGE_MIX: OperationMix = [["row", 3], ["transaction", 3], ["count", 2], ["large", 3]];
-/** One of each writer fills a segment of the usual size. */
+/** One value per writer fills a segment of the default size. */
 const HUGE_MIX: OperationMix = [["huge", 1]];
 const SNAPSHOTS = 3;
-/** So many rounds share a data directory: the first one sees it being born. */
+/** This many rounds share a data directory; the first one covers its initialization. */
 const ROUNDS_PER_SITE = 5;
-/** One of so many points is in a run with huge values. */
+/** One in this many points is in a run with huge values. */
 const HUGE_SHARE = 4;
-/** Calls whose failure a node must not survive. */
+/** Calls whose failure must stop the node. */
 const FAILING_CALLS = ["fdatasync", "pwrite64", "fsync"] as const satisfies readonly FileCall[];
-/** EX_IOERR: how a node ends when its disk fails. */
+/** EX_IOERR: the exit status after a disk failure. */
 const EXIT_IO_ERROR = 74;
-/** How long a node that met an error may live on while it is written to. */
+/** How long a node may keep running under writes after an I/O error. */
 const STOP_MS_MAX = 5_000;
 
-/** What a run is made of. */
 export interface KillPointOptions {
   readonly mode: NodeMode;
   /** Points at which the node is killed. */
@@ -64,21 +64,20 @@ export interface KillPointOptions {
   readonly onRound?: (point: FaultPoint, counters: KillPointCounters) => void;
 }
 
-/** A fault in a run with or without huge values, whose calls were counted apart. */
+/** A fault point in a run with or without huge values; calls are counted separately for each. */
 interface RunPoint extends FaultPoint {
   readonly isHuge: boolean;
 }
 
-/** What it did. */
 export interface KillPointCounters {
   rounds: number;
-  /** The node was killed at its point; in the others it had stopped before. */
+  /** Rounds in which the node was killed at its point; in the others it stopped earlier. */
   kills: number;
   /** The call failed, and the node stopped. */
   errorsMet: number;
   /** Kills and errors by call. */
   byCall: Partial<Record<FileCall, number>>;
-  /** Of the kills: before the node was ready. */
+  /** Kills before the node was ready. */
   killsWhileStarting: number;
   memoryLosses: number;
   acknowledgedRows: number;
@@ -86,7 +85,7 @@ export interface KillPointCounters {
   longestRestartMs: number;
 }
 
-/** @throws {Error} naming the point, the violations and the node's last words. */
+/** @throws {Error} with the fault point, the violations and the node's last output. */
 export async function runKillPoints(options: KillPointOptions): Promise<KillPointCounters> {
   const run = new KillPoints(options);
   return await run.run();
@@ -118,7 +117,7 @@ class KillPoints {
 
   async run(): Promise<KillPointCounters> {
     const { rounds, errors, seed, calls = FILE_CALLS } = this.#options;
-    // The very first start fills Deno's own caches.
+    // The very first start fills Deno's caches, so its counts are discarded.
     await this.#count({ isHuge: false });
     const points: RunPoint[] = [];
     for (const isHuge of [false, true]) {
@@ -153,7 +152,7 @@ class KillPoints {
     return this.#counters;
   }
 
-  /** The calls of a run without faults, from birth to stop. */
+  /** Counts the calls of a fault-free run, from initialization to shutdown. */
   async #count(
     { isHuge }: { readonly isHuge: boolean },
   ): Promise<ReadonlyMap<FileCall, number>> {
@@ -221,7 +220,7 @@ class KillPoints {
     counters.byCall[point.call] = (counters.byCall[point.call] ?? 0) + 1;
   }
 
-  /** Tables, writers, snapshots: as far as the node lives. */
+  /** Creates the tables, runs writers and takes snapshots, for as long as the node is alive. */
   async #work(node: CrashNode, { isHuge }: { readonly isHuge: boolean }): Promise<void> {
     const { address } = this.#requireSite();
     if (!this.#hasTables) this.#hasTables = await makeTables(address, this.#ledger);
@@ -244,7 +243,7 @@ class KillPoints {
     });
   }
 
-  /** A node that met an error must not go on; that may show when it next needs the file. */
+  /** A node must exit after an I/O error, possibly only when it next needs the file. */
   async #assertStopped(node: CrashNode, output: string): Promise<void> {
     if (!await hasInjected(output)) return;
     const deadlineMs = performance.now() + STOP_MS_MAX;
@@ -280,7 +279,7 @@ class KillPoints {
   }
 }
 
-/** So many points, shared evenly by the calls that were seen, each call's spread over its count by chance. */
+/** Divides the points evenly among the observed calls, and randomly over each call's count. */
 function spread(options: {
   readonly counts: ReadonlyMap<FileCall, number>;
   readonly calls: readonly FileCall[];

@@ -1,6 +1,6 @@
 /**
- * A few points of kill_points.ts in each mode, for every run of the tests; skipped where there is no
- * strace or it may not trace.
+ * A few points of kill_points.ts in each mode, for the regular tests. Skipped if strace is missing
+ * or not permitted to trace.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
 import { ask, CrashNode, makeCrashSite, type NodeMode, removeCrashSite } from "./crash_node.ts";
@@ -20,17 +20,18 @@ async function checkPoints(mode: NodeMode): Promise<void> {
   const counters = await runKillPoints({ mode, rounds: KILLS, errors: ERRORS, seed });
   const text = JSON.stringify({ seed, ...counters });
   strictEqual(counters.rounds, KILLS + ERRORS, text);
-  // A point may lie behind the end of a run, but not all of them.
+  // Some points may lie beyond the end of a run, but not all.
   ok(counters.kills + counters.errorsMet >= 1, text);
   ok(counters.acknowledgedRows > 0, text);
 }
 
 Deno.test({
-  name: `A node that ends while it deletes what a snapshot has replaced starts again${suffix}`,
+  name: `A node killed while it deletes files that a snapshot replaced starts again${suffix}`,
   ignore: reason !== undefined,
   fn: async () => {
-    // What is deleted before the log names what replaces it is missing at the next start (S2). Only a
-    // kill in between shows that, for a millisecond of each snapshot: by chance alone it takes hundreds.
+    // Atomic snapshot install (S2): a file deleted before the log refers to its replacement is
+    // missing at the next start. The window is about a millisecond per snapshot, so random kills
+    // would need hundreds of attempts to hit it.
     const seed = Date.now() % 1_000_000;
     const options = { rounds: DELETIONS, errors: 0, calls: ["unlinkat"] } as const;
     const counters = await runKillPoints({ ...options, mode: "ram", seed });
@@ -41,15 +42,15 @@ Deno.test({
 
 for (const mode of ["ram", "disk"] as const) {
   Deno.test({
-    name: `A node that ends or fails at a call to the system loses nothing, ${mode} mode${suffix}`,
+    name:
+      `A node that is killed or gets an error at a system call loses nothing, ${mode} mode${suffix}`,
     ignore: reason !== undefined,
     fn: () => checkPoints(mode),
   });
 }
 
 Deno.test({
-  name:
-    `A start writes the -wal once more, of which a failed sync may have lost a part (D7)${suffix}`,
+  name: `Startup rewrites the -wal file, part of which a failed sync may have lost (D7)${suffix}`,
   ignore: reason !== undefined,
   fn: async () => {
     const site = await makeCrashSite({ mode: "disk", flags: [] });

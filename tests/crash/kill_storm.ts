@@ -1,10 +1,10 @@
 /**
- * Kills a node again and again while it starts, writes, copies its state and cuts its log, and compares
- * after each restart: every acknowledged row is there, once and whole; what nobody was told of is
- * there as a whole or not at all, and stays so; the restart needs no help. In RAM mode the state in
- * memory is gone now and then, as after a power cut. The page cache survives, so what was written and
- * not synced is there: tests/log/log_crash_test.ts takes that away. A seed repeats the plan of the
- * kills; where they meet the node is a matter of time.
+ * Repeatedly kills a node while it starts, writes, takes snapshots and compacts its log. After each
+ * restart it verifies that every acknowledged row is present once and intact, that each
+ * unacknowledged write is either fully applied or absent and stays that way, and that recovery
+ * needs no intervention. In RAM mode the in-memory state is sometimes deleted, as after a power
+ * cut. The page cache survives, so unsynced writes are not lost here; tests/log/log_crash_test.ts
+ * covers that. A seed reproduces the schedule of kills, but what they interrupt depends on timing.
  *
  *   deno run -A tests/crash/kill_storm.ts --rounds 100 --mode ram|disk --seed 1
  */
@@ -25,18 +25,17 @@ import { Ledger } from "./ledger.ts";
 import { compareTables, forgetRows, makeTables, runWriters, USUAL_MIX } from "./workload.ts";
 
 const WRITERS = 16;
-/** A snapshot is due all the time. */
+/** Keeps a snapshot due at all times. */
 const FLAGS = ["--raft-snap", "20", "--raft-snap-int", "20ms", "--raft-log-level", "ERROR"];
 const SNAPSHOT_PAUSE_MS = 60;
-/** How long it is written behind a round's first acknowledgement. */
+/** How long writes may continue after a round's first acknowledgement. */
 const WRITE_MS_MAX = 700;
-/** A start is taken to last so long until one was measured. */
+/** The assumed startup time until one has been measured. */
 const START_MS_GUESS = 600;
-/** Every so many rounds the rows are deleted. */
+/** The rows are deleted once in this many rounds. */
 const FORGET_ROUNDS = 8;
 const LEVELS = ["none", "weak", "linearizable", "strong"] as const;
 
-/** What a storm is made of. */
 export interface StormOptions {
   readonly rounds: number;
   readonly mode: NodeMode;
@@ -45,23 +44,22 @@ export interface StormOptions {
   readonly onRound?: (counters: StormCounters) => void;
 }
 
-/** What it did. */
 export interface StormCounters {
   rounds: number;
   /** Rows and updates that were acknowledged. */
   acknowledgedRows: number;
-  /** Rows and updates that were there although nobody had been told. */
+  /** Rows and updates that were applied without being acknowledged. */
   unacknowledgedRowsFound: number;
   restarts: number;
   killsWhileStarting: number;
   memoryLosses: number;
-  /** Snapshots that were asked for and taken; the automatic ones come on top. */
+  /** Snapshots taken on request, not counting automatic ones. */
   snapshots: number;
   /** From the start of the process until it was ready. */
   longestRestartMs: number;
 }
 
-/** @throws {Error} naming the seed, the first violations and the node's last words. */
+/** @throws {Error} with the seed, the first violations and the node's last output. */
 export async function runKillStorm(options: StormOptions): Promise<StormCounters> {
   const site = await makeCrashSite({ mode: options.mode, flags: FLAGS });
   const storm = new KillStorm(site, options);
@@ -165,7 +163,7 @@ class KillStorm {
 
   async #killWhileStarting(): Promise<void> {
     const node = this.#node = CrashNode.start(this.#site);
-    // In the second half: during the first, modules are loaded and no file is touched.
+    // Kill in the second half of startup: the first only loads modules and touches no file.
     await sleep(this.#startMs * (50 + this.#entropy.below(50)) / 100);
     const { signal } = await node.kill();
     if (signal !== "SIGKILL") throw new Error(`The node ended while it started\n${node.text}`);

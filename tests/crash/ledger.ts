@@ -1,14 +1,15 @@
 /**
- * What a set of writers asked of a database, what they were told, and whether the database holds just
- * that. Each writer sends one operation after the other, numbered from 0, so after a crash at most one
- * operation per writer is open; the first look at the database decides it, and it must stay decided.
+ * Records the operations that a set of writers sent and their responses, and checks that the
+ * database holds exactly that. Each writer sends operations sequentially, numbered from 0, so after
+ * a crash at most one per writer has an unknown outcome. The first comparison with the database
+ * resolves it, and that outcome must never change.
  *
- *   event(writer, seq, part, body)   one row per part, no key: a row applied twice shows
- *   counter(writer, value, seq)      one more per `count`: an update applied twice shows
- *   large(writer, seq, body)         the newest large value, so that the log grows and the data does not
+ *   event(writer, seq, part, body)   one row per part; no key, so a duplicate row shows
+ *   counter(writer, value, seq)      incremented per `count`, so a duplicate update shows
+ *   large(writer, seq, body)         the newest large value: grows the log but not the data
  */
 
-/** What an operation is. All parts of one are there, or none. */
+/** The kinds of operation. Each is atomic: all of its parts are applied, or none. */
 export type OperationKind =
   | "row"
   | "entry"
@@ -18,7 +19,7 @@ export type OperationKind =
   | "large"
   | "huge";
 
-/** What its sender knows: told that it is done, told that it is not, or told nothing. */
+/** The outcome as the sender knows it. */
 export type Fate = "acknowledged" | "refused" | "unknown";
 
 /** One operation of a writer. */
@@ -27,15 +28,15 @@ export interface Operation {
   fate: Fate;
 }
 
-/** What a request needs: the path behind the address, and the statements. */
+/** The URL path and the statements of a request. */
 export interface OperationRequest {
   readonly path: string;
   readonly body: string;
-  /** How many results an answer has, all without error; undefined where an error is expected. */
+  /** The expected number of results, all successful; undefined if an error is expected. */
   readonly results: number | undefined;
 }
 
-/** Statements that make the tables, for a ledger of so many writers. */
+/** Statements that create the tables for this many writers. */
 export function schema(writers: number): string {
   const counters = Array.from(
     { length: writers },
@@ -100,7 +101,7 @@ const PARTS: { readonly [kind in OperationKind]: number } = {
   huge: 0,
 };
 
-/** The text of a row; its length varies, its content tells whose it is. */
+/** The text of a row. Its length varies, and its content identifies the row. */
 function eventBody(row: { writer: number; seq: number; part: number }): string {
   const { writer, seq, part } = row;
   return `row ${writer}.${seq}.${part} `.padEnd(20 + (writer * 31 + seq * 17 + part) % 160, "x");
@@ -116,29 +117,27 @@ function largeBody(
   );
 }
 
-/** The content of the three tables, as a query answered it. */
+/** The content of the three tables, as returned by a query. */
 export interface TableContent {
   readonly event: readonly (readonly [number, number, number, string])[];
   readonly counter: readonly (readonly [number, number, number])[];
   readonly large: readonly (readonly [number, number, string])[];
 }
 
-/** What a comparison found out. */
 export interface Comparison {
-  /** In words; empty when the database is right. */
+  /** One description per violation; empty if the database is correct. */
   readonly violations: readonly string[];
-  /** Rows and updates of which nobody had been told, and which are there. */
+  /** Rows and updates that were applied without being acknowledged. */
   readonly unacknowledgedFound: number;
 }
 
-/** See the file's header. */
 export class Ledger {
   readonly #operations: Operation[][];
-  /** Of each writer: operations before it were forgotten together with their rows. */
+  /** Per writer: operations before this number were forgotten, and their rows deleted. */
   readonly #forgotten: number[];
-  /** Of each writer: the count that the forgotten operations made. */
+  /** Per writer: the counter value that the forgotten operations produced. */
   readonly #counted: number[];
-  /** Of each writer: the large value that the last comparison met, and the one that a `forget` left. */
+  /** Per writer: the large value found by the last comparison, and the one left by `forget`. */
   readonly #newest = new Map<number, number>();
   readonly #kept = new Map<number, number>();
   #acknowledgedRows = 0;
@@ -160,14 +159,14 @@ export class Ledger {
     return this.#acknowledgedRows;
   }
 
-  /** Notes an operation before it is sent. @returns its number. */
+  /** Records an operation before it is sent. @returns its number. */
   begin(writer: number, kind: OperationKind): number {
     const operations = this.#of(writer);
     operations.push({ kind, fate: "unknown" });
     return this.#forgottenOf(writer) + operations.length - 1;
   }
 
-  /** Notes what the sender of the writer's newest operation was told. */
+  /** Records the outcome of the writer's newest operation. */
   settle(writer: number, fate: Exclude<Fate, "unknown">): void {
     const operation = this.#of(writer).at(-1);
     if (operation === undefined) throw new Error("Cannot settle: the writer has sent nothing");
@@ -175,7 +174,7 @@ export class Ledger {
     if (fate === "acknowledged") this.#acknowledgedRows += effectsOf(operation.kind);
   }
 
-  /** Compares, and decides the operations that were open. Nobody must be writing. */
+  /** Checks the tables and resolves unknown outcomes. No writer may be active. */
   compare(content: TableContent): Comparison {
     this.#violations = [];
     this.#found = 0;
@@ -188,19 +187,19 @@ export class Ledger {
     return { violations: this.#violations, unacknowledgedFound: this.#found };
   }
 
-  /** Forgets all operations; their rows of `event` must have been deleted. Numbers go on. */
+  /** Forgets all operations; their `event` rows must have been deleted. Numbering continues. */
   forget(): void {
     for (let writer = 0; writer < this.writers; writer++) {
       const operations = this.#of(writer);
       this.#counted[writer] = this.#countOf(writer);
       this.#forgotten[writer] = this.#forgottenOf(writer) + operations.length;
-      // A large value stays where it is: the next comparison must still know it.
+      // Large values are not deleted, so the next comparison must still expect this one.
       if (operations.some(isLargeAndDone)) this.#kept.set(writer, this.#newest.get(writer) ?? -1);
       operations.length = 0;
     }
   }
 
-  /** Rows by `writer.seq`, each checked for its text, and that it comes once. */
+  /** Groups rows by `writer.seq`, checking each for its text and for duplicates. */
   #partsOf(content: TableContent): Map<string, Set<number>> {
     const parts = new Map<string, Set<number>>();
     for (const [writer, seq, part, body] of content.event) {
@@ -242,7 +241,7 @@ export class Ledger {
     }
   }
 
-  /** An update that is open may have happened: one more than known, and then it is decided. */
+  /** An update with unknown outcome may have added one to the counter; this resolves it. */
   #compareCount(writer: number, row: readonly [number, number, number] | undefined): void {
     const known = this.#countOf(writer);
     const value = row?.[1] ?? 0;

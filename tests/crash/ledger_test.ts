@@ -1,6 +1,6 @@
 /**
- * The judge of the crash tests: each kind of wrong database must be called wrong, or the tests that rely
- * on it could not fail.
+ * Tests the checker of the crash tests. It must reject every kind of incorrect database, or the
+ * tests that rely on it could never fail.
  */
 import { deepStrictEqual, match, notStrictEqual, strictEqual } from "node:assert/strict";
 import { encodeOperation, Ledger, type OperationKind, type TableContent } from "./ledger.ts";
@@ -11,7 +11,7 @@ interface Tables {
   large: [number, number, string][];
 }
 
-/** A ledger of one writer that has sent `kinds` and was told that all are done, and the right tables. */
+/** A one-writer ledger in which all of `kinds` were acknowledged, and the matching tables. */
 function told(kinds: readonly OperationKind[]): { ledger: Ledger; tables: Tables } {
   const ledger = new Ledger(1);
   const tables: Tables = { event: [], counter: [[0, 0, -1]], large: [] };
@@ -22,7 +22,7 @@ function told(kinds: readonly OperationKind[]): { ledger: Ledger; tables: Tables
   return { ledger, tables };
 }
 
-/** Does to the tables what the operation's statements say. */
+/** Applies the operation's statements to the tables. */
 function run(tables: Tables, kind: OperationKind, seq: number): void {
   if (kind === "failing") return;
   const statements: [string, ...(number | string)[]][] = JSON.parse(
@@ -42,13 +42,13 @@ function firstViolation(ledger: Ledger, tables: TableContent): string {
   return ledger.compare(tables).violations[0] ?? "none";
 }
 
-Deno.test("compare() finds nothing wrong when all that was acknowledged is there", () => {
+Deno.test("compare() reports no violation when all acknowledged writes are present", () => {
   const { ledger, tables } = told(ALL);
   deepStrictEqual(ledger.compare(tables), { violations: [], unacknowledgedFound: 0 });
   strictEqual(ledger.acknowledgedRows, 1 + 2 + 3 + 1 + 1);
 });
 
-Deno.test("compare() finds a row that is lost, doubled, torn, or from nowhere", () => {
+Deno.test("compare() finds a row that is lost, duplicated, torn, or never sent", () => {
   for (let at = 0; at < 6; at++) {
     const { ledger, tables } = told(ALL);
     tables.event.splice(at, 1);
@@ -65,7 +65,7 @@ Deno.test("compare() finds a row that is lost, doubled, torn, or from nowhere", 
   match(firstViolation(strange.ledger, strange.tables), /never sent/);
 });
 
-Deno.test("compare() finds rows of what failed or was refused", () => {
+Deno.test("compare() finds rows from failed or refused operations", () => {
   const failed = told(["failing"]);
   run(failed.tables, "row", 0);
   match(firstViolation(failed.ledger, failed.tables), /1 of 0 rows of acknowledged failing/);
@@ -75,7 +75,7 @@ Deno.test("compare() finds rows of what failed or was refused", () => {
   match(firstViolation(refused.ledger, refused.tables), /rows of refused entry/);
 });
 
-Deno.test("compare() finds an update that is lost or doubled, and a large value that is old or torn", () => {
+Deno.test("compare() finds a lost or duplicated update, and a stale or torn large value", () => {
   for (const value of [1, 3]) {
     const { ledger, tables } = told(["count", "count"]);
     tables.counter = [[0, value, 1]];
@@ -91,7 +91,7 @@ Deno.test("compare() finds an update that is lost or doubled, and a large value 
   match(firstViolation(torn.ledger, torn.tables), /is torn: 11/);
 });
 
-Deno.test("compare() takes what nobody was told of as a whole or not at all, and remembers which", () => {
+Deno.test("compare() accepts an unacknowledged write as all or nothing, and remembers which", () => {
   for (const kind of ["row", "entry", "transaction", "count", "large"] as const) {
     for (const isThere of [true, false]) {
       const { ledger, tables } = told(ALL);
@@ -110,7 +110,7 @@ Deno.test("compare() takes what nobody was told of as a whole or not at all, and
   match(firstViolation(half.ledger, half.tables), /is torn: 2 of 3 rows/);
 });
 
-Deno.test("forget() keeps counters and large values in mind, and notices rows that come back", () => {
+Deno.test("forget() retains counters and large values, and detects rows that reappear", () => {
   const { ledger, tables } = told(ALL);
   ledger.compare(tables);
   ledger.forget();

@@ -1,16 +1,16 @@
 /**
- * A small ext4 file system of its own, in a file behind a loop device: the disk that a test may fill
- * to the last byte. Disposing of it unmounts, frees the device and removes the file, whatever happened.
+ * A small ext4 file system on a loop device, which a test may fill completely. Disposing of it
+ * always unmounts it, frees the device and removes the backing file.
  */
 
-/** How often unmounting is tried: a process that has just ended may hold it for a moment. */
+/** Unmounting is retried, because a process that has just exited may hold the mount briefly. */
 const UNMOUNT_TRIES_MAX = 50;
 const UNMOUNT_PAUSE_MS = 100;
 
 const FILL_NAME = "fill";
 const FILL_PIECE_BYTES = 4096;
 
-/** Why no such disk can be made here; undefined when it can. */
+/** Why a loop disk cannot be created here; undefined if it can. */
 export async function reasonAgainstLoopDisk(): Promise<string | undefined> {
   try {
     const disk = await LoopDisk.make(8);
@@ -41,10 +41,10 @@ export class LoopDisk implements AsyncDisposable {
       await Deno.mkdir(disk.path);
       await Deno.writeFile(image, new Uint8Array(0));
       await Deno.truncate(image, sizeMebibytes * 1024 * 1024);
-      // Blocks as on usual disks: with smaller ones SQLite meets SIGBUS in its shared memory. A journal
-      // would take half of the disk.
+      // Use the usual block size: with smaller blocks SQLite gets SIGBUS in its shared memory. A
+      // journal would take half of the disk.
       await run("mkfs.ext4", ["-q", "-F", "-b", "4096", "-O", "^has_journal", "-m", "0", image]);
-      // The device is freed with the unmounting.
+      // Unmounting frees the loop device.
       await run("mount", ["-o", "loop", image, disk.path]);
       return disk;
     } catch (error) {
@@ -67,7 +67,7 @@ export class LoopDisk implements AsyncDisposable {
     }
   }
 
-  /** Takes space with a file, all that is left when no size is given. */
+  /** Occupies space with a file; all remaining space if no size is given. */
   fill(sizeBytes = Infinity): void {
     using file = Deno.openSync(`${this.path}/${FILL_NAME}`, { create: true, append: true });
     const piece = new Uint8Array(FILL_PIECE_BYTES).fill(1);
@@ -78,12 +78,12 @@ export class LoopDisk implements AsyncDisposable {
     }
   }
 
-  /** Gives back what `fill` has taken. */
+  /** Frees the space taken by `fill`. */
   empty(): void {
     Deno.removeSync(`${this.path}/${FILL_NAME}`);
   }
 
-  /** Makes empty files, numbered from 0, until there is room for no other: each takes one of a fixed number of nodes. */
+  /** Creates empty files, numbered from 0, until the inodes run out. */
   fillWithFiles(): void {
     try {
       for (let number = 0;; number++) Deno.createSync(this.#fileAt(number)).close();
@@ -92,7 +92,7 @@ export class LoopDisk implements AsyncDisposable {
     }
   }
 
-  /** Gives back what one of them has taken. */
+  /** Removes one of those files, freeing an inode. */
   removeFile(number: number): void {
     Deno.removeSync(this.#fileAt(number));
   }

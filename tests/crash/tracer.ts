@@ -1,7 +1,7 @@
 /**
- * strace as a tool for faults: a process ends, or gets an error, at the Nth call of one kind. strace
- * counts per thread, so one N can be reached by several threads; the first one that does is hit, and
- * later ones too as long as the process lives.
+ * Fault injection with strace: kills a process, or returns an error, at the Nth system call of one
+ * kind. strace counts per thread, so several threads can reach N; each one that does is hit, for as
+ * long as the process lives.
  */
 
 /** The system calls by which a node changes files. `lseek` comes just before each write to the log. */
@@ -19,7 +19,6 @@ export const FILE_CALLS = [
   "openat",
 ] as const;
 
-/** One of them. */
 export type FileCall = (typeof FILE_CALLS)[number];
 
 /** Where a fault happens, and what it is. */
@@ -49,24 +48,24 @@ export async function reasonAgainstStrace(): Promise<string | undefined> {
   }
 }
 
-/** A command that runs another and causes the fault; what happened at these calls goes to `output`. */
+/** A wrapper command that injects the fault and traces those calls to `output`. */
 export function faultTracer(point: FaultPoint, output: string): readonly string[] {
   const isKill = point.fault === "SIGKILL";
   const what = isKill ? "signal=SIGKILL" : `error=${point.fault}`;
   return [
-    // With the filter strace 6.1 loses most of the signals.
+    // With the seccomp filter, strace 6.1 loses most injected signals.
     ...(isKill ? tracer(output) : fastTracer(output)),
     ...["-e", `trace=${point.call}`],
     ...["-e", `inject=${point.call}:${what}:when=${point.number}`],
   ];
 }
 
-/** A command that runs another and writes down all calls that change files. */
+/** A wrapper command that traces all calls that change files. */
 export function countingTracer(output: string): readonly string[] {
   return [...fastTracer(output), "-e", `trace=${FILE_CALLS.join(",")}`];
 }
 
-/** A command that runs another and writes down what it writes without SQLite, with the files' names. */
+/** A wrapper command that traces the writes that do not come from SQLite, with file names. */
 export function writingTracer(output: string): readonly string[] {
   return [...fastTracer(output), "-y", "-e", "trace=write"];
 }
@@ -76,7 +75,7 @@ function fastTracer(output: string): readonly string[] {
   return [...tracer(output), "--seccomp-bpf"];
 }
 
-/** `-D`: strace is the one in the background, so that signals go to the node. */
+/** `-D` runs strace in the background, so that signals go to the node. */
 function tracer(output: string): readonly string[] {
   return [STRACE, "-D", "-f", "-qq", "-o", output];
 }
@@ -97,7 +96,7 @@ export async function countCalls(output: string): Promise<ReadonlyMap<FileCall, 
   return most;
 }
 
-/** Whether the trace tells of an injected error. Signals leave no such mark. */
+/** Whether the trace records an injected error. Injected signals are not marked. */
 export async function hasInjected(output: string): Promise<boolean> {
   return (await Deno.readTextFile(output)).includes("(INJECTED)");
 }

@@ -1,6 +1,7 @@
 /**
- * Writers that keep a ledger: each on a keep-alive connection of its own, one operation after the
- * other, until the node is gone or they are told to stop. And the look at the database behind them.
+ * Writers that record their operations in a ledger, and the queries that verify the database
+ * afterwards. Each writer sends operations sequentially on its own keep-alive connection until the
+ * node dies or the writer is stopped.
  */
 import { BenchConnection, encodeRequest } from "../../src/cli/bench/bench_connection.ts";
 import { SimEntropy } from "../sim/sim_entropy.ts";
@@ -14,7 +15,7 @@ import {
   type TableContent,
 } from "./ledger.ts";
 
-/** How often each kind comes. */
+/** The relative frequency of each kind of operation. */
 export type OperationMix = readonly (readonly [OperationKind, number])[];
 
 /** All kinds, with enough large values to fill log segments. */
@@ -39,7 +40,7 @@ export interface WriterOptions {
   readonly isStopped: () => boolean;
 }
 
-/** Runs all writers of the ledger until they are stopped, done, or without a node. */
+/** Runs all of the ledger's writers until they are stopped, finish, or lose the node. */
 export async function runWriters(options: WriterOptions): Promise<void> {
   const writers = Array.from(
     { length: options.ledger.writers },
@@ -73,8 +74,9 @@ async function runWriter(writer: number, options: WriterOptions): Promise<void> 
 }
 
 /**
- * Notes an answer. @returns false when it leaves the outcome open: then this writer must not go on.
- * @throws {Error} for an answer that a node must not give.
+ * Records a response.
+ * @returns false if the outcome is unknown; this writer must then stop.
+ * @throws {Error} for a response that a node must never give.
  */
 function settle(
   ledger: Ledger,
@@ -108,7 +110,7 @@ function chooseKind(mix: OperationMix, entropy: SimEntropy): OperationKind {
   throw new Error("The weights do not add up");
 }
 
-/** Makes the tables. @returns false when the node is gone. @throws {Error} when it refuses. */
+/** Creates the tables. @returns false if the node is down. @throws {Error} if it refuses. */
 export async function makeTables(address: string, ledger: Ledger): Promise<boolean> {
   const answer = await ask(address, { path: "/db/execute", body: schema(ledger.writers) });
   if (answer === undefined) return false;

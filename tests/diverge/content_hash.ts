@@ -1,8 +1,8 @@
 /**
- * What a state machine holds, as hashes: of the schema, and of each table with its rowids, shadow tables
- * of virtual tables, statistics and our own tables included. Values are hashed by type and by bits, so
- * that -0.0, NUL in text and invalid UTF-8 count. Where pages lie does not: a table's root page is
- * left out.
+ * Hashes the content of a database: the schema, and each table with its rowids, including shadow
+ * tables of virtual tables, statistics and Dust's own tables. Values are hashed by type and bit
+ * pattern, so -0.0, NUL in text and invalid UTF-8 all count. Page layout does not: root page
+ * numbers are excluded.
  */
 import { createHash } from "node:crypto";
 import { OperatingError } from "../../src/base/errors.ts";
@@ -17,7 +17,7 @@ import { ValueType } from "../../src/sqlite/values.ts";
 /** Hashes by table; the schema is `sqlite_schema`. */
 export type ContentHashes = Readonly<Record<string, string>>;
 
-/** Generated columns are in `table_xinfo` under this number or the next. */
+/** `table_xinfo` marks generated columns with this `hidden` value or the next. */
 const HIDDEN_GENERATED = 2;
 const BITS = new DataView(new ArrayBuffer(8));
 const BITS_BYTES = new Uint8Array(BITS.buffer);
@@ -38,7 +38,7 @@ export function contentHashes(path: string): ContentHashes {
   return hashes;
 }
 
-/** The rows of a table as text, for a reader who wants to see what differs. */
+/** The rows of a table as text, for showing differences. */
 export function contentRows(path: string, table: string): readonly string[] {
   using connection = openPlain(path);
   const sql = table === "sqlite_schema"
@@ -49,7 +49,7 @@ export function contentRows(path: string, table: string): readonly string[] {
   );
 }
 
-/** Why a node would not take the file for a state; empty when it would. */
+/** The reasons why a node would reject the file as its state; empty if it would accept it. */
 export function integrityFaults(path: string): readonly string[] {
   try {
     checkDatabase(testLibrary(), { path, origin: "state" });
@@ -63,7 +63,7 @@ export function integrityFaults(path: string): readonly string[] {
 function openPlain(path: string): Connection {
   const connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
   setSwitches(connection, { noCheckpointOnClose: true });
-  // Indexes on expressions hold what these gave.
+  // Expression indexes hold values computed by these functions.
   freezeArithmetic(connection);
   return connection;
 }

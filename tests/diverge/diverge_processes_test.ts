@@ -1,7 +1,7 @@
 /**
- * The divergence fuzzer on real nodes as part of the regular tests: a short run in which nothing may be wrong
- * and every deed must have happened, and one that must fail, since a row was changed behind a node's back.
- * The campaign is `deno task diverge -- --processes --statements N`.
+ * The divergence fuzzer on real nodes, in the regular tests: a short run that must pass and must
+ * include every kind of disruption, and a run that must fail because a row was changed outside
+ * Raft. For a campaign, run `deno task diverge -- --processes --statements N`.
  */
 import { deepStrictEqual, match, ok } from "node:assert/strict";
 import { eventually } from "../support/cluster.ts";
@@ -17,7 +17,7 @@ const SHORT = {
   isVerbose: false,
 };
 
-Deno.test("Real nodes that are restarted, killed and replaced hold the same after the same log", async () => {
+Deno.test("Real nodes that are restarted, killed and replaced hold the same data after the same log", async () => {
   const lines: string[] = [];
   const print = (text: string): void => void lines.push(text);
   const isGood = await runProcesses({ ...SHORT, statementCount: 2400, perLog: 1200, print });
@@ -25,10 +25,10 @@ Deno.test("Real nodes that are restarted, killed and replaced hold the same afte
   match(lines.join("\n"), /, joinsByLog 1, joinsBySnapshot [1-9]/);
 });
 
-Deno.test("The fuzzer on real nodes fails when a row was changed behind a node's back, and says which", async () => {
+Deno.test("The fuzzer on real nodes fails and names the row when one was changed outside Raft", async () => {
   const lines: string[] = [];
   const print = (text: string): void => void lines.push(text);
-  // It ends behind the second log.
+  // The run ends after the second log.
   const run = { ...SHORT, statementCount: 2700, perLog: 300, isMeddled: true };
   ok(!await runProcesses({ ...run, print }));
   const text = lines.join("\n");
@@ -36,7 +36,7 @@ Deno.test("The fuzzer on real nodes fails when a row was changed behind a node's
   match(text, /PROBLEM: .* has dust_replica_alarms_total [1-9]/);
 });
 
-Deno.test("ProcessCluster notices a process that nobody of the test has ended", async () => {
+Deno.test("ProcessCluster detects a process that exits unexpectedly", async () => {
   await using cluster = await ProcessCluster.start(stream(1, "cluster"), { hasDisk: false });
   const [, victim] = cluster.members;
   deepStrictEqual([...cluster.alarms], []);

@@ -1,7 +1,7 @@
 /**
- * The divergence fuzzer as part of the regular tests: a few logs, whether it uses everything that the
- * policy allows, and whether it can still fail. The campaign is `deno task diverge -- --statements N`;
- * all planted bugs are `deno task diverge -- --plant all`.
+ * The divergence fuzzer in the regular tests: a few logs, a check that it uses everything the SQL
+ * policy allows, and a check that it still detects bugs. For a campaign, run `deno task diverge --
+ * --statements N`; for all planted bugs, `deno task diverge -- --plant all`.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { USED_FUNCTIONS } from "./functions.ts";
@@ -16,11 +16,11 @@ import { ALLOWED_MODULES, FUNCTION_RULES } from "../../src/state_machine/sql/sql
 const SEEDS = [1, 2, 3, 4];
 const STATEMENTS = 800;
 const EVERY = 100;
-/** Noticed early; the others take more statements. */
+/** Bugs that are detected early; the others need more statements. */
 const QUICKLY_CAUGHT = ["changes_leaks", "clock_of_the_batch", "snapshot_renumbers_rowids"];
 const ROOT = new URL("../../", import.meta.url);
 
-Deno.test("Replicas as unlike as possible hold the same state after the same log", async () => {
+Deno.test("Replicas configured as differently as possible hold the same state after the same log", async () => {
   await using replicas = new Replicas();
   for (const seed of SEEDS) {
     const job = { seed, statementCount: STATEMENTS, every: EVERY };
@@ -65,7 +65,7 @@ Deno.test("shrink() finds the only entry that matters", async () => {
   deepStrictEqual(kept.map(({ number, statements }) => [number, statements.length]), [[77, 1]]);
 });
 
-Deno.test("The fuzzer notices planted bugs", async () => {
+Deno.test("The fuzzer detects planted bugs", async () => {
   for (const bug of PLANTED_BUGS.filter(({ name }) => QUICKLY_CAUGHT.includes(name))) {
     const { outcome, reason } = await trial(bug, { statementCount: 3000, seed: 1 });
     strictEqual(outcome, "caught", `${bug.name}: ${reason}`);
@@ -73,7 +73,7 @@ Deno.test("The fuzzer notices planted bugs", async () => {
   }
 });
 
-Deno.test("Every planted divergence finds its place in the code exactly once", () => {
+Deno.test("Every planted divergence bug matches the code exactly once", () => {
   strictEqual(new Set(PLANTED_BUGS.map(({ name }) => name)).size, PLANTED_BUGS.length);
   ok(PLANTED_BUGS.length >= 15);
   for (const { edits } of PLANTED_BUGS) {

@@ -1,11 +1,12 @@
 /**
- * What the generator of SQL draws from: repeatable chance, the values of a statement's parameters, and
- * marks, the names of functions and constructs that a statement uses, for the counters.
+ * The SQL generator's source of seeded randomness. It also collects each statement's parameter
+ * values and its marks: the names of the functions and constructs that it uses, for coverage
+ * counts.
  */
 import { Chance } from "../sim/chance.ts";
 import { Real, type Value } from "../../src/command/value.ts";
 
-/** See the file's header. One per log. */
+/** One per generated log. */
 export class Draw {
   readonly #chance: Chance;
   #marks = new Set<string>();
@@ -15,17 +16,17 @@ export class Draw {
     this.#chance = new Chance(seed);
   }
 
-  /** Whether something that happens in `probability` of all cases happens. */
+  /** Returns true with the given probability. */
   happens(probability: number): boolean {
     return this.#chance.happens(probability);
   }
 
-  /** A whole number from 0 to below `limit`. */
+  /** A random integer in `[0, limit)`. */
   below(limit: number): number {
     return this.#chance.below(limit);
   }
 
-  /** One of `values`, of which there is at least one. */
+  /** A random element of `values`, which must not be empty. */
   pick<T>(values: readonly T[]): T {
     const value = this.#chance.pick(values);
     if (value === undefined) throw new RangeError("Cannot pick from nothing");
@@ -47,7 +48,7 @@ export class Draw {
     return Array.from({ length: count }, make).join(", ");
   }
 
-  /** Notes that the statement at hand uses a function or construct, and gives `text` back. */
+  /** Records that the current statement uses a function or construct, and returns `text`. */
   mark(name: string, text = ""): string {
     this.#marks.add(name);
     return text;
@@ -59,7 +60,7 @@ export class Draw {
     return `?${this.#values.length}`;
   }
 
-  /** Parameters of the statement at hand. */
+  /** Parameters of the current statement. */
   get values(): readonly Value[] {
     return this.#values;
   }
@@ -113,7 +114,7 @@ export const TEXTS: readonly string[] = [
   "true",
 ];
 
-/** JSON, and what almost is. */
+/** Valid and nearly valid JSON. */
 export const DOCUMENTS: readonly string[] = [
   "{}",
   "[]",
@@ -134,7 +135,7 @@ const REALS = "0.0 -0.0 0.5 -1.5 3.14159 1e10 -2.5e-7 1e300 -1e308 9e999 -9e999 
 const INTEGER_LITERALS = INTEGERS.split(" ");
 const REAL_LITERALS = REALS.split(" ");
 
-/** `text` as a literal of SQL; NUL by way of char(). */
+/** Quotes `text` as a SQL literal, using char() for NUL. */
 export function quoteText(text: string): string {
   const quoted = `'${text.replaceAll("'", "''")}'`;
   return quoted.includes("\0") ? quoted.split("\0").join("'||char(0)||'") : quoted;

@@ -1,20 +1,20 @@
 /**
- * Expressions of SQL drawn at random: literals, parameters, columns, operators, subqueries, and calls
- * of every allowed function with arguments that mostly fit. An expression that SQLite refuses is fine,
- * so long as all replicas refuse it alike; too many of them would test little.
+ * Random SQL expressions: literals, parameters, columns, operators, subqueries, and calls of every
+ * allowed function with mostly suitable arguments. SQLite may reject an expression as long as all
+ * replicas reject it identically, but too many rejections would test little.
  */
 import { boundValue, DOCUMENTS, type Draw, literal, quoteText, TEXTS } from "./draw.ts";
 import { AGGREGATES, FROZEN, PURE, type Shapes, TIME_WORDS, WINDOWS } from "./functions.ts";
 
-/** Where an expression stands. */
+/** The context of an expression. */
 export interface Place {
   /** Columns that can be named. */
   readonly columns: readonly string[];
   /** Whether parameters are allowed: not in the schema. */
   readonly isBound: boolean;
-  /** Whether functions may give another value the next time: not in indexes and generated columns. */
+  /** Restricts it to deterministic functions, as indexes and generated columns require. */
   readonly isPure?: boolean;
-  /** How deep it may nest further. */
+  /** Remaining nesting depth. */
   readonly depth: number;
 }
 
@@ -102,7 +102,7 @@ function subquery(draw: Draw, place: Place): string {
   );
 }
 
-/** A call of one of `names`, spelled in one of the ways that SQLite takes for the same. */
+/** A call of one of `names`, in one of the spellings that SQLite treats as equivalent. */
 function call(draw: Draw, names: readonly string[], table: Shapes, place: Place): string {
   const name = draw.pick(names);
   const signature = draw.pick(table[name] ?? [""]);

@@ -1,11 +1,12 @@
 /**
- * How every function that the policy allows or freezes is called (state_machine/sql/sql_policy.ts). A shape is a list of
- * signatures; a letter of a signature is an argument:
+ * Signatures of every function that the SQL policy allows or replaces with a deterministic version
+ * (state_machine/sql/sql_policy.ts). A shape is a list of signatures, and each letter of a
+ * signature is an argument:
  *
- *   n number   i small integer   x anything   t text   b blob   j JSON   p path in JSON
- *   d point in time   m modifier of it   s format of it   f format of printf   g polygon   * stands alone
+ *   n number   i small integer   x anything   t text   b blob   j JSON   p JSON path
+ *   d time value   m time modifier   s time format   f printf format   g polygon   * literal star
  *
- * A test asks the policy for its functions: one without a shape is a gap.
+ * A test checks that every function in the policy has a shape.
  */
 
 /** Shapes by name. */
@@ -21,7 +22,7 @@ function shapes(table: string): Shapes {
   );
 }
 
-/** Functions of one row that give the same for the same arguments. */
+/** Deterministic scalar functions. */
 export const PURE: Shapes = shapes(`
   abs n
   acos n
@@ -136,7 +137,7 @@ export const PURE: Shapes = shapes(`
   zeroblob i
 `);
 
-/** Frozen functions: time, chance, counters of the connection. */
+/** Functions that Dust makes deterministic: time, randomness and connection counters. */
 export const FROZEN: Shapes = shapes(`
   changes -
   date - d dm dmm
@@ -155,7 +156,7 @@ export const FROZEN: Shapes = shapes(`
 /** Words that are functions without parentheses. */
 export const TIME_WORDS = ["current_date", "current_time", "current_timestamp"] as const;
 
-/** Functions over rows. */
+/** Aggregate functions. */
 export const AGGREGATES: Shapes = shapes(`
   avg n
   count * x

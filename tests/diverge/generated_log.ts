@@ -1,6 +1,7 @@
 /**
- * The log of a seed: entries of statements, as short forms for a reader and as encoded commands for a
- * state machine. Every replica draws it anew; that it is the same one is what the entry chain shows.
+ * Generates the log for a seed: entries of statements, both in readable form and as encoded
+ * commands. Each replica generates the log independently; the entry hash chain verifies that all
+ * have the same one.
  */
 import { CommandEncoder, stampCommand } from "../../src/command/command_encoder.ts";
 import { FORMAT } from "../../src/command/request.ts";
@@ -28,10 +29,10 @@ export interface GeneratedStatement {
   readonly marks: readonly string[];
 }
 
-/** One entry. Its number, from 0, names it also when others are left out. */
+/** One entry. Its number, counted from 0, identifies it even when other entries are omitted. */
 export interface GeneratedEntry {
   readonly number: number;
-  /** What a leader says for itself: it has no statements then. */
+  /** A command that the leader itself issues; such an entry has no statements. */
   readonly own: "set_time" | "keep_changes" | undefined;
   /** The client's `db_timeout`, in milliseconds; 0 for none. */
   readonly timeoutMs: number;
@@ -41,31 +42,31 @@ export interface GeneratedEntry {
   readonly nowMs: number;
   readonly elapsedMs: number;
   readonly seed: bigint;
-  /** The client's name for it: what happens again under the same one happens once. */
+  /** The idempotency key: a retry with the same key is applied only once. */
   readonly key: string | undefined;
 }
 
-/** Statements of one entry at most. */
+/** Maximum statements per entry. */
 const STATEMENTS_MAX = 5;
 const FIRST_MS = Date.UTC(2024, 1, 28, 23, 59, 0);
 const ENDLESS_SHARE = 0.0005;
 const VACUUM_SHARE = 0.002;
 const KEY_SHARE = 0.12;
-/** Of entries with a key: sent again at once. */
+/** Share of entries with a key that are retried immediately. */
 const AGAIN_SHARE = 0.3;
 const KEYS_COUNT = 400;
-/** Statements that were sent before, word by word, so that those kept by a replica are run again. */
+/** Share of statements that repeat an earlier one verbatim, to exercise the statement cache. */
 const REPEATED_SHARE = 0.1;
 const REPEATED_COUNT = 60;
-/** In turn. */
+/** Used in rotation. */
 const TIMEOUTS_MS = [0, 1, 0, 100, 0];
-/** Of the times that the clock went back: so many are by an entry that says so. */
+/** One in this many backward clock steps is made by a `set_time` entry. */
 const SET_TIME_TURN = 3;
-/** In every other log changes are kept; after so many entries a leader says so again. */
+/** Every other log enables change capture, and repeats `keep_changes` at this entry interval. */
 const KEEP_CHANGES_TURN = 50;
-/** Of entries that take something away: what follows lacks values. */
+/** Share of entries that drop something and are followed by statements with missing parameters. */
 const TOO_FEW_SHARE = 0.5;
-/** Of entries that take something away: explain what may be gone by then, as did an entry before them. */
+/** Share of entries that drop something and repeat an earlier EXPLAIN of what may now be gone. */
 const EXPLAINED_SHARE = 0.4;
 
 /** The entries of a seed, with `statementCount` statements or a few more. */
@@ -75,7 +76,7 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
   const recent: GeneratedStatement[] = [];
   let nowMs = FIRST_MS;
   const add = (statements: readonly GeneratedStatement[], key?: string): void => {
-    // Clocks of leaders go back now and then.
+    // Leaders' clocks occasionally go backward.
     const stepMs = draw.happens(0.05) ? -draw.below(5000) : draw.below(400_000);
     nowMs += stepMs;
     const number = entries.length;
@@ -138,7 +139,7 @@ function ownEntry(
   };
 }
 
-/** The statements of an entry; they join the `recent` ones. */
+/** Generates an entry's statements and adds them to `recent`. */
 function drawEntry(draw: Draw, recent: GeneratedStatement[]): GeneratedStatement[] {
   if (draw.happens(VACUUM_SHARE)) return [{ sql: draw.mark("VACUUM", "VACUUM"), ...draw.take() }];
   const count = draw.happens(0.4) ? 1 : 1 + draw.below(STATEMENTS_MAX);
@@ -153,8 +154,8 @@ function drawEntry(draw: Draw, recent: GeneratedStatement[]): GeneratedStatement
 }
 
 /**
- * Statements once more with a value too few each, behind an entry that may have taken away what they
- * need: their errors must not tell who kept them.
+ * Repeats statements with one parameter missing, after an entry that may have dropped what they
+ * need. Their errors must not depend on whether a replica had cached them.
  */
 function tooFewValues(draw: Draw, recent: readonly GeneratedStatement[]): GeneratedStatement[] {
   const bound = recent.filter(({ values }) => values.length > 0);
@@ -164,7 +165,7 @@ function tooFewValues(draw: Draw, recent: readonly GeneratedStatement[]): Genera
     .map(({ sql, values, marks }) => ({ sql, values: values.slice(1), marks: [...marks, mark] }));
 }
 
-/** An EXPLAIN, and queries behind it, for which those who keep few statements forget it. */
+/** An EXPLAIN, followed by queries that evict it from small statement caches. */
 function explained(draw: Draw): GeneratedStatement[] {
   return [explain, query, query].map((make) => ({ sql: make(draw), ...draw.take() }));
 }
@@ -198,12 +199,12 @@ function oneStatement(draw: Draw): string {
 
 const encoder = new CommandEncoder();
 
-/** The bytes of an entry's command, stamped as the leader stamps them. They are the caller's. */
+/** Encodes an entry's command, stamped as the leader would. The caller owns the bytes. */
 export function encodeEntry(entry: GeneratedEntry): Uint8Array<ArrayBuffer> {
   const { nowMs, elapsedMs, seed, key, timeoutMs } = entry;
   const payload = encoder.encode(
     entry.own === "set_time" ? { kind: "set_time", nowMs: 0 } : entry.own === "keep_changes"
-      // Those of the last entries are still under way.
+      // Change events of the latest entries are still in flight.
       ? { kind: "keep_changes", deliveredIndex: Math.max(0, entry.number - 20) }
       : {
         kind: "execute",
@@ -225,12 +226,12 @@ export function encodeEntry(entry: GeneratedEntry): Uint8Array<ArrayBuffer> {
   return payload;
 }
 
-/** How the answer to a named entry is kept. */
+/** The format in which the response to an entry with this key is stored. */
 function formatOf(key: string): number {
   return key.length % 2 === 0 ? FORMAT.associative : 0;
 }
 
-/** An entry as SQL, for a reader. */
+/** An entry as readable SQL. */
 export function describeEntry(entry: GeneratedEntry): string {
   const flags = [
     entry.own ?? "",

@@ -1,5 +1,5 @@
 /**
- * What the parent asks of a replica's process and what it answers, each a line of JSON.
+ * Requests from the fuzzer to a replica process, and their responses. Each is one line of JSON.
  */
 import type { ContentHashes } from "./content_hash.ts";
 
@@ -16,11 +16,11 @@ export interface Job {
   readonly kept?: readonly Kept[];
   /** Compare after so many entries, and at the end. */
   readonly every: number;
-  /** Rows of this table at the end are wanted. */
+  /** Requests the final rows of this table. */
   readonly table?: string;
 }
 
-/** A state machine's state behind an entry. */
+/** A replica's state after an entry. */
 export interface Checkpoint {
   readonly number: number;
   readonly appliedIndex: number;
@@ -29,21 +29,21 @@ export interface Checkpoint {
   readonly hashes: ContentHashes;
 }
 
-/** How often a function or construct was used with success and in vain. */
+/** How often each function or construct succeeded and failed. */
 export type Counts = Readonly<Record<string, readonly [ok: number, failed: number]>>;
 
-/** What came of a job. */
+/** The result of a job. */
 export interface Report {
   readonly checkpoints: readonly Checkpoint[];
-  /** Of SQLite's own check at the end. */
+  /** Findings of SQLite's integrity check at the end. */
   readonly faults: readonly string[];
-  /** Why the state machine broke, if it did. */
+  /** The error, if the state machine failed. */
   readonly error?: string;
   readonly entryCount: number;
   readonly statementCount: number;
-  /** Of the manner whose answers are plain; otherwise empty. */
+  /** Filled only by the configuration with `plain` responses; otherwise empty. */
   readonly counts: Counts;
-  /** What was done between entries, by kind. */
+  /** The actions taken between entries, by kind. */
   readonly deeds: readonly string[];
   readonly rows?: readonly string[];
 }

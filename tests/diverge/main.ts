@@ -1,16 +1,18 @@
 /**
- * `deno task diverge -- --statements N [--seed S]`: draws logs of SQL, N statements in all, and applies
- * each to three state machines as unlike as possible. Prints what was used and ends with status 1 when
- * they came to differ; the log is then shrunk and printed as SQL.
+ * `deno task diverge -- --statements N [--seed S]` generates SQL logs with N statements in total
+ * and applies each to three state machines configured as differently as possible. It prints
+ * coverage counts. If the replicas diverge, it shrinks the log, prints it as SQL and exits with
+ * status 1.
  *
- *   --per-seed N   statements of one log, 3,000 unless told
- *   --failures N   goes on until N seeds have failed
- *   --tries N      logs that are tried to shrink one, 2,000 unless told; 0 leaves it as it is
- *   --quiet        without the counters
- *   --plant NAME   against a copy of the code with a planted bug, which it must catch; `all` for each
- *   --processes    as requests to clusters of three real nodes that are restarted, killed and replaced; with
- *                  --statements (20,000 unless told), --per-cluster N, --per-log N, --verbose, at most --minutes N;
- *                  --meddle changes a row behind a node's back: the run must fail (process_run.ts)
+ *   --per-seed N   statements per log (default 3,000)
+ *   --failures N   continues until N seeds have failed
+ *   --tries N      attempts to shrink a log (default 2,000); 0 disables shrinking
+ *   --quiet        omits the coverage counts
+ *   --plant NAME   runs on a copy of the code with a planted bug, which it must catch; or `all`
+ *   --processes    sends the logs to clusters of three real nodes that are restarted, killed and
+ *                  replaced (process_run.ts). Takes --statements (default 20,000),
+ *                  --per-cluster N, --per-log N, --verbose and a time limit, --minutes N.
+ *                  --meddle changes a row outside Raft, so the run must fail.
  */
 import { type CampaignOptions, readCampaignOptions } from "../support/campaign_options.ts";
 import { describeEntry, generateLog } from "./generated_log.ts";
@@ -25,7 +27,7 @@ import { shrink } from "./shrink.ts";
 /** Entries between two comparisons. */
 const COMPARE_EVERY = 1000;
 const PROGRESS_EVERY_MS = 60_000;
-/** Logs that wait for the slowest replica while the others go on. */
+/** How many logs the faster replicas may run ahead of the slowest. */
 const JOBS_AHEAD = 3;
 /** Statements after which a planted bug counts as missed. */
 const PLANTED_STATEMENTS = 30_000;
@@ -74,7 +76,7 @@ class Totals {
     }
   }
 
-  /** Functions and constructs with how often they were used, and how often in vain. */
+  /** Each function and construct with its numbers of uses and failures. */
   text(): string {
     const names = [...this.#counts.keys()].sort();
     const counts = names.map((name) => {
@@ -119,7 +121,7 @@ async function explain(
 
 type JobOutcome = Outcome & { readonly job: Job };
 
-/** What comes of the jobs of `count` consecutive seeds, some of them begun before their turn. */
+/** Yields the outcomes of `count` consecutive seeds, starting some jobs ahead of time. */
 async function* outcomes(
   replicas: Replicas,
   options: { readonly seed: number; readonly statementCount: number; readonly count: number },
@@ -136,7 +138,7 @@ async function* outcomes(
       if (outcome !== undefined) yield await outcome;
     }
   } finally {
-    // Whoever has seen enough leaves some behind.
+    // A caller that stops early leaves jobs running.
     await Promise.all(begun);
   }
 }
@@ -162,7 +164,7 @@ async function teeth(told: Told, name: string): Promise<number> {
   return missed;
 }
 
-/** The fuzzer on real nodes. @returns whether nothing was wrong. */
+/** Runs the fuzzer on real nodes. @returns whether it passed. */
 async function onProcesses(told: Told): Promise<boolean> {
   return await runProcesses({
     seed: told.seed ?? 1,
@@ -188,7 +190,7 @@ async function main(args: readonly string[]): Promise<number> {
   let failures = 0;
   let printedMs = startMs;
   await using replicas = new Replicas();
-  // A log has as many statements or a few more.
+  // Each log has at least `statementCount` statements.
   const jobs = { seed, statementCount, count: Math.ceil(wanted / statementCount) };
   for await (const { job, reports, failure } of outcomes(replicas, jobs)) {
     totals.seeds++;

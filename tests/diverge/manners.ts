@@ -1,40 +1,42 @@
 /**
- * The three manners in which one log is applied, as unlike each other as can be made: where the files
- * lie, how they are synced, how large batches are, who waits, what happens between batches, and in
- * what environment the process runs.
+ * The three replica configurations (manners) under which a log is applied, as different as possible
+ * in file location, sync mode, batch size, whether results are awaited, actions between batches,
+ * and process environment.
  */
 import type { Synchronous } from "../../src/state_machine/writer/writer.ts";
 
-/** How one of the state machines lives. Probabilities are for each batch. */
+/** The configuration of one replica. Probabilities are per batch. */
 export interface Manner {
   readonly name: string;
-  /** Whether its files lie on a disk and are synced, for those seeds that have a disk. */
+  /** The sync mode, for seeds that use a real disk. */
   readonly synchronous: Synchronous;
   /** Entries in a batch, on average. */
   readonly batchSize: number;
   readonly statementsCachedMax: number;
-  /** Who waits for answers: `timed` ones also say how long each statement took. */
+  /** How results are awaited; `timed` results also include each statement's duration. */
   readonly answers: "plain" | "timed" | "unwaited";
   /** Closed and opened again. */
   readonly restart: number;
-  /** Left as it is, its files taken over by another: between two batches, and within one. */
+  /** Abandoned without closing, its files reopened by a new instance: between or within batches. */
   readonly kill: number;
   readonly killWithin: number;
   /** Replaced by a copy of its database, as by the install of a snapshot. */
   readonly copy: number;
   readonly checkpoint: number;
   readonly reads: number;
-  /** Its first entry is run before, as part of a client's interactive transaction, and undone (rule F2). */
+  /** The batch's first entry is first run in an interactive transaction (F2) and rolled back. */
   readonly speculation: number;
-  /** What its monotonic clock begins at, and how far SQLite's default clock is off, in milliseconds. */
+  /**
+   * The start of its monotonic clock, and the offset of SQLite's default clock, in milliseconds.
+   */
   readonly startMs: number;
   readonly clockOffsetMs: number;
-  /** Of its process. */
+  /** Environment variables of its process. */
   readonly environment: Readonly<Record<string, string>>;
 }
 
 const YEAR_MS = 365 * 86_400_000;
-/** What glibc must not use, so that its mathematics takes other paths. */
+/** CPU features disabled in glibc, so that its math functions take different code paths. */
 const WITHOUT_FMA = "glibc.cpu.hwcaps=-FMA,-AVX2,-AVX,-FMA4,-AVX2_Usable,-FMA_Usable";
 
 const NEVER = {
@@ -47,10 +49,12 @@ const NEVER = {
   speculation: 0,
 } as const;
 
-/** A disk's syncs take a hundred times as long as all the rest, so only every so many seeds have one. */
+/**
+ * Disk syncs take a hundred times as long as all else, so only one in this many seeds uses a disk.
+ */
 const DISK_EVERY_SEEDS = 20;
 
-/** Where a manner's files lie for a seed, and how they are synced. */
+/** The file location and sync mode of a configuration for a seed. */
 export function placeOf(
   manner: Manner,
   seed: number,
@@ -61,7 +65,10 @@ export function placeOf(
     : { parent: "/dev/shm", synchronous: "off" };
 }
 
-/** Long-lived and in memory, large batches; then restless on disk, then always killed and copied. */
+/**
+ * First: long-lived, in memory, large batches. Second: on disk, often restarted. Third: constantly
+ * killed and copied.
+ */
 export const MANNERS: readonly Manner[] = [
   {
     ...NEVER,

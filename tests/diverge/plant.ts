@@ -1,9 +1,9 @@
 /**
- * Tries one planted bug: lets the fuzzer loose on a copy of the code that has it.
+ * Runs the fuzzer on a copy of the code with one planted bug.
  */
 import { type PlantedBug, type PlantedRun, runPlanted } from "../sim/planted/planted_bug.ts";
 
-/** What the fuzzer needs. */
+/** The files that the fuzzer needs. */
 const COPIED = [
   "src",
   "scripts/compile.ts",
@@ -18,16 +18,15 @@ const COPIED = [
   "deno.json",
 ];
 
-/** What came of a trial. */
 export interface TrialOutcome {
   readonly outcome: "caught" | "missed" | "broken";
-  /** Statements that it took, or that were tried. */
+  /** Statements tried until the bug was caught or the budget ran out. */
   readonly statementCount: number;
-  /** What was noticed, or why the fuzzer itself broke. */
+  /** The divergence, or the reason why the fuzzer itself failed. */
   readonly reason: string;
 }
 
-/** Tries `bug` with so many statements, from a seed on; `more` goes to the fuzzer as it is. */
+/** Searches for `bug` from a seed on, within a statement budget. `more` is passed to the fuzzer. */
 export async function trial(
   bug: PlantedBug,
   options: {
@@ -45,7 +44,7 @@ export async function trial(
 }
 
 function judge({ code, text, errors }: PlantedRun): TrialOutcome {
-  // The last line; those before it tell how far it has come.
+  // Use the last summary line; earlier ones report progress.
   const done = [...text.matchAll(/^\d+ seeds, (\d+) statements .* (\d+) divergences$/gm)].at(-1);
   if (done === undefined) {
     const reason = errors.trim().split("\n").slice(-3).join(" ");

@@ -1,6 +1,6 @@
 /**
- * Bugs that make replicas differ, each put into a copy of the code to see whether the fuzzer notices.
- * They are the ways in which determinism has been lost before, here or in other databases.
+ * Bugs that make replicas diverge, each planted in a copy of the code to check that the fuzzer
+ * detects it. They reproduce ways in which Dust or other databases have lost determinism before.
  */
 import { bug, type PlantedBug } from "../sim/planted/planted_bug.ts";
 

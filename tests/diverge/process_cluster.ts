@@ -1,7 +1,7 @@
 /**
- * A cluster of three real processes in unlike environments, one with its database on disk and two in memory,
- * which is watched all the time: what its nodes say of their replicas, in /status, /metrics and their logs,
- * how often they have compared their states themselves, and whether a process has ended that nobody ended.
+ * A cluster of three real processes in different environments, one with its database on disk and
+ * two in memory. It is monitored continuously: replica health in /status, /metrics and the logs,
+ * the number of consistency checks, and unexpected process exits.
  */
 import { get, type Member, TestCluster } from "../support/cluster.ts";
 import { sleep, type TestNode } from "../support/process.ts";
@@ -28,7 +28,7 @@ const BAD_METRICS = [
   "dust_replica_undecided",
   "dust_log_damaged",
 ];
-/** In a log; and whatever is logged as an error. */
+/** Log lines that raise an alarm, including any line at error level. */
 const BAD_LINE =
   / ERROR \[|Replicas differ|was renewed|built anew|malformed|corrupt|damaged|panic/i;
 
@@ -40,21 +40,20 @@ interface ReplicaFacts {
   readonly state: string;
 }
 
-/** See the file's header. */
 export class ProcessCluster implements AsyncDisposable {
   readonly #cluster: TestCluster;
   readonly #random: Chance;
   readonly #ramFolder: string;
   readonly #resting = new Set<Member>();
-  /** Those whose logs were looked at for good, and how far the others' were. */
+  /** How much of each node's log has been scanned. */
   readonly #logged = new Map<TestNode, number>();
   readonly #environments = new Map<Member, number>();
   #born = 0;
   #isOver = false;
   #watching: Promise<void> = Promise.resolve();
-  /** What must not be, each once. */
+  /** Distinct problems detected so far. */
   readonly alarms = new Set<string>();
-  /** Comparisons that leaders have made, by the entry's index: how many members have reported. */
+  /** For each consistency check, by entry index: how many members reported. */
   readonly compared = new Map<number, number>();
 
   constructor(
@@ -66,7 +65,7 @@ export class ProcessCluster implements AsyncDisposable {
     this.#ramFolder = options.ramFolder;
   }
 
-  /** Starts three nodes. What they write to a data directory is synced for good only with a disk. */
+  /** Starts three nodes. Their data directories are durably synced only with `hasDisk`. */
   static async start(
     random: Chance,
     { hasDisk }: { readonly hasDisk: boolean },
@@ -97,18 +96,18 @@ export class ProcessCluster implements AsyncDisposable {
     return this.members.filter((member) => !this.#resting.has(member));
   }
 
-  /** How many comparisons there were in which all members have reported. */
+  /** The number of consistency checks in which all members reported. */
   get comparedByAll(): number {
     return [...this.compared.values()].filter((count) => count === MEMBERS).length;
   }
 
-  /** Who leads, as the first says that answers. */
+  /** The leader, according to the first member that responds. */
   async leader(): Promise<Member> {
     const [witness] = this.available;
     return await this.#cluster.leader(witness);
   }
 
-  /** A new node with nothing, which joins. */
+  /** Starts an empty node and joins it to the cluster. */
   async add({ isOnDisk }: { readonly isOnDisk: boolean }): Promise<Member> {
     const number = this.#born++;
     const environment = ENVIRONMENTS[number % ENVIRONMENTS.length] ?? {};
@@ -118,7 +117,7 @@ export class ProcessCluster implements AsyncDisposable {
     return member;
   }
 
-  /** Ends a member's process; what it has said until now counts. */
+  /** Stops a member's process. Its output so far is still checked. */
   async stop(member: Member, signal: "SIGTERM" | "SIGKILL"): Promise<void> {
     this.#resting.add(member);
     await this.#look(member);
@@ -131,7 +130,7 @@ export class ProcessCluster implements AsyncDisposable {
     this.#scan(member.node);
   }
 
-  /** Starts a member that was ended, maybe in another time zone, locale and processor. */
+  /** Restarts a stopped member, optionally with another time zone, locale and CPU features. */
   async restart(member: Member, { elsewhere = false } = {}): Promise<void> {
     if (elsewhere) {
       const number = (this.#environments.get(member) ?? 0) + 1 + this.#random.below(2);
@@ -142,7 +141,7 @@ export class ProcessCluster implements AsyncDisposable {
     this.#resting.delete(member);
   }
 
-  /** Takes a member out for good. @throws {Error} when the others do not. */
+  /** Removes a member permanently. @throws {Error} if the cluster does not remove it. */
   async remove(member: Member): Promise<void> {
     const [witness] = this.#cluster.others(member);
     if (witness === undefined) throw new Error("remove: no others");
@@ -163,7 +162,7 @@ export class ProcessCluster implements AsyncDisposable {
     throw new Error(`Nobody removes ${name}`);
   }
 
-  /** Asks a member for something other than data. @returns undefined when it does not answer. */
+  /** Sends an administrative request to a member. @returns undefined if it does not respond. */
   async ask(
     { node }: Member,
     path: string,
@@ -182,12 +181,12 @@ export class ProcessCluster implements AsyncDisposable {
     }
   }
 
-  /** Looks at all members once more. */
+  /** Polls all members once more. */
   async lookAtAll(): Promise<void> {
     for (const member of this.members) await this.#look(member);
   }
 
-  /** Keeps what the nodes have logged. @returns the folder. */
+  /** Saves the nodes' logs. @returns the folder. */
   keepLogs(): string {
     const folder = Deno.makeTempDirSync({ prefix: "dust-processes-logs-" });
     for (const node of this.#logged.keys()) {
@@ -218,7 +217,7 @@ export class ProcessCluster implements AsyncDisposable {
     this.#scan(node);
     try {
       const metrics = await get(member, "/metrics");
-      // It is open, and so is all of what follows.
+      // The following checks apply only once the store is open.
       if (!metrics.includes("dust_store_open 1")) return;
       for (const name of BAD_METRICS) {
         const value = new RegExp(`^${name} (.*)$`, "m").exec(metrics)?.[1];
@@ -233,14 +232,14 @@ export class ProcessCluster implements AsyncDisposable {
         this.alarms.add(`${member.name} says of replicas: ${text}`);
       }
     } catch (error) {
-      // It is being stopped, or has ended; which of them is seen elsewhere.
+      // The node is being stopped or has exited; unexpected exits are detected elsewhere.
       if (node.ended() === undefined && !this.#resting.has(member)) {
         this.alarms.add(`${member.name} does not tell of itself: ${error}`);
       }
     }
   }
 
-  /** Looks through what a node has logged since the last time. */
+  /** Scans what a node has logged since the last call. */
   #scan(node: TestNode): void {
     const text = node.log();
     const from = this.#logged.get(node) ?? 0;

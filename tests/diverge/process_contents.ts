@@ -1,7 +1,7 @@
 /**
- * Whether nodes that run hold the same: once all of them have applied the same entries, what each one's reader
- * answers at level none of the schema and of every table, values with their types, and hashes of the live
- * files, our own tables and the bits of each value included.
+ * Checks that running nodes hold the same data. Once all have applied the same entries, it compares
+ * each node's level-none query results for the schema and every table, including value types, and
+ * hashes of the live files, including Dust's own tables and each value's bits.
  */
 import { get, type Member } from "../support/cluster.ts";
 import { liveFile } from "../support/diverging.ts";
@@ -10,7 +10,7 @@ import { type ContentHashes, contentHashes, contentRows } from "./content_hash.t
 
 const EQUAL_INDEX_MS_MAX = 60_000;
 const LOOK_MS = 30;
-/** An entry of a node's own may come in between. */
+/** Retries, because a node may commit an internal entry during the comparison. */
 const ATTEMPTS_MAX = 20;
 const READ_MS_MAX = 30_000;
 
@@ -20,25 +20,28 @@ const COLUMNS =
   WHERE l.schema = 'main' AND l.type <> 'view' AND x.hidden <> 1
     AND l.name NOT LIKE 'sqlite_dust%' AND l.name <> 'sqlite_schema' ORDER BY l.name, x.cid`;
 
-/** What one comparison has found. */
+/** The result of one comparison. */
 export interface Comparison {
-  /** Behind which entry. */
+  /** The applied index at which it was made. */
   readonly index: number;
   readonly tableCount: number;
-  /** In words, with the first row that differs; undefined when nothing does. */
+  /** A description with the first differing row; undefined if there is no difference. */
   readonly difference: string | undefined;
 }
 
 interface Content {
   readonly member: Member;
-  /** Of its live file. */
+  /** The path of the live database file. */
   readonly path: string;
   readonly hashes: ContentHashes;
-  /** A reader's answers, by table. */
+  /** Query results, by table. */
   readonly answers: ReadonlyMap<string, string>;
 }
 
-/** Compares what members hold. Nobody writes meanwhile. @throws {Error} when they do not come to one entry. */
+/**
+ * Compares the members' data. No client may write meanwhile.
+ * @throws {Error} if the members do not reach the same applied index.
+ */
 export async function compareContents(members: readonly Member[]): Promise<Comparison> {
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const index = await untilEqualIndex(members);
@@ -83,7 +86,7 @@ async function contentOf(member: Member): Promise<Content> {
   return { member, path, hashes: contentHashes(path), answers };
 }
 
-/** A member's own answers, one text for each query. */
+/** Runs the queries on a member's local data; returns one text per query. */
 async function read({ node }: Member, queries: readonly string[]): Promise<string[]> {
   const response = await fetch(`${node.url}/db/query?level=none&blob_array`, {
     method: "POST",
@@ -96,11 +99,14 @@ async function read({ node }: Member, queries: readonly string[]): Promise<strin
   if (results === undefined) {
     throw new Error(`${node.nodeId} does not answer: ${text.slice(0, 500)}`);
   }
-  // No value holds this: quotes within texts are escaped.
+  // No value can contain this separator, because quotes within text are escaped.
   return results.slice(1, -1).split(/\},\{(?="columns":|"error":)/);
 }
 
-/** A query for each table; rows of virtual ones come as they come, since their own tables are there too. */
+/**
+ * One query per table. Rows of virtual tables are unordered, since their shadow tables are compared
+ * too.
+ */
 function tableQueries(columns: string): ReadonlyMap<string, string> {
   const values = /"values":(\[.*\])$/s.exec(columns)?.[1] ?? "[]";
   const tables = Map.groupBy(
@@ -110,7 +116,7 @@ function tableQueries(columns: string): ReadonlyMap<string, string> {
   return new Map([...tables].map(([name, rows]) => {
     const [[, type, isKeyed] = ["", "", 0]] = rows;
     const names = rows.map(([, , , column]) => quoted(column));
-    // A column's type would make times of numbers, some of which cannot be told.
+    // A declared column type would turn numbers into times, some of which cannot be represented.
     const list = names.flatMap((column) => [`typeof(${column})`, `+${column}`]);
     const hasRowid = type !== "virtual" && isKeyed === 0;
     const order = type === "virtual" ? "" : ` ORDER BY ${hasRowid ? "rowid" : names.join()}`;
@@ -140,7 +146,7 @@ function differenceOf([first, ...others]: readonly Content[]): string | undefine
   return undefined;
 }
 
-/** Tables of clients first: our own differ with them. */
+/** User tables first, since Dust's own tables differ whenever those do. */
 function namesOf(left: readonly string[], right: readonly string[]): readonly string[] {
   const names = [...new Set([...left, ...right])];
   return [

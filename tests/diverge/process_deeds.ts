@@ -1,7 +1,7 @@
 /**
- * What is done to the processes of a cluster while clients write, one deed after the other: each round deals
- * all of them in another order, so that none is left out. What is counted has happened, and is not only
- * intended. Behind a deed all members run and are ready.
+ * Disruptions (deeds) applied to a cluster's processes, one at a time, while clients write. Each
+ * round runs all of them in a new order, so none is skipped. Only completed disruptions are
+ * counted. After each one, all members are running and ready.
  */
 import { get, type Member } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
@@ -10,11 +10,11 @@ import { appliedIndex } from "./process_contents.ts";
 import type { ProcessCluster } from "./process_cluster.ts";
 import type { Traffic } from "./process_traffic.ts";
 
-/** What a log that was never cut begins with: the first entry behind the genesis. */
+/** The first index of a log that was never compacted: the entry after the genesis. */
 const FIRST_INDEX = 2;
-/** More than a segment of the log holds: whatever is before it can go. */
+/** Larger than a log segment, so that all earlier entries can be purged. */
 const LARGE_CHARACTERS = 17 * 1024 * 1024;
-/** Entries that a member misses which stays down for a while, unless nobody writes so many. */
+/** How many entries a stopped member misses, if clients write that many. */
 const MISSED_ENTRIES = 150;
 const MISSED_MS_MAX = 3_000;
 const PAUSE_MS_MAX = 400;
@@ -25,10 +25,10 @@ const LOOK_MS = 50;
 const CUTS_MAX = 20;
 const CUT_PAUSE_MS = 200;
 
-/** How often each deed was done. */
+/** How often each disruption was completed. */
 export interface DeedCounts {
   restarts: number;
-  /** Of them: in another time zone, locale and processor. */
+  /** Restarts with another time zone, locale and CPU features. */
   restartsElsewhere: number;
   kills: number;
   killsOfLeaders: number;
@@ -37,14 +37,14 @@ export interface DeedCounts {
   removals: number;
   joinsByLog: number;
   joinsBySnapshot: number;
-  /** Of members that were there before, and for which the log did not reach back far enough. */
+  /** Existing members that needed a snapshot because the log no longer reached back far enough. */
   catchUpsBySnapshot: number;
 }
 
-/** Deeds of a round; a cluster's first is a join by log, while the log is whole. */
+/** Disruptions per round. Each cluster starts with a join by log, before any compaction. */
 export const DEEDS_OF_A_ROUND = 8;
 
-/** See the file's header. One per cluster. */
+/** One per cluster. */
 export class Deeds {
   readonly #cluster: ProcessCluster;
   readonly #traffic: Traffic;
@@ -59,7 +59,7 @@ export class Deeds {
     readonly traffic: Traffic;
     readonly random: Chance;
     readonly counts: DeedCounts;
-    /** Takes what is about to be done, and when. */
+    /** Receives a progress message before each action. */
     readonly note: (text: string) => void;
   }) {
     this.#cluster = options.cluster;
@@ -69,7 +69,7 @@ export class Deeds {
     this.#note = options.note;
   }
 
-  /** Does so many deeds. */
+  /** Runs `count` disruptions. */
   async run(count: number): Promise<void> {
     for (; count > 0; count--) {
       if (this.#dealt.length === 0) this.#dealt = this.#deal();
@@ -131,7 +131,7 @@ export class Deeds {
     if (answer?.status === 200) this.#counts.snapshots++;
   }
 
-  /** A member is removed, and another one comes with nothing. */
+  /** Removes a member and adds an empty one. */
   async #replace({ byLog }: { readonly byLog: boolean }): Promise<void> {
     if (!byLog) await this.#cutLogs();
     const member = this.#any();
@@ -143,7 +143,7 @@ export class Deeds {
     else this.#counts.joinsByLog++;
   }
 
-  /** A member is down while the others go on and let go of the log that it needs. */
+  /** Stops a member while the others advance and purge the log entries that it needs. */
   async #leaveBehind(): Promise<void> {
     const member = this.#any();
     const last = await lastLogIndex(member);
@@ -170,12 +170,12 @@ export class Deeds {
     }
   }
 
-  /** The members that run let go of all of their logs but the end, once all of them have that. */
+  /** Makes the running members purge all but the tail of their logs, once all have that tail. */
   async #cutLogs(): Promise<void> {
     const last = await lastLogIndex(this.#any());
     await this.#traffic.order([["SELECT length(?)", "x".repeat(LARGE_CHARACTERS)]]);
     for (let attempt = 0; attempt < CUTS_MAX; attempt++) {
-      // Without anything new there is no new snapshot.
+      // A new snapshot requires a new entry.
       await this.#traffic.order(["SELECT 1"]);
       for (const member of this.#cluster.available) {
         if (await firstLogIndex(member) > last) continue;
@@ -196,7 +196,7 @@ export class Deeds {
   }
 }
 
-/** Hands over to whoever the leader chooses. @returns whether it did. */
+/** Transfers leadership to a node of the leader's choice. @returns whether it succeeded. */
 export async function transfer(cluster: ProcessCluster): Promise<boolean> {
   for (let attempt = 0; attempt < TRANSFERS_MAX; attempt++) {
     const [member] = cluster.available;

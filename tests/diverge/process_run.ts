@@ -1,9 +1,10 @@
 /**
- * `deno task diverge -- --processes`: generated logs as requests to clusters of real processes, to which things
- * happen meanwhile. A run is some clusters one after the other, a cluster some logs, each of a seed of its own
- * and behind the drop of all that the one before has left. Behind each log the contents of all nodes are
- * compared here; the nodes compare them themselves all the time, and must never raise an alarm. Not
- * repeatable like the fuzzer of state machines: what is sent is, but not when what happens.
+ * `deno task diverge -- --processes` sends generated logs as requests to clusters of real processes
+ * while disrupting them. A run is a sequence of clusters, and each cluster gets several logs. Each
+ * log has its own seed and starts after the previous log's objects are dropped. After each log the
+ * harness compares the data of all nodes; the nodes' own consistency checks run throughout and must
+ * never raise an alarm. Unlike the state machine fuzzer, a run is not reproducible: the requests
+ * are, but their timing is not.
  */
 import { meddle } from "../support/diverging.ts";
 import { sleep } from "../support/process.ts";
@@ -14,7 +15,7 @@ import { compareContents } from "./process_contents.ts";
 import { type DeedCounts, Deeds, DEEDS_OF_A_ROUND, transfer } from "./process_deeds.ts";
 import { Traffic, type TrafficCounts } from "./process_traffic.ts";
 
-/** What of the test's own is in each cluster; no generated statement names it. */
+/** The harness's own data in each cluster; no generated statement refers to it. */
 const GUARDED = [
   "CREATE TABLE IF NOT EXISTS guarded(id INTEGER PRIMARY KEY, v)",
   "INSERT OR IGNORE INTO guarded WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100) " +
@@ -25,28 +26,27 @@ const LEFT_BEHIND = `SELECT type, name FROM sqlite_schema WHERE type IN ('table'
   AND name NOT LIKE 'sqlite%' AND name <> 'guarded' ORDER BY sql NOT LIKE 'CREATE VIRTUAL%', rowid DESC`;
 const DROPS_MAX = 8;
 const DROP_PAUSE_MS = 500;
-/** Nodes compare their states every 20 s, and as soon as another one leads. */
+/** Nodes run a consistency check every 20 s, and immediately after a leader change. */
 const COMPARED_MS_MAX = 60_000;
 const LOOK_MS = 100;
-/** Syncs take longer than all the rest, so only every so many clusters have a disk, like seeds in manners.ts. */
+/** Syncs dominate the run time, so only one in this many clusters uses a disk, as in manners.ts. */
 const DISK_EVERY_CLUSTERS = 5;
 const NOTES_SHOWN = 100;
 const PROGRESS_EVERY_MS = 60_000;
-/** So many times as many logs as planned, at most: requests without an answer are no progress. */
+/** Limits the logs to this multiple of the plan, since unanswered requests make no progress. */
 const LOGS_FACTOR_MAX = 3;
 
-/** What is run. */
 export interface ProcessRunOptions {
   readonly seed: number;
   readonly statementCount: number;
-  /** Statements on one cluster, and of one log. */
+  /** Statements per cluster and per log. */
   readonly perCluster: number;
   readonly perLog: number;
-  /** It ends with the log under way when it takes longer; Infinity for never. */
+  /** After this time the run stops at the end of the current log; Infinity for no limit. */
   readonly minutesMax: number;
-  /** Whether a row is changed behind a node's back, which must be noticed. */
+  /** Whether to change a row outside Raft, which must be detected. */
   readonly isMeddled: boolean;
-  /** Prints what is done when. */
+  /** Prints each action with its time. */
   readonly isVerbose: boolean;
   readonly print: (text: string) => void;
 }
@@ -55,15 +55,15 @@ type Counts = TrafficCounts & DeedCounts & {
   clusters: number;
   logs: number;
   deeds: number;
-  /** Made by the test, of all tables of all nodes. */
+  /** Comparisons by the harness, each covering all tables on all nodes. */
   comparisons: number;
   tables: number;
-  /** Made by the nodes: all of them, and those in which each member reported. */
+  /** The nodes' own consistency checks: all, and those in which every member reported. */
   ownComparisons: number;
   ownComparisonsOfAll: number;
 };
 
-/** @returns whether all went well, and enough has happened to say so. */
+/** @returns whether the run passed and had enough activity to be meaningful. */
 export async function runProcesses(options: ProcessRunOptions): Promise<boolean> {
   const run = new ProcessRun(options);
   const clusters = Math.ceil(options.statementCount / options.perCluster);
@@ -72,7 +72,7 @@ export async function runProcesses(options: ProcessRunOptions): Promise<boolean>
     try {
       problems = await run.cluster(number, Math.ceil(options.statementCount / clusters));
     } catch (error) {
-      // It did not start, or not end.
+      // The cluster failed to start or to stop.
       problems = [textOf(error)];
     }
   }
@@ -102,19 +102,19 @@ class ProcessRun {
   };
   readonly #startMs = performance.now();
   #printedMs = this.#startMs;
-  /** What the cluster at hand adds to the counts. */
+  /** The current cluster, whose counts are not yet in the totals. */
   #current: { readonly cluster: ProcessCluster; readonly traffic: Traffic } | undefined;
 
   constructor(options: ProcessRunOptions) {
     this.#options = options;
   }
 
-  /** Whether it has taken as long as it may. */
+  /** Whether the time limit has passed. */
   get isLate(): boolean {
     return performance.now() - this.#startMs > 60_000 * this.#options.minutesMax;
   }
 
-  /** One cluster from its start to its end. @returns what must not be. */
+  /** Runs one cluster from start to end. @returns the problems found. */
   async cluster(number: number, statementCount: number): Promise<readonly string[]> {
     const { seed, print } = this.#options;
     const notes: string[] = [];
@@ -165,7 +165,7 @@ class ProcessRun {
     return problems;
   }
 
-  /** What has happened so far. */
+  /** A one-line progress summary. */
   line(): string {
     const seconds = ((performance.now() - this.#startMs) / 1000).toFixed(1);
     const reasons = [...this.#reasons].sort(([, left], [, right]) => right - left).slice(0, 12)
@@ -175,11 +175,11 @@ class ProcessRun {
     }`;
   }
 
-  /** What happened less often than a run of this length must see. */
+  /** The events that occurred less often than a run of this length requires. */
   tooFew(): readonly string[] {
     const { clusters, logs, deeds, accepted, refused } = this.#counts;
     const statementCount = this.isLate ? accepted + refused : this.#options.statementCount;
-    // Each cluster begins with a join by log; then all deeds are dealt again and again.
+    // Each cluster starts with a join by log, followed by repeated rounds of all disruptions.
     const rounds = Math.floor((deeds - clusters) / DEEDS_OF_A_ROUND);
     const most = Math.ceil(0.7 * rounds);
     const floors: Partial<Counts> = {
@@ -225,7 +225,7 @@ class ProcessRun {
       const isHarmed = isMeddled && log > 0;
       if (isHarmed) await this.#meddle(cluster);
       await this.#log({ cluster, traffic, seed: this.#seedOf(number, log) }, async () => {
-        // A copy of another node would mend what was done to this one.
+        // A snapshot from another node would repair the injected corruption.
         if (isHarmed) return;
         await deeds.run(deedCount);
         this.#counts.deeds += deedCount;
@@ -275,7 +275,7 @@ class ProcessRun {
     await meddle(victim, MEDDLE);
   }
 
-  /** Contents differ: whether the nodes notice it themselves. */
+  /** After a difference is found, reports whether the nodes detect it themselves. */
   async #saysItself(cluster: ProcessCluster): Promise<string> {
     await transfer(cluster);
     const untilMs = performance.now() + COMPARED_MS_MAX;
@@ -289,7 +289,7 @@ class ProcessRun {
     return "The nodes have not noticed it themselves";
   }
 
-  /** Nobody writes and all are there: the nodes compare what they hold at last. */
+  /** With writes stopped and all members up, waits for a final consistency check by the nodes. */
   async #calm(cluster: ProcessCluster): Promise<string | undefined> {
     const before = cluster.comparedByAll;
     await transfer(cluster);
@@ -359,7 +359,7 @@ const NOTHING_DONE: DeedCounts = {
   catchUpsBySnapshot: 0,
 };
 
-/** Takes away what a log has left. What cannot be dropped stays: the next one lives with it. */
+/** Drops the objects that a log created. Any that cannot be dropped remain for the next log. */
 async function dropAll(
   { cluster, traffic, seed }: {
     readonly cluster: ProcessCluster;

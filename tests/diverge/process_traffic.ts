@@ -1,8 +1,8 @@
 /**
- * What clients do to a cluster of processes: a generated log's entries as requests, through any node that runs
- * now, several at once. An entry is a request, or some entries in a row are one, as is the first schema; behind that
- * their order is what the cluster makes of it. What only a log has does not go: an entry's time and its seed, which
- * the leader gives, and infinite values, which JSON has no words for.
+ * Client traffic for a cluster of processes: sends a generated log's entries as concurrent requests
+ * through any running node. A request is one entry or several consecutive ones; the initial schema
+ * is one request. After the schema, the cluster determines the order. Requests cannot carry an
+ * entry's time and seed, which the leader assigns, or infinite values, which JSON cannot represent.
  */
 import { findDisallowedPragma } from "../../src/command/parsing/pragma_filter.ts";
 import { Real, type Value } from "../../src/command/value.ts";
@@ -13,41 +13,46 @@ import { Draw } from "./draw.ts";
 import type { GeneratedEntry, GeneratedStatement } from "./generated_log.ts";
 import { firstSchema } from "./schema.ts";
 
-/** Requests under way at once. */
+/** Concurrent requests. */
 const CLIENTS = 32;
 const REQUEST_MS_MAX = 30_000;
-/** What takes so long is worth a note. */
+/** Requests slower than this are reported. */
 const SLOW_MS = 5_000;
 const SHOWN_CHARACTERS = 300;
-/** How often a request is sent that nobody takes now, and how far apart. */
+/** Attempts, and the interval between them, for a request that no node accepts. */
 const ATTEMPTS_MAX = 150;
 const ATTEMPT_MS = 100;
-/** Of entries without a name and a transaction: they take the next ones along. */
+/** Share of entries without a key or transaction that are batched with the following ones. */
 const TOGETHER_SHARE = 0.7;
 const TOGETHER_STATEMENTS_MAX = 40;
-/** In so many entries in a row the same name is the same key: it is kept for minutes, and names are few. */
+/**
+ * A generated key maps to the same idempotency key only within this many entries, because keys are
+ * retained for minutes and the generator has few of them.
+ */
 const KEY_ENTRIES = 300;
-/** What a write that never ends may take: verdicts on it are to be quick. */
+/** Short timeouts for endless writes, so that they are aborted quickly. */
 const WRITE_LIMITS = ["100ms", "100ms", "300ms"];
 const LEVELS = ["none", "weak", "linearizable"];
-/** Errors of whole requests: nobody took it, and nobody knows. Others say that it came to nothing. */
+/**
+ * Request-level errors that mean "not accepted" and "outcome unknown". All others mean "refused".
+ */
 const NEVER_TAKEN = /not ready|already shutdown|leader not found|node is closed|not open/;
 const PERHAPS_DONE = /leadership lost|timeout|answer|unknown/;
 const LARGEST = "1.7976931348623157e308";
 
-/** What became of statements, and of requests. */
+/** Outcome counts for statements and requests. */
 export interface TrafficCounts {
   requests: number;
   accepted: number;
-  /** By SQLite, each for itself. */
+  /** Statements that SQLite rejected individually. */
   refused: number;
   /** Statements in requests that were refused as a whole, or were never taken. */
   refusedWithRequest: number;
   /** Statements in `unknownRequests`. */
   unknown: number;
-  /** Requests without an answer, or with one that knows nothing. */
+  /** Requests with no response, or whose response says that the outcome is unknown. */
   unknownRequests: number;
-  /** Requests that were sent again since nobody could take them. */
+  /** Requests retried because no node could accept them. */
   again: number;
 }
 
@@ -64,7 +69,6 @@ type Outcome =
   | { readonly kind: "answered"; readonly accepted: number; readonly refused: number }
   | { readonly kind: "refused" | "unknown" | "unavailable"; readonly why: string };
 
-/** See the file's header. */
 export class Traffic {
   readonly counts: TrafficCounts = {
     requests: 0,
@@ -75,7 +79,7 @@ export class Traffic {
     unknownRequests: 0,
     again: 0,
   };
-  /** Whole requests that were not answered statement by statement, by reason. */
+  /** Requests that got no per-statement results, by reason. */
   readonly reasons = new Map<string, number>();
   readonly #random: Chance;
   readonly #available: () => readonly Member[];
@@ -83,7 +87,7 @@ export class Traffic {
 
   constructor(options: {
     readonly random: Chance;
-    /** Takes what took long. */
+    /** Receives reports of slow requests. */
     readonly note: (text: string) => void;
     /** Members that are not about to be stopped. */
     readonly available: () => readonly Member[];
@@ -98,7 +102,7 @@ export class Traffic {
     return this.counts.accepted + this.counts.refused;
   }
 
-  /** Sends the log of a seed, the first schema before all else. */
+  /** Sends a seed's log, starting with the initial schema. */
   async send(seed: number, entries: readonly GeneratedEntry[]): Promise<void> {
     const first = firstSchema(new Draw(seed)).length;
     await this.#one(this.#requestOf(entries.slice(0, first), seed));
@@ -112,7 +116,7 @@ export class Traffic {
     await Promise.all(Array.from({ length: CLIENTS }, client));
   }
 
-  /** Statements of the test itself, until they were taken. @throws {Error} when nobody takes them. */
+  /** Sends the harness's own statements, with retries. @throws {Error} if no node accepts them. */
   async order(statements: readonly unknown[]): Promise<void> {
     const body = JSON.stringify(statements);
     const request = { path: "/db/execute", key: undefined, body, statementCount: 0 };
@@ -162,7 +166,7 @@ export class Traffic {
     };
   }
 
-  /** Sends until somebody takes it, and counts. */
+  /** Retries until a node accepts the request, and counts the outcome. */
   async #one(request: Request): Promise<void> {
     let outcome = await this.#try(request);
     for (let attempt = 1; outcome.kind === "unavailable" && attempt < ATTEMPTS_MAX; attempt++) {
@@ -213,7 +217,7 @@ export class Traffic {
   }
 }
 
-/** Whether an entry may be part of a larger request: none that is refused takes others with it. */
+/** Whether an entry may be batched. One whose rejection would fail the whole request may not. */
 function goesAlong({ statements, key, isTransaction, own }: GeneratedEntry): boolean {
   return key === undefined && !isTransaction && own === undefined &&
     !statements.some(({ sql }) => findDisallowedPragma(sql));
@@ -244,7 +248,7 @@ function statementJson({ sql, values }: GeneratedStatement): string {
   return values.length === 0 ? text : `[${text},${values.map(valueJson).join()}]`;
 }
 
-/** Numbers as JSON has them: a fraction or an exponent make a REAL, `-0.0` too. */
+/** Encodes a value as JSON. A fraction or an exponent makes a number a REAL, including `-0.0`. */
 function valueJson(value: Value): string {
   if (value === null || typeof value === "string") return JSON.stringify(value);
   if (value instanceof Uint8Array) return `[${value.join()}]`;

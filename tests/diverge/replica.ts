@@ -1,7 +1,7 @@
 /**
- * One state machine that applies a generated log in a manner of its own. What it does between entries
- * (the end of a batch, a restart, a copy instead of itself, a checkpoint, reads) is drawn for the number
- * of each entry, so that it stays the same when other entries are left out.
+ * One state machine that applies a generated log under its own configuration. Its actions between
+ * entries (ending a batch, restarting, replacing itself with a copy, checkpointing, reading) are
+ * drawn from each entry's number, so they stay the same when other entries are omitted.
  */
 import type { Connection } from "../../src/sqlite/connection.ts";
 import { SqliteError } from "../../src/sqlite/errors.ts";
@@ -22,14 +22,14 @@ import { stream } from "../sim/chance.ts";
 import type { Chance } from "../sim/chance.ts";
 import { type Manner, placeOf } from "./manners.ts";
 
-/** Low, so that a write that never ends costs little. */
+/** Low, so that endless writes are cheap. */
 const SOFT_LIMIT_STEPS = 100_000;
 const VERDICT = "time limit exceeded";
 
-/** Chosen by a test to end a batch in its middle, as if the process had ended. */
+/** Thrown to interrupt a batch, as if the process had been killed. */
 class Killed extends Error {}
 
-/** See the file's header. Its files are in a folder of its own, which the caller removes. */
+/** Keeps its files in its own folder, which the caller removes. */
 export class Replica implements Disposable {
   readonly #manner: Manner;
   readonly #folder: string;
@@ -39,7 +39,7 @@ export class Replica implements Disposable {
   #reader: SqlSession | undefined;
   /** Statements until the process is killed in the middle of a batch; Infinity for never. */
   #killAfter = Infinity;
-  /** What was done, in order, for a reader. */
+  /** The actions taken, in order, for failure reports. */
   readonly deeds: string[] = [];
 
   constructor(options: {
@@ -59,22 +59,22 @@ export class Replica implements Disposable {
     this.#writer = this.#open();
   }
 
-  /** Where its database lies now. */
+  /** The current path of the database. */
   get path(): string {
     return `${this.#folder}/db${this.#fileNumber}.sqlite`;
   }
 
-  /** What its state says. */
+  /** The writer's record of the applied state. */
   get record(): Writer["record"] {
     return this.#writer.record;
   }
 
-  /** Whether the batch ends behind the entry of this number. */
+  /** Whether the batch ends after the entry with this number. */
   endsBatch(number: number): boolean {
     return this.#chance(number, "batch").happens(1 / this.#manner.batchSize);
   }
 
-  /** Applies entries as one batch, with a process that may end in its middle. @returns the answers. */
+  /** Applies entries as one batch, possibly with a simulated kill partway. @returns the results. */
   apply(entries: readonly ApplyEntry[], number: number): BatchOutcome["answers"] {
     const [first] = entries;
     const speculates = this.#chance(number, "speculation").happens(this.#manner.speculation);
@@ -92,26 +92,26 @@ export class Replica implements Disposable {
       this.#killAfter = Infinity;
       this.deeds.push(`killed within the batch that ends at entry ${number}`);
       this.#abandon();
-      // The log has them still; what was committed is not run again.
+      // The log still has the entries; those already committed are not run again.
       const done = this.record.appliedIndex;
       const rest = entries.filter(({ index }) => index > done);
       return rest.length === 0 ? [] : this.#applyAll(rest);
     }
   }
 
-  /** Whatever it answers: nothing of it may stay. */
+  /** Runs a payload speculatively. Whatever the result, it must leave no effect. */
   #speculate(payload: Uint8Array): void {
     this.#writer.speculate({ payload, format: 0, answeredCount: 0, digest: "0".repeat(16) });
   }
 
-  /** What happens between two batches. */
+  /** Performs the actions between two batches. */
   rest(number: number): void {
     const chance = this.#chance(number, "rest");
     const manner = this.#manner;
     if (chance.happens(manner.reads)) this.#read(chance);
     if (chance.happens(manner.checkpoint)) {
       const { connection } = this.#writer;
-      // It would wait for our own reader.
+      // Otherwise it would wait for this replica's own reader.
       connection.setBusyTimeoutMs(0);
       checkpoint(connection, chance.happens(0.5) ? "passive" : "truncate");
       connection.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
@@ -142,7 +142,7 @@ export class Replica implements Disposable {
     return answers;
   }
 
-  /** What the leader would do about an entry that used up its steps. */
+  /** Makes the leader's decision for an entry that exceeded its step limit. */
   #decide(entries: readonly ApplyEntry[], parked: { readonly index: number }): void {
     const outcome = this.#writer.try(new ApplyBatch(packBatch(entries.slice(0, 1))), 0, {
       memoryBytes: 0,
@@ -167,7 +167,7 @@ export class Replica implements Disposable {
     });
   }
 
-  /** Asked before and after each statement when answers have timings. */
+  /** Called before and after each statement when results include timings. */
   #now(startMs: number): number {
     if (--this.#killAfter <= 0) throw new Killed("Killed within a batch");
     return startMs + performance.now();
@@ -179,7 +179,7 @@ export class Replica implements Disposable {
     this.#writer = this.#open();
   }
 
-  /** As `kill -9` would: the files as they are now, also in the middle of a batch, opened by another. */
+  /** Simulates `kill -9`: a new instance opens the files as they are, even in mid-batch. */
   #abandon(): void {
     this.#closeReader();
     const from = this.path;
@@ -191,7 +191,7 @@ export class Replica implements Disposable {
     this.#writer = this.#open();
   }
 
-  /** As a snapshot is made and installed: a copy, and a live file copied from that. */
+  /** Simulates taking and installing a snapshot: a copy, then a live file copied from it. */
   #copy(): void {
     this.#closeReader();
     const from = this.path;
@@ -199,7 +199,7 @@ export class Replica implements Disposable {
     const library = testLibrary();
     const isDurable = placeOf(this.#manner, this.#seed).synchronous !== "off";
     copyState(library, { from, to: snapshot, isDurable });
-    // A node ends when this throws.
+    // A real node would exit if this threw.
     checkDatabase(library, { path: snapshot, origin: "state" });
     this.#writer[Symbol.dispose]();
     removeDatabase(from);
@@ -209,7 +209,7 @@ export class Replica implements Disposable {
     this.#writer = this.#open();
   }
 
-  /** A transaction of a reader that stays open for some batches, and its queries. */
+  /** Runs queries in a read transaction that stays open across several batches. */
   #read(chance: Chance): void {
     if (this.#reader !== undefined) return this.#closeReader();
     this.#reader = openReader(testLibrary(), { path: this.path, foreignKeys: true });
@@ -233,7 +233,7 @@ export class Replica implements Disposable {
   }
 }
 
-/** The format in which a manner's answers are asked for. */
+/** The result format that a configuration requests. */
 export function formatOf(manner: Manner): number | undefined {
   switch (manner.answers) {
     case "plain":
@@ -245,7 +245,7 @@ export function formatOf(manner: Manner): number | undefined {
   }
 }
 
-/** A query whose rows nobody looks at; the log decides whether its table is there. */
+/** Runs a query and ignores its rows. Depending on the log, the table may not exist. */
 function queryAnything(connection: Connection, table: string): void {
   try {
     connection.query(`SELECT *, random(), datetime('now') FROM ${table} ORDER BY random()`);

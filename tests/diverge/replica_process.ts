@@ -1,7 +1,8 @@
 /**
- * The process of one manner: `replica_process.ts NUMBER`. It takes jobs from its input, applies each to a
- * fresh state machine, and writes a report, a line of JSON each. Time zone, locale and processor are
- * those of the process; SQLite's own clock, which no write may see, is set to another year.
+ * The process for one replica configuration: `replica_process.ts NUMBER`. It reads jobs from
+ * standard input, applies each to a fresh state machine, and writes a report; each is one line of
+ * JSON. Time zone, locale and CPU features are those of the process. SQLite's own clock, which no
+ * write may see, is set to another year.
  */
 import { entryChainText } from "../../src/base/entry_chain.ts";
 import { logIndex, term } from "../../src/base/ids.ts";
@@ -37,14 +38,14 @@ function skewDefaultClock(offsetMs: number): void {
 
 let drawn: { readonly name: string; readonly entries: GeneratedEntry[] } | undefined;
 
-/** The whole log of a job; the same one is asked for again and again while it is shrunk. */
+/** A job's full log. Shrinking requests the same one repeatedly. */
 function logOf({ seed, statementCount }: Job): GeneratedEntry[] {
   const name = `${seed} ${statementCount}`;
   if (drawn?.name !== name) drawn = { name, entries: generateLog(seed, statementCount) };
   return drawn.entries;
 }
 
-/** The entries of a job, in order; what it leaves out is undefined. */
+/** The entries of a job, in order; omitted ones are undefined. */
 function entriesOf(job: Job): (GeneratedEntry | undefined)[] {
   const entries = logOf(job);
   if (job.kept === undefined) return entries;
@@ -61,7 +62,7 @@ function entriesOf(job: Job): (GeneratedEntry | undefined)[] {
 class Counter {
   readonly counts: Record<string, [number, number]> = {};
 
-  /** Counts what an entry was answered with. */
+  /** Counts an entry's results. */
   add(entry: GeneratedEntry, answer: EntryResult | undefined): void {
     const results = typeof answer === "string" ? JSON.parse(answer) : [];
     if (entry.key !== undefined) this.#one({ marks: ["idempotency key"] }, {});
@@ -191,7 +192,7 @@ async function* inputLines(): AsyncGenerator<string> {
 async function main(): Promise<void> {
   const manner = MANNERS[Number(Deno.args[0])];
   if (manner === undefined) throw new RangeError("Cannot find the manner");
-  // A log has thousands of errors, whose stacks nobody reads.
+  // A log produces thousands of errors whose stack traces are not needed.
   Error.stackTraceLimit = 4;
   // As the writer's thread does.
   Deno.env.set("TZ", "UTC");

@@ -1,6 +1,6 @@
 /**
- * The processes of all manners, and the verdict on what they report: the first checkpoint at which they
- * hold different states, or a state machine that broke.
+ * Runs one process per replica configuration and checks their reports for a failure: the first
+ * checkpoint at which their states differ, or a state machine error.
  */
 import type { Checkpoint, Job, Report } from "./job.ts";
 import { type Manner, MANNERS } from "./manners.ts";
@@ -8,8 +8,8 @@ import { type Manner, MANNERS } from "./manners.ts";
 const MAIN = new URL("replica_process.ts", import.meta.url).pathname;
 
 /**
- * A job takes a second or two of the processor; whoever is at it for so long has lost itself. How busy the
- * machine is does not count, but whoever sleeps for so long does not wake up either.
+ * A job takes a second or two of CPU time, so a process that uses this much is hung. CPU time is
+ * independent of machine load; a separate wall-clock limit catches a process that sleeps forever.
  */
 const JOB_PROCESSOR_MS_MAX = 60_000;
 const JOB_MS_MAX = 1_200_000;
@@ -17,11 +17,11 @@ const LOOK_EVERY_MS = 2_000;
 /** The kernel counts a process's time in hundredths of a second. */
 const TICK_MS = 10;
 
-/** What a process has used of the processor so far; 0 when it is gone. */
+/** The CPU time that a process has used; 0 if it has exited. */
 function processorMs(pid: number): number {
   try {
     const text = Deno.readTextFileSync(`/proc/${pid}/stat`);
-    // Behind the name, which may hold anything, from the third field on: user is the 14th, system the 15th.
+    // The name may contain anything, so parse after it, from field 3. utime is field 14, stime 15.
     const fields = text.slice(text.lastIndexOf(")") + 2).split(" ");
     return (Number(fields[11]) + Number(fields[12])) * TICK_MS;
   } catch (error) {
@@ -30,7 +30,7 @@ function processorMs(pid: number): number {
   }
 }
 
-/** One process; it takes one job after the other. A new one takes its place when it ends. */
+/** A process that runs jobs one at a time and is replaced when it exits. */
 class ReplicaProcess {
   readonly #start: () => Deno.ChildProcess;
   #process: Deno.ChildProcess;
@@ -53,14 +53,14 @@ class ReplicaProcess {
     this.#reader = readerOf(this.#process);
   }
 
-  /** Runs a job behind those that it was given before. */
+  /** Queues a job after the earlier ones. */
   run(job: Job): Promise<Report> {
     const report = this.#last.then(() => this.#run(job));
     this.#last = report;
     return report;
   }
 
-  /** A process that dies of its job, or does not end, has broken. */
+  /** A process that crashes or hangs on its job is reported as broken. */
   async #run(job: Job): Promise<Report> {
     let isLate = false;
     const process = this.#process;
@@ -121,28 +121,27 @@ function readerOf(process: Deno.ChildProcess): ReadableStreamDefaultReader<strin
   return process.stdout.pipeThrough(new TextDecoderStream()).getReader();
 }
 
-/** What was found wrong with a job. */
+/** How a job failed. */
 export interface Failure {
-  /** In a few words, the same for the same kind of failure. */
+  /** The class of failure. */
   readonly kind: "broken" | "damaged" | "entries" | "content" | "results";
   readonly text: string;
-  /** The entry behind which it was noticed. */
+  /** The entry after which it was detected. */
   readonly number: number;
   /** Tables that differ. */
   readonly tables: readonly string[];
 }
 
-/** What came of a job on all replicas. */
+/** The outcome of a job on all replicas. */
 export interface Outcome {
   readonly reports: readonly Report[];
   readonly failure: Failure | undefined;
 }
 
-/** See the file's header. */
 export class Replicas implements AsyncDisposable {
   readonly #processes = MANNERS.map((manner, number) => new ReplicaProcess(number, manner));
 
-  /** Runs a job on all of them at once, behind those before. */
+  /** Runs a job on all replicas concurrently, after their earlier jobs. */
   async run(job: Job): Promise<Outcome> {
     const reports = await Promise.all(this.#processes.map((process) => process.run(job)));
     return { reports, failure: judge(reports) };
@@ -187,7 +186,7 @@ function compare(checkpoints: readonly (Checkpoint | undefined)[]): Failure | un
       return { kind: "entries", text: `Entries of ${who} differ ${behind}`, number, tables: [] };
     }
     const names = new Set([...Object.keys(first.hashes), ...Object.keys(other.hashes)]);
-    // The result chain stands in a table of ours, and differs with the results.
+    // The result chain is stored in one of Dust's tables, which differs whenever results do.
     const tables = [...names].filter((name) => first.hashes[name] !== other.hashes[name]);
     const theirs = tables.filter((name) => !name.startsWith("sqlite_dust"));
     if (theirs.length > 0) {

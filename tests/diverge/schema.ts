@@ -1,11 +1,14 @@
 /**
- * The schema of a log: tables of every kind, drawn with variations, and the statements that change it
- * while the log goes on. All tables have columns a, b and c, so that most statements fit most tables.
+ * The schema of a generated log: tables of every kind with random variations, and statements that
+ * alter them as the log proceeds. All tables have columns a, b and c, so most statements fit most
+ * tables.
  *
- *   t0 INTEGER PRIMARY KEY   t1 no key   t2 WITHOUT ROWID   t3 AUTOINCREMENT   t4 STRICT, CHECK, UNIQUE
- *   t5 generated columns, indexes on expressions   t6, t7 foreign keys   log what triggers write
- *   f5, fx, f4 full text   rt, ri R-Tree   gp geopoly   v0, v1 views   pl much in it, and many plans
- *   pj, pk few rows and many, an index each that comes and goes   jl which of them came first in a join
+ *   t0 INTEGER PRIMARY KEY   t1 no key   t2 WITHOUT ROWID   t3 AUTOINCREMENT
+ *   t4 STRICT, CHECK, UNIQUE   t5 generated columns, expression indexes   t6, t7 foreign keys
+ *   log written by triggers   f5, fx, f4 full text   rt, ri R-Tree   gp geopoly   v0, v1 views
+ *   pl many rows and many query plans
+ *   pj, pk few and many rows, each with an index that is created and dropped
+ *   jl records which of pj and pk came first in a join
  */
 import type { Draw } from "./draw.ts";
 import { expression, type Place } from "./expressions.ts";
@@ -59,7 +62,7 @@ function plainTables(draw: Draw): string[] {
     `CREATE TABLE t5(a, b, c,
       g AS (${expression(draw, PURE_IN_SCHEMA)}) ${generated},
       h AS (coalesce(a, '') || coalesce(b, '')) STORED)`,
-    // Where SQLite refuses what was drawn.
+    // A fallback in case SQLite rejects the generated definition.
     "CREATE TABLE IF NOT EXISTS t0(id INTEGER PRIMARY KEY, a, b DEFAULT (random()), c)",
     "CREATE TABLE IF NOT EXISTS t1(a, b DEFAULT CURRENT_TIMESTAMP, c)",
     "CREATE TABLE IF NOT EXISTS t3(id INTEGER PRIMARY KEY AUTOINCREMENT, a, b, c)",
@@ -179,7 +182,9 @@ function createTrigger(draw: Draw): string {
   return `CREATE TRIGGER ${name} ${time} ${event} ON ${table}${when} BEGIN ${action}; END`;
 }
 
-/** What makes the planner choose another index of `pl`, or asks it for a row without an order. */
+/**
+ * A statement that changes the planner's index choice for `pl`, or reads a row without ORDER BY.
+ */
 export function planning(draw: Draw): string {
   draw.mark("planner");
   const where = `a = ${draw.below(4)} AND b = ${draw.below(4)}`;
@@ -204,9 +209,9 @@ export function planning(draw: Draw): string {
 }
 
 /**
- * A join that asks for some rows without an order, or what changes the sizes that the planner believes.
- * A connection remembers a table's size when the statistics are gone that it came from, with the only
- * index or with the rows; whoever reads the schema anew knows nothing of it.
+ * A join that selects some rows without ORDER BY, or a statement that changes the planner's size
+ * estimates. A connection remembers a table's size after its statistics are gone (with the only
+ * index, or with the rows), whereas a connection that reloads the schema does not.
  */
 export function joining(draw: Draw): string {
   draw.mark("join without order");
@@ -227,7 +232,7 @@ export function joining(draw: Draw): string {
   ]);
 }
 
-/** A statement that changes the schema, or what the planner knows. */
+/** A statement that changes the schema or the planner's statistics. */
 export function schemaChange(draw: Draw): string {
   const table = draw.pick(TABLES);
   const extra = `x${draw.below(3)}`;
@@ -242,7 +247,7 @@ export function schemaChange(draw: Draw): string {
     [2, () => marked("DROP COLUMN", `ALTER TABLE ${table} DROP COLUMN ${extra}`)],
     [1, () => marked("RENAME COLUMN", `ALTER TABLE ${table} RENAME COLUMN ${extra} TO "x 9"`)],
     [2, () => {
-      // There and back in one string, as a table that stays away is missed by all other statements.
+      // Usually rename it back in the same string, or all other statements on the table would fail.
       const back = draw.happens(0.9) ? `; ALTER TABLE moved RENAME TO ${table}` : "";
       return marked("RENAME", `ALTER TABLE ${table} RENAME TO moved${back}`);
     }],

@@ -1,6 +1,6 @@
 /**
- * The shortest log that still fails: entries are left out in halves, quarters and so on down to one by
- * one (delta debugging), then the statements of those that are left.
+ * Shrinks a failing log by delta debugging: omits entries in halves, quarters and so on down to
+ * single entries, then does the same with the statements of the remaining entries.
  */
 import { generateLog } from "./generated_log.ts";
 import type { Job, Kept } from "./job.ts";
@@ -31,7 +31,7 @@ export async function shrink(
   };
   const all: Kept[] = generateLog(job.seed, job.statementCount)
     .map(({ number, statements }) => ({ number, statements: statements.map((_, at) => at) }));
-  // What comes behind the checkpoint has no part in it, unless the state machine broke.
+  // Entries after the checkpoint are irrelevant, unless the state machine failed.
   const prefix = all.slice(0, failure.number + 1);
   const isPrefix = failure.kind !== "broken" && await fails(prefix);
   let kept = await minimize(isPrefix ? prefix : all, fails);
@@ -51,7 +51,7 @@ function joined(parts: readonly { readonly number: number; readonly statement: n
   }));
 }
 
-/** The items without which it does not fail; none can be left out alone. */
+/** A failing subset of the items from which no single item can be removed. */
 async function minimize<T>(
   items: readonly T[],
   fails: (some: readonly T[]) => Promise<boolean>,

@@ -1,6 +1,6 @@
 /**
- * Statements of every other kind, drawn at random: inserts, updates, deletes and queries in their many
- * forms, full-text and R-Tree tables, transaction control, pragmas, and what a hostile client sends.
+ * Random statements other than schema changes: many forms of inserts, updates, deletes and queries,
+ * full-text and R-Tree operations, transaction control, pragmas, and hostile input.
  */
 import { boundValue, type Draw, quoteText, TEXTS } from "./draw.ts";
 import { aggregate, expression, type Place, windowCall } from "./expressions.ts";
@@ -122,7 +122,7 @@ export function change(draw: Draw): string {
   ]);
 }
 
-/** Keeps a table from growing for ever. */
+/** Keeps a table from growing without bound. */
 export function prune(draw: Draw): string {
   const table = draw.pick([...TABLES, "f5", "f4", "rt", "gp", "log", "log", "t0"]);
   draw.mark("prune");
@@ -178,7 +178,7 @@ const CURVES = "acosh asin asinh atan atanh cos cosh exp ln log10 log2 sin sinh 
   " ",
 );
 
-/** Many values of one function: processors differ in few. */
+/** Evaluates one math function on many values, since CPUs differ on only a few. */
 function mathematics(draw: Draw): string {
   const name = draw.pick(CURVES);
   draw.mark(name);
@@ -247,7 +247,7 @@ export function virtual(draw: Draw): string {
   ]);
 }
 
-/** What changes an index of full text, or how it is kept: in memory, too. */
+/** A command that changes a full-text index or its settings, including in-memory ones. */
 function ftsCommand(draw: Draw, table: string): string {
   const plain = (): string => {
     const command = draw.pick(["optimize", "rebuild", "integrity-check", "delete-all", "flush"]);
@@ -286,7 +286,7 @@ function fullText(draw: Draw, table: string, calls: Readonly<Record<string, stri
   return draw.happens(0.5) ? found : `INSERT INTO log(a, b) ${found}`;
 }
 
-/** Transaction control by hand. */
+/** Explicit transaction control. */
 export function control(draw: Draw): string {
   const text = draw.pick([
     "BEGIN",
@@ -347,7 +347,7 @@ export function pragma(draw: Draw): string {
   return draw.pick(["PRAGMA ", "pragma ", "/* x */ PRAGMA ", "PRAGMA main."]) + text;
 }
 
-/** What must be refused, or must not matter, on every replica alike. */
+/** A statement that every replica must reject, or ignore, identically. */
 export function hostile(draw: Draw): string {
   draw.mark("hostile");
   return draw.pick([
@@ -406,14 +406,16 @@ export function hostile(draw: Draw): string {
   ]);
 }
 
-/** What SQLite would do with a table that comes and goes, to its knowledge of the moment. */
+/**
+ * An EXPLAIN on a table that is created and dropped, whose result depends on the current schema.
+ */
 export function explain(draw: Draw): string {
   draw.mark("EXPLAIN");
   return draw.pick(["EXPLAIN ", "EXPLAIN QUERY PLAN "]) +
     draw.pick(["INSERT INTO late DEFAULT VALUES", "SELECT * FROM late"]);
 }
 
-/** A write that never ends: the log's verdict is what ends it. */
+/** An endless write, which only an abort decision in the log stops. */
 export function endless(draw: Draw): string {
   draw.mark("endless");
   return `INSERT INTO log(a) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)

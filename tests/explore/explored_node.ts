@@ -1,6 +1,7 @@
 /**
- * One node of an exploration: the real engine, what its disk holds, and what is on its way there. A crash
- * loses exactly what is on its way. Applying is immediate and durable, behind the log (rule D1).
+ * One node of an exploration: the real Raft core, its durable state, and its pending writes. A
+ * crash loses exactly the pending writes. Applying is immediate and durable, and follows the log:
+ * apply after fsync (D1).
  */
 import { assert } from "../../src/base/assert.ts";
 import { logIndex, type NodeId, type Term, term } from "../../src/base/ids.ts";
@@ -13,7 +14,7 @@ import type { Ready, StorageAppend } from "../../src/raft/ready.ts";
 import type { ConfState, Entry, HardState, ReadState } from "../../src/raft/types.ts";
 import { configurationText } from "../../src/raft/membership/configuration.ts";
 
-/** What the node's surroundings do with what comes out of it. */
+/** Callbacks for the node's output. */
 export interface NodeSurroundings {
   readonly config: Partial<RaftConfig>;
   send(message: Message): void;
@@ -21,7 +22,6 @@ export interface NodeSurroundings {
   answered(read: ReadState): void;
 }
 
-/** See the file's header. */
 export class ExploredNode {
   readonly id: NodeId;
   readonly #surroundings: NodeSurroundings;
@@ -34,7 +34,7 @@ export class ExploredNode {
   #appends: StorageAppend[] = [];
   raft: Raft;
 
-  /** All nodes begin with the same first entry, term 1, nobody leading. */
+  /** All nodes start with the same first entry, in term 1, with no leader. */
   constructor(id: NodeId, configuration: ConfState, surroundings: NodeSurroundings) {
     this.id = id;
     this.#surroundings = surroundings;
@@ -56,12 +56,12 @@ export class ExploredNode {
     });
   }
 
-  /** Whether something is on its way to the disk. */
+  /** Whether a disk write is pending. */
   get isWriting(): boolean {
     return this.#appends.length > 0;
   }
 
-  /** Does something to the engine, and carries out at once what needs no disk. */
+  /** Runs `task` on the Raft core, then performs all resulting work that needs no disk. */
   touch(task: (raft: Raft) => void): void {
     task(this.raft);
     while (this.raft.hasReady()) this.#handle(this.raft.ready());
@@ -84,7 +84,7 @@ export class ExploredNode {
     this.raft.applied(ready.apply);
   }
 
-  /** The oldest write reaches the disk, and the engine is told. */
+  /** Completes the oldest pending write and notifies the Raft core. */
   persist(): void {
     const append = this.#appends.shift();
     assert(append !== undefined, "ExploredNode.persist: nothing to write");
@@ -100,7 +100,7 @@ export class ExploredNode {
     });
   }
 
-  /** The process ends and starts again from the disk. */
+  /** Crashes the node and restarts it from its disk. */
   crash(): void {
     this.#appends = [];
     this.#unsynced = undefined;
@@ -113,7 +113,9 @@ export class ExploredNode {
     return this.#storage.term(logIndex(index));
   }
 
-  /** Everything that decides what the node does next, but for clocks, which do not run here. */
+  /**
+   * Everything that determines the node's future behavior, except clocks, which do not run here.
+   */
   get key(): string {
     const { state } = this.raft;
     const { log, members } = state;

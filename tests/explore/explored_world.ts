@@ -1,7 +1,8 @@
 /**
- * A small world in which every next step can be listed: three nodes, messages on the wire as a set (any
- * may arrive next, or never, or twice), writes that reach the disk one by one, and budgets for terms, entries,
- * crashes, doublings, reads and membership changes. Checks after each step what must hold.
+ * A small cluster model whose possible next steps can be enumerated: three nodes, a set of
+ * in-flight messages (any may arrive next, never, or twice), writes that become durable one at a
+ * time, and budgets for terms, entries, crashes, duplications, reads and membership changes. The
+ * invariants are checked after each step.
  */
 import { assert } from "../../src/base/assert.ts";
 import { logIndex, type NodeId, nodeId } from "../../src/base/ids.ts";
@@ -12,7 +13,7 @@ import type { RaftConfig } from "../../src/raft/config.ts";
 import type { Entry, ReadState } from "../../src/raft/types.ts";
 import { ExploredNode } from "./explored_node.ts";
 
-/** How much may happen. */
+/** The budgets of an exploration. */
 export interface Scope {
   readonly terms: number;
   readonly entries: number;
@@ -21,18 +22,18 @@ export interface Scope {
   readonly heartbeats: number;
   readonly reads: number;
   readonly changes: number;
-  /** Messages on the wire; the oldest is lost when there are more. */
+  /** Maximum in-flight messages; beyond it the oldest is dropped. */
   readonly wire: number;
   readonly preVote: boolean;
 }
 
-/** A step: what, and to which node or message. */
+/** A step: its kind, and the node or message that it applies to. */
 export interface Action {
   readonly kind: (typeof ACTION_KINDS)[number];
   readonly at: number;
 }
 
-/** All kinds of steps. Positions are codes: the explorer keeps paths as numbers. */
+/** All kinds of steps. The explorer encodes paths as numbers, using the positions in this list. */
 export const ACTION_KINDS = [
   "campaign",
   "propose",
@@ -47,7 +48,7 @@ export const ACTION_KINDS = [
 
 const NODES = 3;
 
-/** Small limits, no leases: elections may come at any time. */
+/** Small limits and no leases, so elections may happen at any time. */
 function config(scope: Scope): Partial<RaftConfig> {
   return {
     preVote: scope.preVote,
@@ -59,7 +60,6 @@ function config(scope: Scope): Partial<RaftConfig> {
   };
 }
 
-/** See the file's header. */
 export class ExploredWorld {
   readonly #scope: Scope;
   readonly #nodes: readonly ExploredNode[];
@@ -68,7 +68,7 @@ export class ExploredWorld {
   #reads: number;
   #changes: number;
   readonly #leaders = new Map<number, NodeId>();
-  /** By index: the term of the committed entry, and the greatest term when that became known. */
+  /** By index: the committed entry's term, and the highest term when the commit was observed. */
   readonly #committed: { readonly term: number; readonly knownIn: number }[] = [];
   readonly #readFloors: number[] = [];
   #maxTerm = 1;
@@ -92,7 +92,7 @@ export class ExploredWorld {
     );
   }
 
-  /** What may happen next. */
+  /** The possible next steps. */
   actions(): Action[] {
     const actions: Action[] = [];
     const { crashes, doublings, entries, heartbeats } = this.#left;
@@ -114,7 +114,7 @@ export class ExploredWorld {
     return actions;
   }
 
-  /** Takes a step. @throws {AssertionError} when something does not hold behind it. */
+  /** Takes a step. @throws {AssertionError} if it violates an invariant. */
   act(action: Action): void {
     const { kind, at } = action;
     if (kind === "deliver" || kind === "deliver_twice") return this.#deliver(action);
@@ -196,7 +196,7 @@ export class ExploredWorld {
     });
   }
 
-  /** @returns whether that is news. */
+  /** @returns whether the commit was not yet known. */
   #commit(index: number, term: number): boolean {
     const known = this.#committed[index];
     if (known !== undefined) {
@@ -223,7 +223,7 @@ export class ExploredWorld {
     assert(index >= (this.#readFloors[context] ?? Infinity), "a stale read");
   }
 
-  /** Equal keys, equal futures: nodes, wire and what is left of the budgets. */
+  /** Identifies the state (nodes, messages, remaining budgets): equal keys have equal futures. */
   get key(): string {
     const { entries, crashes, doublings, heartbeats } = this.#left;
     const nodes = this.#nodes.map((node) => node.key).join("|");
@@ -237,7 +237,7 @@ export class ExploredWorld {
 const PAYLOAD = new Uint8Array(1);
 const NO_BYTES = new Uint8Array(0);
 
-/** Equal keys, equal messages. */
+/** Identifies a message by its content. */
 function messageKey(message: Message): string {
   const head = `${
     message.kind[0]

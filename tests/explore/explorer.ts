@@ -1,7 +1,7 @@
 /**
- * Breadth first through all states of a small world, shortest paths first, so that a violation comes with
- * a shortest way to it. The engine cannot be copied, so a state is its path, and each step is taken in a
- * world that has walked that path again.
+ * Breadth-first search over all states of a small cluster model, so that a violation is reported
+ * with a shortest path to it. The Raft core cannot be cloned, so a state is stored as its path,
+ * which is replayed before each step.
  */
 import { type Action, ACTION_KINDS, ExploredWorld, type Scope } from "./explored_world.ts";
 
@@ -9,7 +9,7 @@ import { type Action, ACTION_KINDS, ExploredWorld, type Scope } from "./explored
 export interface Exploration {
   /** Distinct states seen. */
   readonly states: number;
-  /** Steps taken, also to states seen before. */
+  /** Steps taken, including those that led to known states. */
   readonly steps: number;
   /** The longest of the shortest paths. */
   readonly depth: number;
@@ -18,7 +18,7 @@ export interface Exploration {
   readonly violation: { readonly reason: string; readonly path: readonly string[] } | undefined;
 }
 
-/** Explores until `statesMax` states were seen. `onProgress` is called now and then. */
+/** Explores up to `statesMax` states, calling `onProgress` periodically. */
 export function explore(
   scope: Scope,
   options: { readonly statesMax: number; readonly onProgress: (states: number) => void },
@@ -32,7 +32,7 @@ class Explorer {
     readonly statesMax: number;
     readonly onProgress: (states: number) => void;
   };
-  /** By state, in order of discovery: where it was come from, and by which step. */
+  /** By state, in order of discovery: its parent state, and the step that led to it. */
   readonly #parents: number[] = [-1];
   readonly #actions: number[] = [-1];
   readonly #depths: number[] = [0];
@@ -62,7 +62,7 @@ class Explorer {
     return this.#outcome(state, undefined);
   }
 
-  /** Takes one step. @returns why it must not have been possible. */
+  /** Takes one step. @returns the violation, if any. */
   #take(from: number, path: readonly Action[], action: Action): string | undefined {
     this.#steps += 1;
     const world = this.#walk(path);
@@ -113,7 +113,7 @@ class Explorer {
   }
 }
 
-/** 52 bits: of 10^7 states hardly two collide, and a collision only hides a state. */
+/** A 52-bit hash. Collisions are rare among 10^7 states, and one only hides a state. */
 function hashOf(text: string): number {
   let high = 0x811c9dc5;
   let low = 0x9e3779b1;

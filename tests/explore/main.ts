@@ -1,7 +1,7 @@
 /**
- * `deno task explore -- [--states N] [--terms N] [--entries N] [--crashes N] [--changes N]`: visits N
- * distinct states of a small cluster (a million unless told) and prints how many there were. Status 1 and
- * the shortest path when something does not hold.
+ * `deno task explore -- [--states N] [--terms N] [--entries N] [--crashes N] [--changes N]` visits
+ * up to N distinct states of a small cluster (default: one million) and prints the count. On a
+ * violation it prints the shortest path to it and exits with status 1.
  */
 import { readCampaignOptions } from "../support/campaign_options.ts";
 import type { Scope } from "./explored_world.ts";

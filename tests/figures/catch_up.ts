@@ -1,6 +1,6 @@
 /**
- * A node that was down for many writes comes back while 64 clients go on writing: by the log, or by a snapshot
- * when the log is gone (the default settings keep 10,240 entries).
+ * Measures how a node that missed many writes catches up while 64 clients keep writing: from the
+ * log, or from a snapshot if the log was purged (the default settings keep 10,240 entries).
  */
 import { execute, type Member, type TestCluster } from "../support/cluster.ts";
 import { appliedIndex } from "./failover.ts";
@@ -12,7 +12,7 @@ const FILLERS = 256;
 const CLIENTS = 64;
 const SETTLE_MS = 3_000;
 
-/** Closer than this to the leader is caught up, since both move on. */
+/** A smaller lag counts as caught up, since the leader keeps advancing. */
 const LAG_MAX = 2_000;
 const CATCH_UP_MS_MAX = 300_000;
 

@@ -1,7 +1,7 @@
 /**
- * What it costs clients that the nodes compare their states (rule V1): 64 of them write to a cluster that holds
- * much, and what they get while a comparison is under way is set beside what they get otherwise. One is under
- * way from the moment that the leader has applied its entry until it has everybody's digest.
+ * Measures what the consistency check (V1) costs clients. 64 clients write to a large database, and
+ * their performance during a check is compared with the rest of the time. A check lasts from when
+ * the leader applies its entry until the leader has every member's digest.
  */
 import { type Member, type TestCluster, values } from "../support/cluster.ts";
 import { replicaFacts } from "../support/diverging.ts";
@@ -13,16 +13,16 @@ import { type Outcome, Writers } from "./writers.ts";
 const SIZE = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
 const CLIENTS = 64;
 const LOOK_MS = 50;
-/** They come every 20 seconds. */
+/** Checks run every 20 seconds. */
 const COMPARISON_MS_MAX = 120_000;
 
-/** When a comparison was under way, of `performance.now()`. */
+/** The start and end of a check, by `performance.now()`. */
 interface Span {
   readonly fromMs: number;
   readonly toMs: number;
 }
 
-/** `words`: megabytes, and how many comparisons to see. */
+/** `words`: megabytes, and the number of checks to observe. */
 export async function comparison(
   cluster: TestCluster,
   [megabytes = "1000", count = "3"]: readonly string[],
@@ -66,11 +66,11 @@ function summary(outcomes: readonly Outcome[], ms: number): object {
   };
 }
 
-/** Waits until a comparison has ended that had not when this was called. */
+/** Waits for the next consistency check to finish. */
 async function nextComparison(leader: Member): Promise<Span> {
   const before = await comparedIndex(leader);
   const untilMs = performance.now() + COMPARISON_MS_MAX;
-  /** When the leader had applied how much. */
+  /** Samples of the leader's applied index. */
   const looks: { readonly ms: number; readonly index: number }[] = [];
   while (performance.now() < untilMs) {
     looks.push({ ms: performance.now(), index: await appliedIndex(leader) ?? 0 });

@@ -1,6 +1,6 @@
 /**
- * Whether all replicas hold the same, and all that was acknowledged: every row of every table is read from each
- * of them, from its own data, some thousands at a time.
+ * Verifies that all replicas hold the same data, including every acknowledged write. Every row of
+ * every table is read from each replica's local data, a few thousand rows at a time.
  */
 import { type Member, values } from "../support/cluster.ts";
 
@@ -10,7 +10,7 @@ const ROWS_AT_ONCE = 5_000;
 export interface KeyedTable {
   readonly name: string;
   readonly key: string;
-  /** All columns, the key among them. */
+  /** All columns, including the key. */
   readonly columns: readonly string[];
 }
 
@@ -69,7 +69,7 @@ async function contentOf(
       `ORDER BY ${key} LIMIT ${ROWS_AT_ONCE}`;
     const text = await values(member, sql, "none");
     if (!text.startsWith("[[")) {
-      // An answer without rows has no values.
+      // A response without rows has no `values`.
       if (!text.startsWith('{"results":[{"columns"')) {
         throw new Error(`Cannot read ${name}: ${text}`);
       }

@@ -1,8 +1,9 @@
 /**
- * How soon a replica that is damaged is found and mended, while clients write: a row, a page of the file or an
- * entry of the log, at a follower and at the leader, round after round (harm.ts). Nothing else is done: what finds
- * it is what nodes do now and then, a comparison every 20 seconds, a pass over the log with 20 seconds of rest
- * behind it. Fails when what is wrong gets to another node, or an acknowledged write is missing at the end.
+ * Measures how quickly a corrupted replica is detected and repaired while clients write. Each round
+ * corrupts a row, a database page or a log entry, on a follower and on the leader (harm.ts).
+ * Detection relies only on the nodes' periodic work: a consistency check every 20 seconds, and a
+ * log scrub with a 20-second pause between passes. Fails if the corruption spreads to another node
+ * or an acknowledged write is missing at the end.
  */
 import { eventually, type Member, type TestCluster, values } from "../support/cluster.ts";
 import { everywhere } from "../support/diverging.ts";
@@ -23,11 +24,11 @@ import {
 } from "./harm.ts";
 import { Writers, WrittenNumbers } from "./writers.ts";
 
-/** They write less than a hundred rows a second: what is found must not be found by how busy nodes are. */
+/** Under 100 rows per second, so that detection cannot depend on load. */
 const CLIENTS = 4;
 const CLIENT_REST_MS = 50;
 
-/** More than half of all voters must be there and agree. */
+/** A majority of all voters must be running and agree. */
 const MEMBERS_MIN_WITH_DOWN = 5;
 
 const LOAD_ROWS = "SELECT count(*) FROM load";
@@ -42,22 +43,22 @@ type Place = "follower" | "leader";
 
 interface Round extends Course {
   readonly at: Place;
-  /** What was done, to a file of which mode. */
+  /** The kind of corruption, and the victim's storage mode. */
   readonly harm: string;
-  /** Entries that were applied elsewhere until it was found. */
+  /** Entries applied on other nodes before detection. */
   readonly entries: number;
 }
 
 interface Scene {
   readonly cluster: TestCluster;
-  /** All but the one that is stopped. */
+  /** All members except the stopped one. */
   readonly present: readonly Member[];
   readonly numbers: WrittenNumbers;
 }
 
 /**
- * `words`: how many rounds at a follower, and as many at the leader; `row`, `page` or `log`; then `down` to have
- * a second node stopped.
+ * `words`: the number of rounds, each on a follower and on the leader; `row`, `page` or `log`; and
+ * optionally `down` to keep a second node stopped.
  */
 export async function divergence(
   cluster: TestCluster,
@@ -101,7 +102,7 @@ export async function divergence(
   };
 }
 
-/** One at a follower, one at the leader. */
+/** Corrupts a follower once and the leader once. */
 async function oneRound(
   scene: Scene,
   { kind, round }: { readonly kind: HarmKind; readonly round: number },
@@ -126,7 +127,10 @@ async function oneRound(
   return rounds;
 }
 
-/** Logs are each node's own affair: two at once. Then each node is killed, and must have all of it. */
+/**
+ * Nodes repair their logs independently, so two are corrupted at once. Afterwards each node is
+ * killed and must recover everything.
+ */
 async function logRound(scene: Scene, round: number): Promise<readonly Round[]> {
   const victims = [];
   for (const at of ["follower", "leader"] as const) {
@@ -175,7 +179,7 @@ function write({ present, numbers }: Scene): Writers {
   return new Writers({ urls, clients: CLIENTS, numbers, restMs: CLIENT_REST_MS });
 }
 
-/** Counts what is applied from now on. */
+/** Counts the entries applied from now on. */
 async function entryCounter(members: readonly Member[]): Promise<() => Promise<number>> {
   const highest = async (): Promise<number> => {
     const indexes = await Promise.all(members.map((member) => appliedIndex(member)));
@@ -194,7 +198,7 @@ async function untilAllRight(members: readonly Member[]): Promise<void> {
   }, "all to be right and to have the same rows");
 }
 
-/** It takes a while: what is known already goes to standard error. */
+/** Prints intermediate results to standard error, since a run takes a while. */
 function tell(outcome: object): void {
   Deno.stderr.writeSync(new TextEncoder().encode(`${JSON.stringify(outcome)}\n`));
 }

@@ -1,6 +1,7 @@
 /**
- * What clients notice when a node dies, falls silent or stops, while 64 of them write through all nodes.
- * The gap is from the blow to the first acknowledgement of a write that was sent after it.
+ * Measures what clients see when a node is killed, paused or stopped while 64 of them write through
+ * all nodes. The gap is the time from the fault to the first acknowledgement of a write sent after
+ * it.
  */
 import { type Member, type TestCluster } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
@@ -9,26 +10,26 @@ import { type Outcome, Writers } from "./writers.ts";
 const CLIENTS = 64;
 const BETWEEN_ROUNDS_MS = 1_000;
 
-/** Past the gap, so that failures that come late are counted too. */
+/** Extra time after the gap, so that late failures are counted too. */
 const AFTERMATH_MS = 500;
 const CAUGHT_UP_MS_MAX = 60_000;
 
-/** What befalls whom. */
+/** The fault and its target. */
 export type Blow = "kill-leader" | "pause-leader" | "stop-leader" | "kill-follower";
 
 interface Round {
   readonly gapMs: number;
-  /** Between two acknowledgements, the longest time. */
+  /** The longest time between two acknowledgements. */
   readonly silenceMs: number;
-  /** The longest that one of the other nodes knew of no leader. */
+  /** The longest time that any other node knew of no leader. */
   readonly leaderlessMs: number;
-  /** Terms that began, the first election's among them. */
+  /** New terms, including that of the first election. */
   readonly elections: number;
   readonly failedAtVictim: readonly string[];
   readonly failedElsewhere: readonly string[];
 }
 
-/** Strikes so many times, and lets the victim come back each time. */
+/** Injects the fault repeatedly, letting the victim recover each time. */
 export async function rounds(
   cluster: TestCluster,
   { blow, words: [count = "10"] }: { readonly blow: Blow; readonly words: readonly string[] },
@@ -124,7 +125,7 @@ async function untilCaughtUp(member: Member, witness: Member): Promise<void> {
   throw new Error(`${member.name} does not catch up:\n${member.node.log()}`);
 }
 
-/** How far a node is; undefined when it does not say. */
+/** A node's applied index; undefined if it does not report one. */
 export async function appliedIndex(member: Member): Promise<number | undefined> {
   return await raftFigure(member, "applied_index");
 }
@@ -135,7 +136,7 @@ async function raftFigure({ node }: Member, name: string): Promise<number | unde
     const text = await (await fetch(url, { signal: AbortSignal.timeout(5_000) })).text();
     return Number.isFinite(Number(text)) ? Number(text) : undefined;
   } catch (error) {
-    // Not there yet, or too busy to answer.
+    // The node is not up yet, or too busy to respond.
     if (!(error instanceof TypeError || error instanceof DOMException)) throw error;
     return undefined;
   }

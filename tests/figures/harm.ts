@@ -1,20 +1,20 @@
 /**
- * What is done to one replica behind its node's back, and what its node makes of that: a row is changed by another
- * process; a page of its file is overwritten, so that SQLite notices or does not; an entry of its log is.
- * A process that ends by itself is started again as the systemd unit does it (scripts/systemd/dust.service).
+ * Corrupts one replica from outside its node and observes the recovery. Another process changes a
+ * row, overwrites a database page (detectably by SQLite or not), or overwrites a log entry. A node
+ * that exits is restarted as the systemd unit would do it (scripts/systemd/dust.service).
  */
 import { execute, type Member, type TestCluster, values } from "../support/cluster.ts";
 import { damageLog, type ScrubFacts, scrubFacts } from "../support/damaged_log.ts";
 import { damagePage, meddle, QUARANTINED, RENEWED, replicaFacts } from "../support/diverging.ts";
 import { sleep } from "../support/process.ts";
 
-/** Kinds of harm that a figure may be asked for. */
+/** The kinds of corruption that can be measured. */
 export const HARM_KINDS = ["row", "page", "log"] as const;
 export type HarmKind = (typeof HARM_KINDS)[number];
 
-/** How many rows the table `guarded` has, which nobody writes to meanwhile. */
+/** Rows in the table `guarded`, which no client writes to during a run. */
 export const GUARDED_ROWS = 1000;
-/** One row of one value: how many rows are there, and how many are right. */
+/** Returns one value: the number of rows, and how many of them are intact. */
 export const GUARD = "SELECT count(*) || ' ' || sum(v LIKE '%right') FROM guarded";
 export const GUARD_RIGHT = `[["${GUARDED_ROWS} ${GUARDED_ROWS}"]]`;
 
@@ -22,27 +22,27 @@ const LOOK_MS = 20;
 const LOOK_AT_OTHERS_MS = 500;
 const OVER_MS_MAX = 120_000;
 
-/** As the unit has it: RestartSec, RestartPreventExitStatus. */
+/** The unit's RestartSec and RestartPreventExitStatus. */
 const RESTART_MS = 2_000;
 const LAST_WORDS_CHARACTERS = 120;
 const FINAL_STATUS = [2, 65];
 
-/** More than a segment of the log holds. */
+/** Enough writes to exceed one log segment. */
 const SEGMENT_FILLERS = 20;
 const FILLER_BYTES = 900_000;
 
 const LOG_FOUND = "The log is damaged";
 const LOG_MENDED = "The damaged part of the log is gone";
 
-/** When it was known, and when it was over; milliseconds since it was done. */
+/** Milliseconds from the corruption until its detection and until its repair. */
 export interface Course {
   readonly foundMs: number;
   readonly renewedMs: number;
-  /** What processes said that ended by themselves, the first words of it. */
+  /** The start of the error message of each process that exited by itself. */
   readonly ends: readonly string[];
 }
 
-/** Fills the table that is damaged. */
+/** Fills the table that will be corrupted. */
 export async function makeGuarded(member: Member): Promise<void> {
   await execute(member, [
     "CREATE TABLE guarded(id INTEGER PRIMARY KEY, v)",
@@ -53,12 +53,12 @@ export async function makeGuarded(member: Member): Promise<void> {
   ]);
 }
 
-/** Whether its file lies in memory. */
+/** The member's storage mode. */
 export function modeOf({ flags }: Member): "ram" | "disk" {
   return flags.includes("--on-disk") ? "disk" : "ram";
 }
 
-/** Changes one row, or damages the page that it is on. Nobody may write meanwhile. @returns what was done. */
+/** Changes one row or corrupts its page. No client may write meanwhile. @returns a description. */
 export async function harmState(
   victim: Member,
   { kind, round }: { readonly kind: "row" | "page"; readonly round: number },
@@ -77,9 +77,9 @@ export async function harmState(
 }
 
 /**
- * Waits until the state is right again, and looks at the others' all the while.
- * `logged`: how much of what it has written to its log is older. `onFound` is called once.
- * @throws {Error} when that takes too long, when another node has what is wrong, or the process may not be started again.
+ * Waits until the replica is repaired, checking the other replicas meanwhile. `logged` is the
+ * length of earlier log output to skip. `onFound` is called once, on detection.
+ * @throws {Error} on timeout, if the corruption spreads, or if the exit status forbids a restart.
  */
 export async function untilStateRight(
   cluster: TestCluster,
@@ -107,7 +107,7 @@ export async function untilStateRight(
       ends.push(`${status.signal ?? status.code} ${lastWords(victim)}`);
       await startAgain(cluster, victim, status.code);
     }
-    // A file in memory that is built anew needs nobody else.
+    // An in-memory database can be rebuilt without another node.
     const mayBeOver = ends.length > 0 || said(RENEWED);
     if (foundMs !== undefined && mayBeOver && await isRight(victim)) {
       return { foundMs, renewedMs: clock(), ends };
@@ -119,7 +119,7 @@ export async function untilStateRight(
   }
 }
 
-/** An entry of its own, which is applied, and sometimes no longer in the file that is being written to. */
+/** Writes and applies a recognizable entry, which sometimes ends up in an older segment. */
 export async function markLog(
   leader: Member,
   victim: Member,
@@ -139,13 +139,13 @@ export async function markLog(
   await execute(leader, ["DELETE FROM filler"]);
 }
 
-/** Overwrites a marked entry. @returns what was done. */
+/** Overwrites a marked entry. @returns a description. */
 export async function harmLog(victim: Member, mark: string): Promise<string> {
   const { isNewest } = await damageLog(victim, mark);
   return `${isNewest ? "the log's newest file" : "an older file of the log"}, ${modeOf(victim)}`;
 }
 
-/** Waits until the node says that its log is sound again. @throws {Error} when that takes too long. */
+/** Waits until the node reports that its log is intact again. @throws {Error} on timeout. */
 export async function untilLogSound(
   victim: Member,
   { logged, onFound }: { readonly logged: number; readonly onFound: () => Promise<void> },
@@ -163,7 +163,7 @@ export async function untilLogSound(
   return { foundMs, renewedMs: await said(LOG_MENDED, ({ damage }) => damage === ""), ends: [] };
 }
 
-/** Milliseconds since now. @throws {Error} after OVER_MS_MAX. */
+/** Returns a function that gives the elapsed milliseconds, and throws after OVER_MS_MAX. */
 function stopwatch({ name, node }: Member): () => number {
   const startedMs = performance.now();
   return () => {
@@ -186,7 +186,7 @@ async function isRight(victim: Member): Promise<boolean> {
     const { state } = await replicaFacts(victim);
     return state === "ok" && await values(victim, GUARD, "none") === GUARD_RIGHT;
   } catch (error) {
-    // The question itself may meet the damage, and end the process.
+    // The query itself may hit the corruption and make the process exit.
     if (!(error instanceof TypeError)) throw error;
     return false;
   }
@@ -196,7 +196,7 @@ function lastWords({ node }: Member): string {
   return /^fatal: [^\n]*/m.exec(node.log())?.[0].slice(0, LAST_WORDS_CHARACTERS) ?? "";
 }
 
-/** What a node without a leader answers for a moment is no row. */
+/** Checks the other replicas, ignoring the transient errors of a node without a leader. */
 async function assertUntouched(others: readonly Member[]): Promise<void> {
   for (const other of others) {
     const answer = await values(other, GUARD, "none");

@@ -1,6 +1,6 @@
 /**
- * A large database on disk: what a snapshot, a restart and a new member take. One node holds it; the second
- * one, which joins, gets the state by a snapshot or by the log, as the defaults have it.
+ * Measures a snapshot, a restart and a join with a large on-disk database. One node holds the data;
+ * a second joins and receives it by snapshot or from the log, as the default settings dictate.
  */
 import { execute, get, type Member, type TestCluster, values } from "../support/cluster.ts";
 import { folderMb, residentMb } from "./process_memory.ts";
@@ -61,7 +61,7 @@ export async function large(
   return figures;
 }
 
-/** Fills the table `load`. Rows that come from outside: their bytes go through the log, too. */
+/** Fills the table `load`. The client supplies the values, so their bytes pass through the log. */
 export async function fill(member: Member, megabytes: number): Promise<void> {
   let left = Math.ceil(megabytes * 1e6 / ROW_BYTES / ROWS_PER_WRITE);
   const sql = `INSERT INTO load(b) VALUES${Array(ROWS_PER_WRITE).fill("(?)").join()}`;

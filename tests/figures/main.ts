@@ -1,6 +1,7 @@
 /**
- * Figures of a cluster of real processes with default settings: what the loss of a node costs its clients, and
- * what it takes to come back. Not a test: each command prints one line of JSON, times in milliseconds.
+ * Measurements on a cluster of real processes with default settings: what the loss of a node costs
+ * clients, and how long recovery takes. These are not tests: each command prints one line of JSON,
+ * with times in milliseconds.
  */
 import { execute, TestCluster } from "../support/cluster.ts";
 import { catchUp } from "./catch_up.ts";
@@ -28,7 +29,7 @@ const USAGE = `Usage: deno run -A tests/figures/main.ts ...
   purge WRITES           what the data directories take up meanwhile
 `;
 
-/** What is measured on a cluster that runs, by the words behind it. */
+/** A measurement on a running cluster; `words` are its command-line arguments. */
 type Scenario = (cluster: TestCluster, words: readonly string[]) => Promise<object>;
 
 const SCENARIOS: Readonly<
@@ -50,7 +51,7 @@ const SCENARIOS: Readonly<
   purge: { run: purge },
 };
 
-/** Nodes tell of their leaders at level INFO. */
+/** Nodes log leader changes at level INFO. */
 function failover(blow: Blow): { readonly run: Scenario; readonly flags: readonly string[] } {
   return {
     run: (cluster, words) => rounds(cluster, { blow, words }),
@@ -86,7 +87,7 @@ async function main([name = "", ...words]: readonly string[]): Promise<number> {
   }
 }
 
-/** What nodes have said says why a figure could not be had. */
+/** Runs a measurement; on failure, the nodes' output explains why. */
 async function measured(
   run: Scenario,
   cluster: TestCluster,
@@ -105,7 +106,7 @@ async function measured(
   }
 }
 
-/** What a node says of its part in the cluster, or why it does not. */
+/** A node's reported state in the cluster, or the reason why it is unavailable. */
 async function stateOf(url: string): Promise<string> {
   try {
     const parts = ["store.raft", "cluster.replicas"].map(async (key) => {
@@ -118,7 +119,7 @@ async function stateOf(url: string): Promise<string> {
   }
 }
 
-/** Both modes have to get over what befalls them. */
+/** Alternates storage modes, since both must recover from the faults. */
 function everyOtherOnDisk(number: number): readonly string[] {
   return number % 2 === 0 ? ["--on-disk"] : [];
 }

@@ -1,11 +1,11 @@
 /**
- * What a process and a folder take up, from /proc and the file system. For figures, on Linux only; what
- * goes away between two looks counts as nothing.
+ * Memory and disk usage of a process and a folder, from /proc and the file system. Linux only.
+ * Anything that disappears while it is being measured counts as zero.
  */
 
 const MB = 1_000_000;
 
-/** Resident memory of a process in MB (10^6 bytes), with and without what it shares with files. */
+/** Resident memory of a process in MB (10^6 bytes), with and without file-backed pages. */
 export function residentMb(pid: number): { readonly all: number; readonly own: number } {
   const text = Deno.readTextFileSync(`/proc/${pid}/status`);
   const read = (name: string): number =>
@@ -27,7 +27,7 @@ export function folderMb(path: string): number {
   return Math.round(bytes / MB);
 }
 
-/** Looks at something now and then until it is told to stop. */
+/** Samples a value periodically until stopped. */
 export class Sampler<Sample> {
   readonly #samples: Sample[] = [];
   readonly #timer: ReturnType<typeof setInterval>;
@@ -43,7 +43,7 @@ export class Sampler<Sample> {
   }
 }
 
-/** A file that goes away meanwhile has none. */
+/** A file that is deleted meanwhile counts as zero. */
 function blocksBytes(path: string): number {
   try {
     return (Deno.statSync(path).blocks ?? 0) * 512;

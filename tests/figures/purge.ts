@@ -1,6 +1,6 @@
 /**
- * What many writes leave on disk: the log is purged behind snapshots, so that what a data directory takes up
- * stays bounded while nobody stops writing.
+ * Measures disk usage under sustained writes. The log is purged after snapshots, so the size of a
+ * data directory must stay bounded.
  */
 import { get, type TestCluster } from "../support/cluster.ts";
 import { folderMb, Sampler } from "./process_memory.ts";

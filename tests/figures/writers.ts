@@ -1,6 +1,6 @@
 /**
- * Clients that write without pause, each one insert after the other, and note when each was acknowledged.
- * A client whose request fails goes on at the next node of its list for a while, as a client library does.
+ * Clients that send inserts back to back and record when each was acknowledged. After a failed
+ * request, a client switches to the next node in its list for a while, as a client library would.
  */
 import { sleep } from "../support/process.ts";
 
@@ -16,7 +16,7 @@ const PAUSE_MS = 5;
 const INSERT = "INSERT INTO load(a, b) VALUES(?, ?)";
 const TEXT = "forty characters of text in every single row";
 
-/** One request that was answered, or was not; milliseconds of `performance.now()`. */
+/** The outcome of one request; times are from `performance.now()`. */
 export interface Outcome {
   readonly url: string;
   readonly sentMs: number;
@@ -25,7 +25,7 @@ export interface Outcome {
   readonly failure: string | undefined;
 }
 
-/** Gives each write a number of its own, which it puts into its row, and keeps those that were acknowledged. */
+/** Gives each write a unique number to store in its row, and records the acknowledged ones. */
 export class WrittenNumbers {
   readonly acknowledged = new Set<number>();
   #last = 0;
@@ -37,9 +37,7 @@ export class WrittenNumbers {
   }
 }
 
-/** See the file's header. */
 export class Writers {
-  /** Failures, all of them. */
   readonly failures: Outcome[] = [];
   #acknowledged = 0;
   #isStopped = false;
@@ -50,8 +48,9 @@ export class Writers {
   readonly #clients: Promise<void>[] = [];
 
   /**
-   * Client number N is at home at URL number N modulo their count. `limit`: writes in all. `numbers`: what rows
-   * hold; all the same otherwise. `restMs`: between an acknowledgement and the client's next write.
+   * Client N prefers URL N modulo the number of URLs. `limit`: total writes. `numbers`: supplies
+   * the row values, which are otherwise all equal. `restMs`: pause between an acknowledgement and
+   * the client's next write.
    */
   constructor(
     { urls, clients, limit = Infinity, numbers, restMs = 0 }: {
@@ -73,19 +72,22 @@ export class Writers {
     return this.#acknowledged;
   }
 
-  /** From now on every outcome is kept, until `unwatch` takes them. */
+  /** Records every outcome until `unwatch` is called. */
   watch(): void {
     this.#watched = [];
   }
 
-  /** What came since `watch`, in order of its end. */
+  /** The outcomes since `watch`, in order of completion. */
   unwatch(): readonly Outcome[] {
     const outcomes = this.#watched ?? [];
     this.#watched = undefined;
     return outcomes;
   }
 
-  /** When a write that was sent after `sinceMs` was acknowledged first; watch before. @throws after a minute. */
+  /**
+   * The time of the first acknowledgement of a write sent after `sinceMs`. Call `watch` first.
+   * @throws after a minute.
+   */
   async firstSentAfter(sinceMs: number): Promise<number> {
     while (performance.now() < sinceMs + 60_000) {
       const first = this.#watched?.find((each) =>
@@ -102,7 +104,7 @@ export class Writers {
     await Promise.all(this.#clients);
   }
 
-  /** No more requests; resolves when the last one is answered. */
+  /** Stops sending; resolves when the last request has finished. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.done();
@@ -146,7 +148,7 @@ async function insert(url: string, number: number): Promise<string | undefined> 
     const isDone = response.status === 200 && text.includes('"rows_affected":1');
     return isDone ? undefined : `${response.status} ${text.slice(0, 120)}`;
   } catch (error) {
-    // The node is gone, or silent for too long.
+    // The node is down or timed out.
     if (!(error instanceof TypeError || error instanceof DOMException)) throw error;
     return error instanceof DOMException ? "no answer in time" : "connection ended or refused";
   }

@@ -1,6 +1,7 @@
 /**
- * A seeded campaign of ordinary heavy statements (index builds, table rebuilds, full-text search, large updates) under random
- * `db_timeout`s, each with a WAL that is due for a checkpoint. No node may exit, whether the statement finishes or is aborted.
+ * A seeded campaign of ordinary heavy statements (index builds, table rebuilds, full-text search,
+ * large updates) under random `db_timeout`s, each with a WAL that is due for a checkpoint. No node
+ * may exit, whether the statement finishes or is aborted.
  *
  *     deno run -A tests/heavy/campaign.ts --rounds 200 [--seed S] [--nodes 3] [--on-disk]
  */
@@ -47,7 +48,7 @@ export interface Campaign {
   readonly isOnDisk: boolean;
 }
 
-/** A table `doc` of so many texts, and an empty full-text index `search` of it. */
+/** Creates a table `doc` with `count` texts, and an empty full-text index `search` on it. */
 export function documents(count: number): string[] {
   return [
     "CREATE TABLE doc(id INTEGER PRIMARY KEY, n, body)",
@@ -59,7 +60,7 @@ export function documents(count: number): string[] {
   ];
 }
 
-/** Sends a write once, by an idempotency key, and waits for its result however long it takes. */
+/** Sends a write with an idempotency key, and waits for its result however long it takes. */
 export function write(member: Member, statements: readonly string[], query = ""): Promise<string> {
   const request = {
     method: "POST",
@@ -71,7 +72,7 @@ export function write(member: Member, statements: readonly string[], query = "")
   return untilFacts(send, (answer) => answer.startsWith('{"results":[{'), ANSWER_MS_MAX);
 }
 
-/** @throws {Error} with a node's log when it has exited, or when the replicas do not come to the same rows. */
+/** @throws {Error} with a node's log if it has exited, or if the replicas do not converge. */
 export async function assertAlive({ members }: TestCluster, sql: string): Promise<void> {
   const read = (member: Member): Promise<string> => {
     strictEqual(member.node.ended(), undefined, member.node.log());

@@ -1,5 +1,6 @@
 /**
- * Heavy statements that pass a limit are rolled back. Nothing of that may reach the checkpoint or the writes that follow.
+ * Heavy statements that exceed a limit are rolled back. The abort must not affect the checkpoint or
+ * the writes that follow.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { TestCluster, values } from "../support/cluster.ts";
@@ -16,7 +17,7 @@ for (const nodes of [1, 3]) {
         "INSERT INTO b VALUES(zeroblob(15000000))",
         'INSERT INTO f VALUES(replace(hex(zeroblob(2000000)),"00","a "))',
       ], "?db_timeout=100ms");
-      // On a quick machine it finishes within its timeout.
+      // On a fast machine it finishes within its timeout.
       match(answer, /^{"results":\[({"error":"execute timeout"}|{"last_insert_id".*})\]/);
       const rows = answer.includes("error") ? "[[0,0]]" : "[[1,1]]";
       const counts = "SELECT (SELECT count(*) FROM b), count(*) FROM f";

@@ -1,8 +1,8 @@
 /**
- * Every operation of a workload as the last one before the power goes, or the process: what comes back
- * is one of the states since the last completed sync, whatever the disk kept of the rest. Then the same
- * again at every operation of the recovery, and a power cut after it that keeps nothing unsynced.
- * Further: every operation that fails with EIO, or for lack of room.
+ * Cuts the power, or kills the process, at every operation of a workload. The recovered log must be
+ * one of the states since the last completed sync, whichever unsynced data survived. The same is
+ * then done at every operation of the recovery, followed by a power cut that loses all unsynced
+ * data. Also fails every operation in turn with EIO or ENOSPC.
  */
 import { ok, rejects, strictEqual } from "node:assert/strict";
 import { FatalError, OperatingError } from "../../src/base/errors.ts";
@@ -27,7 +27,9 @@ const SEGMENT_SIZE_BYTES = 4096;
 const NOTHING_KEPT: SimChoice = () => 0;
 const ALL_KEPT: SimChoice = (count) => count - 1;
 
-/** The disk just before one operation, and what a crash there may leave. Undefined: no log yet. */
+/**
+ * The disk just before one operation, and the logs that a crash may leave (undefined: none yet).
+ */
 interface Image {
   readonly operation: SimOperation;
   readonly fileSystem: SimFileSystem;
@@ -73,7 +75,7 @@ async function imagesOf(options: { seed: number; stepCount: number }): Promise<r
   return images;
 }
 
-/** Opens what a crash left and checks it; returns the disk before each operation of the recovery. */
+/** Recovers and checks a crash image; returns the disk before each operation of the recovery. */
 async function recoverAndCheck(
   fileSystem: SimFileSystem,
   candidates: readonly (LogModel | undefined)[],
@@ -95,7 +97,7 @@ async function recoverAndCheck(
   }
   const log = await openOrExplain(options, context);
   const found = await assertOneOf(log, models, context);
-  // What was opened is durable, and can be continued.
+  // The recovered log must be durable and accept further appends.
   const afterwards = fileSystem.clone().afterPowerCut(NOTHING_KEPT);
   const step: LogStep = {
     kind: "append",
@@ -178,7 +180,7 @@ Deno.test("SegmentedLog survives a crash before every operation, and another whi
     total.points += points;
     total.recoveries += recoveries;
   }
-  // Fewer mean that the workload has lost its power to find anything.
+  // Lower counts mean that the workload no longer covers enough.
   ok(total.points >= 200 && total.recoveries >= 5000, JSON.stringify(total));
 });
 
@@ -213,7 +215,7 @@ async function runWithFault(options: {
       } catch (error) {
         if (!(error instanceof OperatingError)) throw error;
         strictEqual(error.code, "disk_full", context);
-        // Nothing was done: the log must go on as if never asked.
+        // The step had no effect: the log must continue as if it had never been requested.
         run.candidates = run.candidates.slice(0, -1);
         if (step.kind === "reopen") log = await SegmentedLog.open(run.options);
         continue;
@@ -239,14 +241,14 @@ async function runWithFault(options: {
     return "fatal";
   }
   if (firedAt === undefined) return "past the end";
-  // While closing, nobody needs the next segment any more.
+  // The preallocated next segment is not needed during close.
   const isUnused = firedAt.endsWith("/prepared.tmp");
   ok(outcome === "ENOSPC" || isUnused, `${context}: an I/O error was swallowed`);
   return "went on";
 }
 
 for (const outcome of ["EIO", "ENOSPC"] as const) {
-  Deno.test(`SegmentedLog stops or goes on, and loses nothing, at ${outcome} of every operation`, async () => {
+  Deno.test(`SegmentedLog stops or continues without data loss on ${outcome} at every operation`, async () => {
     const ends = { "past the end": 0, fatal: 0, "went on": 0 };
     for (let seed = 11; seed <= 14; seed++) {
       for (let failAt = 1;; failAt++) {

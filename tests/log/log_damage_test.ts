@@ -1,7 +1,7 @@
 /**
- * One fixed workload, everything synced, then damage: each of its last two segments cut at every byte,
- * one bit flipped in every byte of every file, files missing, empty, doubled, renamed, foreign, older.
- * Each case ends in a log with every entry, or in a refusal that names file and offset.
+ * Corrupts a fixed, fully synced log: truncates each of its last two segments at every byte, flips
+ * one bit in every byte of every file, and makes files missing, empty, duplicated, renamed, foreign
+ * or outdated. Each case must either recover every entry or be refused with the file and offset.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { LogDamageError, type LogDamageKind } from "../../src/log/damage.ts";
@@ -74,7 +74,7 @@ async function segmentPaths(fileSystem: SimFileSystem): Promise<readonly string[
   return names.filter((name) => name.endsWith(".log")).map((name) => `${LOG_DIRECTORY}/${name}`);
 }
 
-/** Opens a damaged log: "whole" with every entry, or what it said. Anything else fails the test. */
+/** Opens a corrupt log: "whole" if it has every entry, or the refusal. Anything else fails. */
 async function outcomeOf(
   fileSystem: SimFileSystem,
   model: LogModel,
@@ -111,7 +111,7 @@ function at<T>(list: readonly T[], index: number): T {
   return found;
 }
 
-Deno.test("open() of a log whose last two segments are cut at any byte loses nothing silently", async () => {
+Deno.test("open() loses nothing silently when the last two segments are truncated at any byte", async () => {
   const { fileSystem, model, paths } = await makeWorkload({ seed: 3, segmentCount: 3 });
   const counts = { whole: 0, refused: 0 };
   for (const path of paths.slice(-2)) {
@@ -123,12 +123,12 @@ Deno.test("open() of a log whose last two segments are cut at any byte loses not
       counts[outcome === "whole" ? "whole" : "refused"] += 1;
     }
   }
-  // The unused rest of the last but one segment may go; everything else is missed.
+  // Only the unused tail of the second-to-last segment may be cut off without a refusal.
   ok(counts.refused > SEGMENT_SIZE_BYTES, JSON.stringify(counts));
   ok(counts.whole > 0, JSON.stringify(counts));
 });
 
-Deno.test("open() of a log with one bit flipped in any byte of any file is whole or refused", async () => {
+Deno.test("open() recovers everything or refuses when one bit is flipped in any byte of any file", async () => {
   const { fileSystem, model, paths } = await makeWorkload({ seed: 4, segmentCount: 2 });
   const counts = { whole: 0, refused: 0 };
   for (const path of paths) {
@@ -146,7 +146,7 @@ Deno.test("open() of a log with one bit flipped in any byte of any file is whole
   ok(counts.refused > 10_000, JSON.stringify(counts));
 });
 
-Deno.test("open() refuses flips of all eight bits around each sector's edges", async () => {
+Deno.test("open() refuses flips of all eight bits around each sector boundary", async () => {
   const { fileSystem, model, paths } = await makeWorkload({ seed: 5, segmentCount: 2 });
   const path = at(paths, -1);
   const content = fileSystem.contentOf(path);
@@ -161,13 +161,13 @@ Deno.test("open() refuses flips of all eight bits around each sector's edges", a
   }
 });
 
-Deno.test("open() refuses a log with a segment missing, first or last or between", async () => {
+Deno.test("open() refuses a log whose first, last or a middle segment is missing", async () => {
   const { fileSystem, model, paths } = await makeWorkload({ seed: 6, segmentCount: 4 });
   for (const [number, path] of paths.entries()) {
     const damaged = fileSystem.clone();
     damaged.eraseName(path);
     if (number === 0) {
-      // Like a purged one: the log begins later, which the state machine's index must allow.
+      // This looks like a purge: the log starts later, which the applied index must permit.
       const log = await SegmentedLog.open({ ...OPTIONS, fileSystem: damaged });
       ok(log.firstIndex > 1);
       strictEqual(log.lastIndex, model.lastIndex);
@@ -179,7 +179,7 @@ Deno.test("open() refuses a log with a segment missing, first or last or between
   }
 });
 
-Deno.test("open() refuses an empty or all-zero segment: it had a head before it had a name", async () => {
+Deno.test("open() refuses an empty or all-zero segment, since a segment is named only after its header is written", async () => {
   const { fileSystem, model, paths } = await makeWorkload({ seed: 7, segmentCount: 3 });
   for (const path of paths) {
     for (const size of [0, SEGMENT_SIZE_BYTES]) {
@@ -190,7 +190,7 @@ Deno.test("open() refuses an empty or all-zero segment: it had a head before it 
   }
 });
 
-Deno.test("open() refuses a doubled or renamed segment", async () => {
+Deno.test("open() refuses a duplicated or renamed segment", async () => {
   const { fileSystem, model, paths } = await makeWorkload({ seed: 8, segmentCount: 3 });
   const [first, second, third] = [at(paths, 0), at(paths, 1), at(paths, 2)];
   const nameOf = (sequence: number, path: string): string =>
@@ -222,7 +222,7 @@ Deno.test("open() refuses a doubled or renamed segment", async () => {
   await assertRefused(renamed, model, { kind: "foreign", file: wrongIndex });
 });
 
-Deno.test("open() refuses a segment of another node, incarnation or cluster, or of an older copy", async () => {
+Deno.test("open() refuses a segment from another node, incarnation or cluster, or from an older copy", async () => {
   const { fileSystem, model, paths } = await makeWorkload({ seed: 9, segmentCount: 3 });
   const second = at(paths, 1);
   const others = [
@@ -253,7 +253,7 @@ Deno.test("open() refuses a segment of another node, incarnation or cluster, or 
   ok(outcome instanceof LogDamageError);
 });
 
-Deno.test("open() refuses a segment whose head does not repeat what is known by then", async () => {
+Deno.test("open() refuses a segment whose header does not match the preceding log state", async () => {
   const { fileSystem, model, paths } = await makeWorkload({ seed: 14, segmentCount: 2 });
   const last = at(paths, -1);
   const window = {
@@ -291,7 +291,7 @@ Deno.test("open() refuses a segment whose head does not repeat what is known by 
   }
 });
 
-Deno.test("open() takes no notice of files that are not the log's", async () => {
+Deno.test("open() ignores files that do not belong to the log", async () => {
   const { fileSystem, model } = await makeWorkload({ seed: 11, segmentCount: 2 });
   for (const name of ["lost+found.txt", "x.log", "0000000000000001.log", "a.broken"]) {
     fileSystem.replaceContent(`${LOG_DIRECTORY}/${name}`, Uint8Array.of(1, 2, 3));
@@ -300,7 +300,7 @@ Deno.test("open() takes no notice of files that are not the log's", async () => 
   ok(await fileSystem.exists(`${LOG_DIRECTORY}/x.log`));
 });
 
-Deno.test("open() removes half-made segments of an interrupted rotation or creation", async () => {
+Deno.test("open() removes partial segments left by an interrupted rotation or creation", async () => {
   const { fileSystem, model } = await makeWorkload({ seed: 12, segmentCount: 2 });
   for (const name of ["prepared.tmp", "9.tmp", "x.broken.tmp"]) {
     fileSystem.replaceContent(`${LOG_DIRECTORY}/${name}`, new Uint8Array(700).fill(9));
@@ -312,7 +312,7 @@ Deno.test("open() removes half-made segments of an interrupted rotation or creat
   await log.close();
 });
 
-Deno.test("read() refuses entries that the disk has changed since they were written", async () => {
+Deno.test("read() refuses entries that were corrupted on disk after they were written", async () => {
   const { fileSystem, paths } = await makeWorkload({ seed: 13, segmentCount: 3 });
   const log = await SegmentedLog.open({ ...OPTIONS, fileSystem });
   for (const path of paths) {

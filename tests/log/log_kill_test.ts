@@ -1,7 +1,7 @@
 /**
- * The log under a real `kill -9`: a process of its own appends, syncs and says how far it got; what it
- * said must be there afterwards. The page cache survives here; power cuts are log_crash_test.ts's.
- * Run with the argument `writer DIRECTORY` this file is that process.
+ * Tests the log under a real `kill -9`. A child process appends, syncs and reports its last index,
+ * which must be present afterwards. The page cache survives here; log_crash_test.ts covers power
+ * cuts. With the arguments `writer DIRECTORY`, this file is that child process.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../../src/base/ids.ts";
@@ -26,7 +26,7 @@ function entry(index: number): LogEntry {
   return { index: logIndex(index), term: term(1), kind: "normal", payload };
 }
 
-/** Appends until it is killed; one line with the last index after each sync. */
+/** Appends until killed, printing the last index after each sync. */
 async function write(directory: string): Promise<void> {
   const options = optionsOf(directory);
   const exists = await options.fileSystem.exists(directory) && await SegmentedLog.exists(options);
@@ -45,7 +45,7 @@ async function write(directory: string): Promise<void> {
   }
 }
 
-/** Lets a writer run until it has said `lineCount` lines, kills it, and returns the last index it said. */
+/** Runs a writer until it has printed `lineCount` lines, kills it, and returns its last index. */
 async function killAfter(directory: string, lineCount: number): Promise<number> {
   const child = new Deno.Command(Deno.execPath(), {
     args: ["run", "-A", "--no-check", import.meta.filename ?? "", "writer", directory],
@@ -64,7 +64,7 @@ async function killAfter(directory: string, lineCount: number): Promise<number> 
   return Number(text.slice(0, text.lastIndexOf("\n")).split("\n").at(-1));
 }
 
-Deno.test("SegmentedLog has everything that was synced before kill -9, time after time", async () => {
+Deno.test("SegmentedLog keeps everything that was synced across repeated kill -9", async () => {
   const parent = await Deno.makeTempDir({ prefix: "dust-log-" });
   const directory = `${parent}/log`;
   let acknowledged = 0;

@@ -1,9 +1,9 @@
 /**
- * A workload for the log, and what the log must hold at each step of it: a plain map of entries. After
- * a crash the log must equal the model after one of the steps since the last completed sync.
- * The steps are drawn from a seed and look at the model only, so a run can be repeated up to any
- * operation of the file system. They cover: batches, jumbo batches, votes, suffix truncation (across
- * segments too), markers, resets, purging, reopening.
+ * A workload for the log, and a model of what the log must hold after each step: a plain map of
+ * entries. After a crash the log must equal the model at one of the steps since the last completed
+ * sync. Steps depend only on the seed and the model, so a run can be replayed up to any file system
+ * operation. They cover batches, jumbo batches, votes, suffix truncation (also across segments),
+ * snapshot records, resets, purging and reopening.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { crc32c } from "../../src/base/crc32c.ts";
@@ -16,14 +16,14 @@ import { SimEntropy } from "../sim/sim_entropy.ts";
 
 /** Where the workload's log lives. */
 export const LOG_DIRECTORY = "/data/log";
-/** Whose log it is. */
+/** The identity of the log's owner. */
 export const IDENTITY = {
   clusterId: Uint8Array.from({ length: 16 }, (_, at) => at + 1),
   nodeId: 3,
   incarnation: Uint8Array.from({ length: 16 }, (_, at) => 255 - at),
 };
 
-/** What the log holds, in plain words. Entries are never changed once made. */
+/** The expected content of the log. Entries are immutable. */
 export interface LogModel {
   readonly entries: ReadonlyMap<number, LogEntry>;
   readonly chains: ReadonlyMap<number, string>;
@@ -34,7 +34,7 @@ export interface LogModel {
   readonly marker: LogMarker;
 }
 
-/** Something to do with the log. */
+/** One operation on the log. */
 export type LogStep =
   | {
     readonly kind: "append";
@@ -103,8 +103,8 @@ export function applyStep(model: LogModel, step: LogStep): LogModel {
 }
 
 /**
- * What a crash may leave while `step` is done, given what it might have left before, oldest first. A
- * purge takes entries from the older states too, but only up to the commit index that is durable.
+ * The states that a crash during `step` may leave, given the candidates before it, oldest first. A
+ * purge also removes entries from the older states, but only up to the durable commit index.
  */
 export function candidatesDuring(
   before: readonly (LogModel | undefined)[],
@@ -158,7 +158,7 @@ export class LogWorkload {
     return { kind: "append", entries, hardState: { term: newTerm, vote, commit } };
   }
 
-  /** Zeros, few bits and noise: the shapes that matter for torn sectors. */
+  /** Zeros, sparse bits or noise: the patterns that matter for torn sectors. */
   #payload(): Uint8Array {
     const shape = this.#entropy.below(10);
     const size = this.#entropy.below(shape === 9 ? this.#payloadBytesMax : 120);
@@ -208,7 +208,7 @@ export class LogWorkload {
   }
 }
 
-/** Does a step on a log. Returns the log to go on with, another one after `reopen`. */
+/** Performs a step. Returns the log to continue with, which is a new one after `reopen`. */
 export async function doStep(
   log: SegmentedLog,
   step: LogStep,
@@ -234,12 +234,12 @@ export async function doStep(
   }
 }
 
-/** Whether nothing of earlier steps can be lost any more once this one is done. */
+/** Whether all earlier steps are durable once this one completes. */
 export function isDurableAfter(step: LogStep): boolean {
   return step.kind === "sync" || step.kind === "marker" || step.kind === "reopen";
 }
 
-/** Everything that can be asked of a log, as text, from `firstIndex` on. */
+/** Everything observable about a log from `firstIndex` on, as text. */
 export async function describeLog(log: SegmentedLog, firstIndex: number): Promise<string> {
   const from = logIndex(Math.min(firstIndex, log.lastIndex + 1));
   const to = logIndex(log.lastIndex + 1);
@@ -254,7 +254,7 @@ export async function describeLog(log: SegmentedLog, firstIndex: number): Promis
     }
     at += read.length;
   }
-  // A chain covers all before it. One far back comes from disk, the last from memory.
+  // A chain hash covers all earlier entries. An early one is read from disk, the last from memory.
   for (const index of new Set([from, Math.max(from, log.lastIndex)])) {
     const chain = await log.entryChain(logIndex(index));
     if (index <= log.lastIndex) chains.set(index, chain ?? "unknown");
@@ -265,7 +265,7 @@ export async function describeLog(log: SegmentedLog, firstIndex: number): Promis
 
 const DESCRIPTIONS = new WeakMap<LogModel, string>();
 
-/** A model as `describeLog` words it. */
+/** A model in the format of `describeLog`. */
 export function describe(model: LogModel): string {
   const text = DESCRIPTIONS.get(model) ?? makeDescription(model);
   DESCRIPTIONS.set(model, text);

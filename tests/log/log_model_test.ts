@@ -1,5 +1,6 @@
 /**
- * The log against the model, without crashes, on both file systems; many seeds, small segments.
+ * Compares the log with the model, without crashes, on both file systems, with many seeds and small
+ * segments.
  */
 import { DenoFileSystem } from "../../src/os/files/deno_file_system.ts";
 import type { FileSystem } from "../../src/os/files/file_system.ts";
@@ -35,7 +36,7 @@ async function run(options: {
   await log.close();
 }
 
-Deno.test("SegmentedLog holds what the model holds, on the simulated file system", async () => {
+Deno.test("SegmentedLog matches the model on the simulated file system", async () => {
   for (let seed = 1; seed <= 60; seed++) {
     const fileSystem = new SimFileSystem();
     const segmentSizeBytes = [4096, 8192, 16384][seed % 3] ?? 4096;
@@ -43,7 +44,7 @@ Deno.test("SegmentedLog holds what the model holds, on the simulated file system
   }
 });
 
-Deno.test("SegmentedLog holds what the model holds, on the machine's file system", async () => {
+Deno.test("SegmentedLog matches the model on the real file system", async () => {
   for (let seed = 1; seed <= 4; seed++) {
     const directory = await Deno.makeTempDir({ prefix: "dust-log-" });
     await run({

@@ -1,6 +1,6 @@
 /**
- * The decision table of src/log/crash_recovery.ts, cell by cell. One log: a first group of frames, synced, and
- * a last group, not synced. The disk may have any subset of the last group's sectors.
+ * Tests each cell of the decision table in src/log/crash_recovery.ts. The log has a synced first
+ * group of frames and an unsynced last group, of whose sectors any subset may be on disk.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../../src/base/ids.ts";
@@ -36,13 +36,13 @@ function noise(size: number, seed = size): Uint8Array {
 }
 
 interface Prepared {
-  /** Running: what is in `last` is not synced. */
+  /** Still running, with the frames of the last group unsynced. */
   readonly fileSystem: SimFileSystem;
   /** End of the synced frames, and of each frame of the last group. */
   readonly ends: readonly number[];
 }
 
-/** Entries 1 and 2 synced, a frame each; then `payloads`, a frame each, not synced. */
+/** Writes entries 1 and 2, synced, then `payloads`, unsynced; one frame each. */
 async function prepare(payloads: readonly Uint8Array[]): Promise<Prepared> {
   const fileSystem = new SimFileSystem();
   const log = await createWorkloadLog(options(fileSystem));
@@ -62,7 +62,7 @@ async function open(fileSystem: SimFileSystem): Promise<SegmentedLog> {
   return await SegmentedLog.open(options(fileSystem));
 }
 
-/** The log goes on: an append behind the repair is read back after another start. */
+/** Checks that an entry appended after the repair can be read after another restart. */
 async function assertGoesOn(fileSystem: SimFileSystem, log: SegmentedLog): Promise<void> {
   const last = log.lastIndex;
   log.append({
@@ -98,7 +98,7 @@ async function assertDamage(
   deepStrictEqual(fileSystem.contentOf(PATH), before, "a refusal changes nothing");
 }
 
-Deno.test("nothing found, zeros follow: the log ends there, and nothing is repaired", async () => {
+Deno.test("no frame, only zeros: the log ends there and needs no repair", async () => {
   const { fileSystem } = await prepare([]);
   const log = await open(fileSystem.afterPowerCut(NOTHING_KEPT));
   strictEqual(log.lastIndex, 2);
@@ -106,7 +106,7 @@ Deno.test("nothing found, zeros follow: the log ends there, and nothing is repai
   await log.close();
 });
 
-Deno.test("any subset of the last group's sectors: whole frames up to the first torn one stay", async () => {
+Deno.test("any subset of the last group's sectors: complete frames before the first torn one are kept", async () => {
   const payloads = [noise(900), noise(40), new Uint8Array(1200), noise(30)];
   const { fileSystem, ends } = await prepare(payloads);
   const [start = 0] = ends;
@@ -168,7 +168,7 @@ function withSectors(
   return disk;
 }
 
-Deno.test("anything else in the last group: damaged, refused, whatever is behind it", async () => {
+Deno.test("any other content in the last group is refused as corruption, whatever follows it", async () => {
   const { fileSystem, ends: [start = 0] } = await prepare([noise(900), noise(40)]);
   const header = frameStart(start);
   const disk = fileSystem.afterPowerCut(ALL_KEPT);
@@ -198,7 +198,7 @@ Deno.test("a sector of zeros in a payload does not make a flipped bit look like 
   }
 });
 
-Deno.test("zeros over synced frames: missing, because a later frame states that they were durable", async () => {
+Deno.test("zeroed synced frames are reported missing when a later frame records that they were durable", async () => {
   const { fileSystem, ends: [start = 0] } = await prepare([noise(40)]);
   const disk = fileSystem.afterPowerCut(ALL_KEPT);
   const content = disk.contentOf(PATH);
@@ -216,7 +216,7 @@ Deno.test("zeros over synced frames: missing, because a later frame states that 
   ok(refused >= 2);
 });
 
-Deno.test("zeros over the last synced frame: an ordinary crash, since nothing tells otherwise (D5)", async () => {
+Deno.test("a zeroed last synced frame is indistinguishable from an ordinary crash (D5)", async () => {
   const { fileSystem, ends: [start = 0] } = await prepare([]);
   const disk = fileSystem.afterPowerCut(ALL_KEPT);
   const content = disk.contentOf(PATH);
@@ -228,7 +228,7 @@ Deno.test("zeros over the last synced frame: an ordinary crash, since nothing te
   await assertGoesOn(disk, log);
 });
 
-Deno.test("a file that is shorter or longer than its head says is refused, zeros or not", async () => {
+Deno.test("a file that is shorter or longer than its header says is refused, zeros or not", async () => {
   const { fileSystem } = await prepare([]);
   const disk = fileSystem.afterPowerCut(ALL_KEPT);
   const content = disk.contentOf(PATH);
@@ -240,7 +240,7 @@ Deno.test("a file that is shorter or longer than its head says is refused, zeros
   await assertDamage(long, { kind: "damaged", offset: content.length });
 });
 
-Deno.test("a repair without room for the copy is done all the same, and says so", async () => {
+Deno.test("a repair without free space for the copy still completes, and reports that", async () => {
   const { fileSystem, ends: [start = 0] } = await prepare([noise(900)]);
   let call = 0;
   const disk = fileSystem.afterPowerCut((count) => (call++ % 2 === 0 ? 0 : count - 1));
@@ -253,7 +253,7 @@ Deno.test("a repair without room for the copy is done all the same, and says so"
   await log.close();
 });
 
-Deno.test("the first frames of a segment are durable since it has its name: torn ones are missing", async () => {
+Deno.test("a segment's first frames are durable once it is named, so torn ones are reported missing", async () => {
   const prepared = await prepare([noise(9000)]);
   const disk = prepared.fileSystem.afterPowerCut(ALL_KEPT);
   const log = await open(disk);

@@ -1,6 +1,6 @@
 /**
- * What may happen in a chaos run, with weights; and the calm afterwards, in which a cluster must come
- * back: elect a leader, finish every configuration change, and bring all members to one state.
+ * The weighted random actions of a chaos run, and the fault-free phase afterwards, in which the
+ * cluster must recover: elect a leader, finish every configuration change, and converge.
  */
 import { assert } from "../../src/base/assert.ts";
 import { nodeId } from "../../src/base/ids.ts";
@@ -10,7 +10,7 @@ import type { ChaosNode, World } from "./world.ts";
 
 type Action = (world: World, node: ChaosNode) => void;
 
-/** Ticks that a calm cluster needs at most to settle: several elections. */
+/** The most ticks that a fault-free cluster needs to settle: several elections. */
 const CALM_TICKS = 600;
 
 const ACTIONS: readonly (readonly [weight: number, action: Action])[] = [
@@ -38,7 +38,7 @@ const ACTIONS: readonly (readonly [weight: number, action: Action])[] = [
 
 const WEIGHT = ACTIONS.reduce((sum, [weight]) => sum + weight, 0);
 
-/** One random thing happens. */
+/** Performs one random action. */
 export function act(world: World): void {
   let at = world.random.next() * WEIGHT;
   const chosen = ACTIONS.find(([weight]) => (at -= weight) < 0) ?? ACTIONS[0];
@@ -101,13 +101,13 @@ function changeLinks(world: World): void {
   }
 }
 
-/** Nothing fails any more: the cluster must come back by itself. */
+/** Runs without faults; the cluster must recover by itself. */
 export function calm(world: World): void {
   world.cut.clear();
   for (let tick = 0; tick < CALM_TICKS; tick++) {
     for (const node of world.nodes) world.touch(node, (raft) => raft.tick());
     work(world);
-    // The transport reports snapshots that were lost before; drivers make those that are asked for.
+    // The transport reports lost snapshots, and the drivers take the requested ones.
     if (tick % 50 === 0) {
       reportLost(world);
       for (const node of world.nodes) world.compact(node);

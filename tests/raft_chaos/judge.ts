@@ -1,7 +1,7 @@
 /**
- * Sees all nodes of a chaos run and knows what Raft promises (Raft figure 3): at most one leader in a
- * term, one history of applied entries, every leader holds what was committed before, and reads that see
- * everything committed before they were asked.
+ * Checks Raft's guarantees (Raft figure 3) across all nodes of a chaos run: at most one leader per
+ * term, a single history of applied entries, every leader holds all earlier commits, and reads see
+ * everything committed before they were requested.
  */
 import { assert } from "../../src/base/assert.ts";
 import type { LogIndex, NodeId, Term } from "../../src/base/ids.ts";
@@ -9,12 +9,11 @@ import type { Raft } from "../../src/raft/raft.ts";
 import type { Entry, ReadContext, ReadState } from "../../src/raft/types.ts";
 import { entryLabel } from "./machine.ts";
 
-/** See the file's header. */
 export class Judge {
   readonly #leaders = new Map<Term, NodeId>();
   /**
-   * By index: the term of the committed entry, and the greatest term there was when that became known: a
-   * pre-vote tells a commit index to nodes of an earlier term than the one in which it was reached.
+   * By index: the committed entry's term, and the highest term when the commit was observed. A
+   * pre-vote can carry a commit index to nodes in a term earlier than the one that reached it.
    */
   readonly #committed: { readonly term: Term; readonly knownIn: number }[] = [];
   #maxTerm = 0;
@@ -22,10 +21,10 @@ export class Judge {
   readonly #reads = new Map<ReadContext, LogIndex>();
   /** The largest commit index seen anywhere. */
   maxCommit = 0;
-  /** Reads answered, so that a run that tests nothing shows. */
+  /** Counts answered reads, to detect a run that tests nothing. */
   readsAnswered = 0;
 
-  /** Looks at one engine after anything happened to it. */
+  /** Checks one Raft core after an event. */
   inspect(raft: Raft): void {
     const { state } = raft;
     this.#inspectCommit(raft);
@@ -70,12 +69,12 @@ export class Judge {
     this.#applied.set(entry.index, label);
   }
 
-  /** A read was asked for now. */
+  /** Records that a read was requested. */
   asked(context: ReadContext): void {
     this.#reads.set(context, this.maxCommit as LogIndex);
   }
 
-  /** A read may run at `read.index`. */
+  /** Checks a read that is allowed to run at `read.index`. */
   answered(read: ReadState): void {
     const least = this.#reads.get(read.context);
     assert(least !== undefined, "Judge: an answer to no question");

@@ -1,6 +1,6 @@
 /**
- * What survives at one node of the chaos test: the log as far as it was synced, and a toy state machine
- * that commits each entry together with its index. Everything here is what a crash leaves behind.
+ * The durable state of one node in the chaos test, which is all that survives a crash: the synced
+ * part of the log, and a toy state machine that commits each entry together with its index.
  */
 import { assert, assertDefined } from "../../src/base/assert.ts";
 import { type LogIndex, logIndex } from "../../src/base/ids.ts";
@@ -9,7 +9,7 @@ import { MemoryStorage } from "../../src/raft/testing/memory_storage.ts";
 import type { StorageAppend } from "../../src/raft/ready.ts";
 import type { ConfState, Entry, HardState, SnapshotMetadata } from "../../src/raft/types.ts";
 
-/** A state: every entry applied so far, as text, and the configuration behind the last. */
+/** A state: every entry applied so far, as text, and the resulting configuration. */
 export interface MachineState {
   readonly index: LogIndex;
   readonly term: number;
@@ -17,7 +17,7 @@ export interface MachineState {
   readonly configuration: ConfState;
 }
 
-/** The state of a node without anything. */
+/** The state of an empty node. */
 export const BLANK_STATE: MachineState = {
   index: logIndex(0),
   term: 0,
@@ -31,14 +31,13 @@ export function entryLabel(entry: Entry): string {
   return `${entry.index}:${entry.term}:${entry.kind}:${new TextDecoder("latin1").decode(payload)}`;
 }
 
-/** See the file's header. */
 export class Disk {
   readonly storage = new MemoryStorage();
   hardState: HardState;
   /** Written but not synced: a crash may lose it. Only ever a higher commit index. */
   unsyncedHardState: HardState | undefined;
   state: MachineState;
-  /** The state that a machine in memory falls back to. */
+  /** The state that an in-memory state machine recovers from. */
   snapshot: MachineState;
 
   constructor(state: MachineState, hardState: HardState) {
@@ -48,7 +47,7 @@ export class Disk {
     if (state.index > 0) this.storage.installSnapshot(metadata(state));
   }
 
-  /** Writes one item of the append queue, and syncs if it must be. */
+  /** Writes one item of the append queue, and syncs if required. */
   write(append: StorageAppend, content: MachineState | undefined): void {
     if (append.snapshot !== undefined) {
       const state = assertDefined(content, "Disk.write: a snapshot without content");
@@ -78,7 +77,7 @@ export class Disk {
     };
   }
 
-  /** Keeps the present state, and drops log below it but for `keep` entries. */
+  /** Snapshots the current state and drops the log below it, except for `keep` entries. */
   compact(keep: number): void {
     this.snapshot = this.state;
     this.storage.latestSnapshot = metadata(this.state);
@@ -86,7 +85,7 @@ export class Disk {
     if (index >= this.storage.firstIndex) this.storage.compact(logIndex(index));
   }
 
-  /** What is left after a crash. */
+  /** Discards the data that a crash loses. */
   crash(losses: { readonly unsynced: boolean; readonly memory: boolean }): void {
     if (!losses.unsynced) this.#sync();
     this.unsyncedHardState = undefined;
@@ -94,7 +93,7 @@ export class Disk {
   }
 }
 
-/** What the engine knows of a state. */
+/** The snapshot metadata of a state, as the Raft core sees it. */
 export function metadata(state: MachineState): SnapshotMetadata {
   const { index, term, configuration } = state;
   return { index, term: term as SnapshotMetadata["term"], configuration };

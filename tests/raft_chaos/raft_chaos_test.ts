@@ -1,6 +1,7 @@
 /**
- * The Raft engine under every fault that its contract allows, many short runs from fixed seeds. A failed
- * run names its seed; `RAFT_CHAOS_SEED=n` repeats it, `RAFT_CHAOS_RUNS=n` makes more of them.
+ * Runs the Raft core under every fault that its contract allows, in many short runs with fixed
+ * seeds. A failed run prints its seed. `RAFT_CHAOS_SEED=n` repeats it, and `RAFT_CHAOS_RUNS=n` sets
+ * the number of runs.
  */
 import { ok } from "node:assert/strict";
 import type { RaftConfig } from "../../src/raft/config.ts";
@@ -10,7 +11,7 @@ import { World } from "./world.ts";
 
 const ACTIONS_PER_RUN = 3000;
 
-/** Small limits, so that every limit is met. */
+/** Small limits, so that every limit is reached. */
 const LIMITS: Partial<RaftConfig> = {
   electionTicks: 8,
   electionTicksMax: 15,
@@ -25,7 +26,10 @@ const LIMITS: Partial<RaftConfig> = {
   applySizeBytesMax: 120,
 };
 
-/** Votes always tell the commit index: without, some membership changes end in silence (raft/election/vote.ts). */
+/**
+ * Votes always carry the commit index; otherwise some membership changes stall
+ * (raft/election/vote.ts).
+ */
 function randomConfig(random: SeededRandom): Partial<RaftConfig> {
   return {
     ...LIMITS,
@@ -53,7 +57,7 @@ function run(seed: number): number {
   return world.judge.readsAnswered;
 }
 
-Deno.test("Raft keeps its promises under loss, doubling, reordering, crashes and membership changes", () => {
+Deno.test("Raft keeps its guarantees under loss, duplication, reordering, crashes and membership changes", () => {
   const only = Deno.env.get("RAFT_CHAOS_SEED");
   if (only !== undefined) {
     run(Number(only));

@@ -1,8 +1,7 @@
 /**
- * Chance that can be repeated: one 32-bit seed fixes a whole run (mulberry32's mixing, period 2^32).
+ * Seeded randomness: one 32-bit seed determines a whole run (mulberry32 mixing, period 2^32).
  */
 
-/** See the file's header. */
 export class SeededRandom {
   #state: number;
 
@@ -19,12 +18,12 @@ export class SeededRandom {
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;
   }
 
-  /** A whole number in [0, bound). */
+  /** An integer in [0, bound). */
   below(bound: number): number {
     return Math.floor(this.next() * bound);
   }
 
-  /** Whether something that happens with `probability` happens. */
+  /** Returns true with the given probability. */
   chance(probability: number): boolean {
     return this.next() < probability;
   }

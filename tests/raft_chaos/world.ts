@@ -1,7 +1,7 @@
 /**
- * A cluster in which everything goes wrong that the driver's contract allows: messages are lost, doubled
- * and overtaken, storage lags behind, nodes crash between any two steps and lose what was not synced,
- * states in memory are lost, logs are compacted. One seed fixes a run. The judge watches.
+ * A cluster with every fault that the driver's contract allows: messages are lost, duplicated and
+ * reordered, storage lags, nodes crash between any two steps and lose unsynced data, in-memory
+ * states are lost, and logs are compacted. One seed determines a run, which the judge checks.
  */
 import { assert } from "../../src/base/assert.ts";
 import { logIndex, type NodeId, nodeId, term } from "../../src/base/ids.ts";
@@ -26,21 +26,20 @@ export interface ChaosNode {
   readonly disk: Disk;
   raft: Raft;
   appends: StorageAppend[];
-  /** Written and synced, not yet acknowledged to the engine. */
+  /** Written and synced, but not yet acknowledged to the Raft core. */
   durable: StorageAppend[];
   applies: StorageApply[];
 }
 
-/** See the file's header. */
 export class World {
   readonly random: SeededRandom;
   readonly judge = new Judge();
   readonly nodes: ChaosNode[] = [];
   readonly #config: Partial<RaftConfig>;
-  /** The content of every snapshot ever made, by index: histories do not differ. */
+  /** The content of every snapshot taken, by index; all nodes share one history. */
   readonly #snapshots = new Map<number, MachineState>();
   wire: Message[] = [];
-  /** Pairs `from>to` that lose everything. */
+  /** Links (`from>to`) that drop all messages. */
   readonly cut = new Set<string>();
   #nextValue = 1;
 
@@ -93,13 +92,13 @@ export class World {
     return new TextEncoder().encode(`v${this.#nextValue++}`);
   }
 
-  /** The member with the greatest term that leads, if any. */
+  /** The leader with the highest term, if any. */
   leader(): ChaosNode | undefined {
     return this.nodes.filter((node) => node.raft.role === "leader")
       .sort((left, right) => right.raft.term - left.raft.term)[0];
   }
 
-  /** Does something to an engine, then looks at it. */
+  /** Runs `task` on a node's Raft core, then checks the invariants. */
   touch(node: ChaosNode, task: (raft: Raft) => void): void {
     task(node.raft);
     assertRaft(node.raft);
@@ -124,7 +123,7 @@ export class World {
     if (append === undefined) return;
     let content: MachineState | undefined;
     if (append.snapshot !== undefined) {
-      // The driver lets apply come to rest before it swaps the state (rule S2).
+      // Atomic snapshot install (S2): the driver finishes applying before it swaps the state.
       while (node.applies.length > 0) this.apply(node);
       content = this.#snapshots.get(append.snapshot.index);
     }
@@ -132,7 +131,7 @@ export class World {
     node.durable.push(append);
   }
 
-  /** Tells the engine of the oldest durable append. */
+  /** Acknowledges the oldest durable append to the Raft core. */
   acknowledge(node: ChaosNode): void {
     const append = node.durable.shift();
     if (append === undefined) return;
@@ -149,7 +148,7 @@ export class World {
           ? raft.applyConfChange(this.#decode(entry.payload))
           : node.disk.state.configuration;
         this.judge.applied(entry);
-        // A snapshot may have overtaken it.
+        // A snapshot may already cover it.
         if (entry.index > node.disk.state.index) node.disk.apply(entry, configuration);
       }
       raft.applied(apply);
@@ -186,7 +185,7 @@ export class World {
     }
   }
 
-  /** Delivers the message at `place` of the wire, once or twice, or loses it. */
+  /** Delivers the in-flight message at `place` once or twice, or drops it. */
   deliver(place: number): void {
     const message = this.wire[place];
     if (message === undefined) return;

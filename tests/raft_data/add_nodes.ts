@@ -1,6 +1,6 @@
 /**
- * The `add-nodes` command: its options and the settings that scenario nodes start from (the files'
- * README, section 2). They describe a plainer engine than the one Dust runs in production.
+ * The `add-nodes` command: its options and the initial settings of scenario nodes (the files'
+ * README, section 2). These settings enable fewer Raft features than Dust uses in production.
  */
 import { nodeId } from "../../src/base/ids.ts";
 import type { RaftConfig } from "../../src/raft/config.ts";
@@ -91,7 +91,7 @@ function nodeConfig(args: readonly Argument[]): Omit<RaftConfig, "id"> {
   };
 }
 
-/** Lease reads, the weaker kind, exist here only in so far as they forbid to forget a leader. */
+/** Lease reads, the weaker kind, are modeled only in that they forbid forgetting a leader. */
 function hasLeaseReads(option: string | undefined): boolean {
   if (option === undefined || option === "safe") return false;
   if (option === "lease-based") return true;

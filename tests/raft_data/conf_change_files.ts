@@ -1,6 +1,6 @@
 /**
- * Configuration change files: what changes do to a configuration and to the progress of its members
- * (the files' README, section 11). One configuration for each file.
+ * Runs configuration change files, which test how changes affect a configuration and its members'
+ * progress (the files' README, section 11). Each file has one configuration.
  */
 import { logIndex } from "../../src/base/ids.ts";
 import { configurationText } from "../../src/raft/membership/configuration.ts";
@@ -16,7 +16,7 @@ import { parseChanges } from "./conf_change_input.ts";
 import { OutputError } from "./ready_handling.ts";
 import { type Case, parseBoolean, ScriptError, valueOf } from "./script.ts";
 
-/** What runs the cases of one file, in order. */
+/** Returns a function that runs the cases of one file, in order. */
 export function makeConfChangeFile(): (example: Case) => string {
   const members = new Members({
     inflightAppendsMax: 10,

@@ -1,5 +1,5 @@
 /**
- * Configuration changes as the files write them: tokens such as `v3 l4 r1 u2`.
+ * Parses configuration changes in the scenario files' notation, such as `v3 l4 r1 u2`.
  */
 import { nodeId } from "../../src/base/ids.ts";
 import type {
@@ -24,7 +24,7 @@ const TRANSITIONS: Readonly<Record<string, ConfChangeTransition>> = {
   explicit: "explicit",
 };
 
-/** The changes in `input`. @throws {OutputError} for a token that is none. */
+/** The changes in `input`. @throws {OutputError} for an invalid token. */
 export function parseChanges(input: string): readonly ConfChangeSingle[] {
   if (input === "") return [];
   return input.split(" ").map((token) => {

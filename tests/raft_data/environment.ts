@@ -1,6 +1,6 @@
 /**
- * The world of one interaction file: nodes, messages in flight, and the one buffer that everything is
- * printed to, engine traces included, in the order in which it happens (the files' README, sections 2, 3).
+ * The environment of one interaction file: nodes, in-flight messages, and a single output buffer
+ * that receives everything in order, including Raft traces (the files' README, sections 2 and 3).
  */
 import { logIndex, type NodeId, nodeId, term } from "../../src/base/ids.ts";
 import type { RaftConfig } from "../../src/raft/config.ts";
@@ -22,7 +22,7 @@ import { messageSheet, type Sheet } from "./text.ts";
 export const LEVELS = ["DEBUG", "INFO", "WARN", "ERROR", "FATAL", "NONE"] as const;
 export type Level = typeof LEVELS[number];
 
-/** What travels: messages between nodes, and storage's answers to its own node. */
+/** An in-flight item: a message between nodes, or a storage response to its own node. */
 export type Flight =
   | { readonly kind: "message"; readonly message: Message }
   | { readonly kind: "append_answer"; readonly to: NodeId; readonly answer: AppendAcknowledgement }
@@ -51,7 +51,6 @@ export interface NodeOptions {
     | undefined;
 }
 
-/** See the file's header. */
 export class Environment {
   readonly nodes: ScriptNode[] = [];
   flights: Flight[] = [];
@@ -69,7 +68,7 @@ export class Environment {
     if (this.level !== "NONE") this.#buffer += text;
   }
 
-  /** Prints what `task` prints two columns further right, with a line end behind every line. */
+  /** Indents the output of `task` by two columns and ends every line with a newline. */
   indented(task: () => void): void {
     const before = this.#buffer;
     this.#buffer = "";
@@ -147,7 +146,7 @@ function bootstrapSnapshot(options: NodeOptions): SnapshotMetadata {
   };
 }
 
-/** To whom something travels. */
+/** The node that an in-flight item is addressed to. */
 export function recipient(flight: Flight): NodeId {
   return flight.kind === "message" ? flight.message.to : flight.to;
 }
@@ -187,7 +186,7 @@ function appendAnswerSheet(to: NodeId, answer: AppendAcknowledgement): Sheet {
   };
 }
 
-/** What follows when an append is durable, in order. */
+/** The responses to deliver, in order, once an append is durable. */
 export function appendAnswers(node: ScriptNode, append: StorageAppend): readonly Flight[] {
   const flights: Flight[] = append.responses.map((message) => ({ kind: "message", message }));
   if (append.acknowledgement !== undefined) {

@@ -1,5 +1,5 @@
 /**
- * Interaction files: one function for each command, and how its result is put together (the files'
+ * Runs interaction files: one function per command, and the assembly of its output (the files'
  * README, sections 3 and 4).
  */
 import { logIndex, nodeId } from "../../src/base/ids.ts";
@@ -37,7 +37,7 @@ import { flightSheet } from "./environment.ts";
 
 type Command = (environment: Environment, args: readonly Argument[], input: string) => void;
 
-/** What runs the cases of one file, in order; `random` in [0, 1) fixes the election timeouts. */
+/** Returns a runner for the cases of one file. `random`, in [0, 1), sets the election timeouts. */
 export function makeInteraction(random: () => number): (example: Case) => string {
   const environment = new Environment(random);
   return (example) => runCase(environment, example);
@@ -74,7 +74,7 @@ function parseLevel(name: string): Level {
   return level;
 }
 
-/** One node: its block as it is. Several: each under a heading, indented. */
+/** Prints one node's output as is, or several nodes' outputs indented under headings. */
 function process(
   environment: Environment,
   args: readonly Argument[],
@@ -91,7 +91,7 @@ function process(
   }
 }
 
-/** Refused changes are replaced by empty entries without an error; everything else that is refused is one. */
+/** A refused configuration change silently becomes an empty entry; other refusals are errors. */
 function assertTaken(outcome: ProposeOutcome): void {
   if (outcome.kind !== "refused") return;
   switch (outcome.reason) {

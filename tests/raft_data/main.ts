@@ -1,6 +1,7 @@
 /**
- * `deno task raft-data -- DIR`: replays every scenario file under DIR against the Raft engine, prints a
- * difference for each that fails and, as the last line, `N passed, M failed`. Exit status 1 on failure.
+ * `deno task raft-data -- DIR` replays every scenario file under DIR against the Raft core. It
+ * prints a diff for each failure and `N passed, M failed` as the last line, and exits with status 1
+ * on failure.
  */
 import { findScripts } from "./files.ts";
 import { replay } from "./replay.ts";

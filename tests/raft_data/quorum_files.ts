@@ -1,6 +1,6 @@
 /**
- * Quorum files: commit index and vote result of majority and joint quorums (the files' README, section
- * 10). Every case stands for itself.
+ * Runs quorum files, which test the commit index and vote result of majority and joint quorums (the
+ * files' README, section 10). The cases are independent.
  */
 import { type NodeId, nodeId } from "../../src/base/ids.ts";
 import { ascending } from "../../src/raft/membership/configuration.ts";
@@ -28,7 +28,7 @@ export function runQuorumCase(example: Case): string {
   throw new ScriptError(`unknown command: ${example.command}`);
 }
 
-/** Ids as written, each once: values belong to them in this order. */
+/** Distinct ids in the order written, which is the order in which values are assigned to them. */
 function voters(example: Case, key: string): readonly NodeId[] {
   const values = valuesOf(example.args, key);
   if (key === "cfgj" && values[0] === "zero") return [];
@@ -61,7 +61,7 @@ function committedOutput(
   return tableText(ids, indexes) + (committed === EVERYTHING ? "∞" : `${committed}`);
 }
 
-/** One bar for each voter, as long as the number of voters behind it. */
+/** One bar per voter, whose length is the number of voters with a lower index. */
 function tableText(ids: readonly NodeId[], indexes: ReadonlyMap<NodeId, number>): string {
   const count = ids.length;
   if (count === 0) return "<empty majority quorum>";

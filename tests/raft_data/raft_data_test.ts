@@ -1,6 +1,6 @@
 /**
- * The Raft scenario files, byte for byte, with every election timeout drawn at its minimum and again at
- * its maximum: nothing in them may depend on the draw. Skipped where the files are not there.
+ * Replays the Raft scenario files byte for byte, once with every election timeout at its minimum
+ * and once at its maximum, since no output may depend on it. Skipped if the files are missing.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { findScripts } from "./files.ts";
@@ -36,7 +36,7 @@ for (const [name, draw] of Object.entries(DRAWS)) {
   });
 }
 
-Deno.test("parseScript() reads continuations, comments, input and doubled separators", () => {
+Deno.test("parseScript() reads continuations, comments, input and double separators", () => {
   const text = [
     "# comment",
     "one a \\",
@@ -70,7 +70,7 @@ Deno.test("parseScript() reads continuations, comments, input and doubled separa
   strictEqual(cases[2]?.expected, "");
 });
 
-Deno.test("parseArguments() takes keys raw, one value up to a space, lists with nesting", () => {
+Deno.test("parseArguments() parses raw keys, single values up to a space, and nested lists", () => {
   const args = parseArguments('1 "foo" a= b=(x ,(y,z)) c=d');
   strictEqual(
     args.map(({ key, values }) => `${key}:${values.join(";")}`).join(" "),

@@ -1,5 +1,5 @@
 /**
- * Carries out Readys, storage work and deliveries in interaction files, and prints them (the files'
+ * Handles and prints Readys, storage work and message deliveries for interaction files (the files'
  * README, section 5).
  */
 import { decodeConfChange } from "../../src/raft/membership/conf_change.ts";
@@ -25,12 +25,12 @@ import {
   snapshotText,
 } from "./text.ts";
 
-/** An engine error: part of the output, and the end of the command. */
+/** An error from the Raft core. It is printed as output and ends the command. */
 export class OutputError extends Error {
   override readonly name = "OutputError";
 }
 
-/** Takes one Ready and carries it out, as far as its mode does so at once. */
+/** Takes one Ready and performs the parts that are synchronous in the node's storage mode. */
 export function handleReady(environment: Environment, node: ScriptNode): void {
   const ready = node.raft.ready();
   environment.write(readyText(node, ready));
@@ -93,7 +93,7 @@ function readyText(node: ScriptNode, ready: Ready): string {
   );
 }
 
-/** The files' notion: a snapshot alone does not count, though it must be synced all the same. */
+/** MustSync as the files define it: a snapshot alone does not count, though it must be synced. */
 function mustSync(node: ScriptNode, append: StorageAppend | undefined): boolean {
   if (append === undefined) return false;
   const { entries, hardState } = append;
@@ -150,7 +150,7 @@ function respond(environment: Environment, flights: readonly Flight[]): void {
   environment.flights.push(...flights);
 }
 
-/** Takes out of the list what `isWanted`, in order. */
+/** Removes and returns the in-flight items that match `isWanted`, in order. */
 export function takeFlights(
   environment: Environment,
   isWanted: (flight: Flight) => boolean,
@@ -181,7 +181,7 @@ function stepFlight(node: ScriptNode, flight: Flight): string | undefined {
   return undefined;
 }
 
-/** Rounds after which nodes that never settle are a failure. */
+/** Nodes that have not settled after this many rounds fail the test. */
 const ROUNDS_MAX = 10_000;
 
 /** Runs nodes until nothing more happens. */

@@ -1,6 +1,7 @@
 /**
- * Replays one scenario file and compares byte for byte. Which of the three kinds a file is shows in its
- * first directive. The first difference ends the file: later cases depend on the state.
+ * Replays one scenario file and compares the output byte for byte. The first directive determines
+ * which of the three kinds of file it is. Replay stops at the first difference, because later cases
+ * depend on the state.
  */
 import { makeConfChangeFile } from "./conf_change_files.ts";
 import { makeInteraction } from "./interaction.ts";
@@ -49,7 +50,7 @@ function withLineEnd(text: string): string {
   return text === "" || text.endsWith("\n") ? text : `${text}\n`;
 }
 
-/** Lines expected (-) and found (+), with what they have in common at both ends. */
+/** Expected (-) and actual (+) lines, with their common prefix and suffix. */
 export function diff(expected: string, actual: string): string {
   const left = expected.split("\n").slice(0, -1);
   const right = actual.split("\n").slice(0, -1);

@@ -1,7 +1,7 @@
 /**
- * The grammar of scenario files: a directive line, optional input, `----`, the expected output up to a
- * blank line (or, behind a doubled `----`, up to the next doubled one). Comments and blank lines stand
- * where a directive is expected. What directives mean is not decided here.
+ * Parses scenario files. A case is a directive line, optional input, `----`, and the expected
+ * output up to a blank line (or, after a double `----`, up to the next double one). Comments and
+ * blank lines may appear wherever a directive is expected. Directives are interpreted elsewhere.
  */
 
 /** `key`, `key=value` or `key=(a,b)`; a key alone has no values. */
@@ -10,9 +10,9 @@ export interface Argument {
   readonly values: readonly string[];
 }
 
-/** One directive with its input and what must come of it. */
+/** One directive with its input and expected output. */
 export interface Case {
-  /** From 1, of the directive. */
+  /** The directive's line number, from 1. */
   readonly line: number;
   readonly command: string;
   readonly args: readonly Argument[];
@@ -22,7 +22,7 @@ export interface Case {
   readonly expected: string;
 }
 
-/** The file or a directive in it cannot be understood: a fault of the test, not of the engine. */
+/** A malformed file or directive: a fault in the test, not in the Raft core. */
 export class ScriptError extends Error {
   override readonly name = "ScriptError";
 }
@@ -40,7 +40,7 @@ class Lines {
     this.#lines = lines;
   }
 
-  /** Of the line that `next` gives, from 1. */
+  /** The number of the line that `next` returns, from 1. */
   get number(): number {
     return this.#at + 1;
   }
@@ -56,7 +56,7 @@ class Lines {
   }
 }
 
-/** All cases of a file, in order. @throws {ScriptError} when the text is no scenario. */
+/** All cases of a file, in order. @throws {ScriptError} if the text is malformed. */
 export function parseScript(text: string): readonly Case[] {
   const lines = new Lines(text);
   const cases: Case[] = [];
@@ -169,7 +169,7 @@ function readValue(text: string, start: number): { values: readonly string[]; en
   throw new ScriptError(`no closing parenthesis in: ${text}`);
 }
 
-/** A decimal number. @throws {ScriptError} when it is none. */
+/** Parses a decimal number. @throws {ScriptError} if it is invalid. */
 export function parseNumber(text: string | undefined): number {
   const value = /^\d+$/.test(text ?? "") ? Number(text) : Number.NaN;
   if (!Number.isSafeInteger(value)) throw new ScriptError(`not a number: ${text}`);
@@ -179,7 +179,7 @@ export function parseNumber(text: string | undefined): number {
 const TRUE_WORDS = ["true", "True", "TRUE", "t", "T", "1"];
 const FALSE_WORDS = ["false", "False", "FALSE", "f", "F", "0"];
 
-/** A truth value. @throws {ScriptError} when it is none. */
+/** Parses a boolean. @throws {ScriptError} if it is invalid. */
 export function parseBoolean(text: string | undefined): boolean {
   if (TRUE_WORDS.includes(text ?? "")) return true;
   if (FALSE_WORDS.includes(text ?? "")) return false;

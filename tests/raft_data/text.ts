@@ -1,6 +1,6 @@
 /**
- * How scenario files write entries, messages, Readys and states (their README, section 6). Ids are hex
- * in messages, decimal elsewhere.
+ * Formats entries, messages, Readys and states as the scenario files do (their README, section 6).
+ * Ids are hexadecimal in messages and decimal elsewhere.
  */
 import { decodeConfChange } from "../../src/raft/membership/conf_change.ts";
 import type { Message } from "../../src/raft/message.ts";
@@ -15,7 +15,7 @@ import type {
 } from "../../src/raft/types.ts";
 import { ScriptError } from "./script.ts";
 
-/** A message as it is printed, whatever queue it is in. */
+/** The printable fields of a message from any queue. */
 export interface Sheet {
   readonly from: string;
   readonly to: string;
@@ -95,7 +95,7 @@ export function sheetText(sheet: Sheet, indent = ""): string {
   return text;
 }
 
-/** Such as `1/12 EntryNormal "prop_1"`; what was only proposed has no place yet, 0/0. */
+/** Such as `1/12 EntryNormal "prop_1"`. A proposal has no term or index yet and prints as 0/0. */
 export function entryText(entry: Entry | ProposedEntry): string {
   const place = "index" in entry ? `${entry.term}/${entry.index}` : "0/0";
   if (entry.kind === "normal") return `${place} EntryNormal ${quote(entry.payload)}`;

@@ -1,27 +1,28 @@
 /**
- * Many runs, summed up: seeds, simulated hours, faults that happened, speed. A failed seed prints itself,
- * the commit, the end of its trace and the command that repeats it.
+ * Runs many seeds and prints totals: seeds, simulated hours, injected faults and speed. For a
+ * failed seed it prints the seed, the commit, the end of the trace and the command that reproduces
+ * it.
  */
 import { addCounters, type Counters, noCounters } from "./counters.ts";
 import { type RunOutcome, runSeed } from "./run.ts";
 
-/** What to run, and where to say how it goes. */
+/** The seeds to run, and how progress is reported. */
 export interface CampaignOptions {
   readonly first: number;
   readonly count: number;
-  /** The campaign ends after so many failed seeds. */
+  /** The campaign stops after this many failed seeds. */
   readonly failuresMax: number;
-  /** Lines of a failed seed's trace, from its end. */
+  /** Number of final trace lines to print for a failed seed. */
   readonly traceLines: number;
   /** See `RunSettings`. */
   readonly isShort: boolean;
   /** See `RunSettings`. */
   readonly diverges: boolean;
-  /** Runs every seed twice and compares. */
+  /** Runs every seed twice to check that it is deterministic. */
   readonly isTwice: boolean;
-  /** Prints traces of seeds that are fine, too. */
+  /** Also prints the traces of seeds that pass. */
   readonly isTraced: boolean;
-  /** Prints the sum so far after so many seeds. */
+  /** Prints running totals after every this many seeds. */
   readonly every: number;
   readonly print: (text: string) => void;
 }

@@ -1,29 +1,28 @@
 /**
- * What a simulation draws from: named streams of repeatable chance. Each concern (network, faults,
- * clients, one node) has a stream of its own, so that one more draw in one of them does not turn the
- * others into another run.
+ * Named streams of deterministic randomness for the simulation. Each concern (network, faults,
+ * clients, each node) has its own stream, so an extra draw in one does not change the others.
  */
 import { SimEntropy } from "./sim_entropy.ts";
 
-/** A stream of chance; see the file's header. */
+/** A seeded random stream. */
 export class Chance extends SimEntropy {
-  /** Whether something that happens in `probability` of all cases happens. */
+  /** Returns true with the given probability. */
   happens(probability: number): boolean {
     if (probability <= 0) return false;
     return this.below(1_000_000) < probability * 1_000_000;
   }
 
-  /** A whole number in `[from, to]`. */
+  /** A random integer in `[from, to]`. */
   within(from: number, to: number): number {
     return from + this.below(Math.floor(to) - Math.floor(from) + 1);
   }
 
-  /** One of `values`, each equally likely; undefined when there is none. */
+  /** A uniformly chosen element of `values`; undefined if it is empty. */
   pick<T>(values: readonly T[]): T | undefined {
     return values.length === 0 ? undefined : values[this.below(values.length)];
   }
 
-  /** Time until the next of events that come every `meanMs` on average. Milliseconds, at least 1. */
+  /** Milliseconds (at least 1) until the next of events that occur every `meanMs` on average. */
   waitMs(meanMs: number): number {
     const part = (this.below(1_000_000) + 1) / 1_000_001;
     return Math.max(1, Math.round(-Math.log(part) * meanMs));

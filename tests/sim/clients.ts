@@ -1,7 +1,8 @@
 /**
- * Clients: each writes or reads, one thing at a time, at whatever node it believes to lead. What they are
- * told goes to the history, which knows whether it is true: `done` with the write's own result, `refused`
- * for what never happened, `unknown`, and reads that have seen everything acknowledged before.
+ * Simulated clients. Each sends one write or read at a time to the node that it believes is the
+ * leader. The history checks every response: `done` must carry the write's own result, a `refused`
+ * write must never be applied, `unknown` allows either outcome, and a read must see all previously
+ * acknowledged writes.
  */
 import { OperatingError } from "../../src/base/errors.ts";
 import { runInBackground } from "../../src/base/background.ts";
@@ -19,20 +20,19 @@ const PATIENCE_MS = 8000;
 const READ_TIMEOUT_MS = 5000;
 const FRESHNESS_MS = 1000;
 
-/** As src/node/node.ts has them. */
+/** The same timeouts as in src/node/node.ts. */
 const WRITE_MS_MAX = 60_000;
 const BARRIER_MS_MAX = 30_000;
 
-/** For so long one confirmation allows weak reads, by a clock that may be slow. */
+/** How long one quorum confirmation permits weak reads, allowing for a slow clock. */
 const FOLLOWED_MS_MAX = 830;
 
-/** For so long a leader may not know that another one was elected. */
+/** How long a leader may be unaware that another leader was elected. */
 const DEPOSED_MS_MAX = 3000;
 
-/** How much longer clients think in a lull. */
+/** Factor by which client think time grows during a lull. */
 const LULL_FACTOR = 20;
 
-/** See the file's header. */
 export class Clients {
   readonly #world: World;
   readonly #chance: Chance;
@@ -46,12 +46,12 @@ export class Clients {
     this.#passed = new PassedWrites(world);
   }
 
-  /** All clients begin. */
+  /** Starts all clients. */
   begin(): void {
     for (let i = 0; i < this.#world.options.clients; i++) this.#later();
   }
 
-  /** Nothing new is begun. */
+  /** Stops issuing new requests. */
   end(): void {
     this.#isOver = true;
   }
@@ -67,7 +67,7 @@ export class Clients {
   #act(): void {
     const process = this.#target();
     if (process === undefined) return this.#later();
-    // Whatever comes first: an answer, or the end of patience.
+    // Finish on the response or the timeout, whichever comes first.
     let isOver = false;
     const over = (): void => {
       if (isOver) return;
@@ -133,7 +133,7 @@ export class Clients {
 
   #nextCommand(): ModelCommand {
     const isHeavy = this.#chance.happens(this.#world.options.heavyShare) || this.#world.isHeavyNext;
-    // Often two in a row: verdicts must not mix.
+    // Often send two in a row, to check that their run/abort decisions are not confused.
     this.#world.isHeavyNext = isHeavy && this.#chance.happens(0.4);
     const weight = isHeavy
       ? this.#chance.pick(["heavy", "endless", "borderline"] as const)
@@ -152,7 +152,7 @@ export class Clients {
     if (error.code === "outcome_unknown") {
       this.#world.count("writesUnknown");
     } else if (error.code === "internal") {
-      // An error of the statement is a result.
+      // A statement error is a valid result.
       if (!this.#world.options.isSqlite && error.message !== `failed ${command.id}`) {
         judge.fail(`write ${command.id} was answered with ${error.message}`);
       }
@@ -174,10 +174,13 @@ export class Clients {
     runInBackground(reading, (error) => process.failed(error));
   }
 
-  /** Whoever would answer weak reads alone now, as leader, has what is older than its last confirmation (rule E4). */
+  /**
+   * Weak reads (E4): a leader that would serve them locally now must have every write that was
+   * acknowledged before its last quorum confirmation.
+   */
   #judgeWeakReads(): void {
     const { judge, timeline, options } = this.#world;
-    // An answer to a heartbeat that comes twice counts for two, but no connection doubles any.
+    // A duplicated heartbeat response counts twice, but real connections never duplicate messages.
     if (options.doubling > 0) return;
     const floor = judge.history.ackedBefore(timeline.nowMs - FOLLOWED_MS_MAX);
     for (const { id, process } of this.#world.running()) {
@@ -189,10 +192,13 @@ export class Clients {
     }
   }
 
-  /** At level none, with `freshness_strict`: what is refused as stale, and nothing else, may lack what is that old. */
+  /**
+   * Reads at level none with `freshness_strict`: unless the read is refused as stale, it must see
+   * all writes older than the freshness bound.
+   */
   #readAsItIs(process: SimProcess, node: Node): void {
     const { judge, timeline, options } = this.#world;
-    // A leader that slept, or does not look for its quorum, is believed for longer.
+    // A leader that was paused, or runs without CheckQuorum, is trusted for longer than the bound.
     const isJudged = options.faults.pause === 0 && options.raft.checkQuorum !== false;
     if (!isJudged || node.isLeader || process.stateMachine === undefined) return;
     try {
@@ -232,7 +238,7 @@ export class Clients {
   }
 }
 
-/** A write of nothing, for those who only want to know whether the cluster works. */
+/** An empty write, to probe whether the cluster can commit. */
 export function emptyCommand(): Uint8Array {
   return encodeCommand({ kind: "barrier" });
 }

@@ -1,6 +1,6 @@
 /**
- * What a campaign sums up over its runs: the faults that really happened and the work that was done in
- * spite of them. A campaign in which one of them is near zero has tested less than it claims.
+ * Campaign totals: the faults that actually occurred and the work completed despite them. A counter
+ * near zero means that the campaign tested less than it claims.
  */
 
 /** Counts of one run, or of many. */
@@ -15,7 +15,7 @@ export interface Counters {
   blackouts: number;
   gracefulStops: number;
   partitions: number;
-  /** Of these, between the halves of a joint configuration that only one half knows of. */
+  /** Partitions between the halves of a joint configuration that only one half knows about. */
   halvesSplit: number;
   oneWayPartitions: number;
   pauses: number;
@@ -44,16 +44,16 @@ export interface Counters {
   renewals: number;
   statesSent: number;
   elections: number;
-  /** Of these, won under a joint configuration: it was entered and not left. */
+  /** Elections won under a joint configuration (entered and not yet left). */
   jointElections: number;
-  /** Of these, by a node whose configuration some other node had left already. */
+  /** Elections won by a node whose configuration another node had already superseded. */
   outdatedElections: number;
   writesAcked: number;
   writesRefused: number;
   writesUnknown: number;
   writesPassedOn: number;
   verdicts: number;
-  /** Questions of replicas that were blocked on an entry. */
+  /** Status requests from replicas that were blocked on an entry. */
   statusCalls: number;
   reads: number;
   followerReads: number;

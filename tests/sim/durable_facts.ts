@@ -1,12 +1,12 @@
 /**
- * What one machine's log holds, as seen from outside: what was written, and up to where a sync has
- * ended. The judge compares promises with it, and what a start finds.
+ * An external record of one machine's log: what was written and how far it has been synced. The
+ * judge checks the node's promises, and the log found at startup, against this record.
  * Invariant: entries at or below `durableUpTo` were durable when they were last written.
  */
 import type { HardState, LogEntry, LogMarker, LogPort } from "../../src/node/ports.ts";
 import { logIndex, nodeId, term } from "../../src/base/ids.ts";
 
-/** See the file's header. Outlives the processes of its machine. */
+/** The record for one machine. It outlives the machine's processes. */
 export class DurableFacts {
   /** Terms of the entries written, by index; holes at or below `base`. */
   terms: number[] = [];
@@ -18,10 +18,10 @@ export class DurableFacts {
   /** As last written. */
   hardState: HardState = { term: term(0), vote: nodeId(0), commit: logIndex(0) };
   durableHardState: HardState = this.hardState;
-  /** A marker that starts the log anew, on its way to the disk. */
+  /** A snapshot record that resets the log and is not yet durable. */
   pendingReset: LogMarker | undefined;
 
-  /** Takes over a log as it is found. */
+  /** Initializes the record from an existing log. */
   adopt(log: LogPort, hardState: HardState): void {
     this.terms = [];
     this.base = log.firstIndex - 1;
@@ -39,7 +39,7 @@ export class DurableFacts {
     return Math.max(this.base, this.terms.length - 1);
   }
 
-  /** Entries were written behind what the log held before the first of them. */
+  /** Records appended entries, which replace everything from the first one's index on. */
   wrote(entries: readonly LogEntry[], hardState: HardState): void {
     this.hardState = hardState;
     const first = entries[0];
@@ -53,13 +53,13 @@ export class DurableFacts {
     }
   }
 
-  /** A sync has ended: nothing was written meanwhile (rule D6). */
+  /** Records a completed sync. Nothing was written while it ran (D6). */
   synced(): void {
     this.durableUpTo = this.lastIndex;
     this.durableHardState = this.hardState;
   }
 
-  /** The log began anew behind `marker`, durably. */
+  /** Records that the log was durably reset to start after `marker`. */
   restarted(marker: LogMarker, hardState: HardState): void {
     this.terms = [];
     this.terms[marker.index] = marker.term;

@@ -1,7 +1,8 @@
 /**
- * What every FileSystem must do, run against the machine's and the simulated one. What differs by
- * nature (power cuts, injected errors) is in sim_file_system_test.ts, what only the real one can show
- * (locks between handles, errors of the system) in src/os/files/deno_file_system_test.ts.
+ * The FileSystem contract, run against the real and the simulated implementation. Behavior specific
+ * to the simulation (power cuts, injected errors) is tested in sim_file_system_test.ts; behavior
+ * specific to the real one (locks between handles, OS errors) in
+ * src/os/files/deno_file_system_test.ts.
  */
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { DenoFileSystem } from "../../src/os/files/deno_file_system.ts";
@@ -54,7 +55,7 @@ contract("a file returns what was written, sync or not, at any position", async 
   strictEqual(await file.read(into, 0), 5);
   strictEqual(new TextDecoder().decode(into), "hello");
   await file.syncData();
-  // Often enough for a quick disk to be waited for on this thread.
+  // Enough syncs that a fast disk switches to blocking syncs on this thread.
   for (let at = 0; at < 100; at++) await file.syncData({ mayBlock: true });
   await file.sync();
   file.close();

@@ -1,7 +1,7 @@
 /**
- * The calm after the storm. First a random majority is healed and must commit within 30 seconds of
- * simulated time, whatever the others do; then everybody is, and all members must come to one state.
- * A cluster that is safe because it does nothing fails here.
+ * Liveness checks after the faults end. First a random majority is healed and must commit within 30
+ * seconds of simulated time, whatever the other nodes do. Then all nodes are healed and all members
+ * must converge. A cluster that is safe only because it makes no progress fails here.
  */
 import { runInBackground } from "../../src/base/background.ts";
 import type { NodeId } from "../../src/base/ids.ts";
@@ -13,21 +13,22 @@ import { doneTwice } from "./sql_commands.ts";
 import { SqliteStateMachine } from "./sqlite_state_machine.ts";
 import type { World } from "./world.ts";
 
-/** G1: a healed majority commits within so much simulated time. */
+/** Liveness (G1): a healed majority commits within this much simulated time. */
 const COMMIT_MS_MAX = 30_000;
 
-/** All members are at one place within so much; snapshots may have to be made and sent, one by one. */
+/** Deadline for all members to converge. Snapshots may have to be taken and sent one at a time. */
 const CONVERGE_MS_MAX = 90_000;
 
 const LOOK_MS = 100;
 
-/** How a run waits: moves time, and tells whether something is wrong. */
+/** Advances simulated time. Returns false once there is a violation. */
 export type Advance = (untilMs: number) => boolean;
 
 /**
- * See the file's header. @returns when all is well or a violation is noted.
- * Without pre-votes nobody promises progress while a removed node runs: it raises the terms of others as
- * fast as they can, and as etcd's an engine without them says nothing to candidates of older terms.
+ * Heals the cluster and checks liveness. Returns on success or once a violation is recorded.
+ * Without pre-vote, progress is not guaranteed while a removed node runs: it raises the other
+ * nodes' terms as fast as they do, and, as in etcd, the Raft core then ignores candidates with
+ * older terms.
  */
 export function heal(world: World, clients: Clients, advance: Advance): void {
   const { judge } = world;
@@ -41,7 +42,8 @@ export function heal(world: World, clients: Clients, advance: Advance): void {
   if (judge.violation !== undefined) return;
   calm(world, undefined);
   world.trace.note("healed_all", 0);
-  // Where nobody knows which state is right, none is copied, and whoever needs a copy stays behind.
+  // If the correct state cannot be determined, no snapshot is sent, and nodes that need one stay
+  // behind.
   if (!converges(world, clients, advance) && isTold(world)) {
     judge.fail(`the healed cluster does not come to one state: ${describe(world)}`);
   }
@@ -49,7 +51,7 @@ export function heal(world: World, clients: Clients, advance: Advance): void {
   compareTaints(world);
 }
 
-/** A majority that must do without the others; undefined for everybody, while changes are under way. */
+/** A majority that must commit on its own; undefined (all nodes) during a membership change. */
 function chooseMajority(world: World): readonly NodeId[] | undefined {
   if (!world.isSettled) return undefined;
   const chance = world.stream("majority");
@@ -67,7 +69,7 @@ function isGone(world: World, id: NodeId): boolean {
   return world.machines.get(id)?.isLost !== false;
 }
 
-/** Nothing goes wrong any more among `group`; all others are cut off, or dead. */
+/** Ends all faults within `group`. All other nodes are partitioned away or killed. */
 function calm(world: World, group: readonly NodeId[] | undefined): void {
   const { network, machines } = world;
   world.isCalm = true;
@@ -135,9 +137,10 @@ function converges(world: World, clients: Clients, advance: Advance): boolean {
 }
 
 /**
- * Whether states never diverged, or one is held by a majority of all voters, so that the others can be told from
- * it. Who is in quarantine or cannot go on without a copy does not count, whatever it has in its file: it comes to
- * no index at which states are compared, and while nobody knows which is right, none is copied (rule V1).
+ * Whether the states never diverged, or a majority of all voters holds the same state, so that
+ * diverged replicas can be identified. A node that is quarantined or needs a snapshot does not
+ * count, whatever its file holds: it never reaches an index at which states are compared, and the
+ * consistency check (V1) allows no snapshot while the correct state is unknown.
  */
 function isTold(world: World): boolean {
   if (!world.hasDiverged) return true;
@@ -154,7 +157,7 @@ function isTold(world: World): boolean {
   return [...taints.values()].some((count) => count * 2 > voters.length);
 }
 
-/** From where on others can have the log. */
+/** The first index from which the leader can replicate its log. */
 function firstIndexOfLeader(world: World): number {
   const rafts = [...world.machines.values()].flatMap(({ process }) =>
     process?.node?.loop.raft ?? []
@@ -164,7 +167,7 @@ function firstIndexOfLeader(world: World): number {
   return leaders[0]?.state.log.firstIndex ?? 1;
 }
 
-/** Rule V2: everybody has come to the state of the majority, and serves. */
+/** Quarantine (V2): every member has the majority's state again and serves requests. */
 function areTaintsGone(world: World): boolean {
   if (!isTold(world)) return true;
   const members = allMembers(world.configuration).filter((id) => !isGone(world, id));
@@ -178,7 +181,7 @@ function compareTaints(world: World): void {
   world.judge.fail(`states differ and are not renewed: ${describe(world)}`);
 }
 
-/** All members that are not lost have applied the same, which is everything committed. */
+/** Whether all members that are not lost have applied all committed entries. */
 function isConverged(world: World): boolean {
   const { configuration } = world;
   if (isJoint(configuration)) return false;
@@ -189,7 +192,7 @@ function isConverged(world: World): boolean {
   });
 }
 
-/** Replicas at one index hold the same, row by row. */
+/** Checks row by row that replicas at the same index hold the same data. */
 function compareDatabases(world: World): void {
   const texts = new Map<string, NodeId>();
   let first: number | undefined;

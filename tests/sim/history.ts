@@ -1,7 +1,7 @@
 /**
- * The one history that all nodes of a run must agree on, and what clients were told about it: which entry
- * is committed at each index, what applying it gives, where each write stands. Whoever contradicts what
- * is known already is wrong; the first contradiction is kept.
+ * The single history that all nodes of a run must agree on, and the responses that clients got: the
+ * entry committed at each index, the state after applying it, and the index of each write. An
+ * observation that contradicts an earlier one is a violation; the first violation is kept.
  */
 import { decodeConfiguration } from "../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../src/raft/types.ts";
@@ -14,30 +14,32 @@ import type { AppliedHere } from "./state_host.ts";
 /** What is known of an index. */
 interface Committed {
   readonly term: number;
-  /** The greatest term anywhere when it became known. */
+  /** The highest term on any node when the commit was first observed. */
   readonly knownIn: number;
 }
 
 interface Applied {
   readonly term: number;
   readonly chain: string;
-  /** Undefined while nobody has seen the state right behind the entry. */
+  /** Undefined until the state immediately after the entry has been observed. */
   digest: number | undefined;
 }
 
-/** See the file's header. */
 export class History {
   readonly #fail: (reason: string) => void;
   readonly #committed: Committed[] = [];
   readonly #applied: Applied[] = [];
-  /** By write: one, or several where its name tells that it was sent again (rules X1, X2). */
+  /**
+   * Log indexes by write id. A write may have several if it was retried under forwarded-write
+   * deduplication (X1) or an idempotency key (X2).
+   */
   readonly #places = new Map<number, readonly number[]>();
   readonly #refused = new Set<number>();
   /** By index: configurations in the order of the log. */
   readonly configurations = new Map<number, ConfState>();
   #newestConfigurationAt = 0;
   #ackedIndexMax = 0;
-  /** In the order of time. */
+  /** In chronological order. */
   readonly #acks: { readonly atMs: number; readonly indexMax: number }[] = [];
   #readIndexMax = 0;
   #commitMax = 0;
@@ -73,7 +75,7 @@ export class History {
     return this.configurations.get(this.#newestConfigurationAt);
   }
 
-  /** Where that change stands; 1 is the genesis. */
+  /** The index of that change; 1 is the genesis entry. */
   get newestConfigurationIndex(): number {
     return this.#newestConfigurationAt;
   }
@@ -82,7 +84,10 @@ export class History {
     return this.#committed[index];
   }
 
-  /** A node says that this entry is committed. @returns whether that is news. */
+  /**
+   * Records that a node reports this entry as committed.
+   * @returns whether that was not yet known.
+   */
   commit(entry: { readonly index: number; readonly term: number }, maxTerm: number): boolean {
     const { index, term } = entry;
     const known = this.#committed[index];
@@ -123,10 +128,10 @@ export class History {
     if (entry.kind === "conf_change") this.#configure(index, state.configuration);
   }
 
-  /** A state was loaded or installed, which must be that of the history. */
+  /** Checks that a loaded or installed state matches the history. */
   loaded(state: ModelState, node: NodeId): void {
     const known = this.#applied[state.index];
-    // A crash may have struck when the batch was written and nobody told of it.
+    // The node may have crashed after it wrote a batch but before it reported it.
     if (known === undefined && state.index > this.#newestConfigurationAt) {
       const newest = this.newestConfiguration;
       const own = decodeConfiguration(state.configuration);
@@ -140,13 +145,13 @@ export class History {
     );
   }
 
-  /** The genesis. */
+  /** Records the genesis entry. */
   begin(index: number, configuration: ConfState): void {
     this.configurations.set(index, configuration);
     this.#newestConfigurationAt = index;
   }
 
-  /** A client was told at `atMs` that write `id` is done at `index`. */
+  /** Records that write `id` at `index` was acknowledged to a client at `atMs`. */
   ack(write: { readonly id: number; readonly index: number; readonly atMs: number }): void {
     this.acked += 1;
     const places = this.#places.get(write.id) ?? [];
@@ -157,7 +162,7 @@ export class History {
     this.#acks.push({ atMs: write.atMs, indexMax: this.#ackedIndexMax });
   }
 
-  /** A client was told that nothing happened. */
+  /** Records that a client was told that the write had no effect. */
   refuse(id: number): void {
     this.#refused.add(id);
     const places = this.#places.get(id);
@@ -213,7 +218,7 @@ export function isQuorum(configuration: ConfState, has: (voter: NodeId) => boole
   );
 }
 
-/** Whether every quorum of one configuration has a member in every quorum of the other. */
+/** Whether every quorum of one configuration intersects every quorum of the other. */
 export function quorumsMeet(left: ConfState, right: ConfState): boolean {
   const ids = [
     ...new Set([

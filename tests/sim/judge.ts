@@ -1,9 +1,10 @@
 /**
- * Sees everything and knows what Raft and Dust promise. Looks at a node after every event there, at every
- * message before it leaves, at every write to a log: one leader in a term (Raft figure 3), log matching,
- * leader completeness, commit by quorum and never back, promises durable before they are made, votes
- * given once, state never ahead of the durable log (rule D1). The first violation ends a run.
- * Not here: what is committed and what clients saw (history.ts).
+ * The simulator's invariant checker. It inspects a node after every event, every message before it
+ * is sent, and every log write. It checks: one leader per term (Raft figure 3), log matching,
+ * leader completeness, commits are backed by a quorum and never regress, promises are durable
+ * before they are sent, one vote per term, and apply after fsync (D1). The first violation ends the
+ * run.
+ * Committed entries and client responses are checked in history.ts.
  */
 import { type LogIndex, logIndex, type NodeId } from "../../src/base/ids.ts";
 import type { HardState, LogEntry, LogPort } from "../../src/node/ports.ts";
@@ -16,7 +17,7 @@ import type { DurableFacts } from "./durable_facts.ts";
 import { History, isQuorum } from "./history.ts";
 import { decodeModelCommand } from "./model_state.ts";
 
-/** One process as the judge sees it. What it remembers of it is in here too. */
+/** The judge's view of one process, including what the judge remembers about it. */
 export interface Witness {
   readonly id: NodeId;
   /** Which start of the machine this process is. */
@@ -24,29 +25,32 @@ export interface Witness {
   readonly raft: Raft;
   readonly facts: DurableFacts;
   readonly isReady: boolean;
-  /** Whether it has had no leader for so long that the others may have gone on without it. */
+  /** Whether it has been leaderless long enough that the cluster may have advanced without it. */
   readonly isCutOff: boolean;
   readonly appliedIndex: LogIndex;
   /** Simulated time, as all times here. */
   readonly nowMs: number;
-  /** When the last pause ended, or will. */
+  /** When the last pause ended or will end. */
   readonly pausedUntilMs: number;
-  /** When others were last heard from. */
+  /** When a message last arrived from each peer. */
   readonly heardMs: ReadonlyMap<NodeId, number>;
-  /** What was seen at the last look. */
+  /** Values from the previous inspection. */
   readonly seen: {
     commit: number;
     term: number;
     isLeader: boolean;
-    /** While it leads: when a quorum had last answered since the time before. */
+    /** While leader: when a quorum last responded. */
     followedMs: number;
     configuration: ConfState | undefined;
-    /** The last write that was acknowledged before its start or while it was cut off; undefined once it was ready since. */
+    /**
+     * The last write acknowledged before the process started or while it was cut off; undefined
+     * once it has become ready again.
+     */
     ackedBefore: number | undefined;
   };
 }
 
-/** Two looks for a quorum, 800 ms apart, by a clock that may be slow. */
+/** Two quorum checks, 800 ms apart, allowing for a slow clock. */
 const UNFOLLOWED_MS_MAX = 1800;
 
 interface Leader {
@@ -54,16 +58,15 @@ interface Leader {
   readonly boot: number;
 }
 
-/** See the file's header. */
 export class Judge {
   /** The first violation. */
   violation: string | undefined;
   readonly history = new History((reason) => this.fail(reason));
-  /** By id, also of machines that are gone. */
+  /** By node id, including machines that no longer exist. */
   readonly facts = new Map<NodeId, DurableFacts>();
   readonly #leaders = new Map<number, Leader>();
   readonly #votes = new Map<NodeId, Map<number, NodeId>>();
-  /** By term: what the entry at each index is, and its predecessor's term. */
+  /** By term and index: the entry's content and the term of its predecessor. */
   readonly #entries = new Map<number, Map<number, number>>();
   #maxTerm = 0;
   elections = 0;
@@ -80,7 +83,7 @@ export class Judge {
     return this.#maxTerm;
   }
 
-  /** Something happened at a node. */
+  /** Checks a node after an event. */
   inspect(node: Witness): void {
     try {
       assertRaft(node.raft);
@@ -99,7 +102,7 @@ export class Judge {
     seen.configuration = raft.configuration;
   }
 
-  /** A process that is ready again, or for the first time, has what was acknowledged while it was cut off. */
+  /** A process that becomes ready must have the writes acknowledged while it was cut off. */
   #inspectReturn({ id, seen, isReady, isCutOff, appliedIndex }: Witness): void {
     if (isCutOff) seen.ackedBefore = this.history.ackedIndexMax;
     if (isCutOff || seen.ackedBefore === undefined || !isReady) return;
@@ -124,7 +127,10 @@ export class Judge {
     if (isNew && node.raft.role === "leader") this.#inspectQuorum(node);
   }
 
-  /** What a leader commits is on the disks of a quorum, of its configuration before or behind the event. */
+  /**
+   * An entry that a leader commits must be durable on a quorum of the leader's configuration before
+   * or after the event.
+   */
   #inspectQuorum(node: Witness): void {
     const { log } = node.raft.state;
     const entry = { index: log.commit, term: log.termOrZero(log.commit) };
@@ -157,7 +163,7 @@ export class Judge {
     }
   }
 
-  /** A leader that no quorum answers goes (thesis 6.2): its clients would wait for nothing. */
+  /** A leader without a quorum must step down (thesis 6.2), or its clients would wait forever. */
   #inspectFollowers({ id, raft, seen, nowMs, pausedUntilMs, heardMs }: Witness): void {
     if (!raft.state.config.checkQuorum) return;
     const isNew = !seen.isLeader || seen.term !== raft.term ||
@@ -190,7 +196,7 @@ export class Judge {
     }
   }
 
-  /** A message is about to leave. */
+  /** Checks a message that is about to be sent. */
   sent(node: Witness, message: Message): void {
     if (message.kind === "vote_response" && message.isGranted && message.ballot === "vote") {
       this.#promised(node, { term: message.term, to: message.to });
@@ -215,7 +221,7 @@ export class Judge {
     if (term < message.term) {
       this.fail(`node ${node.id} acknowledges in term ${message.term} before that is durable`);
     }
-    // What a later leader has replaced, durably, cannot be committed by the one who is told.
+    // Entries that a later leader has durably replaced cannot be committed by the recipient.
     if (term > message.term || message.index <= Math.max(facts.durableUpTo, facts.base)) return;
     this.fail(`node ${node.id} acknowledges ${message.index} before it is durable`);
   }
@@ -233,7 +239,7 @@ export class Judge {
     votes.set(vote.term, vote.to);
   }
 
-  /** Entries were written behind what `facts` says: the same index and term is the same log (figure 3). */
+  /** Log matching (figure 3) for entries appended to the log that `facts` describes. */
   wrote(entries: readonly LogEntry[], facts: DurableFacts): void {
     let before = facts.terms[(entries[0]?.index ?? 0) - 1] ?? 0;
     for (const { index, term, kind, payload } of entries) {
@@ -251,13 +257,13 @@ export class Judge {
     }
   }
 
-  /** Entries go to the state machine (rule D1). */
+  /** Checks apply after fsync (D1) for entries passed to the state machine. */
   applies(index: number, facts: DurableFacts, node: NodeId): void {
     if (index <= facts.durableUpTo) return;
     this.fail(`node ${node} applies ${index}, its log is durable up to ${facts.durableUpTo}`);
   }
 
-  /** What a start found, against what was durable before. */
+  /** Checks the log recovered at startup against what was durable before. */
   recovered(
     node: NodeId,
     facts: DurableFacts,

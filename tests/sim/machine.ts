@@ -1,6 +1,6 @@
 /**
- * One member's hardware: the disk, the memory that outlives a process but no power cut, and what the
- * judge knows to be durable there. Processes come and go on it.
+ * One member's simulated hardware: its disk, memory that survives a process crash but not a power
+ * cut, and the judge's record of what is durable. A machine outlives its processes.
  */
 import type { NodeId } from "../../src/base/ids.ts";
 import { logIndex, term } from "../../src/base/ids.ts";
@@ -16,20 +16,19 @@ import { writeWhole } from "./state_host.ts";
 import { drainMicrotasks } from "./traps.ts";
 import { joinPath } from "../../src/os/files/file_system.ts";
 
-/** Where things are on every simulated disk. */
+/** Paths on every simulated disk. */
 export const LOG_DIRECTORY = "/data/log";
 /** One file per generation. */
 export const STATE_DIRECTORY = "/data/state";
-/** What a node knows of its own state's health. */
+/** Holds the node's record of its replica's health. */
 export const HEALTH_DIRECTORY = "/data/health";
 
-/** Bytes of a disk that is not made smaller. */
+/** Default disk capacity. */
 export const DISK_BYTES = 1_000_000_000;
 
-/** The cluster's name in logs. */
+/** The cluster id in log headers. */
 const CLUSTER_ID = new Uint8Array(16).fill(7);
 
-/** See the file's header. */
 export interface Machine {
   readonly id: NodeId;
   readonly mode: "ram" | "disk";
@@ -38,30 +37,30 @@ export interface Machine {
   ram: ModelState | undefined;
   process: SimProcess | undefined;
   boots: number;
-  /** A bit on its disk was flipped: it may refuse to start, and is to be replaced. */
+  /** A bit on its disk was flipped. It may refuse to start and must be replaced. */
   isSuspect: boolean;
-  /** It will never be the member again that it was: wiped, rolled back, or refused for damage. */
+  /** It cannot rejoin as the same member: its disk was wiped, rolled back or found corrupt. */
   isLost: boolean;
-  /** Its disk was put back to an earlier state: peers refuse its handshake. */
+  /** Its disk was rolled back to an earlier copy, so peers reject its handshake. */
   isRolledBack: boolean;
-  /** Stopped for good, unless it turns out to be a member. */
+  /** Stopped permanently, unless it turns out to be a member. */
   isRetired: boolean;
-  /** Its state is known to be wrong (rule V2). */
+  /** Its state is known to have diverged: quarantine (V2). */
   isQuarantined: boolean;
   /** An old copy of its disk. */
   copy: SimFileSystem | undefined;
   /** Power fails at the disk operation with this number. */
   crashAtOperation: number | undefined;
-  /** Sync and write errors until then; simulated milliseconds. */
+  /** Syncs and writes fail until this simulated time. */
   ioErrorsUntilMs: number;
   slowUntilMs: number;
-  /** Until then syncs take a second or so. */
+  /** Syncs take about a second until this time. */
   stalledUntilMs: number;
-  /** Until then it applies slowly: what is committed is not in force here yet. */
+  /** Applying is slow until this time, so committed changes take effect late on this node. */
   lagsUntilMs: number;
 }
 
-/** What a first member begins with, or, without a configuration, one that is to join. */
+/** The initial state of a founding member or, without a configuration, of a joining node. */
 export function genesisState(configuration: ConfState | undefined): ModelState {
   const isBlank = configuration === undefined;
   return {
@@ -78,7 +77,7 @@ export function genesisState(configuration: ConfState | undefined): ModelState {
   };
 }
 
-/** Names of the files in a directory. Only where no promise is being resolved. */
+/** File names in a directory. Must not be called from within a microtask. */
 export function filesIn(disk: SimFileSystem, directory: string): readonly string[] {
   let paths: readonly string[] = [];
   disk.listFiles(directory).then((names) => {
@@ -88,13 +87,13 @@ export function filesIn(disk: SimFileSystem, directory: string): readonly string
   return paths;
 }
 
-/** Makes log and state on an empty disk, in the order of a birth: state first, then the log that names it. */
+/** Initializes an empty disk in production's order: the state, then the log that refers to it. */
 export async function giveBirth(
   disk: SimFileSystem,
   options: {
     readonly id: NodeId;
     readonly state: ModelState;
-    /** The same as bytes of the first generation. */
+    /** The state, encoded as the first generation. */
     readonly content: Uint8Array;
     readonly segmentSizeBytes: number;
   },

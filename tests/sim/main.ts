@@ -1,9 +1,13 @@
 /**
- * `deno task sim -- --seeds N [--seed S]`: runs the seeds S to S + N - 1 (S is 1 unless told), prints what
- * was done and survived, and ends with status 1 when something was violated. A failed seed is run again
- * with its trace. `--trace` prints the trace of a single seed in any case, `--twice` runs all seeds twice,
- * `--diverge` lets states become other ones, `--short` leaves out all but the first storm of each run, as the regular tests do;
- * `--every N` prints the sum after every N seeds, `--failures N` goes on until N seeds have failed.
+ * `deno task sim -- --seeds N [--seed S]` runs seeds S to S + N - 1 (default S: 1), prints totals,
+ * and exits with status 1 on a violation. A failed seed is rerun with tracing.
+ *
+ *   --trace        prints the trace of a single seed even if it passes
+ *   --twice        runs every seed twice and compares
+ *   --diverge      injects replica divergence
+ *   --short        runs only the first fault phase of each seed, as the regular tests do
+ *   --every N      prints totals after every N seeds
+ *   --failures N   continues until N seeds have failed
  */
 import { readCampaignOptions } from "../support/campaign_options.ts";
 import { campaign } from "./campaign.ts";

@@ -1,9 +1,10 @@
 /**
- * The model of a replicated database: a register per key, and a digest over everything applied, so that two
- * states that differ anywhere differ in it. Also its bytes, with a checksum, and the bytes of commands.
+ * A model of the replicated database: one register per key, plus a digest over all applied entries
+ * so that any difference between two states shows. Also the checksummed encoding of states and the
+ * encoding of commands.
  *
- * Command = header of a real one (command_format.ts), so that the node stamps and tells it apart | key
- * u32 | id u32 | weight u8 | fails u8 | padding. Ids are never used twice.
+ * Command = real command header (command_format.ts), so that the node can stamp and classify it |
+ * key u32 | id u32 | weight u8 | fails u8 | padding. Ids are never reused.
  */
 import { assert } from "../../src/base/assert.ts";
 import { crc32c } from "../../src/base/crc32c.ts";
@@ -12,7 +13,7 @@ import { type LogIndex, logIndex, type Term, term } from "../../src/base/ids.ts"
 import { FORMAT_VERSION, HEADER_BYTES, KIND, OFFSET } from "../../src/command/command_format.ts";
 import type { ApplyEntry, LogEntry } from "../../src/node/ports.ts";
 
-/** What a register holds, and since which entry. */
+/** A register's value and the entry that wrote it. */
 export interface Register {
   readonly id: number;
   readonly index: LogIndex;
@@ -23,17 +24,17 @@ export interface ModelState {
   readonly index: LogIndex;
   readonly term: Term;
   readonly chain: EntryChain;
-  /** The engine's configuration, encoded. */
+  /** The encoded Raft configuration. */
   readonly configuration: Uint8Array;
   readonly digest: number;
   readonly values: ReadonlyMap<number, Register>;
-  /** What has happened to it that no entry says: 0 for nothing. It goes where the state goes. */
+  /** Injected corruption that no log entry explains; 0 for none. It is copied with the state. */
   readonly taint: number;
 }
 
 /**
- * How much work a command is: `borderline` ones pass the soft limit on some replicas and in some runs, `heavy` ones always,
- * `endless` ones may pass the hard limit too.
+ * The cost of a command. `borderline` commands exceed the soft limit on some replicas and in some
+ * runs, `heavy` ones always, and `endless` ones may also exceed the hard limit.
  */
 export type Weight = "light" | "heavy" | "endless" | "borderline";
 
@@ -44,14 +45,14 @@ export interface ModelCommand {
   readonly key: number;
   readonly id: number;
   readonly weight: Weight;
-  /** Whether it ends in an error, which is a result like any other. */
+  /** Whether it returns an error, which is an ordinary result. */
   readonly fails: boolean;
 }
 
 const BODY_BYTES = 10;
 const LITTLE_ENDIAN = true;
 
-/** The bytes of a command, with `padding` bytes behind it. */
+/** Encodes a command, followed by `padding` bytes. */
 export function encodeModelCommand(command: ModelCommand, padding: number): Uint8Array {
   const bytes = new Uint8Array(HEADER_BYTES + BODY_BYTES + padding);
   const view = new DataView(bytes.buffer);
@@ -73,7 +74,7 @@ export function decodeModelCommand(
   if (payload[OFFSET.kind] !== KIND.execute) return undefined;
   const view = new DataView(payload.buffer, payload.byteOffset, payload.byteLength);
   if (view.getUint32(OFFSET.statementCount, LITTLE_ENDIAN) > 0) {
-    // One in SQL (sql_commands.ts).
+    // A SQL command (sql_commands.ts).
     const id = view.getUint32(payload.length - 4, LITTLE_ENDIAN);
     return { key: 0, id, weight: "light", fails: false };
   }
@@ -85,7 +86,7 @@ export function decodeModelCommand(
   };
 }
 
-/** What comes of an entry. `isVoid`: the log's verdict was to leave it out. */
+/** Applies an entry. `isVoid`: the decision in the log was to abort it. */
 export function applyEntry(
   state: ModelState,
   entry: Pick<ApplyEntry, "index" | "term" | "kind" | "payload" | "configuration">,
@@ -111,7 +112,7 @@ export function applyEntry(
 
 const HEAD_BYTES = 48;
 
-/** The bytes of a state: CRC-32C u32 over the rest | length u32 | fields. Multiple of 512. */
+/** Encodes a state: CRC-32C u32 of the rest | length u32 | fields, padded to a multiple of 512. */
 export function encodeState(state: ModelState): Uint8Array {
   const { values, configuration, chain } = state;
   const length = HEAD_BYTES + configuration.length + values.size * 16;
@@ -138,7 +139,7 @@ export function encodeState(state: ModelState): Uint8Array {
   return bytes;
 }
 
-/** The state at `bytes[at]` and the bytes it takes; undefined when there is no whole one. */
+/** Decodes the state at `bytes[at]` and returns its length too; undefined if it is incomplete. */
 export function decodeState(
   bytes: Uint8Array,
   at: number,
@@ -167,13 +168,13 @@ export function decodeState(
   return { state, sizeBytes };
 }
 
-/** Whether an entry says that a digest is to be taken behind it (rule V1). */
+/** Whether an entry requests a digest for the consistency check (V1). */
 export function isCompareEntry({ kind, payload }: Pick<LogEntry, "kind" | "payload">): boolean {
   return kind === "normal" && payload.length >= HEADER_BYTES &&
     payload[OFFSET.kind] === KIND.compare;
 }
 
-/** As the ports want it. */
+/** The state's applied position, in the form that the ports expect. */
 export function appliedOf(state: ModelState): {
   readonly index: LogIndex;
   readonly term: Term;

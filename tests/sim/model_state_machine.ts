@@ -1,8 +1,9 @@
 /**
- * The model behind the node's state machine port, on the simulated disk as SQLite would be.
- * A generation is a file of states back to back, each whole and with its applied index inside, the
- * last whole one counts. Disk mode appends one with every batch and syncs for a snapshot; RAM mode keeps
- * the state in memory, which outlives the process but no power cut, and a snapshot is a new generation.
+ * Implements the node's state machine port with the model, using the simulated disk as SQLite
+ * would. A generation is a file of consecutive complete states, each with its applied index; the
+ * last complete one is current. Disk mode appends a state for every batch and syncs for a snapshot.
+ * RAM mode keeps the state in memory, which survives a process crash but not a power cut, and
+ * writes a new generation for a snapshot.
  */
 import { assert } from "../../src/base/assert.ts";
 import { FatalError, OperatingError } from "../../src/base/errors.ts";
@@ -34,7 +35,6 @@ import {
   UnsimulatedMembers,
 } from "./state_host.ts";
 
-/** See the file's header. */
 export class ModelStateMachine extends UnsimulatedMembers implements SimStateMachine {
   readonly #host: StateHost;
   readonly #turns: Turns;
@@ -46,9 +46,9 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
   #durableIndex: LogIndex;
   #verdict: { readonly index: number; readonly isVoid: boolean } | undefined;
   #parkedWeight: Weight = "light";
-  /** The last batch stopped short: for a verdict, or for room. */
+  /** The last batch stopped early, blocked on a decision or out of disk space. */
   #hasStopped = false;
-  /** Behind entries that want one, until somebody asks. */
+  /** Digests taken after entries that request one, kept until they are fetched. */
   readonly #digests = new Map<LogIndex, StateDigest>();
 
   constructor(options: {
@@ -71,8 +71,9 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
   }
 
   /**
-   * Opens `generation`. `kept` is what memory has, if it is of the log's own history: it counts.
-   * @throws {FatalError} (65) when nothing whole is in the file.
+   * Opens `generation`. `kept` is the state left in memory; it takes precedence if it belongs to
+   * this log's history.
+   * @throws {FatalError} (65) if the file holds no complete state.
    */
   static async open(
     host: StateHost,
@@ -94,11 +95,13 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
       found = decodeState(bytes, fileEnd);
     }
     if (state === undefined) throw new FatalError(65, `Cannot open ${path}: no whole state in it`);
-    // What a dead process wrote may not be durable yet, and after a failed sync no other one would help.
+    // Rewrite the data: a dead process's writes may not be durable, and after a failed sync another
+    // sync alone would not save them.
     file.writeSync(bytes.subarray(0, fileEnd), 0);
     await file.syncData();
     const machine = new ModelStateMachine({ host, state, generation, generations, file, fileEnd });
-    // As state_machine/storage/open_state.ts: what memory has and the durable copy is ahead of is of no use.
+    // As in state_machine/storage/open_state.ts, discard an in-memory state that is behind the
+    // durable copy.
     if (kept !== undefined && kept.index >= state.index) machine.#state = kept;
     return machine;
   }
@@ -112,10 +115,10 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
   }
 
   abandon(): void {
-    // Nothing of it is outside of the simulation.
+    // Holds no resources outside the simulation.
   }
 
-  /** The state becomes another one, as by a bad disk or a bug. Durable with the next batch. */
+  /** Corrupts the state, as a bad disk or a bug would. Becomes durable with the next batch. */
   taint(taint: number): void {
     this.#state = { ...this.#state, taint };
     if (this.#host.mode === "ram") this.#host.keepInMemory(this.#state);
@@ -153,7 +156,7 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
       };
     };
     if (entries[0]?.index !== this.#state.index + 1) {
-      // Sent behind an entry at which the batch before stopped: it comes again.
+      // This batch followed the entry at which the previous batch stopped. It will be sent again.
       assert(this.#hasStopped, "ModelStateMachine: a batch is out of order");
       return outcome({});
     }
@@ -191,7 +194,10 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     this.#digests.set(index, { index, resultChain: String(digest), content });
   }
 
-  /** Runaway writes (A4): a replica that passes the soft limit waits for a verdict, also when it is the only one. */
+  /**
+   * Runaway writes (A4): a replica that exceeds the soft limit waits for a decision, even if it is
+   * the only replica.
+   */
   #parks(entry: ApplyEntry): boolean {
     const weight = decodeModelCommand(entry)?.weight ?? "light";
     if (weight === "light" || this.#verdict?.index === entry.index) return false;
@@ -200,7 +206,7 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     return false;
   }
 
-  /** Disk mode: one commit with its index (rule A2). @returns false when the disk is full. */
+  /** Disk mode: one commit per entry (A2), with its index. @returns false if the disk is full. */
   #commit(state: ModelState): boolean {
     if (this.#host.mode === "ram" || state === this.#state) return true;
     const bytes = encodeState(state);
@@ -216,7 +222,8 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
 
   tryParked(index: LogIndex): Promise<{ readonly ended: boolean; readonly reason: string }> {
     return this.#turns.take(() => {
-      // Only what nobody can have committed without a verdict may pass the hard limit.
+      // Only an entry that no replica can have committed without a decision may exceed the hard
+      // limit.
       const ended = this.#parkedWeight !== "endless" || this.#host.chance.happens(0.5);
       if (ended) this.#host.onFinished(index);
       return ended ? { ended, reason: "" } : { ended, reason: "too long" };

@@ -1,6 +1,6 @@
 /**
- * Makes things go wrong, each kind at its own pace. Faults of the disk that lose data for good strike only
- * as many voters as the cluster can do without; everything else may strike anybody at any time.
+ * Injects faults, each kind at its own rate. Disk faults that lose data permanently affect only as
+ * many voters as the cluster can tolerate; all other faults may hit any node at any time.
  */
 import type { NodeId } from "../../src/base/ids.ts";
 import { runInBackground } from "../../src/base/background.ts";
@@ -15,13 +15,14 @@ import type { SimProcess } from "./sim_process.ts";
 import type { FaultRates } from "./swarm_options.ts";
 import type { World } from "./world.ts";
 
-/** Parts of a log segment and of a state file in which a flipped bit matters. */
+/** Bits are flipped within this prefix of a log segment or state file, where they matter. */
 const FLIP_BYTES_MAX = 8192;
 
-/** A change that is in no log by then was refused, or waits for too long to be waited for. */
+/**
+ * A membership change that is in no log by then was refused, or is delayed too long to wait for.
+ */
 const LOGGED_WITHIN_MS = 1000;
 
-/** See the file's header. */
 export class Nemesis {
   readonly #world: World;
   readonly #chance: Chance;
@@ -36,7 +37,7 @@ export class Nemesis {
     this.#taints = world.stream("taints");
   }
 
-  /** Starts every kind of fault that the run has. */
+  /** Schedules every kind of fault that is enabled in this run. */
   begin(): void {
     for (const [kind, fault] of Object.entries(this.#faults())) {
       this.#repeat(this.#world.options.faults[kind as keyof FaultRates], fault);
@@ -47,7 +48,7 @@ export class Nemesis {
     if (this.#world.options.tellsDeath) this.#world.onDeath = (machine) => this.#tellDeath(machine);
   }
 
-  /** No new faults; those under way end when `World` calms down. */
+  /** Stops injecting faults. Active faults end when the `World` is healed. */
   end(): void {
     this.#isOver = true;
     this.#world.onDeath = () => undefined;
@@ -64,7 +65,10 @@ export class Nemesis {
     });
   }
 
-  /** A state becomes another one: of fewer than half of the voters at a time, or nobody knows what is right. */
+  /**
+   * Corrupts a state. Fewer than half of the voters are affected at a time; otherwise the correct
+   * state could not be determined.
+   */
   #taint(): void {
     const { machines, configuration } = this.#world;
     const victim = this.#taints.pick(this.#world.running());
@@ -112,7 +116,7 @@ export class Nemesis {
     };
   }
 
-  /** A machine with a process that has joined in; often the leader's, where faults matter most. */
+  /** Picks a machine with a running node, often the leader, where faults matter most. */
   #victim(): Machine | undefined {
     if (this.#chance.happens(0.4)) {
       const leader = this.#world.leader();
@@ -150,7 +154,7 @@ export class Nemesis {
     });
   }
 
-  /** Nobody is left who has applied a change that may stand in every log. */
+  /** Leaves no running node that has applied a membership change which may be in every log. */
   #darkenSoon(): void {
     const { faults, heavyShare } = this.#world.options;
     if (faults.blackout === 0 || heavyShare === 0 || !this.#chance.happens(0.15)) return;
@@ -161,7 +165,7 @@ export class Nemesis {
     });
   }
 
-  /** Two groups that do not hear each other. */
+  /** Partitions the cluster into two groups. */
   #partition(): void {
     const ids = [...this.#world.machines.keys()];
     const group = new Set(ids.filter(() => this.#chance.happens(0.5)));
@@ -169,7 +173,7 @@ export class Nemesis {
     this.#cutFor((from, to) => group.has(from) !== group.has(to));
   }
 
-  /** Some links pass messages in one direction only, or a node can only speak, or only hear. */
+  /** Makes some links one-way, or lets a node only send or only receive. */
   #oneWay(): void {
     const ids = [...this.#world.machines.keys()];
     const victim = this.#chance.pick(ids);
@@ -198,7 +202,7 @@ export class Nemesis {
     for (const [from, to] of links) network.cut(from, to);
     trace.note("cut", 0, [links.length], () => links.map(([a, b]) => `${a}>${b}`).join(" "));
     timeline.after(holdMs, () => {
-      // The calm has healed all, and made cuts of its own.
+      // Healing has already restored all links and made its own cuts.
       if (this.#isOver) return;
       for (const [from, to] of links) network.heal(from, to);
       trace.note("healed", 0, [links.length]);
@@ -255,12 +259,12 @@ export class Nemesis {
     this.#world.count("fullDisks");
     this.#world.trace.note("disk_full", victim.id, [disk.capacityBytes]);
     this.#world.timeline.after(this.#chance.within(500, 8000), () => {
-      // A crash may have made another object of the disk.
+      // A crash may have replaced the disk object.
       victim.disk.capacityBytes = DISK_BYTES;
     });
   }
 
-  /** A machine that may be lost for good; undefined when the cluster cannot do without one now. */
+  /** A machine that may be lost permanently; undefined if the cluster cannot tolerate that now. */
   #expendable(): Machine | undefined {
     const victim = this.#chance.pick([...this.#world.machines.values()]);
     return victim !== undefined && this.#isExpendable(victim) ? victim : undefined;
@@ -297,7 +301,7 @@ export class Nemesis {
     this.#world.kill(victim, "power");
   }
 
-  /** First a copy is taken; later the disk is put back to it. */
+  /** Copies a disk, and later rolls the disk back to that copy. */
   #rollBack(): void {
     const machines = [...this.#world.machines.values()];
     const copied = this.#chance.pick(machines);
@@ -313,12 +317,12 @@ export class Nemesis {
     victim.isRolledBack = true;
     this.#world.kill(victim, "power");
     victim.disk = victim.copy.afterPowerCut(() => 0);
-    // What the judge knows of the member stays as it was.
+    // The judge's record of the member is left unchanged.
     victim.facts = new DurableFacts();
     victim.ram = undefined;
   }
 
-  /** Evidence of a dead leader that is false (rule E2): nothing may break, whatever it says. */
+  /** Feeds false evidence to dead-leader detection (E2), which must never affect safety. */
   #forgetLeader(): void {
     const { process } = this.#victim() ?? {};
     process?.enter((node) => {
@@ -329,15 +333,15 @@ export class Nemesis {
     if (this.#chance.happens(0.5)) process?.enter((node) => node.loop.raft.campaign());
   }
 
-  /** The leader hears nobody any more, or is heard by nobody, and the others are told that it is dead. */
+  /** Cuts the leader's incoming or outgoing links and notifies the other nodes that it is dead. */
   #coup(): void {
     const leader = this.#world.leader()?.machine.id;
     if (leader === undefined) return;
-    // Most often it still hears: of what it wrote and nobody got, it learns that others took its place.
+    // Usually it can still receive, and so learns that its unreplicated entries were replaced.
     const style = this.#chance.pick([0, 1, 1, 1, 2]) ?? 1;
     this.#world.count("coups");
     this.#cutFor((from, to) => (from === leader && style !== 0) || (to === leader && style !== 1));
-    // Its disk is still busy with the old term when the new one's entries come.
+    // Its disk is still writing entries of the old term when those of the new term arrive.
     if (this.#chance.happens(0.7)) this.#stallDisk(leader);
     for (const { id, process } of this.#world.running()) {
       if (id === leader) continue;
@@ -347,8 +351,8 @@ export class Nemesis {
   }
 
   /**
-   * The old and the new voters do not hear each other, and each want a leader. Some of the old ones are
-   * late to apply the change, and count as it was before.
+   * Partitions the old voters from the new ones and provokes an election on each side. Some old
+   * voters apply the change late and still use the previous configuration.
    */
   #splitSoon(newcomers: readonly NodeId[]): void {
     const { faults } = this.#world.options;
@@ -373,8 +377,9 @@ export class Nemesis {
   }
 
   /**
-   * As `splitSoon`, with the leader on the side of the new voters, and early: a quorum of the old ones has the
-   * change in its logs and never hears that it is committed, so that it may elect by the old majority.
+   * Like `splitSoon`, but earlier and with the leader on the new voters' side. A quorum of the old
+   * voters has the change in its logs but never learns that it is committed, so it may elect a
+   * leader under the old configuration.
    */
   #splitBeforeCommit(newcomers: readonly NodeId[]): void {
     this.#whenLogged(newcomers, this.#world.timeline.nowMs + LOGGED_WITHIN_MS, (leader) => {
@@ -384,7 +389,7 @@ export class Nemesis {
       this.#world.count("halvesSplit");
       this.#world.count("partitions");
       this.#cutFor(isCut, holdMs);
-      // What the old ones say arrives for a while: the leader commits by their answers.
+      // Messages from the old voters still arrive for a while, so the leader can commit.
       this.#world.timeline.after(this.#splits.within(20, 300), () => {
         if (this.#isOver) return;
         this.#cutFor((from, to) => isCut(to, from), holdMs);
@@ -393,7 +398,9 @@ export class Nemesis {
     });
   }
 
-  /** Calls `act` once the leader's change is in the logs of a quorum, of which nobody else knows that it is. */
+  /**
+   * Calls `act` once the leader's change is in a quorum's logs, before any other node knows that.
+   */
   #whenLogged(
     newcomers: readonly NodeId[],
     untilMs: number,
@@ -417,7 +424,10 @@ export class Nemesis {
     });
   }
 
-  /** The leader's lease would keep its half quiet: it hands over, or dies, or finds out by itself. */
+  /**
+   * The leader's lease would prevent an election in its half, so the leader transfers leadership,
+   * dies, or steps down by itself.
+   */
   #electInBothHalves(newcomers: readonly NodeId[], leader: SimProcess): void {
     const way = this.#splits.below(4);
     const heir = this.#splits.pick(newcomers);
@@ -435,7 +445,7 @@ export class Nemesis {
     }
   }
 
-  /** A process has died, and those that were connected to it notice, each after a while. */
+  /** Notifies the peers of a dead process, each after its own delay. */
   #tellDeath(dead: Machine): void {
     const { nodes } = { nodes: this.#world.running() };
     for (const [rank, machine] of nodes.entries()) {

@@ -1,7 +1,7 @@
 /**
- * Changes the membership at random, through the leader, and replaces machines that are lost or suspect:
- * a new machine comes with an empty disk and an id that was never used (rule M1). Sees to it that every
- * configuration can do without what is lost.
+ * Makes random membership changes through the leader and replaces lost or suspect machines. A
+ * replacement has an empty disk and a fresh id: unique node ids (M1). Ensures that every
+ * configuration keeps a quorum without the lost machines.
  */
 import type { NodeId } from "../../src/base/ids.ts";
 import type { ConfChange, ConfChangeSingle } from "../../src/raft/membership/conf_change.ts";
@@ -16,13 +16,12 @@ const MACHINES_MAX = 24;
 const VOTERS_MAX = 7;
 const LEARNERS_MAX = 2;
 
-/** As src/node/node.ts has it. */
+/** The same timeout as in src/node/node.ts. */
 const CHANGE_MS_MAX = 10_000;
 
-/** How often somebody looks after lost machines, in runs that have no other changes. */
+/** How often lost machines are replaced in runs without other membership changes. */
 const REPAIR_MS = 4000;
 
-/** See the file's header. */
 export class Operator {
   readonly #world: World;
   readonly #chance: Chance;
@@ -33,12 +32,12 @@ export class Operator {
     this.#chance = world.stream("operator");
   }
 
-  /** Starts to work. */
+  /** Starts making membership changes. */
   begin(): void {
     this.#next();
   }
 
-  /** Proposes nothing more, but what leaves a joint configuration. */
+  /** Stops proposing changes, except to leave a joint configuration. */
   end(): void {
     this.#isOver = true;
   }
@@ -52,7 +51,9 @@ export class Operator {
     });
   }
 
-  /** Soon behind an entry that waits for a verdict, too: the change must not be proposed before that came. */
+  /**
+   * Also runs soon after an entry that awaits a decision: the change must wait for the decision.
+   */
   #begin(): void {
     if (this.#world.options.heavyShare === 0 || !this.#chance.happens(0.4)) return this.#act();
     this.#world.isHeavyNext = true;
@@ -79,7 +80,7 @@ export class Operator {
     return machine === undefined || machine.isLost || machine.isSuspect;
   }
 
-  /** One who is lost goes; with luck another comes in the same step. */
+  /** Removes a lost member, and sometimes adds another in the same change. */
   #replace(leader: SimProcess, configuration: ConfState, lost: NodeId): void {
     const changes: ConfChangeSingle[] = [{ type: "remove", nodeId: lost }];
     if (configuration.voters.length === 1 && configuration.voters[0] === lost) return;
@@ -107,7 +108,9 @@ export class Operator {
     this.#propose(leader, { transition: transition ?? "auto", changes });
   }
 
-  /** All learners become voters and as many voters go: old and new majorities may have nobody in common. */
+  /**
+   * Promotes all learners and removes as many voters, so old and new majorities may be disjoint.
+   */
   #swap(leader: SimProcess, configuration: ConfState): void {
     const { voters, learners } = configuration;
     const first = this.#chance.below(voters.length);
@@ -167,7 +170,9 @@ export class Operator {
     return machine;
   }
 
-  /** As a production node does it, so that no change stands behind an entry that wants a verdict. */
+  /**
+   * Proposes as a production node does, so that no change follows an entry that needs a decision.
+   */
   #propose(
     leader: SimProcess,
     wanted: Pick<ConfChange, "transition" | "changes">,
@@ -198,14 +203,15 @@ export class Operator {
         },
       );
       world.onChangeAsked();
-      // And soon behind a change: elections must not wait for both.
+      // Also send a heavy write soon after a change: elections must not block on both.
       world.isHeavyNext = hasVerdicts && this.#chance.happens(0.5);
     });
   }
 
   /**
-   * Stops machines that are no members, sooner or later; they disturb meanwhile. Not before the members
-   * know durably that these are gone: one who does not may still need their votes.
+   * Eventually stops machines that are no longer members; until then they disrupt the cluster.
+   * Waits until the members durably know of the removal, since a member that does not may still
+   * need their votes.
    */
   #retire(): void {
     if (!this.#world.isConfigurationKnown) return;

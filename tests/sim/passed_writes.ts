@@ -1,7 +1,8 @@
 /**
- * Writes that go to any node, which passes them on to the leader under a name of its own (rule X1), or that have
- * their client's name, who sends them again to other nodes until there is an answer (rule X2). Each happens once,
- * whatever is lost on the way. For runs with real SQLite, whose state remembers the names.
+ * Writes sent to an arbitrary node. Either that node forwards the write to the leader, with
+ * forwarded-write deduplication (X1), or the client attaches an idempotency key (X2) and retries on
+ * other nodes until it gets a response. Each write must be applied once, whatever messages are
+ * lost. Used only in runs with real SQLite, whose state stores the deduplication records.
  */
 import { runInBackground } from "../../src/base/background.ts";
 import { OperatingError } from "../../src/base/errors.ts";
@@ -20,12 +21,11 @@ interface PassedWrite {
   readonly hasKey: boolean;
   readonly over: () => void;
   attempts: number;
-  /** Nothing more is sent. */
+  /** No more retries are sent. */
   isOver: boolean;
   answer: string | undefined;
 }
 
-/** See the file's header. */
 export class PassedWrites {
   readonly #world: World;
   readonly #chance: Chance;
@@ -35,7 +35,7 @@ export class PassedWrites {
     this.#chance = world.stream("passed writes");
   }
 
-  /** Sends the write `id` to some node, and calls `over` when there is no more to come of it. */
+  /** Sends write `id` to a random node and calls `over` when it is finished. */
   begin(id: number, command: Uint8Array, over: () => void): void {
     const hasKey = this.#chance.happens(0.5);
     const name = { kind: "key", user: "", key: `${id}`, format: 0 } as const;
@@ -49,7 +49,7 @@ export class PassedWrites {
     const isTaken = process?.enter(() => {
       runInBackground(this.#pass(write, process), (error) => process.failed(error));
     });
-    // A process that has died says nothing.
+    // A dead process never responds.
     this.#world.timeline.after(isTaken === true ? ANSWER_MS_MAX : 100, () => {
       if (write.isOver) return;
       const mayRepeat = write.hasKey || isTaken !== true;
@@ -84,7 +84,7 @@ export class PassedWrites {
       if (!(error instanceof OperatingError)) throw error;
       if (!process.isAlive) return;
       this.#world.trace.note("not_passed", process.machine.id, [id], () => `${id} ${error.code}`);
-      // An error of SQL is a result; and what has its node's name may stand in the log without being run.
+      // A SQL error is a result. A forwarded write may be in the log without being executed.
       const isRefused = isNamed && error.code !== "outcome_unknown" && error.code !== "internal";
       if (!isRefused || write.attempts > 1 || write.isOver) return;
       judge.history.refuse(id);

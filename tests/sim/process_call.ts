@@ -1,5 +1,6 @@
 /**
- * A simulated call from one process to another. It takes time, and gets an answer only if both links hold and both processes live.
+ * A simulated RPC between two processes. It takes time, and returns a response only if both links
+ * are up and both processes are alive.
  */
 import { OperatingError } from "../../src/base/errors.ts";
 import type { NodeId } from "../../src/base/ids.ts";
@@ -8,7 +9,10 @@ import type { World } from "./world.ts";
 
 const CALL_MS_MAX = 3_000;
 
-/** Runs `answer` in the process of `to`. @throws {OperatingError} its own, or `outcome_unknown` without an answer. */
+/**
+ * Runs `answer` in the process of `to`.
+ * @throws {OperatingError} the callee's error, or `outcome_unknown` if there is no response.
+ */
 export function callProcess<Result>(
   { world, from, to }: { readonly world: World; readonly from: SimProcess; readonly to: NodeId },
   answer: (there: SimProcess) => Result,

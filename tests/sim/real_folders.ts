@@ -1,12 +1,12 @@
 /**
- * Real folders in memory, one for each machine of a run with real SQLite: the only thing of a run that
- * lies outside of the simulation. Nothing in a run depends on their names. Gone with the run.
+ * Real tmpfs folders, one per machine, for runs with real SQLite. They are the only part of a run
+ * outside the simulation. No behavior depends on their names, and they are removed after the run.
  */
 
-/** Where folders in memory are, on every Linux. */
+/** A tmpfs that exists on every Linux system. */
 const PARENT = "/dev/shm";
 
-/** See the file's header. Makes nothing before it is asked. */
+/** Creates folders on first use. */
 export class RealFolders implements Disposable {
   #root: string | undefined;
   readonly #made = new Set<number>();

@@ -1,6 +1,6 @@
 /**
- * Seeds that found something, for ever part of the regular tests. A seed means another run whenever the
- * simulator changes, so the bug itself is kept as well: by a planted bug, or by a unit test.
+ * Seeds that found a bug, kept permanently in the regular tests. A seed produces a different run
+ * whenever the simulator changes, so each bug is also covered by a planted bug or a unit test.
  */
 
 /** A seed and what it found. */
@@ -9,7 +9,7 @@ export interface RegressionSeed {
   readonly found: string;
 }
 
-/** In the order of their finding. */
+/** In order of discovery. */
 export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
   {
     seed: 12,

@@ -1,8 +1,8 @@
 /**
- * What a sound cluster owes its users beyond being right, seen once it is healed: all members become ready, nobody
- * is elected while nothing is wrong, nothing is sent in vain, who was cut off comes back without a stir, a
- * hand-over takes a moment and the loss of a leader seconds. Machines that were removed, or never let in, run
- * all the while.
+ * Steady-state checks on a healed cluster, beyond safety: all members become ready, no election
+ * happens without a fault, no redundant messages are sent, a partitioned node rejoins without
+ * disruption, leadership transfer is almost immediate, and failover takes seconds. Machines that
+ * were removed or never admitted keep running throughout.
  */
 import { runInBackground } from "../../src/base/background.ts";
 import type { NodeId } from "../../src/base/ids.ts";
@@ -13,7 +13,7 @@ import { isQuorum } from "./history.ts";
 import type { SimProcess } from "./sim_process.ts";
 import type { World } from "./world.ts";
 
-/** A leader that has removed itself is replaced first. */
+/** Allows time to replace a leader that has removed itself. */
 const READY_MS_MAX = 4000;
 const REST_MS = 4000;
 const AWAY_MS = 4000;
@@ -21,14 +21,13 @@ const HAND_OVER_MS_MAX = 500;
 const FAILOVER_MS_MAX = 5000;
 const LOOK_MS = 10;
 
-/** Heartbeats and their answers are 20 a second; who is no member asks for votes. */
+/** Heartbeats and their responses make 20 per second; non-members also request votes. */
 const MESSAGES_PER_SECOND_MAX = 40;
 
-/** At once, and how long they may take. */
+/** The number of concurrent writes, and their deadline. */
 const WRITES = 20;
 const WRITES_MS = 1000;
 
-/** See the file's header. */
 export class Rest {
   readonly #world: World;
   readonly #advance: Advance;
@@ -40,17 +39,18 @@ export class Rest {
     this.#clients = clients;
   }
 
-  /** Ends when all is well or a violation is noted. */
+  /** Runs the checks. Returns on success or once a violation is recorded. */
   watch(): void {
     const { options, hasDiverged, judge } = this.#world;
-    // As healing.ts: without pre-votes nobody promises anything, and wrong states are renewed in their own time.
+    // As in healing.ts: there is no guarantee without pre-vote, and re-seeding a diverged state has
+    // no deadline.
     if (options.raft.preVote === false || hasDiverged) return;
     if (!this.#becomes(() => this.#isReady(), READY_MS_MAX)) {
       judge.fail(`not all members become ready: ${this.#describe()}`);
     }
     this.#staysQuiet(REST_MS, "while nothing is wrong");
     this.#writesOnce();
-    // Without leases whoever has missed nothing may well win.
+    // Without leader leases, a returning node with an up-to-date log may win an election.
     if (options.raft.checkQuorum !== false) this.#sendAway();
     this.#handOver();
     this.#loseLeader();
@@ -68,7 +68,7 @@ export class Rest {
     }
   }
 
-  /** Where no message is lost, each entry goes to each other member once. */
+  /** Checks that, without message loss, each entry is sent to each other member once. */
   #writesOnce(): void {
     const { judge, network, configuration, timeline } = this.#world;
     const { entriesSent } = network;
@@ -120,7 +120,7 @@ export class Rest {
     judge.fail(`the loss of the leader is not overcome: ${this.#describe()}`);
   }
 
-  /** A follower with a vote, which the others can do without. */
+  /** A voting follower that the quorum does not need. */
   #dispensable(): NodeId | undefined {
     const leader = this.#leader()?.machine.id;
     const { voters } = this.#world.configuration;

@@ -1,6 +1,6 @@
 /**
- * One run: a seed, from the first start of the first machine to the last member in the calm. The same seed
- * gives the same trace, event by event.
+ * Runs one seed, from the first machine's start until all members have converged after healing. The
+ * same seed produces the same trace, event by event.
  */
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { Clients } from "./clients.ts";
@@ -17,28 +17,27 @@ import { World } from "./world.ts";
 export interface RunSettings {
   /** Keeps the trace as text. */
   readonly hasText: boolean;
-  /** Only the first storm, and the calm behind it: for tests that have little time. */
+  /** Runs only the first fault phase and the healing after it, for quick tests. */
   readonly isShort: boolean;
-  /** States diverge (rule V1). */
+  /** Injects replica divergence, to exercise the consistency check (V1). */
   readonly diverges?: boolean;
 }
 
-/** What came of a run. */
 export interface RunOutcome {
   readonly seed: number;
   readonly options: SwarmOptions;
-  /** Undefined when nothing is wrong. */
+  /** Undefined if the run passed. */
   readonly violation: string | undefined;
   readonly hash: string;
   readonly events: number;
   /** Simulated time. */
   readonly simulatedMs: number;
   readonly counters: Counters;
-  /** With `hasText`. */
+  /** The trace, if `hasText` is set. */
   readonly lines: readonly string[];
 }
 
-/** Runs `seed`. @returns what came of it; only bugs of the simulator itself throw. */
+/** Runs `seed`. Violations are returned; only bugs in the simulator itself throw. */
 export function runSeed(
   seed: number,
   settings: RunSettings,

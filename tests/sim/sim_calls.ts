@@ -1,6 +1,6 @@
 /**
- * Calls between the nodes of a run (transport/rpc/peer_calls.ts), for writes that one passes on to another (rule X1). One is
- * lost with either process, or with the question or the answer; then its outcome is unknown.
+ * Simulated peer RPCs (transport/rpc/peer_calls.ts), used to test forwarded-write deduplication
+ * (X1). If either process dies, or the request or response is lost, the outcome is unknown.
  */
 import { notLeader, OperatingError } from "../../src/base/errors.ts";
 import type { NodeId } from "../../src/base/ids.ts";
@@ -13,10 +13,10 @@ import type { Chance } from "./chance.ts";
 import type { SimProcess } from "./sim_process.ts";
 import type { World } from "./world.ts";
 
-/** After so long a call without an answer is given up, as a connection is. */
+/** A call without a response times out after this long, as a connection does. */
 const CALL_MS_MAX = 3000;
 
-/** See the file's header. One per process, for what it asks and what it is asked. */
+/** One per process, for both outgoing and incoming calls. */
 export class SimCalls {
   readonly forwarding: Forwarding;
   readonly #database = new Database();
@@ -71,7 +71,7 @@ export class SimCalls {
     return promise;
   }
 
-  /** How long a message takes; undefined when it is lost. */
+  /** The latency of a message; undefined if it is lost. */
   #passes(to: NodeId): number | undefined {
     const { network, options } = this.#world;
     const { id } = this.#process.machine;

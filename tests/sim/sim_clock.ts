@@ -1,28 +1,27 @@
 /**
- * A node's clock: runs a little fast or slow against simulated time, and its wall time jumps. A timer
- * fires in the process that set it, if that still lives.
+ * A node's simulated clock. It drifts slightly from simulated time, and its wall time can jump. A
+ * timer fires in the process that set it, if that process is still alive.
  */
 import type { Clock, Timer } from "../../src/os/clock.ts";
 
-/** Something planned; without `run` it is cancelled. */
+/** A scheduled callback; canceled if `run` is unset. */
 export interface Plan {
   run: (() => void) | undefined;
 }
 
-/** What the clock needs of its process: planning that ends with the process. */
+/** What the clock needs from its process: scheduling that ends when the process dies. */
 export interface ClockProcess {
   readonly nowMs: number;
-  /** Plans `run` after simulated milliseconds. */
+  /** Schedules `run` after a delay in simulated milliseconds. */
   plan(delayMs: number, run: () => void): Plan;
 }
 
 const EPOCH_MS = 1_700_000_000_000;
 
-/** See the file's header. */
 export class SimClock implements Clock {
   readonly #process: ClockProcess;
   readonly #rate: number;
-  /** What jumps have added to the wall time. Milliseconds. */
+  /** The sum of all wall-clock jumps, in milliseconds. */
   wallOffsetMs: number;
 
   /** `rate` is how many of its milliseconds pass in one simulated millisecond. */

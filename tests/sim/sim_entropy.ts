@@ -1,6 +1,6 @@
 /**
- * Chance that repeats itself: the same seed gives the same values (a 32-bit counter through a mixing
- * function). For simulations and tests only.
+ * Deterministic randomness: the same seed gives the same values (a 32-bit counter passed through a
+ * mixing function). For simulations and tests only.
  */
 import { assert } from "../../src/base/assert.ts";
 import type { Entropy } from "../../src/os/entropy.ts";

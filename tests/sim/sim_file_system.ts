@@ -1,11 +1,12 @@
 /**
- * A file system in memory that forgets like a real one. Content is kept in sectors of 512 bytes, names
- * in directories; both have what everybody sees (live) and what survives (durable). Until a sync, a
- * sector may come back from a power cut as it was at the last sync or as any write since left it,
- * independently of its neighbours, and so may the file's size; until a sync of its directory, a
- * creation, removal or rename may or may not have happened, each on its own.
- * The `onOperation` hook sees each change before it happens and decides: go on, fail, cut the power.
- * After a crash the object is dead; `afterCrash` gives the one that the next process finds.
+ * An in-memory file system that loses unsynced data like a real one. Content is stored in 512-byte
+ * sectors and names in directories; both have a live and a durable version. After a power cut, each
+ * unsynced sector independently holds its content as of the last sync or of any later write, and so
+ * does the file's size. Until its directory is synced, each creation, removal or rename
+ * independently may or may not survive.
+ * The `onOperation` hook sees each change beforehand and decides whether it proceeds, fails, or
+ * cuts the power. After a crash the object is unusable; `afterProcessCrash` and `afterPowerCut`
+ * return the file system that the next process finds.
  */
 import { assert } from "../../src/base/assert.ts";
 import { FatalError, OperatingError } from "../../src/base/errors.ts";
@@ -19,7 +20,10 @@ import {
 } from "../../src/os/files/file_system.ts";
 import { SimInode } from "./sim_inode.ts";
 
-/** A change, told to the hook before it happens. Reads are not told: a crash there is a crash before the next change. */
+/**
+ * A change, passed to the hook before it happens. Reads are not reported, since a crash during a
+ * read is equivalent to a crash before the next change.
+ */
 export interface SimOperation {
   readonly kind:
     | "create"
@@ -32,18 +36,18 @@ export interface SimOperation {
     | "makeDirectory"
     | "syncDirectory";
   readonly path: string;
-  /** From 1, over the life of this object. */
+  /** Counts from 1 over the life of this object. */
   readonly number: number;
 }
 
 /**
- * What happens instead of success. `crash`: the change is made, but is not durable, and power fails.
- * `EIO`: fails; a sync that fails so has lost what it should have saved, for good. `ENOSPC`: no room;
- * a write has been done by half.
+ * An injected failure. `crash`: the change is made but not durable, and the power fails. `EIO`: the
+ * operation fails; a failed sync permanently loses the data that it should have saved. `ENOSPC`:
+ * the disk is full; half of a write is done.
  */
 export type SimOutcome = "crash" | "EIO" | "ENOSPC";
 
-/** The changes whose lack of room is an operating error. */
+/** The operations for which a full disk is an operating error. */
 const NEEDS_ROOM: ReadonlySet<SimOperation["kind"]> = new Set([
   "create",
   "write",
@@ -51,7 +55,7 @@ const NEEDS_ROOM: ReadonlySet<SimOperation["kind"]> = new Set([
   "makeDirectory",
 ]);
 
-/** Chooses one of `count` versions, 0 the oldest: what was durable. */
+/** Chooses one of `count` versions; 0 is the oldest, the durable one. */
 export type SimChoice = (count: number) => number;
 
 /** Thrown by the operation at which the power was cut, and by all later ones. */
@@ -59,7 +63,7 @@ export class SimulatedCrash extends Error {
   override readonly name = "SimulatedCrash";
 }
 
-/** A change of a directory that no sync has made durable. Inode undefined: the name goes. */
+/** An unsynced directory change. An undefined inode removes the name. */
 interface NameChange {
   readonly directory: string;
   readonly names: readonly { readonly path: string; readonly inode: SimNode | undefined }[];
@@ -72,7 +76,7 @@ type SyncFate = "done" | "lost";
 
 /** Options of a new, empty file system. */
 export interface SimOptions {
-  /** Bytes that files may have together; default: no limit. */
+  /** Maximum total size of all files; unlimited by default. */
   readonly capacityBytes?: number;
   /** Called before every change. May also just count. */
   readonly onOperation?: (operation: SimOperation) => SimOutcome | undefined;
@@ -80,10 +84,12 @@ export interface SimOptions {
   readonly delay?: (operation: SimOperation) => Promise<void>;
 }
 
-/** See the file's header. Single-threaded and deterministic. */
+/** Single-threaded and deterministic. */
 export class SimFileSystem implements FileSystem {
   capacityBytes: number;
-  /** Bytes that may still be written over others: that takes room where blocks are copied on write. */
+  /**
+   * Bytes that may still be overwritten: overwrites need free space on copy-on-write file systems.
+   */
   overwriteBytes = Infinity;
   onOperation: (operation: SimOperation) => SimOutcome | undefined;
   delay: (operation: SimOperation) => Promise<void>;
@@ -105,18 +111,18 @@ export class SimFileSystem implements FileSystem {
     return this.#operationCount;
   }
 
-  /** Ends this object; every call from now on throws. */
+  /** Marks this object as crashed; all later calls throw. */
   crash(): void {
     this.#hasCrashed = true;
   }
 
-  /** What a new process finds when the machine stayed up: everything, though not all of it durable. */
+  /** The file system after a process crash: nothing is lost, but unsynced data stays unsynced. */
   afterProcessCrash(): SimFileSystem {
     this.crash();
     return this.#copy((node, copies) => copyNode(node, copies));
   }
 
-  /** What is found after a power cut. */
+  /** The file system after a power cut. */
   afterPowerCut(choose: SimChoice): SimFileSystem {
     this.crash();
     for (const change of this.#changes) {
@@ -139,7 +145,7 @@ export class SimFileSystem implements FileSystem {
     return this.#copy((node, copies) => copyNode(node, copies));
   }
 
-  /** All bytes of a file, for looking behind the scenes. */
+  /** A file's content, for inspection by tests. */
   contentOf(path: string): Uint8Array {
     const inode = this.#inode(path, "open");
     const bytes = new Uint8Array(inode.size);
@@ -147,7 +153,7 @@ export class SimFileSystem implements FileSystem {
     return bytes;
   }
 
-  /** Replaces a file's bytes, durably and without an operation: damage. */
+  /** Injects corruption: replaces a file's content durably, without counting an operation. */
   replaceContent(path: string, bytes: Uint8Array): void {
     const found = this.#live.get(path);
     const inode = found instanceof SimInode ? found : new SimInode();
@@ -158,7 +164,7 @@ export class SimFileSystem implements FileSystem {
     this.#durable.set(path, inode);
   }
 
-  /** Removes a file, durably and without an operation: damage. */
+  /** Injects corruption: removes a file durably, without counting an operation. */
   eraseName(path: string): void {
     this.#live.delete(path);
     this.#durable.delete(path);
@@ -277,7 +283,7 @@ export class SimFileSystem implements FileSystem {
     return this.capacityBytes - this.#usedBytes();
   }
 
-  /** Counts and announces a change, then makes it, or what the hook wants instead. */
+  /** Counts a change and reports it to the hook, then makes it or injects the hook's failure. */
   #change(kind: SimOperation["kind"], path: string, apply: (fate: SyncFate) => void): void {
     this.assertAlive();
     this.#operationCount += 1;
@@ -442,7 +448,7 @@ class SimFile implements File {
     throw new OperatingError("disk_full", `Cannot write ${this.path}: no room`);
   }
 
-  /** How much of a write there is room for. */
+  /** How many bytes of a write fit on the disk. */
   #roomFor(size: number, position: number): number {
     const growth = Math.max(0, position + size - this.#inode.size);
     const over = Math.max(0, size - growth);
@@ -454,7 +460,7 @@ class SimFile implements File {
 
   async #sync(kind: "sync" | "syncData"): Promise<void> {
     await this.#alone(async () => {
-      // What is written while a sync runs is not what it saves.
+      // A sync does not cover data written while it runs.
       const finish = this.#inode.beginSync();
       await this.#fileSystem.pauseFile(kind, this.path);
       try {

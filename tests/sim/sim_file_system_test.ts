@@ -1,6 +1,6 @@
 /**
- * What the simulated file system forgets, and what it must not forget. The common behaviour is in
- * file_system_contract_test.ts.
+ * Tests what the simulated file system may and must not lose in a crash. Behavior shared with the
+ * real one is tested in file_system_contract_test.ts.
  */
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { OperatingError } from "../../src/base/errors.ts";
@@ -22,13 +22,13 @@ async function withFile(size: number, fill: number): Promise<SimFileSystem> {
   return fileSystem;
 }
 
-Deno.test("SimFileSystem keeps what was synced through any power cut", async () => {
+Deno.test("SimFileSystem keeps synced data through any power cut", async () => {
   const fileSystem = await withFile(1500, 1);
   const after = fileSystem.afterPowerCut(NOTHING_KEPT);
   deepStrictEqual(after.contentOf("/d/f"), new Uint8Array(1500).fill(1));
 });
 
-Deno.test("SimFileSystem: each unsynced sector comes back old or new, on its own", async () => {
+Deno.test("SimFileSystem: each unsynced sector is independently old or new after a power cut", async () => {
   const patterns = new Set<string>();
   for (let seed = 1; seed <= 200; seed++) {
     const fileSystem = await withFile(1536, 1);
@@ -44,7 +44,7 @@ Deno.test("SimFileSystem: each unsynced sector comes back old or new, on its own
   strictEqual(patterns.size, 8);
 });
 
-Deno.test("SimFileSystem: a sector may come back as any write since the sync left it", async () => {
+Deno.test("SimFileSystem: a sector may revert to any write since the last sync", async () => {
   const seen = new Set<number | undefined>();
   for (let version = 0; version < 4; version++) {
     const fileSystem = await withFile(512, 1);
@@ -55,7 +55,7 @@ Deno.test("SimFileSystem: a sector may come back as any write since the sync lef
   deepStrictEqual([...seen], [1, 2, 3, 4]);
 });
 
-Deno.test("SimFileSystem: growth may come back as size without content, or not at all", async () => {
+Deno.test("SimFileSystem: unsynced growth may survive as size without content, or be lost", async () => {
   const grow = async (): Promise<SimFileSystem> => {
     const fileSystem = await withFile(512, 1);
     fileSystem.openSync("/d/f", "write").writeSync(new Uint8Array(512).fill(2), 512);
@@ -68,7 +68,7 @@ Deno.test("SimFileSystem: growth may come back as size without content, or not a
   deepStrictEqual([sizeOnly.contentOf("/d/f").length, sizeOnly.contentOf("/d/f")[1023]], [1024, 0]);
 });
 
-Deno.test("SimFileSystem: names come and go until their directory is synced", async () => {
+Deno.test("SimFileSystem: directory changes may be lost until the directory is synced", async () => {
   const change = async (): Promise<SimFileSystem> => {
     const fileSystem = await withFile(512, 1);
     await fileSystem.rename("/d/f", "/d/g");
@@ -108,7 +108,7 @@ Deno.test("SimFileSystem: a process crash loses nothing, but makes nothing durab
   strictEqual(after.afterPowerCut(NOTHING_KEPT).contentOf("/d/f")[0], 1);
 });
 
-Deno.test("SimFileSystem: what is written while a sync runs is not saved by it", async () => {
+Deno.test("SimFileSystem: a sync does not cover data written while it runs", async () => {
   const fileSystem = await withFile(512, 1);
   const release = Promise.withResolvers<void>();
   fileSystem.delay = () => release.promise;
@@ -119,7 +119,7 @@ Deno.test("SimFileSystem: what is written while a sync runs is not saved by it",
   strictEqual(fileSystem.afterPowerCut(NOTHING_KEPT).contentOf("/d/f")[0], 1);
 });
 
-Deno.test("SimFileSystem: after a failed sync the content is seen, and lost, later syncs or not", async () => {
+Deno.test("SimFileSystem: after a failed sync the data is readable but lost, despite later syncs", async () => {
   const fileSystem = await withFile(512, 1);
   const file = fileSystem.openSync("/d/f", "write");
   file.writeSync(new Uint8Array(512).fill(2), 0);
@@ -131,7 +131,7 @@ Deno.test("SimFileSystem: after a failed sync the content is seen, and lost, lat
   strictEqual(fileSystem.afterPowerCut(ALL_KEPT).contentOf("/d/f")[0], 1);
 });
 
-Deno.test("SimFileSystem cuts the power at the operation it is told to", async () => {
+Deno.test("SimFileSystem cuts the power at the requested operation", async () => {
   const fileSystem = await withFile(512, 1);
   const at = fileSystem.operationCount + 2;
   fileSystem.onOperation = ({ number }): SimOutcome | undefined => {
@@ -145,7 +145,7 @@ Deno.test("SimFileSystem cuts the power at the operation it is told to", async (
   strictEqual(fileSystem.afterPowerCut(NOTHING_KEPT).contentOf("/d/f")[0], 1);
 });
 
-Deno.test("SimFileSystem: a full disk takes a part of a write, and room comes back", async () => {
+Deno.test("SimFileSystem: a full disk accepts a partial write, and space can be freed", async () => {
   const fileSystem = await withFile(1000, 1);
   fileSystem.capacityBytes = 1200;
   const file = fileSystem.createSync("/d/g");

@@ -1,7 +1,8 @@
 /**
- * A file's content in the simulation: sectors of 512 bytes, absent ones zero, so that a sparse file of
- * 5 GiB costs nothing. For each sector and for the size: what is durable, and every version since.
- * Invariant: sector arrays are never changed once made, so copies share them.
+ * The content of a simulated file, in 512-byte sectors. Absent sectors read as zeros, so a sparse 5
+ * GiB file costs nothing. For each sector and for the size, it keeps the durable version and every
+ * later one.
+ * Invariant: sector arrays are immutable, so copies can share them.
  */
 import { assert } from "../../src/base/assert.ts";
 import type { SimChoice } from "./sim_file_system.ts";
@@ -11,24 +12,23 @@ const SECTOR_BYTES = 512;
 /** A sector's bytes, or undefined for zeros. */
 type Sector = Uint8Array | undefined;
 
-/** What was written, and when in the order of all writes to the file. */
+/** A written value and its position in the order of all writes to the file. */
 interface Version<T> {
   readonly number: number;
   readonly value: T;
 }
 
-/** See the file's header. */
 export class SimInode {
   #durable = new Map<number, Uint8Array>();
   #durableSize = 0;
   /** Versions since the last sync, oldest first; only sectors that were written. */
   #versions = new Map<number, Version<Sector>[]>();
   #sizes: Version<number>[] = [];
-  /** What the page cache shows although the disk refused it. */
+  /** Sectors that the page cache still shows although their sync failed. */
   #lost = new Map<number, Sector>();
   #writeCount = 0;
 
-  /** The size that everybody sees. */
+  /** The live size. */
   get size(): number {
     return this.#sizes.at(-1)?.value ?? this.#durableSize;
   }
@@ -48,7 +48,7 @@ export class SimInode {
     return count;
   }
 
-  /** Writes in place; grows if need be. Not durable. */
+  /** Writes in place, growing the file if needed. Not durable. */
   write(bytes: Uint8Array, position: number): void {
     for (let at = 0; at < bytes.length;) {
       const number = Math.floor((position + at) / SECTOR_BYTES);
@@ -64,7 +64,7 @@ export class SimInode {
     }
   }
 
-  /** Cuts, or extends with zeros. Not durable. */
+  /** Truncates, or extends with zeros. Not durable. */
   truncate(size: number): void {
     const firstGone = Math.ceil(size / SECTOR_BYTES);
     for (const number of new Set([...this.#durable.keys(), ...this.#versions.keys()])) {
@@ -79,7 +79,7 @@ export class SimInode {
     this.#addSize(size);
   }
 
-  /** Starts a sync of what is there now; the function returned makes it durable. */
+  /** Starts a sync of the current content; the returned function makes it durable. */
   beginSync(): () => void {
     const limit = this.#writeCount;
     return () => {
@@ -92,13 +92,13 @@ export class SimInode {
     };
   }
 
-  /** A sync has failed: everybody still sees the content, but no later sync saves it. */
+  /** Models a failed sync: the content stays readable, but no later sync saves it. */
   loseUnsynced(): void {
     for (const sector of this.#versions.keys()) this.#lost.set(sector, this.#liveSector(sector));
     this.#versions.clear();
   }
 
-  /** Settles on one version of each sector and of the size. */
+  /** Models a power cut: picks one version of each sector and of the size. */
   losePower(choose: SimChoice): void {
     this.#lost.clear();
     for (const [number, versions] of [...this.#versions]) {
@@ -143,7 +143,7 @@ export class SimInode {
     this.#sizes.push({ number: ++this.#writeCount, value });
   }
 
-  /** Makes the first `count` versions of a sector history: the last of them is durable now. */
+  /** Retires the first `count` versions of a sector; the last of them becomes durable. */
   #settle(sector: number, count: number): void {
     const versions = this.#versions.get(sector);
     if (versions === undefined || count === 0) return;

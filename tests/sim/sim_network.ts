@@ -1,8 +1,9 @@
 /**
- * Messages on their way. Each pair of nodes has two streams (rule N1), in order unless the run reorders;
- * messages are lost, doubled, late; links are cut one way or both. A message belongs to the process
- * that was running when it was sent to, as a connection does: it does not reach the next one, unless
- * the run lets it. Snapshots carry their content and their fate is reported to the sender.
+ * The simulated network. Each pair of nodes has two streams (N1), ordered unless the run enables
+ * reordering. Messages are lost, duplicated and delayed; links are cut in one or both directions.
+ * Like a connection, a message is bound to the recipient process that was running when it was sent,
+ * and does not reach a restarted one unless the run allows it. Snapshots carry their content, and
+ * their outcome is reported to the sender.
  */
 import type { NodeId } from "../../src/base/ids.ts";
 import type { Message } from "../../src/raft/message.ts";
@@ -11,25 +12,24 @@ import type { SwarmOptions } from "./swarm_options.ts";
 import type { Timeline } from "./timeline.ts";
 import type { Trace } from "./trace.ts";
 
-/** A message with what goes along. */
+/** A message and its attachment. */
 export interface Parcel {
   readonly message: Message;
   /** A snapshot's content. */
   readonly content: Uint8Array | undefined;
 }
 
-/** What the network does with what it carries. */
+/** Callbacks through which the network reaches the nodes. */
 export interface NetworkEnds {
-  /** @returns whether somebody was there. */
+  /** @returns whether a process received it. */
   deliver(parcel: Parcel): boolean;
-  /** The sender learns what became of a snapshot. */
+  /** Reports the outcome of a snapshot to its sender. */
   report(parcel: Parcel, outcome: "installed" | "failed"): void;
 }
 
-/** How long a sender waits before it believes that a snapshot is lost. */
+/** How long a sender waits before it considers a snapshot lost. */
 const SNAPSHOT_TIMEOUT_MS = 2000;
 
-/** See the file's header. */
 export class SimNetwork {
   readonly #options: SwarmOptions;
   readonly #timeline: Timeline;
@@ -60,13 +60,13 @@ export class SimNetwork {
     this.#ends = options.ends;
   }
 
-  /** Cuts one direction. Cuts add up; each is healed on its own. */
+  /** Cuts one direction. Cuts are counted, and each is healed separately. */
   cut(from: NodeId, to: NodeId): void {
     const link = linkOf(from, to);
     this.#cut.set(link, (this.#cut.get(link) ?? 0) + 1);
   }
 
-  /** Takes one cut back. */
+  /** Heals one cut. */
   heal(from: NodeId, to: NodeId): void {
     const link = linkOf(from, to);
     const count = (this.#cut.get(link) ?? 0) - 1;
@@ -74,7 +74,7 @@ export class SimNetwork {
     else this.#cut.delete(link);
   }
 
-  /** Takes all cuts back. */
+  /** Heals all cuts. */
   healAll(): void {
     this.#cut.clear();
   }
@@ -84,7 +84,6 @@ export class SimNetwork {
     return !this.#cut.has(linkOf(from, to));
   }
 
-  /** Takes a message. */
   send(parcel: Parcel): void {
     const { message } = parcel;
     if (message.kind === "append") this.entriesSent += message.entries.length;
@@ -98,7 +97,7 @@ export class SimNetwork {
     if (this.isPerfect || !this.#chance.happens(this.#options.doubling)) return;
     this.doubled += 1;
     if (message.kind !== "snapshot") return this.#carry(parcel);
-    // A sender that has given up and begun again.
+    // Models a sender that timed out and retried.
     this.#timeline.after(this.#chance.within(1, SNAPSHOT_TIMEOUT_MS), () => this.#carry(parcel));
   }
 

@@ -1,6 +1,6 @@
 /**
- * The node's peers port in the simulation: messages go to the network, a snapshot to be sent is the state
- * of a moment in memory, one that was received becomes a generation of the model.
+ * The node's peers port in the simulation. Messages go to the simulated network. An outgoing
+ * snapshot is an in-memory copy of the state; a received one becomes a generation of the model.
  */
 import { type LogIndex, logIndex, type NodeId } from "../../src/base/ids.ts";
 import type { StateWish } from "../../src/node/peers.ts";
@@ -17,18 +17,18 @@ import type { ModelState } from "./model_state.ts";
 import type { Parcel } from "./sim_network.ts";
 import type { SimStateMachine } from "./state_host.ts";
 
-/** What the port needs of its process. */
+/** What the port needs from its process. */
 export interface PeersHost {
   readonly id: NodeId;
   readonly stateMachine: SimStateMachine;
-  /** How long making a snapshot takes. */
+  /** How long taking a snapshot takes. */
   snapshotMs(): number;
   later(delayMs: number, work: () => void): void;
   send(parcel: Parcel): void;
   onInstalled(state: ModelState): void;
-  /** Whether the state may be sent at all (rule V2). */
+  /** Whether the state may be sent; not during quarantine (V2). */
   maySend(): boolean;
-  /** Whether nothing of the log may go. */
+  /** Whether log compaction is suspended. */
   keepsLog(): boolean;
 }
 
@@ -37,7 +37,6 @@ interface Prepared {
   readonly content: Uint8Array;
 }
 
-/** See the file's header. */
 export class SimPeers implements PeersPort {
   readonly #host: PeersHost;
   #prepared: Prepared | undefined;
@@ -74,7 +73,7 @@ export class SimPeers implements PeersPort {
     return undefined;
   }
 
-  /** As production's (node/peers.ts). */
+  /** Mirrors the production code in node/peers.ts. */
   maybeSendState(
     { from, to, term, indexMin }: StateWish,
   ): boolean {
@@ -113,7 +112,7 @@ export class SimPeers implements PeersPort {
     });
   }
 
-  /** A snapshot's content has arrived whole; its message follows. */
+  /** Stores a completely received snapshot; its Raft message follows. */
   receive(snapshot: SnapshotMetadata, content: Uint8Array): void {
     this.#received.set(snapshot.index, content);
   }

@@ -1,7 +1,7 @@
 /**
- * One process: the production node on a machine's disk, from the moment it starts to open its log until
- * it ends, in whatever way. Everything it waits for is planned here, so nothing of it happens once it is
- * dead, and everything waits while it is paused.
+ * One simulated process: the production node on a machine's disk, from opening its log until it
+ * exits or is killed. All of its asynchronous work is scheduled here, so nothing runs after it has
+ * died, and everything waits while it is paused.
  */
 import { assert } from "../../src/base/assert.ts";
 import type { NodeId } from "../../src/base/ids.ts";
@@ -32,42 +32,41 @@ import type { SimStateMachine, StateHost } from "./state_host.ts";
 import { WatchedLog } from "./watched_log.ts";
 import type { World } from "./world.ts";
 
-/** The longest that a batch takes where applying lags. */
+/** The maximum time to apply a batch on a lagging machine. */
 const LAG_MS = 800;
 
-/** A node without a leader for so long counts as cut off: longer than a hand-over takes. */
+/** A node that is leaderless this long counts as cut off. Longer than a leadership transfer. */
 const CUT_OFF_MS = 1_000;
 
-/** How a process ends: by itself or a signal, or with the machine's power. */
+/** How a process ends: by exit or signal, or by a power cut. */
 export type Death = "exit" | "power";
 
 const CLOCK_RATE_MIN = 0.97;
 
-/** Waits end with a tick. */
+/** Timeouts are only detected on a tick. */
 const ANSWER_SLACK_MS = 500;
 
-/** Syncs that stall are waited for. */
+/** Long enough to wait for stalled syncs. */
 const STOP_MS_MAX = 15_000;
 
-/** See the file's header. */
 export class SimProcess {
   readonly machine: Machine;
   readonly boot: number;
   readonly clock: SimClock;
-  /** Nobody listens to a directory that was put back, so what it does is nobody's concern. */
+  /** Peers ignore a node whose directory was rolled back, so its behavior does not matter. */
   readonly judge: Judge;
   readonly #world: World;
   readonly #chance: Chance;
-  /** Due and not done, since the process is paused. */
+  /** Work that became due while the process was paused. */
   readonly #held: Plan[] = [];
   readonly #seen: Witness["seen"];
   readonly #heardMs = new Map<NodeId, number>();
-  /** Set once, by `die`; the world buries it after the event. */
+  /** Set once, by `die`; the world cleans up after the current event. */
   death: Death | undefined;
-  /** A process that ends in order is gone by then; all who wait hear of it at the end. */
+  /** Deadline of a graceful shutdown; waiting callers are notified when it ends. */
   #stopsUntilMs = 0;
   pausedUntilMs = 0;
-  /** Membership changes that it was asked for and has not answered: they may wait, and be in no log yet. */
+  /** Unanswered membership change requests. They may be waiting and not yet in any log. */
   changesAsked = 0;
   node: Node | undefined;
   stateMachine: SimStateMachine | undefined;
@@ -110,7 +109,7 @@ export class SimProcess {
     return this.#world.timeline.nowMs;
   }
 
-  /** Plans something that this process does; see the file's header. */
+  /** Schedules work that is dropped if the process dies and deferred while it is paused. */
   plan(delayMs: number, run: () => void): Plan {
     const plan: Plan = { run };
     this.#world.timeline.after(delayMs, () => this.#fire(plan));
@@ -128,16 +127,16 @@ export class SimProcess {
     this.#world.settle(this);
   }
 
-  /** What was due in a pause happens behind it, in the order in which it was due. */
+  /** After a pause, runs the deferred work in the order in which it became due. */
   #resumeLater(): void {
-    // At least a microsecond: sums of milliseconds are not exact, and time must pass.
+    // At least a microsecond: sums of milliseconds are inexact, and time must advance.
     this.#world.timeline.after(Math.max(0.001, this.pausedUntilMs - this.nowMs), () => {
       if (this.nowMs < this.pausedUntilMs) return this.#resumeLater();
       for (const plan of this.#held.splice(0)) this.#fire(plan);
     });
   }
 
-  /** Does something at once, unless the process is dead or paused. @returns whether it was done. */
+  /** Calls `run` now, unless the process is dead or paused. @returns whether it ran. */
   enter(run: (node: Node) => void): boolean {
     if (!this.isAlive || this.node === undefined || this.nowMs < this.pausedUntilMs) return false;
     run(this.node);
@@ -145,7 +144,7 @@ export class SimProcess {
     return true;
   }
 
-  /** Judges whether whoever asked the node has an answer, of whatever kind, within `withinMs` by its clock. */
+  /** Checks that the caller gets some response within `withinMs` on the node's clock. */
   awaits(what: string, withinMs: number, answer: Promise<unknown>): void {
     let isOver = false;
     const over = (): void => {
@@ -161,12 +160,12 @@ export class SimProcess {
     this.#world.timeline.after(withinMs / CLOCK_RATE_MIN + ANSWER_SLACK_MS, look);
   }
 
-  /** From now on nothing of this process happens. */
+  /** Kills the process; none of its scheduled work runs afterwards. */
   die(death: Death): void {
     this.death ??= death;
   }
 
-  /** Opens the disk and joins in. */
+  /** Opens the disk and starts the node. */
   start(): void {
     const { disk } = this.machine;
     disk.onOperation = (operation) => this.#onOperation(operation);
@@ -174,12 +173,12 @@ export class SimProcess {
     runInBackground(this.#open(), (error) => this.#onFatal(error));
   }
 
-  /** The machine is known by what its last process knew. */
+  /** Copies the replica's health to the machine, where it outlives this process. */
   noteHealth(): void {
     if (this.#health !== undefined) this.machine.isQuarantined = this.#health.isQuarantined;
   }
 
-  /** What the judge looks at; undefined while the process starts. */
+  /** The judge's view of the process; undefined while it starts. */
   get witness(): Witness | undefined {
     const { node, machine } = this;
     if (node === undefined) return undefined;
@@ -199,7 +198,7 @@ export class SimProcess {
     };
   }
 
-  /** As production opens a data directory (server/data_directory/data_directory.ts), with the model behind it. */
+  /** Mirrors server/data_directory/data_directory.ts, with the model as the state machine. */
   async #open(): Promise<void> {
     const { machine } = this;
     const { judge } = this;
@@ -257,7 +256,7 @@ export class SimProcess {
       process: this,
       node,
       peers,
-      // The marker of a renewal is as durable a fact as any other.
+      // The judge must also track the snapshot record written by a re-seed.
       log: watchedLog,
       stateMachine,
       health,
@@ -365,12 +364,12 @@ export class SimProcess {
     this.#world.send(parcel);
   }
 
-  /** A message has arrived. @returns whether somebody was there. */
+  /** Delivers a message. @returns whether the process was there to receive it. */
   deliver(parcel: Parcel): boolean {
     const { message, content } = parcel;
     if (!this.isAlive || this.node === undefined || this.peers === undefined) return false;
     if (this.nowMs < this.pausedUntilMs) {
-      // The kernel keeps it.
+      // The kernel buffers it.
       this.plan(this.pausedUntilMs - this.nowMs, () => this.#take(message, content));
       return true;
     }
@@ -394,14 +393,14 @@ export class SimProcess {
     this.node?.loop.receive(message);
   }
 
-  /** Installing is many steps, and seldom: a crash between any two of them must be harmless. */
+  /** Snapshot installs are rare and have many steps; a crash between any two must be harmless. */
   #maybeCrashSoon(): void {
     const { faults } = this.#world.options;
     if (this.#world.isCalm || faults.diskCrash === 0 || !this.#chance.happens(0.35)) return;
     this.machine.crashAtOperation = this.machine.disk.operationCount + this.#chance.within(1, 12);
   }
 
-  /** Ends in order: no new work, what was begun is finished. */
+  /** Graceful shutdown: accepts no new work and finishes work in flight. */
   async stop(): Promise<void> {
     const { node, log } = this;
     if (node === undefined || log === undefined) return;
@@ -413,7 +412,7 @@ export class SimProcess {
     this.die("exit");
   }
 
-  /** Something that was asked of the process has thrown what nobody expects. */
+  /** Handles an unexpected error from a request to this process. */
   failed(error: unknown): void {
     this.#onFatal(error);
   }

@@ -1,7 +1,8 @@
 /**
- * Comparing and renewing states in the simulation (rules V1, V2): production's parts, composed as in
- * server/services/replica_integrity.ts, with calls to other nodes that take time, get lost, and end with the process. A state
- * diverges when its taint changes: no entry depends on that, and only a digest of the whole state shows it.
+ * The consistency check (V1) and quarantine (V2) in the simulation. The production components are
+ * composed as in server/services/replica_integrity.ts, with peer calls that take time, get lost and
+ * end with the process. A state diverges when its taint changes: no entry's result depends on the
+ * taint, so only a digest of the whole state reveals it.
  */
 import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex, NodeId } from "../../src/base/ids.ts";
@@ -20,7 +21,7 @@ import type { World } from "./world.ts";
 
 const TIMES = { intervalMs: 2_000, waitMs: 1_000 };
 
-/** What a process has of it. */
+/** The components that the process provides. */
 export interface SimReplicasParts {
   readonly world: World;
   readonly process: SimProcess;
@@ -33,7 +34,7 @@ export interface SimReplicasParts {
   readonly onFatal: (error: unknown) => void;
 }
 
-/** See the file's header. One per process, in runs with divergence. */
+/** One per process, in runs with divergence. */
 export class SimReplicas {
   readonly watch: ReplicaWatch;
   readonly quarantine: Quarantine;
@@ -88,7 +89,7 @@ export class SimReplicas {
     node.observe(this.quarantine);
   }
 
-  /** Rule V2: never a majority, of the voters that this node knows of. */
+  /** Quarantine (V2) must never cover a majority of the voters that this node knows of. */
   #inspectQuarantined(): void {
     const { world, node } = this.#parts;
     const { voters, votersOutgoing } = node.loop.configuration;
@@ -102,7 +103,7 @@ export class SimReplicas {
   #sendState(to: NodeId, indexMin: LogIndex): void {
     const { node, peers, world } = this.#parts;
     if (!node.isLeader) throw new OperatingError("not_leader", "not leader");
-    // Whoever does not know its members yet may be asked by one that is none any more.
+    // A node that does not know its members yet may be called by a former member.
     if (!allMembers(node.loop.configuration).includes(to)) return;
     if (node.appliedIndex < indexMin) {
       void node.barrier().catch(() => undefined);

@@ -1,6 +1,6 @@
 /**
- * The simulator as part of the regular tests: a share of the seeds, those that found something, and the
- * question whether it can still fail. The campaign is `deno task sim`, all teeth are `deno task sim-teeth`.
+ * The simulator in the regular tests: some seeds, the regression seeds, and a check that it still
+ * detects bugs. `deno task sim` runs a campaign; `deno task sim-teeth` tries all planted bugs.
  */
 import { deepStrictEqual, notStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { explore } from "../explore/explorer.ts";
@@ -15,23 +15,23 @@ import { withTraps } from "./traps.ts";
 const STATES = 30_000;
 const ROOT = new URL("../../", import.meta.url);
 
-Deno.test("Simulated clusters keep their promises, and work again when healed", async () => {
+Deno.test("Simulated clusters stay safe and recover when healed", async () => {
   for (let seed = 1; seed <= LAST_SEED.quick.ordinary; seed++) {
     await assertSurvives(seed, { isShort: true });
   }
 });
 
-Deno.test("Simulated clusters find states that differ, contain and renew them (V1, V2)", async () => {
+Deno.test("Simulated clusters detect, quarantine and re-seed diverged replicas (V1, V2)", async () => {
   for (let seed = 1; seed <= LAST_SEED.quick.diverging; seed++) {
     await assertSurvives(seed, { isShort: true, diverges: true });
   }
 });
 
-Deno.test("Simulated clusters survive what once broke them", async () => {
+Deno.test("Simulated clusters pass the regression seeds", async () => {
   for (const { seed } of REGRESSION_SEEDS) await assertSurvives(seed, { isShort: false });
 });
 
-Deno.test("runSeed() gives the same events for the same seed, and others for another", async () => {
+Deno.test("runSeed() gives the same events for the same seed, and different ones for another", async () => {
   const hashes = [];
   for (const seed of [3, 3, 7, 7, 8]) {
     const { hash, events } = await runSeed(seed, { hasText: false, isShort: true });
@@ -42,7 +42,7 @@ Deno.test("runSeed() gives the same events for the same seed, and others for ano
   strictEqual(new Set(hashes).size, 3);
 });
 
-Deno.test("withTraps() lets nobody see the real clock, timers or chance, and takes them back", () => {
+Deno.test("withTraps() blocks the real clock, timers and randomness, then restores them", () => {
   withTraps(() => {
     throws(() => Date.now(), /used Date.now/);
     throws(() => Math.random(), /used Math.random/);
@@ -53,12 +53,12 @@ Deno.test("withTraps() lets nobody see the real clock, timers or chance, and tak
   ok(Date.now() > 0 && Math.random() < 1 && performance.now() > 0);
 });
 
-Deno.test("The simulator notices the canary in a single seed", async () => {
+Deno.test("The simulator detects the canary bug with a single seed", async () => {
   const { outcome, reason } = await trial(CANARY, { harness: "sim", seeds: 1 });
   strictEqual(outcome, "caught", reason);
 });
 
-Deno.test("Every planted bug finds its place in the code exactly once", () => {
+Deno.test("Every planted bug matches the code exactly once", () => {
   for (const { name, edits } of [...ALL_BUGS, CANARY]) {
     for (const edit of edits) {
       const text = Deno.readTextFileSync(new URL(edit.path, ROOT));
@@ -67,7 +67,7 @@ Deno.test("Every planted bug finds its place in the code exactly once", () => {
   }
 });
 
-Deno.test("explore() finds nothing wrong in the first states of a small cluster", () => {
+Deno.test("explore() finds no violation in the first states of a small cluster", () => {
   const scope = {
     terms: 3,
     entries: 2,

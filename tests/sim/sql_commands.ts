@@ -1,7 +1,7 @@
 /**
- * Writes in SQL, for runs with real SQLite: ordinary statements and those that have made replicas differ
- * once, then always one row with the write's id. An id that comes twice breaks a unique key, and the
- * client who asked for it would be told.
+ * SQL writes for runs with real SQLite: ordinary statements and ones that once made replicas
+ * diverge, always followed by an insert of the write's id. An id that is applied twice violates a
+ * unique key, which the client would see.
  */
 import { CommandEncoder } from "../../src/command/command_encoder.ts";
 import type { Statement } from "../../src/command/command.ts";
@@ -39,7 +39,7 @@ const POOL: readonly string[] = [
 
 const encoder = new CommandEncoder();
 
-/** The bytes of a write. Its last value is the id, four bytes, little-endian. */
+/** Encodes a write. Its last value is the id: four bytes, little-endian. */
 export function encodeSqlCommand(
   command: { readonly id: number; readonly key: number },
   chance: Chance,
@@ -64,14 +64,14 @@ export function encodeSqlCommand(
   });
 }
 
-/** @returns what is wrong with a client's answer. */
+/** @returns what is wrong with the response to a client, if anything. */
 export function faultOfAnswer(id: number, results: string): string | undefined {
   if (results.includes("UNIQUE constraint failed: done.id")) return `write ${id} was done twice`;
   if (results.includes(`"last_insert_id":${id}`) || results.includes('"error":')) return undefined;
   return `write ${id} was answered with ${results}`;
 }
 
-/** @returns the rows of what was done more than once, in all that SQL can see of a database. */
+/** @returns the rows in a database dump that show a write applied more than once. */
 export function doneTwice(text: string): readonly string[] {
   return text.split("\n").filter((row) => /^done: .*\|number 1$/.test(row));
 }

@@ -1,9 +1,10 @@
 /**
- * Real SQLite in the simulation: production's writer and batch runner, in this thread and at once, over a
- * real file, as RAM mode has it. The file outlives the process and no power cut; generations are copies of
- * it on the simulated disk, which a start goes back to.
- * Bytes of a copy: an encoded state without registers (model_state.ts) | CRC-32C u32 | length u32 | the
- * database. The state's digest is the result chain, so replicas that answered differently differ.
+ * Real SQLite in the simulation: the production writer and batch runner, run synchronously on this
+ * thread over a real file, as in RAM mode. The file survives a process crash but not a power cut.
+ * Generations are copies of it on the simulated disk, from which a restart recovers.
+ * Format of a copy: an encoded state without registers (model_state.ts) | CRC-32C u32 | length u32
+ * | the database. The state's digest is the result chain, so replicas that returned different
+ * results have different digests.
  */
 import { assert } from "../../src/base/assert.ts";
 import { crc32c } from "../../src/base/crc32c.ts";
@@ -44,7 +45,6 @@ const HEAD_BYTES = 8;
 const SLICE_BYTES = 2 ** 30;
 const NO_VALUES: ModelState["values"] = new Map();
 
-/** See the file's header. */
 export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMachine {
   readonly #host: StateHost;
   readonly #turns: Turns;
@@ -53,7 +53,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
   #writer: Writer;
   #generation: number;
   #durableIndex: LogIndex;
-  /** Of the newest entry that asked for one. */
+  /** The digest for the newest entry that requested one. */
   #digest: StateDigest | undefined;
   #isOpen = true;
 
@@ -74,7 +74,10 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
     this.#writer = openWriter(options.path);
   }
 
-  /** Opens the file that memory has kept, or a copy of `generation`. @throws {FatalError} (65) when that is damaged. */
+  /**
+   * Opens the file left in memory, or a copy of `generation`.
+   * @throws {FatalError} (65) if that copy is corrupt.
+   */
   static async open(
     host: StateHost,
     generation: number,
@@ -115,7 +118,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
     return this.#durableIndex;
   }
 
-  /** All that SQL can see of the database. */
+  /** A dump of everything in the database that is visible to SQL. */
   get text(): string {
     return contentOf(this.#path);
   }
@@ -135,7 +138,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
     return { ...second, results: [...first.results, ...second.results] };
   }
 
-  /** The digest behind the newest entry that asked for one, taken when that was applied. */
+  /** The digest taken when the newest entry that requested one was applied. */
   comparison(index: LogIndex): Promise<StateDigest | undefined> {
     return Promise.resolve(this.#digest?.index === index ? this.#digest : undefined);
   }
@@ -257,7 +260,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
   }
 }
 
-/** The first state, as bytes of generation 1. */
+/** The initial state, encoded as generation 1. */
 export function firstCopy(state: ModelState, folder: string): Uint8Array {
   const path = `${folder}/first`;
   removeDatabase(path);
@@ -299,7 +302,7 @@ function openWriter(path: string): Writer {
   });
 }
 
-/** A copy of one point in time, through SQLite (rule Q15). */
+/** A point-in-time copy, made through SQLite (Q15). */
 function readDatabase(path: string): Uint8Array {
   const to = `${path}-copy`;
   removeDatabase(to);
@@ -333,7 +336,7 @@ function encodeCopy(state: ModelState, database: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** @throws {FatalError} (65) when a bit is wrong. */
+/** @throws {FatalError} (65) if the copy is corrupt. */
 function decodeCopy(
   bytes: Uint8Array,
 ): { readonly state: ModelState; readonly database: Uint8Array } {

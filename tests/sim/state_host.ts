@@ -1,8 +1,8 @@
 /**
- * What the simulated state machines share: what they ask of their process, the writer's thread as a queue
- * in simulated time, and generations, which are whole files on the simulated disk (rule S2).
- * Two machines stand on it: a model of a database (model_state_machine.ts) and SQLite itself
- * (sqlite_state_machine.ts).
+ * Code shared by the two simulated state machines, the model (model_state_machine.ts) and real
+ * SQLite (sqlite_state_machine.ts): their interface to the process, the writer thread as a queue in
+ * simulated time, and generations, which are whole files on the simulated disk as atomic snapshot
+ * install (S2) requires.
  */
 import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex } from "../../src/base/ids.ts";
@@ -19,12 +19,12 @@ import { type FileSystem, joinPath } from "../../src/os/files/file_system.ts";
 import type { Chance } from "./chance.ts";
 import type { ModelState } from "./model_state.ts";
 
-/** A state right behind an entry. Without a digest where nobody can look: within a batch of SQLite's. */
+/** The state immediately after an entry. It has no digest in the middle of a SQLite batch. */
 export type AppliedHere = Pick<ModelState, "index" | "term" | "chain" | "configuration"> & {
   readonly digest: number | undefined;
 };
 
-/** What a state machine needs of its process. */
+/** What a state machine needs from its process. */
 export interface StateHost {
   readonly fileSystem: FileSystem;
   readonly directory: string;
@@ -32,16 +32,16 @@ export interface StateHost {
   realFolder(): string;
   readonly mode: "ram" | "disk";
   readonly chance: Chance;
-  /** The longest that a batch takes. */
+  /** The maximum time to apply a batch. */
   applyMs(): number;
-  /** Runs `work` in simulated milliseconds, unless the process dies before. */
+  /** Runs `work` after a simulated delay, unless the process dies first. */
   later(delayMs: number, work: () => void): void;
   readonly nowMs: number;
-  /** A state is complete: entry by entry, in order. */
+  /** Called for each applied entry, in order. */
   onApplied(entry: ApplyEntry, state: AppliedHere): void;
-  /** The log's word on a parked entry has come. */
+  /** Called when the decision for a blocked entry arrives. */
   onVerdict(verdict: { readonly index: LogIndex; readonly verdict: "run" | "void" }): void;
-  /** An entry that may need a verdict has run to its end without one, or in a dry run. */
+  /** Called when an entry that may need a decision finishes without one, or in a dry run. */
   onFinished(index: LogIndex): void;
   /** Memory that outlives the process. */
   keepInMemory(state: ModelState): void;
@@ -56,13 +56,13 @@ export interface SimStateMachine
     Pick<IntegrityPort, "comparison"> {
   /** The state as reads see it. */
   readonly state: ModelState;
-  /** The whole state as bytes, to be sent or kept. */
+  /** The whole state, encoded for sending or storing. */
   content(): Uint8Array;
-  /** A received state becomes a generation of its own (rule S2). */
+  /** Stages a received state as a new generation: atomic snapshot install (S2). */
   stageContent(bytes: Uint8Array): Promise<SnapshotOutcome>;
-  /** The state is that of `generation` from now on. */
+  /** Makes `generation` the current state. */
   switchTo(generation: number): ModelState;
-  /** The process has died. */
+  /** Called when the process has died. */
   abandon(): void;
 }
 
@@ -90,7 +90,7 @@ export abstract class UnsimulatedMembers {
   }
 }
 
-/** The writer's thread: one thing after the other, each after a while. */
+/** Models the writer thread: runs jobs one at a time, each after a delay. */
 export class Turns {
   readonly #host: StateHost;
   #busyUntilMs = 0;
@@ -99,7 +99,7 @@ export class Turns {
     this.#host = host;
   }
 
-  /** Does `work` when all before it is done. */
+  /** Runs `work` after all earlier jobs. */
   take<T>(work: () => T): Promise<T> {
     const { chance, nowMs } = this.#host;
     const takesMs = chance.below(this.#host.applyMs() * 100) / 100;
@@ -120,7 +120,7 @@ export class Turns {
 /** The files of a state, one for each generation. */
 export class Generations {
   readonly #host: StateHost;
-  /** The largest number ever given out here. */
+  /** The highest generation number allocated so far. */
   #max: number;
 
   constructor(host: StateHost, max: number) {
@@ -148,7 +148,7 @@ export class Generations {
     return bytes;
   }
 
-  /** A new one, durable. @returns its number. */
+  /** Writes a new generation durably. @returns its number. */
   async write(bytes: Uint8Array): Promise<number> {
     const { fileSystem, directory } = this.#host;
     this.#max += 1;
@@ -158,7 +158,7 @@ export class Generations {
     return generation;
   }
 
-  /** Removes those before `generation`, but `current`. */
+  /** Removes the generations before `generation`, except `current`. */
   async release(generation: number, current: number): Promise<void> {
     const { fileSystem, directory } = this.#host;
     for (const name of await fileSystem.listFiles(directory)) {
@@ -172,7 +172,7 @@ export class Generations {
   }
 }
 
-/** Writes and syncs a new file. A full disk leaves none. */
+/** Writes and syncs a new file. If the disk is full, no file is left behind. */
 export async function writeWhole(
   fileSystem: FileSystem,
   path: string,

@@ -1,7 +1,7 @@
 /**
- * What one seed decides before anything happens: size of the cluster, settings, and which faults come how
- * often. Every kind of fault is off in many runs (swarm testing): faults mask each other, and a run
- * with all of them at once gets nowhere.
+ * The parameters that a seed determines before the run starts: cluster size, settings and fault
+ * rates. Each kind of fault is disabled in many runs (swarm testing), because faults mask each
+ * other and a run with all of them makes no progress.
  */
 import type { RaftConfig } from "../../src/raft/config.ts";
 import { type Chance, stream } from "./chance.ts";
@@ -34,16 +34,15 @@ export interface FaultRates {
   readonly snapshotRequest: number;
 }
 
-/** See the file's header. */
 export interface SwarmOptions {
   readonly seed: number;
   readonly voters: number;
-  /** Real SQLite behind the nodes, not the model: for a share of the seeds, since it takes longer. */
+  /** Uses real SQLite instead of the model. Only some seeds do, since it is slower. */
   readonly isSqlite: boolean;
-  /** Storms and lulls take turns for so long. */
+  /** Total duration of the alternating fault phases (storms) and lulls. */
   readonly durationMs: number;
   readonly stormMs: number;
-  /** Without new faults, and with few clients; 0 for none. */
+  /** Length of a lull, a phase with no new faults and little load; 0 for none. */
   readonly lullMs: number;
   readonly raft: Partial<RaftConfig>;
   readonly segmentSizeBytes: number;
@@ -60,7 +59,7 @@ export interface SwarmOptions {
   /** Whether messages of one stream may overtake each other. */
   readonly reorders: boolean;
   readonly syncMs: readonly [min: number, max: number];
-  /** The longest that applying a batch takes. */
+  /** The maximum time to apply a batch. */
   readonly applyMs: number;
   /** Probability that a sync stalls for a second or more. */
   readonly syncStall: number;
@@ -68,14 +67,16 @@ export interface SwarmOptions {
   readonly thinkMs: number;
   readonly payloadBytesMax: number;
   readonly readShare: number;
-  /** Probability that a write passes its soft limit and needs a verdict (rule A4). */
+  /** Probability that a write exceeds its soft limit and needs a decision: runaway writes (A4). */
   readonly heavyShare: number;
   /** Probability of a crash at each disk operation of a start. */
   readonly bootCrash: number;
   readonly restartMs: readonly [min: number, max: number];
-  /** Whether peers tell each other of dead processes (rule E2). */
+  /** Whether peers are notified of dead processes: dead-leader detection (E2). */
   readonly tellsDeath: boolean;
-  /** Mean milliseconds between two states that become other ones (rule V1); 0 for never. */
+  /**
+   * Mean milliseconds between injected divergences, for the consistency check (V1); 0 for never.
+   */
   readonly divergenceMs: number;
   readonly faults: FaultRates;
 }
@@ -129,19 +130,19 @@ export function swarmOptions(seed: number): SwarmOptions {
   };
 }
 
-/** The same, with states that diverge: for the model, which has a way to. */
+/** Enables divergence. Only the model supports injecting it. */
 export function withDivergence(options: SwarmOptions): SwarmOptions {
   const chance = stream(options.seed, "divergence");
   const divergenceMs = chance.pick([2_000, 6_000, 20_000]) ?? 6_000;
   return { ...options, isSqlite: false, divergenceMs };
 }
 
-/** Small limits, so that every limit is met; sometimes production's. */
+/** Usually small limits, so that every limit is reached; sometimes the production values. */
 function raftSettings(chance: Chance): Partial<RaftConfig> {
   const settings: Partial<RaftConfig> = {
     batchAppends: chance.happens(0.7),
     checkQuorum: chance.happens(0.85),
-    // Off, only what must never happen is judged, not what must: see healing.ts.
+    // Without pre-vote only safety is checked, not liveness: see healing.ts.
     preVote: chance.happens(0.9),
   };
   if (chance.happens(0.4)) return settings;
@@ -180,7 +181,7 @@ const NEVER: FaultRates = {
   snapshotRequest: 0,
 };
 
-/** How likely a kind is in a run, and how often it then comes. */
+/** For each fault: the probability that a run enables it, and its mean interval. */
 const USUAL: readonly (readonly [kind: keyof FaultRates, likely: number, meanMs: number])[] = [
   ["kill", 0.5, 8000],
   ["powerCut", 0.5, 8000],
@@ -207,7 +208,7 @@ const USUAL: readonly (readonly [kind: keyof FaultRates, likely: number, meanMs:
 
 function faultRates(chance: Chance): FaultRates {
   const rates: Record<keyof FaultRates, number> = { ...NEVER };
-  // Some runs are calm, so that what only a long calm shows is seen as well.
+  // Some runs have few faults, to expose bugs that need a long quiet period.
   const mood = chance.pick([0.3, 1, 1, 1, 3]) ?? 1;
   for (const [kind, likely, meanMs] of USUAL) {
     const isOn = chance.happens(likely);

@@ -1,8 +1,11 @@
 /**
- * `deno task sim-teeth`: runs the simulator against one planted bug after the other, each in a copy of the
- * code of its own, and prints how many seeds it took to notice. First the canary, in a run of one seed. Ends
- * with status 1 when any bug is missed. `-- --only NAME,...` runs some, `-- --seeds N` gives each N seeds;
- * `-- --explore` lets the explorer search instead, for the engine's bugs, and wants ten of them.
+ * `deno task sim-teeth` runs the simulator against each planted bug, in a separate copy of the
+ * code, and prints how many seeds it took to detect it. The canary runs first, with one seed. Exits
+ * with status 1 if any bug is missed.
+ *
+ *   --only NAME,...   tries only these bugs
+ *   --seeds N         allows N seeds per bug
+ *   --explore         uses the explorer on the Raft core's bugs; it must catch ten of them
  */
 import { readCampaignOptions } from "../support/campaign_options.ts";
 import { ALL_BUGS, CANARY } from "./planted/all_bugs.ts";
@@ -12,7 +15,7 @@ import { type Search, trial } from "./planted/trial.ts";
 const SEEDS_MAX = 3000;
 const STATES_MAX = 300_000;
 
-/** The explorer sees the engine alone, in a small world. */
+/** The explorer tests only the Raft core, in a small model, so it cannot catch every bug. */
 const EXPLORED_MIN = 10;
 
 function print(text: string): void {

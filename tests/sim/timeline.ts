@@ -1,19 +1,18 @@
 /**
- * Simulated time: a heap of things to come, in order of time and then of scheduling. Nothing moves but
- * by `step`, so a run takes as long as its events, not as its hours.
- * Time is in whole microseconds, so that sums are exact.
+ * Simulated time: a heap of future events, ordered by due time and then by scheduling order. Time
+ * advances only in `step`, so a run's real duration depends on its events, not on its simulated
+ * length. Time is in whole microseconds, so that sums are exact.
  */
 import { assert } from "../../src/base/assert.ts";
 
-/** Something to come. */
+/** A scheduled event. */
 export interface Planned {
   readonly dueUs: number;
   readonly order: number;
-  /** Undefined once cancelled. */
+  /** Undefined once canceled. */
   run: (() => void) | undefined;
 }
 
-/** See the file's header. */
 export class Timeline {
   readonly #heap: Planned[] = [];
   #nowUs = 0;
@@ -29,12 +28,12 @@ export class Timeline {
     return this.#nowUs / 1000;
   }
 
-  /** Plans `run`; set its `run` to undefined to cancel. */
+  /** Schedules `run`. To cancel, set the result's `run` to undefined. */
   after(delayMs: number, run: () => void): Planned {
     return this.atUs(this.#nowUs + Math.max(0, Math.round(delayMs * 1000)), run);
   }
 
-  /** Plans `run` for a time that is not past. */
+  /** Schedules `run` at a time that must not be in the past. */
   atUs(dueUs: number, run: () => void): Planned {
     const planned = { dueUs: Math.max(dueUs, this.#nowUs), order: ++this.#order, run };
     this.#heap.push(planned);
@@ -42,7 +41,7 @@ export class Timeline {
     return planned;
   }
 
-  /** Moves to the next thing and does it. @returns false when there is none by `untilUs`. */
+  /** Advances to the next event and runs it. @returns false if none is due by `untilUs`. */
   step(untilUs: number): boolean {
     const next = this.#heap[0];
     if (next === undefined || next.dueUs > untilUs) {

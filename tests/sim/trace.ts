@@ -1,14 +1,13 @@
 /**
- * What happened, as one number and, when asked for, as text. The number covers every event with its
- * time, so two runs of one seed that differ anywhere differ in it. Text costs much more than the rest of a
- * run, so a campaign goes without, and a failed seed is run again with it.
+ * The trace of a run, as a hash and optionally as text. The hash covers every event and its time,
+ * so any difference between two runs of a seed changes it. Text costs much more than the rest of a
+ * run, so campaigns omit it and rerun a failed seed with it.
  */
 import type { Timeline } from "./timeline.ts";
 
-/** Kinds that fill a trace and seldom explain anything; left out of the short form. */
+/** Frequent events that rarely explain anything; omitted from the short form. */
 const NOISE: ReadonlySet<string> = new Set(["heartbeat", "heartbeat_response"]);
 
-/** See the file's header. */
 export class Trace {
   readonly #timeline: Timeline;
   readonly #codes = new Map<string, number>();
@@ -26,12 +25,15 @@ export class Trace {
     return this.#count;
   }
 
-  /** Over all events, 8 hex digits. */
+  /** The hash of all events, as 8 hex digits. */
   get hash(): string {
     return (this.#hash >>> 0).toString(16).padStart(8, "0");
   }
 
-  /** Notes an event at a node (0: at none), with up to two numbers. `text` is only asked when it is kept. */
+  /**
+   * Records an event at a node (0 for none), with up to two numbers. `text` is called only if the
+   * trace keeps text.
+   */
   note(event: string, node: number, numbers: readonly number[] = [], text?: () => string): void {
     this.#count += 1;
     let hash = this.#hash;

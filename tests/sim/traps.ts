@@ -1,7 +1,7 @@
 /**
- * Keeps a simulation closed: while it runs, the real clock, real timers and real chance throw. What is
- * left to wait for is a promise that a simulated port resolves. `drainMicrotasks` runs whatever became
- * runnable, to its end and in order, so that one event is over before the next one begins.
+ * Keeps a simulation deterministic: while it runs, the real clock, timers and random sources throw.
+ * Code can then wait only on promises that a simulated port resolves. `drainMicrotasks` runs all
+ * runnable work to completion, in order, so that each event finishes before the next begins.
  */
 import { assert } from "../../src/base/assert.ts";
 
@@ -17,12 +17,12 @@ function findCore(): Core {
 
 const core = findCore();
 
-/** Runs all microtasks. Only outside of any microtask: see `onEmptyStack`. */
+/** Runs all pending microtasks. Must not be called from a microtask: see `onEmptyStack`. */
 export function drainMicrotasks(): void {
   core.runMicrotasks();
 }
 
-/** Calls `work` where no promise is being resolved, so that microtasks can be drained inside it. */
+/** Calls `work` outside any microtask, so that it can drain microtasks. */
 export function onEmptyStack<T>(work: () => T): Promise<T> {
   return new Promise((resolve, reject) => {
     setTimeout(() => {
@@ -54,7 +54,7 @@ function trap(name: string): () => never {
   };
 }
 
-/** What is trapped: the object, the property, its name in the error. */
+/** The trapped globals: the object, the property, and its name in the error. */
 function trapped(): readonly (readonly [object: object, key: string, name: string])[] {
   return [
     [globalThis, "setTimeout", "setTimeout"],
@@ -70,7 +70,7 @@ function trapped(): readonly (readonly [object: object, key: string, name: strin
   ];
 }
 
-/** Runs `work` with the traps set, and takes them away again. */
+/** Runs `work` with the traps installed, then removes them. */
 export function withTraps<T>(work: () => T): T {
   const saved = trapped().map(([object, key, name]) => {
     const own = Object.getOwnPropertyDescriptor(object, key);

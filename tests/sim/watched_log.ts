@@ -1,6 +1,6 @@
 /**
- * The real log, with somebody looking over its shoulder: every write and every end of a sync is told to
- * the judge before anybody else learns of it.
+ * Wraps the real log and reports every write and every completed sync to the judge before the node
+ * learns of it.
  */
 import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex, Term } from "../../src/base/ids.ts";
@@ -9,7 +9,6 @@ import type { HardState, LogEntry, LogMarker, LogPort } from "../../src/node/por
 import type { DurableFacts } from "./durable_facts.ts";
 import type { Judge } from "./judge.ts";
 
-/** See the file's header. */
 export class WatchedLog implements LogPort {
   readonly #log: SegmentedLog;
   readonly #facts: DurableFacts;
@@ -50,7 +49,7 @@ export class WatchedLog implements LogPort {
   append(options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState }): void {
     const first = options.entries[0];
     const { durableUpTo } = this.#facts;
-    // What is replaced may be gone from here on, also when the power fails in the middle.
+    // Replaced entries may be lost from here on, even if the power fails during the write.
     if (first !== undefined) this.#facts.durableUpTo = Math.min(durableUpTo, first.index - 1);
     try {
       this.#log.append(options);

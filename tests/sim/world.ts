@@ -1,7 +1,7 @@
 /**
- * The simulated world of one run: machines, network, time, judge; and what can be done to them. Who does
- * what when is decided elsewhere: nemesis.ts (faults), operator.ts (membership), clients.ts (load),
- * healing.ts (the calm afterwards).
+ * The simulated world of one run: machines, network, time and judge, with the operations on them.
+ * Other modules decide what happens when: nemesis.ts (faults), operator.ts (membership), clients.ts
+ * (load) and healing.ts (recovery afterwards).
  */
 import { assert } from "../../src/base/assert.ts";
 import { type NodeId, nodeId } from "../../src/base/ids.ts";
@@ -24,10 +24,9 @@ import { Timeline } from "./timeline.ts";
 import { Trace } from "./trace.ts";
 import { drainMicrotasks } from "./traps.ts";
 
-/** A mark that no read of the node itself has. */
+/** A read context that the node's own reads never use. */
 const FOLLOWER_CONTEXT = -1;
 
-/** See the file's header. */
 export class World implements Disposable {
   readonly options: SwarmOptions;
   readonly timeline = new Timeline();
@@ -36,24 +35,24 @@ export class World implements Disposable {
   readonly network: SimNetwork;
   readonly machines = new Map<NodeId, Machine>();
   readonly counters: Counters = noCounters();
-  /** From now on disks are fast and nothing goes wrong. */
+  /** Once set, disks are fast and no faults occur. */
   isCalm = false;
-  /** A state has become another one, somewhere. */
+  /** Whether divergence has been injected into any replica. */
   hasDiverged = false;
-  /** The next write wants a verdict. */
+  /** Makes the next write need a run/abort decision. */
   isHeavyNext = false;
-  /** Entries near or past the soft limit that are known to end. */
+  /** Entries near or past the soft limit that are known to terminate. */
   readonly finishedEntries = new Set<number>();
-  /** Told whenever a process ends (rule E2). */
+  /** Called whenever a process ends, for dead-leader detection (E2). */
   onDeath: (machine: Machine) => void = () => undefined;
-  /** Told whenever voters are to be exchanged, and for whom. */
+  /** Called with the new voters whenever voters are about to be swapped. */
   onSwap: (newcomers: readonly NodeId[]) => void = () => undefined;
-  /** Told whenever a change of the members is asked for. */
+  /** Called whenever a membership change is requested. */
   onChangeAsked: () => void = () => undefined;
   readonly #chance: Chance;
   #nextId = 1;
-  /** By sender and request: what the answer must cover. */
   readonly #folders = new RealFolders();
+  /** By sender and request: the index that the response must cover. */
   readonly #asked = new Map<string, number>();
 
   constructor(options: SwarmOptions, trace: { readonly hasText: boolean }) {
@@ -72,17 +71,17 @@ export class World implements Disposable {
     });
   }
 
-  /** A stream of chance for one concern. */
+  /** The random stream for one concern. */
   stream(concern: string, number = 0): Chance {
     return stream(this.options.seed, concern, number);
   }
 
-  /** One more of what the campaign sums up. */
+  /** Increments a campaign counter. */
   count(counter: keyof Counters): void {
     this.counters[counter] += 1;
   }
 
-  /** Nothing new goes wrong for a while. */
+  /** Whether the run is in a lull, with no new faults. */
   get isLull(): boolean {
     const { stormMs, lullMs } = this.options;
     return this.timeline.nowMs % (stormMs + lullMs) >= stormMs;
@@ -93,7 +92,7 @@ export class World implements Disposable {
     return this.#folders.of(id);
   }
 
-  /** Gives back what is outside of the simulation. The world is over. */
+  /** Releases the resources held outside the simulation. */
   [Symbol.dispose](): void {
     for (const { process } of this.machines.values()) process?.stateMachine?.abandon();
     this.#folders[Symbol.dispose]();
@@ -103,7 +102,7 @@ export class World implements Disposable {
     return this.isCalm ? 0 : this.options.bootCrash;
   }
 
-  /** The first members, started. */
+  /** Creates and starts the founding members. */
   begin(): void {
     const ids = Array.from({ length: this.options.voters }, (_, i) => nodeId(i + 1));
     const configuration: ConfState = { ...EMPTY_CONFIGURATION, voters: ids };
@@ -166,13 +165,13 @@ export class World implements Disposable {
     this.settle(process);
   }
 
-  /** A process has joined in. */
+  /** Called when a process has started its node. */
   onStarted(process: SimProcess): void {
     this.trace.note("started", process.machine.id, [process.log?.lastIndex ?? 0]);
     this.count("starts");
   }
 
-  /** Ends a machine's process. */
+  /** Kills a machine's process. */
   kill(machine: Machine, death: "exit" | "power"): void {
     const { process } = machine;
     if (process === undefined) return;
@@ -180,7 +179,7 @@ export class World implements Disposable {
     this.#bury(process);
   }
 
-  /** An event at a process is over once nothing can run any more. Then everybody looks. */
+  /** Finishes an event at a process: runs all runnable work, then the checks. */
   settle(process: SimProcess): void {
     drainMicrotasks();
     if (!process.isAlive) {
@@ -214,7 +213,7 @@ export class World implements Disposable {
     });
   }
 
-  /** Everything unsynced is lost, or kept, or each piece on its own. */
+  /** Chooses whether unsynced data is all lost, all kept, or decided piece by piece. */
   #powerCutChoice(): (count: number) => number {
     const style = this.#chance.below(4);
     if (style === 0) return () => 0;
@@ -222,7 +221,7 @@ export class World implements Disposable {
     return (count) => this.#chance.below(count);
   }
 
-  /** A torn write: of what was unsynced, part is there and part is not. */
+  /** Counts torn writes, in which only part of the unsynced data survives. */
   #countTorn(choose: (count: number) => number): (count: number) => number {
     let lost = false;
     let kept = false;
@@ -237,13 +236,13 @@ export class World implements Disposable {
     };
   }
 
-  /** A process sends. */
+  /** Sends a message from a process. */
   send(parcel: Parcel): void {
     this.#judgeRead(parcel);
     this.network.send(parcel);
   }
 
-  /** Peers refuse the handshake of a directory that was put back (rule D5, M1). */
+  /** Peers reject the handshake of a rolled-back directory: lost log (D5), unique node ids (M1). */
   #areAcquainted(parcel: Parcel): boolean {
     const { from, to } = parcel.message;
     return this.machines.get(from)?.isRolledBack !== true &&
@@ -258,16 +257,17 @@ export class World implements Disposable {
   #report(parcel: Parcel, outcome: "installed" | "failed"): void {
     const { from, to } = parcel.message;
     const { process } = this.machines.get(from) ?? {};
-    // A paused sender learns it later, but it does: a leader that never does sends that peer nothing more.
+    // A paused sender gets the report late but must get it, or the leader never sends to that peer
+    // again.
     process?.plan(0, () => process.node?.loop.raft.reportSnapshot({ peer: to, outcome }));
   }
 
-  /** A follower asks the leader for a read index. The answer is judged as it arrives. */
+  /** Makes a follower request a read index from the leader. The response is checked on arrival. */
   readAtFollower(process: SimProcess): void {
     process.node?.loop.readIndex(FOLLOWER_CONTEXT);
   }
 
-  /** What a follower is told must cover what was known when it asked. */
+  /** A follower's read index must cover everything known when the follower requested it. */
   #judgeRead(parcel: Parcel): void {
     const { message } = parcel;
     if (message.kind === "read_index") {
@@ -281,7 +281,7 @@ export class World implements Disposable {
     this.judge.fail(`node ${message.from} answers a read with ${message.index}, not ${floor}`);
   }
 
-  /** The leader of the greatest term, if one runs. */
+  /** The running leader with the highest term, if any. */
   leader(): SimProcess | undefined {
     let best: SimProcess | undefined;
     for (const { process, isRolledBack } of this.machines.values()) {
@@ -292,7 +292,7 @@ export class World implements Disposable {
     return best;
   }
 
-  /** Machines whose process has joined in. */
+  /** Machines with a running node. */
   running(): readonly Machine[] {
     return [...this.machines.values()].filter(({ process, isRolledBack }) =>
       process?.node !== undefined && !isRolledBack
@@ -304,7 +304,7 @@ export class World implements Disposable {
     return this.judge.history.newestConfiguration ?? EMPTY_CONFIGURATION;
   }
 
-  /** Whether the newest configuration's own quorum knows durably that it is in force. */
+  /** Whether a quorum of the newest configuration knows durably that it is in effect. */
   get isConfigurationKnown(): boolean {
     const index = this.judge.history.newestConfigurationIndex;
     const knows = (id: NodeId): boolean => {
@@ -313,7 +313,7 @@ export class World implements Disposable {
     return isQuorum(this.configuration, knows);
   }
 
-  /** Whether nobody's log holds a change that is not applied there, and nobody is behind with applying them. */
+  /** Whether no log holds an unapplied membership change, and no node lags in applying one. */
   get isSettled(): boolean {
     const members = allMembers(this.configuration);
     for (const machine of this.machines.values()) {
@@ -324,7 +324,7 @@ export class World implements Disposable {
       const isMember = members.includes(machine.id);
       if (applied === undefined && isMember) return false;
       if (machine.facts.changes.some((index) => index > (applied ?? 0))) return false;
-      // Proposed and not yet on its way to the disk.
+      // Proposed, but not yet submitted to the disk.
       if ((node?.loop.raft.state.pendingConfIndex ?? 0) > (applied ?? 0)) return false;
       if (isMember && node?.loop.raft.configuration !== undefined) {
         const own = node.loop.raft.configuration;
@@ -334,7 +334,10 @@ export class World implements Disposable {
     return this.configuration.votersOutgoing.length === 0;
   }
 
-  /** Whether one more voter may be lost for ever: a majority of sound ones remains, and no change is under way. */
+  /**
+   * Whether one more voter may be lost permanently: a healthy majority remains and no membership
+   * change is in progress.
+   */
   mayLose(machine: Machine): boolean {
     if (!this.isSettled) return false;
     const { voters } = this.configuration;

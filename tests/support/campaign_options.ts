@@ -1,10 +1,10 @@
 /**
- * What campaigns are told on the command line. A misspelt option must not start another campaign than the
- * one that was meant.
+ * Command-line parsing for campaigns. A misspelled option must fail instead of starting a different
+ * campaign than intended.
  */
 import { parseArgs } from "node:util";
 
-/** Names of options: those with a whole number, an amount above 0 or a text behind them, and switches. */
+/** Option names by type: integers, positive amounts, strings and switches. */
 interface OptionNames {
   readonly numbers?: readonly string[];
   readonly amounts?: readonly string[];
@@ -12,7 +12,7 @@ interface OptionNames {
   readonly switches?: readonly string[];
 }
 
-/** What was told, by name. */
+/** The parsed options, by name. */
 export type CampaignOptions<Names extends OptionNames> =
   & { readonly [name in NonNullable<Names["numbers"]>[number]]?: number }
   & { readonly [name in NonNullable<Names["amounts"]>[number]]?: number }
@@ -20,8 +20,8 @@ export type CampaignOptions<Names extends OptionNames> =
   & { readonly [name in NonNullable<Names["switches"]>[number]]?: boolean };
 
 /**
- * Reads options as in `--seeds 20 --trace`. Ends the process after `--help`, and with status 2 for what is not among
- * `names` or has no such value.
+ * Parses options such as `--seeds 20 --trace`. Exits after `--help`, and with status 2 for an
+ * unknown option or an invalid value.
  */
 export function readCampaignOptions<const Names extends OptionNames>(
   args: readonly string[],

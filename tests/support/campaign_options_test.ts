@@ -1,10 +1,10 @@
 /**
- * The options of campaigns: a typing error ends one before it begins.
+ * Tests campaign option parsing: a typo must stop a campaign before it starts.
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { readCampaignOptions } from "./campaign_options.ts";
 
-Deno.test("readCampaignOptions() takes numbers, texts and switches by name", () => {
+Deno.test("readCampaignOptions() parses numbers, strings and switches by name", () => {
   const names = {
     numbers: ["seeds"],
     amounts: ["minutes"],
@@ -19,7 +19,7 @@ Deno.test("readCampaignOptions() takes numbers, texts and switches by name", () 
   });
 });
 
-Deno.test("A campaign with a misspelt option or number does not begin", async () => {
+Deno.test("A campaign with a misspelled option or number does not start", async () => {
   for (
     const words of [["--seedz", "2"], ["--seeds", "x"], ["--seeds", ""], ["--seeds", "1.5"], ["5"]]
   ) {

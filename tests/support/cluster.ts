@@ -1,20 +1,23 @@
 /**
- * Clusters of whole processes for tests: nodes on free ports of the loopback, each with a folder of its own
- * that stays while the cluster is there, so that a node can be ended and started again in it.
+ * Test clusters of real processes. Each node uses free loopback ports and its own folder, which
+ * lasts as long as the cluster, so that the node can be stopped and restarted.
  */
 import { READY_MS_MAX, sleep, startNode, type TestNode } from "./process.ts";
 
-/** How long to wait for what must come by itself: that may take the start of a node, and its longest pause behind that. */
+/** Timeout for a condition that must eventually hold: a node's startup plus its longest backoff. */
 const SETTLE_MS_MAX = READY_MS_MAX + 20_000;
 
-/** How long an answer may take that needs no other node. */
+/** Timeout for a request that needs no other node. */
 const GET_MS_MAX = 60_000;
 
 const LOOK_MS = 100;
 
 const JSON_TYPE = { "content-type": "application/json" };
 
-/** Flags for tests that count on who leads: a busy machine stands still for longer than an election waits by default. */
+/**
+ * Flags for tests that need a stable leader: a busy machine can stall for longer than the default
+ * election timeout.
+ */
 export const STEADY_LEADER: readonly string[] = ["--raft-heartbeat-timeout=3s"];
 
 /** One member, whether it runs or not. */
@@ -22,9 +25,9 @@ export interface Member {
   readonly name: string;
   readonly dataDirectory: string;
   readonly flags: readonly string[];
-  /** Of its process, besides what this process has in its own. */
+  /** Extra environment variables for its process. */
   environment: Readonly<Record<string, string>>;
-  /** The main.ts that it runs; this project's where there is none. */
+  /** The main.ts that it runs; defaults to this project's. */
   program: string | undefined;
   node: TestNode;
 }
@@ -32,9 +35,9 @@ export interface Member {
 /** How the nodes of a cluster are started. */
 export interface ClusterOptions {
   readonly flags?: readonly string[];
-  /** Further ones of the member with this number, from 1. */
+  /** Extra flags for the member with this number, counted from 1. */
   readonly flagsOf?: (number: number) => readonly string[];
-  /** Where state in memory goes: a folder that exists and stays; one beside the data otherwise. */
+  /** An existing folder for in-memory state, which is not removed; default: next to the data. */
   readonly ramFolder?: string;
   /** How long a node may take until it is ready. */
   readonly readyMsMax?: number;
@@ -53,7 +56,7 @@ export class TestCluster implements AsyncDisposable {
     this.#options = options;
   }
 
-  /** Starts so many nodes, the first alone, the others joining it. */
+  /** Starts the first node alone, then joins the others to it. */
   static async start(
     size: number,
     options: ClusterOptions = {},
@@ -71,7 +74,7 @@ export class TestCluster implements AsyncDisposable {
     }
   }
 
-  /** Starts another node, which joins the first one that runs, or begins the cluster. */
+  /** Starts another node, which joins the first running one or bootstraps the cluster. */
   async add(
     name: string,
     flags: readonly string[] = [],
@@ -91,7 +94,7 @@ export class TestCluster implements AsyncDisposable {
     return member;
   }
 
-  /** Starts a member again that was ended, where it was. */
+  /** Restarts a stopped member with the same folder and addresses. */
   async restart(member: Member, flags: readonly string[] = []): Promise<void> {
     const { name: nodeId, dataDirectory, environment, program, node: at } = member;
     const { readyMsMax = READY_MS_MAX } = this.#options;
@@ -107,14 +110,14 @@ export class TestCluster implements AsyncDisposable {
     });
   }
 
-  /** Forgets a member that is none any more, and what it had. Its process has ended. */
+  /** Forgets a removed member and its data. Its process must have exited. */
   async forget(member: Member): Promise<void> {
     this.members.splice(this.members.indexOf(member), 1);
     await Deno.remove(member.dataDirectory, { recursive: true });
     await Deno.remove(this.#ramDirectory(member.name), { recursive: true });
   }
 
-  /** The member that leads, as `witness` knows it. */
+  /** The leader according to `witness`. */
   async leader(witness: Member = this.#first()): Promise<Member> {
     let found: Member | undefined;
     await eventually(async () => {
@@ -146,7 +149,7 @@ export class TestCluster implements AsyncDisposable {
   }
 }
 
-/** Sends statements to a member. @returns the body of the answer. */
+/** Sends statements to a member. @returns the response body. */
 export async function execute(
   { node }: Member,
   statements: readonly unknown[],
@@ -160,7 +163,7 @@ export async function execute(
   return await response.text();
 }
 
-/** Asks a member one query. @returns the values, as JSON. */
+/** Runs one query on a member. @returns the values, as JSON. */
 export async function values(
   { node }: Member,
   sql: string,
@@ -175,7 +178,7 @@ export async function values(
   return /"values":(\[.*\])\}\]/s.exec(text)?.[1] ?? text;
 }
 
-/** The body of a GET. @throws {DOMException} when it takes too long. */
+/** The body of a GET. @throws {DOMException} on timeout. */
 export async function get({ node }: Member, path: string): Promise<string> {
   const signal = AbortSignal.timeout(GET_MS_MAX);
   return await (await fetch(node.url + path, { signal })).text();
@@ -186,7 +189,10 @@ export function ramDirectoryOf({ flags }: Pick<Member, "flags">): string {
   return flags[flags.indexOf("--ram-dir") + 1] ?? "";
 }
 
-/** Looks until what is found `isSo`. @returns it. @throws {Error} with what was found last. */
+/**
+ * Polls until the value satisfies `isSo`, and returns it.
+ * @throws {Error} with the last value on timeout.
+ */
 export async function untilFacts<Facts>(
   look: () => Promise<Facts>,
   isSo: (facts: Facts) => boolean,
@@ -203,14 +209,14 @@ export async function untilFacts<Facts>(
   }
 }
 
-/** Waits until `isSo`. @throws {Error} when that takes too long. */
+/** Waits until `isSo` holds. @throws {Error} on timeout. */
 export async function eventually(isSo: () => Promise<boolean>, what: string): Promise<void> {
   const untilMs = performance.now() + SETTLE_MS_MAX;
   while (performance.now() < untilMs) {
     try {
       if (await isSo()) return;
     } catch (error) {
-      // A node that is not there (yet).
+      // The node is not reachable yet.
       if (!(error instanceof TypeError)) throw error;
     }
     await new Promise((resolve) => setTimeout(resolve, 20));

@@ -1,6 +1,6 @@
 /**
- * Damages the log of a node that runs, as a disk might: bytes of one entry are overwritten behind its back. And
- * tells what the node says of its log, which it reads again now and then (src/node/integrity/log_scrubber.ts).
+ * Corrupts the log of a running node, as a disk might, by overwriting bytes of one entry. Also
+ * reads the status of the node's log scrubber (src/node/integrity/log_scrubber.ts).
  */
 import { get, type Member } from "./cluster.ts";
 
@@ -11,18 +11,21 @@ const DAMAGE_BYTES = 64;
 export interface DamagedPlace {
   readonly file: string;
   readonly offset: number;
-  /** Whether it is the file that was written to then. */
+  /** Whether it was the active segment at the time. */
   readonly isNewest: boolean;
 }
 
-/** What a node says of its log; `damage` is empty while it knows of none. */
+/** A node's scrubber status; `damage` is empty while no corruption is known. */
 export interface ScrubFacts {
   readonly damage: string;
-  /** How often the whole log was read and found sound. */
+  /** Completed passes that found the whole log intact. */
   readonly passes: number;
 }
 
-/** Overwrites the entry that holds `text`, and what follows it. @throws {Error} when no file of the log has it. */
+/**
+ * Overwrites the log starting at the entry that contains `text`.
+ * @throws {Error} if no segment contains it.
+ */
 export async function damageLog(
   { dataDirectory }: Pick<Member, "dataDirectory">,
   text: string,
@@ -39,7 +42,7 @@ export async function damageLog(
   throw new Error(`damageLog: ${text} is in none of ${files.join()}`);
 }
 
-/** What a member says of its log. */
+/** A member's scrubber status. */
 export async function scrubFacts(member: Member): Promise<ScrubFacts> {
   return JSON.parse(await get(member, "/status?key=store.scrub"));
 }

@@ -1,6 +1,6 @@
 /**
- * Makes one replica differ from the others behind the back of its node, by means that production has none of:
- * another process writes into its live file. And waits until the cluster has found that out and mended it.
+ * Makes one replica diverge by writing to its live database file from another process, which
+ * production never does, and waits until the cluster has detected and repaired it.
  */
 import { Connection } from "../../src/sqlite/connection.ts";
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
@@ -15,26 +15,26 @@ import {
 } from "./cluster.ts";
 import { sleep } from "./process.ts";
 
-/** Comparisons come every 20 s, and reports are waited for 15 s. */
+/** Consistency checks run every 20 s and wait 15 s for reports. */
 const HEALED_MS_MAX = 60_000;
 const LOOK_MS = 50;
 
-/** What a node writes to its log when it begins to know that its state is wrong, and when that is over. */
+/** The log messages for entering and leaving quarantine. */
 export const QUARANTINED = "serves no reads until it is renewed";
 export const RENEWED = "The state of this node was renewed";
 
-/** What became of a state that differed. Milliseconds since it began to. */
+/** The course of a re-seed. Times are milliseconds since the divergence. */
 export interface Renewal {
-  /** When the node first said that it is in quarantine; undefined when that was too short to be seen. */
+  /** When the node first reported quarantine; undefined if that was too brief to observe. */
   readonly foundMs: number | undefined;
   readonly healedMs: number;
-  /** The answers of the node's own data meanwhile (level none), each once. */
+  /** The distinct responses to local reads (level none) in the meantime. */
   readonly answers: ReadonlySet<string>;
-  /** Its answers at the other levels meanwhile, for which it asks its leader. */
+  /** The responses at the other levels, which go through the leader. */
   readonly leaderAnswers: ReadonlySet<string>;
 }
 
-/** The database file that a member works on. */
+/** A member's live database file. */
 export async function liveFile(member: Member): Promise<string> {
   const isOnDisk = member.flags.includes("--on-disk");
   const folder = isOnDisk ? `${member.dataDirectory}/state` : ramDirectoryOf(member);
@@ -61,7 +61,7 @@ async function filesNamed(folder: string, name: string): Promise<Found[]> {
   return found;
 }
 
-/** Runs SQL on a member's live file, which no entry of the log tells of. */
+/** Runs SQL directly on a member's live file, bypassing the Raft log. */
 export async function meddle(member: Member, sql: string): Promise<void> {
   const path = await liveFile(member);
   using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
@@ -69,7 +69,7 @@ export async function meddle(member: Member, sql: string): Promise<void> {
   connection.exec(sql);
 }
 
-/** Overwrites a table's pages in a member's live file, as a disk might. Nobody else may be writing. */
+/** Overwrites a table's pages in a member's live file, as a disk might. No writes may be active. */
 export async function damagePages(member: Member, table: string): Promise<void> {
   using pages = await leafPages(member, table);
   for (const { offset, sizeBytes } of pages.places) {
@@ -78,12 +78,12 @@ export async function damagePages(member: Member, table: string): Promise<void> 
   }
 }
 
-/** How one page is damaged: `torn` as SQLite notices when it reads it, `silent` so that only a text is another. */
+/** `torn`: SQLite detects the corruption on read. `silent`: only a text value changes. */
 export type PageDamage =
   | { readonly kind: "torn" }
   | { readonly kind: "silent"; readonly from: string; readonly to: string };
 
-/** Damages the page of a table that holds `text`, in a member's live file. Nobody else may be writing. */
+/** Corrupts the table page that holds `text` in a member's live file. No writes may be active. */
 export async function damagePage(
   member: Member,
   { table, text, damage }: {
@@ -98,7 +98,7 @@ export async function damagePage(
     const bytes = new Uint8Array(sizeBytes);
     file.seekSync(offset, Deno.SeekMode.Start);
     file.readSync(bytes);
-    // One character a byte, so that places are the same.
+    // One character per byte, so that offsets match.
     const content = String.fromCharCode(...bytes);
     if (!content.includes(text)) continue;
     const { from, to } = damage.kind === "silent" ? damage : { from: text, to: "" };
@@ -117,7 +117,7 @@ interface LeafPages extends Disposable {
   readonly places: readonly { readonly offset: number; readonly sizeBytes: number }[];
 }
 
-/** The pages with a table's rows, none of which is in the -wal any more. */
+/** The leaf pages of a table, after a checkpoint has emptied the -wal file. */
 async function leafPages(member: Member, table: string): Promise<LeafPages> {
   const path = await liveFile(member);
   const connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
@@ -135,14 +135,14 @@ async function leafPages(member: Member, table: string): Promise<LeafPages> {
   return { file, places, [Symbol.dispose]: dispose };
 }
 
-/** What a member says of itself beside the others. */
+/** A member's replica consistency status. */
 export async function replicaFacts(member: Member): Promise<Readonly<Record<string, unknown>>> {
   return JSON.parse(await get(member, "/status?key=cluster.replicas"));
 }
 
-/** Hands over to `heir`: a new leader compares at once. */
+/** Transfers leadership to `heir`. A new leader runs a consistency check immediately. */
 export async function handOverTo({ node }: Member, heir: Member): Promise<void> {
-  // A leader gives up on an heir that stands still for a second, as on a busy machine.
+  // A transfer is abandoned if the target stalls for a second, as it may on a busy machine.
   await eventually(async () => {
     const response = await fetch(`${node.url}/leader?wait`, {
       method: "POST",
@@ -155,8 +155,8 @@ export async function handOverTo({ node }: Member, heir: Member): Promise<void> 
 }
 
 /**
- * Waits until a member's state was renewed, looking at what its own data answers to `sql` all the while.
- * `logged`: how much of what it has written to its log is older.
+ * Waits until a member has been re-seeded, running `sql` on its local data meanwhile. `logged` is
+ * the length of earlier log output to skip.
  */
 export async function untilRenewed(
   member: Member,
@@ -173,7 +173,7 @@ export async function untilRenewed(
     if (isQuarantined) foundMs ??= ms;
     const answer = await values(member, sql, "none");
     if (isQuarantined) {
-      // Renewed since it was asked, it may answer from its new state.
+      // If it was re-seeded during the query, the response may come from the new state.
       if ((await replicaFacts(member)).state === "quarantined") answers.add(answer);
       for (const level of ["weak", "linearizable", "strong"]) {
         leaderAnswers.add(await values(member, sql, level));
@@ -189,7 +189,7 @@ export async function untilRenewed(
   }
 }
 
-/** How a member's process ended, which it does by itself. @throws {Error} when it does not in time. */
+/** Waits for a member's process to exit by itself. @throws {Error} on timeout. */
 export async function endOf({ node }: Member): Promise<Deno.CommandStatus> {
   const startedMs = performance.now();
   for (;;) {
@@ -202,7 +202,10 @@ export async function endOf({ node }: Member): Promise<Deno.CommandStatus> {
 
 let lastId = 0;
 
-/** Writes that go on through a member until the function is called that comes back. @returns the rows that it acknowledged. */
+/**
+ * Writes through a member until the returned function is called, which yields the ids of the
+ * acknowledged rows.
+ */
 export function writeOn(member: Member): () => Promise<readonly number[]> {
   let isOver = false;
   const written = (async () => {
@@ -210,7 +213,7 @@ export function writeOn(member: Member): () => Promise<readonly number[]> {
     while (!isOver) {
       const id = ++lastId;
       const answer = await execute(member, [["INSERT INTO w VALUES(?)", id]]);
-      // Any other may have happened: a leader that hands over does not know.
+      // Other writes have an unknown outcome, for example during a leadership transfer.
       if (answer.includes('"rows_affected":1')) ids.push(id);
     }
     return ids;
@@ -221,7 +224,7 @@ export function writeOn(member: Member): () => Promise<readonly number[]> {
   };
 }
 
-/** Waits until all members have the same writes, those that were `acknowledged` among them. */
+/** Waits until all members have the same writes, including those that were `acknowledged`. */
 export async function untilWritten(
   cluster: TestCluster,
   acknowledged: readonly number[],
@@ -233,7 +236,7 @@ export async function untilWritten(
   }, `all to have ${acknowledged.length} rows, and the same`);
 }
 
-/** The content of a table as every member's own data has it. */
+/** The distinct results of `sql` on each member's local data. */
 export async function everywhere(cluster: TestCluster, sql: string): Promise<ReadonlySet<string>> {
   const answers = cluster.members.map((member) => values(member, sql, "none"));
   return new Set(await Promise.all(answers));

@@ -1,7 +1,7 @@
 /**
- * Whole nodes as processes of their own, for tests that speak HTTP to them: `dust serve` on free
- * ports of the loopback and in a folder of its own, ready when `startNode` returns. Whatever happens
- * in the test, disposing of the node ends the process and removes the folder.
+ * Runs nodes as real processes for tests that use the HTTP API: `dust serve` on free loopback ports
+ * with its own folder, ready when `startNode` returns. Disposing of the node always stops the
+ * process and removes the folder.
  */
 /// <reference lib="deno.unstable" />
 import { fileURLToPath } from "node:url";
@@ -10,7 +10,7 @@ import { runtimeOptions } from "../../scripts/compile.ts";
 /** How long a node may take until it is ready. */
 export const READY_MS_MAX = 30_000;
 
-/** Where state in memory goes, as `dust serve` chooses it too; elsewhere the node decides for itself. */
+/** The folder that `dust serve` also uses for in-memory state. Without it, the node chooses. */
 const MEMORY_FOLDER = "/dev/shm";
 
 /** A running node. */
@@ -22,41 +22,43 @@ export interface TestNode extends AsyncDisposable {
   readonly nodeId: string;
   readonly dataDirectory: string;
   readonly pid: number;
-  /** Ends the process by the signal and waits for it; the folder stays for another start. */
+  /** Sends the signal and waits for the exit. The folder is kept for a restart. */
   stop(signal: "SIGTERM" | "SIGKILL"): Promise<Deno.CommandStatus>;
   /** What it has written to standard error so far. */
   log(): string;
-  /** How the process has ended; undefined while it runs. */
+  /** The exit status; undefined while it runs. */
   ended(): Deno.CommandStatus | undefined;
 }
 
 /** How to start a node. */
 export interface StartOptions {
-  /** Further flags, before the data directory; with `--ram-dir` that folder is the caller's to remove. */
+  /**
+   * Extra flags, placed before the data directory. The caller must remove any `--ram-dir` folder.
+   */
   readonly flags?: readonly string[];
-  /** A folder of an earlier node, which is then not removed; a new one otherwise. */
+  /** An earlier node's folder, which is then not removed; defaults to a new one. */
   readonly dataDirectory?: string;
-  /** How many files it may have open; what this process may, otherwise. */
+  /** Its file descriptor limit; defaults to that of this process. */
   readonly openFilesMax?: number;
-  /** How long it may take until it is ready; READY_MS_MAX otherwise. */
+  /** The startup timeout; defaults to READY_MS_MAX. */
   readonly readyMsMax?: number;
-  /** A command that becomes the node: it runs what is appended to it. */
+  /** A wrapper command, to which the node's command line is appended. */
   readonly under?: readonly string[];
-  /** For one that will not be ready. */
+  /** Skips waiting for readiness, for a node that will not become ready. */
   readonly isNotAwaited?: boolean;
-  /** Besides what this process has in its own. */
+  /** Extra environment variables. */
   readonly environment?: Readonly<Record<string, string>>;
-  /** Its name; "1" otherwise. */
+  /** Defaults to "1". */
   readonly nodeId?: string;
-  /** The main.ts that it runs; this project's otherwise. */
+  /** The main.ts that it runs; defaults to this project's. */
   readonly program?: string | undefined;
-  /** Where an earlier node listened; free ports otherwise. */
+  /** An earlier node's addresses; defaults to free ports. */
   readonly at?: Pick<TestNode, "httpAddress" | "raftAddress">;
 }
 
 /**
- * Starts a node and waits until /readyz answers 200.
- * @throws {Error} with the node's own words when it ends before, or takes too long.
+ * Starts a node and waits until /readyz returns 200.
+ * @throws {Error} with the node's output if it exits first or times out.
  */
 export async function startNode(options: StartOptions = {}): Promise<TestNode> {
   const dataDirectory = options.dataDirectory ?? await Deno.makeTempDir({ prefix: "dust-test-" });
@@ -117,14 +119,14 @@ export async function startNode(options: StartOptions = {}): Promise<TestNode> {
   }
 }
 
-/** How a command of `dust` has ended, and what it has said. */
+/** The exit status and output of a `dust` command. */
 export interface Outcome {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-/** Runs another command than `serve` to its end. */
+/** Runs a `dust` command other than `serve` to completion. */
 export async function dust(...args: readonly string[]): Promise<Outcome> {
   const { code, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
     args: ["run", "-A", "--no-prompt", "--quiet", mainPath(), ...args],
@@ -135,8 +137,8 @@ export async function dust(...args: readonly string[]): Promise<Outcome> {
 }
 
 /**
- * A folder in memory that goes with the data directory, so that it can be removed with it: nobody
- * else would, and the memory would stay taken until the machine restarts.
+ * Creates a tmpfs folder that is removed together with the data directory. Nothing else would
+ * remove it, and it would occupy memory until the machine restarts.
  */
 async function makeRamDirectory(dataDirectory: string): Promise<string | undefined> {
   const name = dataDirectory.slice(dataDirectory.lastIndexOf("/") + 1);
@@ -152,7 +154,10 @@ async function makeRamDirectory(dataDirectory: string): Promise<string | undefin
   }
 }
 
-/** For a node that was not awaited. @throws {Error} with its own words when it ends before, or takes too long. */
+/**
+ * For a node started with `isNotAwaited`.
+ * @throws {Error} with its output if it exits first or times out.
+ */
 export async function waitUntilReady(node: TestNode, readyMsMax: number): Promise<void> {
   const deadlineMs = performance.now() + readyMsMax;
   while (node.ended() === undefined && performance.now() < deadlineMs) {
@@ -170,7 +175,7 @@ async function isReady(url: string): Promise<boolean> {
     await response.body?.cancel();
     return response.status === 200;
   } catch (error) {
-    // Nobody listens yet.
+    // The node is not listening yet.
     if (error instanceof TypeError) return false;
     throw error;
   }
@@ -180,12 +185,12 @@ function kill(process: Deno.ChildProcess, signal: "SIGTERM" | "SIGKILL"): void {
   try {
     process.kill(signal);
   } catch (error) {
-    // It has ended by itself.
+    // The process has already exited.
     if (!(error instanceof TypeError)) throw error;
   }
 }
 
-/** How a process has ended, once it has. */
+/** Records a process's exit status once it has one. */
 function watchEnd(process: Deno.ChildProcess): {
   readonly status: () => Deno.CommandStatus | undefined;
   readonly done: Promise<Deno.CommandStatus>;
@@ -195,7 +200,7 @@ function watchEnd(process: Deno.ChildProcess): {
   return { status: () => ended, done: watch() };
 }
 
-/** Gathers a stream as text while the process runs, so that its pipe never fills. */
+/** Collects a stream as text while the process runs, so that its pipe never fills. */
 function collect(stream: ReadableStream<Uint8Array>): {
   readonly text: () => string;
   readonly done: Promise<void>;
@@ -208,13 +213,13 @@ function collect(stream: ReadableStream<Uint8Array>): {
   return { text: () => text, done: read() };
 }
 
-/** Below those that the system gives to outgoing connections, one of which could take a port meanwhile. */
+/** Below the ephemeral port range, where an outgoing connection could take a reserved port. */
 const PORTS = { min: 10_000, count: 22_000 } as const;
 const PORT_TRIES_MAX = 1000;
 
 /**
- * A port of the loopback that nobody listens on now, and that no test which runs now has been given, in whatever
- * process: a node that is starting, or down for a while, does not hold its own.
+ * A loopback port that is unused and not reserved by any running test, in any process. The
+ * reservation matters because a node that is starting or temporarily down does not hold its port.
  */
 export function freePort(): number {
   for (let tries = 0; tries < PORT_TRIES_MAX; tries++) {
@@ -224,7 +229,10 @@ export function freePort(): number {
   throw new Error(`No free port in ${PORT_TRIES_MAX} tries`);
 }
 
-/** The UDP port of the same number is the claim: it is in no node's way, and stays open as long as this program runs. */
+/**
+ * Reserves a port by binding the UDP port of the same number, which no node uses, until this
+ * program exits.
+ */
 function claim(port: number): boolean {
   try {
     Deno.listenDatagram({ hostname: "127.0.0.1", port, transport: "udp" });
@@ -236,12 +244,11 @@ function claim(port: number): boolean {
   }
 }
 
-/** Resolves after so long. */
 export function sleep(durationMs: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, durationMs));
 }
 
-/** The program's file. */
+/** The path of this project's main.ts. */
 export function mainPath(): string {
   return `${projectPath()}/main.ts`;
 }

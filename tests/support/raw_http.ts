@@ -1,17 +1,17 @@
 /**
- * One HTTP request over a connection of its own, sent byte for byte as told, and its answer: for
- * tests of the wire, where a client that improves requests would hide what is tested.
- * Understands what the server sends: a length, chunks, or an end of the connection.
+ * Sends one HTTP request byte for byte on its own connection, for wire-level tests in which a
+ * normalizing client would hide what is being tested. Reads responses delimited by Content-Length,
+ * chunked encoding or connection close.
  */
 
-/** An answer; header names in lower case. */
+/** A response; header names are in lower case. */
 export interface RawAnswer {
   readonly status: number;
   readonly headers: ReadonlyMap<string, string>;
   readonly body: string;
 }
 
-/** Sends one request and reads its answer to the end. */
+/** Sends one request and reads the whole response. */
 export async function sendRaw(options: {
   /** host:port. */
   readonly address: string;

@@ -1,9 +1,17 @@
 /**
- * A small extension of SQLite, compiled for tests: `shout(text)` in capitals with a mark behind it, `lower(text)` that does
- * the same, `crash()` that ends the process, `eval(sql)` that runs a statement, a collation `marked` that is descending where
- * the mark is `?`, and virtual tables `USING bag`, which keep what is inserted in a table of their own. With the mark `#`
- * the first two end the process as well; with `.` it asks to stay loaded.
- * `die(way)` stops the process in one of several ways; `die('if fragile')` only where the variable FRAGILE is set.
+ * A small SQLite extension, compiled for tests with a given mark character. It provides:
+ *
+ *   shout(text)   the text in upper case, followed by the mark
+ *   lower(text)   the same as shout
+ *   crash()       kills the process
+ *   die(way)      stops the process in one of several ways; die('if fragile') only if the
+ *                 environment variable FRAGILE is set
+ *   eval(sql)     runs a statement
+ *   marked        a collation, descending if the mark is `?`
+ *   bag           a virtual table module that stores its rows in a shadow table
+ *
+ * With the mark `#`, shout and lower also kill the process. With `.`, the extension asks to stay
+ * loaded permanently.
  */
 import { createHash } from "node:crypto";
 import { fileURLToPath } from "node:url";
@@ -154,7 +162,7 @@ export function installExtension(folder: string, mark: string): string {
   return `shout.so ${sha256}\n`;
 }
 
-/** An entry behind which a database has the extensions of a list. */
+/** An entry that sets the database's extensions to the given list. */
 export function extensionsEntry(index: number, extensions: string): ApplyEntry {
   return { ...entry(index, []), payload: encodeCommand({ kind: "use_extensions", extensions }) };
 }

@@ -1,5 +1,6 @@
 /**
- * All planted bugs, and the canary: one that no run may survive. If the canary lives, the harness is dead.
+ * All planted bugs, plus the canary: a bug that every run must catch. If the canary goes unnoticed,
+ * the harness is broken.
  */
 import { DISK_BUGS } from "./disk_bugs.ts";
 import { NODE_BUGS } from "./node_bugs.ts";

@@ -1,12 +1,12 @@
 /**
- * Bugs in the log and in what identifies a disk: syncs left out, orders changed, damage taken for a torn
- * tail, members that come back without their memory.
- * Not here, since the node never gets there, but held by unit tests of the log: a second batch between
- * two syncs that begins a segment, and a purge past a commit index that no marker has made durable.
+ * Planted bugs in the log and in disk identity: omitted syncs, reordered operations, corruption
+ * mistaken for a torn tail, and members that rejoin after losing their log.
+ * Two cases that the node never reaches are covered by the log's unit tests instead: a second batch
+ * between two syncs that starts a segment, and a purge past a commit index that no snapshot record
+ * has made durable.
  */
 import { bug, type PlantedBug } from "./planted_bug.ts";
 
-/** See the file's header. */
 export const DISK_BUGS: readonly PlantedBug[] = [
   bug("segment_name_not_synced", "a new segment's name is durable before it is used", {
     in: "src/log/segment.ts",

@@ -1,13 +1,13 @@
 /**
- * Bugs in the driver: what is durable when, what clients are told, what a start trusts. Some of them were
- * there once, and the simulator found them; these say so.
- * Not here: entries that were read back and replaced since (node/log/log_view_test.ts). They are newer in memory
- * until they are applied, and forgotten then, unless the tail is full, which takes many megabytes. Nor
- * a switch to an installed state before its marker: no operation of the disk lies between the two.
+ * Planted bugs in the Raft driver: durability ordering, responses to clients, and what is trusted
+ * at startup. Some were real bugs that the simulator found; these are marked.
+ * Not covered: entries that were read back from disk and replaced since (see
+ * node/log/log_view_test.ts). Their newer versions stay in memory until applied, unless the
+ * in-memory tail is full, which takes many megabytes. Also not covered: switching to an installed
+ * state before its snapshot record is written, since no disk operation lies between the two.
  */
 import { bug, type PlantedBug } from "./planted_bug.ts";
 
-/** See the file's header. */
 export const NODE_BUGS: readonly PlantedBug[] = [
   bug("read_shares_a_round_under_way", "the round is asked behind the read (thesis 6.4)", {
     in: "src/node/read/read_confirmations.ts",

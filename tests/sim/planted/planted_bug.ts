@@ -1,7 +1,7 @@
 /**
- * A bug that is put into a copy of the code on purpose, to see whether the simulator notices. Only the
- * copy has it: production has no switch. Each edit must find its place exactly once, so that a bug whose
- * place has changed is noticed and not silently left out.
+ * A planted bug is a deliberate edit to a copy of the code, used to check that the simulator
+ * detects it. Production code has no switch for it. Each edit must match exactly once, so that a
+ * bug whose target code has changed is reported instead of silently skipped.
  */
 import { assert } from "../../../src/base/assert.ts";
 
@@ -9,16 +9,16 @@ const ROOT = new URL("../../../", import.meta.url).pathname;
 
 /** One replacement in one file, by exact text. */
 export interface Edit {
-  /** From the project's root. */
+  /** Relative to the project root. */
   readonly path: string;
   readonly find: string;
   readonly replace: string;
 }
 
-/** A bug; all of its edits together. */
+/** A bug, made of one or more edits that are applied together. */
 export interface PlantedBug {
   readonly name: string;
-  /** Which promise it breaks. */
+  /** The guarantee that it breaks. */
   readonly breaks: string;
   readonly edits: readonly Edit[];
 }
@@ -32,14 +32,14 @@ export function bug(
   return { name, breaks, edits: [{ path: edit.in, find: edit.find, replace: edit.replace }] };
 }
 
-/** `text` with the edit made. @throws {AssertionError} when its place is not there exactly once. */
+/** Applies the edit to `text`. @throws {AssertionError} unless it matches exactly once. */
 export function applyEdit(text: string, edit: Edit): string {
   const places = text.split(edit.find).length - 1;
   assert(places === 1, `applyEdit: ${edit.path} has the place ${places} times: ${edit.find}`);
   return text.replace(edit.find, () => edit.replace);
 }
 
-/** What a program printed on a copy of the code with a bug in it, and how it ended. */
+/** The output and exit status of a program run on a copy of the code with a planted bug. */
 export interface PlantedRun {
   readonly code: number;
   readonly text: string;
@@ -47,8 +47,8 @@ export interface PlantedRun {
 }
 
 /**
- * Copies the files and folders `copied`, without tests, plants `bug` in them, and runs a program there with `args`.
- * Nothing of it stays behind.
+ * Copies the files and folders in `copied`, without tests, plants `bug` in the copy, and runs a
+ * program there with `args`. The copy is removed afterwards.
  */
 export async function runPlanted(
   bug: PlantedBug,
@@ -79,7 +79,7 @@ export async function runPlanted(
 
 function plant(bug: PlantedBug, directory: string, copied: readonly string[]): void {
   for (const path of copied) copy(`${ROOT}${path}`, `${directory}/${path}`);
-  // The pinned SQLite is what was built here.
+  // Reuse the pinned SQLite build of this checkout.
   Deno.symlinkSync(`${ROOT}lib`, `${directory}/lib`);
   for (const edit of bug.edits) {
     const path = `${directory}/${edit.path}`;

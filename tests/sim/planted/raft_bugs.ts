@@ -1,7 +1,8 @@
 /**
- * Bugs in the engine: each takes away one rule of the Raft paper or of the engine.
- * Not here: a follower that commits, or acknowledges, what lies behind the entries of an append. This
- * leader's probes always end at or behind the first difference of the logs, so no run gets there.
+ * Planted bugs in the Raft core. Each removes one rule of the Raft paper or of this implementation.
+ * Not covered: a follower that commits or acknowledges entries beyond those in an append. This
+ * leader's probes always end at or after the first difference between the logs, so no run reaches
+ * that case.
  */
 import { bug, type PlantedBug } from "./planted_bug.ts";
 
@@ -114,7 +115,7 @@ export const LOG_BUGS: readonly PlantedBug[] = [
     replace: "return this.#commit;",
   }),
   {
-    // Either of the two comparisons is almost enough; raft/log/storage_acks_test.ts holds each of them.
+    // Either comparison alone is almost sufficient; raft/log/storage_acks_test.ts covers each.
     name: "acknowledgement_of_any_term",
     breaks: "late acknowledgements count in their own term, for the entry they name",
     edits: [
@@ -233,7 +234,7 @@ export const READ_AND_MEMBER_BUGS: readonly PlantedBug[] = [
         replace: "if (pendingConfIndex > applied && applied < 0) {",
       },
       {
-        // The node holds changes back, too, for a reason of its own.
+        // The node also delays membership changes, for a separate reason.
         path: "src/node/membership/membership_gate.ts",
         find: 'if (role === "leader" && log.applied < log.lastIndex) return;',
         replace: 'if (role === "leader" && log.applied < -1) return;',

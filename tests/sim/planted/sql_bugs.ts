@@ -1,7 +1,7 @@
 /**
- * Bugs in how entries are run in SQLite: what makes replicas differ that applied one log in other batches,
- * or with a restart in between; and in the names of writes that are sent again. Real SQLite runs behind every
- * seed here, not behind a share of them.
+ * Planted bugs in how entries are executed in SQLite: those that make replicas diverge when they
+ * apply the same log in different batches or across a restart, and those in the deduplication of
+ * retried writes. With these bugs every seed uses real SQLite, instead of only some seeds.
  */
 import { bug, type PlantedBug } from "./planted_bug.ts";
 
@@ -15,7 +15,6 @@ function inSqlite(planted: PlantedBug): PlantedBug {
   return { ...planted, edits: [...planted.edits, EVERY_SEED] };
 }
 
-/** See the file's header. */
 export const SQL_BUGS: readonly PlantedBug[] = [
   bug("sql_chance_not_seeded", "chance comes from the entry (rule Q4)", {
     in: "src/state_machine/writer/writer.ts",

@@ -1,12 +1,12 @@
 /**
- * Tries one planted bug: lets the simulator or the explorer loose on a copy of the code that has it.
+ * Runs the simulator or the explorer on a copy of the code with one planted bug.
  */
 import { type PlantedBug, type PlantedRun, runPlanted } from "./planted_bug.ts";
 
-/** A bug may make a run go round in circles, where no simulated time passes. */
+/** Real-time limit: a bug may cause an endless loop in which no simulated time passes. */
 const TRIAL_MS_MAX = 40 * 60_000;
 
-/** What simulator and explorer need. */
+/** The files that the simulator and the explorer need. */
 const COPIED = [
   "src",
   "tests/support/campaign_options.ts",
@@ -15,21 +15,20 @@ const COPIED = [
   "deno.json",
 ];
 
-/** Which harness, and how long it may search: seeds of the simulator, states of the explorer. */
+/** The harness and its budget: seeds for the simulator, states for the explorer. */
 export type Search =
   | { readonly harness: "sim"; readonly seeds: number }
   | { readonly harness: "explore"; readonly states: number; readonly options: readonly string[] };
 
-/** What came of a trial. */
 export interface TrialOutcome {
   readonly outcome: "caught" | "missed" | "broken";
-  /** Seeds or states that it took, or that were tried. */
+  /** Seeds or states tried until the bug was caught or the budget ran out. */
   readonly amount: number;
-  /** What was noticed, or why the harness itself broke. */
+  /** The violation, or the reason why the harness itself failed. */
   readonly reason: string;
 }
 
-/** Tries `bug`. */
+/** Searches for `bug` with the given harness. */
 export async function trial(bug: PlantedBug, search: Search): Promise<TrialOutcome> {
   const args = search.harness === "sim"
     ? ["tests/sim/main.ts", "--seeds", String(search.seeds), "--lines", "1"]

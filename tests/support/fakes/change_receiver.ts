@@ -1,8 +1,8 @@
 /**
- * An endpoint of change data capture, for tests: keeps what it is sent, and may be away for a while.
+ * A change data capture endpoint for tests. It records what it receives and can simulate an outage.
  */
 
-/** What one entry of the log has changed. */
+/** The change events of one log entry. */
 export interface ReceivedEntry {
   readonly index: number;
   readonly commit_timestamp: number;
@@ -14,14 +14,14 @@ export interface ReceivedEntry {
   }[];
 }
 
-/** See the file's header. Serves until it is disposed of. */
+/** Serves until disposed. */
 export class ChangeReceiver implements AsyncDisposable {
-  /** In the order in which they came, those that came again included. */
+  /** In order of arrival, including redeliveries. */
   readonly entries: ReceivedEntry[] = [];
-  /** The last request as it came, and what it came with. */
+  /** The body and metadata of the last request. */
   text = "";
   headers = new Headers();
-  /** What it answers; what it refuses it does not keep. */
+  /** The response status. Refused requests are not recorded. */
   status = 200;
   /** Requests that it has refused. */
   refusedCount = 0;
@@ -39,7 +39,7 @@ export class ChangeReceiver implements AsyncDisposable {
     return `127.0.0.1:${this.#server.addr.port}`;
   }
 
-  /** Those that came for the first time, in their order. */
+  /** The entries in order of arrival, without redeliveries. */
   get firstEntries(): ReceivedEntry[] {
     const seen = new Set<number>();
     return this.entries.filter(({ index }) => !seen.has(index) && seen.add(index));

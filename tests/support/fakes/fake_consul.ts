@@ -1,8 +1,8 @@
 /**
- * What Consul does with single keys, for tests: in memory, by its HTTP API. Only who has the token is served.
+ * An in-memory fake of Consul's HTTP API for single keys. Requests must carry the token.
  */
 
-/** See the file's header. Serves until it is disposed of. */
+/** Serves until disposed. */
 export class FakeConsul implements AsyncDisposable {
   readonly #keys = new Map<string, { readonly text: string; readonly index: number }>();
   readonly #token: string;

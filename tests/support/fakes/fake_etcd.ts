@@ -1,16 +1,16 @@
 /**
- * What etcd does with single keys, for tests: in memory, by the JSON that it speaks beside gRPC. What is empty is left
- * out of answers, as etcd does it. With a login only who has a token of it is served.
+ * An in-memory fake of etcd's JSON gateway for single keys. Like etcd, it omits empty fields from
+ * responses. If a login is configured, requests must carry a token from it.
  */
 
-/** See the file's header. Serves until it is disposed of. */
+/** Serves until disposed. */
 export class FakeEtcd implements AsyncDisposable {
   /** Values in base64, by keys in base64. */
   readonly #keys = new Map<string, { readonly value: string; readonly mod_revision: string }>();
   readonly #login: { readonly name: string; readonly password: string } | undefined;
   readonly #server: Deno.HttpServer<Deno.NetAddr>;
   #revision = 1;
-  /** Of the last login. */
+  /** The token from the last login. */
   #token = "";
 
   constructor(login?: { readonly name: string; readonly password: string }) {
@@ -26,14 +26,14 @@ export class FakeEtcd implements AsyncDisposable {
     return `127.0.0.1:${this.#server.addr.port}`;
   }
 
-  /** What a key holds; undefined when it is not there. */
+  /** A key's value; undefined if it does not exist. */
   valueOf(key: string): string | undefined {
     const found = this.#keys.get(new TextEncoder().encode(key).toBase64());
     if (found === undefined) return undefined;
     return new TextDecoder().decode(Uint8Array.fromBase64(found.value));
   }
 
-  /** As if the login had run out. */
+  /** Simulates an expired login. */
   forgetLogin(): void {
     this.#token = "";
   }
@@ -76,7 +76,7 @@ export class FakeEtcd implements AsyncDisposable {
     return Response.json({ token: this.#token });
   }
 
-  /** One comparison, one value. */
+  /** A transaction with one comparison and one put. */
   #change({ compare: [condition], success: [{ request_put: put }] }: {
     readonly compare: readonly [{ key: string; target: string; mod_revision: string }];
     readonly success: readonly [{ request_put: { key: string; value: string } }];

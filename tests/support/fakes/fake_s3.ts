@@ -1,21 +1,22 @@
 /**
- * What S3 does with objects and their parts, for tests: one bucket, in memory, which locks its objects. It refuses parts
- * that are too small, unknown or out of order, and what comes without its checksum, as S3 does; and, as Garage does, paths
- * in which a character is not escaped that the signature has escaped.
+ * An in-memory fake of S3 objects and multipart uploads, with one bucket that has Object Lock
+ * enabled. Like S3, it rejects parts that are too small, unknown or out of order, and uploads
+ * without a checksum. Like Garage, it rejects paths that leave a character unescaped that the
+ * signature escapes.
  */
 import { createHash } from "node:crypto";
 
 const PART_BYTES_MIN = 5 * 1024 * 1024;
 
-/** See the file's header. Serves until it is disposed of. */
+/** Serves until disposed. */
 export class FakeS3 implements AsyncDisposable {
-  /** By their names, with the folders. */
+  /** By full key. */
   readonly objects = new Map<string, Uint8Array>();
   /** Parts of uploads that were neither completed nor abandoned, by the upload's id. */
   readonly uploads = new Map<string, Uint8Array[]>();
-  /** Whether parts are taken, and not answered for until the end, and objects begun, and not gone on with. */
+  /** Makes part uploads hang without a response, and downloads stall after they start. */
   isStuck = false;
-  /** How many of the next questions for an object it is too busy for. */
+  /** How many of the next object requests get a "busy" error. */
   busyCount = 0;
   /** Responses to the next GET requests, in order; undefined serves the request normally. */
   readFaults: (Response | undefined)[] = [];
@@ -23,7 +24,7 @@ export class FakeS3 implements AsyncDisposable {
   mayList = true;
   /** Some S3-compatible services ignore `If-None-Match`. */
   enforcesConditions = true;
-  /** How often an object was asked for. */
+  /** The number of object reads. */
   readCount = 0;
   readonly #end = Promise.withResolvers<void>();
   readonly #bucket: string;
@@ -109,7 +110,7 @@ export class FakeS3 implements AsyncDisposable {
     );
   }
 
-  /** What is wrong is told with status 200, as S3 does once it has begun to answer. */
+  /** Reports errors with status 200, as S3 does once it has started the response. */
   #complete(
     { id, name, parts }: {
       readonly id: string;

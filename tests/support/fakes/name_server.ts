@@ -1,5 +1,5 @@
 /**
- * A DNS server for tests (RFC 1035, 2782): answers for IPv4 addresses and for services, from what it is given.
+ * A DNS server for tests (RFC 1035, 2782). It answers A and SRV queries from a given zone.
  */
 import { createSocket } from "node:dgram";
 
@@ -8,12 +8,12 @@ const PORT = 53;
 const TYPE_A = 1;
 const TYPE_SRV = 33;
 const CLASS_INTERNET = 1;
-/** An answer to a query that wanted recursion. */
+/** Header flags of a response to a recursive query. */
 const FLAGS = 0x8180;
 const NO_SUCH_NAME = 3;
 const POINTER_TO_QUESTION = 0xc000 | HEADER_BYTES;
 
-/** What names stand for. */
+/** The DNS records to serve. */
 export interface Zone {
   /** IPv4 addresses by host. */
   readonly hosts: Readonly<Record<string, readonly string[]>>;
@@ -21,7 +21,7 @@ export interface Zone {
   readonly services: Readonly<Record<string, readonly { host: string; port: number }[]>>;
 }
 
-/** Serves until it is disposed of. */
+/** Serves until disposed. */
 export class NameServer implements AsyncDisposable {
   readonly #socket = createSocket("udp4");
   readonly #zone: Zone;
@@ -30,7 +30,7 @@ export class NameServer implements AsyncDisposable {
     this.#zone = zone;
   }
 
-  /** @throws {Error} when nobody may listen there. */
+  /** @throws {Error} if the address cannot be bound. */
   async listen(address: string): Promise<void> {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#socket.once("error", reject);
@@ -70,7 +70,7 @@ export class NameServer implements AsyncDisposable {
   }
 }
 
-/** The name that is asked for, and where the question ends. */
+/** Parses the queried name and type, and the offset at which the question ends. */
 function readQuestion(query: Uint8Array): { name: string; type: number; end: number } {
   const parts: string[] = [];
   let at = HEADER_BYTES;
@@ -87,7 +87,7 @@ function labels(name: string): number[] {
   return [...parts.flatMap((part) => [part.length, ...part]), 0];
 }
 
-/** As 16 bits each. */
+/** Encodes each value in 16 bits. */
 function numbers(...values: readonly number[]): number[] {
   return values.flatMap((value) => [value >> 8, value & 255]);
 }

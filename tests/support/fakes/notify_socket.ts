@@ -1,6 +1,6 @@
 /**
- * A unix datagram socket as systemd opens it for a service, for tests: python3 listens, since the runtime
- * cannot without an unstable flag, and each datagram becomes one line here.
+ * A Unix datagram socket like the one that systemd opens for a service. python3 does the listening,
+ * because Deno needs an unstable flag for it, and passes on each datagram as one line.
  */
 
 const LISTENER = `
@@ -13,7 +13,7 @@ while True:
     print(json.dumps(s.recv(65536).decode()), flush=True)
 `;
 
-/** Whether this machine has what listens. */
+/** Whether python3 is available to run the listener. */
 export async function hasListener(): Promise<boolean> {
   try {
     return (await new Deno.Command("python3", { args: ["--version"] }).output()).success;
@@ -48,7 +48,7 @@ export class NotifySocket implements AsyncDisposable {
     return listener;
   }
 
-  /** The next datagram, whenever it comes. */
+  /** Waits for the next datagram. */
   async next(): Promise<string> {
     const { value } = await this.#lines.next();
     return JSON.parse(value);
