@@ -65,7 +65,7 @@ export class Draw {
     return this.#values;
   }
 
-  /** What was marked and bound since the last call. */
+  /** The marks and parameter values collected since the last call. */
   take(): { readonly marks: readonly string[]; readonly values: readonly Value[] } {
     const taken = { marks: [...this.#marks], values: this.#values };
     this.#marks = new Set();

@@ -9,12 +9,12 @@ export interface Kept {
   readonly statements: readonly number[];
 }
 
-/** A log to apply: all of it, or what is kept. */
+/** A log to apply, either in full or only the kept entries. */
 export interface Job {
   readonly seed: number;
   readonly statementCount: number;
   readonly kept?: readonly Kept[];
-  /** Compare after so many entries, and at the end. */
+  /** States are compared at this entry interval, and at the end. */
   readonly every: number;
   /** Requests the final rows of this table. */
   readonly table?: string;

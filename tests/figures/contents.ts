@@ -14,7 +14,7 @@ export interface KeyedTable {
   readonly columns: readonly string[];
 }
 
-/** What a member holds. */
+/** A summary of one member's data. */
 interface Content {
   readonly rowCount: number;
   /** SHA-256 over all rows. */

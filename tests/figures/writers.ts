@@ -4,7 +4,7 @@
  */
 import { sleep } from "../support/process.ts";
 
-/** How long a client waits for an answer. */
+/** How long a client waits for a response. */
 const TIMEOUT_MS = 5_000;
 
 /** How long a client stays away from its own node after a failure. */

@@ -44,7 +44,7 @@ function content(fileSystem: FileSystem, path: string): string {
   }
 }
 
-contract("a file returns what was written, sync or not, at any position", async (fs, directory) => {
+contract("reads return the written data, synced or not, at any position", async (fs, directory) => {
   const path = joinPath(directory, "file");
   const file = fs.createSync(path);
   file.writeSync(bytes("hello world"), 0);
@@ -77,7 +77,7 @@ contract(
   },
 );
 
-contract("truncateSync() cuts, and extends with zeros", (fs, directory) => {
+contract("truncateSync() shortens, and extends with zeros", (fs, directory) => {
   const file = fs.createSync(joinPath(directory, "file"));
   file.writeSync(new Uint8Array(2000).fill(1), 0);
   file.truncateSync(700);
@@ -91,7 +91,7 @@ contract("truncateSync() cuts, and extends with zeros", (fs, directory) => {
   return Promise.resolve();
 });
 
-contract("positions past 2 and 4 GiB are kept apart", async (fs, directory) => {
+contract("positions past 2 and 4 GiB do not wrap around", async (fs, directory) => {
   const path = joinPath(directory, "sparse");
   const file = fs.createSync(path);
   for (const [at, position] of [0, 2 * GIB, 4 * GIB, 4 * GIB + 511, 5 * GIB].entries()) {
@@ -200,7 +200,7 @@ contract("a second operation while one is pending is a bug", async (fs, director
   throws(() => file.readSync(new Uint8Array(1), 0), { name: "AssertionError" });
 });
 
-contract("lockDirectory() admits one at a time", async (fs, directory) => {
+contract("lockDirectory() is exclusive", async (fs, directory) => {
   const lock = await fs.lockDirectory(directory);
   await rejects(fs.lockDirectory(directory), { name: "FatalError", exitStatus: 1 });
   lock.release();
