@@ -35,6 +35,8 @@ export const TEST_LISTS: TestLists = {
     "tests/lint/cluster_rules_test.ts",
   ],
   slow: [
+    "tests/released/mixed_cluster_test.ts",
+    "tests/api/clients_test.ts",
     "tests/integrity/crash_loop_test.ts",
     "tests/heavy/heavy_statements_test.ts",
     "tests/cluster/cluster_members_test.ts",

@@ -10,7 +10,7 @@ import { readCampaignOptions } from "../support/campaign_options.ts";
 import { execute, type Member, TestCluster, untilFacts, values } from "../support/cluster.ts";
 import { stream } from "../sim/chance.ts";
 
-const ROWS = 60_000;
+const ROWS = 200_000;
 const ANSWER_MS_MAX = 180_000;
 
 /** More pages than the writer lets the WAL collect between checkpoints. */
