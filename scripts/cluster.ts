@@ -1,8 +1,10 @@
 /**
- * `deno task cluster [--nodes N] [--port P] [DIR] [-- FLAGS]`: a cluster on this machine, to try things: N
- * nodes (3) on the loopback, their data in DIR or in a folder that goes with them. HTTP ports are P (4001)
- * and every second one behind it, peers' the ones in between. One screen shows who leads; Ctrl-C stops all.
- * The flags behind `--` go to every node. With --auth among them, DUST_USER says who looks.
+ * `deno task cluster [--nodes N] [--port P] [DIR] [-- FLAGS]`: runs a local cluster for
+ * experiments. It starts N nodes (default 3) on loopback, with their data in DIR or in a temporary
+ * directory that is removed on exit. HTTP ports are P (default 4001), P+2, and so on; each Raft
+ * port is the HTTP port plus one. A table shows the state of each node, and Ctrl-C stops them all.
+ * Flags after `--` go to every node. If they include --auth, DUST_USER supplies the credentials for
+ * polling /status.
  */
 import { fileURLToPath } from "node:url";
 import { formatAuthorization } from "../src/auth/credentials.ts";
@@ -17,16 +19,15 @@ const PORT_DEFAULT = 4001;
 const LOOK_MS = 500;
 const READY_MS_MAX = 60_000;
 
-/** What the command line asks for. */
 export interface ClusterOptions {
   readonly nodes: number;
   readonly port: number;
-  /** undefined: a temporary folder. */
+  /** Undefined for a temporary directory. */
   readonly directory: string | undefined;
   readonly flags: readonly string[];
 }
 
-/** Reads the command line. @returns a sentence when it cannot be read. */
+/** Parses the command line. @returns an error message if it is invalid. */
 export function parseClusterOptions(args: readonly string[]): ClusterOptions | string {
   let nodes = NODES_DEFAULT;
   let port = PORT_DEFAULT;
@@ -34,7 +35,7 @@ export function parseClusterOptions(args: readonly string[]): ClusterOptions | s
   for (let at = 0; at < args.length; at++) {
     const word = args[at] ?? "";
     if (word === "--") {
-      // `deno task` passes on its own `--` too.
+      // `deno task` forwards its own `--` too.
       if (at === 0) continue;
       return { nodes, port, directory, flags: args.slice(at + 1) };
     }
@@ -47,9 +48,9 @@ export function parseClusterOptions(args: readonly string[]): ClusterOptions | s
       if (word === "--nodes") nodes = value;
       else port = value;
     } else if (word.startsWith("-")) {
-      return `Unknown option ${word}: flags of the nodes go behind --`;
+      return `Unknown option ${word}; put flags for the nodes after --`;
     } else if (directory === undefined) directory = word;
-    else return `One folder is enough: ${word} is the second`;
+    else return `Unexpected argument ${word}; only one data directory is allowed`;
   }
   return { nodes, port, directory, flags: [] };
 }
@@ -70,8 +71,8 @@ interface NodeView {
 }
 
 /**
- * An address of the first node that somebody has: the others would join whoever is there, and leave it without a majority
- * when they stop.
+ * Returns an address of the first node that is already in use. The other nodes would join the
+ * cluster that listens there, and leave it without a quorum when they stop.
  */
 function findTaken({ port }: ClusterOptions): string | undefined {
   for (const each of [port, port + 1]) {
@@ -100,7 +101,7 @@ function startNodes(options: ClusterOptions, directory: string): RunningNode[] {
         ...["--node-id", String(number), "--http-addr", http, "--raft-addr", raft],
         ...["--raft-log-level", "ERROR", ...join, ...options.flags, `${directory}/${number}`],
       ],
-      // Its Ctrl-C is ours to pass on.
+      // Keep the terminal's Ctrl-C away from the node; this script stops it.
       detached: true,
       stdin: "null",
       stdout: "null",
@@ -118,7 +119,7 @@ function startNodes(options: ClusterOptions, directory: string): RunningNode[] {
 
 async function look(node: RunningNode): Promise<NodeView> {
   const { name, http } = node;
-  if (node.isGone) return { name, http, state: "ended", applied: "" };
+  if (node.isGone) return { name, http, state: "exited", applied: "" };
   const credentials = Deno.env.get(USER_VARIABLE);
   try {
     const response = await fetch(`http://${http}/status?key=store`, {
@@ -126,19 +127,19 @@ async function look(node: RunningNode): Promise<NodeView> {
       signal: AbortSignal.timeout(1000),
     });
     if (response.status === 401) {
-      throw new Error(`Node ${name} wants credentials: ${USER_VARIABLE}=NAME:PASSWORD`);
+      throw new Error(`Node ${name} requires credentials; set ${USER_VARIABLE}=NAME:PASSWORD`);
     }
     const { raft, ready } = await response.json();
     const state = ready ? raft.state : "starting";
     return { name, http, state, applied: String(raft?.applied_index ?? "") };
   } catch (error) {
-    // Not there yet, or too busy to answer.
+    // The node is not listening yet, or is too busy to respond.
     if (!(error instanceof TypeError || error instanceof DOMException)) throw error;
     return { name, http, state: "starting", applied: "" };
   }
 }
 
-/** The table of all nodes. */
+/** Formats the status table, one row per node. */
 export function clusterText(views: readonly NodeView[]): string {
   const rows = [
     ["node", "API", "state", "applied"],
@@ -162,7 +163,7 @@ function queryText(views: readonly NodeView[]): string {
     `  curl -s${user} '${first}/db/execute' -d '["CREATE TABLE IF NOT EXISTS note(id INTEGER PRIMARY KEY, text)", ["INSERT INTO note(text) VALUES(?)", "hello"]]'`,
     `  curl -s${user} -G '${other}/db/query?level=linearizable' --data-urlencode 'q=SELECT * FROM note'`,
     "",
-    "Ctrl-C stops all.",
+    "Ctrl-C stops all nodes.",
     "",
   ].join("\n");
 }
@@ -184,14 +185,14 @@ async function show(
     if (isComplete && !isReady) {
       isReady = true;
       const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
-      print(`${nodes.length} nodes are one cluster after ${seconds} s.\n${queryText(views)}\n`);
+      print(`${nodes.length} nodes formed a cluster in ${seconds} s.\n${queryText(views)}\n`);
       drawn = 0;
     }
     if (isScreen || states !== shown) print(clusterText(views));
     drawn = nodes.length + 1;
     shown = states;
     if (!isReady && performance.now() - startedMs > READY_MS_MAX) {
-      throw new Error("The nodes do not get ready");
+      throw new Error("Timed out waiting for the nodes to become ready");
     }
     await new Promise((resolve) => setTimeout(resolve, isReady ? LOOK_MS : LOOK_MS / 5));
   }
@@ -204,27 +205,27 @@ async function main(args: readonly string[]): Promise<number> {
     return 2;
   }
   const stop = new AbortController();
-  // The last one comes when the terminal is closed.
+  // SIGHUP arrives when the terminal is closed.
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     Deno.addSignalListener(signal, () => stop.abort());
   }
-  // Not left to the nodes: the first build of SQLite may take longer than they have to get ready.
+  // Build SQLite here, because a first build in the nodes could exceed their readiness timeout.
   const hasOwnLibrary = options.flags.some((flag) => /^--?sqlite-lib(=|$)/.test(flag));
   if (!hasOwnLibrary && await prepareLibrary({ signal: stop.signal }) === undefined) return 0;
   const taken = findTaken(options);
   if (taken !== undefined) {
-    fatal(`${taken} is taken, maybe by another node: stop that one, or give another --port`);
+    fatal(`${taken} is in use, possibly by another node; stop it or choose another --port`);
   }
   const startedMs = performance.now();
   const directory = options.directory ?? await Deno.makeTempDir({ prefix: "dust-cluster-" });
   print(
-    `Data in ${directory}${options.directory === undefined ? ", for as long as this runs" : ""}\n`,
+    `Data in ${directory}${options.directory === undefined ? ", removed on exit" : ""}\n`,
   );
   const nodes = startNodes(options, directory);
   try {
     await show(nodes, stop.signal, startedMs);
   } finally {
-    // They are detached: nobody else ends them.
+    // The nodes are detached, so nothing else would stop them.
     for (const { process, isGone } of nodes) if (!isGone) process.kill("SIGTERM");
     await Promise.all(nodes.map(({ process }) => process.status));
     if (options.directory === undefined) await Deno.remove(directory, { recursive: true });

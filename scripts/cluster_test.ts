@@ -16,7 +16,7 @@ Deno.test("parseClusterOptions() reads nodes, port, folder and the flags of the 
   }
 });
 
-Deno.test("clusterText() shows a line for each node, under each other", () => {
+Deno.test("clusterText() shows one aligned row per node", () => {
   const text = clusterText([
     { name: "1", http: "localhost:4001", state: "Leader", applied: "12" },
     { name: "2", http: "localhost:4003", state: "ended", applied: "" },
@@ -25,8 +25,8 @@ Deno.test("clusterText() shows a line for each node, under each other", () => {
   match(text, /\n {2}2 {6}localhost:4003 {3}ended\n$/);
 });
 
-Deno.test("a cluster that cannot be shown any more leaves no node behind", async () => {
-  // At the second node's place is somebody who wants a password.
+Deno.test("a failure while polling the status leaves no node running", async () => {
+  // A server that requires a password occupies the second node's port.
   const answer = (): Response => new Response("?", { status: 401 });
   const at = { port: freePort(), hostname: "localhost", onListen: () => {} };
   await using other = Deno.serve(at, answer);
@@ -37,11 +37,11 @@ Deno.test("a cluster that cannot be shown any more leaves no node behind", async
   const options = { args, stdout: "null", stderr: "piped", env: { DUST_USER: "" } } as const;
   const { code, stderr } = await new Deno.Command(Deno.execPath(), options).output();
   strictEqual(code, 1);
-  match(new TextDecoder().decode(stderr), /^Error: Node 2 wants credentials: DUST_USER=.*\n$/m);
+  match(new TextDecoder().decode(stderr), /^Error: Node 2 requires credentials; set DUST_USER=.*\n$/m);
   deepStrictEqual(await endNodes(directory), []);
 });
 
-Deno.test("a cluster whose terminal is closed leaves no node behind", async () => {
+Deno.test("closing the terminal leaves no node running", async () => {
   const directory = await Deno.makeTempDir({ prefix: "dust-test-" });
   const script = fileURLToPath(new URL("./cluster.ts", import.meta.url));
   const place = ["--nodes", "1", "--port", `${freePort()}`, directory];
@@ -55,7 +55,7 @@ Deno.test("a cluster whose terminal is closed leaves no node behind", async () =
   deepStrictEqual(await endNodes(directory), []);
 });
 
-/** Ends the nodes that run in a folder, and removes it. @returns their processes. */
+/** Kills the nodes that run in a folder, and removes it. @returns their processes. */
 async function endNodes(directory: string): Promise<string[]> {
   const search = await new Deno.Command("pgrep", { args: ["-f", `${directory}/`] }).output();
   const left = new TextDecoder().decode(search.stdout).split("\n").filter((id) => id !== "");
@@ -64,7 +64,7 @@ async function endNodes(directory: string): Promise<string[]> {
   return left;
 }
 
-Deno.test("a cluster does not start where another node is: its nodes would join that one", async () => {
+Deno.test("a cluster does not start if its port is in use, since its nodes would join the other node", async () => {
   using other = Deno.listen({ port: freePort(), hostname: "localhost" });
   const script = fileURLToPath(new URL("./cluster.ts", import.meta.url));
   for (const port of [other.addr.port, other.addr.port - 1]) {

@@ -1,17 +1,19 @@
 /**
- * `deno task compile [--output FILE]`: builds the executable. It holds the program, the Worker entry
- * points (every src/**\/*_worker.ts outside testing/) and the pinned libsqlite3, which this
- * builds first where it is missing. It has all permissions: Deno gives access to /dev, where memory
- * files live (/dev/shm), only together with all others. The runtime is set as `deno task start` sets
- * it: an executable cannot be told later. Deno takes a base runtime (`denort`) from its own host;
- * DENORT_BIN names a local copy instead.
+ * `deno task compile [--output FILE]`: builds the executable. It contains the program, the Worker
+ * entry points (every src/**\/*_worker.ts outside testing/) and the pinned libsqlite3, which is
+ * built first if it is missing.
+ *
+ * The executable has all permissions, because Deno allows access to /dev (in-memory files live in
+ * /dev/shm) only with all of them. It gets the same Deno options as `deno task start`, since they
+ * cannot be set after compilation. Deno downloads its base runtime (`denort`), unless DENORT_BIN
+ * names a local copy.
  */
 import { fileURLToPath } from "node:url";
 
 const PROJECT = fileURLToPath(new URL("..", import.meta.url)).replace(/\/$/, "");
 const OUTPUT_DEFAULT = "dust";
 
-/** The files that nothing imports, relative to the project: Workers and the library. */
+/** Files to embed that are not imported: Workers and the library. Relative to the project. */
 export function includedFiles(project: string): string[] {
   const workers = [...listFiles(project, "src")].filter((path) =>
     path.endsWith("_worker.ts") && !path.includes("/testing/")
@@ -23,10 +25,10 @@ export function includedFiles(project: string): string[] {
 }
 
 /**
- * What `deno task start` tells the runtime to spare memory, so that there is one place to change it: a small young
- * generation; no cache of compiled code, which takes 6 MB and makes no start quicker; and garbage collected seconds after
- * a start or a rush, not after minutes.
- * @throws {Error} when the task tells it nothing.
+ * Reads the memory-saving Deno options from `deno task start`, so that they are defined only once:
+ * a small young generation; no code cache, which costs 6 MB and does not speed up startup; and
+ * garbage collection within seconds of startup or a load spike, instead of minutes.
+ * @throws {Error} if the task has no such options.
  */
 export function runtimeOptions(project: string): readonly string[] {
   const config: { readonly tasks: { readonly start: { readonly command: string } } } = JSON.parse(
@@ -34,12 +36,12 @@ export function runtimeOptions(project: string): readonly string[] {
   );
   const options = config.tasks.start.command.match(/--(no-code-cache|v8-flags=\S+)/g);
   if (options === null) {
-    throw new Error("Cannot build: task start in deno.json sets nothing for the runtime");
+    throw new Error("Cannot build: task start in deno.json sets no runtime options");
   }
   return options;
 }
 
-/** What went wrong in one sentence, from what `deno compile` wrote to stderr, without colours. */
+/** Summarizes the uncolored stderr of a failed `deno compile` in one sentence. */
 export function explainFailure(stderr: string, denort: string | undefined): string {
   const url = /https:\/\/\S*denort\S*\.zip/.exec(stderr)?.[0];
   if (stderr.includes("base binary") || url !== undefined) {
@@ -47,7 +49,7 @@ export function explainFailure(stderr: string, denort: string | undefined): stri
       ? `Cannot build the executable: its base runtime cannot be downloaded from ${
         url ?? "Deno's host"
       }; run this where that host can be reached, or name a local copy in DENORT_BIN`
-      : `Cannot build the executable: DENORT_BIN names ${denort}, which is no usable base runtime`;
+      : `Cannot build the executable: DENORT_BIN names ${denort}, which is not a usable base runtime`;
   }
   const reason = stderr.split("\n").findLast((line) => line.startsWith("error:")) ?? "see above";
   return `Cannot build the executable: ${reason.replace(/^error: /, "")}`;
@@ -60,7 +62,7 @@ async function main(args: readonly string[]): Promise<number> {
   const output = words[1] ?? OUTPUT_DEFAULT;
   const denort = Deno.env.get("DENORT_BIN");
   if (denort !== undefined && !isFile(denort)) {
-    return fail(`Cannot build the executable: DENORT_BIN names ${denort}, which is no file`, 1);
+    return fail(`Cannot build the executable: DENORT_BIN names ${denort}, which is not a file`, 1);
   }
   const library = await runDeno(["run", "-A", "--no-prompt", "scripts/sqlite.ts"]);
   if (library.code !== 0) return fail(library.stderr.trim(), 1);

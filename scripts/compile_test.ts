@@ -19,7 +19,7 @@ Deno.test("includedFiles() has exactly the Workers that the program starts, and 
   ok(included.some((path) => path.startsWith("lib/libsqlite3.")));
 });
 
-Deno.test("runtimeOptions() are what deno task start spares memory with", () => {
+Deno.test("runtimeOptions() returns the memory-saving options of deno task start", () => {
   const [cache, v8, ...others] = runtimeOptions(PROJECT);
   strictEqual(cache, "--no-code-cache");
   match(v8 ?? "", /^--v8-flags=\S*--max-semi-space-size=\d+/);
@@ -38,7 +38,7 @@ Deno.test("explainFailure() is one sentence", () => {
   );
   strictEqual(
     explainFailure(download, "/x"),
-    "Cannot build the executable: DENORT_BIN names /x, which is no usable base runtime",
+    "Cannot build the executable: DENORT_BIN names /x, which is not a usable base runtime",
   );
   strictEqual(
     explainFailure("Compile main.ts\nerror: Module not found\n", undefined),
@@ -46,14 +46,14 @@ Deno.test("explainFailure() is one sentence", () => {
   );
 });
 
-Deno.test("deno task compile refuses a DENORT_BIN that is not there", async () => {
+Deno.test("deno task compile rejects a DENORT_BIN that does not exist", async () => {
   const { code, stderr } = await new Deno.Command(Deno.execPath(), {
     args: ["run", "-A", "--no-prompt", `${PROJECT}/scripts/compile.ts`],
     env: { DENORT_BIN: "/does/not/exist", NO_COLOR: "1" },
   }).output();
   deepStrictEqual([code, new TextDecoder().decode(stderr)], [
     1,
-    "Cannot build the executable: DENORT_BIN names /does/not/exist, which is no file\n",
+    "Cannot build the executable: DENORT_BIN names /does/not/exist, which is not a file\n",
   ]);
 });
 

@@ -1,17 +1,17 @@
 /**
- * Writes src/transport/generated/ from proto/: `dust.ts` and the like (ts-proto) and `descriptor.ts`, what
- * the reflection service says, with digests by which a test sees that all of it belongs together.
- * Run it after a change of the .proto: `deno task proto`. Everything comes from npm; buf is the compiler,
- * in place of protoc, and reads nothing else.
+ * `deno task proto`: generates src/transport/generated/ from proto/. Run it after changing a .proto
+ * file. It writes one module per file with ts-proto, and `descriptor.ts`, which holds the
+ * descriptors for the reflection service and the digests that a test uses to detect stale output.
+ * All tools come from npm. The compiler is buf instead of protoc, and it reads only these files.
  */
 import { createHash } from "node:crypto";
 
 const BUF = "npm:@bufbuild/buf@1.57.2/buf";
 const TS_PROTO = "npm:ts-proto@2.18.0/protoc-gen-ts_proto";
 const OPTIONS = [
-  // Past 2^53 decoding throws: the engine's numbers are safe integers.
+  // Decoding throws above 2^53; the Raft core's numbers are safe integers.
   "forceLong=number",
-  // Byte strings are views of what arrived, not copies.
+  // Decoded byte fields are views of the received buffer, not copies.
   "env=browser",
   "oneof=unions-value",
   "enumsAsLiterals=true",
@@ -23,7 +23,7 @@ const OPTIONS = [
   "outputServices=none",
   "useExactTypes=false",
 ];
-/** Files of proto/, without their ending. */
+/** File names in proto/, without the extension. */
 const NAMES = ["dust", "health", "reflection"] as const;
 const PROJECT = new URL("..", import.meta.url).pathname;
 

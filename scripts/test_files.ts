@@ -6,7 +6,7 @@
 /** `quick` is `deno task test`, `long` is `deno task test:long`. */
 export type Suite = "quick" | "long";
 
-/** Paths from the repository root. An entry names one test file, or all test files under a folder. */
+/** Paths from the repository root. An entry names one test file, or all those under a folder. */
 export interface TestLists {
   /** The allow-list, in starting order: the first entry that matches a file decides its place. */
   readonly quick: readonly string[];

@@ -1,6 +1,6 @@
 /**
- * Automatic backups (`--auto-backup`): the leader makes one whenever an interval is over and something was written
- * since the last one. What fails is tried again soon; it never ends the node.
+ * Automatic backups (`--auto-backup`). After each interval, the leader takes a backup if the
+ * database has changed since the last one. A failed backup is retried, and never stops the node.
  */
 import { AssertionError } from "../base/assert.ts";
 import { formatDuration } from "../base/duration.ts";
@@ -13,35 +13,38 @@ import { backupName, type BackupSettings } from "./settings.ts";
 import type { BackupStorage } from "./storage.ts";
 import { gauge, metricText, outcomeSamples } from "../telemetry/prometheus.ts";
 
-/** Pause behind a failure, unless the interval is shorter. */
+/** Delay before retrying a failed backup, unless the interval is shorter. */
 const RETRY_MS = 60_000;
 
-/** No timer can wait a month, which an interval may have. */
+/** Long intervals are slept in steps, because a timer cannot wait for a month. */
 const SLEEP_MS_MAX = 86_400_000;
 
-/** What backups are made of. */
+/** The database that is backed up. */
 export interface BackupSource {
-  /** Of the cluster, as hexadecimal digits. */
+  /** As hexadecimal digits. */
   readonly clusterId: string;
   /**
-   * Index of the last entry that changed the database; undefined where another node makes the backups. Nodes write entries
-   * for themselves all the time, which change nothing.
-   * @throws {Error} when it cannot be told now.
+   * Index of the last entry that changed the database; undefined if another node takes the backups.
+   * The internal entries that nodes append regularly do not count.
+   * @throws {Error} if the index cannot be determined at the moment.
    */
   writtenIndex(): Promise<number | undefined>;
-  /** @throws {Error} when there can be none now. */
+  /** @throws {Error} if no backup can be taken at the moment. */
   backup(request: BackupRequest): Promise<Backup>;
 }
 
-/** See the file's header. One per process. */
+/** Runs the backup schedule. One per process. */
 export class AutoBackup {
   readonly #settings: BackupSettings;
   readonly #storage: BackupStorage;
   readonly #clock: Clock;
   readonly #logger: Logger;
-  /** So the empty database of a cluster that had to begin anew does not replace the backup of the lost one. */
+  /**
+   * Index of the last saved backup. It starts at 0, so that the empty database of a recreated
+   * cluster does not replace the lost cluster's backup.
+   */
   #savedIndex = 0;
-  /** Whether the last attempt to write the owner mark failed. Credentials may be limited to the backup's name. */
+  /** Whether writing the owner mark last failed. Credentials may cover only the backup's name. */
   #lacksMark = false;
   #savedCount = 0;
   #failedCount = 0;
@@ -62,7 +65,7 @@ export class AutoBackup {
     this.#logger = options.logger.forComponent("backup");
   }
 
-  /** Ends when `stop` aborts. */
+  /** Runs until `stop` aborts. */
   async run(source: BackupSource, stop: AbortSignal): Promise<void> {
     const { intervalMs } = this.#settings;
     while (!stop.aborted) {
@@ -72,7 +75,7 @@ export class AutoBackup {
     }
   }
 
-  /** For /status, under rqlite's names. */
+  /** Fields for /status, named as in rqlite. */
   facts(): { readonly [name: string]: string | number | boolean } {
     const { intervalMs, compress } = this.#settings;
     return {
@@ -118,11 +121,11 @@ export class AutoBackup {
     const wallMs = this.#clock.wallMs();
     try {
       if ((await source.writtenIndex() ?? 0) <= this.#savedIndex) {
-        // What had failed is another node's to save by now.
+        // Clear any earlier error: there is nothing to save, or another node now takes the backups.
         this.#lastError = "";
         return;
       }
-      // It replaces one that is sound, and may be all that is left one day.
+      // Check its integrity: this backup replaces a good one, and may become the only copy.
       const checked = { tables: [], isChecked: true } as const;
       const request = { format: "binary", vacuum, compress, ...checked } as const;
       const { content, stateIndex } = await source.backup(request);
@@ -145,18 +148,18 @@ export class AutoBackup {
       this.#lastMs = wallMs;
       this.#lastDurationMs = this.#clock.monotonicMs() - startedMs;
       this.#lastError = "";
-      this.#logger.info("Has made a backup", { bytes: this.#lastBytes, index: stateIndex });
+      this.#logger.info("Automatic backup completed", { bytes: this.#lastBytes, index: stateIndex });
     } catch (error) {
       if (!(error instanceof Error) || error instanceof AssertionError) throw error;
       if (signal.aborted || isCode(error, "not_leader")) return;
       this.#failedCount += 1;
       this.#lastError = error.message;
       const { place } = this.#storage;
-      this.#logger.error("Cannot make a backup, and tries again", { place, reason: error.message });
+      this.#logger.error("Automatic backup failed; will retry", { place, reason: error.message });
     }
   }
 
-  /** Runs before every backup, not only the first: a volume that is mounted late brings another backup with it. */
+  /** Runs before every backup, not only the first: a volume mounted late may hold another one. */
   async #keepFormer(owner: NewOwner, wallMs: number): Promise<FormerBackup> {
     // A timestamped name is new. Without a mark, this node would copy its own backup every time.
     if (this.#settings.timestamp || (this.#lacksMark && this.#savedCount > 0)) return "own";
@@ -164,7 +167,7 @@ export class AutoBackup {
     const former = await keepFormerBackup(this.#storage, { ...owner, formerName });
     if (former === "copied") {
       const { place } = this.#storage;
-      this.#logger.warn("Keeps the backup that another cluster has left", {
+      this.#logger.warn("Copied another cluster's backup before overwriting it", {
         place,
         as: formerName,
       });
@@ -173,7 +176,7 @@ export class AutoBackup {
     return former;
   }
 
-  /** A failure does not stop the backup: it only makes the next leader copy this cluster's backup once. */
+  /** A failure does not stop the backup. The next leader just copies this cluster's backup once. */
   async #mark(owner: NewOwner): Promise<void> {
     try {
       await markOwner(this.#storage, owner);
@@ -190,7 +193,7 @@ export class AutoBackup {
     }
   }
 
-  /** With a time in front, as rqlite writes it: 20261222171500_NAME. */
+  /** The backup name with a UTC timestamp prefix in rqlite's format: 20261222171500_NAME. */
   #nameAt(wallMs: number): string {
     const name = backupName(this.#settings.storage);
     const digits = new Date(wallMs).toISOString().replaceAll(/\D/g, "").slice(0, 14);
@@ -198,7 +201,7 @@ export class AutoBackup {
   }
 }
 
-/** For the end of a backup: it would replace the newer one of who leads by then. */
+/** Called at the end of a backup, so that a deposed leader does not overwrite a newer backup. */
 async function assertLeading(source: BackupSource): Promise<void> {
   if (await source.writtenIndex() === undefined) throw notLeader();
 }

@@ -1,5 +1,5 @@
 /**
- * When automatic backups are made: by the leader, after writes, and soon again after a failure.
+ * Tests when automatic backups are taken: on the leader, after writes, and soon after a failure.
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import type { Clock } from "../os/clock.ts";
@@ -40,7 +40,7 @@ function open(
   });
 }
 
-Deno.test("AutoBackup.run() saves what is new while this node leads, and tries again after a minute", async () => {
+Deno.test("AutoBackup.run() saves changes while this node is the leader, and retries after a minute", async () => {
   const clock = new FakeClock();
   const saved: string[] = [];
   let canceled = 0;
@@ -73,13 +73,13 @@ Deno.test("AutoBackup.run() saves what is new while this node leads, and tries a
   };
   const hour = SETTINGS.intervalMs;
   await pass(hour);
-  // An empty database must not replace the backup of one that was lost.
+  // An empty database must not replace the backup of a lost cluster.
   index = 0;
   await pass(hour);
   strictEqual(lines.length, 0);
   index = 7;
   await pass(hour);
-  match(lines.join(), /Cannot make a backup, and tries again place=\/backups\/db reason="no room"/);
+  match(lines.join(), /Automatic backup failed; will retry place=\/backups\/db reason="no room"/);
   strictEqual(autoBackup.facts().last_error, "no room");
   failure = undefined;
   await pass(60_000);
@@ -95,7 +95,7 @@ Deno.test("AutoBackup.run() saves what is new while this node leads, and tries a
   await running;
 });
 
-Deno.test("AutoBackup.run() takes an interval of a month, which is longer than a timer can wait", async () => {
+Deno.test("AutoBackup.run() supports an interval of a month, which exceeds the timer limit", async () => {
   const autoBackup = open({
     clock: new DenoClock(),
     save: () => Promise.reject(new Error("too early")),
@@ -113,7 +113,7 @@ Deno.test("AutoBackup.run() takes an interval of a month, which is longer than a
   strictEqual(autoBackup.facts().last_error, "");
 });
 
-Deno.test("AutoBackup.run() gives up a backup when another node leads by its end, which may have saved a newer one", async () => {
+Deno.test("AutoBackup.run() discards a backup if leadership is lost, since the new leader may have saved a newer one", async () => {
   const clock = new FakeClock();
   const outcomes: string[] = [];
   const autoBackup = open({
@@ -151,7 +151,7 @@ Deno.test("AutoBackup.run() gives up a backup when another node leads by its end
   await running;
 });
 
-Deno.test("AutoBackup.run() goes on when the node cannot say for a moment what was written", async () => {
+Deno.test("AutoBackup.run() continues if the written index is temporarily unavailable", async () => {
   const clock = new FakeClock();
   const autoBackup = open({ clock, save: () => Promise.reject(new Error("never reached")) });
   const stop = new AbortController();
@@ -169,7 +169,7 @@ Deno.test("AutoBackup.run() goes on when the node cannot say for a moment what w
   await running;
 });
 
-Deno.test("AutoBackup.facts() has no error any more once another node makes the backups", async () => {
+Deno.test("AutoBackup.facts() clears the last error once another node takes the backups", async () => {
   const clock = new FakeClock();
   const autoBackup = open({ clock, save: () => Promise.reject(new Error("no room")) });
   const stop = new AbortController();

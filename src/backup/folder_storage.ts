@@ -1,5 +1,6 @@
 /**
- * Backups as files of a folder. A new one has its name once all of it is on the disk.
+ * Stores backups as files in a directory. A backup is written to a temporary file, and renamed into
+ * place once all of it is on disk.
  */
 import { type FileSystem, joinPath } from "../os/files/file_system.ts";
 import type { FolderSettings } from "./settings.ts";
@@ -10,27 +11,27 @@ import {
   type SaveOptions,
 } from "./storage.ts";
 
-/** Read at a time. */
+/** Size of each read. */
 const PIECE_BYTES = 256 * 1024;
 
-/** Ends the name under which backups are written. */
+/** Suffix of the temporary file. */
 const UNFINISHED = ".unfinished";
 
-/** What a folder is used with. */
+/** Dependencies of `FolderStorage`. */
 export interface FolderTools {
   readonly nodeId: string;
   readonly fileSystem: FileSystem;
-  /** Called before so many bytes are written. @throws {OperatingError} `disk_full` when they are for others. */
+  /** Called before each write. @throws {OperatingError} `disk_full` if the space is reserved. */
   readonly assertRoom: (sizeBytes: number) => void;
 }
 
-/** See the file's header. */
 export class FolderStorage implements BackupStorage {
   readonly place: string;
   readonly #folder: string;
   /**
-   * The same for every backup of a node, whatever its name, so that the next one replaces what a crash has left; and
-   * another one for each node, since the next leader may begin in a shared folder while this one still writes.
+   * Path of the temporary file. All backups of a node share it, so the next backup replaces any
+   * leftover from a crash. It differs between nodes, because a new leader may start a backup in a
+   * shared directory while the old leader is still writing.
    */
   readonly #unfinished: string;
   readonly #fileSystem: FileSystem;
@@ -76,7 +77,7 @@ export class FolderStorage implements BackupStorage {
     { name, signal }: { readonly name: string; readonly signal: AbortSignal },
   ): Promise<ReadableStream<Uint8Array>> {
     const path = joinPath(this.#folder, name);
-    if (!(await this.#fileSystem.exists(path))) throw new NotFoundError("there is no such file");
+    if (!(await this.#fileSystem.exists(path))) throw new NotFoundError("no such file");
     return ReadableStream.from(this.#pieces(path, signal));
   }
 

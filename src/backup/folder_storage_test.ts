@@ -1,5 +1,5 @@
 /**
- * Backups in a folder: the last whole one stays until the next one is whole.
+ * Tests backups in a directory: the previous backup stays until the next one is complete.
  */
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { DenoFileSystem } from "../os/files/deno_file_system.ts";
@@ -12,14 +12,14 @@ function pieces(...texts: readonly string[]): ReadableStream<Uint8Array> {
   return ReadableStream.from(texts.map((text) => new TextEncoder().encode(text)));
 }
 
-Deno.test("FolderStorage.save() makes the folder, and replaces a backup once the next one is whole", async () => {
+Deno.test("FolderStorage.save() creates the folder, and replaces a backup only with a complete one", async () => {
   const parent = await Deno.makeTempDir();
   try {
     const folder = `${parent}/new/folder`;
     const settings = { type: "file", folder, name: "db" } as const;
     const storage = new FolderStorage(settings, NODE);
     const options = { name: "db", signal: SIGNAL };
-    await rejects(storage.read(options), /there is no such file/);
+    await rejects(storage.read(options), /no such file$/);
     strictEqual(await storage.save(pieces("first", " one"), options), 9);
     strictEqual(await new Response(await storage.read(options)).text(), "first one");
     const broken = ReadableStream.from((function* (): Generator<Uint8Array> {
@@ -35,9 +35,9 @@ Deno.test("FolderStorage.save() makes the folder, and replaces a backup once the
     const narrow = new FolderStorage(settings, { ...NODE, assertRoom });
     await rejects(narrow.save(pieces("some", "more"), options), /no room/);
     deepStrictEqual([...Deno.readDirSync(folder)].map(({ name }) => name), ["db"]);
-    // As a crash leaves it.
+    // A leftover from a crash.
     await Deno.writeTextFile(`${folder}/db.a%3A1.unfinished`, "a longer half of something");
-    // Another node writes as well, which has led before.
+    // The previous leader is still writing its backup.
     await Deno.writeTextFile(`${folder}/db.b.unfinished`, "half");
     strictEqual(await storage.save(pieces("2"), { name: "2026_db", signal: SIGNAL }), 1);
     const files = [...Deno.readDirSync(folder)].map(({ name }) => name).sort();
@@ -48,7 +48,7 @@ Deno.test("FolderStorage.save() makes the folder, and replaces a backup once the
   }
 });
 
-Deno.test("FolderStorage.save() that cannot write lets go of the backup", async () => {
+Deno.test("FolderStorage.save() cancels the content stream if it cannot write", async () => {
   const file = await Deno.makeTempFile();
   try {
     const settings = { type: "file", folder: `${file}/folder`, name: "db" } as const;

@@ -1,6 +1,7 @@
 /**
- * Protects a backup that another cluster left under this cluster's backup name. After the loss of all disks a new cluster
- * starts empty, applications recreate their tables, and the next automatic backup would overwrite the only copy of the data.
+ * Protects a backup that another cluster left under this cluster's backup name. After the loss of
+ * all disks a new cluster starts empty, applications recreate their tables, and the next automatic
+ * backup would overwrite the only copy of the data.
  *
  * The owner mark, NAME.cluster, holds the id of the cluster that may overwrite NAME.
  */
@@ -26,13 +27,14 @@ export interface NewOwner {
 }
 
 /**
- * What is stored under the backup name: this cluster's backup, nothing, or another one that now has a copy.
- * With "unknown" the storage does not tell, and the caller must save with `ifAbsent`.
+ * What is stored under the backup name: this cluster's backup, nothing, or another cluster's backup
+ * that has now been copied. "unknown" means that access was denied; the caller must then save with
+ * `ifAbsent`.
  */
 export type FormerBackup = "own" | "absent" | "copied" | "unknown";
 
 /**
- * Copies a backup that is not this cluster's to `formerName`. Repeating this after a crash may copy twice.
+ * Copies another cluster's backup to `formerName`. Repeating this after a crash may copy it twice.
  * @throws {Error} when writing to the name could destroy a backup.
  */
 export async function keepFormerBackup(
@@ -42,7 +44,7 @@ export async function keepFormerBackup(
   const { name, clusterId, signal } = owner;
   const checking = `cannot check for an existing backup, so ${name} is not overwritten`;
   const mark = await explain(checking, tryRead(storage, markOf(owner)));
-  // A mark that may not be read counts as another cluster's: at worst that costs a copy.
+  // An unreadable mark counts as another cluster's: at worst that costs a copy.
   if (typeof mark !== "string" && await explain(checking, textOf(mark)) === clusterId) return "own";
   const former = await explain(checking, tryRead(storage, { name, signal }));
   if (former === "absent") return "absent";
@@ -54,7 +56,7 @@ export async function keepFormerBackup(
     return "unknown";
   }
   await explain(
-    `cannot keep the backup that is there as ${formerName}`,
+    `cannot copy the existing backup to ${formerName}`,
     storage.save(former, { name: formerName, signal }),
   );
   return "copied";
@@ -67,8 +69,9 @@ export async function markOwner(storage: Storage, owner: NewOwner): Promise<void
 }
 
 /**
- * Credentials without `s3:ListBucket` get AccessDenied for a missing key, so only a conditional write can store their first
- * backup safely. Checks that the storage enforces the condition, by creating an empty mark until that is refused.
+ * Credentials without `s3:ListBucket` get AccessDenied for a missing key, so only a conditional
+ * write can store their first backup safely. Checks that the storage enforces the condition, by
+ * creating an empty mark until that is refused.
  */
 async function requireConditionalWrites(storage: Storage, owner: NewOwner): Promise<void> {
   for (let attempt = 1; attempt <= 2; attempt++) {

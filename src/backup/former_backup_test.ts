@@ -11,7 +11,7 @@ import { FolderStorage } from "./folder_storage.ts";
 import { S3Storage } from "./s3_storage.ts";
 import { AccessDeniedError, type BackupStorage } from "./storage.ts";
 
-/** Does not sleep, and advances a second at each reading so that every copy gets its own name. */
+/** Does not sleep, and advances one second per reading so that every copy gets its own name. */
 class SteppingClock extends DenoClock {
   static #wallMs = 0;
 
@@ -24,7 +24,7 @@ class SteppingClock extends DenoClock {
   }
 }
 
-/** Starts a leader. Each call of the result attempts one backup named "db", and returns `last_error`. */
+/** Starts a leader. Each call of the result attempts a backup to "db" and returns `last_error`. */
 function leaderOf(clusterId: string, storage: BackupStorage): (text: string) => Promise<string> {
   const autoBackup = new AutoBackup({
     settings: {
@@ -129,7 +129,7 @@ Deno.test("another cluster's backup is copied once, and a cluster's own never", 
   }
 });
 
-Deno.test("no error of S3 is taken for a missing backup", async () => {
+Deno.test("no S3 error is mistaken for a missing backup", async () => {
   for (const [name, fault] of Object.entries(FAULTS)) {
     for (const failsMark of [true, false]) {
       for (const enforcesConditions of [true, false]) {

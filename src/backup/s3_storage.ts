@@ -1,6 +1,7 @@
 /**
- * Backups as objects of S3, and of what speaks its protocol. One that is larger than a part goes up in parts, since the
- * protocol wants to know sizes beforehand; an object is there once all of them are.
+ * Stores backups in S3 or an S3-compatible service. The protocol needs the size of each request in
+ * advance, so a backup larger than one part is sent as a multipart upload. The object appears only
+ * when all parts have been uploaded.
  */
 import { createHash } from "node:crypto";
 import { AwsClient } from "aws4fetch";
@@ -15,34 +16,33 @@ import {
   UnansweredError,
 } from "./storage.ts";
 
-/** S3 takes 5 MiB or more, and 10,000 parts: a backup may have 160 GB. */
+/** S3 allows 10,000 parts of at least 5 MiB. This size limits a backup to about 160 GB. */
 const PART_BYTES = 16 * 1024 * 1024;
-/** For one request, and for a piece of a backup that is read. A part may take so long at 60 kB/s. */
+/** Timeout of a request, and idle timeout of a download. Enough to upload a part at 60 kB/s. */
 const REQUEST_MS_MAX = 300_000;
-/** Answers with text have a few hundred. */
+/** Limit for XML responses, which normally have a few hundred characters. */
 const ANSWER_CHARACTERS_MAX = 65_536;
-/** What an error's text may take in a message. */
+/** Maximum length of the storage's error text in a message. */
 const REASON_CHARACTERS_MAX = 300;
-const NO_ANSWER = "the answer is none of S3's";
+const NO_ANSWER = "invalid S3 response";
 
 interface Call {
   readonly method: "GET" | "PUT" | "POST" | "DELETE";
   readonly query?: string;
   readonly body?: Uint8Array<ArrayBuffer> | string;
-  /** By which the storage checks the body; without it none goes into a bucket that locks its objects. */
+  /** Checksum of the body. Buckets with Object Lock reject uploads without it. */
   readonly md5?: string;
   /** Sends `If-None-Match: *`, which PutObject and CompleteMultipartUpload accept. */
   readonly ifAbsent?: boolean;
   readonly signal?: AbortSignal;
 }
 
-/** A piece of a backup, as it is sent. */
+/** One part of an upload. */
 interface Part {
   readonly body: Uint8Array<ArrayBuffer>;
   readonly md5: string;
 }
 
-/** See the file's header. */
 export class S3Storage implements BackupStorage {
   readonly place: string;
   readonly #client: AwsClient;
@@ -130,14 +130,14 @@ export class S3Storage implements BackupStorage {
     tags.push(await this.#put(url, { ...part, query }));
   }
 
-  /** @returns what the storage calls the content. Whoever does not say that may be no storage, and have kept nothing. */
+  /** @returns the ETag. A server that sends none may not be S3, and may have stored nothing. */
   async #put(url: string, call: Omit<Call, "method">): Promise<string> {
     const { tag } = await this.#call(url, { ...call, method: "PUT" });
     if (tag === "") throw new Error(NO_ANSWER);
     return tag;
   }
 
-  /** The answer begins before the work is done: it may be an error with status 200. */
+  /** S3 sends the status before it has finished, so a response with status 200 can be an error. */
   async #complete(
     { url, id, tags }: Upload,
     options: Pick<Call, "signal" | "ifAbsent">,
@@ -154,7 +154,7 @@ export class S3Storage implements BackupStorage {
     if (!text.includes("<CompleteMultipartUploadResult")) throw new Error(reasonOf(text));
   }
 
-  /** Parts that belong to nothing would be paid for. Where this fails too, the bucket's own rules clean up. */
+  /** Orphaned parts are billed. If this fails too, the bucket's lifecycle rules must clean up. */
   async #abandon({ url, id }: Upload): Promise<void> {
     try {
       await this.#call(url, { method: "DELETE", query: `uploadId=${encodeURIComponent(id)}` });
@@ -173,13 +173,14 @@ export class S3Storage implements BackupStorage {
     return { text: await textOf(response), tag: response.headers.get("etag") ?? "" };
   }
 
-  /** @throws {Error} with what the storage says is wrong. */
+  /** @throws {Error} with the storage's error code and message, unless the status is 2xx. */
   async #fetch(
     url: string,
     { method, query, body, md5, ifAbsent, signal }: Call & { readonly signal: AbortSignal },
   ): Promise<Response> {
     const target = query === undefined ? url : `${url}?${query}`;
-    // The signature is for this address alone, and what another one says is no answer to it.
+    // Redirects are not followed: the signature is valid for this URL only, and a response from
+    // another server says nothing about this object.
     const headers: Record<string, string> = md5 === undefined ? {} : { "content-md5": md5 };
     if (ifAbsent === true) headers["if-none-match"] = "*";
     const init = { method, headers, body: body ?? null, signal, redirect: "manual" } as const;
@@ -194,7 +195,10 @@ export class S3Storage implements BackupStorage {
   }
 }
 
-/** With a storage that says nothing while its connection stays: a whole backup may take any time, a piece of it may not. */
+/**
+ * Detects a storage that stops sending but keeps the connection open. A download has no overall
+ * time limit, but the wait for each chunk does.
+ */
 class Patience {
   readonly #end = new AbortController();
   readonly #clock: Clock;
@@ -204,14 +208,14 @@ class Patience {
     this.#clock = clock;
   }
 
-  /** Aborts once it is at an end. */
+  /** Aborts when the timeout expires. */
   get signal(): AbortSignal {
     return this.#end.signal;
   }
 
   start(): void {
     this.#timer = this.#clock.startTimer(REQUEST_MS_MAX, () => {
-      this.#end.abort(new UnansweredError("the storage says nothing more"));
+      this.#end.abort(new UnansweredError("the storage stopped responding"));
     });
   }
 
@@ -223,19 +227,20 @@ class Patience {
 interface Upload {
   readonly url: string;
   readonly id: string;
-  /** What the storage has called the parts, in their order. */
+  /** The ETags of the uploaded parts, in order. */
   readonly tags: string[];
 }
 
 /**
- * Whether a bucket can be a name in front of the storage's. An IP address has none: the URL would silently stay as it is,
- * and lead to another bucket. And no certificate for all buckets covers a name with a dot.
+ * Whether the bucket can be addressed as a subdomain of the endpoint. An IP address has no
+ * subdomains: the URL would silently stay unchanged and address another bucket. A wildcard
+ * certificate does not cover bucket names that contain a dot.
  */
 function hasHosts({ hostname }: URL, bucket: string): boolean {
   return !/^\[|^[\d.]+$/.test(hostname) && /^[a-z\d-]+$/.test(bucket);
 }
 
-/** With all escaped that the signature has escaped: Garage checks that against the path as it came. */
+/** Escapes the same characters as the signature does. Garage verifies it against the raw path. */
 function encodeName(name: string): string {
   return encodeURIComponent(name).replaceAll(
     /[!'()*]/g,
@@ -243,12 +248,12 @@ function encodeName(name: string): string {
   );
 }
 
-/** `content` in parts of PART_BYTES; the last one may be smaller, and is there even if it is empty. */
+/** Splits `content` into parts of PART_BYTES. The last part may be smaller, or even empty. */
 async function* partsOf(
   content: ReadableStream<Uint8Array>,
 ): AsyncGenerator<Part & { readonly isLast: boolean }> {
   let body = new Uint8Array(PART_BYTES);
-  // Piece by piece: for a whole part at once the node would stand still.
+  // Hash incrementally, because hashing a whole part at once would block the event loop.
   let hash = createHash("md5");
   let size = 0;
   for await (const piece of content) {
@@ -269,7 +274,7 @@ async function* partsOf(
   yield { body: body.subarray(0, size), md5: hash.digest("base64"), isLast: true };
 }
 
-/** Of an answer without end, as only another service gives it, the beginning. */
+/** Reads the body up to a limit, since a server that is not S3 could send an endless one. */
 async function textOf({ body }: Response): Promise<string> {
   let text = "";
   for await (const piece of body?.pipeThrough(new TextDecoderStream()) ?? []) {
@@ -283,7 +288,7 @@ async function* bodyOf({ body }: Response, patience: Patience): AsyncGenerator<U
   try {
     patience.start();
     for await (const piece of body ?? []) {
-      // Whoever takes the pieces has all the time.
+      // Time spent by the consumer does not count toward the timeout.
       patience.stop();
       yield piece;
       patience.start();
@@ -295,20 +300,23 @@ async function* bodyOf({ body }: Response, patience: Patience): AsyncGenerator<U
   }
 }
 
-/** The runtime reports a connection that closes in the middle of a body as a TypeError. */
+/** Deno reports a connection that closes in the middle of a body as a TypeError. */
 function brokenOff(error: unknown): unknown {
   if (!(error instanceof TypeError)) return error;
-  return new UnansweredError(`the storage broke off: ${error.message}`, { cause: error });
+  return new UnansweredError(`connection to the storage was lost: ${error.message}`, { cause: error });
 }
 
-/** Whether a 2xx response to a GET is the whole object, and not a proxy's own page or empty response. */
+/** Whether a 2xx response to a GET is the whole object, not a proxy's page or empty response. */
 function isObject({ status, headers }: Response): boolean {
   const isPage = headers.get("content-type")?.startsWith("text/html") === true;
   const isEmpty = headers.get("content-length") === "0";
   return status === 200 && (headers.has("etag") || !(isPage || isEmpty));
 }
 
-/** Classifies an error response. The status alone is not enough: a missing bucket and a proxy also give 404. */
+/**
+ * Classifies an error response. The status alone is not enough: a missing bucket and a proxy also
+ * give 404.
+ */
 function errorOf(status: number, text: string): Error {
   const code = elementOf(text, "Code");
   const reason = `status ${status}: ${reasonOf(text)}`;
@@ -325,7 +333,7 @@ function elementOf(xml: string, name: string): string | undefined {
   return new RegExp(`<${name}>([^<]*)</${name}>`).exec(xml)?.[1];
 }
 
-/** Of a storage that cannot be reached the runtime says so, and in the cause, behind the URL, why. */
+/** Extracts the reason for a failed fetch. Deno puts it in the error's cause, after the URL. */
 function unreached(error: Error): Error {
   const { cause } = error;
   if (!(error instanceof TypeError && cause instanceof Error)) return error;
@@ -333,7 +341,7 @@ function unreached(error: Error): Error {
   return new UnansweredError(reason, { cause });
 }
 
-/** What the storage says is wrong. Its answer has more, such as whose key was used. */
+/** Extracts only the error code and message. The rest can reveal details such as the access key. */
 function reasonOf(text: string): string {
   const [code, message] = [elementOf(text, "Code"), elementOf(text, "Message")];
   return code === undefined

@@ -1,5 +1,5 @@
 /**
- * Backups in a bucket, whole and in parts.
+ * Tests backups in S3, as single and multipart uploads.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -35,21 +35,21 @@ function storageAt(
   return new S3Storage(settings, clock);
 }
 
-/** Its timers take a second, whatever they were told: time enough for an answer that does come. */
+/** Every timer fires after one second, which is still long enough for a real response. */
 class HastyClock extends DenoClock {
   override startTimer(_delayMs: number, callback: () => void): Timer {
     return super.startTimer(1_000, callback);
   }
 }
 
-/** So many bytes, in pieces of 1 MiB, each filled with its number. */
+/** Yields `sizeBytes` bytes in chunks of 1 MiB, each filled with its index. */
 function* pieces(sizeBytes: number): Generator<Uint8Array> {
   for (let at = 0; at < sizeBytes; at += MIB) {
     yield new Uint8Array(Math.min(MIB, sizeBytes - at)).fill(at / MIB);
   }
 }
 
-Deno.test("S3Storage.save() stores backups of any size, in parts where one request does not do", async () => {
+Deno.test("S3Storage.save() stores backups of any size, using multipart uploads for large ones", async () => {
   await using server = new FakeS3("backups");
   const storage = storageAt(server.endpoint, "backups");
   for (const sizeBytes of [0, 5, 16 * MIB, 33 * MIB + 1]) {
@@ -67,7 +67,7 @@ Deno.test("S3Storage.save() stores backups of any size, in parts where one reque
   await rejects(missing, { message: "status 404: NoSuchKey: No." });
 });
 
-Deno.test("S3Storage.save() leaves the last backup where the next one breaks off, and no parts", async () => {
+Deno.test("S3Storage.save() keeps the previous backup and leaves no parts if an upload fails", async () => {
   await using server = new FakeS3("backups");
   const storage = storageAt(server.endpoint, "backups");
   const options = { name: "db.gz", signal: SIGNAL };
@@ -98,11 +98,11 @@ Deno.test("S3Storage.save() with ifAbsent overwrites nothing, in one request or 
   deepStrictEqual([server.objects.get("a folder/db.gz")?.length, server.uploads.size], [1, 0]);
 });
 
-Deno.test("S3Storage names its place without secrets", () => {
+Deno.test("S3Storage reports its location without secrets", () => {
   strictEqual(storageAt("https://s.example", "b").place, "https://s.example/b/a folder/db.gz");
 });
 
-Deno.test("S3Storage says why the storage cannot be reached", async () => {
+Deno.test("S3Storage reports why the storage is unreachable", async () => {
   const server = new FakeS3("backups");
   const storage = storageAt(server.endpoint, "backups");
   await server[Symbol.asyncDispose]();
@@ -110,7 +110,7 @@ Deno.test("S3Storage says why the storage cannot be reached", async () => {
   await rejects(saved, /^Error: client error \(Connect\): .*Connection refused/);
 });
 
-Deno.test("S3Storage.read() says that another try may do where the connection ends too early", async () => {
+Deno.test("S3Storage.read() reports a truncated response as a transient error", async () => {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const server = (async (): Promise<void> => {
     using connection = await listener.accept();
@@ -125,7 +125,7 @@ Deno.test("S3Storage.read() says that another try may do where the connection en
   await rejects(new Response(content).bytes(), UnansweredError);
 });
 
-Deno.test("S3Storage.read() waits for no storage that says nothing more: automatic backups would end in silence", async () => {
+Deno.test("S3Storage.read() times out on a stalled storage, which would silently stop automatic backups", async () => {
   const clock = new HastyClock();
   const server = new FakeS3("backups");
   const storage = storageAt(server.endpoint, "backups", { clock });
@@ -139,14 +139,14 @@ Deno.test("S3Storage.read() waits for no storage that says nothing more: automat
   await rejects(silent.read({ name: "db.gz", signal: SIGNAL }), UnansweredError);
 });
 
-Deno.test("S3Storage finds its bucket by the path where the host cannot have its name", async () => {
+Deno.test("S3Storage uses path-style addressing if the bucket cannot be a subdomain", async () => {
   await using server = new FakeS3("backups");
   const storage = storageAt(server.endpoint, "backups", { forcePathStyle: false });
   await storage.save(ReadableStream.from(pieces(1)), { name: "db.gz", signal: SIGNAL });
   deepStrictEqual([...server.objects.keys()], ["a folder/db.gz"]);
 });
 
-Deno.test("S3Storage.save() believes nobody who does not say that it has the backup", async () => {
+Deno.test("S3Storage.save() fails unless the response confirms that the backup was stored", async () => {
   await using server = Deno.serve(
     { hostname: "127.0.0.1", port: 0, onListen: () => {} },
     ({ url }) => {
@@ -163,7 +163,7 @@ Deno.test("S3Storage.save() believes nobody who does not say that it has the bac
       name: "db.gz",
       signal: SIGNAL,
     });
-  await rejects(save("moved"), { message: "status 303: the answer is none of S3's" });
-  await rejects(save("b"), { message: "the answer is none of S3's" });
-  await rejects(save("endless"), { message: "status 403: the answer is none of S3's" });
+  await rejects(save("moved"), { message: "status 303: invalid S3 response" });
+  await rejects(save("b"), { message: "invalid S3 response" });
+  await rejects(save("endless"), { message: "status 403: invalid S3 response" });
 });

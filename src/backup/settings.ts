@@ -1,6 +1,6 @@
 /**
- * The files of `--auto-backup` and `--auto-restore`, in rqlite's form: what is backed up, how often, and where to; and
- * where a new cluster finds its data.
+ * Parses the configuration files of `--auto-backup` (what to back up, how often, and where to) and
+ * `--auto-restore` (where a new cluster gets its initial data). The formats are rqlite's.
  */
 import { parseDuration } from "../base/duration.ts";
 import {
@@ -13,48 +13,48 @@ import {
   useSettings,
 } from "../base/settings_text.ts";
 
-/** What the file says. */
+/** The contents of the `--auto-backup` file. */
 export interface BackupSettings {
   readonly intervalMs: number;
   readonly compress: boolean;
   readonly vacuum: boolean;
-  /** Whether each backup gets a name of its own. */
+  /** Whether each backup's name gets a timestamp prefix, instead of replacing the previous one. */
   readonly timestamp: boolean;
   readonly storage: StorageSettings;
 }
 
-/** What the other file says. */
+/** The contents of the `--auto-restore` file. */
 export interface RestoreSettings {
-  /** How long the backup may take to arrive. */
+  /** Timeout for downloading the backup. */
   readonly timeoutMs: number;
-  /** Whether a cluster that cannot have it begins without data. */
+  /** Whether the cluster starts empty if the restore fails. */
   readonly continuesOnFailure: boolean;
   readonly storage: StorageSettings;
 }
 
-/** Where backups are. */
+/** Where backups are stored. */
 export type StorageSettings = S3Settings | FolderSettings;
 
-/** A bucket of Amazon S3, or of a service that speaks its protocol. */
+/** A bucket in Amazon S3 or an S3-compatible service. */
 export interface S3Settings {
   readonly type: "s3";
-  /** A URL; undefined: Amazon's. */
+  /** A URL; undefined for Amazon S3. */
   readonly endpoint: string | undefined;
   readonly region: string;
   readonly accessKeyId: string;
   readonly secretAccessKey: string;
   readonly sessionToken: string | undefined;
   readonly bucket: string;
-  /** The object's name, with slashes in it or not. */
+  /** The object key, which may contain slashes. */
   readonly path: string;
-  /** Whether the bucket is named in the path, not in the host. */
+  /** Whether the bucket name goes in the URL's path instead of its host name. */
   readonly forcePathStyle: boolean;
 }
 
-/** A folder of this machine, or one that is mounted. */
+/** A local or mounted directory. */
 export interface FolderSettings {
   readonly type: "file";
-  /** Absolute. */
+  /** An absolute path. */
   readonly folder: string;
   readonly name: string;
 }
@@ -63,11 +63,11 @@ type Environment = Readonly<Record<string, string>>;
 
 const VERSION = 1;
 const TIMEOUT_DEFAULT = "10m";
-/** No timer can wait a month. */
+/** Stays below the longest delay that a timer supports, which is less than a month. */
 const TIMEOUT_MS_MAX = 14 * 86_400_000;
 const REGION_DEFAULT = "us-east-1";
 
-/** @throws {FatalError} (1) that names the member which cannot be used. */
+/** @throws {FatalError} (status 1) that names the invalid field. */
 export function parseBackupSettings(text: string, environment: Environment): BackupSettings {
   return useSettings("the file of -auto-backup", () => {
     const file = fileOf(text, environment);
@@ -75,7 +75,7 @@ export function parseBackupSettings(text: string, environment: Environment): Bac
     if (!(intervalMs > 0)) throw new UnusableSettings("interval must be a duration such as 5m");
     const timestamp = isOn(file, "timestamp");
     const storage = storageOf(file, environment);
-    // A time makes a name of it.
+    // With a timestamp prefix, even an empty name gives a valid object key.
     if (!timestamp) assertNamed(storage);
     return {
       intervalMs,
@@ -87,13 +87,13 @@ export function parseBackupSettings(text: string, environment: Environment): Bac
   });
 }
 
-/** @throws {FatalError} (1) that names the member which cannot be used. */
+/** @throws {FatalError} (status 1) that names the invalid field. */
 export function parseRestoreSettings(text: string, environment: Environment): RestoreSettings {
   return useSettings("the file of -auto-restore", () => {
     const file = fileOf(text, environment);
     const timeoutMs = parseDuration(textOf(file, "timeout") || TIMEOUT_DEFAULT) ?? 0;
     if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX)) {
-      throw new UnusableSettings("timeout must be a duration such as 30m, of two weeks at most");
+      throw new UnusableSettings("timeout must be a duration such as 30m, at most two weeks");
     }
     const continuesOnFailure = isOn(file, "continue_on_failure");
     const storage = storageOf(file, environment);
@@ -102,20 +102,20 @@ export function parseRestoreSettings(text: string, environment: Environment): Re
   });
 }
 
-/** What a backup is called within its folder, unless each has a name of its own. */
+/** The backup's file name within its folder, without any timestamp prefix. */
 export function backupName(storage: StorageSettings): string {
   return storage.type === "s3" ? storage.path.replace(/^.*\//, "") : storage.name;
 }
 
 function fileOf(text: string, environment: Environment): Members {
   const parsed = parseSettingsText(text, environment);
-  if (parsed === undefined) throw new UnusableSettings("it is no JSON");
+  if (parsed === undefined) throw new UnusableSettings("it is not valid JSON");
   const file = membersOf(parsed, "the file");
   if (file.version !== VERSION) throw new UnusableSettings("version must be 1");
   return file;
 }
 
-/** What ends with a slash is a folder: SeaweedFS says that it has stored a backup there, and has nothing. */
+/** A key that ends with a slash is a folder: SeaweedFS acknowledges the upload, but drops it. */
 function assertNamed(storage: StorageSettings): void {
   if (backupName(storage) !== "") return;
   throw new UnusableSettings("sub.path must end with the backup's name, not with a slash");
@@ -126,7 +126,7 @@ function storageOf(file: Members, environment: Environment): StorageSettings {
   const sub = membersOf(file.sub, "sub");
   if (type === "s3") return s3Of(sub, environment);
   if (type !== "file") {
-    throw new UnusableSettings(`type must be s3 or file, and is ${JSON.stringify(type)}`);
+    throw new UnusableSettings(`type must be s3 or file, not ${JSON.stringify(type)}`);
   }
   const [folder, name] = [needed(sub, "dir"), needed(sub, "name")];
   if (!folder.startsWith("/")) throw new UnusableSettings("sub.dir must be an absolute path");
@@ -139,7 +139,7 @@ function storageOf(file: Members, environment: Environment): StorageSettings {
 function s3Of(sub: Members, environment: Environment): S3Settings {
   const endpoint = textOf(sub, "endpoint");
   const url = endpoint.includes("://") || endpoint === "" ? endpoint : `https://${endpoint}`;
-  // One with a password would be shown in logs and /status.
+  // Credentials in the URL would appear in logs and /status.
   if (url !== "" && (!URL.canParse(url) || new URL(url).username !== "")) {
     throw new UnusableSettings("sub.endpoint must be a host or a URL, without a user");
   }
@@ -147,7 +147,7 @@ function s3Of(sub: Members, environment: Environment): S3Settings {
   const secretAccessKey = textOf(sub, "secret_access_key") || environment.AWS_SECRET_ACCESS_KEY;
   if (!accessKeyId || !secretAccessKey) {
     throw new UnusableSettings(
-      "sub.access_key_id and sub.secret_access_key are missing, also as AWS_ variables",
+      "sub.access_key_id and sub.secret_access_key are missing; set them or the AWS_ variables",
     );
   }
   return {
@@ -156,7 +156,7 @@ function s3Of(sub: Members, environment: Environment): S3Settings {
     region: textOf(sub, "region") || REGION_DEFAULT,
     accessKeyId,
     secretAccessKey,
-    // It belongs to the key beside it, and makes any other one invalid.
+    // The session token is valid only with the environment's key, and makes any other key fail.
     sessionToken: accessKeyId === environment.AWS_ACCESS_KEY_ID
       ? environment.AWS_SESSION_TOKEN || undefined
       : undefined,

@@ -1,5 +1,5 @@
 /**
- * rqlite's files for automatic backups, and what is wrong with others.
+ * Tests parsing of rqlite's backup and restore files, and the errors for invalid ones.
  */
 import { deepStrictEqual, doesNotMatch, throws } from "node:assert/strict";
 import { parseBackupSettings, parseRestoreSettings } from "./settings.ts";
@@ -22,7 +22,7 @@ const S3 = `{
   }
 }`;
 
-Deno.test("parseBackupSettings() reads rqlite's files, and puts variables in", () => {
+Deno.test("parseBackupSettings() reads rqlite's files, and expands environment variables", () => {
   deepStrictEqual(parseBackupSettings(S3, ENVIRONMENT), {
     intervalMs: 300_000,
     compress: true,
@@ -51,7 +51,7 @@ Deno.test("parseBackupSettings() reads rqlite's files, and puts variables in", (
   });
 });
 
-Deno.test("parseBackupSettings() takes the environment's session for the environment's key alone", () => {
+Deno.test("parseBackupSettings() uses the environment's session token only with the environment's key", () => {
   const role = { AWS_ACCESS_KEY_ID: "ROLE", AWS_SECRET_ACCESS_KEY: "a", AWS_SESSION_TOKEN: "b" };
   const tokenFor = (key: string): unknown => {
     const { storage } = parseBackupSettings(S3.replace("$KEY", key), { ...ENVIRONMENT, ...role });
@@ -62,9 +62,9 @@ Deno.test("parseBackupSettings() takes the environment's session for the environ
   deepStrictEqual(tokenFor(""), "b");
 });
 
-Deno.test("parseBackupSettings() says what is wrong, and no secret", () => {
+Deno.test("parseBackupSettings() reports invalid settings without revealing secrets", () => {
   const cases: [string, RegExp][] = [
-    [S3.replace(",", ""), /it is no JSON$/],
+    [S3.replace(",", ""), /it is not valid JSON$/],
     ["[]", /the file must be a JSON object$/],
     [S3.replace("1,", "2,"), /version must be 1$/],
     [S3.replace("5m", "0s"), /interval must be a duration such as 5m$/],
@@ -83,7 +83,7 @@ Deno.test("parseBackupSettings() says what is wrong, and no secret", () => {
     throws(() => parseBackupSettings(text, ENVIRONMENT), check, `${message}`);
   }
   const folder = S3.replace("/db.sqlite3.gz", "/");
-  // There each backup has a time in its name.
+  // With timestamps, a path that ends with a slash is valid.
   deepStrictEqual(parseBackupSettings(folder, ENVIRONMENT).storage.type, "s3");
   const unnamed = /sub.path must end with the backup's name, not with a slash$/;
   throws(() => parseBackupSettings(folder.replace("true", "false"), ENVIRONMENT), unnamed);
@@ -93,7 +93,7 @@ Deno.test("parseBackupSettings() says what is wrong, and no secret", () => {
   throws(() => parseBackupSettings(file({ dir: "/a", name: "../b" }), {}), /a plain file name$/);
 });
 
-Deno.test("parseRestoreSettings() reads rqlite's files, and says what is wrong with others", () => {
+Deno.test("parseRestoreSettings() reads rqlite's files, and reports invalid settings", () => {
   const sub = { dir: "/backups", name: "db.gz" };
   const storage = { type: "file", folder: "/backups", name: "db.gz" };
   const read = (members: object): unknown =>
@@ -110,7 +110,7 @@ Deno.test("parseRestoreSettings() reads rqlite's files, and says what is wrong w
     () => parseRestoreSettings(folder, ENVIRONMENT),
     /sub.path must end with the backup's name/,
   );
-  const reason = "timeout must be a duration such as 30m, of two weeks at most";
+  const reason = "timeout must be a duration such as 30m, at most two weeks";
   for (const timeout of ["0s", "soon", "337h"]) {
     throws(() => read({ timeout }), {
       message: `Cannot use the file of -auto-restore: ${reason}`,

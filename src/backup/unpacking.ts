@@ -1,10 +1,10 @@
 /**
- * The database file in a backup: the backup itself, or what gzip has made smaller. What is neither breaks off before
- * anybody has any of it.
+ * Extracts the database file from a backup, which may be gzipped. Content that is not an SQLite
+ * database is rejected before the consumer receives any of it.
  */
 import { FILE_HEAD_BYTES, isCompressed, isDatabaseFile } from "../command/parsing/file_head.ts";
 
-/** The stream breaks off with an error when `content` does, or ends too early, or holds no database. */
+/** The returned stream fails if `content` fails, is truncated gzip, or is not a database. */
 export function databaseIn(content: ReadableStream<Uint8Array>): ReadableStream<Uint8Array> {
   return ReadableStream.from(unpack(content));
 }
@@ -24,11 +24,11 @@ async function* unpack(content: ReadableStream<Uint8Array>): AsyncGenerator<Uint
 
 async function* checked(pieces: AsyncIterableIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
   const head = await readHead(pieces);
-  if (!isDatabaseFile(head)) throw new Error("it is no SQLite database");
+  if (!isDatabaseFile(head)) throw new Error("it is not an SQLite database");
   yield* joined(head, pieces);
 }
 
-/** So much that its beginning can be told, or all there is. */
+/** Reads enough bytes to identify the file type, or the whole stream if it is shorter. */
 async function readHead(
   pieces: AsyncIterableIterator<Uint8Array>,
 ): Promise<Uint8Array<ArrayBuffer>> {

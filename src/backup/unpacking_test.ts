@@ -9,7 +9,7 @@ function inPieces(bytes: Uint8Array, sizeBytes: number): ReadableStream<Uint8Arr
   })());
 }
 
-Deno.test("databaseIn() gives the database of a backup, compressed or not, however it comes", async () => {
+Deno.test("databaseIn() extracts the database from a plain or gzipped backup, in any chunking", async () => {
   const packing = new Blob([DATABASE]).stream().pipeThrough(new CompressionStream("gzip"));
   const packed = await new Response(packing).bytes();
   for (const bytes of [DATABASE, packed]) {
@@ -22,17 +22,17 @@ Deno.test("databaseIn() gives the database of a backup, compressed or not, howev
   await rejects(new Response(cut).bytes(), /corrupt gzip stream/);
 });
 
-Deno.test("databaseIn() refuses what is no database, and lets go of it", async () => {
+Deno.test("databaseIn() rejects content that is not a database, and cancels the stream", async () => {
   const packing = new Blob(["BEGIN;"]).stream().pipeThrough(new CompressionStream("gzip"));
   const packed = await new Response(packing).bytes();
   for (const bytes of [new Uint8Array(0), new TextEncoder().encode("<html></html>"), packed]) {
-    await rejects(new Response(databaseIn(inPieces(bytes, 3))).bytes(), /it is no SQLite database/);
+    await rejects(new Response(databaseIn(inPieces(bytes, 3))).bytes(), /it is not an SQLite database/);
   }
   const { promise: canceled, resolve } = Promise.withResolvers<void>();
   const endless = new ReadableStream<Uint8Array>({
     pull: (controller) => controller.enqueue(new Uint8Array(8)),
     cancel: () => resolve(),
   });
-  await rejects(new Response(databaseIn(endless)).bytes(), /it is no SQLite database/);
+  await rejects(new Response(databaseIn(endless)).bytes(), /it is not an SQLite database/);
   await canceled;
 });

@@ -1,7 +1,9 @@
 /**
- * Change data capture (`--cdc-config`): sends on what the database changes, in the order of the log, each change at
- * least once. Only the leader sends. What has not arrived is in the replicated state, so a new leader goes on with it;
- * the log hears now and then how far it has arrived. An endpoint that is away is waited for, and holds up no write.
+ * Change data capture (`--cdc-config`): delivers change events in log order, at least once.
+ *
+ * Only the leader sends. Undelivered events are stored in the replicated database, and the leader
+ * periodically writes the delivered index to the log, so a new leader resumes from there. If the
+ * endpoint is down, the feed waits and retries; writes are never blocked.
  */
 import { AssertionError } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
@@ -11,71 +13,81 @@ import type { Logger } from "../telemetry/logger.ts";
 import type { FeedSettings } from "./settings.ts";
 import { gauge, metricText, outcomeSamples } from "../telemetry/prometheus.ts";
 
-/** How often the log hears that changes are still wanted, if it gets on at all. Much less than they are kept for. */
+/**
+ * How often the feed renews its registration in the log, provided that the log has advanced. Much
+ * shorter than the retention of change events.
+ */
 const RENEWAL_MS = 5 * 60_000;
 
-/** Pause of a node that does not lead, or cannot read at the moment. */
+/** Poll interval while this node is not the leader, is idle, or cannot read. */
 const LOOK_MS = 50;
 
-/** Where changes go. */
+/** A receiver of change events. */
 export interface Destination {
-  /** For people; holds no secret. */
+  /** The location, for logs and /status. Contains no secrets. */
   readonly place: string;
-  /** Resolves once it has them. @throws {Error} that holds no secret, when that is not known or `stop` aborts. */
+  /**
+   * Resolves once delivery is confirmed.
+   * @throws {Error} without secrets in its message, if delivery is not confirmed or `stop` aborts.
+   */
   send(body: string, stop: AbortSignal): Promise<void>;
 }
 
-/** What changes are read from. */
+/** The database that change events are read from. */
 export interface ChangeSource {
-  /** The last entry that this node has applied; undefined while it does not lead. */
+  /** The last index that this node has applied; undefined if it is not the leader. */
   appliedIndex(): number | undefined;
-  /** Has changes kept from now on, but for those up to `deliveredIndex`. @throws {OperatingError} */
+  /**
+   * Writes a log entry that starts or renews the retention of change events, and discards those up
+   * to `deliveredIndex`.
+   * @throws {OperatingError}
+   */
   keep(deliveredIndex: number): Promise<void>;
-  /** JSON objects with commas between them, and the last entry that was looked at. @throws {OperatingError} */
+  /** Returns comma-separated JSON events and the last index scanned. @throws {OperatingError} */
   read(request: ChangesRequest): Promise<{ readonly payload: string; readonly index: number }>;
 }
 
-/** What is being sent. */
+/** A request body, and the last log index that it covers. */
 interface Batch {
   readonly body: string;
   readonly index: number;
 }
 
-/** See the file's header. One per process. */
+/** Reads change events and sends them to the destination. One per process. */
 export class ChangeFeed {
   readonly #settings: FeedSettings;
   readonly #destination: Destination;
   readonly #nodeId: string;
   readonly #clock: Clock;
   readonly #logger: Logger;
-  /** Whether the log has heard, since this node leads, that changes are wanted. */
+  /** Whether the feed has registered in the log since this node became the leader. */
   #isRegistered = false;
   #batch: Batch | undefined;
-  /** Entries that go in one request: fewer behind one that failed, as it may have been too large or have taken too long. */
+  /** Entries per request. Halved after a failure, in case the request was too large or too slow. */
   #countMax: number;
-  /** How often these changes have failed. */
+  /** Number of failed attempts to deliver the current events. */
   #attemptCount = 0;
-  /** Entries up to here have arrived. */
+  /** Events up to this log index have been delivered. */
   #deliveredIndex = 0;
-  /** What the log has heard of that, and when it was last told. */
+  /** The delivered index that was last written to the log, and the time of the last attempt. */
   #keptIndex = 0;
   #keptMs = -Infinity;
-  /** Where the log stood when it was last heard, or looked for changes. */
+  /** The applied index at the last renewal, and at the last read that found no events. */
   #renewedIndex = 0;
   #lookedIndex = 0;
-  /** When it last looked for changes. */
+  /** Time of the last read. */
   #readMs = -Infinity;
   #deliveredCount = 0;
   #failedCount = 0;
   #droppedCount = 0;
   #lastError = "";
-  /** Whether the log of this node says so. */
+  /** Whether the current outage has been logged. */
   #isFailing = false;
 
   constructor(options: {
     readonly settings: FeedSettings;
     readonly destination: Destination;
-    /** What the receiver is told. */
+    /** Sent as `node_id` in each request. */
     readonly nodeId: string;
     readonly clock: Clock;
     readonly logger: Logger;
@@ -88,12 +100,12 @@ export class ChangeFeed {
     this.#logger = options.logger.forComponent("cdc");
   }
 
-  /** Where changes go, for people. */
+  /** The destination's location, for logs. */
   get place(): string {
     return this.#destination.place;
   }
 
-  /** Ends when `stop` aborts. */
+  /** Runs until `stop` aborts. */
   async run(source: ChangeSource, stop: AbortSignal): Promise<void> {
     while (!stop.aborted) {
       const appliedIndex = source.appliedIndex();
@@ -102,14 +114,14 @@ export class ChangeFeed {
         : await this.#lead(source, { appliedIndex, stop });
       if (pauseMs > 0) await this.#rest(pauseMs, stop);
     }
-    // Else whoever leads next would send it again.
+    // Record the final delivered index, or the next leader would send those events again.
     const isUnheard = this.#isRegistered && this.#deliveredIndex > this.#keptIndex;
     if (isUnheard && source.appliedIndex() !== undefined) {
       await this.#attempt(() => this.#keep(source));
     }
   }
 
-  /** For /status; the first two are rqlite's. */
+  /** Fields for /status. The first two are also rqlite's. */
   facts(): { readonly [name: string]: string | number | boolean } {
     return {
       enabled: true,
@@ -140,7 +152,7 @@ export class ChangeFeed {
       );
   }
 
-  /** Another node sends. @returns the pause. */
+  /** Resets the delivery state while another node is the leader. @returns the delay in ms. */
   #follow(): number {
     this.#isRegistered = false;
     this.#batch = undefined;
@@ -154,12 +166,12 @@ export class ChangeFeed {
     return LOOK_MS;
   }
 
-  /** One thing at a time. @returns the pause behind it. */
+  /** Runs one step on the leader: record progress, read, send. @returns the delay in ms. */
   async #lead(
     source: ChangeSource,
     { appliedIndex, stop }: { readonly appliedIndex: number; readonly stop: AbortSignal },
   ): Promise<number> {
-    // Where the disk is full the log does not take it. What is there arrives all the same.
+    // This write fails if the disk is full. Events that are already stored are still delivered.
     if (this.#isKeepingDue(appliedIndex)) await this.#attempt(() => this.#keep(source));
     if (this.#batch === undefined) {
       if (!this.#isReadingDue(appliedIndex)) return Math.min(this.#settings.batchDelayMs, LOOK_MS);
@@ -173,7 +185,7 @@ export class ChangeFeed {
     return this.#batch === undefined ? 0 : await this.#send(this.#batch, stop);
   }
 
-  /** A few new entries wait for others, to go together; as many as go in one request do not. */
+  /** A full batch or a retry is read at once. A partial batch waits for `batchDelayMs`. */
   #isReadingDue(appliedIndex: number): boolean {
     const count = appliedIndex - Math.max(this.#deliveredIndex, this.#lookedIndex);
     if (count >= this.#countMax || this.#attemptCount > 0) return true;
@@ -197,7 +209,7 @@ export class ChangeFeed {
     this.#renewedIndex = source.appliedIndex() ?? 0;
   }
 
-  /** Undefined when there is nothing to send. */
+  /** Returns undefined if there is nothing to send. */
   async #read(source: ChangeSource): Promise<Batch | undefined> {
     const { tableFilter, rowIdsOnly, serviceId } = this.#settings;
     for (;;) {
@@ -209,7 +221,7 @@ export class ChangeFeed {
         const body = `{${service}"node_id":${JSON.stringify(this.#nodeId)},"payload":[${payload}]}`;
         return { body, index };
       }
-      // Changes that nobody wants count as delivered.
+      // Events that the filter excludes count as delivered.
       this.#deliveredIndex = index;
       if (index === afterIndex) return undefined;
     }
@@ -223,12 +235,12 @@ export class ChangeFeed {
       return stop.aborted ? 0 : this.#fail(batch, error.message);
     }
     this.#deliveredCount += 1;
-    // One by one, or every other request would be too large again.
+    // Grow by one, not to the maximum, or every second request would be too large again.
     this.#countMax = Math.min(this.#countMax + 1, this.#settings.batchCountMax);
     this.#lastError = "";
     if (this.#isFailing) {
       this.#isFailing = false;
-      this.#logger.info("Changes arrive again", { place: this.#destination.place });
+      this.#logger.info("CDC delivery resumed", { place: this.#destination.place });
     }
     return this.#finish(batch);
   }
@@ -240,21 +252,21 @@ export class ChangeFeed {
     return 0;
   }
 
-  /** @returns the pause before the next attempt. */
+  /** @returns the backoff before the next attempt, in ms. */
   #fail(batch: Batch, reason: string): number {
     const { place } = this.#destination;
     const { retriesMax, backoffMsMin, backoffMsMax } = this.#settings;
     this.#failedCount += 1;
     this.#lastError = reason;
     this.#attemptCount += 1;
-    // The next request, with less in it, may do.
+    // The first failure is not logged, because a smaller request may succeed.
     if (this.#attemptCount > 1 && !this.#isFailing) {
       this.#isFailing = true;
-      this.#logger.error("Cannot deliver changes, and tries again", { place, reason });
+      this.#logger.error("CDC delivery failed; will retry", { place, reason });
     }
     if (this.#attemptCount > retriesMax) {
       this.#droppedCount += 1;
-      this.#logger.error("Has given up changes", { place, index: batch.index, reason });
+      this.#logger.error("Dropped CDC events after failed delivery", { place, index: batch.index, reason });
       return this.#finish(batch);
     }
     if (this.#countMax > 1) {
@@ -264,7 +276,7 @@ export class ChangeFeed {
     return Math.min(backoffMsMin * 2 ** Math.min(this.#attemptCount - 1, 30), backoffMsMax);
   }
 
-  /** @returns false when the node cannot do it now, as while leadership moves. */
+  /** @returns false if the node cannot do the work now, for example during a leadership change. */
   async #attempt(work: () => Promise<void>): Promise<boolean> {
     try {
       await work();

@@ -1,5 +1,5 @@
 /**
- * What the sender of changes does, by a source and a destination that are only played.
+ * Tests the change feed against a fake source and destination.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../base/errors.ts";
@@ -9,7 +9,7 @@ import { Logger } from "../telemetry/logger.ts";
 import { ChangeFeed, type ChangeSource } from "./change_feed.ts";
 import { type FeedSettings, readFeedSettings } from "./settings.ts";
 
-/** A leader with entries of one change each, and an endpoint. */
+/** A fake leader with one change event per entry, and a fake endpoint. */
 class Stage implements ChangeSource {
   readonly #stop = new AbortController();
   readonly feed: ChangeFeed;
@@ -17,9 +17,9 @@ class Stage implements ChangeSource {
   readonly sent: string[] = [];
   readonly kept: number[] = [];
   lastIndex = 3;
-  /** Fails so many more times. */
+  /** Number of upcoming requests that fail. */
   failures = 0;
-  /** What is longer fails as well. */
+  /** Requests with a longer body also fail. */
   lengthMax = Infinity;
   #running = Promise.resolve();
 
@@ -79,29 +79,29 @@ class Stage implements ChangeSource {
   }
 }
 
-Deno.test("ChangeFeed sends in order, and tells the log what has arrived", async () => {
+Deno.test("ChangeFeed sends in order, and records the delivered index in the log", async () => {
   const stage = new Stage({ batchCountMax: 2 });
   await stage.until(() => stage.kept.at(-1) === 3);
   deepStrictEqual(stage.sent, ["1,2", "3"]);
   strictEqual(stage.kept[0], 0);
 });
 
-Deno.test("ChangeFeed tells the log at its end, or the next leader would send it again", async () => {
+Deno.test("ChangeFeed records the delivered index when it stops, so the next leader does not resend", async () => {
   const stage = new Stage({ deliveredIntervalMs: 60_000 });
   await stage.until(() => stage.sent.length === 1);
   deepStrictEqual(stage.kept, [0, 3]);
 });
 
-Deno.test("ChangeFeed sends the same again until it arrives, and says so once", async () => {
+Deno.test("ChangeFeed retries until delivery succeeds, and logs the outage once", async () => {
   const stage = new Stage();
   stage.failures = 5;
   await stage.until(() => stage.sent.length > 0);
   deepStrictEqual(stage.sent, ["1,2,3"]);
   strictEqual(stage.lines.length, 2);
-  match(stage.lines.join(), /Cannot deliver changes.*away.*Changes arrive again/s);
+  match(stage.lines.join(), /CDC delivery failed.*away.*CDC delivery resumed/s);
 });
 
-Deno.test("ChangeFeed sends fewer at a time where a request fails, which may be too large", async () => {
+Deno.test("ChangeFeed shrinks the batch after a failure, in case it was too large", async () => {
   const stage = new Stage({ batchCountMax: 8, retriesMax: 3 });
   stage.lastIndex = 8;
   stage.lengthMax = 3;
@@ -110,7 +110,7 @@ Deno.test("ChangeFeed sends fewer at a time where a request fails, which may be 
   match(stage.feed.metricsText(), /outcome="dropped"} 0$/m);
 });
 
-Deno.test("ChangeFeed gives up a request only if it was told to", async () => {
+Deno.test("ChangeFeed drops a batch only if a retry limit is set", async () => {
   const stage = new Stage({ retriesMax: 1, batchCountMax: 1 });
   stage.failures = 2;
   await stage.until(() => stage.sent.length === 2);
@@ -118,7 +118,7 @@ Deno.test("ChangeFeed gives up a request only if it was told to", async () => {
   match(stage.feed.metricsText(), /outcome="dropped"} 1$/m);
 });
 
-Deno.test("ChangeFeed sends nothing while another node leads", async () => {
+Deno.test("ChangeFeed sends nothing while another node is the leader", async () => {
   const stage = new Stage();
   let looks = 0;
   stage.appliedIndex = () => void (looks += 1);
@@ -126,7 +126,7 @@ Deno.test("ChangeFeed sends nothing while another node leads", async () => {
   deepStrictEqual([stage.sent, stage.kept], [[], []]);
 });
 
-Deno.test("ChangeFeed lets a few entries wait for others, but not as many as go together", async () => {
+Deno.test("ChangeFeed delays a partial batch, but not a full one", async () => {
   const stage = new Stage({ batchDelayMs: 60_000, batchCountMax: 2 });
   await stage.until(() => {
     if (stage.sent.length === 1) stage.lastIndex = 5;
@@ -135,7 +135,7 @@ Deno.test("ChangeFeed lets a few entries wait for others, but not as many as go 
   deepStrictEqual(stage.sent, ["1,2", "3,4"]);
 });
 
-Deno.test("ChangeFeed reads again soon where it cannot at the moment", async () => {
+Deno.test("ChangeFeed retries a failed read promptly", async () => {
   const stage = new Stage({ batchDelayMs: 60_000 });
   const { read } = stage;
   let refusals = 3;
@@ -146,7 +146,7 @@ Deno.test("ChangeFeed reads again soon where it cannot at the moment", async () 
   await stage.until(() => stage.sent.length === 1);
 });
 
-Deno.test("ChangeFeed goes on where the log takes no writes, and tries to tell it", async () => {
+Deno.test("ChangeFeed keeps delivering while the log rejects writes, and keeps trying to record progress", async () => {
   const stage = new Stage();
   let attempts = 0;
   stage.keep = () => {

@@ -1,17 +1,20 @@
 /**
- * An HTTP endpoint that takes changes. Nothing that is said of it shows more than its host: the rest may be a secret.
+ * Posts change events to an HTTP endpoint. Errors and status show only the endpoint's origin,
+ * because the rest of the URL may contain secrets.
  */
 import type { Fetch } from "../os/fetch.ts";
 import type { Destination } from "./change_feed.ts";
 
-/** What the endpoint has to answer. */
+/** The status codes that confirm delivery. */
 const DELIVERED: ReadonlySet<number> = new Set([200, 202]);
 
-/** The runtime says `error sending request for url (http://...): connection refused`. A URL has no blanks. */
+/**
+ * Matches the URL in Deno's `error sending request for url (http://...): connection refused`. A URL
+ * contains no spaces.
+ */
 const QUOTED_URL = / for url \S+/;
 const ANY_URL = /https?:\/\/\S+/gi;
 
-/** See the file's header. */
 export class HttpDestination implements Destination {
   readonly place: string;
   readonly #url: string;
@@ -19,7 +22,7 @@ export class HttpDestination implements Destination {
   readonly #timeoutMs: number;
   readonly #fetch: Fetch;
 
-  /** `endpoint`: a URL, with a name and a password in it or not. */
+  /** @param endpoint a URL. A user name and password in it are sent as basic authentication. */
   constructor(endpoint: string, options: { readonly timeoutMs: number; readonly fetch: Fetch }) {
     const url = new URL(endpoint);
     this.place = url.origin;
@@ -38,17 +41,17 @@ export class HttpDestination implements Destination {
     const signal = AbortSignal.any([stop, AbortSignal.timeout(this.#timeoutMs)]);
     const { status, body: answer } = await this.#post(body, signal);
     await answer?.cancel();
-    if (!DELIVERED.has(status)) throw new Error(`It answers with status ${status}`);
+    if (!DELIVERED.has(status)) throw new Error(`Endpoint responded with status ${status}`);
   }
 
   async #post(body: string, signal: AbortSignal): Promise<Response> {
     const init = { method: "POST", headers: this.#headers, body, signal } as const;
     try {
-      // Nobody else may send changes elsewhere.
+      // Do not follow redirects: events go only to the configured endpoint.
       return await this.#fetch(this.#url, { ...init, redirect: "manual" });
     } catch (error) {
       if (!(error instanceof Error)) throw error;
-      // Not as the new error's cause: it quotes the URL.
+      // The original error quotes the URL, so it is not attached as the cause.
       const { message } = error.cause instanceof Error ? error.cause : error;
       throw new Error(message.replace(QUOTED_URL, ":").replace(ANY_URL, this.place));
     }

@@ -1,5 +1,5 @@
 /**
- * What an endpoint is told, and what is told of it.
+ * Tests the requests sent to an endpoint, and the errors reported about it.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { HttpDestination } from "./http_destination.ts";
@@ -10,7 +10,7 @@ function open(endpoint: string, fetch = globalThis.fetch): HttpDestination {
   return new HttpDestination(endpoint, { timeoutMs: 30_000, fetch });
 }
 
-Deno.test("HttpDestination.send() says why nobody takes it, and no secret", async () => {
+Deno.test("HttpDestination.send() reports why the endpoint is unreachable, without secrets", async () => {
   const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const { port } = listener.addr;
   listener.close();
@@ -22,7 +22,7 @@ Deno.test("HttpDestination.send() says why nobody takes it, and no secret", asyn
   });
 });
 
-Deno.test("HttpDestination.send() takes 200 and 202 for an answer, and follows nobody", async () => {
+Deno.test("HttpDestination.send() accepts status 200 and 202, and follows no redirects", async () => {
   const outcomes = [];
   for (const status of [200, 202, 204, 302, 500]) {
     const answer = (_: string, { redirect }: RequestInit): Promise<Response> => {
@@ -32,11 +32,11 @@ Deno.test("HttpDestination.send() takes 200 and 202 for an answer, and follows n
     const sent = open("http://host", answer as typeof fetch).send("{}", NEVER);
     outcomes.push(await sent.then(() => "", ({ message }: Error) => message));
   }
-  const refusals = [204, 302, 500].map((status) => `It answers with status ${status}`);
+  const refusals = [204, 302, 500].map((status) => `Endpoint responded with status ${status}`);
   deepStrictEqual(outcomes, ["", "", ...refusals]);
 });
 
-Deno.test("HttpDestination.send() waits no longer than it may", async () => {
+Deno.test("HttpDestination.send() enforces its timeout", async () => {
   const answer = (_: string, { signal }: RequestInit): Promise<Response> =>
     new Promise((_, reject) =>
       signal?.addEventListener("abort", () => reject(signal.reason), { once: true })

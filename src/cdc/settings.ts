@@ -1,5 +1,6 @@
 /**
- * The file of `--cdc-config`, in rqlite's form: where changes go, which ones, and how often it is tried.
+ * Parses the `--cdc-config` file, in rqlite's format: the endpoint, the filter and the retry policy
+ * for change events.
  */
 import { parseDuration } from "../base/duration.ts";
 import {
@@ -13,16 +14,16 @@ import {
 } from "../base/settings_text.ts";
 import { tableFilterFault } from "../command/table_filter.ts";
 
-/** The endpoint that is the process's own output. */
+/** The endpoint value that writes events to standard output. */
 export const STDOUT = "stdout";
 
 /**
- * The longest of the durations: all of them together must be over well before changes are no longer kept, which is an
- * hour after the log has last heard that they are wanted.
+ * Upper limit for each duration. Their sum must stay well below the retention of change events,
+ * which ends one hour after the feed last renewed its registration in the log.
  */
 const DURATION_MS_MAX = 10 * 60_000;
 
-/** What the file says. Durations are in milliseconds. */
+/** The contents of the `--cdc-config` file. Durations are in milliseconds. */
 export interface FeedSettings {
   /** A URL, which may hold secrets, or `STDOUT`. */
   readonly endpoint: string;
@@ -31,29 +32,29 @@ export interface FeedSettings {
   readonly rowIdsOnly: boolean;
   /** A regular expression; "" for all tables. */
   readonly tableFilter: string;
-  /** Entries of the log that go in one request. */
+  /** Maximum number of log entries per request. */
   readonly batchCountMax: number;
-  /** How often it is looked for changes. */
+  /** How long a partial batch waits for more entries. */
   readonly batchDelayMs: number;
-  /** How often the others hear what has arrived. */
+  /** How often the delivered index (the high watermark) is written to the log. */
   readonly deliveredIntervalMs: number;
   readonly timeoutMs: number;
-  /** After so many further attempts a request is given up; infinite unless told. */
+  /** A batch is dropped after this many retries. Infinite by default. */
   readonly retriesMax: number;
   readonly backoffMsMin: number;
-  /** The pause doubles up to here; equal to the least one where it stays as it is. */
+  /** The backoff doubles up to this limit. Equals `backoffMsMin` for the linear policy. */
   readonly backoffMsMax: number;
   readonly tls: FeedTls;
 }
 
-/** Paths of files in PEM; undefined where there is none. */
+/** TLS settings. The paths name PEM files, and are undefined if not set. */
 export interface FeedTls {
   readonly caPath: string | undefined;
   readonly certificatePath: string | undefined;
   readonly keyPath: string | undefined;
-  /** For whom the endpoint's certificate has to be; undefined: for its host. */
+  /** The name to verify in the endpoint's certificate; undefined for its host name. */
   readonly serverName: string | undefined;
-  /** Whether any certificate will do. */
+  /** Whether certificate verification is disabled. */
   readonly isUnverified: boolean;
 }
 
@@ -73,7 +74,7 @@ const KNOWN: ReadonlySet<string> = new Set([
   "transmit_max_backoff",
 ]);
 
-/** rqlite has had two names for each. */
+/** rqlite has used two names for each policy. */
 const POLICIES: ReadonlyMap<string, "linear" | "exponential"> = new Map([
   ["", "linear"],
   ["linear", "linear"],
@@ -82,12 +83,12 @@ const POLICIES: ReadonlyMap<string, "linear" | "exponential"> = new Map([
   ["ExponentialRetryPolicy", "exponential"],
 ]);
 
-/** Whether `--cdc-config` is an endpoint by itself, and not the path of a file. */
+/** Whether the value of `--cdc-config` is an endpoint rather than the path of a file. */
 export function isEndpoint(flag: string): boolean {
   return flag === STDOUT || /^https?:/i.test(flag);
 }
 
-/** The settings in a file's text. @throws {FatalError} (1) that names the member which cannot be used. */
+/** Parses the file's text. @throws {FatalError} (status 1) that names the invalid field. */
 export function parseFeedSettings(
   text: string,
   environment: Readonly<Record<string, string>>,
@@ -95,7 +96,7 @@ export function parseFeedSettings(
   return readFeedSettings(parseSettingsText(text, environment));
 }
 
-/** The settings in a file's JSON. @throws as `parseFeedSettings`. */
+/** Like `parseFeedSettings`, for JSON that is already parsed. */
 export function readFeedSettings(json: unknown): FeedSettings {
   return useSettings("-cdc-config", () => settingsOf(json));
 }
@@ -103,7 +104,7 @@ export function readFeedSettings(json: unknown): FeedSettings {
 function settingsOf(json: unknown): FeedSettings {
   const file = membersOf(json, "the file");
   const unknown = Object.keys(file).find((name) => !KNOWN.has(name));
-  if (unknown !== undefined) throw new UnusableSettings(`it has no member ${unknown}`);
+  if (unknown !== undefined) throw new UnusableSettings(`unknown field ${unknown}`);
   const policy = POLICIES.get(textOf(file, "transmit_retry_policy"));
   if (policy === undefined) {
     throw new UnusableSettings("transmit_retry_policy must be linear or exponential");
@@ -128,7 +129,7 @@ function settingsOf(json: unknown): FeedSettings {
 
 function checkEndpoint(endpoint: string): string {
   if (endpoint === STDOUT) return endpoint;
-  // What it is may be a secret, so it is not repeated.
+  // The URL may contain secrets, so the errors do not quote it.
   if (!/^https?:/i.test(endpoint) || !URL.canParse(endpoint)) {
     throw new UnusableSettings(
       "endpoint must be a URL that begins with http:// or https://, or stdout",
@@ -140,7 +141,7 @@ function checkEndpoint(endpoint: string): string {
     return endpoint;
   } catch (error) {
     if (!(error instanceof URIError)) throw error;
-    throw new UnusableSettings("a % in the name or password of endpoint must be %25");
+    throw new UnusableSettings("a % in the endpoint's user name or password must be written as %25");
   }
 }
 
@@ -159,7 +160,7 @@ function tlsOf(tls: Members): FeedTls {
     isUnverified: isOn(tls, "insecure_skip_verify"),
   };
   if ((settings.certificatePath === undefined) !== (settings.keyPath === undefined)) {
-    throw new UnusableSettings("tls.cert_file and tls.key_file go together");
+    throw new UnusableSettings("tls.cert_file and tls.key_file must be given together");
   }
   return settings;
 }

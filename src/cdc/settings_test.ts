@@ -9,7 +9,7 @@ const NO_TLS = {
   isUnverified: false,
 };
 
-Deno.test("parseFeedSettings() reads rqlite's file, with variables of the environment", () => {
+Deno.test("parseFeedSettings() reads rqlite's file, and expands environment variables", () => {
   const text = `{"endpoint": "https://host/$TOKEN", "service_id": "s", "row_ids_only": true,
     "table_filter": "^(a|b)$", "tls": {"ca_cert_file": "ca", "cert_file": "c", "key_file": "k",
       "server_name": "n", "insecure_skip_verify": true},
@@ -38,7 +38,7 @@ Deno.test("parseFeedSettings() reads rqlite's file, with variables of the enviro
   });
 });
 
-Deno.test("parseFeedSettings() needs an endpoint alone, and gives up nothing by itself", () => {
+Deno.test("parseFeedSettings() requires only an endpoint, and retries forever by default", () => {
   const { retriesMax, backoffMsMin, backoffMsMax, tls } = parseFeedSettings(
     '{"endpoint": "stdout"}',
     {},
@@ -49,7 +49,7 @@ Deno.test("parseFeedSettings() needs an endpoint alone, and gives up nothing by 
 const REFUSED: readonly (readonly [members: string, reason: RegExp])[] = [
   ['"endpoint": "host"', /: endpoint must be a URL that begins with http/],
   ['"endpoint": "http://a:%@b"', /: a % in the name or password of endpoint must be %25$/],
-  ['"endpoint": "stdout", "table": "a"', /: it has no member table$/],
+  ['"endpoint": "stdout", "table": "a"', /: unknown field table$/],
   ['"endpoint": "stdout", "table_filter": "("', /: table_filter: .*missing closing/],
   ['"endpoint": "stdout", "max_batch_size": 0', /: max_batch_size must be a whole number of at/],
   ['"endpoint": "stdout", "max_batch_delay": "1"', /: max_batch_delay must be a duration such as/],
@@ -61,14 +61,14 @@ const REFUSED: readonly (readonly [members: string, reason: RegExp])[] = [
   ['"endpoint": "stdout", "tls": {"cert_file": "c"}', /: tls.cert_file and tls.key_file go/],
 ];
 
-Deno.test("parseFeedSettings() says which member it cannot use", () => {
+Deno.test("parseFeedSettings() names the invalid field", () => {
   for (const [members, reason] of REFUSED) {
     throws(() => parseFeedSettings(`{${members}}`, {}), reason);
   }
   throws(() => parseFeedSettings("endpoint", {}), /: the file must be a JSON object$/);
 });
 
-Deno.test("isEndpoint() tells a URL from the path of a file", () => {
+Deno.test("isEndpoint() distinguishes a URL from a file path", () => {
   const flags = ["http://a", "HTTPS://a", "stdout", "./http.json"];
   deepStrictEqual(flags.map(isEndpoint), [true, true, true, false]);
 });

@@ -1,5 +1,5 @@
 /**
- * A key of Consul, by its HTTP API: values are read in base64, and written as they are.
+ * A `SharedKey` in Consul, accessed through its HTTP API. Values are read as base64 and written raw.
  */
 import type { Fetch } from "../os/fetch.ts";
 import {
@@ -10,16 +10,15 @@ import {
   type StoreAnswer,
 } from "./shared_key.ts";
 
-/** Where Consul is, and who asks. */
+/** The address of Consul and the credentials for it. */
 export interface ConsulSettings {
-  /** URL of an agent, without a slash at the end. */
+  /** URL of an agent, without a trailing slash. */
   readonly endpoint: string;
-  /** `dc`, `ns` and `partition`, as far as they are given. */
+  /** The query parameters `dc`, `ns` and `partition`, if set. */
   readonly scope: Readonly<Record<string, string>>;
   readonly headers: Readonly<Record<string, string>>;
 }
 
-/** See the file's header. */
 export class ConsulKey implements SharedKey {
   readonly place: string;
   readonly #path: string;
@@ -42,7 +41,7 @@ export class ConsulKey implements SharedKey {
   }
 
   async replace(before: SharedValue | undefined, text: string): Promise<boolean> {
-    // 0: as long as there is no such key.
+    // cas=0 writes only if the key does not exist.
     const cas = before?.revision ?? "0";
     return contentOf(await this.#ask({ method: "PUT", body: text }, { cas })) === true;
   }

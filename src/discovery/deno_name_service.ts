@@ -1,12 +1,12 @@
 /**
- * Names as the system resolves them: its files and search domains count, for services too.
+ * Resolves names with the system's configuration, including its hosts file and search domains. The
+ * search domains also apply to SRV lookups.
  */
 import type { NameService, ServiceRecord } from "./name_service.ts";
 
-/** See the file's header. */
 export class DenoNameService implements NameService {
   async addressesOf(host: string): Promise<readonly string[]> {
-    // Loaded only by nodes that look names up.
+    // Imported lazily, since only nodes with DNS discovery need it.
     const { lookup } = await import("node:dns/promises");
     const found = await lookup(host, { all: true });
     return found.map(({ address }) => address);

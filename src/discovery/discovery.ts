@@ -1,7 +1,8 @@
 /**
- * Where a node looks for the others: at the addresses of --join, or at those that a DNS name has at the moment
- * (--disco-mode), as rqlite's manifests for Kubernetes say it. Each look asks anew, since nodes come and go.
- * Not here: nodes that find each other by a key of etcd or Consul (server/bootstrap/registration.ts).
+ * Finds the addresses of other nodes: either the fixed list of --join, or the current records of a
+ * DNS name (--disco-mode), configured as in rqlite's Kubernetes manifests. Every call resolves the
+ * name again, since nodes come and go. Discovery through a key in etcd or Consul is in
+ * server/bootstrap/registration.ts.
  */
 import { OperatingError } from "../base/errors.ts";
 import { addressText } from "../config/address.ts";
@@ -10,20 +11,23 @@ import type { FactTree } from "../telemetry/status_tree.ts";
 import type { NameService } from "./name_service.ts";
 import { type DiscoverySettings, readDiscoverySettings, unusable } from "./discovery_settings.ts";
 
-/** rqlite's, for names and services that are not given. */
+/** rqlite's default for both the DNS name and the service name. */
 const NAME_DEFAULT = "rqlite";
 
-/** See the file's header. */
+/** A source of peer addresses for joining or bootstrapping a cluster. */
 export interface Discovery {
-  /** Whether there is anywhere to look. */
+  /** Whether any addresses or a DNS name are configured. */
   readonly isGiven: boolean;
-  /** Raft addresses, in --join this node's own among them. @throws {OperatingError} `not_ready` when a name has none. */
+  /**
+   * Returns Raft addresses. With --join, they can include this node's own.
+   * @throws {OperatingError} `not_ready` if the name does not resolve.
+   */
   find(): Promise<readonly string[]>;
-  /** For /status; undefined where no name is looked up. */
+  /** Fields for /status; undefined unless DNS is used. */
   facts(): FactTree | undefined;
 }
 
-/** Finds always the same. */
+/** A `Discovery` that always returns `addresses`. */
 export function fixedAddresses(addresses: readonly string[]): Discovery {
   return {
     isGiven: addresses.length > 0,
@@ -32,7 +36,7 @@ export function fixedAddresses(addresses: readonly string[]): Discovery {
   };
 }
 
-/** As the flags have it. @throws {FatalError} (1) when the settings cannot be read. */
+/** Creates the configured `Discovery`. @throws {FatalError} (status 1) for invalid settings. */
 export async function openDiscovery(
   { cluster, raft }: Config,
   names: NameService,
@@ -61,7 +65,10 @@ export async function openDiscovery(
     });
 }
 
-/** What was found, though some are not: a host that is gone may be in the records of its service for long. */
+/**
+ * Ignores failed lookups unless all fail, because a removed host can stay in the SRV records for a
+ * long time.
+ */
 async function findAny(lookups: readonly Promise<readonly string[]>[]): Promise<readonly string[]> {
   const outcomes = await Promise.allSettled(lookups);
   const found = outcomes.flatMap((each) => each.status === "fulfilled" ? each.value : []);
@@ -80,7 +87,7 @@ class NameDiscovery implements Discovery {
     query: { readonly mode: string; readonly name: string } & { readonly [key: string]: FactTree },
     { look, own }: {
       readonly look: () => Promise<readonly string[]>;
-      /** Under which this node itself may be found. */
+      /** Returns this node's own addresses, which are excluded from the result. */
       readonly own: () => readonly string[];
     },
   ) {
@@ -108,7 +115,7 @@ class NameDiscovery implements Discovery {
   }
 }
 
-/** Members that are empty count as missing, and unknown ones are passed over, as with rqlite. */
+/** As in rqlite, empty fields count as missing and unknown fields are ignored. */
 function namesOf({ name, port, service }: DiscoverySettings): {
   readonly name?: string;
   readonly port?: number;
@@ -119,7 +126,7 @@ function namesOf({ name, port, service }: DiscoverySettings): {
     (typeof port === "number" && Number.isInteger(port) && port >= 0 && port <= 65_535);
   if (!isName(name) || !isName(service) || !isPort) {
     throw unusable(
-      'it must be like {"name": "rqlite", "port": 4002}, or ' +
+      'it must look like {"name": "rqlite", "port": 4002}, or ' +
         '{"name": "rqlite", "service": "raft"} with dns-srv',
     );
   }

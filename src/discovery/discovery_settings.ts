@@ -1,23 +1,23 @@
 /**
- * The settings of -disco-config: JSON, or a file with it, which may name variables of the environment.
+ * Reads -disco-config: inline JSON or the path of a JSON file. Environment variables are expanded.
  */
 import { FatalError } from "../base/errors.ts";
 import { parseSettingsText } from "../base/settings_text.ts";
 import { readSettings } from "../os/deno_settings_file.ts";
 
-/** Its members, of any type. */
+/** The parsed JSON object, not yet validated. */
 export type DiscoverySettings = { readonly [name: string]: unknown };
 
-/** From -disco-config itself, or from the file that it names. @throws {FatalError} (1) when that cannot be read. */
+/** @throws {FatalError} (status 1) if the file cannot be read or the JSON is invalid. */
 export async function readDiscoverySettings(text: string): Promise<DiscoverySettings> {
   if (text === "") return {};
   const json = text.trim().startsWith("{") ? text : await readSettings(text, "-disco-config");
   const settings = parseSettingsText(json, Deno.env.toObject());
-  if (settings === undefined) throw unusable("it is no JSON");
+  if (settings === undefined) throw unusable("it is not valid JSON");
   return Object(settings);
 }
 
-/** For settings that cannot be used. */
+/** Creates the error for an invalid -disco-config. */
 export function unusable(reason: string): FatalError {
   return new FatalError(1, `Cannot use -disco-config: ${reason}`);
 }

@@ -1,4 +1,4 @@
-/** Addresses by DNS, as rqlite's manifests ask for them. */
+/** Tests DNS discovery, configured as in rqlite's manifests. */
 import { deepStrictEqual, rejects } from "node:assert/strict";
 import { parseConfig } from "../config/config.ts";
 import type { NameService } from "./name_service.ts";
@@ -39,7 +39,7 @@ function byName(mode: "dns" | "dns-srv", settings: string): Promise<Discovery> {
   return open("--bootstrap-expect", "3", "--disco-mode", mode, "--disco-config", settings);
 }
 
-Deno.test("openDiscovery() finds every other address of a name, at this node's port unless told another", async () => {
+Deno.test("openDiscovery() finds a name's addresses except its own, with this node's port by default", async () => {
   deepStrictEqual(await (await byName("dns", "")).find(), ["10.0.0.1:5002", "10.0.0.2:5002"]);
   const nodes = await byName("dns", '{"name": "nodes", "port": 4002, "more": 1}');
   deepStrictEqual(await nodes.find(), ["[fd00::1]:4002"]);
@@ -52,7 +52,7 @@ Deno.test("openDiscovery() finds every other address of a name, at this node's p
   });
 });
 
-Deno.test("openDiscovery() finds the servers of a service, each once, with their ports, though one is gone", async () => {
+Deno.test("openDiscovery() finds each SRV target once, with its port, even if one does not resolve", async () => {
   const nodes = await byName("dns-srv", '{"name": "nodes", "service": "raft"}');
   deepStrictEqual(await nodes.find(), ["10.0.0.3:7", "10.0.0.4:7"]);
   const none = await byName("dns-srv", '{"name": "nodes"}');
@@ -64,7 +64,7 @@ Deno.test("openDiscovery() finds the servers of a service, each once, with their
   await rejects(gone.find(), { message: "Cannot look up gone: no gone.nodes" });
 });
 
-Deno.test("openDiscovery() takes the addresses of --join as they are, and settings from a file", async () => {
+Deno.test("openDiscovery() returns the --join addresses unchanged, and reads settings from a file", async () => {
   const joined = await open("--join", "b:1,a:1");
   deepStrictEqual([joined.isGiven, await joined.find(), joined.facts()], [
     true,
@@ -82,11 +82,11 @@ Deno.test("openDiscovery() takes the addresses of --join as they are, and settin
   }
 });
 
-Deno.test("openDiscovery() refuses settings that it cannot use, in one sentence", async () => {
+Deno.test("openDiscovery() rejects invalid settings with a one-sentence error", async () => {
   const cases: [string, RegExp][] = [
-    ["{", /^Cannot use -disco-config: it is no JSON$/],
+    ["{", /^Cannot use -disco-config: it is not valid JSON$/],
     ["no/such/file", /^Cannot read no\/such\/file of -disco-config: /],
-    ['{"name": 1}', /^Cannot use -disco-config: it must be like /],
+    ['{"name": 1}', /^Cannot use -disco-config: it must look like /],
     ['{"port": "4002"}', /^Cannot use -disco-config: /],
     ['{"port": 65536}', /^Cannot use -disco-config: /],
   ];

@@ -1,6 +1,6 @@
 /**
- * A key of etcd (3.4 or newer), by the JSON that it speaks beside gRPC: keys and values are in base64, large numbers are
- * strings, and what is 0, false or empty is left out.
+ * A `SharedKey` in etcd (3.4 or newer), accessed through its JSON gateway. Keys and values are
+ * base64, 64-bit numbers are strings, and fields that are 0, false or empty are omitted.
  */
 import { assert } from "../base/assert.ts";
 import type { Fetch } from "../os/fetch.ts";
@@ -12,11 +12,11 @@ import {
   type StoreAnswer,
 } from "./shared_key.ts";
 
-/** Where etcd is, and who asks. */
+/** The addresses of etcd and the credentials for it. */
 export interface EtcdSettings {
-  /** URLs of its members, at least one, without a slash at the end. */
+  /** URLs of the etcd members, without trailing slashes. At least one. */
   readonly endpoints: readonly string[];
-  /** undefined: nobody logs in. */
+  /** Undefined for no authentication. */
   readonly login: { readonly name: string; readonly password: string } | undefined;
 }
 
@@ -27,15 +27,14 @@ interface Call {
 
 type Content = { readonly [name: string]: unknown };
 
-/** See the file's header. */
 export class EtcdKey implements SharedKey {
   readonly place: string;
   readonly #key: string;
   readonly #login: EtcdSettings["login"];
   readonly #fetch: Fetch;
-  /** The one that answered last comes first. */
+  /** The endpoint that responded last comes first. */
   #endpoints: readonly string[];
-  /** Of the last login. */
+  /** The token from the last authentication. */
   #token = "";
 
   constructor(key: string, { endpoints, login }: EtcdSettings, fetch: Fetch) {
@@ -56,14 +55,14 @@ export class EtcdKey implements SharedKey {
 
   async replace(before: SharedValue | undefined, text: string): Promise<boolean> {
     const key = this.#key;
-    // A key that is not there was last changed at 0.
+    // A missing key has mod_revision 0.
     const unchanged = { key, target: "MOD", mod_revision: before?.revision ?? "0" };
     const put = { request_put: { key, value: encode(text) } };
     const body = { compare: [unchanged], success: [put] };
     return (await this.#call({ method: "kv/txn", body })).succeeded === true;
   }
 
-  /** By the first of etcd's members that does it. */
+  /** Tries the endpoints in order until one succeeds. */
   async #call(call: Call): Promise<Content> {
     const failures: string[] = [];
     for (const endpoint of this.#endpoints) {
@@ -79,7 +78,7 @@ export class EtcdKey implements SharedKey {
     throw new Error(failures.join("; "));
   }
 
-  /** Logs in when etcd refuses, which is also how it says that the last login has run out. */
+  /** Authenticates and retries after any error status, which also covers an expired token. */
   async #callAt(endpoint: string, call: Call): Promise<StoreAnswer> {
     const answer = await this.#ask(endpoint, call);
     if (answer.status === 200 || this.#login === undefined) return answer;

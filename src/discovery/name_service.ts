@@ -1,18 +1,18 @@
 /**
- * What DNS and the system know of names, as an interface.
+ * The interface for DNS lookups and for this machine's own addresses.
  */
 
-/** Looks names up; each call anew. */
+/** Resolves names without caching. */
 export interface NameService {
-  /** IP addresses of a host, by the system's own rules. @throws {Error} when there are none. */
+  /** Resolves a host with the system resolver. @throws {Error} if it has no IP address. */
   addressesOf(host: string): Promise<readonly string[]>;
-  /** Hosts and ports of a service, such as `_raft._tcp.example.com`. @throws {Error} when there are none. */
+  /** Resolves an SRV name such as `_raft._tcp.example.com`. @throws {Error} if it has no record. */
   serversOf(service: string): Promise<readonly ServiceRecord[]>;
   /** IP addresses of this machine. */
   ownAddresses(): readonly string[];
 }
 
-/** One server of a service. */
+/** The target of one SRV record. */
 export interface ServiceRecord {
   readonly host: string;
   readonly port: number;

@@ -1,8 +1,8 @@
 /**
- * From `-disco-config` to the key of etcd or Consul under which nodes find each other. The members are rqlite's:
- * `endpoints`, `username` and `password` for etcd; `address`, `scheme`, `datacenter`, `namespace`, `partition`, `token`
- * and `basic_auth` for Consul; `tls_config` for both. What is empty counts as missing, and unknown members are passed
- * over, except in `tls_config`.
+ * Builds the etcd or Consul key through which nodes find each other from `-disco-config`. The
+ * fields are rqlite's: `endpoints`, `username` and `password` for etcd; `address`, `scheme`,
+ * `datacenter`, `namespace`, `partition`, `token` and `basic_auth` for Consul; `tls_config` for
+ * both. Empty fields count as missing. Unknown fields are ignored, except in `tls_config`.
  */
 import { formatAuthorization } from "../auth/credentials.ts";
 import type { DiscoveryConfig } from "../config/config.ts";
@@ -17,7 +17,7 @@ import { type DiscoverySettings, readDiscoverySettings, unusable } from "./disco
 const ETCD_DEFAULT = "localhost:2379";
 const CONSUL_DEFAULT = "localhost:8500";
 
-/** Opens nothing but files. @throws {FatalError} (1) that says which setting cannot be used. */
+/** Reads files but does not connect. @throws {FatalError} (status 1) naming the invalid setting. */
 export async function openSharedKey(
   { mode, key, settings: text }: DiscoveryConfig,
 ): Promise<SharedKey> {
@@ -32,7 +32,7 @@ export async function openSharedKey(
   }
   const { endpoints = [ETCD_DEFAULT] } = settings;
   if (!Array.isArray(endpoints) || endpoints.length === 0) {
-    throw unusable('endpoints must be like ["localhost:2379"]');
+    throw unusable('endpoints must look like ["localhost:2379"]');
   }
   const name = textOf(settings, "username");
   return new EtcdKey(`/${key}/leader`, {
@@ -41,7 +41,7 @@ export async function openSharedKey(
   }, fetch);
 }
 
-/** Which part of Consul is asked, and by whom. */
+/** Builds Consul's scope parameters and authentication headers. */
 function consulScope(
   settings: DiscoverySettings,
 ): Pick<ConstructorParameters<typeof ConsulKey>[1], "scope" | "headers"> {
@@ -60,15 +60,15 @@ function consulScope(
   };
 }
 
-/** By files in PEM: who vouches for the store, and how this node shows who it is. */
+/** Creates a `fetch` that uses the CA and the client certificate in the given PEM files. */
 async function fetchWith(tls: DiscoverySettings): Promise<Fetch> {
   const { ca_file: ca, cert_file: certificate, key_file: key, ...others } = tls;
   const [other] = Object.keys(others);
   if (other !== undefined) {
-    throw unusable(`tls_config can have ca_file, cert_file and key_file, and not ${other}`);
+    throw unusable(`tls_config supports only ca_file, cert_file and key_file, not ${other}`);
   }
   if ((certificate === undefined) !== (key === undefined)) {
-    throw unusable("cert_file and key_file of tls_config go together");
+    throw unusable("cert_file and key_file of tls_config must be given together");
   }
   try {
     return await tlsFetch(
@@ -88,7 +88,7 @@ function pathOf(setting: unknown): string | undefined {
   return setting === undefined ? undefined : String(setting);
 }
 
-/** Of `host:port`, or of what is a URL already. */
+/** Accepts `host:port` or a complete URL. */
 function urlOf(text: string, scheme: string): string {
   const url = text.includes("://") ? text : `${scheme}://${text}`;
   if (!URL.canParse(url)) throw unusable(`${JSON.stringify(text)} must be host:port or a URL`);

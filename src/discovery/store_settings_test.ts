@@ -1,4 +1,4 @@
-/** Keys of etcd and Consul, as rqlite's settings for discovery say where they are. */
+/** Tests etcd and Consul keys, configured with rqlite's discovery settings. */
 import { deepStrictEqual, notStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { FakeConsul } from "../../tests/support/fakes/fake_consul.ts";
 import { FakeEtcd } from "../../tests/support/fakes/fake_etcd.ts";
@@ -11,7 +11,7 @@ function open(mode: "etcd-kv" | "consul-kv", settings: unknown): Promise<SharedK
   return openSharedKey({ mode, key: "a b/ü", settings: JSON.stringify(settings) });
 }
 
-/** What every store has to do. The key is not there yet. */
+/** Checks the behavior that every store must have. The key must not exist yet. */
 async function checkKey(key: SharedKey): Promise<void> {
   strictEqual(await key.read(), undefined);
   const created = await Promise.all(["1", "2"].map((text) => key.replace(undefined, text)));
@@ -24,7 +24,7 @@ async function checkKey(key: SharedKey): Promise<void> {
   notStrictEqual(second.revision, first.revision);
 }
 
-Deno.test("EtcdKey creates and replaces a key once, with a login or without, by any member that answers", async () => {
+Deno.test("EtcdKey creates and replaces a key once, with or without a login, through any reachable member", async () => {
   await using server = new FakeEtcd();
   await checkKey(await open("etcd-kv", { endpoints: [NOBODY, `http://${server.address}/`] }));
   strictEqual(server.valueOf("/a b/ü/leader"), "ü");
@@ -43,7 +43,7 @@ Deno.test("EtcdKey creates and replaces a key once, with a login or without, by 
   await rejects(lost.read(), { message: /127\.0\.0\.1:2\/v3\/kv\/range/ });
 });
 
-Deno.test("ConsulKey creates and replaces a key once, and says why Consul refuses", async () => {
+Deno.test("ConsulKey creates and replaces a key once, and reports Consul's errors", async () => {
   await using server = new FakeConsul("secret");
   const { address } = server;
   Deno.env.set("DUST_TEST_TOKEN", "secret");
@@ -60,7 +60,7 @@ Deno.test("ConsulKey creates and replaces a key once, and says why Consul refuse
   await rejects(stranger.replace(undefined, ""), { message: "status 403: Permission denied" });
 });
 
-Deno.test("a store that sends elsewhere has no answer, and nobody else gets its password", async () => {
+Deno.test("a store's redirect is an error, and its target gets no credentials", async () => {
   await using other = new FakeConsul("secret");
   await using store = Deno.serve(
     { hostname: "127.0.0.1", port: 0, onListen: () => {} },
@@ -73,14 +73,14 @@ Deno.test("a store that sends elsewhere has no answer, and nobody else gets its 
   await rejects(etcd.read(), { message: /^status 307/ });
 });
 
-Deno.test("openSharedKey() refuses settings that it cannot use, in one sentence", async () => {
+Deno.test("openSharedKey() rejects invalid settings with a one-sentence error", async () => {
   const cases: ["etcd-kv" | "consul-kv", unknown, RegExp][] = [
-    ["etcd-kv", { endpoints: "localhost:2379" }, /endpoints must be like/],
+    ["etcd-kv", { endpoints: "localhost:2379" }, /endpoints must look like/],
     ["etcd-kv", { endpoints: ["a b"] }, /"a b" must be host:port or a URL/],
     ["etcd-kv", { username: 1 }, /username must be a string/],
     ["consul-kv", { basic_auth: "a:b" }, /basic_auth must be an object/],
     ["consul-kv", { tls_config: { insecure_skip_verify: true } }, /and not insecure_skip_verify/],
-    ["consul-kv", { tls_config: { cert_file: "a" } }, /cert_file and key_file .* go together/],
+    ["consul-kv", { tls_config: { cert_file: "a" } }, /cert_file and key_file .* must be given together/],
     ["etcd-kv", { tls_config: { ca_file: "no/such" } }, /tls_config: .*no\/such/],
   ];
   for (const [mode, settings, message] of cases) {

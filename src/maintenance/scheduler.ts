@@ -1,9 +1,11 @@
 /**
- * Upkeep by the leader: VACUUM (`--auto-vacuum-int`) and statistics for the query planner (`--auto-optimize-int`).
+ * Schedules periodic maintenance on the leader: VACUUM (`--auto-vacuum-int`) and query planner
+ * statistics (`--auto-optimize-int`).
  *
- * Periods are those of the calendar, counted from 1970: the first write in a new one makes the work due. When the last one was
- * is in the replicated state. So a cluster does it once in each, and restarts do not put it off. Where leadership moves at that
- * moment, or old entries are applied again after a reboot, it may be due twice: the second time there is little to gain.
+ * Periods are aligned to the Unix epoch, and the first write in a new period makes a job due. The
+ * time of the last write is stored in the replicated database, so a cluster runs each job once per
+ * period, and restarts do not postpone it. A job can become due twice if leadership changes at that
+ * moment, or if old entries are reapplied after a reboot; the second run then finds little to do.
  */
 import { OperatingError } from "../base/errors.ts";
 import type { Clock } from "../os/clock.ts";
@@ -11,18 +13,18 @@ import type { Logger } from "../telemetry/logger.ts";
 import { optimize, type Task, type Upkept, vacuum } from "./tasks.ts";
 import { metricText, outcomeSamples } from "../telemetry/prometheus.ts";
 
-/** How often it is looked whether something is due; more often where periods are short. */
+/** Bounds of the interval for checking whether a job is due, a quarter of the shortest period. */
 const LOOK_MS_MAX = 10_000;
 const LOOK_MS_MIN = 100;
 
-/** Part of a period behind which work that has failed is tried again. */
+/** A failed job is retried after this fraction of its period. */
 const RETRY_SHARE = 1 / 8;
 
-/** What is due by now, and done. */
+/** The database, and the node state that decides when a job is due. */
 export interface UpkeepSource extends Upkept {
-  /** When the database was last written to, by the log's time (rule T1): milliseconds since 1970, 0 for never. */
+  /** Time of the last write, in replicated time (T1): Unix milliseconds, or 0 if there was none. */
   writtenMs(): number;
-  /** Whether it is for this node to keep it up. */
+  /** Whether this node is the leader, and so runs the jobs. */
   isLeading(): boolean;
 }
 
@@ -30,22 +32,22 @@ interface Job {
   readonly name: "vacuum" | "optimize";
   readonly task: Task;
   readonly periodMs: number;
-  /** Number of the period of the last write that was seen. */
+  /** Number of the period that contains the last observed write. */
   period: number;
-  /** When it is to be done, on the monotonic clock; undefined while it is not. */
+  /** When the job is due, on the monotonic clock; undefined if it is not scheduled. */
   dueMs: number | undefined;
-  /** When this node has last done it, milliseconds since 1970; 0 for never. */
+  /** When this node last completed the job, in Unix milliseconds; 0 if never. */
   lastMs: number;
   readonly counts: { done: number; needless: number; failed: number };
 }
 
-/** See the file's header. One per process. */
+/** Runs the maintenance jobs when they are due. One per process. */
 export class Upkeep {
   readonly #jobs: readonly Job[];
   readonly #clock: Clock;
   readonly #logger: Logger;
 
-  /** A period of 0 is none. */
+  /** A period of 0 disables the job. */
   constructor(options: {
     readonly vacuumMs: number;
     readonly optimizeMs: number;
@@ -67,7 +69,7 @@ export class Upkeep {
     this.#logger = options.logger.forComponent("upkeep");
   }
 
-  /** Ends when `stop` aborts. `openedMs` is what `writtenMs` was when the node was opened. */
+  /** Runs until `stop` aborts. `openedMs` is the value of `writtenMs` when the node was opened. */
   async run(
     source: UpkeepSource,
     { openedMs, stop }: { readonly openedMs: number; readonly stop: AbortSignal },
@@ -87,7 +89,7 @@ export class Upkeep {
     }
   }
 
-  /** For /status, in the section `store`; those of VACUUM are rqlite's. */
+  /** Fields for the `store` section of /status. The VACUUM fields are named as in rqlite. */
   facts(): { readonly [section: string]: { readonly [name: string]: string } } {
     return Object.fromEntries(this.#jobs.map(({ name, periodMs, period, lastMs }) => [
       `auto_${name}`,
@@ -110,10 +112,10 @@ export class Upkeep {
     });
   }
 
-  /** Other nodes count the periods as well, and leave the work to the leader. */
+  /** Followers track the period too, but only the leader runs the job. */
   #look(job: Job, source: UpkeepSource): void {
     const period = Math.floor(source.writtenMs() / job.periodMs);
-    // Before the first write of all there was no period.
+    // Period 0 means that the database had never been written; its first write triggers nothing.
     if (period > job.period && job.period > 0) job.dueMs = this.#clock.monotonicMs();
     job.period = period;
     if (!source.isLeading()) job.dueMs = undefined;
@@ -129,14 +131,14 @@ export class Upkeep {
       if (!isDone) return;
       job.lastMs = this.#clock.wallMs();
       const durationMs = Math.round(this.#clock.monotonicMs() - startedMs);
-      this.#logger.info("Has done periodic upkeep", { job: name, ms: durationMs });
+      this.#logger.info("Periodic maintenance completed", { job: name, ms: durationMs });
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       const { code, message: reason } = error;
       if (stop.aborted || code === "not_leader") return;
       counts.failed += 1;
       job.dueMs = startedMs + periodMs * RETRY_SHARE;
-      this.#logger.warn("Cannot do periodic upkeep, and tries again", { job: name, reason });
+      this.#logger.warn("Periodic maintenance failed; will retry", { job: name, reason });
     }
   }
 

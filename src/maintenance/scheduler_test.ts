@@ -1,5 +1,6 @@
 /**
- * When upkeep is due: at the first write in a new period of the calendar, for the leader, whenever it was started.
+ * Tests when maintenance is due: on the leader, at the first write of a new period, regardless of
+ * when the node started.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { type ErrorCode, OperatingError } from "../base/errors.ts";
@@ -11,7 +12,7 @@ import { Upkeep, type UpkeepSource } from "./scheduler.ts";
 const HOUR_MS = 3_600_000;
 const LOOK_MS = 10_000;
 
-/** A node with a VACUUM each day, and a database of which much is free. */
+/** A node with a daily VACUUM, and a database with many free pages. */
 class Stage implements UpkeepSource {
   readonly #clock = new FakeClock();
   readonly #stop = new AbortController();
@@ -61,7 +62,7 @@ class Stage implements UpkeepSource {
     return Promise.resolve();
   }
 
-  /** Time goes by, and somebody writes at the end of it. @returns how often VACUUM has run so far. */
+  /** Advances the time, then simulates a write. @returns the number of VACUUM runs so far. */
   async after(hours: number): Promise<number> {
     this.#writtenMs += hours * HOUR_MS;
     this.#clock.advance(hours * HOUR_MS + LOOK_MS);
@@ -76,10 +77,10 @@ class Stage implements UpkeepSource {
   }
 }
 
-/** Noon of some day. */
+/** Noon on an arbitrary day. */
 const NOON_MS = 20_000.5 * 24 * HOUR_MS;
 
-Deno.test("Upkeep.run() works once a day, at the first write of it", async () => {
+Deno.test("Upkeep.run() runs a job once a day, at the day's first write", async () => {
   await using stage = new Stage(NOON_MS);
   const counts = [];
   for (const hours of [0, 11, 2, 20, 4, 72, 1]) counts.push(await stage.after(hours));
@@ -88,13 +89,13 @@ Deno.test("Upkeep.run() works once a day, at the first write of it", async () =>
   match(stage.upkeep.metricsText(), /job="vacuum",outcome="done"\} 3/);
 });
 
-Deno.test("Upkeep.run() misses no day for a node that was down when it began", async () => {
-  // By the last write before the stop, and the first one since.
+Deno.test("Upkeep.run() does not skip a day that began while the node was down", async () => {
+  // It compares the last write before the shutdown with the first write after it.
   await using stage = new Stage(NOON_MS);
   strictEqual(await stage.after(13), 1);
 });
 
-Deno.test("Upkeep.run() leaves an empty database alone, one with little to gain, and other leaders' work", async () => {
+Deno.test("Upkeep.run() skips an empty database, one with little to gain, and another leader's work", async () => {
   await using fresh = new Stage(0);
   strictEqual(await fresh.after(NOON_MS / HOUR_MS), 0);
   deepStrictEqual(Object.keys(fresh.upkeep.facts().auto_vacuum ?? {}), ["next_vacuum_after"]);
@@ -108,21 +109,21 @@ Deno.test("Upkeep.run() leaves an empty database alone, one with little to gain,
   strictEqual(await fresh.after(24), 1);
 });
 
-Deno.test("Upkeep.run() tries again what has failed, three hours later", async () => {
+Deno.test("Upkeep.run() retries a failed job three hours later", async () => {
   await using stage = new Stage(NOON_MS);
   stage.failure = "disk_full";
   strictEqual(await stage.after(13), 0);
   strictEqual(stage.lines.length, 1);
   match(
     stage.lines.join(),
-    /Cannot do periodic upkeep, and tries again job=vacuum reason="no room"/,
+    /Periodic maintenance failed; will retry job=vacuum reason="no room"/,
   );
   stage.failure = undefined;
   strictEqual(await stage.after(2), 0);
   strictEqual(await stage.after(1), 1);
 });
 
-Deno.test("optimize() leaves out tables that take long to count, and goes on behind one that fails", async () => {
+Deno.test("optimize() skips tables that are slow to count, and continues after a failure", async () => {
   const written: string[] = [];
   const tables = ["odd", "large", "small"].map((name) => ["main", name, "table"]);
   const answers = [tables, [["large", "i"]], undefined];

@@ -1,7 +1,8 @@
 /**
- * What upkeep does: VACUUM, and ANALYZE of tables whose statistics are missing or old, as PRAGMA optimize would do. That one
- * goes by what its connection has done before, which differs among replicas; these are writes like any client's.
- * All writes wait for either, so neither runs where it gains little.
+ * The maintenance tasks: VACUUM, and ANALYZE of tables whose statistics are missing or stale.
+ * `PRAGMA optimize` itself is not deterministic, because it depends on the connection's query
+ * history, which differs between replicas. These tasks issue ordinary replicated writes instead.
+ * Both block all other writes, so each is skipped if it would gain little.
  */
 import { isCode, type OperatingError } from "../base/errors.ts";
 
@@ -9,39 +10,45 @@ type Row = readonly unknown[];
 
 /** The leader's database. */
 export interface Upkept {
-  /** The rows of each statement; undefined for one that fails or takes longer. @throws {OperatingError} */
+  /**
+   * Returns the rows of each statement, or undefined for one that fails or times out.
+   * @throws {OperatingError}
+   */
   read(
     statements: readonly string[],
     options: { readonly timeoutMs: number },
   ): Promise<readonly (readonly Row[] | undefined)[]>;
-  /** One entry of the log. @throws {OperatingError} `conflict` when a statement fails. */
+  /** Runs them as one log entry. @throws {OperatingError} `conflict` if a statement fails. */
   write(statements: readonly string[]): Promise<void>;
 }
 
-/** Does what is needed. @returns false when nothing was. @throws {OperatingError} */
+/** A maintenance task. @returns false if there was nothing to do. @throws {OperatingError} */
 export type Task = (database: Upkept, stop: AbortSignal) => Promise<boolean>;
 
 const READ_MS_MAX = 10_000;
 
-/** Part of the file's pages that must be free for VACUUM. Later writes use them again in any case. */
+/** Minimum fraction of free pages for a VACUUM. Later writes reuse free pages anyway. */
 const FREE_SHARE_MIN = 0.05;
 
-/** Rows of each index that are looked at: as many as PRAGMA optimize takes. */
+/** Rows that ANALYZE samples per index; the same limit as in PRAGMA optimize. */
 const ANALYSIS_LIMIT = 2_000;
 
-/** How long counting a table's rows may take: all writes wait for about as long with each of its indexes. */
+/**
+ * Tables whose rows take longer to count are skipped: ANALYZE would block all writes for about that
+ * long for each of their indexes.
+ */
 const COUNT_MS_MAX = 1_000;
 
-/** Statistics are old once a table has so many times the rows, or the other way round. */
+/** Statistics are stale once a table has grown or shrunk by this factor. */
 const GROWTH_MIN = 10;
 
-/** As a function it would give way to a client's table of its name. */
+/** The function form, `pragma_table_list`, could be shadowed by a user table of that name. */
 const TABLES = "PRAGMA main.table_list";
 const INDEXES = "SELECT tbl_name, name FROM sqlite_schema WHERE type='index'";
-/** The first number is that of the rows. */
+/** The first number in `stat` is the row count. */
 const STATISTICS = "SELECT tbl, idx, CAST(stat AS INTEGER) FROM sqlite_stat1";
 
-/** Gives free pages back, if they are worth it. */
+/** Reclaims free pages, if there are enough of them. */
 export const vacuum: Task = async (database) => {
   const [free, all] = await database.read(["PRAGMA freelist_count", "PRAGMA page_count"], {
     timeoutMs: READ_MS_MAX,
@@ -52,7 +59,7 @@ export const vacuum: Task = async (database) => {
   return true;
 };
 
-/** Has the query planner know how large tables are and how much each index tells apart. */
+/** Updates the query planner's statistics on table sizes and index selectivity. */
 export const optimize: Task = async (database, stop) => {
   const [tables = [], indexes = [], statistics = []] = await database.read(
     [TABLES, INDEXES, STATISTICS],
@@ -70,7 +77,7 @@ export const optimize: Task = async (database, stop) => {
   let failure: OperatingError | undefined;
   for (const [, table, type] of tables) {
     if (stop.aborted) break;
-    // Those of full-text indexes and the like are theirs.
+    // Virtual tables, such as full-text indexes, manage their own shadow tables.
     if (type !== "table" || String(table).startsWith("sqlite_")) continue;
     const name = `main."${String(table).replaceAll('"', '""')}"`;
     const [rows] = await database.read([`SELECT count(*) FROM ${name}`], {
@@ -83,7 +90,7 @@ export const optimize: Task = async (database, stop) => {
       await database.write([`PRAGMA analysis_limit=${ANALYSIS_LIMIT}`, `ANALYZE ${name}`]);
       hasDone = true;
     } catch (error) {
-      // The other tables are none the worse.
+      // Continue with the other tables, and report the first failure at the end.
       if (!isCode(error, "conflict")) throw error;
       failure ??= error;
     }

@@ -1,6 +1,6 @@
 /**
- * `dust bench`: makes its table on a running node, puts load on it, prints what came of it. A table
- * for people, or with --json one line for programs. Exit status 1 when no request succeeded.
+ * `dust bench`: creates a table on a running node, generates load and prints the results, as a
+ * table or (with --json) as one line of JSON. The exit status is 1 if no request succeeded.
  */
 import { formatAuthorization } from "../../auth/credentials.ts";
 import { choiceFlag, countFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
@@ -28,8 +28,8 @@ const BENCH_FLAGS = {
     group: LOAD,
     choices: BENCH_MODES,
     initial: "write",
-    meaning: "write: inserts with parameters; bulk: rows of literals in one statement; read: one " +
-      "row by key; range: many rows by key",
+    meaning: "write: parameterized inserts; bulk: multi-row inserts of literals; read: one " +
+      "row by key; range: a range of rows by key",
     aliases: ["m"],
   }),
   "clients": countFlag({
@@ -37,7 +37,7 @@ const BENCH_FLAGS = {
     initial: 64,
     min: 1,
     max: 10_000,
-    meaning: "Connections; each sends, waits, sends again",
+    meaning: "Number of connections, each with one request in flight",
     aliases: ["c"],
   }),
   "seconds": countFlag({
@@ -45,46 +45,46 @@ const BENCH_FLAGS = {
     initial: 5,
     min: 1,
     max: 86_400,
-    meaning: "Measured time",
+    meaning: "Duration of the measurement in seconds",
     aliases: ["s"],
   }),
   "warm-up": countFlag({
     group: LOAD,
     initial: 1,
     max: 3_600,
-    meaning: "Seconds before it",
+    meaning: "Seconds of load before the measurement starts",
     aliases: ["w"],
   }),
   "batch": countFlag({
     group: LOAD,
     initial: 0,
     max: 100_000,
-    meaning: "Statements (write, in one transaction) or rows (bulk, range) in one request",
-    defaultText: "1, for bulk and range 1000",
+    meaning: "Statements (write, in one transaction) or rows (bulk, range) per request",
+    defaultText: "1, or 1000 for bulk and range",
   }),
   "rows": countFlag({
     group: LOAD,
     initial: 10_000,
     min: 1,
     max: 10_000_000,
-    meaning: "Rows that reads pick from",
+    meaning: "Number of rows in the table for read and range",
   }),
   "size": countFlag({
     group: LOAD,
     initial: 40,
     max: 1_000_000,
-    meaning: "Characters of text in a row",
+    meaning: "Characters of text per row",
   }),
   "level": choiceFlag({
     group: LOAD,
     choices: ["none", "weak", "linearizable", "strong", "auto"],
     initial: "none",
-    meaning: "Level of reads",
+    meaning: "Read consistency level",
   }),
   "addr": listFlag({
     group: LOAD,
     placeholder: "HOST:PORT,...",
-    meaning: "Nodes; clients are spread over them",
+    meaning: "Node addresses; clients are distributed evenly across them",
     defaultText: "127.0.0.1:4001",
     aliases: ["a"],
   }),
@@ -92,31 +92,31 @@ const BENCH_FLAGS = {
     group: LOAD,
     choices: ["http", "https"],
     initial: "http",
-    meaning: "How they are spoken to",
+    meaning: "Protocol for connecting to the nodes",
   }),
   "ca-cert": textFlag({
     group: LOAD,
     placeholder: "FILE",
-    meaning: "CA that the nodes' certificates are checked with",
+    meaning: "CA certificate for verifying the nodes",
   }),
   "user": textFlag({
     group: LOAD,
     placeholder: "NAME:PASSWORD",
-    meaning: `Credentials; better in ${USER_VARIABLE}, since others see the command line`,
+    meaning: `Credentials; prefer ${USER_VARIABLE}, since other users can see the command line`,
     aliases: ["u"],
   }),
   "query": textFlag({
     group: LOAD,
     placeholder: "TEXT",
-    meaning: "More of the query string, such as queue",
+    meaning: "Extra query string parameters, such as queue",
     aliases: ["q"],
   }),
-  "json": switchFlag({ group: OUTPUT, meaning: "One line of JSON" }),
+  "json": switchFlag({ group: OUTPUT, meaning: "Print the results as one line of JSON" }),
   "limits": textFlag({
     group: OUTPUT,
     placeholder: "DIR",
-    meaning: "Also measure what the machine allows: syncs per second of DIR's disk, requests per " +
-      "second of a bare HTTP server",
+    meaning: "Also measure the machine's limits: syncs per second on DIR's disk, and requests " +
+      "per second of a bare HTTP server",
   }),
 } as const;
 
@@ -157,7 +157,7 @@ export async function bench(
   }
 }
 
-/** Something in the way of measuring, for the user. */
+/** An error that prevents the measurement. The message is shown to the user. */
 class BenchError extends Error {
   override readonly name = "BenchError";
 }
@@ -174,7 +174,7 @@ async function measure(values: Values, credentials: string | undefined): Promise
   } catch (error) {
     if (error instanceof BenchError || !(error instanceof Error)) throw error;
     const reason = withTlsAdvice(error.message);
-    throw new BenchError(`Cannot use ${address} by ${values.scheme}: ${reason}`);
+    throw new BenchError(`Cannot connect to ${address} over ${values.scheme}: ${reason}`);
   }
   const result = await runLoad({
     addresses,
@@ -221,13 +221,13 @@ async function setUp(
       if (answer.status === 401) {
         throw new BenchError(
           authorization === undefined
-            ? `${address} wants credentials: --user NAME:PASSWORD`
-            : `${address}: wrong user or password, or no permission execute`,
+            ? `${address} requires credentials; use --user NAME:PASSWORD`
+            : `${address}: wrong user or password, or missing "execute" permission`,
         );
       }
       if (answer.status !== 200 || answer.body.includes('"error"')) {
         const shown = answer.body.slice(0, ANSWER_SHOWN_MAX);
-        throw new BenchError(`Cannot make table ${BENCH_TABLE}: ${answer.status} ${shown}`);
+        throw new BenchError(`Cannot create table ${BENCH_TABLE}: ${answer.status} ${shown}`);
       }
     }
   } finally {
@@ -312,8 +312,8 @@ function tableOf(figures: Figures): string {
 function help(): string {
   return `Usage: dust bench [options]
 
-Puts load on a running node in a closed loop and checks every answer. Drops and makes the table
-${BENCH_TABLE} on it, and leaves it behind.
+Generates closed-loop load on a running node and checks every response. Drops and recreates the
+table ${BENCH_TABLE}, and does not remove it afterward.
 
 ${formatFlags(BENCH_FLAGS)}  --help                                Print this text
 `;

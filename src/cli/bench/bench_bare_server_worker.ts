@@ -1,6 +1,6 @@
 /**
- * Worker entry: the bare HTTP server that `dust bench --limits` compares with. It reads each body and
- * answers with a constant. Posts its port once it listens; ends with `terminate`.
+ * Worker entry point: the bare HTTP server that `dust bench --limits` uses as a baseline. It reads
+ * each body and returns a constant. It posts its port once it listens, and runs until `terminate`.
  */
 
 /** The part of a dedicated Worker's global scope that is used. */
@@ -11,7 +11,7 @@ interface WorkerScope {
 const ANSWER = '{"results":[{"last_insert_id":1,"rows_affected":1}]}';
 const HEADERS = { "content-type": "application/json; charset=utf-8" };
 
-// The compiler types this file for the main thread.
+// TypeScript checks this file against the main thread's globals.
 const scope = globalThis as unknown as WorkerScope;
 
 Deno.serve({

@@ -1,28 +1,27 @@
 /**
- * One keep-alive HTTP/1.1 connection of the load generator, on a bare stream of TCP or TLS: `fetch` would
- * cost more than the server that is measured. One request at a time; an answer is read to its end.
- * Understands Content-Length and chunked bodies, and nothing else that a server might do.
+ * A minimal keep-alive HTTP/1.1 client over raw TCP or TLS, because `fetch` would cost more than
+ * the server being measured. It sends one request at a time and reads each response completely.
+ * It supports only Content-Length and chunked bodies.
  */
 
-/** An answer. */
 export interface BenchAnswer {
   readonly status: number;
   readonly body: string;
 }
 
-/** How a server with HTTPS is known. */
+/** Settings for verifying an HTTPS server. */
 export interface BenchTls {
-  /** PEM, those who vouch for it besides the runtime's own. */
+  /** CA certificates in PEM, trusted in addition to Deno's built-in roots. */
   readonly caCerts: string[];
 }
 
 const BUFFER_BYTES = 65_536;
-/** Headers that are longer are no answer of a database. */
+/** Longer response headers cannot come from a database node, and are rejected. */
 const HEADER_BYTES_MAX = 32_768;
 const CR = 13;
 const LF = 10;
 
-/** A connection that is open until `close` or an error. */
+/** Stays open until `close` is called or an error occurs. */
 export class BenchConnection {
   readonly #stream: Deno.Conn;
   readonly #decoder = new TextDecoder();
@@ -35,7 +34,7 @@ export class BenchConnection {
     this.#stream = stream;
   }
 
-  /** Without `tls` in the clear. @throws {Error} of the system when nobody listens at `host:port`. */
+  /** Uses plain TCP if `tls` is undefined. @throws {Error} from the OS if connecting fails. */
   static async open(address: string, tls?: BenchTls): Promise<BenchConnection> {
     const colon = address.lastIndexOf(":");
     const hostname = address.slice(0, colon).replace(/^\[|\]$/g, "");
@@ -45,7 +44,7 @@ export class BenchConnection {
     return new BenchConnection(await Deno.startTls(stream, { hostname, ...tls }));
   }
 
-  /** Sends a whole request, as `encodeRequest` made it, and reads its answer. */
+  /** Sends a request from `encodeRequest` and reads the response. */
   async exchange(request: Uint8Array): Promise<BenchAnswer> {
     for (let sent = 0; sent < request.length;) {
       sent += await this.#stream.write(sent === 0 ? request : request.subarray(sent));
@@ -61,7 +60,7 @@ export class BenchConnection {
     return { status, body: "" };
   }
 
-  /** Idempotent; ends a request that runs with an error. */
+  /** Idempotent. A request in flight fails with an error. */
   close(): void {
     try {
       this.#stream.close();
@@ -70,7 +69,7 @@ export class BenchConnection {
     }
   }
 
-  /** @returns where the header ends, its empty line included. */
+  /** @returns the buffer offset just past the empty line that ends the header. */
   async #receiveHeader(): Promise<number> {
     let at = this.#from;
     for (;;) {
@@ -118,7 +117,7 @@ export class BenchConnection {
     return text;
   }
 
-  /** Makes room for `size` bytes from `#from` on. */
+  /** Compacts or grows the buffer so that `size` bytes fit, starting at `#from`. */
   #reserve(size: number): void {
     if (this.#from + size <= this.#buffer.length) return;
     const grown = size > this.#buffer.length ? new Uint8Array(size + BUFFER_BYTES) : this.#buffer;
@@ -137,12 +136,12 @@ export class BenchConnection {
   }
 }
 
-/** A POST of JSON as bytes. `path` begins with a slash. */
+/** Encodes a POST request with a JSON body. `path` begins with a slash. */
 export function encodeRequest(request: {
   readonly address: string;
   readonly path: string;
   readonly body: string;
-  /** The header of that name; undefined for none. */
+  /** Value of the Authorization header; undefined for none. */
   readonly authorization?: string | undefined;
 }): Uint8Array {
   const body = new TextEncoder().encode(request.body);

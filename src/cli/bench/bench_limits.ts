@@ -1,15 +1,15 @@
 /**
- * What the machine itself allows, measured in the same run as the load: how often its disk syncs, and
- * how many requests a bare HTTP server answers that only reads the body. A database cannot be faster.
+ * Measures the machine's upper bounds in the same run as the load: the disk's sync rate, and the
+ * throughput of a bare HTTP server that only reads request bodies. A database cannot be faster.
  */
 import { RequestMaker, type Workload } from "./bench_workload.ts";
 import { type LoadResult, runLoad } from "./bench_load.ts";
 
-/** About as long as the record of one small write. */
+/** About the size of the log record of one small write. */
 const RECORD_BYTES = 150;
 const FILE_BYTES = 4 * 1024 * 1024;
 
-/** `fdatasync` per second after small writes into preallocated room, one at a time, in `directory`. */
+/** Measures sequential `fdatasync` calls per second after small writes to a preallocated file. */
 export async function measureSyncs(directory: string, seconds: number): Promise<number> {
   const path = await Deno.makeTempFile({ dir: directory, prefix: "dust-bench-" });
   try {
@@ -37,7 +37,7 @@ export async function measureSyncs(directory: string, seconds: number): Promise<
   }
 }
 
-/** The same load as the one measured, on a server that reads the body and answers with a constant. */
+/** Runs the same workload against a server that reads the body and returns a constant. */
 export async function measureBareServer(options: {
   readonly workload: Workload;
   readonly clients: number;

@@ -1,48 +1,46 @@
 /**
- * The closed loop: N clients, each sends a request, waits for its answer, checks it, sends the next.
- * A warm-up goes before the measured time; requests that began in the warm-up do not count. An answer
- * is good when its status is 200 and its body has no "error".
+ * Closed-loop load: each of N clients sends a request, waits for the response, checks it and sends
+ * the next. A warm-up precedes the measurement, and requests that start during it are not counted.
+ * A request succeeds if the status is 200 and the body does not contain "error".
  */
 import { BenchConnection, type BenchTls } from "./bench_connection.ts";
 import { LatencyHistogram } from "./latency_histogram.ts";
 
-/** Who makes requests for a client. */
+/** Generates the encoded requests of one client. */
 export interface RequestSource {
   next(): Uint8Array;
 }
 
-/** One run. */
 export interface LoadOptions {
-  /** `host:port` of the nodes; clients are spread over them in turn. */
+  /** `host:port` of the nodes. Clients are assigned to them round-robin. */
   readonly addresses: readonly string[];
-  /** Undefined: in the clear. */
+  /** Undefined for plain HTTP. */
   readonly tls?: BenchTls | undefined;
   readonly clients: number;
   readonly seconds: number;
   readonly warmUpSeconds: number;
-  /** The requests of a client, who is number `client` and talks to `address`. */
+  /** Creates the request source for client number `client`, which connects to `address`. */
   readonly requests: (client: number, address: string) => RequestSource;
 }
 
-/** What a run gave. */
 export interface LoadResult {
   readonly latencies: LatencyHistogram;
   readonly seconds: number;
   readonly errors: number;
-  /** The first bad answer or failure, "" when there was none. */
+  /** The first error response or connection failure; "" if there was none. */
   readonly firstError: string;
 }
 
-/** A request that is not answered within this time is an error, and its connection is closed. */
+/** A request with no response within this time counts as an error, and its connection is closed. */
 const ANSWER_MS_MAX = 30_000;
 const WATCH_PERIOD_MS = 1_000;
-/** Pause of a client whose connection broke. */
+/** Delay before a client reconnects after a connection failure. */
 const RECONNECT_DELAY_MS = 20;
-/** How long clients may take to end after the measured time. */
+/** How long to wait for requests in flight after the measurement ends. */
 const END_MS_MAX = 5_000;
 const ERROR_LENGTH_MAX = 200;
 
-/** Runs the load. Errors of the clients are counted, not thrown. */
+/** Runs the load. Client errors are counted, not thrown. */
 export async function runLoad(options: LoadOptions): Promise<LoadResult> {
   const load = new Load(options);
   return await load.run();
@@ -51,7 +49,7 @@ export async function runLoad(options: LoadOptions): Promise<LoadResult> {
 class Load {
   readonly #options: LoadOptions;
   readonly #latencies = new LatencyHistogram();
-  /** Per client: its connection and since when it waits for an answer; 0 for not. */
+  /** Per client: its connection, and the start time of its request in flight (0 if none). */
   readonly #connections: (BenchConnection | undefined)[] = [];
   readonly #waitingSince: number[] = [];
   #measuredFrom = Infinity;
@@ -130,7 +128,7 @@ class Load {
     if (this.#firstError === "") this.#firstError = message.slice(0, ERROR_LENGTH_MAX);
   }
 
-  /** Closing a connection ends its read with an error, which its client counts. */
+  /** Closing a connection makes its pending read fail, and the client counts that error. */
   #closeStuck(waitMsMax: number): void {
     const now = performance.now();
     for (const [client, since] of this.#waitingSince.entries()) {

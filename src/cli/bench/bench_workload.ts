@@ -1,38 +1,40 @@
 /**
- * What the load generator sends: the table, and one request after the other for each mode. Numbers
- * come from a counter per client, so that two runs send the same and no client repeats another.
+ * The load generator's workload: table setup and the request sequence of each mode. Values come
+ * from a generator seeded per client, so runs are repeatable and clients send different requests.
  */
 import { encodeRequest } from "./bench_connection.ts";
 
-/** write: inserts with two parameters. bulk: rows of literals. read: a row by key. range: many rows. */
+/**
+ * `write`: inserts with two parameters. `bulk`: a multi-row insert of literals. `read`: one row by
+ * key. `range`: a range of rows.
+ */
 export const BENCH_MODES = ["write", "bulk", "read", "range"] as const;
 
-/** One of `BENCH_MODES`. */
 export type BenchMode = typeof BENCH_MODES[number];
 
-/** What a request consists of. */
+/** The parameters from which requests are generated. */
 export interface Workload {
   readonly mode: BenchMode;
   readonly level: string;
   /** Statements (write) or rows (bulk, range) in one request, at least 1. */
   readonly batch: number;
-  /** Rows that reads pick from, at least 1. */
+  /** Number of rows that reads select from, at least 1. */
   readonly rows: number;
   /** Characters of text in a row. */
   readonly size: number;
-  /** More of the query string, such as `queue`; "" for none. */
+  /** Extra query string parameters, such as `queue`; "" for none. */
   readonly query: string;
-  /** The header of that name; undefined for none. */
+  /** Value of the Authorization header; undefined for none. */
   readonly authorization?: string | undefined;
 }
 
-/** The table that is dropped, made and filled at the start of each run. */
+/** The table that is dropped and recreated at the start of each run. */
 export const BENCH_TABLE = "dust_bench";
 
 const FILL_ROWS = 500;
 const CLIENT_STRIDE = 7919;
 
-/** The statements that make the table; then as many fill requests as `rows` need. */
+/** Yields the request bodies that recreate the table and, for read modes, insert `rows` rows. */
 export function* setupBodies(workload: Workload): Generator<string> {
   yield JSON.stringify([
     `DROP TABLE IF EXISTS ${BENCH_TABLE}`,
@@ -46,7 +48,7 @@ export function* setupBodies(workload: Workload): Generator<string> {
   }
 }
 
-/** Makes the requests of one client. */
+/** Generates the requests of one client. */
 export class RequestMaker {
   readonly #workload: Workload;
   readonly #address: string;
@@ -56,7 +58,7 @@ export class RequestMaker {
   constructor(options: {
     readonly workload: Workload;
     readonly address: string;
-    /** Counts from 0. */
+    /** Zero-based client number. */
     readonly client: number;
   }) {
     this.#workload = options.workload;
@@ -75,7 +77,7 @@ export class RequestMaker {
   nextRequest(): { readonly path: string; readonly body: string } {
     const { mode, batch, level, rows, query } = this.#workload;
     const number = this.#nextNumber();
-    // A range has all its rows, as they are counted.
+    // Keep the range inside the table, because the figures assume `batch` rows per response.
     const key = 1 + number % (mode === "range" ? rows - batch + 1 : rows);
     switch (mode) {
       case "write":
@@ -111,7 +113,7 @@ export class RequestMaker {
     return `["INSERT INTO ${BENCH_TABLE}(name,n) VALUES(?,?)","${this.#text}",${number}]`;
   }
 
-  /** A linear congruential generator: cheap, and the same in every run. `[0, 2^31)`. */
+  /** A linear congruential generator: cheap and deterministic. The range is `[0, 2^31)`. */
   #nextNumber(): number {
     this.#seed = (Math.imul(this.#seed, 1_664_525) + 1_013_904_223) >>> 0;
     return this.#seed >>> 1;

@@ -9,7 +9,7 @@ function requests(workload: Partial<Workload>, count = 1): { path: string; body:
   return Array.from({ length: count }, () => maker.nextRequest());
 }
 
-Deno.test("RequestMaker makes the same requests in every run, and others for each client", () => {
+Deno.test("RequestMaker generates the same requests in every run, and different ones per client", () => {
   deepStrictEqual(requests({}, 5), requests({}, 5));
   const other = new RequestMaker({ workload: BASE, address: "a:1", client: 1 });
   notDeepStrictEqual(requests({})[0], other.nextRequest());

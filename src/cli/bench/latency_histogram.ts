@@ -1,19 +1,19 @@
 /**
- * Latencies of any number of requests in fixed room: buckets whose width is at most 1/64 of their
- * value, from a microsecond to some 19 hours. Percentiles are exact to 1.6 percent, the maximum is exact.
- * Bucket of v µs: v itself below 64; above, the exponent of v and its six bits behind the first.
+ * A fixed-size latency histogram that covers one microsecond to about 19 hours. A bucket is at most
+ * 1/64 of its value wide, so percentiles are accurate to 1.6 percent; the maximum is exact.
+ * Values below 64 µs each have their own bucket. Larger values are bucketed by their exponent and
+ * the six bits after the leading one.
  */
 
 const SUBBUCKETS = 64;
 const EXPONENTS = 32;
 
-/** Counts latencies. */
 export class LatencyHistogram {
   readonly #counts = new Float64Array(SUBBUCKETS * EXPONENTS);
   #count = 0;
   #maxMs = 0;
 
-  /** Counts one latency of at least 0 milliseconds. */
+  /** `ms` must not be negative. */
   record(ms: number): void {
     const bucket = bucketOf(Math.round(ms * 1000));
     this.#counts[bucket] = (this.#counts[bucket] ?? 0) + 1;
@@ -21,17 +21,17 @@ export class LatencyHistogram {
     if (ms > this.#maxMs) this.#maxMs = ms;
   }
 
-  /** How many were recorded. */
+  /** Number of recorded latencies. */
   get count(): number {
     return this.#count;
   }
 
-  /** The longest, 0 without any. */
+  /** The highest latency; 0 if none was recorded. */
   get maxMs(): number {
     return this.#maxMs;
   }
 
-  /** The latency that `share` (0 to 1) of all did not exceed; 0 without any. */
+  /** Returns the quantile for `share` (0 to 1); 0 if nothing was recorded. */
   percentileMs(share: number): number {
     let left = Math.max(1, Math.ceil(share * this.#count));
     for (let bucket = 0; bucket < this.#counts.length; bucket++) {

@@ -18,7 +18,7 @@ Deno.test("LatencyHistogram.percentileMs() is within 1.6 percent of the sorted l
   strictEqual(histogram.count, 5000);
 });
 
-Deno.test("LatencyHistogram knows nothing at first, and bounds what is absurd", () => {
+Deno.test("LatencyHistogram reports zeros when empty, and clamps huge values", () => {
   const histogram = new LatencyHistogram();
   strictEqual(histogram.percentileMs(0.5), 0);
   histogram.record(0);

@@ -1,9 +1,9 @@
 /**
- * JSON whose numbers keep their spelling: SQLite's 64-bit integers do not fit JavaScript's numbers,
- * and 1.0 is not 1. What the shell shows is what the node sent.
+ * JSON that preserves the source text of numbers, so that the shell shows exactly what the node
+ * sent. SQLite's 64-bit integers do not fit JavaScript numbers, and 1.0 must not become 1.
  */
 
-/** A number as it was written. */
+/** A number, stored as its source text. */
 export class JsonNumber {
   readonly source: string;
   constructor(source: string) {
@@ -14,14 +14,13 @@ export class JsonNumber {
 /** A parsed value; numbers are `JsonNumber`. */
 export type Json = null | boolean | string | JsonNumber | readonly Json[] | JsonObject;
 
-/** A parsed object, members in their order. */
 export interface JsonObject {
   readonly [name: string]: Json;
 }
 
 /** @throws {SyntaxError} when `text` is not JSON. */
 export function parseExactJson(text: string): Json {
-  // The compiler's library does not know the reviver's third argument yet.
+  // TypeScript's standard library does not declare the reviver's third argument yet.
   const reviver = (
     _name: string,
     value: unknown,
@@ -31,7 +30,7 @@ export function parseExactJson(text: string): Json {
   return JSON.parse(text, reviver) as Json;
 }
 
-/** Compact JSON again. */
+/** Serializes to compact JSON. */
 export function formatExactJson(value: Json): string {
   if (value instanceof JsonNumber) return value.source;
   if (Array.isArray(value)) return `[${value.map(formatExactJson).join(",")}]`;
@@ -49,17 +48,17 @@ export function isJsonObject(value: Json | undefined): value is JsonObject {
     !(value instanceof JsonNumber);
 }
 
-/** The elements of an array, none for anything else. */
+/** Returns the elements of an array, or an empty array for any other value. */
 export function elementsOf(value: Json | undefined): readonly Json[] {
   return Array.isArray(value) ? value : [];
 }
 
-/** A member of an object; undefined where there is none, or no object. */
+/** Returns undefined if the property is missing or `value` is not an object. */
 export function memberOf(value: Json | undefined, name: string): Json | undefined {
   return isJsonObject(value) && Object.hasOwn(value, name) ? value[name] : undefined;
 }
 
-/** The value as text for people: strings without quotes, the rest as JSON. */
+/** Formats a value for display: strings without quotes, everything else as JSON. */
 export function plainText(value: Json | undefined): string {
   if (value === undefined) return "";
   return typeof value === "string" ? value : formatExactJson(value);

@@ -1,24 +1,22 @@
 /**
- * A query's result as text, in the shell's four modes. `column` is a table for people: cells with line
- * breaks take several lines, other control characters are shown escaped, so that data cannot command
- * the terminal. `csv`, `line` and `json` are for programs; json keeps every value as it came.
+ * Formats a query result in the shell's four output modes. `column` is a human-readable table:
+ * cells with line breaks span several lines, and other control characters are escaped so that data
+ * cannot control the terminal. `csv`, `line` and `json` are for programs; `json` is lossless.
  */
 import { escapeControls } from "../../telemetry/log_text.ts";
 import { elementsOf, formatExactJson, type Json, memberOf, plainText } from "./exact_json.ts";
 
-/** How results are shown. */
+/** The output formats of `.mode`. */
 export const RESULT_MODES = ["column", "csv", "json", "line"] as const;
 
-/** One of `RESULT_MODES`. */
 export type ResultMode = typeof RESULT_MODES[number];
 
-/** Columns and rows. */
 export interface ResultTable {
   readonly columns: readonly string[];
   readonly rows: readonly (readonly Json[])[];
 }
 
-/** The table in a query-type result (`columns`, `values`); undefined when it is none. */
+/** Extracts `columns` and `values` from a result. Returns undefined if it is not a query result. */
 export function tableOf(result: Json): ResultTable | undefined {
   const columns = memberOf(result, "columns");
   if (columns === undefined) return undefined;
@@ -28,7 +26,7 @@ export function tableOf(result: Json): ResultTable | undefined {
   };
 }
 
-/** Lines, each with its newline. The header is there even without rows. */
+/** Returns newline-terminated lines. `column` and `csv` print the header even without rows. */
 export function formatTable(table: ResultTable, mode: ResultMode): string {
   switch (mode) {
     case "column":
@@ -66,7 +64,7 @@ function cellLines(value: Json): readonly string[] {
   return (value === null ? "<nil>" : plainText(value)).split("\n").map(escapeControls);
 }
 
-/** Columns of a terminal, roughly: East Asian and emoji characters take two. */
+/** Approximate display width: East Asian characters and emoji take two terminal columns. */
 function widthOf(text: string): number {
   let width = 0;
   for (const character of text) {
@@ -80,7 +78,7 @@ function widthOf(text: string): number {
   return width;
 }
 
-/** RFC 4180, with a newline alone at each end. */
+/** RFC 4180, except that lines end with LF instead of CRLF. */
 function csvText({ columns, rows }: ResultTable): string {
   const field = (text: string): string =>
     /[",\n\r]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
@@ -99,7 +97,7 @@ function lineText({ columns, rows }: ResultTable): string {
   return rows.map(record).join("\n");
 }
 
-/** An array of objects, one a line. */
+/** An array of objects, one per line. */
 function jsonText({ columns, rows }: ResultTable): string {
   const record = (row: readonly Json[]): string => {
     const members = columns.map((name, at) =>

@@ -13,7 +13,7 @@ const SAMPLE = table(
   '{"columns":["id","note"],"values":[[9223372036854775807,"two\\nlines"],[1.0,null],[2,"日本"]]}',
 );
 
-Deno.test("parseExactJson() keeps each number's spelling, through and back", () => {
+Deno.test("parseExactJson() preserves the text of numbers in a round trip", () => {
   const text = '{"a":9223372036854775807,"b":[1.0,1e3,-0],"c":null,"d":true,"e":"1"}';
   const value = parseExactJson(text);
   strictEqual(formatExactJson(value), text);
@@ -22,7 +22,7 @@ Deno.test("parseExactJson() keeps each number's spelling, through and back", () 
   throws(() => parseExactJson("{"), { name: "SyntaxError" });
 });
 
-Deno.test("formatTable() draws a table for people", () => {
+Deno.test("formatTable() draws a human-readable table", () => {
   strictEqual(
     formatTable(SAMPLE, "column"),
     `+---------------------+-------+
@@ -45,12 +45,12 @@ Deno.test("formatTable() shows the header even without rows", () => {
   strictEqual(formatTable(empty, "line"), "");
 });
 
-Deno.test("formatTable() writes CSV as RFC 4180 has it", () => {
+Deno.test("formatTable() writes RFC 4180 CSV", () => {
   const rows = table('{"columns":["a,b","c"],"values":[["say \\"hi\\"",null],["x\\ny",1]]}');
   strictEqual(formatTable(rows, "csv"), '"a,b",c\n"say ""hi""",NULL\n"x\ny",1\n');
 });
 
-Deno.test("formatTable() writes JSON that loses nothing", () => {
+Deno.test("formatTable() writes lossless JSON", () => {
   strictEqual(
     formatTable(SAMPLE, "json"),
     '[{"id":9223372036854775807,"note":"two\\nlines"},\n {"id":1.0,"note":null},\n ' +
@@ -58,20 +58,20 @@ Deno.test("formatTable() writes JSON that loses nothing", () => {
   );
 });
 
-Deno.test("formatTable() writes one value a line", () => {
+Deno.test("formatTable() writes one value per line", () => {
   strictEqual(
     formatTable(table('{"columns":["id","name"],"values":[[1,"a"],[2,null]]}'), "line"),
     "  id = 1\nname = a\n\n  id = 2\nname = NULL\n",
   );
 });
 
-Deno.test("formatTable() does not let data command the terminal", () => {
+Deno.test("formatTable() escapes terminal control characters", () => {
   const hostile = table('{"columns":["a"],"values":[["\\u001b[2J\\u0007\\r"]]}');
   ok(formatTable(hostile, "column").includes("| \\u001b[2J\\u0007\\r |"));
   strictEqual(formatTable(hostile, "line"), "a = \\u001b[2J\\u0007\\r\n");
 });
 
-Deno.test("tableOf() is undefined for what is no query's result", () => {
+Deno.test("tableOf() returns undefined for a write result", () => {
   strictEqual(tableOf(parseExactJson('{"rows_affected":1}')), undefined);
   deepStrictEqual(tableOf(parseExactJson('{"columns":["a"]}')), { columns: ["a"], rows: [] });
 });

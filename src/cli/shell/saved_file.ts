@@ -1,6 +1,6 @@
 /**
- * A file of any size that comes from a node: it gets its name once all of it is on the disk. Until then, and if
- * anything fails, what was there under that name stays as it is, such as the backup of yesterday.
+ * Saves a download of any size atomically: the file is renamed into place once all of it is on
+ * disk. Until then, and after a failure, an existing file such as yesterday's backup is untouched.
  */
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { type FileSystem, parentPath } from "../../os/files/file_system.ts";
@@ -8,8 +8,8 @@ import { type FileSystem, parentPath } from "../../os/files/file_system.ts";
 const UNFINISHED = ".unfinished";
 
 /**
- * Takes `content` to its end; durable when it resolves.
- * @throws {Error} of the system, or that of `content`; nothing is left behind then.
+ * Writes all of `content` to `path`. The file is durable when the promise resolves.
+ * @throws {Error} from the OS or from `content`. No temporary file is left behind.
  */
 export async function saveFile(
   path: string,
@@ -17,17 +17,17 @@ export async function saveFile(
   fileSystem: Pick<FileSystem, "syncDirectory"> = new DenoFileSystem(),
 ): Promise<void> {
   const present = statOf(path);
-  // A pipe or a terminal takes what comes.
+  // A pipe or terminal cannot be replaced, so write to it directly.
   if (present !== undefined && !present.isFile) return await write(path, content);
   const target = present === undefined ? path : Deno.realPathSync(path);
   const unfinished = target + UNFINISHED;
   try {
-    // Of a file that others may not read, the new content is not theirs either while it arrives.
+    // Use the existing file's mode from the start, so that a private file is never exposed.
     const mode = (present?.mode ?? 0o666) & 0o777;
     await write(unfinished, content, mode);
     if (present !== undefined) Deno.chmodSync(unfinished, mode);
     Deno.renameSync(unfinished, target);
-    // Until then a power cut may take the name back, and with it a backup that was said to be there.
+    // Without this, a power loss could undo the rename after the backup was reported as saved.
     await fileSystem.syncDirectory(parentPath(target));
   } catch (error) {
     if (statOf(unfinished) !== undefined) Deno.removeSync(unfinished);

@@ -2,7 +2,7 @@ import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { saveFile } from "./saved_file.ts";
 
-/** `text`, and then the end of the connection. */
+/** A stream that yields `text` and then fails, like a dropped connection. */
 function brokenOff(text: string): ReadableStream<Uint8Array> {
   let isBegun = false;
   return new ReadableStream({
@@ -14,7 +14,7 @@ function brokenOff(text: string): ReadableStream<Uint8Array> {
   });
 }
 
-Deno.test("saveFile() leaves the older file until the new one is whole", async () => {
+Deno.test("saveFile() keeps the existing file until the new one is complete", async () => {
   using folder = new TemporaryFolder();
   const path = folder.file("backup");
   await rejects(saveFile(path, brokenOff("one")), /connection lost/);
@@ -31,7 +31,7 @@ Deno.test("saveFile() leaves the older file until the new one is whole", async (
   await saveFile("/dev/null", new Blob(["gone"]).stream());
 });
 
-Deno.test("saveFile() lets nobody read what arrives who may not read the older file", async () => {
+Deno.test("saveFile() applies the existing file's permissions during the download", async () => {
   using folder = new TemporaryFolder();
   const path = folder.file("backup");
   await Deno.writeTextFile(path, "yesterday", { mode: 0o600 });
@@ -47,7 +47,7 @@ Deno.test("saveFile() lets nobody read what arrives who may not read the older f
   deepStrictEqual(modes.map((mode) => mode & 0o777), [0o600, 0o600]);
 });
 
-Deno.test("saveFile() makes the name durable, too, once the file has it", async () => {
+Deno.test("saveFile() syncs the directory after the rename", async () => {
   using folder = new TemporaryFolder();
   const path = folder.file("backup");
   const synced: string[] = [];

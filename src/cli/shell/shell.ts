@@ -1,7 +1,8 @@
 /**
- * `dust shell`: composition of the shell, and its loop. With a terminal it shows who it talks to, a
- * prompt, and how long a statement has been running; without one it runs the lines of standard input
- * in order and prints results only. As with rqlite's, lines that fail leave the exit status 0, unless `--bail` is given.
+ * `dust shell`: wires up the shell and runs its read loop. At a terminal it shows the node's
+ * address, a prompt and the elapsed time of a running statement. Otherwise it runs the lines of
+ * standard input in order and prints only results. As in rqlite's shell, a failed line leaves the
+ * exit status at 0, unless `--bail` is given.
  */
 import { print } from "../print.ts";
 import { processVersion } from "../version.ts";
@@ -12,12 +13,12 @@ import { type LineSource, PipeLines, TerminalLines } from "./shell_input.ts";
 import { parseShellOptions, type ShellOptions } from "./shell_options.ts";
 import { ShellError, ShellSession } from "./shell_session.ts";
 
-/** A statement that runs for this long gets a line that says so. */
+/** The progress line appears once a statement has run for this long. */
 const PROGRESS_DELAY_MS = 1_000;
 const PROGRESS_PERIOD_MS = 100;
 const CLEAR_LINE = "\r\u001b[K";
 
-/** Runs the shell until its input ends or it is told to exit. @returns the exit status. */
+/** Runs the shell until end of input or an exit command. @returns the exit status. */
 export async function shell(
   argv: readonly string[],
   environment: Readonly<Record<string, string>>,
@@ -113,7 +114,7 @@ async function readLines(options: {
   return typed;
 }
 
-/** Asks the node who it is. A node that does not answer ends the shell before it began. */
+/** Fetches the node's version. If the node does not respond, the shell exits before its prompt. */
 async function greet(client: ShellClient): Promise<{ status: number; text: string }> {
   try {
     const { headers, status } = await client.send({ method: "GET", path: "status" });
@@ -121,12 +122,12 @@ async function greet(client: ShellClient): Promise<{ status: number; text: strin
       return {
         status: 1,
         text: client.hasCredentials
-          ? `ERR! ${client.address}: wrong user or password, or no permission status\n`
-          : `ERR! ${client.address} wants credentials: --user NAME:PASSWORD\n`,
+          ? `ERR! ${client.address}: wrong user or password, or missing "status" permission\n`
+          : `ERR! ${client.address} requires credentials; use --user NAME:PASSWORD\n`,
       };
     }
     if (status === 404) {
-      return { status: 1, text: `ERR! ${client.address} has no API there: see --prefix\n` };
+      return { status: 1, text: `ERR! ${client.address} has no API at this path; check --prefix\n` };
     }
     const version = headers.get("x-rqlite-version") ?? "unknown";
     return {
@@ -140,9 +141,9 @@ async function greet(client: ShellClient): Promise<{ status: number; text: strin
 }
 
 /**
- * A connection for each request: on one that is kept the runtime sends a POST again, without a word, when
- * it ends before the answer, and a write would happen twice.
- * @returns what is wrong where a file of the options cannot be used.
+ * Creates a client that opens a new connection per request. If a reused connection closes before
+ * the response, Deno silently resends the POST, which would execute a write twice.
+ * @returns an error message if a certificate or key file cannot be used.
  */
 function createHttpClient(
   { caFile, certificateFile, keyFile }: ShellOptions,
@@ -164,7 +165,7 @@ function createHttpClient(
   }
 }
 
-/** A line that counts seconds while a statement runs; nothing for short ones. */
+/** Shows the elapsed seconds while a statement runs. Short statements show nothing. */
 class ProgressLine {
   #timer: ReturnType<typeof setInterval> | undefined;
   #shown = false;
@@ -176,13 +177,13 @@ class ProgressLine {
       if (elapsedMs < PROGRESS_DELAY_MS) return;
       this.#shown = true;
       const text = `running for ${(elapsedMs / 1000).toFixed(1)} s, Ctrl-C cancels`;
-      // Clearing reaches no further than a line: in a narrow terminal each text would stay.
+      // CLEAR_LINE erases only one row, so text that wraps in a narrow terminal would pile up.
       const widthMax = Math.max(1, (Deno.consoleSize().columns || text.length + 1) - 1);
       print(Deno.stderr, CLEAR_LINE + text.slice(0, widthMax));
     }, PROGRESS_PERIOD_MS);
   }
 
-  /** Before anything else is printed. */
+  /** Must be called before anything else is printed. */
   stop(): void {
     clearInterval(this.#timer);
     if (this.#shown) print(Deno.stderr, CLEAR_LINE);

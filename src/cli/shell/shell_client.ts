@@ -1,28 +1,29 @@
 /**
- * HTTP to a node for the shell: credentials, time limit, redirects, and other nodes when the first
- * cannot be reached. One request at a time.
- * Invariant: a request is sent to another node only when the connection failed, so that a write is
- * never made twice; what may have happened is said when an answer is missing.
+ * The shell's HTTP client: credentials, timeout, redirects, and failover to alternative nodes.
+ * It runs one request at a time.
+ *
+ * Invariant: a request is retried on another node only if connecting failed, so a write is never
+ * executed twice. If a response is lost, the error says that the write may still take effect.
  */
 import { formatAuthorization } from "../../auth/credentials.ts";
 import type { ShellOptions } from "./shell_options.ts";
 
-/** A request relative to the prefix. */
+/** A request whose path is relative to `--prefix`. */
 export interface ShellRequest {
   readonly method: "GET" | "POST" | "DELETE";
   /** Without a leading slash: `db/request?level=weak`. */
   readonly path: string;
   readonly body?: string | Uint8Array<ArrayBuffer>;
   readonly contentType?: string;
-  /** This node and no other, such as `http://127.0.0.1:4001`. */
+  /** Sends to this node only, without failover. Example: `http://127.0.0.1:4001`. */
   readonly origin?: string;
-  /** No time limit: backup, boot and restore take as long as they take. */
+  /** Disables the timeout, for backup, boot and restore. */
   readonly unlimited?: boolean;
-  /** Takes the body of a 2xx answer as it comes, whatever its size; the answer is then without. */
+  /** Consumes the body of a 2xx response as a stream. The returned body is then empty. */
   readonly into?: (content: ReadableStream<Uint8Array>) => Promise<void>;
 }
 
-/** An answer, read completely. */
+/** A response whose body has been read completely. */
 export interface ShellAnswer {
   readonly status: number;
   readonly headers: Headers;
@@ -30,45 +31,44 @@ export interface ShellAnswer {
   readonly text: string;
 }
 
-/** A request that got no usable answer; the message is for the user. */
+/** A request got no usable response. The message is shown to the user. */
 export class ShellRequestError extends Error {
   override readonly name = "ShellRequestError";
 }
 
-/** What the runtime says of a connection by TLS, and what to do. */
+/** Explanations for the TLS error names that Deno reports. */
 const TLS_ADVICE: ReadonlyMap<string, string> = new Map([
-  ["UnknownIssuer", "nobody known here vouches for its certificate; --ca-cert FILE names who does"],
-  ["CaUsedAsEndEntity", "its certificate is that of an authority; a server's has CA:FALSE"],
-  ["InvalidContentType", "it does not speak HTTPS"],
+  ["UnknownIssuer", "its certificate is signed by an unknown CA; specify one with --ca-cert FILE"],
+  ["CaUsedAsEndEntity", "it presents a CA certificate; a server certificate must have CA:FALSE"],
+  ["InvalidContentType", "it does not serve HTTPS"],
 ]);
 
-/** Redirects that one request may follow. */
+/** Maximum number of redirects per request. */
 const REDIRECTS_MAX = 21;
 
-/** The node that the shell talks to. */
+/** Sends requests to the current node, and moves to the next one if it is unreachable. */
 export class ShellClient {
   readonly #options: ShellOptions;
   readonly #http: Deno.HttpClient;
   #originAt = 0;
   #running: AbortController | undefined;
 
-  /** @param http with certificates, if any, and without connections that are kept. Owned by the caller. */
+  /** @param http holds the certificates and must not pool connections. The caller owns it. */
   constructor(options: ShellOptions, http: Deno.HttpClient) {
     this.#options = options;
     this.#http = http;
   }
 
-  /** `host:port` of the node that answered last, or will be asked first. */
+  /** `host:port` of the node that responded last, or that will be tried first. */
   get address(): string {
     return new URL(this.#origin()).host;
   }
 
-  /** Whether it says who asks. */
   get hasCredentials(): boolean {
     return this.#options.credentials !== undefined;
   }
 
-  /** @throws {ShellRequestError} when no node can be reached, or the answer does not come. */
+  /** @throws {ShellRequestError} if no node is reachable or no response arrives. */
   async send(request: ShellRequest): Promise<ShellAnswer> {
     const attempts = request.origin === undefined ? this.#options.origins.length : 1;
     let failure = "";
@@ -85,7 +85,7 @@ export class ShellClient {
     throw new ShellRequestError(`Cannot reach ${tried}: ${withTlsAdvice(failure)}`);
   }
 
-  /** Ends the request that runs. @returns whether one did. */
+  /** Aborts the request in flight. @returns whether there was one. */
   cancel(): boolean {
     this.#running?.abort(new ShellRequestError("Canceled"));
     return this.#running !== undefined;
@@ -148,30 +148,30 @@ export class ShellClient {
 
   #translate(error: unknown, request: ShellRequest): unknown {
     if (!(error instanceof Error)) return error;
-    const mayHaveHappened = request.method === "GET" ? "" : "; a write may still happen";
+    const mayHaveHappened = request.method === "GET" ? "" : "; a write may still take effect";
     if (error.name === "TimeoutError") {
       const seconds = this.#options.timeoutMs / 1000;
-      return new ShellRequestError(`No answer within ${seconds} s${mayHaveHappened}`);
+      return new ShellRequestError(`No response within ${seconds} s${mayHaveHappened}`);
     }
     if (error.message === "Canceled") return new ShellRequestError(`Canceled${mayHaveHappened}`);
     if (error instanceof ShellRequestError || !(error instanceof TypeError)) return error;
-    return new ShellRequestError(`No answer: ${messageOf(error)}${mayHaveHappened}`);
+    return new ShellRequestError(`No response: ${messageOf(error)}${mayHaveHappened}`);
   }
 }
 
-/** The runtime's words, or plain ones where it only has a name for what is wrong with TLS. */
+/** Replaces a message with a known TLS error name by an explanation. Others are unchanged. */
 export function withTlsAdvice(message: string): string {
   const name = [...TLS_ADVICE.keys()].find((each) => message.includes(each));
   return name === undefined ? message : `${TLS_ADVICE.get(name)} (${name})`;
 }
 
-/** The runtime tells failed connections from later failures by its text only. */
+/** Only the text of Deno's error distinguishes a failed connect from a later failure. */
 function isConnectFailure(error: unknown): boolean {
   return error instanceof TypeError && error.cause instanceof Error &&
     error.cause.message.includes("client error (Connect)");
 }
 
-/** The innermost cause says what happened. */
+/** Returns the message of the innermost cause, which is the specific one. */
 function messageOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error ?? "");
   return error.cause instanceof Error

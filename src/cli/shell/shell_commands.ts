@@ -1,7 +1,7 @@
 /**
- * The shell's dot commands: one table, name to what it does. Each is a thin client of the HTTP API;
- * a node that has not built an operation yet says so itself. Names count in any letter case. Files
- * are read and written here, and nowhere else in the shell.
+ * The shell's dot commands, as one table from name to handler. Each is a thin client of the HTTP
+ * API; a node that does not implement an operation reports that itself. Names are case-insensitive.
+ * The commands do their own file I/O; the session does none.
  */
 import { existsSync } from "node:fs";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
@@ -19,7 +19,7 @@ import {
 } from "./shell_session.ts";
 import { formatTree } from "./tree_text.ts";
 
-/** A command's arguments as they were typed, without the blanks around them; "" for none. */
+/** A command handler. `argument` is the trimmed text after the command name; "" for none. */
 type Run = (session: ShellSession, argument: string) => Promise<void> | void;
 
 interface DotCommand {
@@ -35,7 +35,7 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   ["changes", toggle("Show the last insert ID after writes", "changes")],
   ["consistency", {
     usage: "[LEVEL]",
-    help: `Show or set the read level: ${SHELL_LEVELS.join(", ")}`,
+    help: `Show or set the read consistency level: ${SHELL_LEVELS.join(", ")}`,
     run: setLevel,
   }],
   ["dump", {
@@ -56,12 +56,12 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   ["leader", { usage: "", help: "Show the leader", run: leader }],
   ["mode", {
     usage: "[MODE]",
-    help: `Show or set the form of results: ${RESULT_MODES.join(", ")}`,
+    help: `Show or set the output format: ${RESULT_MODES.join(", ")}`,
     run: setMode,
   }],
   ["nodes", {
     usage: "[all]",
-    help: "Show the nodes of the cluster; all: read replicas too",
+    help: "Show the cluster's nodes; with all, include read replicas",
     run: nodes,
   }],
   ["output", {
@@ -72,7 +72,7 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   ["quit", { usage: "", help: "Exit the shell", run: () => undefined }],
   ["read", { usage: "FILE", help: "Run the SQL statements in FILE", run: readFile }],
   ["ready", { usage: "", help: "Show whether the node is ready", run: ready }],
-  ["reap", { usage: "", help: "Remove snapshots that are not needed", run: reap }],
+  ["reap", { usage: "", help: "Remove obsolete snapshots", run: reap }],
   ["remove", { usage: "NODEID", help: "Remove a node from the cluster", run: remove }],
   ["restore", {
     usage: "FILE",
@@ -87,7 +87,7 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   ["show", { usage: "", help: "Show the settings of this shell", run: show }],
   ["settime", {
     usage: "",
-    help: "Take the database's time to that of the nodes' clocks, back too",
+    help: "Reset the database time to the nodes' clocks, even backward",
     run: setTime,
   }],
   ["snapshot", {
@@ -96,7 +96,7 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
     run: snapshot,
   }],
   ["status", { usage: "[KEY]", help: "Show the node's status", run: tree("status") }],
-  ["stepdown", { usage: "[NODEID]", help: "Let the leader hand over", run: stepDown }],
+  ["stepdown", { usage: "[NODEID]", help: "Transfer leadership to another node", run: stepDown }],
   ["sysdump", {
     usage: "FILE",
     help: "Write the diagnostics of all nodes to FILE",
@@ -125,7 +125,7 @@ export async function runDotCommand(session: ShellSession, line: string): Promis
   return true;
 }
 
-/** Names with their dots, for completion on the tab key. */
+/** Command names with the leading dot, for tab completion. */
 export function dotCommandNames(): readonly string[] {
   return [...COMMANDS.keys()].map((name) => `.${name}`);
 }
@@ -143,7 +143,7 @@ function toggle(help: string, setting: Switch): DotCommand {
   const run: Run = (session, argument) => {
     const { settings } = session;
     const word = argument.toLowerCase();
-    if (word !== "" && word !== "on" && word !== "off") throw new ShellError("say on or off");
+    if (word !== "" && word !== "on" && word !== "off") throw new ShellError("expected on or off");
     settings[setting] = word === "" ? !settings[setting] : word === "on";
     if (word === "") session.print(`${settings[setting] ? "on" : "off"}\n`);
   };
@@ -267,7 +267,10 @@ async function dump(session: ShellSession, argument: string): Promise<void> {
   session.print("SQL text file written successfully\n");
 }
 
-/** A node leaves out what it does not know: the rest of a file's name that has a blank in it gave an empty dump. */
+/**
+ * Rejects unknown tables, which the node would silently skip. Otherwise a file name that contains a
+ * space would be split into a file and a table name, and produce an empty dump.
+ */
 async function requireTables(session: ShellSession, names: readonly string[]): Promise<void> {
   try {
     const { rows } = await session.query("SELECT name FROM sqlite_master WHERE type='table'");
@@ -277,12 +280,12 @@ async function requireTables(session: ShellSession, names: readonly string[]): P
     );
     if (missing !== undefined) throw new ShellError(`no such table: ${missing}`);
   } catch (error) {
-    // A user for backups need not be one who may query.
+    // A user with the backup permission may lack the query permission.
     if (!(error instanceof ShellPermissionError)) throw error;
   }
 }
 
-/** The file is there once it is whole. */
+/** The file appears only once the download is complete. */
 async function download(
   session: ShellSession,
   { path, file }: { readonly path: string; readonly file: string },
@@ -307,14 +310,14 @@ async function boot(session: ShellSession, file: string): Promise<void> {
   session.print("Node booted successfully.\n");
 }
 
-/** What a node takes at once it loads whole, or not at all. */
+/** A file that fits into one request is loaded atomically. Larger databases are sent in parts. */
 async function restore(session: ShellSession, file: string): Promise<void> {
   const head = withFile(file, () => readHead(file));
-  // As automatic backups are.
+  // Automatic backups are gzipped by default.
   if (head[0] === 0x1f && head[1] === 0x8b) {
-    throw new ShellError(`${file} is compressed; unpack it first (gunzip)`);
+    throw new ShellError(`${file} is compressed; decompress it with gunzip first`);
   }
-  // Such as a backup that failed: nothing would come back, "successfully".
+  // A failed backup can leave an empty file. Loading it would report success and restore nothing.
   if (Deno.statSync(file).size === 0) throw new ShellError(`${file} is empty`);
   const isDatabase = isSqliteFile(head);
   if (isDatabase) requireWhole(file);
@@ -328,12 +331,15 @@ async function restore(session: ShellSession, file: string): Promise<void> {
   session.print("Database restored successfully.\n");
 }
 
-/** SQLite keeps the newest changes, or the way back from half of one, beside a file that is in use, or was at a crash. */
+/**
+ * Rejects a database with a non-empty WAL or rollback journal. If the file is in use, or was during
+ * a crash, these hold its latest commits or the data to roll back a partial transaction.
+ */
 function requireWhole(file: string): void {
   for (const beside of [`${file}-wal`, `${file}-journal`]) {
     if (!existsSync(beside) || Deno.statSync(beside).size === 0) continue;
     throw new ShellError(
-      `${beside} belongs to it and would stay behind; restore a copy: sqlite3 ${file} ".backup COPY"`,
+      `${beside} is part of the database and would not be restored; restore a copy made with: sqlite3 ${file} ".backup COPY"`,
     );
   }
 }
@@ -357,13 +363,13 @@ async function restoreInParts(session: ShellSession, file: string): Promise<void
     if (!(error instanceof Error)) throw error;
     const state = count === 0
       ? ""
-      : `; the database is not whole after ${count} parts: restore again`;
+      : `; the database is incomplete after ${count} parts, run the restore again`;
     throw new ShellError(`${file}: ${error.message}${state}`, { cause: error });
   }
   session.print(`Database restored successfully, in ${count} parts.\n`);
 }
 
-/** @throws {ShellError} with what the node says of it. */
+/** @throws {ShellError} with the node's error message. */
 async function load(session: ShellSession, body: Uint8Array<ArrayBuffer>): Promise<Json> {
   const contentType = isSqliteFile(body) ? "application/octet-stream" : "text/plain";
   const answer = await session.fetchJson({
@@ -388,7 +394,7 @@ function reportLoad(session: ShellSession, result: Json): void {
 async function requireOpen(session: ShellSession): Promise<void> {
   const status = await session.fetchJson({ method: "GET", path: "status" });
   const store = memberOf(status, "store");
-  if (store === undefined) throw new ShellError("the node does not know its store yet");
+  if (store === undefined) throw new ShellError("the node's store is not open yet");
 }
 
 async function readFile(session: ShellSession, file: string): Promise<void> {
@@ -431,7 +437,7 @@ function isSqliteFile(bytes: Uint8Array): boolean {
   return new TextDecoder().decode(bytes.subarray(0, 15)) === "SQLite format 3";
 }
 
-/** Uses a file; errors of the operating system become a line for the user. @throws {ShellError} */
+/** Runs a file operation. @throws {ShellError} with the file name and the OS error. */
 export function withFile<Result>(file: string, use: () => Result): Result {
   try {
     return use();

@@ -1,18 +1,17 @@
 /**
- * The shell's history file, `~/.dust_history`: one line each, oldest first, readable by its owner
- * only, since statements hold data. A file that cannot be used costs the history, not the session.
+ * The shell's history file, `~/.dust_history`: one entry per line, oldest first. Only its owner can
+ * read it, because statements contain data. If the file is unusable, the shell runs without it.
  */
 
-/** Name in the home directory. */
 const FILE_NAME = ".dust_history";
 
-/** Where the history is; undefined when there is no home directory. */
+/** Returns undefined if there is no home directory. */
 export function historyPath(environment: Readonly<Record<string, string>>): string | undefined {
   const home = environment["HOME"] || environment["USERPROFILE"];
   return home ? `${home}/${FILE_NAME}` : undefined;
 }
 
-/** The newest `linesMax` lines, oldest first; none when there is no file. */
+/** Returns the newest `linesMax` lines, oldest first; none if the file is missing. */
 export function readHistory(path: string | undefined, linesMax: number): string[] {
   if (path === undefined || linesMax === 0) return [];
   try {

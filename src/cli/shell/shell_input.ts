@@ -1,25 +1,25 @@
 /**
- * Where the shell's lines come from: a terminal, with editing, history and completion, or a pipe,
- * read to its end. Both give one line at a time, when they are asked.
+ * The shell's input sources: a terminal, with line editing, history and completion, or a pipe that
+ * is read to its end. Both return one line per call.
  */
 import { Buffer } from "node:buffer";
 import process from "node:process";
 import { createInterface, type Interface } from "node:readline";
 import { decodeSql } from "./shell_session.ts";
 
-/** Gives lines; used by one reader. */
+/** A source of input lines for a single consumer. */
 export interface LineSource {
-  /** The next line without its end, or undefined when there is none; null when Ctrl-C came instead. */
+  /** Returns the next line without its terminator, undefined at end of input, or null on Ctrl-C. */
   next(prompt: string): Promise<string | undefined | null>;
-  /** The beginning of what `next` will give, if anything belongs behind the last line. */
+  /** Peeks at the start of the line that `next` will return; undefined if there is none. */
   following(): Promise<string | undefined> | string | undefined;
   close(): void;
 }
 
-/** Lines of standard input when it is no terminal. Prompts are not shown. */
+/** Reads standard input when it is not a terminal. Prompts are not shown. */
 export class PipeLines implements LineSource {
   readonly #reader: ReadableStreamDefaultReader<Uint8Array<ArrayBuffer>>;
-  /** A character for each byte: only whole lines are decoded. */
+  /** Unconsumed bytes as Latin-1, one character per byte. Only complete lines are decoded. */
   #rest = "";
   #ended = false;
 
@@ -45,7 +45,7 @@ export class PipeLines implements LineSource {
     }
   }
 
-  /** Waits for it: what a script does must not depend on how fast it comes. */
+  /** Waits for the next line, so that a script's behavior does not depend on input timing. */
   async following(): Promise<string | undefined> {
     while (!this.#ended && !this.#rest.includes("\n")) await this.#read();
     return this.#rest === "" ? undefined : this.#rest.split("\n", 1)[0];
@@ -62,25 +62,24 @@ export class PipeLines implements LineSource {
   }
 }
 
-/** How a terminal is used. */
 export interface TerminalOptions {
   /** Oldest line first. */
   readonly history: readonly string[];
   readonly historyLinesMax: number;
   /** Words that the tab key completes at the start of a line. */
   readonly completions: readonly string[];
-  /** Ctrl-C. @returns whether something was running that it ended. */
+  /** Called on Ctrl-C. @returns whether it canceled a running request. */
   readonly onInterrupt: () => boolean;
 }
 
-/** Lines typed at a terminal. Ctrl-D ends them; Ctrl-C ends what runs, or clears the line. */
+/** Reads from a terminal. Ctrl-D ends the input; Ctrl-C cancels the request or clears the line. */
 export class TerminalLines implements LineSource {
   readonly #interface: Interface;
   #closed = false;
   #answer: ((line: string | undefined | null) => void) | undefined;
   /** Input that arrived while the shell was busy, such as the rest of a paste; null is Ctrl-C. */
   readonly #waiting: (string | null)[] = [];
-  /** Ctrl-C once Ctrl-D has ended the input, while the last statement runs: the terminal makes a signal of it again. */
+  /** Handles Ctrl-C during the last statement after Ctrl-D, when it arrives as SIGINT again. */
   readonly #onSignal: () => void;
 
   constructor(options: TerminalOptions) {
@@ -107,7 +106,7 @@ export class TerminalLines implements LineSource {
       this.#give(undefined);
     });
     this.#interface.on("SIGINT", () => this.#interrupt(options.onInterrupt()));
-    // Back from Ctrl-Z: readline has paused its input, and leaves the rest to us.
+    // After Ctrl-Z, readline has paused its input and does not resume it by itself.
     this.#interface.on("SIGCONT", () => this.#interface.resume());
   }
 
@@ -115,7 +114,7 @@ export class TerminalLines implements LineSource {
     const waiting = this.#waiting.shift();
     if (waiting === null) return null;
     if (waiting !== undefined) {
-      // Whose result comes next would not be seen otherwise.
+      // Echo the queued line, to show which statement the next result belongs to.
       process.stdout.write(`${prompt}${waiting}\n`);
       return waiting;
     }
@@ -129,7 +128,7 @@ export class TerminalLines implements LineSource {
 
   /** Returns only what has already arrived, so it must not decide where a write ends. */
   following(): string | undefined {
-    // What is pasted often ends without a newline.
+    // Pasted text often lacks a final newline.
     return this.#waiting[0] ?? (this.#interface.line || undefined);
   }
 
@@ -145,11 +144,11 @@ export class TerminalLines implements LineSource {
     else if (line !== undefined) this.#waiting.push(line);
   }
 
-  /** Also drops what waits for its turn: it may need what was canceled. */
+  /** Also discards queued lines, because they may depend on the canceled statement. */
   #interrupt(endedSomething: boolean): void {
     this.#waiting.length = 0;
     if (endedSomething) return;
-    // Readline's own way to clear the line: as Ctrl-U and Ctrl-K do.
+    // Clear the line with readline's own key bindings: Ctrl-E, then Ctrl-U.
     this.#interface.write(null, { ctrl: true, name: "e" });
     this.#interface.write(null, { ctrl: true, name: "u" });
     this.#give(null);

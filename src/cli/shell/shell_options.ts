@@ -1,12 +1,12 @@
 /**
- * The options of `dust shell`: rqlite's shell's names, and the `RQLITE_HOST` variable, which
- * `DUST_HOST` precedes. Pure: argv and environment in, options out.
+ * Parses the options of `dust shell` from argv and the environment, without I/O. Flag names match
+ * rqlite's shell. `RQLITE_HOST` is supported too, but `DUST_HOST` takes precedence.
  */
 import { durationFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import { formatFlags } from "../../config/flag_help.ts";
 import { type FlagValues, parseFlags } from "../../config/flag_parser.ts";
 
-/** Has `NAME:PASSWORD` for the shell and the load generator, where the command line has none. */
+/** Supplies `NAME:PASSWORD` to the shell and the load generator if `--user` is not given. */
 export const USER_VARIABLE = "DUST_USER";
 
 const CONNECTION = "Connection";
@@ -24,7 +24,7 @@ const SHELL_FLAGS = {
     group: CONNECTION,
     placeholder: "PORT",
     initial: "4001",
-    meaning: "Its HTTP port",
+    meaning: "HTTP port of the node",
     aliases: ["p"],
   }),
   "scheme": textFlag({
@@ -38,48 +38,48 @@ const SHELL_FLAGS = {
     group: CONNECTION,
     placeholder: "PATH",
     initial: "/",
-    meaning: "Path in front of the API, behind a proxy",
+    meaning: "URL path prefix of the API, if it is behind a proxy",
     aliases: ["P"],
   }),
   "alternatives": listFlag({
     group: CONNECTION,
     placeholder: "HOST:PORT,...",
-    meaning: "Nodes to try when the first cannot be reached",
+    meaning: "Nodes to try if the first is unreachable",
     aliases: ["a"],
   }),
   "user": textFlag({
     group: CONNECTION,
     placeholder: "NAME:PASSWORD",
-    meaning: `Credentials; better in ${USER_VARIABLE}, since others see the command line`,
+    meaning: `Credentials; prefer ${USER_VARIABLE}, since other users can see the command line`,
     aliases: ["u"],
   }),
   "http-timeout": durationFlag({
     group: CONNECTION,
     initial: "30s",
-    meaning: "Limit for a request; 0s for none. Backup, boot and restore have none",
+    meaning: "Request timeout; 0s disables it. Does not apply to backup, boot and restore",
     aliases: ["t"],
   }),
   "ca-cert": textFlag({
     group: CONNECTION,
     placeholder: "FILE",
-    meaning: "CA that the node's certificate is checked with",
+    meaning: "CA certificate for verifying the node",
     aliases: ["c"],
   }),
   "client-cert": textFlag({
     group: CONNECTION,
     placeholder: "FILE",
-    meaning: "Certificate of this client",
+    meaning: "Client certificate for mutual TLS",
     aliases: ["d"],
   }),
   "client-key": textFlag({
     group: CONNECTION,
     placeholder: "FILE",
-    meaning: "Its private key",
+    meaning: "Private key of the client certificate",
     aliases: ["k"],
   }),
   "insecure": switchFlag({
     group: CONNECTION,
-    meaning: "No certificate verification (not available yet)",
+    meaning: "Skip certificate verification (not available yet)",
     aliases: ["i"],
   }),
   "bail": switchFlag({
@@ -89,7 +89,6 @@ const SHELL_FLAGS = {
   "version": switchFlag({ group: OTHER, meaning: "Print the version and exit", aliases: ["v"] }),
 } as const;
 
-/** How a shell was started. */
 export interface ShellOptions {
   /** Nodes in the order in which they are tried, such as `http://127.0.0.1:4001`; at least one. */
   readonly origins: readonly string[];
@@ -99,31 +98,31 @@ export interface ShellOptions {
   readonly credentials: string | undefined;
   /** 0: no limit. */
   readonly timeoutMs: number;
-  /** Names of files. */
+  /** File paths. */
   readonly caFile: string | undefined;
   readonly certificateFile: string | undefined;
   readonly keyFile: string | undefined;
-  /** Whether the first failure ends the shell. */
+  /** Whether the shell exits at the first failure (`--bail`). */
   readonly bails: boolean;
   /** Lines of history to keep. */
   readonly historyLinesMax: number;
 }
 
-/** `refused` goes to stderr with exit status 2. */
+/** The text of `refused` is printed to stderr, and the exit status is 2. */
 export type ShellOptionsOutcome =
   | { readonly kind: "run"; readonly options: ShellOptions }
   | { readonly kind: "help"; readonly text: string }
   | { readonly kind: "version" }
   | { readonly kind: "refused"; readonly text: string };
 
-/** For whoever gives a name alone. */
-export const NO_CREDENTIALS = `Flag --user and ${USER_VARIABLE} must be like NAME:PASSWORD`;
+/** The error for credentials without a colon. */
+export const NO_CREDENTIALS = `Flag --user and ${USER_VARIABLE} must have the form NAME:PASSWORD`;
 
 const HISTORY_LINES_DEFAULT = 100;
 const HISTORY_LINES_MAX = 100_000;
 const HOST_VARIABLE = /^(?:([a-z]+):)?\/\/(\[[^\]/]+\]|[^:/]+)(?::(\d+))?\/?$/;
 
-/** Reads the words behind `shell`. */
+/** Parses the arguments after `shell`. */
 export function parseShellOptions(source: {
   readonly argv: readonly string[];
   readonly environment: Readonly<Record<string, string>>;
@@ -134,9 +133,9 @@ export function parseShellOptions(source: {
   const { values, given, operands } = parsed;
   if (values.version) return { kind: "version" };
   if (operands.length > 0) return refused(`Unexpected argument: ${operands[0]}`);
-  if (values.insecure) return refused("Not available yet: --insecure; name the CA with --ca-cert");
+  if (values.insecure) return refused("Not available yet: --insecure; use --ca-cert instead");
   if ((values["client-cert"] === "") !== (values["client-key"] === "")) {
-    return refused("Flags --client-cert and --client-key go together: one of them is missing");
+    return refused("Flags --client-cert and --client-key must be given together");
   }
   const credentials = values.user || source.environment[USER_VARIABLE] || undefined;
   if (credentials?.includes(":") === false) return refused(NO_CREDENTIALS);
@@ -163,7 +162,7 @@ interface Target {
   readonly port: string;
 }
 
-/** The variable counts only when nothing on the command line names the node. */
+/** The host variable applies only if none of --host, --port and --scheme is given. */
 function targetOf(input: {
   readonly values: Values;
   readonly given: ReadonlySet<string>;
@@ -176,7 +175,7 @@ function targetOf(input: {
   const isGiven = given.has("host") || given.has("port") || given.has("scheme");
   if (variable !== "" && !isGiven) {
     const match = HOST_VARIABLE.exec(variable);
-    if (match === null) return `Variable ${name} must be like http://host:4001, not ${variable}`;
+    if (match === null) return `Variable ${name} must look like http://host:4001, not ${variable}`;
     scheme = match[1] ?? scheme;
     host = match[2] ?? host;
     port = match[3] ?? port;
@@ -185,9 +184,9 @@ function targetOf(input: {
   if (!/^\d{1,5}$/.test(port) || Number(port) > 65_535) {
     return `Port must be a number up to 65535, not ${port}`;
   }
-  // Two colons and more are an IPv6 address.
+  // One colon means host:port. Two or more mean an IPv6 address.
   if (/\/|^[^:]*:[^:]*$/.test(host)) {
-    return `Host must be a name or an address, not ${host}; -p gives the port, -s the scheme`;
+    return `Host must be a name or an address, not ${host}; use -p for the port, -s for the scheme`;
   }
   return { scheme, host: host.includes(":") && !host.startsWith("[") ? `[${host}]` : host, port };
 }
@@ -220,10 +219,10 @@ function buildOptions(input: {
 function shellHelp(): string {
   return `Usage: dust shell [options]
 
-An SQL shell on a running node. DUST_HOST (or RQLITE_HOST), such as //db1:4001, names the node when
-no option does. At a terminal, only SELECT, VALUES and EXPLAIN run without a semicolon; any other
-statement waits for it, and Ctrl-C discards it. In a pipe, a statement without a semicolon runs when
-the next line starts another statement or the input ends.
+An SQL shell for a running node. If no option selects the node, DUST_HOST (or RQLITE_HOST) does, for
+example //db1:4001. At a terminal, only SELECT, VALUES and EXPLAIN run without a semicolon; any
+other statement waits for it, and Ctrl-C discards it. In a pipe, a statement without a semicolon
+runs when the next line starts another statement or the input ends.
 
 ${formatFlags(SHELL_FLAGS)}  --help                                Print this text
 `;

@@ -26,7 +26,7 @@ Deno.test("parseShellOptions() has rqlite's defaults", () => {
   });
 });
 
-Deno.test("parseShellOptions() takes each option in its short and long spelling", () => {
+Deno.test("parseShellOptions() accepts the short and long form of each option", () => {
   const long = optionsOf(
     "--host ::1 --port 5 --scheme https --prefix a/b --user n:p:q " +
       "--http-timeout 0s --alternatives x:1,y:2 --ca-cert c --client-cert d --client-key k",
@@ -38,10 +38,10 @@ Deno.test("parseShellOptions() takes each option in its short and long spelling"
   strictEqual(long.credentials, "n:p:q");
 });
 
-Deno.test("parseShellOptions() takes credentials from DUST_USER too, where no process list shows them", () => {
+Deno.test("parseShellOptions() reads credentials from DUST_USER, which process lists do not show", () => {
   strictEqual(optionsOf("", { DUST_USER: "n:p" }).credentials, "n:p");
   strictEqual(optionsOf("-u a:b", { DUST_USER: "n:p" }).credentials, "a:b");
-  const refusal = "Flag --user and DUST_USER must be like NAME:PASSWORD";
+  const refusal = "Flag --user and DUST_USER must have the form NAME:PASSWORD";
   strictEqual(refusalOf("-u a"), refusal);
   strictEqual(refusalOf("", { DUST_USER: "secret" }), refusal);
 });
@@ -54,25 +54,25 @@ Deno.test("parseShellOptions() reads RQLITE_HOST unless the command line names t
   strictEqual(origin("", "//[::1]:7"), "http://[::1]:7");
   strictEqual(origin("-p 9", "//db:5001"), "http://127.0.0.1:9");
   strictEqual(optionsOf("", { RQLITE_HOST: "//a", DUST_HOST: "//b" }).origins[0], "http://b:4001");
-  ok(refusalOf("", { RQLITE_HOST: "db:5001" }).startsWith("Variable RQLITE_HOST must be like"));
+  ok(refusalOf("", { RQLITE_HOST: "db:5001" }).startsWith("Variable RQLITE_HOST must look like"));
   strictEqual(optionsOf("", { RQLITE_HISTFILESIZE: "7" }).historyLinesMax, 7);
   strictEqual(optionsOf("", { RQLITE_HISTFILESIZE: "x" }).historyLinesMax, 100);
 });
 
-Deno.test("parseShellOptions() refuses in one sentence", () => {
+Deno.test("parseShellOptions() rejects invalid options with a one-sentence error", () => {
   strictEqual(refusalOf("-x"), "Unknown flag: -x");
   strictEqual(refusalOf("SELECT"), "Unexpected argument: SELECT");
   strictEqual(refusalOf("-s ftp"), "Scheme must be http or https, not ftp");
   for (const host of ["db1:4001", "http://db1"]) {
-    const text = `Host must be a name or an address, not ${host}; -p gives the port, -s the scheme`;
+    const text = `Host must be a name or an address, not ${host}; use -p for the port, -s for the scheme`;
     strictEqual(refusalOf(`-H ${host}`), text);
   }
   strictEqual(refusalOf("-p http"), "Port must be a number up to 65535, not http");
   strictEqual(refusalOf("-p 65536"), "Port must be a number up to 65535, not 65536");
-  strictEqual(refusalOf("-i"), "Not available yet: --insecure; name the CA with --ca-cert");
+  strictEqual(refusalOf("-i"), "Not available yet: --insecure; use --ca-cert instead");
   strictEqual(
     refusalOf("-k key"),
-    "Flags --client-cert and --client-key go together: one of them is missing",
+    "Flags --client-cert and --client-key must be given together",
   );
   strictEqual(refusalOf("-h"), "help");
   strictEqual(refusalOf("-v"), "version");

@@ -1,17 +1,17 @@
 /**
- * One session of the shell: its settings, and what a line means. A line is a dot command
- * (shell_commands.ts), `quit` or `exit`, or SQL for POST /db/request: a statement, or a part of one.
- * What a line leads to is printed; a failure is printed too and ends only that line, unless the session bails.
+ * A shell session: holds the settings, interprets input lines and prints their results. A line is
+ * a dot command (shell_commands.ts), `quit` or `exit`, or all or part of an SQL statement for
+ * POST /db/request. A failure is printed and affects only that line, unless `--bail` is set.
  */
 import { elementsOf, type Json, memberOf, parseExactJson, plainText } from "./exact_json.ts";
 import { formatTable, type ResultMode, type ResultTable, tableOf } from "./result_text.ts";
 import { type ShellAnswer, type ShellRequest, ShellRequestError } from "./shell_client.ts";
 import { ShellStatement } from "./shell_statement.ts";
 
-/** The read levels that the shell offers. */
+/** The read consistency levels that `.consistency` accepts. */
 export const SHELL_LEVELS = ["none", "weak", "linearizable", "strong"] as const;
 
-/** What `.show` shows. */
+/** Settings that dot commands change. */
 export interface ShellSettings {
   mode: ResultMode;
   level: typeof SHELL_LEVELS[number];
@@ -19,56 +19,56 @@ export interface ShellSettings {
   changes: boolean;
   forceWrites: boolean;
   blobArray: boolean;
-  /** File that results go to; undefined: the terminal. */
+  /** The `.output` file; undefined for standard output. */
   outputFile: string | undefined;
 }
 
-/** Where text goes: `print` to people and pipes, `appendFile` for `.output`. */
+/** Output sinks: `print` writes to standard output, `appendFile` to the `.output` file. */
 export interface ShellOutput {
   readonly print: (text: string) => void;
   readonly appendFile: (path: string, text: string) => void;
 }
 
-/** The node, as the session uses it; `ShellClient` is one. */
+/** The part of `ShellClient` that the session uses. */
 export interface ShellConnection {
   readonly address: string;
   send(request: ShellRequest): Promise<ShellAnswer>;
 }
 
-/** A failure of a line, for the user. */
+/** An input line failed. The message is shown to the user. */
 export class ShellError extends Error {
   override readonly name = "ShellError";
 }
 
-/** The node does not let this user do it. */
+/** The node rejected the request with status 401. */
 export class ShellPermissionError extends ShellError {}
 
 /**
- * SQL as it was written: a decoder puts U+FFFD in the place of other bytes, and that would be stored.
- * @throws {ShellError} when it is not UTF-8.
+ * Decodes SQL strictly. A lenient decoder would turn invalid bytes into U+FFFD, which would then be
+ * stored in the database.
+ * @throws {ShellError} if the bytes are not UTF-8.
  */
 export function decodeSql(bytes: Uint8Array, source: string): string {
   try {
     return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
   } catch (error) {
     if (!(error instanceof TypeError)) throw error;
-    throw new ShellError(`${source} is not UTF-8 text; iconv converts it`, { cause: error });
+    throw new ShellError(`${source} is not UTF-8 text; convert it with iconv`, { cause: error });
   }
 }
 
-/** Gives the beginning of the next line; undefined where none belongs behind this one. */
+/** Peeks at the start of the next line; undefined if there is none. */
 export type Following = () => Promise<string | undefined> | string | undefined;
 
-/** Runs a dot command; @returns false when the shell shall end. */
+/** Runs a dot command. @returns false if the shell should exit. */
 export type DotCommandRunner = (session: ShellSession, line: string) => Promise<boolean>;
 
-/** What SQLite says of a statement that lacks its end; nothing of it has happened then. */
+/** SQLite's error for a truncated statement. No part of that statement has been executed. */
 const INCOMPLETE = "incomplete input";
 
-/** How much of a line or an answer a message quotes. */
+/** Maximum length of an input line or response that is quoted in an error message. */
 const QUOTED_CHARACTERS_MAX = 200;
 
-/** State and printing of one shell. */
 export class ShellSession {
   readonly client: ShellConnection;
   readonly settings: ShellSettings = {
@@ -82,7 +82,7 @@ export class ShellSession {
   };
   readonly #output: ShellOutput;
   readonly #runDotCommand: DotCommandRunner;
-  /** Lines that wait for the end of their statement; undefined between statements. */
+  /** The statement that is waiting for more lines; undefined between statements. */
   #unfinished: ShellStatement | undefined;
   readonly #bails: boolean;
   readonly #isInteractive: boolean;
@@ -92,9 +92,9 @@ export class ShellSession {
     readonly client: ShellConnection;
     readonly output: ShellOutput;
     readonly runDotCommand: DotCommandRunner;
-    /** Whether nothing is run behind a line that has failed. */
+    /** Whether to stop at the first failed line. */
     readonly bails: boolean;
-    /** Whether `runLine` gets its lines from a terminal, where a write runs only at its semicolon. */
+    /** Whether `runLine` gets its lines from a terminal, where a write needs a semicolon to run. */
     readonly isInteractive: boolean;
   }) {
     this.#isInteractive = options.isInteractive;
@@ -104,20 +104,20 @@ export class ShellSession {
     this.#runDotCommand = options.runDotCommand;
   }
 
-  /** Whether the next line goes on with a statement. */
+  /** Whether the next line continues a statement. */
   get isInStatement(): boolean {
     return this.#unfinished !== undefined;
   }
 
-  /** Whether a failure has ended the session. */
+  /** Whether a failure has stopped the session (`--bail`). */
   get hasBailed(): boolean {
     return this.#bails && this.#hasFailed;
   }
 
   /**
-   * Runs one line of input, or keeps it until its statement is whole.
-   * @param following is asked only where the line leaves open whether its statement is whole.
-   * @returns false when it ends the shell.
+   * Runs one input line, or buffers it until its statement is complete.
+   * @param following is called only if the line does not show whether the statement is complete.
+   * @returns false if the shell should exit.
    */
   async runLine(input: string, following: Following = () => undefined): Promise<boolean> {
     const line = input.trim();
@@ -135,7 +135,7 @@ export class ShellSession {
     return !this.hasBailed;
   }
 
-  /** As `runLine`, for SQL alone. By default the line is part of a script, as with `.read`. */
+  /** Like `runLine`, but for SQL only. By default the line is part of a script, as in `.read`. */
   async runSqlLine(
     line: string,
     following: Following,
@@ -157,7 +157,7 @@ export class ShellSession {
     else this.#printResult(result);
   }
 
-  /** No line comes any more: a statement without its end is not run, as it may mean another one. */
+  /** Called at end of input. Reports an incomplete statement, which would be unsafe to run. */
   endStatement(): void {
     if (this.#unfinished?.isEmpty === false) {
       const [line] = this.#unfinished.text.slice(0, QUOTED_CHARACTERS_MAX).split("\n");
@@ -166,12 +166,12 @@ export class ShellSession {
     this.dropStatement();
   }
 
-  /** Forgets the lines that wait for the end of their statement. */
+  /** Discards the buffered lines of an incomplete statement. */
   dropStatement(): void {
     this.#unfinished = undefined;
   }
 
-  /** Runs a query of the shell's own at the session's level. */
+  /** Runs a query for a dot command, at the session's consistency level. */
   async query(sql: string): Promise<ResultTable> {
     const { level, blobArray } = this.settings;
     const answer = await this.fetch({
@@ -185,7 +185,7 @@ export class ShellSession {
     return tableOf(result) ?? { columns: [], rows: [] };
   }
 
-  /** Sends a request and wants a 2xx answer. @throws {ShellError} with the node's text otherwise. */
+  /** Sends a request. @throws {ShellError} with the response text unless the status is 2xx. */
   async fetch(request: ShellRequest): Promise<ShellAnswer> {
     const answer = await this.client.send(request);
     if (answer.status >= 200 && answer.status < 300) return answer;
@@ -194,17 +194,17 @@ export class ShellSession {
     throw answer.status === 401 ? new ShellPermissionError(message) : new ShellError(message);
   }
 
-  /** As `fetch`, the body parsed. @throws {ShellError} when it is not JSON. */
+  /** Like `fetch`, but parses the body. @throws {ShellError} if it is not JSON. */
   async fetchJson(request: ShellRequest): Promise<Json> {
     return parseAnswer((await this.fetch(request)).text);
   }
 
-  /** To the terminal, or whoever reads the shell's output. */
+  /** Prints to standard output, regardless of `.output`. */
   print(text: string): void {
     this.#output.print(text);
   }
 
-  /** Results go where `.output` says. */
+  /** Prints to the `.output` file if one is set, otherwise to standard output. */
   printResult(text: string): void {
     const { outputFile } = this.settings;
     if (outputFile === undefined) this.print(text);
@@ -221,11 +221,14 @@ export class ShellSession {
     this.print(text);
   }
 
-  /** What comes before or after it has happened, or will: the node would answer as if it had done it. */
+  /**
+   * Rejects a lone BEGIN, COMMIT or similar. The node would report success, although the lines
+   * before and after it are committed separately.
+   */
   #printNoTransaction(control: string): void {
     this.#printFailure(
-      `Error: ${control.toUpperCase()} does nothing alone, as each line is a transaction; ` +
-        "for one of several statements write BEGIN; ...; COMMIT; in one line\n",
+      `Error: ${control.toUpperCase()} has no effect on its own, because each line is a ` +
+        "separate transaction; to group statements, write BEGIN; ...; COMMIT; on one line\n",
     );
   }
 
@@ -259,7 +262,7 @@ export class ShellSession {
   }
 }
 
-/** The only result of an answer. */
+/** @throws {ShellError} unless the response contains exactly one result. */
 function singleResult(answer: ShellAnswer): Json {
   const body = parseAnswer(answer.text);
   const error = memberOf(body, "error");
@@ -277,7 +280,7 @@ function parseAnswer(text: string): Json {
     return parseExactJson(text);
   } catch (error) {
     if (error instanceof SyntaxError) {
-      throw new ShellError(`answer is not JSON: ${text.slice(0, QUOTED_CHARACTERS_MAX)}`, {
+      throw new ShellError(`response is not JSON: ${text.slice(0, QUOTED_CHARACTERS_MAX)}`, {
         cause: error,
       });
     }

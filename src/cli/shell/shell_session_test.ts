@@ -1,5 +1,5 @@
 /**
- * The shell's session against a scripted node: what is sent, and what is printed.
+ * Tests the requests and output of a shell session against a scripted node.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { type ShellAnswer, type ShellRequest, ShellRequestError } from "./shell_client.ts";
@@ -10,12 +10,12 @@ interface Script {
   readonly session: ShellSession;
   /** `METHOD path body`, in order. */
   readonly sent: string[];
-  /** What was printed since the last call. */
+  /** Returns the output since the previous call. */
   readonly printed: () => string;
   readonly files: Map<string, string>;
 }
 
-/** A node that gives `answers` in turn: text with status 200, or a status with text. */
+/** Scripts a node's responses in order: a body with status 200, a status and body, or an error. */
 function script(...answers: (string | readonly [number, string] | Error)[]): Script {
   const sent: string[] = [];
   const files = new Map<string, string>();
@@ -81,7 +81,7 @@ Deno.test("runLine() prints rows affected, in the plural only above one", async 
   strictEqual(printed(), "0 row affected (0.000000 sec)\nlast insert ID: 0\n");
 });
 
-Deno.test("runLine() tells statement errors from failures", async () => {
+Deno.test("runLine() distinguishes statement errors from request failures", async () => {
   const { session, printed } = script(
     '{"results":[{"error":"no such table: nope"}]}',
     '{"results":[],"error":"leader not found"}',
@@ -99,12 +99,12 @@ Deno.test("runLine() tells statement errors from failures", async () => {
       "ERR! status 503: store not open\n" +
       "ERR! expected one result, got 0\n" +
       "ERR! expected one result, got 2\n" +
-      "ERR! answer is not JSON: <html>\n" +
+      "ERR! response is not JSON: <html>\n" +
       "ERR! Canceled\n",
   );
 });
 
-Deno.test("runLine() keeps lines until the node takes them for a whole statement", async () => {
+Deno.test("runLine() buffers lines until the node accepts them as a complete statement", async () => {
   const incomplete = '{"results":[{"error":"incomplete input"}]}';
   const { session, sent, printed } = script(incomplete, ROW, incomplete, incomplete);
   const lines = ["CREATE VIEW v AS", " SELECT 1;", "INSERT INTO t VALUES(1); SELECT", "SELECT"];
@@ -113,7 +113,7 @@ Deno.test("runLine() keeps lines until the node takes them for a whole statement
     await session.runLine(line);
     waits.push(session.isInStatement);
   }
-  // The third has an end in it: what comes before that has run.
+  // The third contains a terminated statement, which has already run and must not be resent.
   deepStrictEqual(waits, [true, false, false, true]);
   deepStrictEqual(sent.map((each) => each.slice(27)), [
     '["CREATE VIEW v AS"]',
@@ -127,21 +127,21 @@ Deno.test("runLine() keeps lines until the node takes them for a whole statement
   ok(!session.isInStatement);
 });
 
-Deno.test("runLine() says that a line alone begins, ends or takes back no transaction", async () => {
+Deno.test("runLine() rejects a lone BEGIN, COMMIT or ROLLBACK", async () => {
   const { session, sent, printed } = script('{"results":[{}]}');
   const commented = ["BEGIN; -- all; or nothing", "/* undo */ ROLLBACK;;"];
   for (
     const line of ["BEGIN", "begin immediate;", "ROLLBACK;", "END", "SAVEPOINT a;", ...commented]
   ) {
     await session.runLine(line);
-    match(printed(), /^Error: [A-Z]+ does nothing alone/, line);
+    match(printed(), /^Error: [A-Z]+ has no effect on its own/, line);
   }
   deepStrictEqual(sent, []);
   await session.runLine("BEGIN; INSERT; COMMIT;");
   strictEqual(sent.length, 1);
 });
 
-Deno.test("runLine() ends the shell at exit and quit, with and without a dot", async () => {
+Deno.test("runLine() exits on exit and quit, with or without a dot", async () => {
   const { session, sent } = script();
   for (const line of ["exit", "QUIT", ".exit", ".Quit"]) ok(!(await session.runLine(line)), line);
   ok(await session.runLine(""));
@@ -149,7 +149,7 @@ Deno.test("runLine() ends the shell at exit and quit, with and without a dot", a
   deepStrictEqual(sent, []);
 });
 
-Deno.test("dot commands count in any letter case, and unknown ones are said so", async () => {
+Deno.test("dot commands are case-insensitive, and unknown ones are reported", async () => {
   const { session, printed } = script([200, "ok"], [503, "no leader"]);
   await session.runLine(".READY");
   await session.runLine(".ready");
@@ -181,7 +181,7 @@ Deno.test(".tables, .indexes and .schema query at the session's level", async ()
   ]);
 });
 
-Deno.test("settings are shown, set, and guarded", async () => {
+Deno.test("settings can be shown and set, and invalid values are rejected", async () => {
   const { session, printed } = script();
   for (const line of [".consistency", ".mode", ".timer", ".timer", ".timer on"]) {
     await session.runLine(line);
@@ -194,7 +194,7 @@ Deno.test("settings are shown, set, and guarded", async () => {
     printed(),
     "ERR! level must be one of none, weak, linearizable, strong\n" +
       "ERR! mode must be one of column, csv, json, line\n" +
-      "ERR! say on or off\nERR! TRAILING must be a number\n",
+      "ERR! expected on or off\nERR! TRAILING must be a number\n",
   );
   await session.runLine(".mode CSV");
   await session.runLine(".show");
@@ -307,8 +307,8 @@ Deno.test(".backup, .dump, .restore, .boot, .read and .output use files", async 
         "Node booted successfully.\nlast inserted ID: 4\nrows affected: 1\n" +
         "Database restored successfully.\nDatabase restored successfully.\n" +
         `ERR! ${folder}/d is not an SQLite file\nERR! ${folder}/none: ...\n` +
-        `ERR! ${folder}/b-wal belongs to it and would stay behind; restore a copy: sqlite3 ${folder}/b ".backup COPY"\n` +
-        `ERR! ${folder}/b.gz is compressed; unpack it first (gunzip)\n` +
+        `ERR! ${folder}/b-wal is part of the database and would not be restored; restore a copy made with: sqlite3 ${folder}/b ".backup COPY"\n` +
+        `ERR! ${folder}/b.gz is compressed; decompress it with gunzip first\n` +
         `ERR! ${folder}/empty is empty\n`,
     );
     strictEqual(sent[2], "GET db/backup?fmt=sql&tables=t%2Cu");

@@ -1,11 +1,13 @@
 /**
- * A statement that is given line by line. Like rqlite's shell, this one runs a line that is a whole statement
- * without a semicolon too. So a line alone does not say whether it is the end: `DELETE FROM t` has no WHERE yet
- * where the next line has it, and a line inside a trigger, a comment or a text is no statement, though it may look like one.
- * Pure. What only a parser knows is left to the node, which says "incomplete input".
+ * Assembles a statement from input lines. Like rqlite's shell, this shell also runs a complete
+ * statement that lacks a semicolon, so one line alone does not show where a statement ends:
+ * `DELETE FROM t` may get its WHERE clause on the next line, and a line inside a trigger, comment
+ * or string literal may look like a statement without being one.
+ *
+ * No I/O. Cases that need a real parser are left to the node, which reports "incomplete input".
  */
 
-/** Opens a text, a name or a comment, and what closes it. */
+/** Opening delimiters of strings, quoted identifiers and comments, with their closing ones. */
 const CLOSING: ReadonlyMap<string, string> = new Map([
   ["'", "'"],
   ['"', '"'],
@@ -13,11 +15,11 @@ const CLOSING: ReadonlyMap<string, string> = new Map([
   ["[", "]"],
   ["/*", "*/"],
 ]);
-/** Before a word, a byte order mark is a blank, as it is to SQLite. */
+/** As in SQLite, a byte order mark before a word counts as whitespace. */
 const TOKEN = /--.*|\/\*|['"`[;]|(?!\ufeff)[\w$\u0080-\uffff]+|[^\s\w]/g;
 const TRIGGER = /^(explain (query plan )?)?create (temp |temporary )?trigger /;
 const TRANSACTION_CONTROL = /^(begin|commit|end|rollback|savepoint|release)$/;
-/** Words at the beginning that tell a trigger from other statements. */
+/** Number of leading words needed to recognize CREATE TRIGGER. */
 const FIRST_WORDS_MAX = 6;
 
 /** The keywords that can follow the common table expressions of a WITH clause. */
@@ -25,54 +27,54 @@ const VERB_AFTER_WITH = /^(select|values|insert|replace|update|delete)$/;
 const EXPLAIN_PREFIX = /^explain (query (plan )?)?$/;
 const READ_ONLY = /^(select|values|explain|;)$/;
 
-/** Lines that do not go on with a statement: they begin one, or are for the shell. */
+/** Matches a line that starts a new statement or a shell command, and so is no continuation. */
 const BEGINS_ANEW =
   /^\s*(?:\.[a-z]|(?:alter|analyze|attach|begin|commit|create|delete|detach|drop|end|exit|explain|insert|pragma|quit|reindex|release|replace|rollback|savepoint|select|update|vacuum|with)\b)/i;
 const LEADING_COMMENTS = /\s*\/\*.*?\*\//gy;
 
-/** Takes lines until `isDone`. */
+/** Accumulates lines until `isDone` returns true. */
 export class ShellStatement {
   readonly #lines: string[] = [];
-  /** Closes the text, name or comment that the last line left open; "" for none. */
+  /** Closing delimiter of the string, identifier or comment that is still open; "" for none. */
   #closing = "";
-  /** Of the statement that the last semicolon left open, in lower case, each followed by a blank. */
+  /** Leading words after the last terminating semicolon, in lower case, each with a space after. */
   #firstWords = "";
   #firstWordCount = 0;
   /** The last two tokens: a trigger ends with `; END`. */
   #last: readonly [string, string] = ["", ""];
   #endCount = 0;
-  /** The first word of each statement in it, in lower case. */
+  /** The first word of each statement so far, in lower case. */
   readonly #keywords: string[] = [];
   /** Set inside a WITH clause that precedes a statement's verb: the number of open parentheses. */
   #withDepth: number | undefined;
   #mayWrite = false;
 
-  /** With its lines as they came. */
+  /** The accumulated text, with its original line breaks. */
   get text(): string {
     return this.#lines.join("\n").trim();
   }
 
-  /** Whether there is nothing but comments and blanks. */
+  /** Whether the text contains only comments and whitespace. */
   get isEmpty(): boolean {
     return this.#closing === "" && this.#last[1] === "";
   }
 
-  /** Whether something stands behind its last semicolon, so that the next line may belong to it. */
+  /** Whether tokens follow the last semicolon, so that the next line may be a continuation. */
   get mayGoOn(): boolean {
     return this.#firstWords !== "";
   }
 
-  /** Whether it holds anything but SELECT, VALUES and EXPLAIN. Unknown statements count as writes. */
+  /** Whether it has anything but SELECT, VALUES and EXPLAIN. Unknown statements count as writes. */
   get mayWrite(): boolean {
     return this.#mayWrite || this.#withDepth !== undefined;
   }
 
-  /** Whether a semicolon has ended a part of it, which must not run twice. */
+  /** Whether the text contains a terminated statement, which must not be executed twice. */
   get hasEnds(): boolean {
     return this.#endCount > 0;
   }
 
-  /** Its first word, if it is nothing but one BEGIN, COMMIT or the like. */
+  /** The keyword, if the text is a single transaction control statement such as BEGIN or COMMIT. */
   get transactionControl(): string | undefined {
     const [keyword = ""] = this.#keywords;
     return this.#keywords.length === 1 && TRANSACTION_CONTROL.test(keyword) ? keyword : undefined;
@@ -96,7 +98,7 @@ export class ShellStatement {
     }
   }
 
-  /** @param following the next line, where it is known already. */
+  /** @param following the next line, if it is already available. */
   isDone(following: string | undefined): boolean {
     if (this.#closing !== "") return false;
     if (!this.mayGoOn) return true;

@@ -1,10 +1,10 @@
 /**
- * Where a statement ends that is given line by line.
+ * Tests how statement boundaries are detected in line-by-line input.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { ShellStatement } from "./shell_statement.ts";
 
-/** The texts that are run of `script`; what has no end comes last, after a "?". */
+/** Splits `script` into the texts that would run. An incomplete one comes last, after a "?". */
 function split(script: string): string[] {
   const lines = script.split("\n");
   const texts: string[] = [];
@@ -18,7 +18,7 @@ function split(script: string): string[] {
   return statement.text === "" ? texts : [...texts, `?${statement.text}`];
 }
 
-Deno.test("isDone() takes lines without a semicolon for statements, unless the next goes on", () => {
+Deno.test("isDone() treats a line without a semicolon as a statement unless the next line continues it", () => {
   deepStrictEqual(split("SELECT 1\nselect 2\n\nSELECT 3"), ["SELECT 1", "select 2", "SELECT 3"]);
   for (const rest of ["WHERE a = 1", "\n  -- some\nWHERE a", "WITHOUT x", "(1)", "VALUES (1)"]) {
     deepStrictEqual(split(`DELETE FROM t\n${rest};\nSELECT 1`), [
@@ -32,7 +32,7 @@ Deno.test("isDone() takes lines without a semicolon for statements, unless the n
   deepStrictEqual(split(one), [one]);
 });
 
-Deno.test("isDone() looks into no text, name or comment", () => {
+Deno.test("isDone() ignores the contents of strings, quoted identifiers and comments", () => {
   for (
     const text of [
       "/*\nDROP TABLE t;\n*/ SELECT 1;",
@@ -50,7 +50,7 @@ Deno.test("isDone() looks into no text, name or comment", () => {
   ]);
 });
 
-Deno.test("isDone() runs no statement out of a trigger", () => {
+Deno.test("isDone() does not split a trigger body into statements", () => {
   for (const begin of ["CREATE TRIGGER", "create\ttemp trigger", "CREATE /* a */ TRIGGER"]) {
     const body = "DELETE FROM u;\n  SELECT CASE 1 WHEN 1 THEN 2 END;";
     const trigger = `${begin} x AFTER INSERT ON t\nBEGIN\n  ${body}\nEND`;
@@ -62,7 +62,7 @@ Deno.test("isDone() runs no statement out of a trigger", () => {
   deepStrictEqual(split(`${oneLine}\n${oneLine};`), [oneLine, `${oneLine};`]);
 });
 
-Deno.test("hasEnds says that a part would run twice", () => {
+Deno.test("hasEnds reports a terminated statement, which a resend would run twice", () => {
   const statement = new ShellStatement();
   statement.add("SELECT (");
   ok(!statement.hasEnds);

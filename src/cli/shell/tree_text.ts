@@ -1,12 +1,13 @@
 /**
- * A JSON document as an indented tree, for `.status`, `.nodes` and `.expvar`: one `name: value` a line.
+ * Formats JSON as an indented tree with one `name: value` per line, for `.status`, `.nodes` and
+ * `.expvar`.
  */
 import { escapeControls } from "../../telemetry/log_text.ts";
 import { isJsonObject, type Json, plainText } from "./exact_json.ts";
 
 const INDENT = "  ";
 
-/** Lines, each with its newline. A value that is no object or array is one line. */
+/** Returns newline-terminated lines. A scalar takes one line. */
 export function formatTree(value: Json): string {
   return treeLines(value, "").map((line) => `${line}\n`).join("");
 }
