@@ -16,7 +16,7 @@ const PROJECT = fileURLToPath(new URL("..", import.meta.url)).replace(/\/$/, "")
 const NODES_DEFAULT = 3;
 const NODES_MAX = 9;
 const PORT_DEFAULT = 4001;
-const LOOK_MS = 500;
+const POLL_MS = 500;
 const READY_MS_MAX = 60_000;
 
 export interface ClusterOptions {
@@ -60,7 +60,7 @@ interface RunningNode {
   readonly http: string;
   readonly raft: string;
   readonly process: Deno.ChildProcess;
-  isGone: boolean;
+  hasExited: boolean;
 }
 
 interface NodeView {
@@ -74,7 +74,7 @@ interface NodeView {
  * Returns an address of the first node that is already in use. The other nodes would join the
  * cluster that listens there, and leave it without a quorum when they stop.
  */
-function findTaken({ port }: ClusterOptions): string | undefined {
+function findAddressInUse({ port }: ClusterOptions): string | undefined {
   for (const each of [port, port + 1]) {
     try {
       Deno.listen({ hostname: "localhost", port: each }).close();
@@ -107,9 +107,9 @@ function startNodes(options: ClusterOptions, directory: string): RunningNode[] {
       stdout: "null",
       stderr: "inherit",
     }).spawn();
-    const node: RunningNode = { name: String(number), http, raft, process, isGone: false };
+    const node: RunningNode = { name: String(number), http, raft, process, hasExited: false };
     const watched = process.status.then(() => {
-      node.isGone = true;
+      node.hasExited = true;
     });
     watched.catch(fatal);
     nodes.push(node);
@@ -117,9 +117,9 @@ function startNodes(options: ClusterOptions, directory: string): RunningNode[] {
   return nodes;
 }
 
-async function look(node: RunningNode): Promise<NodeView> {
+async function pollNode(node: RunningNode): Promise<NodeView> {
   const { name, http } = node;
-  if (node.isGone) return { name, http, state: "exited", applied: "" };
+  if (node.hasExited) return { name, http, state: "exited", applied: "" };
   const credentials = Deno.env.get(USER_VARIABLE);
   try {
     const response = await fetch(`http://${http}/status?key=store`, {
@@ -177,8 +177,8 @@ async function show(
   let shown = "";
   let isReady = false;
   let drawn = 0;
-  while (!stop.aborted && nodes.some(({ isGone }) => !isGone)) {
-    const views = await Promise.all(nodes.map(look));
+  while (!stop.aborted && nodes.some(({ hasExited }) => !hasExited)) {
+    const views = await Promise.all(nodes.map(pollNode));
     const isComplete = views.every(({ state }) => state === "Leader" || state === "Follower");
     const states = views.map(({ state }) => state).join();
     if (isScreen && drawn > 0) print(`\x1b[${drawn}A\x1b[J`);
@@ -194,7 +194,7 @@ async function show(
     if (!isReady && performance.now() - startedMs > READY_MS_MAX) {
       throw new Error("Timed out waiting for the nodes to become ready");
     }
-    await new Promise((resolve) => setTimeout(resolve, isReady ? LOOK_MS : LOOK_MS / 5));
+    await new Promise((resolve) => setTimeout(resolve, isReady ? POLL_MS : POLL_MS / 5));
   }
 }
 
@@ -212,7 +212,7 @@ async function main(args: readonly string[]): Promise<number> {
   // Build SQLite here, because a first build in the nodes could exceed their readiness timeout.
   const hasOwnLibrary = options.flags.some((flag) => /^--?sqlite-lib(=|$)/.test(flag));
   if (!hasOwnLibrary && await prepareLibrary({ signal: stop.signal }) === undefined) return 0;
-  const taken = findTaken(options);
+  const taken = findAddressInUse(options);
   if (taken !== undefined) {
     fatal(`${taken} is in use, possibly by another node; stop it or choose another --port`);
   }
@@ -226,7 +226,7 @@ async function main(args: readonly string[]): Promise<number> {
     await show(nodes, stop.signal, startedMs);
   } finally {
     // The nodes are detached, so nothing else would stop them.
-    for (const { process, isGone } of nodes) if (!isGone) process.kill("SIGTERM");
+    for (const { process, hasExited } of nodes) if (!hasExited) process.kill("SIGTERM");
     await Promise.all(nodes.map(({ process }) => process.status));
     if (options.directory === undefined) await Deno.remove(directory, { recursive: true });
   }

@@ -37,8 +37,11 @@ Deno.test("a failure while polling the status leaves no node running", async () 
   const options = { args, stdout: "null", stderr: "piped", env: { DUST_USER: "" } } as const;
   const { code, stderr } = await new Deno.Command(Deno.execPath(), options).output();
   strictEqual(code, 1);
-  match(new TextDecoder().decode(stderr), /^Error: Node 2 requires credentials; set DUST_USER=.*\n$/m);
-  deepStrictEqual(await endNodes(directory), []);
+  match(
+    new TextDecoder().decode(stderr),
+    /^Error: Node 2 requires credentials; set DUST_USER=.*\n$/m,
+  );
+  deepStrictEqual(await killNodes(directory), []);
 });
 
 Deno.test("closing the terminal leaves no node running", async () => {
@@ -52,11 +55,11 @@ Deno.test("closing the terminal leaves no node running", async () => {
     if (piece.includes("are one cluster")) child.kill("SIGHUP");
   }
   await child.status;
-  deepStrictEqual(await endNodes(directory), []);
+  deepStrictEqual(await killNodes(directory), []);
 });
 
 /** Kills the nodes that run in a folder, and removes it. @returns their processes. */
-async function endNodes(directory: string): Promise<string[]> {
+async function killNodes(directory: string): Promise<string[]> {
   const search = await new Deno.Command("pgrep", { args: ["-f", `${directory}/`] }).output();
   const left = new TextDecoder().decode(search.stdout).split("\n").filter((id) => id !== "");
   for (const id of left) Deno.kill(Number(id), "SIGKILL");

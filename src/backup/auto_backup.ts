@@ -70,7 +70,7 @@ export class AutoBackup {
     const { intervalMs } = this.#settings;
     while (!stop.aborted) {
       const pauseMs = this.#lastError === "" ? intervalMs : Math.min(intervalMs, RETRY_MS);
-      await this.#rest(pauseMs, stop);
+      await this.#sleep(pauseMs, stop);
       if (!stop.aborted) await this.#save(source, stop);
     }
   }
@@ -105,7 +105,7 @@ export class AutoBackup {
       );
   }
 
-  async #rest(durationMs: number, stop: AbortSignal): Promise<void> {
+  async #sleep(durationMs: number, stop: AbortSignal): Promise<void> {
     try {
       for (let leftMs = durationMs; leftMs > 0; leftMs -= SLEEP_MS_MAX) {
         await this.#clock.sleep(Math.min(leftMs, SLEEP_MS_MAX), stop);
@@ -148,7 +148,10 @@ export class AutoBackup {
       this.#lastMs = wallMs;
       this.#lastDurationMs = this.#clock.monotonicMs() - startedMs;
       this.#lastError = "";
-      this.#logger.info("Automatic backup completed", { bytes: this.#lastBytes, index: stateIndex });
+      this.#logger.info("Automatic backup completed", {
+        bytes: this.#lastBytes,
+        index: stateIndex,
+      });
     } catch (error) {
       if (!(error instanceof Error) || error instanceof AssertionError) throw error;
       if (signal.aborted || isCode(error, "not_leader")) return;

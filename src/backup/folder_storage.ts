@@ -12,7 +12,7 @@ import {
 } from "./storage.ts";
 
 /** Size of each read. */
-const PIECE_BYTES = 256 * 1024;
+const CHUNK_BYTES = 256 * 1024;
 
 /** Suffix of the temporary file. */
 const UNFINISHED = ".unfinished";
@@ -53,11 +53,11 @@ export class FolderStorage implements BackupStorage {
     { name, signal, ifAbsent = false }: SaveOptions,
   ): Promise<number> {
     const unfinished = this.#unfinished;
-    const pieces = content.values();
+    const chunks = content.values();
     try {
       await this.#fileSystem.makeDirectory(this.#folder);
-      await this.#removeIfThere(unfinished);
-      const sizeBytes = await this.#write(unfinished, { pieces, signal });
+      await this.#removeIfExists(unfinished);
+      const sizeBytes = await this.#write(unfinished, { chunks, signal });
       const path = joinPath(this.#folder, name);
       if (ifAbsent && await this.#fileSystem.exists(path)) {
         throw new AlreadyExistsError(`${path} exists`);
@@ -66,10 +66,10 @@ export class FolderStorage implements BackupStorage {
       await this.#fileSystem.syncDirectory(this.#folder);
       return sizeBytes;
     } catch (error) {
-      await this.#removeIfThere(unfinished);
+      await this.#removeIfExists(unfinished);
       throw error;
     } finally {
-      await pieces.return?.();
+      await chunks.return?.();
     }
   }
 
@@ -78,37 +78,37 @@ export class FolderStorage implements BackupStorage {
   ): Promise<ReadableStream<Uint8Array>> {
     const path = joinPath(this.#folder, name);
     if (!(await this.#fileSystem.exists(path))) throw new NotFoundError("no such file");
-    return ReadableStream.from(this.#pieces(path, signal));
+    return ReadableStream.from(this.#chunks(path, signal));
   }
 
-  async *#pieces(path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  async *#chunks(path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const file = this.#fileSystem.openSync(path, "read");
     try {
       for (let at = 0;;) {
         signal.throwIfAborted();
-        const piece = new Uint8Array(PIECE_BYTES);
-        const sizeBytes = await file.read(piece, at);
+        const chunk = new Uint8Array(CHUNK_BYTES);
+        const sizeBytes = await file.read(chunk, at);
         if (sizeBytes === 0) return;
         at += sizeBytes;
-        yield piece.subarray(0, sizeBytes);
+        yield chunk.subarray(0, sizeBytes);
       }
     } finally {
       file.close();
     }
   }
 
-  async #write(path: string, { pieces, signal }: {
-    readonly pieces: AsyncIterable<Uint8Array>;
+  async #write(path: string, { chunks, signal }: {
+    readonly chunks: AsyncIterable<Uint8Array>;
     readonly signal: AbortSignal;
   }): Promise<number> {
     const file = this.#fileSystem.createSync(path);
     let sizeBytes = 0;
     try {
-      for await (const piece of pieces) {
+      for await (const chunk of chunks) {
         signal.throwIfAborted();
-        this.#assertRoom(piece.length);
-        await file.write(piece, sizeBytes);
-        sizeBytes += piece.length;
+        this.#assertRoom(chunk.length);
+        await file.write(chunk, sizeBytes);
+        sizeBytes += chunk.length;
       }
       await file.sync();
       return sizeBytes;
@@ -117,7 +117,7 @@ export class FolderStorage implements BackupStorage {
     }
   }
 
-  async #removeIfThere(path: string): Promise<void> {
+  async #removeIfExists(path: string): Promise<void> {
     if (await this.#fileSystem.exists(path)) await this.#fileSystem.remove(path);
   }
 }

@@ -123,8 +123,8 @@ async function explain<Result>(context: string, work: Promise<Result>): Promise<
 /** Reads a mark; stops early if the content is too long to be one. */
 async function textOf(content: ReadableStream<Uint8Array>): Promise<string> {
   let text = "";
-  for await (const piece of content) {
-    text += new TextDecoder().decode(piece);
+  for await (const chunk of content) {
+    text += new TextDecoder().decode(chunk);
     if (text.length > MARK_LENGTH) break;
   }
   return text;

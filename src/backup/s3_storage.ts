@@ -21,10 +21,10 @@ const PART_BYTES = 16 * 1024 * 1024;
 /** Timeout of a request, and idle timeout of a download. Enough to upload a part at 60 kB/s. */
 const REQUEST_MS_MAX = 300_000;
 /** Limit for XML responses, which normally have a few hundred characters. */
-const ANSWER_CHARACTERS_MAX = 65_536;
+const RESPONSE_CHARACTERS_MAX = 65_536;
 /** Maximum length of the storage's error text in a message. */
 const REASON_CHARACTERS_MAX = 300;
-const NO_ANSWER = "invalid S3 response";
+const INVALID_RESPONSE = "invalid S3 response";
 
 interface Call {
   readonly method: "GET" | "PUT" | "POST" | "DELETE";
@@ -53,7 +53,7 @@ export class S3Storage implements BackupStorage {
     this.#clock = clock;
     const { endpoint, region, bucket, path, forcePathStyle } = settings;
     const url = new URL(endpoint ?? `https://s3.${region}.amazonaws.com`);
-    if (forcePathStyle || !hasHosts(url, bucket)) {
+    if (forcePathStyle || !supportsVirtualHost(url, bucket)) {
       url.pathname += `${url.pathname.endsWith("/") ? "" : "/"}${bucket}`;
     } else url.host = `${bucket}.${url.host}`;
     const folders = path.split("/").slice(0, -1).map((name) => `${encodeName(name)}/`);
@@ -85,13 +85,13 @@ export class S3Storage implements BackupStorage {
           await this.#put(url, { ...part, signal, ifAbsent });
           return sizeBytes;
         }
-        upload ??= await this.#begin(url, signal);
+        upload ??= await this.#createUpload(url, signal);
         await this.#addPart(upload, { ...part, signal });
       }
       if (upload !== undefined) await this.#complete(upload, { signal, ifAbsent });
       return sizeBytes;
     } catch (error) {
-      if (upload !== undefined) await this.#abandon(upload);
+      if (upload !== undefined) await this.#abortUpload(upload);
       throw error;
     }
   }
@@ -100,50 +100,50 @@ export class S3Storage implements BackupStorage {
     { name, signal }: { readonly name: string; readonly signal: AbortSignal },
   ): Promise<ReadableStream<Uint8Array>> {
     const url = this.#folder + encodeName(name);
-    const patience = new Patience(this.#clock);
-    const either = AbortSignal.any([signal, patience.signal]);
-    patience.start();
+    const idleTimeout = new IdleTimeout(this.#clock);
+    const either = AbortSignal.any([signal, idleTimeout.signal]);
+    idleTimeout.start();
     try {
       const response = await this.#fetch(url, { method: "GET", signal: either });
       if (!isObject(response)) {
         await response.body?.cancel();
-        throw new Error(`status ${response.status}: ${NO_ANSWER}`);
+        throw new Error(`status ${response.status}: ${INVALID_RESPONSE}`);
       }
-      return ReadableStream.from(bodyOf(response, patience));
+      return ReadableStream.from(bodyOf(response, idleTimeout));
     } finally {
-      patience.stop();
+      idleTimeout.stop();
     }
   }
 
-  async #begin(url: string, signal: AbortSignal): Promise<Upload> {
+  async #createUpload(url: string, signal: AbortSignal): Promise<Upload> {
     const { text } = await this.#call(url, { method: "POST", query: "uploads", signal });
     const id = /<UploadId>([^<]+)<\/UploadId>/.exec(text)?.[1];
     if (id === undefined) throw new Error(reasonOf(text));
-    return { url, id, tags: [] };
+    return { url, id, etags: [] };
   }
 
   async #addPart(
-    { url, id, tags }: Upload,
+    { url, id, etags }: Upload,
     part: Part & { readonly signal: AbortSignal },
   ): Promise<void> {
-    const query = `partNumber=${tags.length + 1}&uploadId=${encodeURIComponent(id)}`;
-    tags.push(await this.#put(url, { ...part, query }));
+    const query = `partNumber=${etags.length + 1}&uploadId=${encodeURIComponent(id)}`;
+    etags.push(await this.#put(url, { ...part, query }));
   }
 
   /** @returns the ETag. A server that sends none may not be S3, and may have stored nothing. */
   async #put(url: string, call: Omit<Call, "method">): Promise<string> {
-    const { tag } = await this.#call(url, { ...call, method: "PUT" });
-    if (tag === "") throw new Error(NO_ANSWER);
-    return tag;
+    const { etag } = await this.#call(url, { ...call, method: "PUT" });
+    if (etag === "") throw new Error(INVALID_RESPONSE);
+    return etag;
   }
 
   /** S3 sends the status before it has finished, so a response with status 200 can be an error. */
   async #complete(
-    { url, id, tags }: Upload,
+    { url, id, etags }: Upload,
     options: Pick<Call, "signal" | "ifAbsent">,
   ): Promise<void> {
-    const parts = tags.map((tag, at) =>
-      `<Part><PartNumber>${at + 1}</PartNumber><ETag>${tag}</ETag></Part>`
+    const parts = etags.map((etag, at) =>
+      `<Part><PartNumber>${at + 1}</PartNumber><ETag>${etag}</ETag></Part>`
     );
     const { text } = await this.#call(url, {
       method: "POST",
@@ -155,7 +155,7 @@ export class S3Storage implements BackupStorage {
   }
 
   /** Orphaned parts are billed. If this fails too, the bucket's lifecycle rules must clean up. */
-  async #abandon({ url, id }: Upload): Promise<void> {
+  async #abortUpload({ url, id }: Upload): Promise<void> {
     try {
       await this.#call(url, { method: "DELETE", query: `uploadId=${encodeURIComponent(id)}` });
     } catch (error) {
@@ -166,11 +166,11 @@ export class S3Storage implements BackupStorage {
   async #call(
     url: string,
     call: Call,
-  ): Promise<{ readonly text: string; readonly tag: string }> {
+  ): Promise<{ readonly text: string; readonly etag: string }> {
     const { signal } = call;
     const limits = [AbortSignal.timeout(REQUEST_MS_MAX), ...(signal === undefined ? [] : [signal])];
     const response = await this.#fetch(url, { ...call, signal: AbortSignal.any(limits) });
-    return { text: await textOf(response), tag: response.headers.get("etag") ?? "" };
+    return { text: await textOf(response), etag: response.headers.get("etag") ?? "" };
   }
 
   /** @throws {Error} with the storage's error code and message, unless the status is 2xx. */
@@ -185,11 +185,11 @@ export class S3Storage implements BackupStorage {
     if (ifAbsent === true) headers["if-none-match"] = "*";
     const init = { method, headers, body: body ?? null, signal, redirect: "manual" } as const;
     const response = await this.#client.fetch(target, init).catch((error: Error) => {
-      throw unreached(error);
+      throw asUnreachable(error);
     });
     if (response.ok) return response;
     const text = await textOf(response).catch((error: Error) => {
-      throw brokenOff(error);
+      throw asConnectionLost(error);
     });
     throw errorOf(response.status, text);
   }
@@ -199,8 +199,8 @@ export class S3Storage implements BackupStorage {
  * Detects a storage that stops sending but keeps the connection open. A download has no overall
  * time limit, but the wait for each chunk does.
  */
-class Patience {
-  readonly #end = new AbortController();
+class IdleTimeout {
+  readonly #controller = new AbortController();
   readonly #clock: Clock;
   #timer: Timer | undefined;
 
@@ -210,12 +210,12 @@ class Patience {
 
   /** Aborts when the timeout expires. */
   get signal(): AbortSignal {
-    return this.#end.signal;
+    return this.#controller.signal;
   }
 
   start(): void {
     this.#timer = this.#clock.startTimer(REQUEST_MS_MAX, () => {
-      this.#end.abort(new UnansweredError("the storage stopped responding"));
+      this.#controller.abort(new UnansweredError("the storage stopped responding"));
     });
   }
 
@@ -228,7 +228,7 @@ interface Upload {
   readonly url: string;
   readonly id: string;
   /** The ETags of the uploaded parts, in order. */
-  readonly tags: string[];
+  readonly etags: string[];
 }
 
 /**
@@ -236,7 +236,7 @@ interface Upload {
  * subdomains: the URL would silently stay unchanged and address another bucket. A wildcard
  * certificate does not cover bucket names that contain a dot.
  */
-function hasHosts({ hostname }: URL, bucket: string): boolean {
+function supportsVirtualHost({ hostname }: URL, bucket: string): boolean {
   return !/^\[|^[\d.]+$/.test(hostname) && /^[a-z\d-]+$/.test(bucket);
 }
 
@@ -256,15 +256,15 @@ async function* partsOf(
   // Hash incrementally, because hashing a whole part at once would block the event loop.
   let hash = createHash("md5");
   let size = 0;
-  for await (const piece of content) {
-    for (let at = 0; at < piece.length;) {
+  for await (const chunk of content) {
+    for (let at = 0; at < chunk.length;) {
       if (size === PART_BYTES) {
         yield { body, md5: hash.digest("base64"), isLast: false };
         body = new Uint8Array(PART_BYTES);
         hash = createHash("md5");
         size = 0;
       }
-      const taken = piece.subarray(at, at + PART_BYTES - size);
+      const taken = chunk.subarray(at, at + PART_BYTES - size);
       body.set(taken, size);
       hash.update(taken);
       size += taken.length;
@@ -277,33 +277,35 @@ async function* partsOf(
 /** Reads the body up to a limit, since a server that is not S3 could send an endless one. */
 async function textOf({ body }: Response): Promise<string> {
   let text = "";
-  for await (const piece of body?.pipeThrough(new TextDecoderStream()) ?? []) {
-    text += piece;
-    if (text.length > ANSWER_CHARACTERS_MAX) break;
+  for await (const chunk of body?.pipeThrough(new TextDecoderStream()) ?? []) {
+    text += chunk;
+    if (text.length > RESPONSE_CHARACTERS_MAX) break;
   }
   return text;
 }
 
-async function* bodyOf({ body }: Response, patience: Patience): AsyncGenerator<Uint8Array> {
+async function* bodyOf({ body }: Response, idleTimeout: IdleTimeout): AsyncGenerator<Uint8Array> {
   try {
-    patience.start();
-    for await (const piece of body ?? []) {
+    idleTimeout.start();
+    for await (const chunk of body ?? []) {
       // Time spent by the consumer does not count toward the timeout.
-      patience.stop();
-      yield piece;
-      patience.start();
+      idleTimeout.stop();
+      yield chunk;
+      idleTimeout.start();
     }
   } catch (error) {
-    throw brokenOff(error);
+    throw asConnectionLost(error);
   } finally {
-    patience.stop();
+    idleTimeout.stop();
   }
 }
 
 /** Deno reports a connection that closes in the middle of a body as a TypeError. */
-function brokenOff(error: unknown): unknown {
+function asConnectionLost(error: unknown): unknown {
   if (!(error instanceof TypeError)) return error;
-  return new UnansweredError(`connection to the storage was lost: ${error.message}`, { cause: error });
+  return new UnansweredError(`connection to the storage was lost: ${error.message}`, {
+    cause: error,
+  });
 }
 
 /** Whether a 2xx response to a GET is the whole object, not a proxy's page or empty response. */
@@ -334,7 +336,7 @@ function elementOf(xml: string, name: string): string | undefined {
 }
 
 /** Extracts the reason for a failed fetch. Deno puts it in the error's cause, after the URL. */
-function unreached(error: Error): Error {
+function asUnreachable(error: Error): Error {
   const { cause } = error;
   if (!(error instanceof TypeError && cause instanceof Error)) return error;
   const reason = cause.message.replace(/^error sending request for url \(\S*\): /, "");
@@ -345,6 +347,6 @@ function unreached(error: Error): Error {
 function reasonOf(text: string): string {
   const [code, message] = [elementOf(text, "Code"), elementOf(text, "Message")];
   return code === undefined
-    ? NO_ANSWER
+    ? INVALID_RESPONSE
     : `${code}: ${message ?? ""}`.slice(0, REASON_CHARACTERS_MAX);
 }

@@ -36,7 +36,7 @@ function storageAt(
 }
 
 /** Every timer fires after one second, which is still long enough for a real response. */
-class HastyClock extends DenoClock {
+class FastTimerClock extends DenoClock {
   override startTimer(_delayMs: number, callback: () => void): Timer {
     return super.startTimer(1_000, callback);
   }
@@ -126,7 +126,7 @@ Deno.test("S3Storage.read() reports a truncated response as a transient error", 
 });
 
 Deno.test("S3Storage.read() times out on a stalled storage, which would silently stop automatic backups", async () => {
-  const clock = new HastyClock();
+  const clock = new FastTimerClock();
   const server = new FakeS3("backups");
   const storage = storageAt(server.endpoint, "backups", { clock });
   server.objects.set("a folder/db.gz", new Uint8Array(2));

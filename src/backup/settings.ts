@@ -128,7 +128,7 @@ function storageOf(file: Members, environment: Environment): StorageSettings {
   if (type !== "file") {
     throw new UnusableSettings(`type must be s3 or file, not ${JSON.stringify(type)}`);
   }
-  const [folder, name] = [needed(sub, "dir"), needed(sub, "name")];
+  const [folder, name] = [requiredText(sub, "dir"), requiredText(sub, "name")];
   if (!folder.startsWith("/")) throw new UnusableSettings("sub.dir must be an absolute path");
   if (name.includes("/") || name.startsWith(".")) {
     throw new UnusableSettings("sub.name must be a plain file name");
@@ -160,13 +160,13 @@ function s3Of(sub: Members, environment: Environment): S3Settings {
     sessionToken: accessKeyId === environment.AWS_ACCESS_KEY_ID
       ? environment.AWS_SESSION_TOKEN || undefined
       : undefined,
-    bucket: needed(sub, "bucket"),
-    path: needed(sub, "path").replace(/^\/+/, ""),
+    bucket: requiredText(sub, "bucket"),
+    path: requiredText(sub, "path").replace(/^\/+/, ""),
     forcePathStyle: isOn(sub, "force_path_style"),
   };
 }
 
-function needed(sub: Members, name: string): string {
+function requiredText(sub: Members, name: string): string {
   const value = textOf(sub, name);
   if (value === "") throw new UnusableSettings(`sub.${name} is missing`);
   return value;

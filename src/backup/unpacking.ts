@@ -10,31 +10,31 @@ export function databaseIn(content: ReadableStream<Uint8Array>): ReadableStream<
 }
 
 async function* unpack(content: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const pieces = content.values();
+  const chunks = content.values();
   try {
-    const head = await readHead(pieces);
-    const whole = joined(head, pieces);
+    const head = await readHead(chunks);
+    const whole = joined(head, chunks);
     if (!isCompressed(head)) return yield* checked(whole);
     const packed: ReadableStream<BufferSource> = ReadableStream.from(whole);
     yield* checked(packed.pipeThrough(new DecompressionStream("gzip")).values());
   } finally {
-    await pieces.return?.();
+    await chunks.return?.();
   }
 }
 
-async function* checked(pieces: AsyncIterableIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const head = await readHead(pieces);
+async function* checked(chunks: AsyncIterableIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const head = await readHead(chunks);
   if (!isDatabaseFile(head)) throw new Error("it is not an SQLite database");
-  yield* joined(head, pieces);
+  yield* joined(head, chunks);
 }
 
 /** Reads enough bytes to identify the file type, or the whole stream if it is shorter. */
 async function readHead(
-  pieces: AsyncIterableIterator<Uint8Array>,
+  chunks: AsyncIterableIterator<Uint8Array>,
 ): Promise<Uint8Array<ArrayBuffer>> {
   let head = new Uint8Array(0);
   while (head.length < FILE_HEAD_BYTES) {
-    const { done, value } = await pieces.next();
+    const { done, value } = await chunks.next();
     if (done === true) break;
     const longer = new Uint8Array(head.length + value.length);
     longer.set(head);

@@ -26,7 +26,10 @@ Deno.test("databaseIn() rejects content that is not a database, and cancels the 
   const packing = new Blob(["BEGIN;"]).stream().pipeThrough(new CompressionStream("gzip"));
   const packed = await new Response(packing).bytes();
   for (const bytes of [new Uint8Array(0), new TextEncoder().encode("<html></html>"), packed]) {
-    await rejects(new Response(databaseIn(inPieces(bytes, 3))).bytes(), /it is not an SQLite database/);
+    await rejects(
+      new Response(databaseIn(inPieces(bytes, 3))).bytes(),
+      /it is not an SQLite database/,
+    );
   }
   const { promise: canceled, resolve } = Promise.withResolvers<void>();
   const endless = new ReadableStream<Uint8Array>({

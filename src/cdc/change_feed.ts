@@ -20,7 +20,7 @@ import { gauge, metricText, outcomeSamples } from "../telemetry/prometheus.ts";
 const RENEWAL_MS = 5 * 60_000;
 
 /** Poll interval while this node is not the leader, is idle, or cannot read. */
-const LOOK_MS = 50;
+const POLL_MS = 50;
 
 /** A receiver of change events. */
 export interface Destination {
@@ -70,11 +70,11 @@ export class ChangeFeed {
   /** Events up to this log index have been delivered. */
   #deliveredIndex = 0;
   /** The delivered index that was last written to the log, and the time of the last attempt. */
-  #keptIndex = 0;
-  #keptMs = -Infinity;
+  #recordedIndex = 0;
+  #recordedMs = -Infinity;
   /** The applied index at the last renewal, and at the last read that found no events. */
   #renewedIndex = 0;
-  #lookedIndex = 0;
+  #scannedIndex = 0;
   /** Time of the last read. */
   #readMs = -Infinity;
   #deliveredCount = 0;
@@ -112,12 +112,12 @@ export class ChangeFeed {
       const pauseMs = appliedIndex === undefined
         ? this.#follow()
         : await this.#lead(source, { appliedIndex, stop });
-      if (pauseMs > 0) await this.#rest(pauseMs, stop);
+      if (pauseMs > 0) await this.#sleep(pauseMs, stop);
     }
     // Record the final delivered index, or the next leader would send those events again.
-    const isUnheard = this.#isRegistered && this.#deliveredIndex > this.#keptIndex;
-    if (isUnheard && source.appliedIndex() !== undefined) {
-      await this.#attempt(() => this.#keep(source));
+    const isUnrecorded = this.#isRegistered && this.#deliveredIndex > this.#recordedIndex;
+    if (isUnrecorded && source.appliedIndex() !== undefined) {
+      await this.#attempt(() => this.#recordProgress(source));
     }
   }
 
@@ -157,13 +157,13 @@ export class ChangeFeed {
     this.#isRegistered = false;
     this.#batch = undefined;
     this.#attemptCount = 0;
-    this.#keptMs = -Infinity;
+    this.#recordedMs = -Infinity;
     this.#deliveredIndex =
-      this.#keptIndex =
-      this.#lookedIndex =
+      this.#recordedIndex =
+      this.#scannedIndex =
       this.#renewedIndex =
         0;
-    return LOOK_MS;
+    return POLL_MS;
   }
 
   /** Runs one step on the leader: record progress, read, send. @returns the delay in ms. */
@@ -172,40 +172,40 @@ export class ChangeFeed {
     { appliedIndex, stop }: { readonly appliedIndex: number; readonly stop: AbortSignal },
   ): Promise<number> {
     // This write fails if the disk is full. Events that are already stored are still delivered.
-    if (this.#isKeepingDue(appliedIndex)) await this.#attempt(() => this.#keep(source));
+    if (this.#isRecordingDue(appliedIndex)) await this.#attempt(() => this.#recordProgress(source));
     if (this.#batch === undefined) {
-      if (!this.#isReadingDue(appliedIndex)) return Math.min(this.#settings.batchDelayMs, LOOK_MS);
+      if (!this.#isReadingDue(appliedIndex)) return Math.min(this.#settings.batchDelayMs, POLL_MS);
       const isRead = await this.#attempt(async () => {
         this.#batch = await this.#read(source);
       });
-      if (!isRead) return LOOK_MS;
+      if (!isRead) return POLL_MS;
       this.#readMs = this.#clock.monotonicMs();
-      if (this.#batch === undefined) this.#lookedIndex = appliedIndex;
+      if (this.#batch === undefined) this.#scannedIndex = appliedIndex;
     }
     return this.#batch === undefined ? 0 : await this.#send(this.#batch, stop);
   }
 
   /** A full batch or a retry is read at once. A partial batch waits for `batchDelayMs`. */
   #isReadingDue(appliedIndex: number): boolean {
-    const count = appliedIndex - Math.max(this.#deliveredIndex, this.#lookedIndex);
+    const count = appliedIndex - Math.max(this.#deliveredIndex, this.#scannedIndex);
     if (count >= this.#countMax || this.#attemptCount > 0) return true;
     return count > 0 && this.#clock.monotonicMs() - this.#readMs >= this.#settings.batchDelayMs;
   }
 
-  #isKeepingDue(appliedIndex: number): boolean {
-    const sinceMs = this.#clock.monotonicMs() - this.#keptMs;
-    if (!this.#isRegistered || this.#deliveredIndex > this.#keptIndex) {
+  #isRecordingDue(appliedIndex: number): boolean {
+    const sinceMs = this.#clock.monotonicMs() - this.#recordedMs;
+    if (!this.#isRegistered || this.#deliveredIndex > this.#recordedIndex) {
       return sinceMs >= this.#settings.deliveredIntervalMs;
     }
     return sinceMs >= RENEWAL_MS && appliedIndex > this.#renewedIndex;
   }
 
-  async #keep(source: ChangeSource): Promise<void> {
+  async #recordProgress(source: ChangeSource): Promise<void> {
     const deliveredIndex = this.#deliveredIndex;
-    this.#keptMs = this.#clock.monotonicMs();
+    this.#recordedMs = this.#clock.monotonicMs();
     await source.keep(deliveredIndex);
     this.#isRegistered = true;
-    this.#keptIndex = deliveredIndex;
+    this.#recordedIndex = deliveredIndex;
     this.#renewedIndex = source.appliedIndex() ?? 0;
   }
 
@@ -266,7 +266,11 @@ export class ChangeFeed {
     }
     if (this.#attemptCount > retriesMax) {
       this.#droppedCount += 1;
-      this.#logger.error("Dropped CDC events after failed delivery", { place, index: batch.index, reason });
+      this.#logger.error("Dropped CDC events after failed delivery", {
+        place,
+        index: batch.index,
+        reason,
+      });
       return this.#finish(batch);
     }
     if (this.#countMax > 1) {
@@ -287,7 +291,7 @@ export class ChangeFeed {
     }
   }
 
-  async #rest(durationMs: number, stop: AbortSignal): Promise<void> {
+  async #sleep(durationMs: number, stop: AbortSignal): Promise<void> {
     try {
       await this.#clock.sleep(durationMs, stop);
     } catch (error) {

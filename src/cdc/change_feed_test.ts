@@ -10,7 +10,7 @@ import { ChangeFeed, type ChangeSource } from "./change_feed.ts";
 import { type FeedSettings, readFeedSettings } from "./settings.ts";
 
 /** A fake leader with one change event per entry, and a fake endpoint. */
-class Stage implements ChangeSource {
+class Fixture implements ChangeSource {
   readonly #stop = new AbortController();
   readonly feed: ChangeFeed;
   readonly lines: string[] = [];
@@ -80,80 +80,80 @@ class Stage implements ChangeSource {
 }
 
 Deno.test("ChangeFeed sends in order, and records the delivered index in the log", async () => {
-  const stage = new Stage({ batchCountMax: 2 });
-  await stage.until(() => stage.kept.at(-1) === 3);
-  deepStrictEqual(stage.sent, ["1,2", "3"]);
-  strictEqual(stage.kept[0], 0);
+  const fixture = new Fixture({ batchCountMax: 2 });
+  await fixture.until(() => fixture.kept.at(-1) === 3);
+  deepStrictEqual(fixture.sent, ["1,2", "3"]);
+  strictEqual(fixture.kept[0], 0);
 });
 
 Deno.test("ChangeFeed records the delivered index when it stops, so the next leader does not resend", async () => {
-  const stage = new Stage({ deliveredIntervalMs: 60_000 });
-  await stage.until(() => stage.sent.length === 1);
-  deepStrictEqual(stage.kept, [0, 3]);
+  const fixture = new Fixture({ deliveredIntervalMs: 60_000 });
+  await fixture.until(() => fixture.sent.length === 1);
+  deepStrictEqual(fixture.kept, [0, 3]);
 });
 
 Deno.test("ChangeFeed retries until delivery succeeds, and logs the outage once", async () => {
-  const stage = new Stage();
-  stage.failures = 5;
-  await stage.until(() => stage.sent.length > 0);
-  deepStrictEqual(stage.sent, ["1,2,3"]);
-  strictEqual(stage.lines.length, 2);
-  match(stage.lines.join(), /CDC delivery failed.*away.*CDC delivery resumed/s);
+  const fixture = new Fixture();
+  fixture.failures = 5;
+  await fixture.until(() => fixture.sent.length > 0);
+  deepStrictEqual(fixture.sent, ["1,2,3"]);
+  strictEqual(fixture.lines.length, 2);
+  match(fixture.lines.join(), /CDC delivery failed.*away.*CDC delivery resumed/s);
 });
 
 Deno.test("ChangeFeed shrinks the batch after a failure, in case it was too large", async () => {
-  const stage = new Stage({ batchCountMax: 8, retriesMax: 3 });
-  stage.lastIndex = 8;
-  stage.lengthMax = 3;
-  await stage.until(() => stage.sent.join().endsWith("8"));
-  deepStrictEqual(stage.sent.join(), "1,2,3,4,5,6,7,8");
-  match(stage.feed.metricsText(), /outcome="dropped"} 0$/m);
+  const fixture = new Fixture({ batchCountMax: 8, retriesMax: 3 });
+  fixture.lastIndex = 8;
+  fixture.lengthMax = 3;
+  await fixture.until(() => fixture.sent.join().endsWith("8"));
+  deepStrictEqual(fixture.sent.join(), "1,2,3,4,5,6,7,8");
+  match(fixture.feed.metricsText(), /outcome="dropped"} 0$/m);
 });
 
 Deno.test("ChangeFeed drops a batch only if a retry limit is set", async () => {
-  const stage = new Stage({ retriesMax: 1, batchCountMax: 1 });
-  stage.failures = 2;
-  await stage.until(() => stage.sent.length === 2);
-  deepStrictEqual(stage.sent, ["2", "3"]);
-  match(stage.feed.metricsText(), /outcome="dropped"} 1$/m);
+  const fixture = new Fixture({ retriesMax: 1, batchCountMax: 1 });
+  fixture.failures = 2;
+  await fixture.until(() => fixture.sent.length === 2);
+  deepStrictEqual(fixture.sent, ["2", "3"]);
+  match(fixture.feed.metricsText(), /outcome="dropped"} 1$/m);
 });
 
 Deno.test("ChangeFeed sends nothing while another node is the leader", async () => {
-  const stage = new Stage();
+  const fixture = new Fixture();
   let looks = 0;
-  stage.appliedIndex = () => void (looks += 1);
-  await stage.until(() => looks > 2);
-  deepStrictEqual([stage.sent, stage.kept], [[], []]);
+  fixture.appliedIndex = () => void (looks += 1);
+  await fixture.until(() => looks > 2);
+  deepStrictEqual([fixture.sent, fixture.kept], [[], []]);
 });
 
 Deno.test("ChangeFeed delays a partial batch, but not a full one", async () => {
-  const stage = new Stage({ batchDelayMs: 60_000, batchCountMax: 2 });
-  await stage.until(() => {
-    if (stage.sent.length === 1) stage.lastIndex = 5;
-    return stage.sent.length === 2;
+  const fixture = new Fixture({ batchDelayMs: 60_000, batchCountMax: 2 });
+  await fixture.until(() => {
+    if (fixture.sent.length === 1) fixture.lastIndex = 5;
+    return fixture.sent.length === 2;
   });
-  deepStrictEqual(stage.sent, ["1,2", "3,4"]);
+  deepStrictEqual(fixture.sent, ["1,2", "3,4"]);
 });
 
 Deno.test("ChangeFeed retries a failed read promptly", async () => {
-  const stage = new Stage({ batchDelayMs: 60_000 });
-  const { read } = stage;
+  const fixture = new Fixture({ batchDelayMs: 60_000 });
+  const { read } = fixture;
   let refusals = 3;
-  stage.read = (request) =>
+  fixture.read = (request) =>
     refusals-- > 0
       ? Promise.reject(new OperatingError("overloaded", "busy"))
-      : read.call(stage, request);
-  await stage.until(() => stage.sent.length === 1);
+      : read.call(fixture, request);
+  await fixture.until(() => fixture.sent.length === 1);
 });
 
 Deno.test("ChangeFeed keeps delivering while the log rejects writes, and keeps trying to record progress", async () => {
-  const stage = new Stage();
+  const fixture = new Fixture();
   let attempts = 0;
-  stage.keep = () => {
+  fixture.keep = () => {
     attempts += 1;
     return Promise.reject(new OperatingError("disk_full", "no room"));
   };
-  await stage.until(() => attempts > 3 && stage.sent.length === 1);
-  const { registered } = stage.feed.facts();
+  await fixture.until(() => attempts > 3 && fixture.sent.length === 1);
+  const { registered } = fixture.feed.facts();
   deepStrictEqual({ registered }, { registered: false });
 });

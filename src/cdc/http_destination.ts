@@ -39,8 +39,8 @@ export class HttpDestination implements Destination {
 
   async send(body: string, stop: AbortSignal): Promise<void> {
     const signal = AbortSignal.any([stop, AbortSignal.timeout(this.#timeoutMs)]);
-    const { status, body: answer } = await this.#post(body, signal);
-    await answer?.cancel();
+    const { status, body: responseBody } = await this.#post(body, signal);
+    await responseBody?.cancel();
     if (!DELIVERED.has(status)) throw new Error(`Endpoint responded with status ${status}`);
   }
 

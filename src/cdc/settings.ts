@@ -141,7 +141,9 @@ function checkEndpoint(endpoint: string): string {
     return endpoint;
   } catch (error) {
     if (!(error instanceof URIError)) throw error;
-    throw new UnusableSettings("a % in the endpoint's user name or password must be written as %25");
+    throw new UnusableSettings(
+      "a % in the endpoint's user name or password must be written as %25",
+    );
   }
 }
 

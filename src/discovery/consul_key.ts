@@ -1,13 +1,13 @@
 /**
- * A `SharedKey` in Consul, accessed through its HTTP API. Values are read as base64 and written raw.
+ * A `SharedKey` in Consul, over its HTTP API. Values are read as base64 and written raw.
  */
 import type { Fetch } from "../os/fetch.ts";
 import {
-  askStore,
-  contentOf,
+  parseStoreResponse,
+  requestStore,
   type SharedKey,
   type SharedValue,
-  type StoreAnswer,
+  type StoreResponse,
 } from "./shared_key.ts";
 
 /** The address of Consul and the credentials for it. */
@@ -33,9 +33,9 @@ export class ConsulKey implements SharedKey {
   }
 
   async read(): Promise<SharedValue | undefined> {
-    const answer = await this.#ask({ method: "GET" }, {});
-    if (answer.status === 404) return undefined;
-    const { Value: value, ModifyIndex: revision } = Object(Object(contentOf(answer))[0]);
+    const response = await this.#request({ method: "GET" }, {});
+    if (response.status === 404) return undefined;
+    const { Value: value, ModifyIndex: revision } = Object(Object(parseStoreResponse(response))[0]);
     const bytes = Uint8Array.fromBase64(value ?? "");
     return { text: new TextDecoder().decode(bytes), revision: String(revision) };
   }
@@ -43,13 +43,13 @@ export class ConsulKey implements SharedKey {
   async replace(before: SharedValue | undefined, text: string): Promise<boolean> {
     // cas=0 writes only if the key does not exist.
     const cas = before?.revision ?? "0";
-    return contentOf(await this.#ask({ method: "PUT", body: text }, { cas })) === true;
+    return parseStoreResponse(await this.#request({ method: "PUT", body: text }, { cas })) === true;
   }
 
-  #ask(init: RequestInit, options: Readonly<Record<string, string>>): Promise<StoreAnswer> {
+  #request(init: RequestInit, options: Readonly<Record<string, string>>): Promise<StoreResponse> {
     const { endpoint, scope, headers } = this.#settings;
     const query = new URLSearchParams({ ...scope, ...options });
     const url = `${endpoint}/v1/kv/${this.#path}?${query}`;
-    return askStore(this.#fetch, url, { ...init, headers });
+    return requestStore(this.#fetch, url, { ...init, headers });
   }
 }

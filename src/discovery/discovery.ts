@@ -9,7 +9,11 @@ import { addressText } from "../config/address.ts";
 import type { Config } from "../config/config.ts";
 import type { FactTree } from "../telemetry/status_tree.ts";
 import type { NameService } from "./name_service.ts";
-import { type DiscoverySettings, readDiscoverySettings, unusable } from "./discovery_settings.ts";
+import {
+  type DiscoverySettings,
+  invalidSettings,
+  readDiscoverySettings,
+} from "./discovery_settings.ts";
 
 /** rqlite's default for both the DNS name and the service name. */
 const NAME_DEFAULT = "rqlite";
@@ -55,9 +59,9 @@ export async function openDiscovery(
     ...names.ownAddresses().map((address) => addressText(address, raft.listen.port)),
   ];
   return mode === "dns"
-    ? new NameDiscovery({ mode, name, port }, { look: () => findAt(name, port), own })
-    : new NameDiscovery({ mode, name, service }, {
-      look: async () => {
+    ? new DnsDiscovery({ mode, name, port }, { resolve: () => findAt(name, port), own })
+    : new DnsDiscovery({ mode, name, service }, {
+      resolve: async () => {
         const servers = await names.serversOf(`_${service}._tcp.${name}`);
         return await findAny(servers.map(({ host, port }) => findAt(host, port)));
       },
@@ -75,30 +79,30 @@ async function findAny(lookups: readonly Promise<readonly string[]>[]): Promise<
   return found.length > 0 ? found : (await Promise.all(lookups)).flat();
 }
 
-class NameDiscovery implements Discovery {
+class DnsDiscovery implements Discovery {
   readonly isGiven = true;
   readonly #query: { readonly mode: string; readonly name: string };
-  readonly #look: () => Promise<readonly string[]>;
+  readonly #resolve: () => Promise<readonly string[]>;
   readonly #own: () => readonly string[];
   #found: readonly string[] = [];
   #lastError = "";
 
   constructor(
     query: { readonly mode: string; readonly name: string } & { readonly [key: string]: FactTree },
-    { look, own }: {
-      readonly look: () => Promise<readonly string[]>;
+    { resolve, own }: {
+      readonly resolve: () => Promise<readonly string[]>;
       /** Returns this node's own addresses, which are excluded from the result. */
       readonly own: () => readonly string[];
     },
   ) {
     this.#query = query;
-    this.#look = look;
+    this.#resolve = resolve;
     this.#own = own;
   }
 
   async find(): Promise<readonly string[]> {
     try {
-      this.#found = [...new Set(await this.#look())].sort();
+      this.#found = [...new Set(await this.#resolve())].sort();
       this.#lastError = "";
       const own = new Set(this.#own());
       return this.#found.filter((address) => !own.has(address));
@@ -125,7 +129,7 @@ function namesOf({ name, port, service }: DiscoverySettings): {
   const isPort = port === undefined ||
     (typeof port === "number" && Number.isInteger(port) && port >= 0 && port <= 65_535);
   if (!isName(name) || !isName(service) || !isPort) {
-    throw unusable(
+    throw invalidSettings(
       'it must look like {"name": "rqlite", "port": 4002}, or ' +
         '{"name": "rqlite", "service": "raft"} with dns-srv',
     );

@@ -13,11 +13,11 @@ export async function readDiscoverySettings(text: string): Promise<DiscoverySett
   if (text === "") return {};
   const json = text.trim().startsWith("{") ? text : await readSettings(text, "-disco-config");
   const settings = parseSettingsText(json, Deno.env.toObject());
-  if (settings === undefined) throw unusable("it is not valid JSON");
+  if (settings === undefined) throw invalidSettings("it is not valid JSON");
   return Object(settings);
 }
 
 /** Creates the error for an invalid -disco-config. */
-export function unusable(reason: string): FatalError {
+export function invalidSettings(reason: string): FatalError {
   return new FatalError(1, `Cannot use -disco-config: ${reason}`);
 }

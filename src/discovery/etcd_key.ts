@@ -5,11 +5,11 @@
 import { assert } from "../base/assert.ts";
 import type { Fetch } from "../os/fetch.ts";
 import {
-  askStore,
-  contentOf,
+  parseStoreResponse,
+  requestStore,
   type SharedKey,
   type SharedValue,
-  type StoreAnswer,
+  type StoreResponse,
 } from "./shared_key.ts";
 
 /** The addresses of etcd and the credentials for it. */
@@ -67,7 +67,7 @@ export class EtcdKey implements SharedKey {
     const failures: string[] = [];
     for (const endpoint of this.#endpoints) {
       try {
-        const content = Object(contentOf(await this.#callAt(endpoint, call)));
+        const content = Object(parseStoreResponse(await this.#callAt(endpoint, call)));
         this.#endpoints = [endpoint, ...this.#endpoints.filter((each) => each !== endpoint)];
         return content;
       } catch (error) {
@@ -79,19 +79,19 @@ export class EtcdKey implements SharedKey {
   }
 
   /** Authenticates and retries after any error status, which also covers an expired token. */
-  async #callAt(endpoint: string, call: Call): Promise<StoreAnswer> {
-    const answer = await this.#ask(endpoint, call);
-    if (answer.status === 200 || this.#login === undefined) return answer;
+  async #callAt(endpoint: string, call: Call): Promise<StoreResponse> {
+    const response = await this.#request(endpoint, call);
+    if (response.status === 200 || this.#login === undefined) return response;
     this.#token = "";
-    const entry = await this.#ask(endpoint, { method: "auth/authenticate", body: this.#login });
-    this.#token = String(Object(contentOf(entry)).token);
-    return await this.#ask(endpoint, call);
+    const entry = await this.#request(endpoint, { method: "auth/authenticate", body: this.#login });
+    this.#token = String(Object(parseStoreResponse(entry)).token);
+    return await this.#request(endpoint, call);
   }
 
-  #ask(endpoint: string, { method, body }: Call): Promise<StoreAnswer> {
+  #request(endpoint: string, { method, body }: Call): Promise<StoreResponse> {
     const headers = this.#token === "" ? {} : { authorization: this.#token };
     const init = { method: "POST", headers, body: JSON.stringify(body) };
-    return askStore(this.#fetch, `${endpoint}/v3/${method}`, init);
+    return requestStore(this.#fetch, `${endpoint}/v3/${method}`, init);
   }
 }
 

@@ -25,22 +25,26 @@ export interface SharedValue {
 }
 
 /** A store on the same network responds within milliseconds. */
-const ANSWER_MS_MAX = 2_000;
+const RESPONSE_MS_MAX = 2_000;
 
 /** Maximum length of the store's error text in a message. */
 const REASON_CHARACTERS_MAX = 300;
 
-export interface StoreAnswer {
+export interface StoreResponse {
   readonly status: number;
   readonly text: string;
 }
 
 /** @throws {Error} if no response arrives. An error status is returned, not thrown. */
-export async function askStore(fetch: Fetch, url: string, init: RequestInit): Promise<StoreAnswer> {
+export async function requestStore(
+  fetch: Fetch,
+  url: string,
+  init: RequestInit,
+): Promise<StoreResponse> {
   try {
     // Do not follow redirects: another host must not get the credentials, and its "no such key"
     // would bootstrap a second cluster.
-    const limits = { redirect: "manual", signal: AbortSignal.timeout(ANSWER_MS_MAX) } as const;
+    const limits = { redirect: "manual", signal: AbortSignal.timeout(RESPONSE_MS_MAX) } as const;
     const response = await fetch(url, { ...init, ...limits });
     return { status: response.status, text: await response.text() };
   } catch (error) {
@@ -50,7 +54,7 @@ export async function askStore(fetch: Fetch, url: string, init: RequestInit): Pr
 }
 
 /** Parses a JSON response. @throws {Error} with the response text unless the status is 200. */
-export function contentOf({ status, text }: StoreAnswer): unknown {
+export function parseStoreResponse({ status, text }: StoreResponse): unknown {
   if (status === 200) return JSON.parse(text);
   throw new Error(`status ${status}: ${text.slice(0, REASON_CHARACTERS_MAX).trim()}`);
 }

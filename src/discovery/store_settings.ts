@@ -12,7 +12,11 @@ import { loadPem } from "../transport/tls/pem_files.ts";
 import { ConsulKey } from "./consul_key.ts";
 import { EtcdKey } from "./etcd_key.ts";
 import type { SharedKey } from "./shared_key.ts";
-import { type DiscoverySettings, readDiscoverySettings, unusable } from "./discovery_settings.ts";
+import {
+  type DiscoverySettings,
+  invalidSettings,
+  readDiscoverySettings,
+} from "./discovery_settings.ts";
 
 const ETCD_DEFAULT = "localhost:2379";
 const CONSUL_DEFAULT = "localhost:8500";
@@ -32,7 +36,7 @@ export async function openSharedKey(
   }
   const { endpoints = [ETCD_DEFAULT] } = settings;
   if (!Array.isArray(endpoints) || endpoints.length === 0) {
-    throw unusable('endpoints must look like ["localhost:2379"]');
+    throw invalidSettings('endpoints must look like ["localhost:2379"]');
   }
   const name = textOf(settings, "username");
   return new EtcdKey(`/${key}/leader`, {
@@ -65,10 +69,10 @@ async function fetchWith(tls: DiscoverySettings): Promise<Fetch> {
   const { ca_file: ca, cert_file: certificate, key_file: key, ...others } = tls;
   const [other] = Object.keys(others);
   if (other !== undefined) {
-    throw unusable(`tls_config supports only ca_file, cert_file and key_file, not ${other}`);
+    throw invalidSettings(`tls_config supports only ca_file, cert_file and key_file, not ${other}`);
   }
   if ((certificate === undefined) !== (key === undefined)) {
-    throw unusable("cert_file and key_file of tls_config must be given together");
+    throw invalidSettings("cert_file and key_file of tls_config must be given together");
   }
   try {
     return await tlsFetch(
@@ -80,7 +84,7 @@ async function fetchWith(tls: DiscoverySettings): Promise<Fetch> {
     );
   } catch (cause) {
     if (!(cause instanceof Error)) throw cause;
-    throw unusable(`tls_config: ${cause.message}`);
+    throw invalidSettings(`tls_config: ${cause.message}`);
   }
 }
 
@@ -91,20 +95,22 @@ function pathOf(setting: unknown): string | undefined {
 /** Accepts `host:port` or a complete URL. */
 function urlOf(text: string, scheme: string): string {
   const url = text.includes("://") ? text : `${scheme}://${text}`;
-  if (!URL.canParse(url)) throw unusable(`${JSON.stringify(text)} must be host:port or a URL`);
+  if (!URL.canParse(url)) {
+    throw invalidSettings(`${JSON.stringify(text)} must be host:port or a URL`);
+  }
   return url.replace(/\/+$/, "");
 }
 
 function textOf(settings: DiscoverySettings, name: string): string {
   const value = settings[name] ?? "";
-  if (typeof value !== "string") throw unusable(`${name} must be a string`);
+  if (typeof value !== "string") throw invalidSettings(`${name} must be a string`);
   return value;
 }
 
 function membersOf(settings: DiscoverySettings, name: string): DiscoverySettings {
   const value = settings[name] ?? {};
   if (typeof value !== "object" || Array.isArray(value)) {
-    throw unusable(`${name} must be an object`);
+    throw invalidSettings(`${name} must be an object`);
   }
   return withoutEmpty({ ...value });
 }

@@ -5,7 +5,7 @@ import { FakeEtcd } from "../../tests/support/fakes/fake_etcd.ts";
 import type { SharedKey } from "./shared_key.ts";
 import { openSharedKey } from "./store_settings.ts";
 
-const NOBODY = "127.0.0.1:2";
+const UNREACHABLE = "127.0.0.1:2";
 
 function open(mode: "etcd-kv" | "consul-kv", settings: unknown): Promise<SharedKey> {
   return openSharedKey({ mode, key: "a b/ü", settings: JSON.stringify(settings) });
@@ -26,7 +26,7 @@ async function checkKey(key: SharedKey): Promise<void> {
 
 Deno.test("EtcdKey creates and replaces a key once, with or without a login, through any reachable member", async () => {
   await using server = new FakeEtcd();
-  await checkKey(await open("etcd-kv", { endpoints: [NOBODY, `http://${server.address}/`] }));
+  await checkKey(await open("etcd-kv", { endpoints: [UNREACHABLE, `http://${server.address}/`] }));
   strictEqual(server.valueOf("/a b/ü/leader"), "ü");
   const login = { name: "dust", password: "secret" };
   await using closed = new FakeEtcd(login);
@@ -39,7 +39,7 @@ Deno.test("EtcdKey creates and replaces a key once, with or without a login, thr
   await rejects(stranger.read(), { message: /^status 400: .*user name is empty/ });
   const wrong = await open("etcd-kv", { endpoints, username: "dust", password: "x" });
   await rejects(wrong.read(), { message: /^status 400: .*authentication failed/ });
-  const lost = await open("etcd-kv", { endpoints: [NOBODY] });
+  const lost = await open("etcd-kv", { endpoints: [UNREACHABLE] });
   await rejects(lost.read(), { message: /127\.0\.0\.1:2\/v3\/kv\/range/ });
 });
 
@@ -80,7 +80,11 @@ Deno.test("openSharedKey() rejects invalid settings with a one-sentence error", 
     ["etcd-kv", { username: 1 }, /username must be a string/],
     ["consul-kv", { basic_auth: "a:b" }, /basic_auth must be an object/],
     ["consul-kv", { tls_config: { insecure_skip_verify: true } }, /and not insecure_skip_verify/],
-    ["consul-kv", { tls_config: { cert_file: "a" } }, /cert_file and key_file .* must be given together/],
+    [
+      "consul-kv",
+      { tls_config: { cert_file: "a" } },
+      /cert_file and key_file .* must be given together/,
+    ],
     ["etcd-kv", { tls_config: { ca_file: "no/such" } }, /tls_config: .*no\/such/],
   ];
   for (const [mode, settings, message] of cases) {

@@ -10,18 +10,18 @@
 import { OperatingError } from "../base/errors.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import { optimize, type Task, type Upkept, vacuum } from "./tasks.ts";
+import { type MaintainedDatabase, optimize, type Task, vacuum } from "./tasks.ts";
 import { metricText, outcomeSamples } from "../telemetry/prometheus.ts";
 
 /** Bounds of the interval for checking whether a job is due, a quarter of the shortest period. */
-const LOOK_MS_MAX = 10_000;
-const LOOK_MS_MIN = 100;
+const POLL_MS_MAX = 10_000;
+const POLL_MS_MIN = 100;
 
 /** A failed job is retried after this fraction of its period. */
 const RETRY_SHARE = 1 / 8;
 
 /** The database, and the node state that decides when a job is due. */
-export interface UpkeepSource extends Upkept {
+export interface UpkeepSource extends MaintainedDatabase {
   /** Time of the last write, in replicated time (T1): Unix milliseconds, or 0 if there was none. */
   writtenMs(): number;
   /** Whether this node is the leader, and so runs the jobs. */
@@ -78,14 +78,14 @@ export class Upkeep {
     if (jobs.length === 0) return;
     for (const job of jobs) job.period = Math.floor(openedMs / job.periodMs);
     const shortestMs = Math.min(...jobs.map(({ periodMs }) => periodMs));
-    const lookMs = Math.max(LOOK_MS_MIN, Math.min(LOOK_MS_MAX, shortestMs / 4));
+    const pollMs = Math.max(POLL_MS_MIN, Math.min(POLL_MS_MAX, shortestMs / 4));
     while (!stop.aborted) {
       for (const job of jobs) {
-        this.#look(job, source);
+        this.#updateDue(job, source);
         if (job.dueMs === undefined || job.dueMs > this.#clock.monotonicMs()) continue;
-        await this.#do(job, source, stop);
+        await this.#runJob(job, source, stop);
       }
-      await this.#rest(lookMs, stop);
+      await this.#sleep(pollMs, stop);
     }
   }
 
@@ -113,7 +113,7 @@ export class Upkeep {
   }
 
   /** Followers track the period too, but only the leader runs the job. */
-  #look(job: Job, source: UpkeepSource): void {
+  #updateDue(job: Job, source: UpkeepSource): void {
     const period = Math.floor(source.writtenMs() / job.periodMs);
     // Period 0 means that the database had never been written; its first write triggers nothing.
     if (period > job.period && job.period > 0) job.dueMs = this.#clock.monotonicMs();
@@ -121,7 +121,7 @@ export class Upkeep {
     if (!source.isLeading()) job.dueMs = undefined;
   }
 
-  async #do(job: Job, source: UpkeepSource, stop: AbortSignal): Promise<void> {
+  async #runJob(job: Job, source: UpkeepSource, stop: AbortSignal): Promise<void> {
     const { name, task, periodMs, counts } = job;
     const startedMs = this.#clock.monotonicMs();
     job.dueMs = undefined;
@@ -142,7 +142,7 @@ export class Upkeep {
     }
   }
 
-  async #rest(durationMs: number, stop: AbortSignal): Promise<void> {
+  async #sleep(durationMs: number, stop: AbortSignal): Promise<void> {
     try {
       await this.#clock.sleep(durationMs, stop);
     } catch (error) {

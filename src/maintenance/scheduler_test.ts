@@ -13,7 +13,7 @@ const HOUR_MS = 3_600_000;
 const LOOK_MS = 10_000;
 
 /** A node with a daily VACUUM, and a database with many free pages. */
-class Stage implements UpkeepSource {
+class Fixture implements UpkeepSource {
   readonly #clock = new FakeClock();
   readonly #stop = new AbortController();
   readonly #running: Promise<void>;
@@ -81,22 +81,22 @@ class Stage implements UpkeepSource {
 const NOON_MS = 20_000.5 * 24 * HOUR_MS;
 
 Deno.test("Upkeep.run() runs a job once a day, at the day's first write", async () => {
-  await using stage = new Stage(NOON_MS);
+  await using fixture = new Fixture(NOON_MS);
   const counts = [];
-  for (const hours of [0, 11, 2, 20, 4, 72, 1]) counts.push(await stage.after(hours));
+  for (const hours of [0, 11, 2, 20, 4, 72, 1]) counts.push(await fixture.after(hours));
   deepStrictEqual(counts, [0, 0, 1, 1, 2, 3, 3]);
-  deepStrictEqual(stage.written, ["VACUUM", "VACUUM", "VACUUM"]);
-  match(stage.upkeep.metricsText(), /job="vacuum",outcome="done"\} 3/);
+  deepStrictEqual(fixture.written, ["VACUUM", "VACUUM", "VACUUM"]);
+  match(fixture.upkeep.metricsText(), /job="vacuum",outcome="done"\} 3/);
 });
 
 Deno.test("Upkeep.run() does not skip a day that began while the node was down", async () => {
   // It compares the last write before the shutdown with the first write after it.
-  await using stage = new Stage(NOON_MS);
-  strictEqual(await stage.after(13), 1);
+  await using fixture = new Fixture(NOON_MS);
+  strictEqual(await fixture.after(13), 1);
 });
 
 Deno.test("Upkeep.run() skips an empty database, one with little to gain, and another leader's work", async () => {
-  await using fresh = new Stage(0);
+  await using fresh = new Fixture(0);
   strictEqual(await fresh.after(NOON_MS / HOUR_MS), 0);
   deepStrictEqual(Object.keys(fresh.upkeep.facts().auto_vacuum ?? {}), ["next_vacuum_after"]);
   fresh.freePages = 49;
@@ -110,17 +110,17 @@ Deno.test("Upkeep.run() skips an empty database, one with little to gain, and an
 });
 
 Deno.test("Upkeep.run() retries a failed job three hours later", async () => {
-  await using stage = new Stage(NOON_MS);
-  stage.failure = "disk_full";
-  strictEqual(await stage.after(13), 0);
-  strictEqual(stage.lines.length, 1);
+  await using fixture = new Fixture(NOON_MS);
+  fixture.failure = "disk_full";
+  strictEqual(await fixture.after(13), 0);
+  strictEqual(fixture.lines.length, 1);
   match(
-    stage.lines.join(),
+    fixture.lines.join(),
     /Periodic maintenance failed; will retry job=vacuum reason="no room"/,
   );
-  stage.failure = undefined;
-  strictEqual(await stage.after(2), 0);
-  strictEqual(await stage.after(1), 1);
+  fixture.failure = undefined;
+  strictEqual(await fixture.after(2), 0);
+  strictEqual(await fixture.after(1), 1);
 });
 
 Deno.test("optimize() skips tables that are slow to count, and continues after a failure", async () => {

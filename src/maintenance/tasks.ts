@@ -9,7 +9,7 @@ import { isCode, type OperatingError } from "../base/errors.ts";
 type Row = readonly unknown[];
 
 /** The leader's database. */
-export interface Upkept {
+export interface MaintainedDatabase {
   /**
    * Returns the rows of each statement, or undefined for one that fails or times out.
    * @throws {OperatingError}
@@ -23,7 +23,7 @@ export interface Upkept {
 }
 
 /** A maintenance task. @returns false if there was nothing to do. @throws {OperatingError} */
-export type Task = (database: Upkept, stop: AbortSignal) => Promise<boolean>;
+export type Task = (database: MaintainedDatabase, stop: AbortSignal) => Promise<boolean>;
 
 const READ_MS_MAX = 10_000;
 
@@ -73,7 +73,7 @@ export const optimize: Task = async (database, stop) => {
   for (const [table, , count] of statistics) {
     counts.set(table, Math.max(Number(count), counts.get(table) ?? 0));
   }
-  let hasDone = false;
+  let hasAnalyzed = false;
   let failure: OperatingError | undefined;
   for (const [, table, type] of tables) {
     if (stop.aborted) break;
@@ -85,10 +85,10 @@ export const optimize: Task = async (database, stop) => {
     });
     if (rows === undefined) continue;
     const before = isIncomplete.has(table) ? 0 : counts.get(table) ?? 0;
-    if (!isOld({ before, now: Number(rows[0]?.[0]) })) continue;
+    if (!isStale({ before, now: Number(rows[0]?.[0]) })) continue;
     try {
       await database.write([`PRAGMA analysis_limit=${ANALYSIS_LIMIT}`, `ANALYZE ${name}`]);
-      hasDone = true;
+      hasAnalyzed = true;
     } catch (error) {
       // Continue with the other tables, and report the first failure at the end.
       if (!isCode(error, "conflict")) throw error;
@@ -96,9 +96,9 @@ export const optimize: Task = async (database, stop) => {
     }
   }
   if (failure !== undefined) throw failure;
-  return hasDone;
+  return hasAnalyzed;
 };
 
-function isOld({ before, now }: { readonly before: number; readonly now: number }): boolean {
+function isStale({ before, now }: { readonly before: number; readonly now: number }): boolean {
   return before !== now && Math.max(before, now) >= GROWTH_MIN * Math.min(before, now);
 }

@@ -12,13 +12,13 @@ import { type LoadResult, runLoad } from "./bench_load.ts";
 import {
   BENCH_MODES,
   BENCH_TABLE,
-  RequestMaker,
+  RequestGenerator,
   setupBodies,
   type Workload,
 } from "./bench_workload.ts";
 import { print } from "../print.ts";
 import { withTlsAdvice } from "../shell/shell_client.ts";
-import { NO_CREDENTIALS, USER_VARIABLE } from "../shell/shell_options.ts";
+import { INVALID_CREDENTIALS, USER_VARIABLE } from "../shell/shell_options.ts";
 
 const LOAD = "Load";
 const OUTPUT = "Output";
@@ -125,7 +125,7 @@ type Values = FlagValues<typeof BENCH_FLAGS>;
 const ADDRESS_DEFAULT = "127.0.0.1:4001";
 const BATCH_DEFAULT = 1000;
 const LIMITS_SECONDS = 2;
-const ANSWER_SHOWN_MAX = 200;
+const RESPONSE_SHOWN_MAX = 200;
 
 /** Runs the load generator. @returns the exit status. */
 export async function bench(
@@ -149,7 +149,7 @@ export async function bench(
   }
   try {
     const credentials = parsed.values.user || environment[USER_VARIABLE] || undefined;
-    if (credentials?.includes(":") === false) throw new BenchError(NO_CREDENTIALS);
+    if (credentials?.includes(":") === false) throw new BenchError(INVALID_CREDENTIALS);
     return await measure(parsed.values, credentials);
   } catch (error) {
     if (!(error instanceof BenchError)) throw error;
@@ -182,7 +182,7 @@ async function measure(values: Values, credentials: string | undefined): Promise
     clients: values.clients,
     seconds: values.seconds,
     warmUpSeconds: values["warm-up"],
-    requests: (client, address) => new RequestMaker({ workload, address, client }),
+    requests: (client, address) => new RequestGenerator({ workload, address, client }),
   });
   const figures = { ...figuresOf(values, workload, result), ...limits };
   print(Deno.stdout, values.json ? `${JSON.stringify(figures)}\n` : tableOf(figures), 0);
@@ -217,17 +217,17 @@ async function setUp(
       const path = "/db/execute";
       const { authorization } = workload;
       const request = encodeRequest({ address, path, body, authorization });
-      const answer = await connection.exchange(request);
-      if (answer.status === 401) {
+      const response = await connection.exchange(request);
+      if (response.status === 401) {
         throw new BenchError(
           authorization === undefined
             ? `${address} requires credentials; use --user NAME:PASSWORD`
             : `${address}: wrong user or password, or missing "execute" permission`,
         );
       }
-      if (answer.status !== 200 || answer.body.includes('"error"')) {
-        const shown = answer.body.slice(0, ANSWER_SHOWN_MAX);
-        throw new BenchError(`Cannot create table ${BENCH_TABLE}: ${answer.status} ${shown}`);
+      if (response.status !== 200 || response.body.includes('"error"')) {
+        const shown = response.body.slice(0, RESPONSE_SHOWN_MAX);
+        throw new BenchError(`Cannot create table ${BENCH_TABLE}: ${response.status} ${shown}`);
       }
     }
   } finally {

@@ -8,7 +8,7 @@ interface WorkerScope {
   postMessage(message: number): void;
 }
 
-const ANSWER = '{"results":[{"last_insert_id":1,"rows_affected":1}]}';
+const RESPONSE_BODY = '{"results":[{"last_insert_id":1,"rows_affected":1}]}';
 const HEADERS = { "content-type": "application/json; charset=utf-8" };
 
 // TypeScript checks this file against the main thread's globals.
@@ -20,5 +20,5 @@ Deno.serve({
   onListen: ({ port }) => scope.postMessage(port),
 }, async (request) => {
   await request.text();
-  return new Response(ANSWER, { headers: HEADERS });
+  return new Response(RESPONSE_BODY, { headers: HEADERS });
 });

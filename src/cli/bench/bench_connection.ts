@@ -4,7 +4,7 @@
  * It supports only Content-Length and chunked bodies.
  */
 
-export interface BenchAnswer {
+export interface BenchResponse {
   readonly status: number;
   readonly body: string;
 }
@@ -45,7 +45,7 @@ export class BenchConnection {
   }
 
   /** Sends a request from `encodeRequest` and reads the response. */
-  async exchange(request: Uint8Array): Promise<BenchAnswer> {
+  async exchange(request: Uint8Array): Promise<BenchResponse> {
     for (let sent = 0; sent < request.length;) {
       sent += await this.#stream.write(sent === 0 ? request : request.subarray(sent));
     }

@@ -2,7 +2,7 @@
  * Measures the machine's upper bounds in the same run as the load: the disk's sync rate, and the
  * throughput of a bare HTTP server that only reads request bodies. A database cannot be faster.
  */
-import { RequestMaker, type Workload } from "./bench_workload.ts";
+import { RequestGenerator, type Workload } from "./bench_workload.ts";
 import { type LoadResult, runLoad } from "./bench_load.ts";
 
 /** About the size of the log record of one small write. */
@@ -53,8 +53,8 @@ export async function measureBareServer(options: {
     worker.onmessage = (event: MessageEvent<number>) => resolve(event.data);
     worker.onerror = (event) => reject(new Error(event.message));
     const address = `127.0.0.1:${await promise}`;
-    const requests = (client: number): RequestMaker =>
-      new RequestMaker({ workload, address, client });
+    const requests = (client: number): RequestGenerator =>
+      new RequestGenerator({ workload, address, client });
     return await runLoad({ ...load, addresses: [address], requests });
   } finally {
     worker.terminate();

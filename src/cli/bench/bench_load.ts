@@ -32,12 +32,12 @@ export interface LoadResult {
 }
 
 /** A request with no response within this time counts as an error, and its connection is closed. */
-const ANSWER_MS_MAX = 30_000;
+const RESPONSE_MS_MAX = 30_000;
 const WATCH_PERIOD_MS = 1_000;
 /** Delay before a client reconnects after a connection failure. */
 const RECONNECT_DELAY_MS = 20;
 /** How long to wait for requests in flight after the measurement ends. */
-const END_MS_MAX = 5_000;
+const DRAIN_MS_MAX = 5_000;
 const ERROR_LENGTH_MAX = 200;
 
 /** Runs the load. Client errors are counted, not thrown. */
@@ -67,15 +67,15 @@ class Load {
     const all = Promise.all(
       Array.from({ length: clients }, (_, client) => this.#runClient(client)),
     );
-    const watch = setInterval(() => this.#closeStuck(ANSWER_MS_MAX), WATCH_PERIOD_MS);
+    const watch = setInterval(() => this.#closeTimedOut(RESPONSE_MS_MAX), WATCH_PERIOD_MS);
     await delay(warmUpSeconds * 1000);
     this.#measuredFrom = performance.now();
     await delay(seconds * 1000);
     this.#measuredTo = performance.now();
     this.#stopping = true;
-    await Promise.race([all, delay(END_MS_MAX)]);
+    await Promise.race([all, delay(DRAIN_MS_MAX)]);
     clearInterval(watch);
-    this.#closeStuck(0);
+    this.#closeTimedOut(0);
     await all;
     return {
       latencies: this.#latencies,
@@ -129,7 +129,7 @@ class Load {
   }
 
   /** Closing a connection makes its pending read fail, and the client counts that error. */
-  #closeStuck(waitMsMax: number): void {
+  #closeTimedOut(waitMsMax: number): void {
     const now = performance.now();
     for (const [client, since] of this.#waitingSince.entries()) {
       if (since > 0 && now - since >= waitMsMax) this.#connections[client]?.close();

@@ -49,7 +49,7 @@ export function* setupBodies(workload: Workload): Generator<string> {
 }
 
 /** Generates the requests of one client. */
-export class RequestMaker {
+export class RequestGenerator {
   readonly #workload: Workload;
   readonly #address: string;
   readonly #text: string;

@@ -1,21 +1,25 @@
 import { deepStrictEqual, notDeepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { encodeRequest } from "./bench_connection.ts";
-import { RequestMaker, setupBodies, type Workload } from "./bench_workload.ts";
+import { RequestGenerator, setupBodies, type Workload } from "./bench_workload.ts";
 
 const BASE: Workload = { mode: "write", level: "none", batch: 1, rows: 10, size: 3, query: "" };
 
 function requests(workload: Partial<Workload>, count = 1): { path: string; body: string }[] {
-  const maker = new RequestMaker({ workload: { ...BASE, ...workload }, address: "a:1", client: 0 });
+  const maker = new RequestGenerator({
+    workload: { ...BASE, ...workload },
+    address: "a:1",
+    client: 0,
+  });
   return Array.from({ length: count }, () => maker.nextRequest());
 }
 
-Deno.test("RequestMaker generates the same requests in every run, and different ones per client", () => {
+Deno.test("RequestGenerator generates the same requests in every run, and different ones per client", () => {
   deepStrictEqual(requests({}, 5), requests({}, 5));
-  const other = new RequestMaker({ workload: BASE, address: "a:1", client: 1 });
+  const other = new RequestGenerator({ workload: BASE, address: "a:1", client: 1 });
   notDeepStrictEqual(requests({})[0], other.nextRequest());
 });
 
-Deno.test("RequestMaker writes one insert, or many in a transaction", () => {
+Deno.test("RequestGenerator writes one insert, or many in a transaction", () => {
   const [one] = requests({});
   strictEqual(one?.path, "/db/execute");
   const [[sql, text, number]] = JSON.parse(one?.body ?? "");
@@ -27,7 +31,7 @@ Deno.test("RequestMaker writes one insert, or many in a transaction", () => {
   strictEqual(JSON.parse(many?.body ?? "").length, 3);
 });
 
-Deno.test("RequestMaker writes rows of literals, and reads keys that exist", () => {
+Deno.test("RequestGenerator writes rows of literals, and reads keys that exist", () => {
   const [bulk] = requests({ mode: "bulk", batch: 2 });
   ok(
     /^\["INSERT INTO dust_bench\(name,n\) VALUES\('xxx',\d+\),\('xxx',\d+\)"\]$/.test(

@@ -41,8 +41,8 @@ async function write(
   mode = 0o666,
 ): Promise<void> {
   using file = await Deno.open(path, { write: true, create: true, truncate: true, mode });
-  for await (const piece of content) {
-    for (let at = 0; at < piece.length;) at += await file.write(piece.subarray(at));
+  for await (const chunk of content) {
+    for (let at = 0; at < chunk.length;) at += await file.write(chunk.subarray(at));
   }
   if (file.statSync().isFile) await file.syncData();
 }

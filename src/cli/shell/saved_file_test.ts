@@ -3,7 +3,7 @@ import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { saveFile } from "./saved_file.ts";
 
 /** A stream that yields `text` and then fails, like a dropped connection. */
-function brokenOff(text: string): ReadableStream<Uint8Array> {
+function failingStream(text: string): ReadableStream<Uint8Array> {
   let isBegun = false;
   return new ReadableStream({
     pull(controller): void {
@@ -17,12 +17,12 @@ function brokenOff(text: string): ReadableStream<Uint8Array> {
 Deno.test("saveFile() keeps the existing file until the new one is complete", async () => {
   using folder = new TemporaryFolder();
   const path = folder.file("backup");
-  await rejects(saveFile(path, brokenOff("one")), /connection lost/);
+  await rejects(saveFile(path, failingStream("one")), /connection lost/);
   deepStrictEqual([...Deno.readDirSync(folder.file("."))], []);
   await saveFile(path, new Blob(["yesterday"]).stream());
   Deno.chmodSync(path, 0o600);
   Deno.symlinkSync(path, folder.file("latest"));
-  await rejects(saveFile(folder.file("latest"), brokenOff("today")), /connection lost/);
+  await rejects(saveFile(folder.file("latest"), failingStream("today")), /connection lost/);
   strictEqual(Deno.readTextFileSync(path), "yesterday");
   await saveFile(folder.file("latest"), new Blob(["today"]).stream());
   strictEqual(Deno.readTextFileSync(path), "today");

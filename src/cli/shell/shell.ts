@@ -105,9 +105,9 @@ async function readLines(options: {
     }
     if (line.trim() !== "") typed.push(line);
     progress?.start();
-    const goesOn = await session.runLine(line, () => lines.following());
+    const shouldContinue = await session.runLine(line, () => lines.peek());
     progress?.stop();
-    if (!goesOn) break;
+    if (!shouldContinue) break;
   }
   session.endStatement();
   lines.close();
@@ -127,7 +127,10 @@ async function greet(client: ShellClient): Promise<{ status: number; text: strin
       };
     }
     if (status === 404) {
-      return { status: 1, text: `ERR! ${client.address} has no API at this path; check --prefix\n` };
+      return {
+        status: 1,
+        text: `ERR! ${client.address} has no API at this path; check --prefix\n`,
+      };
     }
     const version = headers.get("x-rqlite-version") ?? "unknown";
     return {

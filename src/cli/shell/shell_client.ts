@@ -24,7 +24,7 @@ export interface ShellRequest {
 }
 
 /** A response whose body has been read completely. */
-export interface ShellAnswer {
+export interface ShellResponse {
   readonly status: number;
   readonly headers: Headers;
   readonly bytes: Uint8Array<ArrayBuffer>;
@@ -50,7 +50,7 @@ const REDIRECTS_MAX = 21;
 export class ShellClient {
   readonly #options: ShellOptions;
   readonly #http: Deno.HttpClient;
-  #originAt = 0;
+  #originIndex = 0;
   #running: AbortController | undefined;
 
   /** @param http holds the certificates and must not pool connections. The caller owns it. */
@@ -69,7 +69,7 @@ export class ShellClient {
   }
 
   /** @throws {ShellRequestError} if no node is reachable or no response arrives. */
-  async send(request: ShellRequest): Promise<ShellAnswer> {
+  async send(request: ShellRequest): Promise<ShellResponse> {
     const attempts = request.origin === undefined ? this.#options.origins.length : 1;
     let failure = "";
     for (let attempt = 0; attempt < attempts; attempt++) {
@@ -78,7 +78,7 @@ export class ShellClient {
       } catch (error) {
         if (!isConnectFailure(error)) throw this.#translate(error, request);
         failure = messageOf(error);
-        if (request.origin === undefined) this.#originAt = (this.#originAt + 1) % attempts;
+        if (request.origin === undefined) this.#originIndex = (this.#originIndex + 1) % attempts;
       }
     }
     const tried = request.origin ?? this.#options.origins.join(", ");
@@ -92,10 +92,10 @@ export class ShellClient {
   }
 
   #origin(): string {
-    return this.#options.origins[this.#originAt] ?? "";
+    return this.#options.origins[this.#originIndex] ?? "";
   }
 
-  async #sendTo(origin: string, request: ShellRequest): Promise<ShellAnswer> {
+  async #sendTo(origin: string, request: ShellRequest): Promise<ShellResponse> {
     const controller = new AbortController();
     const { timeoutMs } = this.#options;
     const limit = request.unlimited || timeoutMs === 0 ? [] : [AbortSignal.timeout(timeoutMs)];
@@ -107,9 +107,9 @@ export class ShellClient {
         request,
         signal,
       );
-      const isTaken = request.into !== undefined && response.ok && response.body !== null;
-      if (isTaken) await request.into(response.body);
-      const bytes = isTaken ? new Uint8Array() : new Uint8Array(await response.arrayBuffer());
+      const isStreamed = request.into !== undefined && response.ok && response.body !== null;
+      if (isStreamed) await request.into(response.body);
+      const bytes = isStreamed ? new Uint8Array() : new Uint8Array(await response.arrayBuffer());
       const text = new TextDecoder().decode(bytes);
       return { status: response.status, headers: response.headers, bytes, text };
     } finally {

@@ -229,9 +229,9 @@ async function ready(session: ShellSession): Promise<void> {
 }
 
 async function reap(session: ShellSession): Promise<void> {
-  const answer = await session.fetchJson({ method: "POST", path: "reap" });
-  const snapshots = plainText(memberOf(answer, "snapshots_reaped")) || "0";
-  const wals = plainText(memberOf(answer, "wals_checkpointed")) || "0";
+  const response = await session.fetchJson({ method: "POST", path: "reap" });
+  const snapshots = plainText(memberOf(response, "snapshots_reaped")) || "0";
+  const wals = plainText(memberOf(response, "wals_checkpointed")) || "0";
   session.print(`snapshots reaped: ${snapshots}, WALs checkpointed: ${wals}\n`);
 }
 
@@ -320,14 +320,14 @@ async function restore(session: ShellSession, file: string): Promise<void> {
   // A failed backup can leave an empty file. Loading it would report success and restore nothing.
   if (Deno.statSync(file).size === 0) throw new ShellError(`${file} is empty`);
   const isDatabase = isSqliteFile(head);
-  if (isDatabase) requireWhole(file);
+  if (isDatabase) requireNoJournal(file);
   const isInParts = isDatabase &&
     withFile(file, () => Deno.statSync(file).size) > BODY_BYTES_DEFAULT;
   await requireOpen(session);
   if (isInParts) return await restoreInParts(session, file);
   const body = withFile(file, () => Deno.readFileSync(file));
-  const answer = await load(session, body);
-  if (!isDatabase) reportLoad(session, answer);
+  const response = await load(session, body);
+  if (!isDatabase) reportLoad(session, response);
   session.print("Database restored successfully.\n");
 }
 
@@ -335,11 +335,11 @@ async function restore(session: ShellSession, file: string): Promise<void> {
  * Rejects a database with a non-empty WAL or rollback journal. If the file is in use, or was during
  * a crash, these hold its latest commits or the data to roll back a partial transaction.
  */
-function requireWhole(file: string): void {
-  for (const beside of [`${file}-wal`, `${file}-journal`]) {
-    if (!existsSync(beside) || Deno.statSync(beside).size === 0) continue;
+function requireNoJournal(file: string): void {
+  for (const journal of [`${file}-wal`, `${file}-journal`]) {
+    if (!existsSync(journal) || Deno.statSync(journal).size === 0) continue;
     throw new ShellError(
-      `${beside} is part of the database and would not be restored; restore a copy made with: sqlite3 ${file} ".backup COPY"`,
+      `${journal} is part of the database and would not be restored; restore a copy made with: sqlite3 ${file} ".backup COPY"`,
     );
   }
 }
@@ -372,16 +372,16 @@ async function restoreInParts(session: ShellSession, file: string): Promise<void
 /** @throws {ShellError} with the node's error message. */
 async function load(session: ShellSession, body: Uint8Array<ArrayBuffer>): Promise<Json> {
   const contentType = isSqliteFile(body) ? "application/octet-stream" : "text/plain";
-  const answer = await session.fetchJson({
+  const response = await session.fetchJson({
     method: "POST",
     path: "db/load",
     body,
     contentType,
     unlimited: true,
   });
-  const results = memberOf(answer, "results");
+  const results = memberOf(response, "results");
   const first = Array.isArray(results) ? results[0] : undefined;
-  const error = memberOf(answer, "error") ?? memberOf(first, "error");
+  const error = memberOf(response, "error") ?? memberOf(first, "error");
   if (error !== undefined) throw new ShellError(plainText(error));
   return first;
 }
@@ -419,8 +419,8 @@ async function systemDump(session: ShellSession, file: string): Promise<void> {
     text += `${"=".repeat(20)} node ${id} ${origin}\n${formatExactJson(node)}\n`;
     if (origin === "") continue;
     for (const path of ["status?pretty", "nodes?pretty", "readyz", "debug/vars"]) {
-      const answer = await session.client.send({ method: "GET", path, origin });
-      text += `${"-".repeat(20)} /${path} (${answer.status})\n${answer.text}\n`;
+      const response = await session.client.send({ method: "GET", path, origin });
+      text += `${"-".repeat(20)} /${path} (${response.status})\n${response.text}\n`;
     }
   }
   withFile(file, () => Deno.writeTextFileSync(file, text));

@@ -12,7 +12,7 @@ export interface LineSource {
   /** Returns the next line without its terminator, undefined at end of input, or null on Ctrl-C. */
   next(prompt: string): Promise<string | undefined | null>;
   /** Peeks at the start of the line that `next` will return; undefined if there is none. */
-  following(): Promise<string | undefined> | string | undefined;
+  peek(): Promise<string | undefined> | string | undefined;
   close(): void;
 }
 
@@ -46,7 +46,7 @@ export class PipeLines implements LineSource {
   }
 
   /** Waits for the next line, so that a script's behavior does not depend on input timing. */
-  async following(): Promise<string | undefined> {
+  async peek(): Promise<string | undefined> {
     while (!this.#ended && !this.#rest.includes("\n")) await this.#read();
     return this.#rest === "" ? undefined : this.#rest.split("\n", 1)[0];
   }
@@ -76,15 +76,15 @@ export interface TerminalOptions {
 export class TerminalLines implements LineSource {
   readonly #interface: Interface;
   #closed = false;
-  #answer: ((line: string | undefined | null) => void) | undefined;
+  #resolveLine: ((line: string | undefined | null) => void) | undefined;
   /** Input that arrived while the shell was busy, such as the rest of a paste; null is Ctrl-C. */
-  readonly #waiting: (string | null)[] = [];
+  readonly #queued: (string | null)[] = [];
   /** Handles Ctrl-C during the last statement after Ctrl-D, when it arrives as SIGINT again. */
   readonly #onSignal: () => void;
 
   constructor(options: TerminalOptions) {
     this.#onSignal = () => {
-      this.#waiting.length = 0;
+      this.#queued.length = 0;
       options.onInterrupt();
     };
     this.#interface = createInterface({
@@ -99,11 +99,11 @@ export class TerminalLines implements LineSource {
         line,
       ],
     });
-    this.#interface.on("line", (line) => this.#give(line));
+    this.#interface.on("line", (line) => this.#deliver(line));
     this.#interface.on("close", () => {
       this.#closed = true;
       process.on("SIGINT", this.#onSignal);
-      this.#give(undefined);
+      this.#deliver(undefined);
     });
     this.#interface.on("SIGINT", () => this.#interrupt(options.onInterrupt()));
     // After Ctrl-Z, readline has paused its input and does not resume it by itself.
@@ -111,25 +111,25 @@ export class TerminalLines implements LineSource {
   }
 
   async next(prompt: string): Promise<string | undefined | null> {
-    const waiting = this.#waiting.shift();
-    if (waiting === null) return null;
-    if (waiting !== undefined) {
+    const queued = this.#queued.shift();
+    if (queued === null) return null;
+    if (queued !== undefined) {
       // Echo the queued line, to show which statement the next result belongs to.
-      process.stdout.write(`${prompt}${waiting}\n`);
-      return waiting;
+      process.stdout.write(`${prompt}${queued}\n`);
+      return queued;
     }
     if (this.#closed) return undefined;
     const { promise, resolve } = Promise.withResolvers<string | undefined | null>();
-    this.#answer = resolve;
+    this.#resolveLine = resolve;
     this.#interface.setPrompt(prompt);
     this.#interface.prompt();
     return await promise;
   }
 
   /** Returns only what has already arrived, so it must not decide where a write ends. */
-  following(): string | undefined {
+  peek(): string | undefined {
     // Pasted text often lacks a final newline.
-    return this.#waiting[0] ?? (this.#interface.line || undefined);
+    return this.#queued[0] ?? (this.#interface.line || undefined);
   }
 
   close(): void {
@@ -137,20 +137,20 @@ export class TerminalLines implements LineSource {
     process.off("SIGINT", this.#onSignal);
   }
 
-  #give(line: string | undefined | null): void {
-    const answer = this.#answer;
-    this.#answer = undefined;
-    if (answer !== undefined) answer(line);
-    else if (line !== undefined) this.#waiting.push(line);
+  #deliver(line: string | undefined | null): void {
+    const resolveLine = this.#resolveLine;
+    this.#resolveLine = undefined;
+    if (resolveLine !== undefined) resolveLine(line);
+    else if (line !== undefined) this.#queued.push(line);
   }
 
   /** Also discards queued lines, because they may depend on the canceled statement. */
-  #interrupt(endedSomething: boolean): void {
-    this.#waiting.length = 0;
-    if (endedSomething) return;
+  #interrupt(hasCanceled: boolean): void {
+    this.#queued.length = 0;
+    if (hasCanceled) return;
     // Clear the line with readline's own key bindings: Ctrl-E, then Ctrl-U.
     this.#interface.write(null, { ctrl: true, name: "e" });
     this.#interface.write(null, { ctrl: true, name: "u" });
-    this.#give(null);
+    this.#deliver(null);
   }
 }

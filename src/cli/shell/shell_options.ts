@@ -116,7 +116,8 @@ export type ShellOptionsOutcome =
   | { readonly kind: "refused"; readonly text: string };
 
 /** The error for credentials without a colon. */
-export const NO_CREDENTIALS = `Flag --user and ${USER_VARIABLE} must have the form NAME:PASSWORD`;
+export const INVALID_CREDENTIALS =
+  `Flag --user and ${USER_VARIABLE} must have the form NAME:PASSWORD`;
 
 const HISTORY_LINES_DEFAULT = 100;
 const HISTORY_LINES_MAX = 100_000;
@@ -138,7 +139,7 @@ export function parseShellOptions(source: {
     return refused("Flags --client-cert and --client-key must be given together");
   }
   const credentials = values.user || source.environment[USER_VARIABLE] || undefined;
-  if (credentials?.includes(":") === false) return refused(NO_CREDENTIALS);
+  if (credentials?.includes(":") === false) return refused(INVALID_CREDENTIALS);
   const target = targetOf({ values, given, environment: source.environment });
   if (typeof target === "string") return refused(target);
   return {

@@ -64,7 +64,8 @@ Deno.test("parseShellOptions() rejects invalid options with a one-sentence error
   strictEqual(refusalOf("SELECT"), "Unexpected argument: SELECT");
   strictEqual(refusalOf("-s ftp"), "Scheme must be http or https, not ftp");
   for (const host of ["db1:4001", "http://db1"]) {
-    const text = `Host must be a name or an address, not ${host}; use -p for the port, -s for the scheme`;
+    const text =
+      `Host must be a name or an address, not ${host}; use -p for the port, -s for the scheme`;
     strictEqual(refusalOf(`-H ${host}`), text);
   }
   strictEqual(refusalOf("-p http"), "Port must be a number up to 65535, not http");

@@ -5,7 +5,7 @@
  */
 import { elementsOf, type Json, memberOf, parseExactJson, plainText } from "./exact_json.ts";
 import { formatTable, type ResultMode, type ResultTable, tableOf } from "./result_text.ts";
-import { type ShellAnswer, type ShellRequest, ShellRequestError } from "./shell_client.ts";
+import { type ShellRequest, ShellRequestError, type ShellResponse } from "./shell_client.ts";
 import { ShellStatement } from "./shell_statement.ts";
 
 /** The read consistency levels that `.consistency` accepts. */
@@ -32,7 +32,7 @@ export interface ShellOutput {
 /** The part of `ShellClient` that the session uses. */
 export interface ShellConnection {
   readonly address: string;
-  send(request: ShellRequest): Promise<ShellAnswer>;
+  send(request: ShellRequest): Promise<ShellResponse>;
 }
 
 /** An input line failed. The message is shown to the user. */
@@ -58,7 +58,7 @@ export function decodeSql(bytes: Uint8Array, source: string): string {
 }
 
 /** Peeks at the start of the next line; undefined if there is none. */
-export type Following = () => Promise<string | undefined> | string | undefined;
+export type PeekLine = () => Promise<string | undefined> | string | undefined;
 
 /** Runs a dot command. @returns false if the shell should exit. */
 export type DotCommandRunner = (session: ShellSession, line: string) => Promise<boolean>;
@@ -116,10 +116,10 @@ export class ShellSession {
 
   /**
    * Runs one input line, or buffers it until its statement is complete.
-   * @param following is called only if the line does not show whether the statement is complete.
+   * @param peek is called only if the line does not show whether the statement is complete.
    * @returns false if the shell should exit.
    */
-  async runLine(input: string, following: Following = () => undefined): Promise<boolean> {
+  async runLine(input: string, peek: PeekLine = () => undefined): Promise<boolean> {
     const line = input.trim();
     try {
       if (!this.isInStatement) {
@@ -127,7 +127,7 @@ export class ShellSession {
         if (/^(quit|exit)$/i.test(line)) return false;
         if (line.startsWith(".")) return await this.#runDotCommand(this, line) && !this.hasBailed;
       }
-      await this.runSqlLine(input, following, { isInteractive: this.#isInteractive });
+      await this.runSqlLine(input, peek, { isInteractive: this.#isInteractive });
     } catch (error) {
       if (!(error instanceof ShellRequestError || error instanceof ShellError)) throw error;
       this.#printFailure(`ERR! ${error.message}\n`);
@@ -138,21 +138,21 @@ export class ShellSession {
   /** Like `runLine`, but for SQL only. By default the line is part of a script, as in `.read`. */
   async runSqlLine(
     line: string,
-    following: Following,
+    peek: PeekLine,
     { isInteractive }: { readonly isInteractive: boolean } = { isInteractive: false },
   ): Promise<void> {
     const statement = this.#unfinished ?? new ShellStatement();
     statement.add(line);
     this.#unfinished = statement;
     // The user may still be about to type a WHERE clause.
-    if (isInteractive && statement.mayGoOn && statement.mayWrite) return;
-    if (!statement.isDone(statement.mayGoOn ? await following() : undefined)) return;
+    if (isInteractive && statement.mayContinue && statement.mayWrite) return;
+    if (!statement.isDone(statement.mayContinue ? await peek() : undefined)) return;
     this.#unfinished = undefined;
     if (statement.isEmpty) return;
     const control = statement.transactionControl;
     if (control !== undefined) return this.#printNoTransaction(control);
     const result = await this.#execute(statement.text);
-    const isIncomplete = memberOf(result, "error") === INCOMPLETE && !statement.hasEnds;
+    const isIncomplete = memberOf(result, "error") === INCOMPLETE && !statement.hasTerminator;
     if (isIncomplete) this.#unfinished = statement;
     else this.#printResult(result);
   }
@@ -174,29 +174,29 @@ export class ShellSession {
   /** Runs a query for a dot command, at the session's consistency level. */
   async query(sql: string): Promise<ResultTable> {
     const { level, blobArray } = this.settings;
-    const answer = await this.fetch({
+    const response = await this.fetch({
       method: "POST",
       path: `db/query?level=${level}${blobArray ? "&blob_array" : ""}`,
       body: JSON.stringify([sql]),
     });
-    const result = singleResult(answer);
+    const result = singleResult(response);
     const error = memberOf(result, "error");
     if (error !== undefined) throw new ShellError(plainText(error));
     return tableOf(result) ?? { columns: [], rows: [] };
   }
 
   /** Sends a request. @throws {ShellError} with the response text unless the status is 2xx. */
-  async fetch(request: ShellRequest): Promise<ShellAnswer> {
-    const answer = await this.client.send(request);
-    if (answer.status >= 200 && answer.status < 300) return answer;
-    const text = answer.text.trim();
-    const message = `status ${answer.status}${text === "" ? "" : `: ${text}`}`;
-    throw answer.status === 401 ? new ShellPermissionError(message) : new ShellError(message);
+  async fetch(request: ShellRequest): Promise<ShellResponse> {
+    const response = await this.client.send(request);
+    if (response.status >= 200 && response.status < 300) return response;
+    const text = response.text.trim();
+    const message = `status ${response.status}${text === "" ? "" : `: ${text}`}`;
+    throw response.status === 401 ? new ShellPermissionError(message) : new ShellError(message);
   }
 
   /** Like `fetch`, but parses the body. @throws {ShellError} if it is not JSON. */
   async fetchJson(request: ShellRequest): Promise<Json> {
-    return parseAnswer((await this.fetch(request)).text);
+    return parseResponse((await this.fetch(request)).text);
   }
 
   /** Prints to standard output, regardless of `.output`. */
@@ -263,8 +263,8 @@ export class ShellSession {
 }
 
 /** @throws {ShellError} unless the response contains exactly one result. */
-function singleResult(answer: ShellAnswer): Json {
-  const body = parseAnswer(answer.text);
+function singleResult(response: ShellResponse): Json {
+  const body = parseResponse(response.text);
   const error = memberOf(body, "error");
   if (error !== undefined) throw new ShellError(plainText(error));
   const results = elementsOf(memberOf(body, "results"));
@@ -275,7 +275,7 @@ function singleResult(answer: ShellAnswer): Json {
   return result;
 }
 
-function parseAnswer(text: string): Json {
+function parseResponse(text: string): Json {
   try {
     return parseExactJson(text);
   } catch (error) {

@@ -2,7 +2,7 @@
  * Tests the requests and output of a shell session against a scripted node.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { type ShellAnswer, type ShellRequest, ShellRequestError } from "./shell_client.ts";
+import { type ShellRequest, ShellRequestError, type ShellResponse } from "./shell_client.ts";
 import { dotCommandNames, runDotCommand } from "./shell_commands.ts";
 import { ShellSession } from "./shell_session.ts";
 
@@ -16,15 +16,15 @@ interface Script {
 }
 
 /** Scripts a node's responses in order: a body with status 200, a status and body, or an error. */
-function script(...answers: (string | readonly [number, string] | Error)[]): Script {
+function script(...responses: (string | readonly [number, string] | Error)[]): Script {
   const sent: string[] = [];
   const files = new Map<string, string>();
   let output = "";
-  const send = async (request: ShellRequest): Promise<ShellAnswer> => {
+  const send = async (request: ShellRequest): Promise<ShellResponse> => {
     const { method, path, body = "" } = request;
     const sentText = typeof body === "string" ? body : new TextDecoder().decode(body);
     sent.push(`${method} ${path} ${sentText}`.trimEnd());
-    const next = answers.shift() ?? [500, "no more answers"] as const;
+    const next = responses.shift() ?? [500, "no more answers"] as const;
     if (next instanceof Error) throw next;
     const [status, text] = typeof next === "string" ? [200, next] as const : next;
     const bytes = new TextEncoder().encode(text);
@@ -60,13 +60,13 @@ Deno.test("runLine() sends SQL as a one-element array and prints the table", asy
 });
 
 Deno.test("runLine() prints rows affected, in the plural only above one", async () => {
-  const answer = (rows: number): string =>
+  const response = (rows: number): string =>
     `{"results":[{"last_insert_id":7,"rows_affected":${rows},"time":0.25}]}`;
   const { session, sent, printed } = script(
-    answer(0),
-    answer(1),
-    answer(2),
-    answer(1),
+    response(0),
+    response(1),
+    response(2),
+    response(1),
     '{"results":[{}]}',
   );
   for (const _ of [0, 1, 2]) await session.runLine("INSERT");

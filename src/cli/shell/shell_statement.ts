@@ -28,7 +28,7 @@ const EXPLAIN_PREFIX = /^explain (query (plan )?)?$/;
 const READ_ONLY = /^(select|values|explain|;)$/;
 
 /** Matches a line that starts a new statement or a shell command, and so is no continuation. */
-const BEGINS_ANEW =
+const STARTS_NEW_STATEMENT =
   /^\s*(?:\.[a-z]|(?:alter|analyze|attach|begin|commit|create|delete|detach|drop|end|exit|explain|insert|pragma|quit|reindex|release|replace|rollback|savepoint|select|update|vacuum|with)\b)/i;
 const LEADING_COMMENTS = /\s*\/\*.*?\*\//gy;
 
@@ -42,7 +42,7 @@ export class ShellStatement {
   #firstWordCount = 0;
   /** The last two tokens: a trigger ends with `; END`. */
   #last: readonly [string, string] = ["", ""];
-  #endCount = 0;
+  #terminatorCount = 0;
   /** The first word of each statement so far, in lower case. */
   readonly #keywords: string[] = [];
   /** Set inside a WITH clause that precedes a statement's verb: the number of open parentheses. */
@@ -60,7 +60,7 @@ export class ShellStatement {
   }
 
   /** Whether tokens follow the last semicolon, so that the next line may be a continuation. */
-  get mayGoOn(): boolean {
+  get mayContinue(): boolean {
     return this.#firstWords !== "";
   }
 
@@ -70,8 +70,8 @@ export class ShellStatement {
   }
 
   /** Whether the text contains a terminated statement, which must not be executed twice. */
-  get hasEnds(): boolean {
-    return this.#endCount > 0;
+  get hasTerminator(): boolean {
+    return this.#terminatorCount > 0;
   }
 
   /** The keyword, if the text is a single transaction control statement such as BEGIN or COMMIT. */
@@ -94,25 +94,25 @@ export class ShellStatement {
       const token = TOKEN.exec(line)?.[0];
       if (token === undefined) return;
       at = TOKEN.lastIndex;
-      this.#take(token);
+      this.#addToken(token);
     }
   }
 
-  /** @param following the next line, if it is already available. */
-  isDone(following: string | undefined): boolean {
+  /** @param nextLine the next line, if it is already available. */
+  isDone(nextLine: string | undefined): boolean {
     if (this.#closing !== "") return false;
-    if (!this.mayGoOn) return true;
+    if (!this.mayContinue) return true;
     const [before, last] = this.#last;
     if (this.#isTrigger() && !(before === ";" && last === "end")) return false;
-    if (following === undefined) return true;
+    if (nextLine === undefined) return true;
     // A DELETE on the next line would otherwise run without its EXPLAIN or WITH clause.
     if (EXPLAIN_PREFIX.test(this.#firstWords) || (this.#withDepth === 0 && last === ")")) {
       return false;
     }
-    return BEGINS_ANEW.test(following.replace(LEADING_COMMENTS, ""));
+    return STARTS_NEW_STATEMENT.test(nextLine.replace(LEADING_COMMENTS, ""));
   }
 
-  #take(token: string): void {
+  #addToken(token: string): void {
     if (token.startsWith("--")) return;
     this.#closing = CLOSING.get(token) ?? "";
     if (token === "/*") return;
@@ -123,7 +123,7 @@ export class ShellStatement {
     this.#classify(word);
     if (isEnd) {
       this.#withDepth = undefined;
-      this.#endCount += 1;
+      this.#terminatorCount += 1;
       this.#firstWords = "";
       this.#firstWordCount = 0;
     } else if (this.#firstWordCount < FIRST_WORDS_MAX) {

@@ -62,12 +62,12 @@ Deno.test("isDone() does not split a trigger body into statements", () => {
   deepStrictEqual(split(`${oneLine}\n${oneLine};`), [oneLine, `${oneLine};`]);
 });
 
-Deno.test("hasEnds reports a terminated statement, which a resend would run twice", () => {
+Deno.test("hasTerminator reports a terminated statement, which a resend would run twice", () => {
   const statement = new ShellStatement();
   statement.add("SELECT (");
-  ok(!statement.hasEnds);
+  ok(!statement.hasTerminator);
   statement.add("1); SELECT (");
-  ok(statement.hasEnds);
+  ok(statement.hasTerminator);
 });
 
 Deno.test("isDone() keeps EXPLAIN and WITH together with the statement on the next line", () => {
