@@ -52,7 +52,7 @@ Deno.test("closing the terminal leaves no node running", async () => {
   const options = { args, stdout: "piped", stderr: "null" } as const;
   const child = new Deno.Command(Deno.execPath(), options).spawn();
   for await (const piece of child.stdout.pipeThrough(new TextDecoderStream())) {
-    if (piece.includes("are one cluster")) child.kill("SIGHUP");
+    if (piece.includes("formed a cluster")) child.kill("SIGHUP");
   }
   await child.status;
   deepStrictEqual(await killNodes(directory), []);
@@ -75,6 +75,6 @@ Deno.test("a cluster does not start if its port is in use, since its nodes would
     const { code, stdout, stderr } = await new Deno.Command(Deno.execPath(), { args }).output();
     const text = new TextDecoder().decode(stderr);
     deepStrictEqual([code, stdout.length], [1, 0], text);
-    match(text, new RegExp(`localhost:${other.addr.port} is taken`));
+    match(text, new RegExp(`localhost:${other.addr.port} is in use`));
   }
 });
