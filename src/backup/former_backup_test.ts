@@ -172,7 +172,7 @@ Deno.test("credentials limited to the backup's name need no mark, but cannot rep
   };
   const backUp = leaderOf("a", limited);
   deepStrictEqual([await backUp("a1"), await backUp("a2")], ["", ""]);
-  match(await leaderOf("b", limited)("b1"), /^cannot keep the .* as \d{14}_db: AccessDenied$/);
+  match(await leaderOf("b", limited)("b1"), /^cannot copy the .* to \d{14}_db: AccessDenied$/);
   deepStrictEqual(backupsIn(server), ["a2"]);
 });
 

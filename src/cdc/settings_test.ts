@@ -48,7 +48,10 @@ Deno.test("parseFeedSettings() requires only an endpoint, and retries forever by
 
 const REFUSED: readonly (readonly [members: string, reason: RegExp])[] = [
   ['"endpoint": "host"', /: endpoint must be a URL that begins with http/],
-  ['"endpoint": "http://a:%@b"', /: a % in the name or password of endpoint must be %25$/],
+  [
+    '"endpoint": "http://a:%@b"',
+    /: a % in the endpoint's user name or password must be written as %25$/,
+  ],
   ['"endpoint": "stdout", "table": "a"', /: unknown field table$/],
   ['"endpoint": "stdout", "table_filter": "("', /: table_filter: .*missing closing/],
   ['"endpoint": "stdout", "max_batch_size": 0', /: max_batch_size must be a whole number of at/],
@@ -58,7 +61,10 @@ const REFUSED: readonly (readonly [members: string, reason: RegExp])[] = [
     /: high_watermark_interval .* up to 10m/,
   ],
   ['"endpoint": "stdout", "transmit_retry_policy": "x"', /: transmit_retry_policy must be linear/],
-  ['"endpoint": "stdout", "tls": {"cert_file": "c"}', /: tls.cert_file and tls.key_file go/],
+  [
+    '"endpoint": "stdout", "tls": {"cert_file": "c"}',
+    /: tls.cert_file and tls.key_file must be given together/,
+  ],
 ];
 
 Deno.test("parseFeedSettings() names the invalid field", () => {

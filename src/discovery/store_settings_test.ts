@@ -79,7 +79,7 @@ Deno.test("openSharedKey() rejects invalid settings with a one-sentence error", 
     ["etcd-kv", { endpoints: ["a b"] }, /"a b" must be host:port or a URL/],
     ["etcd-kv", { username: 1 }, /username must be a string/],
     ["consul-kv", { basic_auth: "a:b" }, /basic_auth must be an object/],
-    ["consul-kv", { tls_config: { insecure_skip_verify: true } }, /and not insecure_skip_verify/],
+    ["consul-kv", { tls_config: { insecure_skip_verify: true } }, /, not insecure_skip_verify/],
     [
       "consul-kv",
       { tls_config: { cert_file: "a" } },
