@@ -166,10 +166,10 @@ class Inspection {
       await SegmentedLog.exists({ fileSystem: this.#fileSystem, directory });
     if (!isThere) {
       if (await this.#exists("BIRTH")) {
-        this.#add("note", "log", "the node was never born to the end; a start begins anew");
+        this.#add("note", "log", "initialization was interrupted; the next start repeats it");
       } else {
         this.#isAmnesic = true;
-        this.#add("damaged", "log", "no segment is there", { file: directory, offset: null });
+        this.#add("damaged", "log", "no log segments found", { file: directory, offset: null });
       }
       return undefined;
     }
@@ -179,8 +179,9 @@ class Inspection {
       for (const finding of log.findings) {
         if (finding.kind !== "torn_tail_cleared") continue;
         const { file, offset, bytes } = finding;
-        const text = `${file} has a torn tail of ${bytes} bytes at offset ${offset}, as a crash ` +
-          "leaves it; the next start cuts it and keeps a copy";
+        const text =
+          `${file} has a torn tail of ${bytes} bytes at offset ${offset}, which is normal after ` +
+          "a crash; the next start truncates it and keeps a copy";
         this.#add("note", "log", text);
       }
       return log;
@@ -235,10 +236,10 @@ class Inspection {
     if (state === undefined) return undefined;
     const { record, identity } = state;
     if (identity.clusterId.toHex() !== log.identity.clusterId.toHex()) {
-      return "it belongs to another cluster than the log";
+      return "the database and the log belong to different clusters";
     }
     if (record.appliedIndex < log.marker.index) {
-      return `it has applied ${record.appliedIndex} entries, and the log names it for ${log.marker.index}`;
+      return `the database has applied entry ${record.appliedIndex}, but the log's snapshot record is at ${log.marker.index}`;
     }
     const applied = {
       index: logIndex(record.appliedIndex),
@@ -249,11 +250,11 @@ class Inspection {
     };
     try {
       if (await isOwnHistory(applied, log)) return undefined;
-      return `entry ${record.appliedIndex} is another one in the log: they are two histories`;
+      return `entry ${record.appliedIndex} differs from the one in the log: the database and the log have different histories`;
     } catch (error) {
       if (error instanceof LogDamageError || !(error instanceof FatalError)) throw error;
       this.#isAmnesic = true;
-      return `it has applied entry ${record.appliedIndex}, and the log ends at ${log.lastIndex}`;
+      return `the database has applied entry ${record.appliedIndex}, but the log ends at ${log.lastIndex}`;
     }
   }
 
@@ -262,7 +263,11 @@ class Inspection {
     const { mark } = await HealthFile.open({ fileSystem: this.#fileSystem, directory });
     const isQuarantined = mark.quarantine !== undefined;
     if (isQuarantined) {
-      this.#add("note", "state", "it is in quarantine: the next start takes the leader's state");
+      this.#add(
+        "note",
+        "state",
+        "the database is in quarantine; the next start re-seeds it from the leader",
+      );
     }
     return isQuarantined;
   }
@@ -274,7 +279,7 @@ class Inspection {
     const { path, sizeBytes } = found;
     const text = `${path} (${
       sizeText(sizeBytes)
-    }) is there from the last run: used again if it fits`;
+    }) remains from the last run and is reused if it matches the log`;
     this.#add("note", "memory", text);
   }
 
@@ -284,7 +289,7 @@ class Inspection {
       this.#add(
         "note",
         "member",
-        "the node was removed from its cluster; it comes back with -join",
+        "the node was removed from its cluster; use -join to rejoin",
       );
     }
     if (log !== undefined && await this.#exists("recovery")) {
@@ -292,7 +297,7 @@ class Inspection {
     }
     for await (const { name } of Deno.readDir(directory)) {
       if (!/^(?:removed|recovered)-\d+$/.test(name)) continue;
-      const text = `${joinPath(directory, name)} is data set aside, which is yours to delete`;
+      const text = `${joinPath(directory, name)} is archived data, which can be deleted`;
       this.#add("note", "leftover", text);
     }
     if (await this.#exists("log")) {
@@ -310,11 +315,11 @@ class Inspection {
       const peers = await readPeersFile(new DenoFileSystem(), directory);
       if (peers === undefined) return;
       const names = peers.map(({ id }) => id).join(", ");
-      this.#add("note", "recovery", `raft/peers.json waits for the next start: ${names}`);
+      this.#add("note", "recovery", `raft/peers.json takes effect at the next start: ${names}`);
     } catch (error) {
       if (!(error instanceof FatalError) || error.exitStatus !== 1) throw error;
       const file = joinPath(joinPath(directory, "raft"), "peers.json");
-      const reason = "it is no list of nodes, and keeps the node from starting: mend or remove it";
+      const reason = "not a list of nodes, which prevents the node from starting; fix or remove it";
       this.#add("damaged", "recovery", reason, { file, offset: null });
     }
   }
@@ -335,7 +340,7 @@ class Inspection {
 
 function leftoverText(path: string): string {
   return /\/(poison|stuck|heavy)$/.test(path)
-    ? `${path} names entries that crashed or hung this node`
+    ? `${path} lists entries that crashed or hung this node`
     : `${path} is unfinished or no longer used; the next start removes it`;
 }
 
@@ -349,7 +354,7 @@ function logText(log: SegmentedLog): string {
 function stateText({ state, hasWal, sizeBytes }: StateInspection, generation: number): string {
   const mode = hasWal ? "live file" : "one file";
   return `generation ${generation} (${mode}, ${sizeText(sizeBytes)}): applied ` +
-    `${state?.record.appliedIndex ?? 0}; pages, schema and retry tables are whole`;
+    `${state?.record.appliedIndex ?? 0}; pages, schema and retry tables are intact`;
 }
 
 function reportedLog(log: SegmentedLog): ReportedLog {

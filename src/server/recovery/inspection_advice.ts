@@ -9,33 +9,33 @@ import type { NodeReport } from "./inspection_report.ts";
 export function adviceFor(report: Omit<NodeReport, "advice">): readonly string[] {
   if (report.verdict === "whole") return [];
   const { directory, state } = report;
-  const keep = `Move ${directory} aside, and delete it once all is well again.`;
+  const keep = `Move ${directory} aside, and delete it once the node is healthy again.`;
   const never = report.verdict === "amnesic"
-    ? ["What was durable is missing: the node must not go on as who it was, and does not start."]
+    ? ["Durable data is missing: the node must not run under its old identity, and will not start."]
     : [];
   const voters = state?.members.filter(({ isVoter }) => isVoter).length;
   const joinAgain =
-    "Start the node with an empty directory, its old name and -join: the others have everything.";
+    "Start the node with an empty directory, its old name and -join: the other members have all the data.";
   const alone =
-    "This is the only copy: keep it as it is, and put back a backup of the whole directory, or " +
-    "bring the disk's own copy of the damaged file back.";
+    "This is the only copy: do not modify it; restore a backup of the whole directory, or " +
+    "recover the damaged file from the disk.";
   const isLogDamaged = report.parts.some(({ part, status }) =>
     part === "log" && status === "damaged"
   );
   const cut = isLogDamaged
     ? [
-      `To go on with what is before the damage, and what the state has: dust recover --cut-log ${directory}`,
+      `To continue with the database and the log entries before the damage: dust recover --cut-log ${directory}`,
     ]
     : [];
   const majority =
-    "If a majority of them is damaged or lost: dust recover, with the directories of all.";
+    "If a majority of the members is damaged or lost, run dust recover with all their directories.";
   if (voters === undefined) {
     return [
       ...never,
       keep,
       `In a cluster: ${joinAgain}`,
       majority,
-      `A node by itself: ${alone}`,
+      `On a single node: ${alone}`,
       ...cut,
     ];
   }
