@@ -75,7 +75,7 @@ export class Users {
    * idempotency keys needs this check as well.
    * @throws {OperatingError} as `allows`.
    */
-  async isHonest(authorization: string | undefined, origin?: Origin): Promise<boolean> {
+  async hasValidCredentials(authorization: string | undefined, origin?: Origin): Promise<boolean> {
     const credentials = parseAuthorization(authorization);
     return credentials === undefined || await this.#isCorrectPassword(credentials, origin);
   }

@@ -76,7 +76,7 @@ export class AutoBackup {
   }
 
   /** Fields for /status, named as in rqlite. */
-  facts(): { readonly [name: string]: string | number | boolean } {
+  status(): { readonly [name: string]: string | number | boolean } {
     const { intervalMs, compress } = this.#settings;
     return {
       compress,

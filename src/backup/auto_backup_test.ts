@@ -80,7 +80,7 @@ Deno.test("AutoBackup.run() saves changes while this node is the leader, and ret
   index = 7;
   await pass(hour);
   match(lines.join(), /Automatic backup failed; will retry place=\/backups\/db reason="no room"/);
-  strictEqual(autoBackup.facts().last_error, "no room");
+  strictEqual(autoBackup.status().last_error, "no room");
   failure = undefined;
   await pass(60_000);
   await pass(hour);
@@ -88,7 +88,7 @@ Deno.test("AutoBackup.run() saves changes while this node is the leader, and ret
   await pass(hour);
   strictEqual(canceled, 3);
   deepStrictEqual(saved, ["19700101030100_db", "19700101050100_db"]);
-  deepStrictEqual([autoBackup.facts().last_error, autoBackup.facts().last_upload_bytes], ["", 5]);
+  deepStrictEqual([autoBackup.status().last_error, autoBackup.status().last_upload_bytes], ["", 5]);
   match(autoBackup.metricsText(), /outcome="saved"} 2\n.*outcome="failed"} 1\n/);
   stop.abort();
   await pass(hour);
@@ -110,7 +110,7 @@ Deno.test("AutoBackup.run() supports an interval of a month, which exceeds the t
   const running = autoBackup.run(source, stop.signal);
   stop.abort();
   await running;
-  strictEqual(autoBackup.facts().last_error, "");
+  strictEqual(autoBackup.status().last_error, "");
 });
 
 Deno.test("AutoBackup.run() discards a backup if leadership is lost, since the new leader may have saved a newer one", async () => {
@@ -142,7 +142,7 @@ Deno.test("AutoBackup.run() discards a backup if leadership is lost, since the n
   const running = autoBackup.run(source, stop.signal);
   clock.advance(SETTINGS.intervalMs);
   await new Promise((resolve) => setTimeout(resolve, 20));
-  deepStrictEqual([outcomes, autoBackup.facts().last_error], [
+  deepStrictEqual([outcomes, autoBackup.status().last_error], [
     ["OperatingError: leader not found"],
     "",
   ]);
@@ -163,13 +163,13 @@ Deno.test("AutoBackup.run() continues if the written index is temporarily unavai
   const running = autoBackup.run(source, stop.signal);
   clock.advance(SETTINGS.intervalMs);
   await new Promise((resolve) => setTimeout(resolve, 20));
-  strictEqual(autoBackup.facts().last_error, "too busy");
+  strictEqual(autoBackup.status().last_error, "too busy");
   stop.abort();
   clock.advance(SETTINGS.intervalMs);
   await running;
 });
 
-Deno.test("AutoBackup.facts() clears the last error once another node takes the backups", async () => {
+Deno.test("AutoBackup.status() clears the last error once another node takes the backups", async () => {
   const clock = new FakeClock();
   const autoBackup = open({ clock, save: () => Promise.reject(new Error("no room")) });
   const stop = new AbortController();
@@ -185,7 +185,7 @@ Deno.test("AutoBackup.facts() clears the last error once another node takes the 
   for (let pass = 1; pass <= 2; pass++) {
     clock.advance(SETTINGS.intervalMs);
     await new Promise((resolve) => setTimeout(resolve, 20));
-    errors.push(autoBackup.facts().last_error);
+    errors.push(autoBackup.status().last_error);
     index = undefined;
   }
   deepStrictEqual(errors, ["no room", ""]);

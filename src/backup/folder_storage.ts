@@ -18,11 +18,11 @@ const CHUNK_BYTES = 256 * 1024;
 const UNFINISHED = ".unfinished";
 
 /** Dependencies of `FolderStorage`. */
-export interface FolderTools {
+export interface FolderStorageOptions {
   readonly nodeId: string;
   readonly fileSystem: FileSystem;
   /** Called before each write. @throws {OperatingError} `disk_full` if the space is reserved. */
-  readonly assertRoom: (sizeBytes: number) => void;
+  readonly assertFreeSpace: (sizeBytes: number) => void;
 }
 
 export class FolderStorage implements BackupStorage {
@@ -35,17 +35,17 @@ export class FolderStorage implements BackupStorage {
    */
   readonly #unfinished: string;
   readonly #fileSystem: FileSystem;
-  readonly #assertRoom: FolderTools["assertRoom"];
+  readonly #assertFreeSpace: FolderStorageOptions["assertFreeSpace"];
 
   constructor(
     { folder, name }: FolderSettings,
-    { nodeId, fileSystem, assertRoom }: FolderTools,
+    { nodeId, fileSystem, assertFreeSpace }: FolderStorageOptions,
   ) {
     this.place = joinPath(folder, name);
     this.#folder = folder;
     this.#unfinished = `${this.place}.${encodeURIComponent(nodeId)}${UNFINISHED}`;
     this.#fileSystem = fileSystem;
-    this.#assertRoom = assertRoom;
+    this.#assertFreeSpace = assertFreeSpace;
   }
 
   async save(
@@ -106,7 +106,7 @@ export class FolderStorage implements BackupStorage {
     try {
       for await (const chunk of chunks) {
         signal.throwIfAborted();
-        this.#assertRoom(chunk.length);
+        this.#assertFreeSpace(chunk.length);
         await file.write(chunk, sizeBytes);
         sizeBytes += chunk.length;
       }

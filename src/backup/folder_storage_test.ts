@@ -5,7 +5,7 @@ import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { FolderStorage } from "./folder_storage.ts";
 
-const NODE = { nodeId: "a:1", fileSystem: new DenoFileSystem(), assertRoom: () => undefined };
+const NODE = { nodeId: "a:1", fileSystem: new DenoFileSystem(), assertFreeSpace: () => undefined };
 const SIGNAL = new AbortController().signal;
 
 function pieces(...texts: readonly string[]): ReadableStream<Uint8Array> {
@@ -29,10 +29,10 @@ Deno.test("FolderStorage.save() creates the folder, and replaces a backup only w
     await rejects(storage.save(broken, options), /broke off/);
     await rejects(storage.save(pieces("other"), { ...options, ifAbsent: true }), /db exists/);
     strictEqual(await Deno.readTextFile(`${folder}/db`), "first one");
-    const assertRoom = (sizeBytes: number): void => {
+    const assertFreeSpace = (sizeBytes: number): void => {
       if (sizeBytes === 4) throw new Error("no room");
     };
-    const narrow = new FolderStorage(settings, { ...NODE, assertRoom });
+    const narrow = new FolderStorage(settings, { ...NODE, assertFreeSpace });
     await rejects(narrow.save(pieces("some", "more"), options), /no room/);
     deepStrictEqual([...Deno.readDirSync(folder)].map(({ name }) => name), ["db"]);
     // A leftover from a crash.

@@ -55,7 +55,7 @@ function leaderOf(clusterId: string, storage: BackupStorage): (text: string) => 
       writtenIndex: () => Promise.resolve(stateIndex + 1_000),
       backup: () => {
         if (hasRun) {
-          lastError = String(autoBackup.facts().last_error);
+          lastError = String(autoBackup.status().last_error);
           stop.abort();
           return Promise.reject(new Error("stopped"));
         }
@@ -188,7 +188,11 @@ Deno.test("a backup in a folder survives a failing stat and a late mount", async
         : super.exists(path);
     }
   }
-  const tools = { nodeId: "n", fileSystem: new FailingFileSystem(), assertRoom: () => undefined };
+  const tools = {
+    nodeId: "n",
+    fileSystem: new FailingFileSystem(),
+    assertFreeSpace: () => undefined,
+  };
   const storage = new FolderStorage({ type: "file", folder, name: "db" }, tools);
   const texts = (): string[] =>
     [...Deno.readDirSync(folder)].map(({ name }) => name).sort()

@@ -13,7 +13,7 @@ import {
   type BackupStorage,
   NotFoundError,
   type SaveOptions,
-  UnansweredError,
+  TransientStorageError,
 } from "./storage.ts";
 
 /** S3 allows 10,000 parts of at least 5 MiB. This size limits a backup to about 160 GB. */
@@ -215,7 +215,7 @@ class IdleTimeout {
 
   start(): void {
     this.#timer = this.#clock.startTimer(REQUEST_MS_MAX, () => {
-      this.#controller.abort(new UnansweredError("the storage stopped responding"));
+      this.#controller.abort(new TransientStorageError("the storage stopped responding"));
     });
   }
 
@@ -303,7 +303,7 @@ async function* bodyOf({ body }: Response, idleTimeout: IdleTimeout): AsyncGener
 /** Deno reports a connection that closes in the middle of a body as a TypeError. */
 function asConnectionLost(error: unknown): unknown {
   if (!(error instanceof TypeError)) return error;
-  return new UnansweredError(`connection to the storage was lost: ${error.message}`, {
+  return new TransientStorageError(`connection to the storage was lost: ${error.message}`, {
     cause: error,
   });
 }
@@ -328,7 +328,7 @@ function errorOf(status: number, text: string): Error {
   // S3 sends RequestTimeout with status 400.
   const isTransient = status >= 500 || status === 429 || status === 408 ||
     code === "RequestTimeout";
-  return isTransient ? new UnansweredError(reason) : new Error(reason);
+  return isTransient ? new TransientStorageError(reason) : new Error(reason);
 }
 
 function elementOf(xml: string, name: string): string | undefined {
@@ -340,7 +340,7 @@ function asUnreachable(error: Error): Error {
   const { cause } = error;
   if (!(error instanceof TypeError && cause instanceof Error)) return error;
   const reason = cause.message.replace(/^error sending request for url \(\S*\): /, "");
-  return new UnansweredError(reason, { cause });
+  return new TransientStorageError(reason, { cause });
 }
 
 /** Extracts only the error code and message. The rest can reveal details such as the access key. */

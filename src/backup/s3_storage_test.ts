@@ -8,7 +8,7 @@ import type { Clock, Timer } from "../os/clock.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { S3Storage } from "./s3_storage.ts";
 import type { S3Settings } from "./settings.ts";
-import { AlreadyExistsError, UnansweredError } from "./storage.ts";
+import { AlreadyExistsError, TransientStorageError } from "./storage.ts";
 
 const SIGNAL = new AbortController().signal;
 const MIB = 1024 * 1024;
@@ -122,7 +122,7 @@ Deno.test("S3Storage.read() reports a truncated response as a transient error", 
   const storage = storageAt(`http://127.0.0.1:${listener.addr.port}`, "backups");
   const content = await storage.read({ name: "db.gz", signal: SIGNAL });
   await server;
-  await rejects(new Response(content).bytes(), UnansweredError);
+  await rejects(new Response(content).bytes(), TransientStorageError);
 });
 
 Deno.test("S3Storage.read() times out on a stalled storage, which would silently stop automatic backups", async () => {
@@ -132,11 +132,11 @@ Deno.test("S3Storage.read() times out on a stalled storage, which would silently
   server.objects.set("a folder/db.gz", new Uint8Array(2));
   server.isStuck = true;
   const content = await storage.read({ name: "db.gz", signal: SIGNAL });
-  await rejects(new Response(content).bytes(), UnansweredError);
+  await rejects(new Response(content).bytes(), TransientStorageError);
   await server[Symbol.asyncDispose]();
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const silent = storageAt(`http://127.0.0.1:${listener.addr.port}`, "backups", { clock });
-  await rejects(silent.read({ name: "db.gz", signal: SIGNAL }), UnansweredError);
+  await rejects(silent.read({ name: "db.gz", signal: SIGNAL }), TransientStorageError);
 });
 
 Deno.test("S3Storage uses path-style addressing if the bucket cannot be a subdomain", async () => {

@@ -4,13 +4,13 @@
  */
 import { parseDuration } from "../base/duration.ts";
 import {
-  isOn,
-  type Members,
-  membersOf,
+  asJsonFields,
+  booleanField,
+  InvalidSettingsError,
+  type JsonFields,
+  parseSettingsOrFail,
   parseSettingsText,
-  textOf,
-  UnusableSettings,
-  useSettings,
+  stringField,
 } from "../base/settings_text.ts";
 
 /** The contents of the `--auto-backup` file. */
@@ -69,18 +69,18 @@ const REGION_DEFAULT = "us-east-1";
 
 /** @throws {FatalError} (status 1) that names the invalid field. */
 export function parseBackupSettings(text: string, environment: Environment): BackupSettings {
-  return useSettings("the file of -auto-backup", () => {
+  return parseSettingsOrFail("the file of -auto-backup", () => {
     const file = fileOf(text, environment);
-    const intervalMs = parseDuration(textOf(file, "interval")) ?? 0;
-    if (!(intervalMs > 0)) throw new UnusableSettings("interval must be a duration such as 5m");
-    const timestamp = isOn(file, "timestamp");
+    const intervalMs = parseDuration(stringField(file, "interval")) ?? 0;
+    if (!(intervalMs > 0)) throw new InvalidSettingsError("interval must be a duration such as 5m");
+    const timestamp = booleanField(file, "timestamp");
     const storage = storageOf(file, environment);
     // With a timestamp prefix, even an empty name gives a valid object key.
     if (!timestamp) assertNamed(storage);
     return {
       intervalMs,
-      compress: !isOn(file, "no_compress"),
-      vacuum: isOn(file, "vacuum"),
+      compress: !booleanField(file, "no_compress"),
+      vacuum: booleanField(file, "vacuum"),
       timestamp,
       storage,
     };
@@ -89,13 +89,13 @@ export function parseBackupSettings(text: string, environment: Environment): Bac
 
 /** @throws {FatalError} (status 1) that names the invalid field. */
 export function parseRestoreSettings(text: string, environment: Environment): RestoreSettings {
-  return useSettings("the file of -auto-restore", () => {
+  return parseSettingsOrFail("the file of -auto-restore", () => {
     const file = fileOf(text, environment);
-    const timeoutMs = parseDuration(textOf(file, "timeout") || TIMEOUT_DEFAULT) ?? 0;
+    const timeoutMs = parseDuration(stringField(file, "timeout") || TIMEOUT_DEFAULT) ?? 0;
     if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX)) {
-      throw new UnusableSettings("timeout must be a duration such as 30m, at most two weeks");
+      throw new InvalidSettingsError("timeout must be a duration such as 30m, at most two weeks");
     }
-    const continuesOnFailure = isOn(file, "continue_on_failure");
+    const continuesOnFailure = booleanField(file, "continue_on_failure");
     const storage = storageOf(file, environment);
     assertNamed(storage);
     return { timeoutMs, continuesOnFailure, storage };
@@ -107,53 +107,54 @@ export function backupName(storage: StorageSettings): string {
   return storage.type === "s3" ? storage.path.replace(/^.*\//, "") : storage.name;
 }
 
-function fileOf(text: string, environment: Environment): Members {
+function fileOf(text: string, environment: Environment): JsonFields {
   const parsed = parseSettingsText(text, environment);
-  if (parsed === undefined) throw new UnusableSettings("it is not valid JSON");
-  const file = membersOf(parsed, "the file");
-  if (file.version !== VERSION) throw new UnusableSettings("version must be 1");
+  if (parsed === undefined) throw new InvalidSettingsError("it is not valid JSON");
+  const file = asJsonFields(parsed, "the file");
+  if (file.version !== VERSION) throw new InvalidSettingsError("version must be 1");
   return file;
 }
 
 /** A key that ends with a slash is a folder: SeaweedFS acknowledges the upload, but drops it. */
 function assertNamed(storage: StorageSettings): void {
   if (backupName(storage) !== "") return;
-  throw new UnusableSettings("sub.path must end with the backup's name, not with a slash");
+  throw new InvalidSettingsError("sub.path must end with the backup's name, not with a slash");
 }
 
-function storageOf(file: Members, environment: Environment): StorageSettings {
-  const type = textOf(file, "type");
-  const sub = membersOf(file.sub, "sub");
+function storageOf(file: JsonFields, environment: Environment): StorageSettings {
+  const type = stringField(file, "type");
+  const sub = asJsonFields(file.sub, "sub");
   if (type === "s3") return s3Of(sub, environment);
   if (type !== "file") {
-    throw new UnusableSettings(`type must be s3 or file, not ${JSON.stringify(type)}`);
+    throw new InvalidSettingsError(`type must be s3 or file, not ${JSON.stringify(type)}`);
   }
   const [folder, name] = [requiredText(sub, "dir"), requiredText(sub, "name")];
-  if (!folder.startsWith("/")) throw new UnusableSettings("sub.dir must be an absolute path");
+  if (!folder.startsWith("/")) throw new InvalidSettingsError("sub.dir must be an absolute path");
   if (name.includes("/") || name.startsWith(".")) {
-    throw new UnusableSettings("sub.name must be a plain file name");
+    throw new InvalidSettingsError("sub.name must be a plain file name");
   }
   return { type, folder, name };
 }
 
-function s3Of(sub: Members, environment: Environment): S3Settings {
-  const endpoint = textOf(sub, "endpoint");
+function s3Of(sub: JsonFields, environment: Environment): S3Settings {
+  const endpoint = stringField(sub, "endpoint");
   const url = endpoint.includes("://") || endpoint === "" ? endpoint : `https://${endpoint}`;
   // Credentials in the URL would appear in logs and /status.
   if (url !== "" && (!URL.canParse(url) || new URL(url).username !== "")) {
-    throw new UnusableSettings("sub.endpoint must be a host or a URL, without a user");
+    throw new InvalidSettingsError("sub.endpoint must be a host or a URL, without a user");
   }
-  const accessKeyId = textOf(sub, "access_key_id") || environment.AWS_ACCESS_KEY_ID;
-  const secretAccessKey = textOf(sub, "secret_access_key") || environment.AWS_SECRET_ACCESS_KEY;
+  const accessKeyId = stringField(sub, "access_key_id") || environment.AWS_ACCESS_KEY_ID;
+  const secretAccessKey = stringField(sub, "secret_access_key") ||
+    environment.AWS_SECRET_ACCESS_KEY;
   if (!accessKeyId || !secretAccessKey) {
-    throw new UnusableSettings(
+    throw new InvalidSettingsError(
       "sub.access_key_id and sub.secret_access_key are missing; set them or the AWS_ variables",
     );
   }
   return {
     type: "s3",
     endpoint: url || undefined,
-    region: textOf(sub, "region") || REGION_DEFAULT,
+    region: stringField(sub, "region") || REGION_DEFAULT,
     accessKeyId,
     secretAccessKey,
     // The session token is valid only with the environment's key, and makes any other key fail.
@@ -162,12 +163,12 @@ function s3Of(sub: Members, environment: Environment): S3Settings {
       : undefined,
     bucket: requiredText(sub, "bucket"),
     path: requiredText(sub, "path").replace(/^\/+/, ""),
-    forcePathStyle: isOn(sub, "force_path_style"),
+    forcePathStyle: booleanField(sub, "force_path_style"),
   };
 }
 
-function requiredText(sub: Members, name: string): string {
-  const value = textOf(sub, name);
-  if (value === "") throw new UnusableSettings(`sub.${name} is missing`);
+function requiredText(sub: JsonFields, name: string): string {
+  const value = stringField(sub, name);
+  if (value === "") throw new InvalidSettingsError(`sub.${name} is missing`);
   return value;
 }

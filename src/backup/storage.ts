@@ -3,7 +3,7 @@
  */
 
 /** The storage is unreachable or overloaded, or dropped the connection. A retry may succeed. */
-export class UnansweredError extends Error {}
+export class TransientStorageError extends Error {}
 
 /** The storage has confirmed that the name does not exist. No other error means that. */
 export class NotFoundError extends Error {}
@@ -41,7 +41,7 @@ export interface BackupStorage {
   /**
    * Streams the backup stored under `name`. The stream fails if `signal` aborts.
    * @throws {NotFoundError} if the name does not exist.
-   * @throws {UnansweredError} if a retry may succeed.
+   * @throws {TransientStorageError} if a retry may succeed.
    * @throws {Error} for other failures. Errors can also come from the stream.
    */
   read(

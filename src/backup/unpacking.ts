@@ -5,7 +5,7 @@
 import { FILE_HEAD_BYTES, isCompressed, isDatabaseFile } from "../command/parsing/file_head.ts";
 
 /** The returned stream fails if `content` fails, is truncated gzip, or is not a database. */
-export function databaseIn(content: ReadableStream<Uint8Array>): ReadableStream<Uint8Array> {
+export function extractDatabase(content: ReadableStream<Uint8Array>): ReadableStream<Uint8Array> {
   return ReadableStream.from(unpack(content));
 }
 

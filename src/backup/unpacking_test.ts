@@ -1,5 +1,5 @@
 import { deepStrictEqual, rejects } from "node:assert/strict";
-import { databaseIn } from "./unpacking.ts";
+import { extractDatabase } from "./unpacking.ts";
 
 const DATABASE = new TextEncoder().encode(`SQLite format 3\0${"rows ".repeat(10_000)}`);
 
@@ -9,25 +9,25 @@ function inPieces(bytes: Uint8Array, sizeBytes: number): ReadableStream<Uint8Arr
   })());
 }
 
-Deno.test("databaseIn() extracts the database from a plain or gzipped backup, in any chunking", async () => {
+Deno.test("extractDatabase() extracts the database from a plain or gzipped backup, in any chunking", async () => {
   const packing = new Blob([DATABASE]).stream().pipeThrough(new CompressionStream("gzip"));
   const packed = await new Response(packing).bytes();
   for (const bytes of [DATABASE, packed]) {
     for (const sizeBytes of [1, 17, 100_000]) {
-      const found = await new Response(databaseIn(inPieces(bytes, sizeBytes))).bytes();
+      const found = await new Response(extractDatabase(inPieces(bytes, sizeBytes))).bytes();
       deepStrictEqual(found, DATABASE);
     }
   }
-  const cut = databaseIn(inPieces(packed.subarray(0, -5), 100));
+  const cut = extractDatabase(inPieces(packed.subarray(0, -5), 100));
   await rejects(new Response(cut).bytes(), /corrupt gzip stream/);
 });
 
-Deno.test("databaseIn() rejects content that is not a database, and cancels the stream", async () => {
+Deno.test("extractDatabase() rejects content that is not a database, and cancels the stream", async () => {
   const packing = new Blob(["BEGIN;"]).stream().pipeThrough(new CompressionStream("gzip"));
   const packed = await new Response(packing).bytes();
   for (const bytes of [new Uint8Array(0), new TextEncoder().encode("<html></html>"), packed]) {
     await rejects(
-      new Response(databaseIn(inPieces(bytes, 3))).bytes(),
+      new Response(extractDatabase(inPieces(bytes, 3))).bytes(),
       /it is not an SQLite database/,
     );
   }
@@ -36,6 +36,6 @@ Deno.test("databaseIn() rejects content that is not a database, and cancels the 
     pull: (controller) => controller.enqueue(new Uint8Array(8)),
     cancel: () => resolve(),
   });
-  await rejects(new Response(databaseIn(endless)).bytes(), /it is not an SQLite database/);
+  await rejects(new Response(extractDatabase(endless)).bytes(), /it is not an SQLite database/);
   await canceled;
 });

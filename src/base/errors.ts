@@ -84,15 +84,15 @@ const NO_SPACE_ERRNOS: ReadonlySet<number> = new Set([28, 122, 69]);
 const ERRNO_PATTERN = /\(os error (\d+)\)/;
 
 /** Whether `error` reports a full disk or an exhausted disk quota. */
-export function isNoRoom(error: unknown): error is Error {
+export function isOutOfSpace(error: unknown): error is Error {
   if (!(error instanceof Error)) return false;
   const errno = ERRNO_PATTERN.exec(error.message)?.[1] ??
     ("errno" in error ? error.errno : undefined);
-  return errno !== undefined && isNoRoomNumber(Math.abs(Number(errno)));
+  return errno !== undefined && isOutOfSpaceErrno(Math.abs(Number(errno)));
 }
 
-/** Like `isNoRoom`, for a bare errno value. */
-export function isNoRoomNumber(errno: number): boolean {
+/** Like `isOutOfSpace`, for a bare errno value. */
+export function isOutOfSpaceErrno(errno: number): boolean {
   return NO_SPACE_ERRNOS.has(errno);
 }
 

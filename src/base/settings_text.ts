@@ -5,10 +5,10 @@
 import { FatalError } from "./errors.ts";
 
 /** A JSON object whose fields have not been validated. */
-export type Members = { readonly [name: string]: unknown };
+export type JsonFields = { readonly [name: string]: unknown };
 
 /** Thrown for invalid settings; the message gives the reason. */
-export class UnusableSettings extends Error {}
+export class InvalidSettingsError extends Error {}
 
 const VARIABLE = /\$(?:\{(\w+)\}|(\w+))/g;
 
@@ -35,31 +35,31 @@ export function parseSettingsText(
  * Returns the result of `parse`.
  * @throws {FatalError} (exit status 1) naming `subject` and the invalid field.
  */
-export function useSettings<Settings>(subject: string, parse: () => Settings): Settings {
+export function parseSettingsOrFail<Settings>(subject: string, parse: () => Settings): Settings {
   try {
     return parse();
   } catch (error) {
-    if (!(error instanceof UnusableSettings)) throw error;
+    if (!(error instanceof InvalidSettingsError)) throw error;
     throw new FatalError(1, `Cannot use ${subject}: ${error.message}`);
   }
 }
 
-/** @throws {UnusableSettings} if the value has the wrong type, as do the functions below. */
-export function membersOf(value: unknown, name: string): Members {
+/** @throws {InvalidSettingsError} if the value has the wrong type, as do the functions below. */
+export function asJsonFields(value: unknown, name: string): JsonFields {
   if (typeof value === "object" && value !== null && !Array.isArray(value)) return { ...value };
-  throw new UnusableSettings(`${name} must be a JSON object`);
+  throw new InvalidSettingsError(`${name} must be a JSON object`);
 }
 
 /** Reads a string field; "" if it is missing. */
-export function textOf(members: Members, name: string): string {
-  const value = members[name] ?? "";
-  if (typeof value !== "string") throw new UnusableSettings(`${name} must be a string`);
+export function stringField(fields: JsonFields, name: string): string {
+  const value = fields[name] ?? "";
+  if (typeof value !== "string") throw new InvalidSettingsError(`${name} must be a string`);
   return value;
 }
 
 /** Reads a boolean field; false if it is missing. */
-export function isOn(members: Members, name: string): boolean {
-  const value = members[name] ?? false;
-  if (typeof value !== "boolean") throw new UnusableSettings(`${name} must be true or false`);
+export function booleanField(fields: JsonFields, name: string): boolean {
+  const value = fields[name] ?? false;
+  if (typeof value !== "boolean") throw new InvalidSettingsError(`${name} must be true or false`);
   return value;
 }

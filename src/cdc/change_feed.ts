@@ -42,7 +42,7 @@ export interface ChangeSource {
    * to `deliveredIndex`.
    * @throws {OperatingError}
    */
-  keep(deliveredIndex: number): Promise<void>;
+  retainAfter(deliveredIndex: number): Promise<void>;
   /** Returns comma-separated JSON events and the last index scanned. @throws {OperatingError} */
   read(request: ChangesRequest): Promise<{ readonly payload: string; readonly index: number }>;
 }
@@ -122,7 +122,7 @@ export class ChangeFeed {
   }
 
   /** Fields for /status. The first two are also rqlite's. */
-  facts(): { readonly [name: string]: string | number | boolean } {
+  status(): { readonly [name: string]: string | number | boolean } {
     return {
       enabled: true,
       registered: this.#isRegistered,
@@ -203,7 +203,7 @@ export class ChangeFeed {
   async #recordProgress(source: ChangeSource): Promise<void> {
     const deliveredIndex = this.#deliveredIndex;
     this.#recordedMs = this.#clock.monotonicMs();
-    await source.keep(deliveredIndex);
+    await source.retainAfter(deliveredIndex);
     this.#isRegistered = true;
     this.#recordedIndex = deliveredIndex;
     this.#renewedIndex = source.appliedIndex() ?? 0;

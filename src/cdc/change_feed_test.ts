@@ -49,7 +49,7 @@ class Fixture implements ChangeSource {
     return this.lastIndex;
   }
 
-  keep(deliveredIndex: number): Promise<void> {
+  retainAfter(deliveredIndex: number): Promise<void> {
     this.kept.push(deliveredIndex);
     return Promise.resolve();
   }
@@ -149,11 +149,11 @@ Deno.test("ChangeFeed retries a failed read promptly", async () => {
 Deno.test("ChangeFeed keeps delivering while the log rejects writes, and keeps trying to record progress", async () => {
   const fixture = new Fixture();
   let attempts = 0;
-  fixture.keep = () => {
+  fixture.retainAfter = () => {
     attempts += 1;
     return Promise.reject(new OperatingError("disk_full", "no room"));
   };
   await fixture.until(() => attempts > 3 && fixture.sent.length === 1);
-  const { registered } = fixture.feed.facts();
+  const { registered } = fixture.feed.status();
   deepStrictEqual({ registered }, { registered: false });
 });

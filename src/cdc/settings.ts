@@ -4,15 +4,15 @@
  */
 import { parseDuration } from "../base/duration.ts";
 import {
-  isOn,
-  type Members,
-  membersOf,
+  asJsonFields,
+  booleanField,
+  InvalidSettingsError,
+  type JsonFields,
+  parseSettingsOrFail,
   parseSettingsText,
-  textOf,
-  UnusableSettings,
-  useSettings,
+  stringField,
 } from "../base/settings_text.ts";
-import { tableFilterFault } from "../command/table_filter.ts";
+import { tableFilterError } from "../command/table_filter.ts";
 
 /** The endpoint value that writes events to standard output. */
 export const STDOUT = "stdout";
@@ -98,24 +98,24 @@ export function parseFeedSettings(
 
 /** Like `parseFeedSettings`, for JSON that is already parsed. */
 export function readFeedSettings(json: unknown): FeedSettings {
-  return useSettings("-cdc-config", () => settingsOf(json));
+  return parseSettingsOrFail("-cdc-config", () => settingsOf(json));
 }
 
 function settingsOf(json: unknown): FeedSettings {
-  const file = membersOf(json, "the file");
+  const file = asJsonFields(json, "the file");
   const unknown = Object.keys(file).find((name) => !KNOWN.has(name));
-  if (unknown !== undefined) throw new UnusableSettings(`unknown field ${unknown}`);
-  const policy = POLICIES.get(textOf(file, "transmit_retry_policy"));
+  if (unknown !== undefined) throw new InvalidSettingsError(`unknown field ${unknown}`);
+  const policy = POLICIES.get(stringField(file, "transmit_retry_policy"));
   if (policy === undefined) {
-    throw new UnusableSettings("transmit_retry_policy must be linear or exponential");
+    throw new InvalidSettingsError("transmit_retry_policy must be linear or exponential");
   }
   const backoffMsMin = durationOf(file, "transmit_min_backoff", "1s");
   const backoffMsMax = durationOf(file, "transmit_max_backoff", "30s");
   return {
-    endpoint: checkEndpoint(textOf(file, "endpoint")),
-    serviceId: textOf(file, "service_id"),
-    rowIdsOnly: isOn(file, "row_ids_only"),
-    tableFilter: checkFilter(textOf(file, "table_filter")),
+    endpoint: checkEndpoint(stringField(file, "endpoint")),
+    serviceId: stringField(file, "service_id"),
+    rowIdsOnly: booleanField(file, "row_ids_only"),
+    tableFilter: checkFilter(stringField(file, "table_filter")),
     batchCountMax: countOf(file, "max_batch_size", { initial: 100, min: 1 }),
     batchDelayMs: durationOf(file, "max_batch_delay", "200ms"),
     deliveredIntervalMs: durationOf(file, "high_watermark_interval", "1s"),
@@ -123,7 +123,7 @@ function settingsOf(json: unknown): FeedSettings {
     retriesMax: countOf(file, "transmit_max_retries", { initial: Infinity, min: 0 }),
     backoffMsMin,
     backoffMsMax: policy === "linear" ? backoffMsMin : Math.max(backoffMsMin, backoffMsMax),
-    tls: tlsOf(membersOf(file.tls ?? {}, "tls")),
+    tls: tlsOf(asJsonFields(file.tls ?? {}, "tls")),
   };
 }
 
@@ -131,7 +131,7 @@ function checkEndpoint(endpoint: string): string {
   if (endpoint === STDOUT) return endpoint;
   // The URL may contain secrets, so the errors do not quote it.
   if (!/^https?:/i.test(endpoint) || !URL.canParse(endpoint)) {
-    throw new UnusableSettings(
+    throw new InvalidSettingsError(
       "endpoint must be a URL that begins with http:// or https://, or stdout",
     );
   }
@@ -141,47 +141,47 @@ function checkEndpoint(endpoint: string): string {
     return endpoint;
   } catch (error) {
     if (!(error instanceof URIError)) throw error;
-    throw new UnusableSettings(
+    throw new InvalidSettingsError(
       "a % in the endpoint's user name or password must be written as %25",
     );
   }
 }
 
 function checkFilter(filter: string): string {
-  const fault = tableFilterFault(filter);
+  const fault = tableFilterError(filter);
   if (fault === undefined) return filter;
-  throw new UnusableSettings(`table_filter: ${fault}`);
+  throw new InvalidSettingsError(`table_filter: ${fault}`);
 }
 
-function tlsOf(tls: Members): FeedTls {
+function tlsOf(tls: JsonFields): FeedTls {
   const settings = {
-    caPath: textOf(tls, "ca_cert_file") || undefined,
-    certificatePath: textOf(tls, "cert_file") || undefined,
-    keyPath: textOf(tls, "key_file") || undefined,
-    serverName: textOf(tls, "server_name") || undefined,
-    isUnverified: isOn(tls, "insecure_skip_verify"),
+    caPath: stringField(tls, "ca_cert_file") || undefined,
+    certificatePath: stringField(tls, "cert_file") || undefined,
+    keyPath: stringField(tls, "key_file") || undefined,
+    serverName: stringField(tls, "server_name") || undefined,
+    isUnverified: booleanField(tls, "insecure_skip_verify"),
   };
   if ((settings.certificatePath === undefined) !== (settings.keyPath === undefined)) {
-    throw new UnusableSettings("tls.cert_file and tls.key_file must be given together");
+    throw new InvalidSettingsError("tls.cert_file and tls.key_file must be given together");
   }
   return settings;
 }
 
-function durationOf(members: Members, name: string, initial: string): number {
-  const durationMs = parseDuration(textOf(members, name) || initial) ?? 0;
+function durationOf(fields: JsonFields, name: string, initial: string): number {
+  const durationMs = parseDuration(stringField(fields, name) || initial) ?? 0;
   if (!(durationMs >= 1 && durationMs <= DURATION_MS_MAX)) {
-    throw new UnusableSettings(`${name} must be a duration such as ${initial}, up to 10m`);
+    throw new InvalidSettingsError(`${name} must be a duration such as ${initial}, up to 10m`);
   }
   return durationMs;
 }
 
 function countOf(
-  members: Members,
+  fields: JsonFields,
   name: string,
   { initial, min }: { readonly initial: number; readonly min: number },
 ): number {
-  const value = members[name] ?? initial;
+  const value = fields[name] ?? initial;
   const isCount = value === initial || (Number.isSafeInteger(value) && Number(value) >= min);
-  if (!isCount) throw new UnusableSettings(`${name} must be a whole number of at least ${min}`);
+  if (!isCount) throw new InvalidSettingsError(`${name} must be a whole number of at least ${min}`);
   return Number(value);
 }

@@ -12,24 +12,24 @@ import { formatFlags } from "../config/flag_help.ts";
 import { parseFlags } from "../config/flag_parser.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
 import { inspect, InspectionError } from "../server/recovery/inspection.ts";
-import { type NodeReport, reportText } from "../server/recovery/inspection_report.ts";
+import { type InspectionReport, reportText } from "../server/recovery/inspection_report.ts";
 import { print } from "./print.ts";
 
 const CHECK = "Check";
 
 /** Flags shared by the commands that inspect data directories. */
 export const INSPECTION_FLAGS = {
-  "json": switchFlag({ group: CHECK, meaning: "Print one line of JSON per directory" }),
+  "json": switchFlag({ group: CHECK, description: "Print one line of JSON per directory" }),
   "ram-dir": textFlag({
     group: CHECK,
     placeholder: "DIR",
     initial: "/dev/shm",
-    meaning: "Directory in which the node kept its in-memory database",
+    description: "Directory in which the node kept its in-memory database",
   }),
   "sqlite-lib": textFlag({
     group: CHECK,
     placeholder: "FILE",
-    meaning: "Path of an alternative libsqlite3",
+    description: "Path of an alternative libsqlite3",
     defaultText: "the pinned build",
   }),
 } as const;
@@ -66,20 +66,26 @@ export async function check(argv: readonly string[]): Promise<number> {
 export async function inspectDirectory(
   directory: string,
   values: { readonly "ram-dir": string; readonly "sqlite-lib": string },
-): Promise<NodeReport> {
+): Promise<InspectionReport> {
   const { signal } = new AbortController();
   const sqlite = await prepareLibrary({ path: values["sqlite-lib"], signal });
   if (sqlite === undefined) throw new FatalError(1, "Cannot check: stopped");
   let shownMs = performance.now();
-  const onLong = (text: string): void => {
+  const onLongStep = (text: string): void => {
     shownMs = performance.now();
     print(Deno.stderr, `${directory}: ${text}\n`, 0);
   };
   const onProgress = (text: string): void => {
-    if (performance.now() - shownMs >= PROGRESS_MS) onLong(text);
+    if (performance.now() - shownMs >= PROGRESS_MS) onLongStep(text);
   };
   const ramDirectory = values["ram-dir"];
-  return await inspect({ directory, library: sqlite.library, ramDirectory, onProgress, onLong });
+  return await inspect({
+    directory,
+    library: sqlite.library,
+    ramDirectory,
+    onProgress,
+    onLongStep,
+  });
 }
 
 /** Runs a command and prints an expected failure as one line. @returns the exit status. */

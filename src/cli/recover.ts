@@ -18,7 +18,11 @@ import { DenoClock } from "../os/deno_clock.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
 import { inspectDirectory, INSPECTION_FLAGS, runReportingErrors, usageError } from "./check.ts";
 import { InspectionError } from "../server/recovery/inspection.ts";
-import { nameOf, type NodeReport, parseReport } from "../server/recovery/inspection_report.ts";
+import {
+  type InspectionReport,
+  nameOf,
+  parseReport,
+} from "../server/recovery/inspection_report.ts";
 import { repairLog } from "../server/recovery/log_repair.ts";
 import { print } from "./print.ts";
 import {
@@ -41,23 +45,24 @@ const RECOVER_FLAGS = {
   "write-peers": listFlag({
     group: RECOVERY,
     placeholder: "ADDR,...",
-    meaning:
+    description:
       "Write raft/peers.json listing these nodes (Raft address or name=host:port) into each " +
       "given directory that belongs to one of them",
   }),
   "cut-log": switchFlag({
     group: RECOVERY,
-    meaning: "Truncate the damaged log of a single-node cluster at the first damage",
+    description: "Truncate the damaged log of a single-node cluster at the first damage",
   }),
   "trust": textFlag({
     group: RECOVERY,
     placeholder: "NODE",
-    meaning: "If no node has a healthy database, keep this node's and re-seed the others from it",
+    description:
+      "If no node has a healthy database, keep this node's and re-seed the others from it",
   }),
   "accept-data-loss": textFlag({
     group: RECOVERY,
     placeholder: "WORDS",
-    meaning: "Confirm possible data loss with the exact phrase that the command printed",
+    description: "Confirm possible data loss with the exact phrase that the command printed",
   }),
   ...INSPECTION_FLAGS,
 } as const;
@@ -66,7 +71,7 @@ const USAGE = "Usage: dust recover [flags] DATA_DIR|REPORT...";
 
 /** The result of inspecting one operand. */
 interface InspectedOperand {
-  readonly report: NodeReport;
+  readonly report: InspectionReport;
   /** Undefined for a report from another machine. */
   readonly directory: string | undefined;
   /** The location for display. A path alone is ambiguous: most machines use the same one. */
@@ -137,7 +142,7 @@ async function cutLog(
     ramDirectory: values["ram-dir"],
     clock: new DenoClock(),
     accepted,
-    onLong: (long) => void print(Deno.stderr, `${directory}: ${long}\n`, 0),
+    onLongStep: (long) => void print(Deno.stderr, `${directory}: ${long}\n`, 0),
   });
   return kind === "repaired"
     ? print(Deno.stdout, `${text}\n`, 0)

@@ -8,7 +8,7 @@
  * fixed offsets, because the leader sets them at the moment it proposes: replicated time (T1).
  */
 import type { EntryChain } from "../base/entry_chain.ts";
-import type { RetryName } from "./deduplication.ts";
+import type { DedupId } from "./deduplication.ts";
 import type { NamedValue, Value } from "./value.ts";
 
 /** One SQL string, which may contain several statements, and its bound parameters. */
@@ -35,7 +35,7 @@ export interface ExecuteCommand {
   /**
    * Makes a retried write apply once: forwarded-write deduplication (X1), idempotency keys (X2).
    */
-  readonly retry?: RetryName;
+  readonly retry?: DedupId;
 }
 
 /** How the statements of an `ExecuteCommand` run. All options affect results and are replicated. */
@@ -74,10 +74,10 @@ export interface BarrierCommand {
 /**
  * Decides whether to run or abort the entry at `index`, a runaway write (A4) past its soft limit.
  */
-export interface VerdictCommand {
-  readonly kind: "verdict";
+export interface DecisionCommand {
+  readonly kind: "decision";
   readonly index: number;
-  readonly verdict: "run" | "void";
+  readonly decision: "run" | "abort";
   /** The error that an aborted entry returns, for example `execute timeout`. */
   readonly reason: string;
 }
@@ -116,8 +116,8 @@ export interface MemberDigest {
 /**
  * The result of the consistency check (V1) started at `index`: the digests that members reported.
  */
-export interface DigestVerdictCommand {
-  readonly kind: "digest_verdict";
+export interface CheckResultCommand {
+  readonly kind: "check_result";
   readonly index: number;
   readonly digests: readonly MemberDigest[];
 }
@@ -162,10 +162,10 @@ export interface UseExtensionsCommand {
 export type Command =
   | ExecuteCommand
   | BarrierCommand
-  | VerdictCommand
+  | DecisionCommand
   | OpenSessionCommand
   | CompareCommand
-  | DigestVerdictCommand
+  | CheckResultCommand
   | SetTimeCommand
   | RaiseLevelCommand
   | KeepChangesCommand

@@ -3,10 +3,10 @@
  * use `CommandReader` directly.
  */
 import { unreachable } from "../base/assert.ts";
-import type { Command, DigestVerdictCommand, MemberDigest, Statement } from "./command.ts";
+import type { CheckResultCommand, Command, MemberDigest, Statement } from "./command.ts";
 import { DECISION, FLAG, KIND, TAG } from "./command_format.ts";
 import { CommandReader, undecodable } from "./command_reader.ts";
-import type { RetryName } from "./deduplication.ts";
+import type { DedupId } from "./deduplication.ts";
 import { type NamedValue, Real, type Value } from "./value.ts";
 
 // Keep a leading byte order mark as part of the text; TextDecoder drops it by default.
@@ -22,11 +22,11 @@ export function decodeCommand(payload: Uint8Array): Command {
   switch (reader.kind) {
     case KIND.barrier:
       return { kind: "barrier" };
-    case KIND.verdict:
+    case KIND.decision:
       return {
-        kind: "verdict",
+        kind: "decision",
         index: reader.targetIndex,
-        verdict: reader.verdict === DECISION.run ? "run" : "void",
+        decision: reader.decision === DECISION.run ? "run" : "abort",
         reason: decodeText(reader),
       };
     case KIND.openSession:
@@ -38,7 +38,7 @@ export function decodeCommand(payload: Uint8Array): Command {
       };
     case KIND.compare:
       return { kind: "compare" };
-    case KIND.digestVerdict:
+    case KIND.checkResult:
       return decodeCheckResult(reader);
     case KIND.setTime:
       return { kind: "set_time", nowMs: reader.nowMs };
@@ -53,12 +53,12 @@ export function decodeCommand(payload: Uint8Array): Command {
   }
 }
 
-function decodeCheckResult(reader: CommandReader): DigestVerdictCommand {
+function decodeCheckResult(reader: CommandReader): CheckResultCommand {
   const digests: MemberDigest[] = [];
   while (reader.nextDigest()) {
     digests.push({ nodeId: reader.memberId, digest: decodeText(reader) });
   }
-  return { kind: "digest_verdict", index: reader.targetIndex, digests };
+  return { kind: "check_result", index: reader.targetIndex, digests };
 }
 
 function decodeExecute(reader: CommandReader): Command {
@@ -85,8 +85,8 @@ function decodeExecute(reader: CommandReader): Command {
   };
 }
 
-function decodeDedupId(reader: CommandReader): RetryName | undefined {
-  const { bytes, flags, retryFormat: format } = reader;
+function decodeDedupId(reader: CommandReader): DedupId | undefined {
+  const { bytes, flags, dedupFormat: format } = reader;
   if ((flags & FLAG.key) !== 0) {
     const user = decodeText({ bytes, from: reader.userFrom, to: reader.userTo });
     const key = decodeText({ bytes, from: reader.keyFrom, to: reader.keyTo });

@@ -9,14 +9,14 @@ import { assert, unreachable } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
 import { ENTRY_SIZE_BYTES_MAX } from "../base/limits.ts";
 import type {
+  CheckResultCommand,
   Command,
-  DigestVerdictCommand,
+  DecisionCommand,
   ExecuteCommand,
   OpenSessionCommand,
   RaiseLevelCommand,
   Replay,
   Statement,
-  VerdictCommand,
 } from "./command.ts";
 import {
   APPLY_VERSION,
@@ -68,8 +68,8 @@ export class CommandEncoder {
       case "barrier":
         this.#header({ kind: KIND.barrier, flags: 0 });
         break;
-      case "verdict":
-        this.#verdict(command);
+      case "decision":
+        this.#decision(command);
         break;
       case "open_session":
         this.#openSession(command);
@@ -77,8 +77,8 @@ export class CommandEncoder {
       case "compare":
         this.#header({ kind: KIND.compare, flags: 0 });
         break;
-      case "digest_verdict":
-        this.#digestVerdict(command);
+      case "check_result":
+        this.#checkResult(command);
         break;
       case "set_time":
         this.#header({ kind: KIND.setTime, flags: 0 });
@@ -196,10 +196,10 @@ export class CommandEncoder {
     }
   }
 
-  #verdict(command: VerdictCommand): void {
-    this.#header({ kind: KIND.verdict, flags: 0 });
+  #decision(command: DecisionCommand): void {
+    this.#header({ kind: KIND.decision, flags: 0 });
     this.#uint64(command.index);
-    this.#byte(command.verdict === "run" ? DECISION.run : DECISION.abort);
+    this.#byte(command.decision === "run" ? DECISION.run : DECISION.abort);
     this.#text(command.reason);
   }
 
@@ -217,8 +217,8 @@ export class CommandEncoder {
     this.#uint32(command.level);
   }
 
-  #digestVerdict(command: DigestVerdictCommand): void {
-    this.#header({ kind: KIND.digestVerdict, flags: 0 });
+  #checkResult(command: CheckResultCommand): void {
+    this.#header({ kind: KIND.checkResult, flags: 0 });
     this.#uint64(command.index);
     this.#uint32(command.digests.length);
     for (const { nodeId, digest } of command.digests) {
@@ -352,13 +352,13 @@ export function stampCommand(
 /** How many bytes `command` takes if all its text is ASCII. */
 function sizeOfAscii(command: Command): number {
   if (command.kind === "barrier") return HEADER_BYTES;
-  if (command.kind === "verdict") return HEADER_BYTES + 13 + command.reason.length;
+  if (command.kind === "decision") return HEADER_BYTES + 13 + command.reason.length;
   if (command.kind === "open_session") return HEADER_BYTES + 24;
   if (command.kind === "raise_level") return HEADER_BYTES + 4;
   if (command.kind === "keep_changes") return HEADER_BYTES + 8;
   if (command.kind === "use_extensions") return HEADER_BYTES + 4 + command.extensions.length;
   if (command.kind === "compare" || command.kind === "set_time") return HEADER_BYTES;
-  if (command.kind === "digest_verdict") {
+  if (command.kind === "check_result") {
     return command.digests.reduce(
       (size, { digest }) => size + 12 + digest.length,
       HEADER_BYTES + 12,

@@ -9,7 +9,7 @@ import { CommandEncoder, encodeCommand, stampCommand } from "./command_encoder.t
 import { ELAPSED_MS_MAX, HEADER_BYTES, NOW_MS_END } from "./command_format.ts";
 import { checkCommand, CommandReader } from "./command_reader.ts";
 import { ENCODER_SLAB_BYTES } from "./limits.ts";
-import type { RetryName } from "./deduplication.ts";
+import type { DedupId } from "./deduplication.ts";
 import { Real, type Value } from "./value.ts";
 
 const anyText = fc.oneof(
@@ -37,12 +37,12 @@ const anyStatement = fc.record({
 
 const anyUint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
 
-const anyRetryName: fc.Arbitrary<RetryName> = fc.oneof(
+const anyRetryName: fc.Arbitrary<DedupId> = fc.oneof(
   fc.record({ kind: fc.constant("key" as const), user: anyText, key: anyText, format: fc.nat() }, {
     noNullPrototype: true,
   }),
   fc.tuple(fc.maxSafeNat(), anyUint64, fc.maxSafeNat(), fc.nat(100), fc.nat()).map(
-    ([nodeId, bootNonce, sequence, waiting, format]): RetryName => ({
+    ([nodeId, bootNonce, sequence, waiting, format]): DedupId => ({
       kind: "session",
       nodeId,
       bootNonce,
@@ -84,9 +84,9 @@ const anyCommand: fc.Arbitrary<Command> = fc.oneof(
   anyExecute,
   fc.constant<Command>({ kind: "barrier" }),
   fc.record({
-    kind: fc.constant("verdict" as const),
+    kind: fc.constant("decision" as const),
     index: fc.maxSafeNat(),
-    verdict: fc.constantFrom("run" as const, "void" as const),
+    decision: fc.constantFrom("run" as const, "abort" as const),
     reason: anyText,
   }, { noNullPrototype: true }),
   fc.record({
@@ -113,7 +113,7 @@ const anyCommand: fc.Arbitrary<Command> = fc.oneof(
     { noNullPrototype: true },
   ),
   fc.record({
-    kind: fc.constant("digest_verdict" as const),
+    kind: fc.constant("check_result" as const),
     index: fc.maxSafeNat(),
     digests: fc.array(
       fc.record({ nodeId: fc.maxSafeNat(), digest: anyText }, { noNullPrototype: true }),

@@ -41,10 +41,10 @@ export const APPLY_VERSION = 1;
 export const KIND = {
   execute: 1,
   barrier: 2,
-  verdict: 3,
+  decision: 3,
   openSession: 4,
   compare: 5,
-  digestVerdict: 6,
+  checkResult: 6,
   setTime: 7,
   raiseLevel: 8,
   keepChanges: 9,

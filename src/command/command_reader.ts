@@ -67,7 +67,7 @@ export class CommandReader {
   bodyFrom = 0;
   bodyTo = 0;
   /** Execute with a deduplication id (deduplication.ts): the result format. */
-  retryFormat = 0;
+  dedupFormat = 0;
   /**
    * Execute with `FLAG.key`: user and key are the bytes `[userFrom, userTo)`, `[keyFrom, keyTo)`.
    */
@@ -88,7 +88,7 @@ export class CommandReader {
   deliveredIndex = 0;
   /** Decision: the entry's index, and one of `DECISION`. The reason is the bytes `[from, to)`. */
   targetIndex = 0;
-  verdict = 0;
+  decision = 0;
   /** Check result for `targetIndex`: the current member. Its digest is the bytes `[from, to)`. */
   memberId = 0;
 
@@ -157,14 +157,14 @@ export class CommandReader {
         return this.#openExecute(from);
       case KIND.barrier:
         return this.#expectNoFlags();
-      case KIND.verdict:
+      case KIND.decision:
         return this.#openDecision();
       case KIND.openSession:
         return this.#openSessionCommand();
       case KIND.compare:
         this.#expectNoFlags();
         return this.#expectEnd();
-      case KIND.digestVerdict:
+      case KIND.checkResult:
         return this.#openCheckResult();
       case KIND.setTime:
         this.#expectNoFlags();
@@ -222,7 +222,7 @@ export class CommandReader {
   }
 
   #openDedupId(): void {
-    this.retryFormat = this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
+    this.dedupFormat = this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
     if ((this.flags & FLAG.session) === 0) {
       this.#takeRange();
       this.userFrom = this.from;
@@ -270,9 +270,9 @@ export class CommandReader {
   #openDecision(): void {
     this.#expectNoFlags();
     this.targetIndex = this.#safe(this.#take(8));
-    this.verdict = this.#view.getUint8(this.#take(1));
-    if (this.verdict !== DECISION.run && this.verdict !== DECISION.abort) {
-      throw undecodable(`verdict ${this.verdict} is not known`);
+    this.decision = this.#view.getUint8(this.#take(1));
+    if (this.decision !== DECISION.run && this.decision !== DECISION.abort) {
+      throw undecodable(`verdict ${this.decision} is not known`);
     }
     this.#takeRange();
     this.#expectEnd();

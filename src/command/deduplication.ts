@@ -42,7 +42,7 @@ export interface ForwardingSession {
 }
 
 /** A command carries at most one deduplication id. */
-export type RetryName = ClientKey | ForwardingSession;
+export type DedupId = ClientKey | ForwardingSession;
 
 /** Size of an encoded session section. */
 export const SESSION_BYTES = 36;
@@ -70,11 +70,11 @@ export function checkIdempotencyKey(key: string): void {
 }
 
 /** The header flag for this kind of id. */
-export function dedupFlag(name: RetryName): number {
+export function dedupFlag(name: DedupId): number {
   return name.kind === "key" ? FLAG.key : FLAG.session;
 }
 
-export function encodeDedupId(name: RetryName): Uint8Array<ArrayBuffer> {
+export function encodeDedupId(name: DedupId): Uint8Array<ArrayBuffer> {
   if (name.kind === "session") return encodeSession(name);
   const user = UTF8.encode(name.user);
   const key = UTF8.encode(name.key);
@@ -106,10 +106,10 @@ function encodeSession(name: ForwardingSession): Uint8Array<ArrayBuffer> {
  * have one yet.
  * @throws {OperatingError} `too_large` if the result would exceed ENTRY_SIZE_BYTES_MAX.
  */
-export function attachRetryName(payload: Uint8Array, name: RetryName): Uint8Array<ArrayBuffer> {
+export function attachDedupId(payload: Uint8Array, name: DedupId): Uint8Array<ArrayBuffer> {
   const flags = payload[OFFSET.flags] ?? 0;
-  assert(payload[OFFSET.formatVersion] === FORMAT_VERSION, "attachRetryName: another format");
-  assert((flags & (FLAG.key | FLAG.session)) === 0, "attachRetryName: already has an id");
+  assert(payload[OFFSET.formatVersion] === FORMAT_VERSION, "attachDedupId: another format");
+  assert((flags & (FLAG.key | FLAG.session)) === 0, "attachDedupId: already has an id");
   const section = encodeDedupId(name);
   const size = payload.length + section.length;
   if (size > ENTRY_SIZE_BYTES_MAX) {

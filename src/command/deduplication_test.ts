@@ -7,10 +7,10 @@ import { encodeCommand } from "./command_encoder.ts";
 import { FLAG, HEADER_BYTES, OFFSET } from "./command_format.ts";
 import { checkCommand } from "./command_reader.ts";
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from "./limits.ts";
-import { attachRetryName, checkIdempotencyKey, type RetryName } from "./deduplication.ts";
+import { attachDedupId, checkIdempotencyKey, type DedupId } from "./deduplication.ts";
 
-const KEY: RetryName = { kind: "key", user: "bob", key: "a-1", format: 4 };
-const SESSION: RetryName = {
+const KEY: DedupId = { kind: "key", user: "bob", key: "a-1", format: 4 };
+const SESSION: DedupId = {
   kind: "session",
   nodeId: 3,
   bootNonce: 0x0102030405060708n,
@@ -53,22 +53,22 @@ Deno.test("encodeCommand() keeps the byte format of existing logs", () => {
   for (const [each, hex] of expected) strictEqual(encodeCommand(each).toHex(), hex);
 });
 
-Deno.test("attachRetryName() gives the bytes that the encoder writes, with a precondition too", () => {
+Deno.test("attachDedupId() gives the bytes that the encoder writes, with a precondition too", () => {
   const options = { ...command().options, lastWriteIndexMax: 5 };
-  const names: readonly RetryName[] = [KEY, SESSION];
+  const names: readonly DedupId[] = [KEY, SESSION];
   for (const plain of [command(), command({ options })]) {
     for (const retry of names) {
       const payload = encodeCommand(plain);
       const before = payload.slice();
-      deepStrictEqual(attachRetryName(payload, retry), encodeCommand({ ...plain, retry }));
+      deepStrictEqual(attachDedupId(payload, retry), encodeCommand({ ...plain, retry }));
       deepStrictEqual(payload, before);
     }
   }
 });
 
-Deno.test("attachRetryName() rejects a command that already has an id", () => {
+Deno.test("attachDedupId() rejects a command that already has an id", () => {
   const named = encodeCommand(command({ retry: KEY }));
-  throws(() => attachRetryName(named, SESSION), AssertionError);
+  throws(() => attachDedupId(named, SESSION), AssertionError);
 });
 
 Deno.test("checkCommand() rejects two ids, and a lowest outstanding sequence above the sequence", () => {

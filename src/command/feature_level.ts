@@ -17,11 +17,11 @@ export const FEATURE_LEVEL_FIRST = 1;
 /** @throws {FatalError} (65), prefixed with `what`, if this build does not support `level`. */
 export function assertLevelIsKnown(level: number, what: string): void {
   if (level <= FEATURE_LEVEL) return;
-  throw new FatalError(65, `${what}: ${levelRefusal(level, FEATURE_LEVEL)}`);
+  throw new FatalError(65, `${what}: ${unsupportedLevelMessage(level, FEATURE_LEVEL)}`);
 }
 
 /** Explains that a build supporting levels up to `known` cannot serve a cluster at `level`. */
-export function levelRefusal(level: number, known: number): string {
+export function unsupportedLevelMessage(level: number, known: number): string {
   return `the cluster has feature level ${level}, and this build knows ${known}; ` +
     "start the version of Dust that its other members run, or a newer one";
 }

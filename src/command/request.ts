@@ -59,14 +59,14 @@ export interface ExecuteRequest {
    * The client has already been sent a response and cannot retry. This node then retries the write
    * itself, under its own deduplication id, for up to `leaderTimeoutMs`.
    */
-  readonly isPromised?: boolean;
+  readonly isAcknowledged?: boolean;
   readonly body: RequestBody;
   readonly transaction: boolean;
   /**
    * Set to commit an interactive transaction. `body` then has all its statements, and a `conflict`
    * error means that it did not commit.
    */
-  readonly replay?: TransactionMark | undefined;
+  readonly replay?: TransactionProgress | undefined;
   readonly format: ResultFormat;
   /** `db_timeout` in milliseconds; 0 for none. */
   readonly timeoutMs: number;
@@ -77,7 +77,7 @@ export interface ExecuteRequest {
 }
 
 /** The progress of an interactive transaction. */
-export interface TransactionMark {
+export interface TransactionProgress {
   /** The number of statements whose results the client has received. */
   readonly answeredCount: number;
   /** Unix time in milliseconds at which it began; its statements use this as the current time. */
@@ -95,7 +95,7 @@ export const WRITE_REFUSED = "attempt to change database via query operation";
  * The error for an interactive transaction whose results would differ from those that the client
  * saw. It can be the result of a replicated write, so the text must not change.
  */
-export const CHANGED_MESSAGE =
+export const TRANSACTION_CONFLICT_MESSAGE =
   "the data that this transaction has seen was changed meanwhile: begin it again";
 
 /** Runs an interactive transaction's statements so far, plus new ones, then rolls them back. */
@@ -103,7 +103,7 @@ export interface SpeculateRequest {
   /** All statements of the transaction, starting with BEGIN. */
   readonly body: RequestBody;
   readonly format: ResultFormat;
-  readonly mark: TransactionMark;
+  readonly mark: TransactionProgress;
   /** Time limit in milliseconds for confirming that this node has all acknowledged writes. */
   readonly leaderTimeoutMs: number;
 }
@@ -112,7 +112,7 @@ export interface SpeculateRequest {
 export interface Speculation {
   /** The results of the new statements, as the text of a JSON array. */
   readonly results: string;
-  readonly mark: TransactionMark;
+  readonly mark: TransactionProgress;
   /** False if a statement committed or rolled back the transaction. */
   readonly isOpen: boolean;
   /** Whether there is anything to commit. */
@@ -162,7 +162,7 @@ export interface MixedRequest
   extends QueryRequest, Pick<ExecuteRequest, "idempotencyKey" | "idempotencyUser"> {}
 
 /** Options for an administrative request that may be forwarded to the leader. */
-export interface OrderOptions {
+export interface AdminRequestOptions {
   /** How long to wait for the leader, in milliseconds. */
   readonly timeoutMs: number;
   /** The client's `Authorization`. */
@@ -205,7 +205,7 @@ export interface Backup {
  * The response to a request. `results` is the JSON array of results: a string when small, and a
  * stream of UTF-8 when large. The receiver must read a stream to its end or cancel it.
  */
-export interface Answer {
+export interface DatabaseResponse {
   readonly results: string | ReadableStream<Uint8Array>;
   /** The index of the request's log entry; 0 if it did not go through the log. */
   readonly raftIndex: number;

@@ -5,7 +5,7 @@
  */
 
 /** The total characters of long results. A single result may exceed it. */
-export const RESULTS_TOGETHER_LENGTH_MAX = 64 * 1024 * 1024;
+export const RESULTS_TOTAL_LENGTH_MAX = 64 * 1024 * 1024;
 
 /** Results up to this length always fit and do not count against the budget. */
 export const SHORT_RESULTS_LENGTH_MAX = 64 * 1024;
@@ -14,16 +14,16 @@ export const SHORT_RESULTS_LENGTH_MAX = 64 * 1024;
  * The error returned instead of results that do not fit. Its code is `conflict`, as for a retried
  * write that was applied earlier but whose result cannot be repeated.
  */
-export const NO_RESULTS_ROOM =
+export const RESULTS_DROPPED_MESSAGE =
   "The write was applied, but its results were dropped: concurrent results are too large";
 
-export class ResultsRoom {
+export class ResultsBudget {
   #length = 0;
 
   /** Reserves `length` characters of the budget. @returns false if they do not fit. */
   take(length: number): boolean {
     if (length <= SHORT_RESULTS_LENGTH_MAX) return true;
-    if (this.#length > 0 && this.#length + length > RESULTS_TOGETHER_LENGTH_MAX) return false;
+    if (this.#length > 0 && this.#length + length > RESULTS_TOTAL_LENGTH_MAX) return false;
     this.#length += length;
     return true;
   }

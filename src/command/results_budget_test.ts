@@ -1,16 +1,16 @@
 import { deepStrictEqual } from "node:assert/strict";
 import {
-  RESULTS_TOGETHER_LENGTH_MAX,
-  ResultsRoom,
+  RESULTS_TOTAL_LENGTH_MAX,
+  ResultsBudget,
   SHORT_RESULTS_LENGTH_MAX,
 } from "./results_budget.ts";
 
-Deno.test("ResultsRoom.take() admits one result of any length, some long ones, and all short ones", () => {
+Deno.test("ResultsBudget.take() admits one result of any length, some long ones, and all short ones", () => {
   const taken = (...lengths: readonly number[]): boolean[] => {
-    const room = new ResultsRoom();
+    const room = new ResultsBudget();
     return lengths.map((length) => room.take(length));
   };
-  const half = RESULTS_TOGETHER_LENGTH_MAX / 2;
+  const half = RESULTS_TOTAL_LENGTH_MAX / 2;
   const short = SHORT_RESULTS_LENGTH_MAX;
   deepStrictEqual(taken(6 * half, short, short + 1), [true, true, false]);
   deepStrictEqual(taken(half, half, short + 1, short), [true, true, false, true]);

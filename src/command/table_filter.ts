@@ -13,7 +13,7 @@ export function tableFilter(pattern: string): (table: string) => boolean {
 }
 
 /** Returns why a pattern is invalid, or undefined if it is valid. */
-export function tableFilterFault(pattern: string): string | undefined {
+export function tableFilterError(pattern: string): string | undefined {
   try {
     RE2JS.compile(pattern);
     return undefined;

@@ -2,7 +2,7 @@
  * Tests which tables a pattern in rqlite's syntax matches, and that matching is always fast.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { tableFilter, tableFilterFault } from "./table_filter.ts";
+import { tableFilter, tableFilterError } from "./table_filter.ts";
 
 Deno.test("tableFilter() takes expressions as rqlite does", () => {
   const tables = ["users", "Users", "old_users", "größe"];
@@ -23,7 +23,7 @@ Deno.test("tableFilter() does not backtrack on a name that nearly matches", () =
   ok(performance.now() - startedMs < 1000);
 });
 
-Deno.test("tableFilterFault() explains an invalid pattern", () => {
-  match(tableFilterFault("(") ?? "", /missing closing \)/);
-  strictEqual(tableFilterFault("a"), undefined);
+Deno.test("tableFilterError() explains an invalid pattern", () => {
+  match(tableFilterError("(") ?? "", /missing closing \)/);
+  strictEqual(tableFilterError("a"), undefined);
 });

@@ -39,7 +39,7 @@ export interface Config {
       readonly commonName: string | undefined;
     } | undefined;
     /** Accept requests that have both a body and an Upgrade header, which `Deno.serve` rejects. */
-    readonly takesUpgrades: boolean;
+    readonly acceptsUpgrades: boolean;
   };
   readonly storage: {
     readonly mode: "ram" | "disk";
@@ -105,7 +105,7 @@ export interface Config {
     readonly transaction: boolean;
   };
   /** Intervals of the leader's automatic maintenance; 0 for never. */
-  readonly upkeep: { readonly vacuumMs: number; readonly optimizeMs: number };
+  readonly maintenance: { readonly vacuumMs: number; readonly optimizeMs: number };
   /** The backup settings file; undefined disables automatic backups. */
   readonly autoBackupPath: string | undefined;
   /** The restore settings file; undefined if a new cluster starts empty. */
@@ -283,7 +283,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
           commonName: values["http-verify-common-name"] || undefined,
         }
         : undefined,
-      takesUpgrades: values["http-take-upgrades"],
+      acceptsUpgrades: values["http-take-upgrades"],
     },
     storage: {
       mode: values["on-disk"] ? "disk" : "ram",
@@ -302,7 +302,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       timeoutMs: clampToTimerMax(values["write-queue-timeout"]),
       transaction: values["write-queue-tx"],
     },
-    upkeep: { vacuumMs: values["auto-vacuum-int"], optimizeMs: values["auto-optimize-int"] },
+    maintenance: { vacuumMs: values["auto-vacuum-int"], optimizeMs: values["auto-optimize-int"] },
     autoBackupPath: values["auto-backup"] || undefined,
     autoRestorePath: values["auto-restore"] || undefined,
     changeEndpoint: values["cdc-config"] || undefined,

@@ -13,7 +13,7 @@ export interface Flag<Value> {
   /** The heading under which the help text lists the flag. */
   readonly group: string;
   /** The help text, without a final period. */
-  readonly meaning: string;
+  readonly description: string;
   /** Stands for the value in the help text, such as `FILE`; "" for switches. */
   readonly placeholder: string;
   readonly defaultValue: Value;
@@ -32,7 +32,7 @@ export interface Flag<Value> {
 /** Options common to all flag constructors below. */
 export interface FlagHelp {
   readonly group: string;
-  readonly meaning: string;
+  readonly description: string;
   readonly aliases?: readonly string[];
   /** Shown instead of the default value, for defaults that are computed. */
   readonly defaultText?: string;
@@ -173,10 +173,10 @@ export function durationFlag(
 function common(
   help: FlagHelp,
   defaultText: string,
-): Pick<Flag<unknown>, "group" | "meaning" | "aliases" | "defaultText" | "commandLineOnly"> {
+): Pick<Flag<unknown>, "group" | "description" | "aliases" | "defaultText" | "commandLineOnly"> {
   return {
     group: help.group,
-    meaning: help.meaning,
+    description: help.description,
     aliases: help.aliases ?? [],
     commandLineOnly: help.commandLineOnly ?? false,
     defaultText: help.defaultText ?? defaultText,

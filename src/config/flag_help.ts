@@ -20,7 +20,7 @@ export function formatFlags(table: FlagTable, noteOf?: (name: string) => string)
       flag.placeholder === "" ? "" : ` ${flag.placeholder}`
     }`;
     const shownDefault = flag.defaultText === "" ? "" : ` (default ${flag.defaultText})`;
-    lines.push(...twoColumns(left, flag.meaning + shownDefault + (noteOf?.(name) ?? "")));
+    lines.push(...twoColumns(left, flag.description + shownDefault + (noteOf?.(name) ?? "")));
   }
   return [...groups].map(([group, lines]) => `${group}:\n${lines.join("\n")}\n`).join("\n");
 }

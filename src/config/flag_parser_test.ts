@@ -15,16 +15,21 @@ import { environmentName, type FlagOutcome, parseFlags } from "./flag_parser.ts"
 import { formatFlags } from "./flag_help.ts";
 
 const TABLE = {
-  "node-id": textFlag({ group: "A", placeholder: "ID", meaning: "Name" }),
-  "fk": switchFlag({ group: "A", meaning: "Keys" }),
-  "step-down": switchFlag({ group: "B", meaning: "Hand over", on: true }),
-  "snap": countFlag({ group: "B", initial: 8192, max: 9000, meaning: "Entries" }),
-  "wait": durationFlag({ group: "B", initial: "10s", minMs: 5, meaning: "Pause" }),
-  "body": sizeFlag({ group: "B", initial: 2 ** 20, max: 2 ** 30, meaning: "Bytes" }),
-  "join": listFlag({ group: "B", placeholder: "ADDRESS,...", meaning: "Addresses" }),
-  "level": choiceFlag({ group: "B", choices: ["WARN", "INFO"], initial: "WARN", meaning: "Level" }),
-  "host": textFlag({ group: "C", placeholder: "HOST", meaning: "Host", aliases: ["H"] }),
-  "version": switchFlag({ group: "C", meaning: "Version", commandLineOnly: true }),
+  "node-id": textFlag({ group: "A", placeholder: "ID", description: "Name" }),
+  "fk": switchFlag({ group: "A", description: "Keys" }),
+  "step-down": switchFlag({ group: "B", description: "Hand over", on: true }),
+  "snap": countFlag({ group: "B", initial: 8192, max: 9000, description: "Entries" }),
+  "wait": durationFlag({ group: "B", initial: "10s", minMs: 5, description: "Pause" }),
+  "body": sizeFlag({ group: "B", initial: 2 ** 20, max: 2 ** 30, description: "Bytes" }),
+  "join": listFlag({ group: "B", placeholder: "ADDRESS,...", description: "Addresses" }),
+  "level": choiceFlag({
+    group: "B",
+    choices: ["WARN", "INFO"],
+    initial: "WARN",
+    description: "Level",
+  }),
+  "host": textFlag({ group: "C", placeholder: "HOST", description: "Host", aliases: ["H"] }),
+  "version": switchFlag({ group: "C", description: "Version", commandLineOnly: true }),
 } as const;
 
 function parse(
@@ -126,7 +131,7 @@ Deno.test("parseFlags() reads the environment, and the command line wins", () =>
 
 Deno.test("parseFlags() treats -h, -help and --help as a help request, unless they are flags", () => {
   for (const word of ["-h", "-help", "--help", "--h"]) strictEqual(summary([word, "x"]), "help");
-  const table = { hot: switchFlag({ group: "A", meaning: "Hot", aliases: ["h"] }) } as const;
+  const table = { hot: switchFlag({ group: "A", description: "Hot", aliases: ["h"] }) } as const;
   const outcome = parseFlags(table, {
     argv: ["-h"],
     environment: {},
@@ -160,7 +165,7 @@ Deno.test("formatFlags() groups flags and folds at 100 columns", () => {
     "a-flag-whose-name-leaves-no-room": textFlag({
       group: "C",
       placeholder: "TEXT",
-      meaning: long,
+      description: long,
     }),
   });
   deepStrictEqual(text.split("\n").filter((line) => line.endsWith(":")), ["A:", "B:", "C:"]);

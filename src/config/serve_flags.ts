@@ -32,35 +32,35 @@ const OTHER = "Backups, change data capture and telemetry";
 const NODE_FLAGS = {
   "version": switchFlag({
     group: NODE,
-    meaning: "Print the version and exit",
+    description: "Print the version and exit",
     commandLineOnly: true,
   }),
   "node-id": textFlag({
     group: NODE,
     placeholder: "ID",
-    meaning: "Name of this node, unique within the cluster",
+    description: "Name of this node, unique within the cluster",
     defaultText: "the advertised Raft address",
   }),
   "http-addr": textFlag({
     group: HTTP,
     placeholder: "HOST:PORT",
-    meaning: "Address on which the HTTP API listens",
+    description: "Address on which the HTTP API listens",
     initial: "localhost:4001",
   }),
   "http-adv-addr": textFlag({
     group: HTTP,
     placeholder: "HOST:PORT",
-    meaning: "HTTP address that this node advertises to clients and other nodes",
+    description: "HTTP address that this node advertises to clients and other nodes",
     defaultText: "--http-addr",
   }),
   "http-allow-origin": textFlag({
     group: HTTP,
     placeholder: "ORIGIN",
-    meaning: "Value of the Access-Control-Allow-Origin header (CORS) in HTTP responses",
+    description: "Value of the Access-Control-Allow-Origin header (CORS) in HTTP responses",
   }),
   "http-take-upgrades": switchFlag({
     group: HTTP,
-    meaning: "Accept requests that combine a body with an HTTP/2 upgrade header, as Java's " +
+    description: "Accept requests that combine a body with an HTTP/2 upgrade header, as Java's " +
       "HTTP client sends without TLS; makes every request slightly more expensive",
   }),
   "http-max-body": sizeFlag({
@@ -68,75 +68,76 @@ const NODE_FLAGS = {
     initial: BODY_BYTES_DEFAULT,
     min: 1024,
     max: ENTRY_SIZE_BYTES_MAX,
-    meaning: "Maximum size of a request body; larger requests get status 413",
+    description: "Maximum size of a request body; larger requests get status 413",
   }),
   "http-max-requests": countFlag({
     group: HTTP,
     initial: REQUESTS_IN_FLIGHT_MAX,
     min: 1,
     max: REQUESTS_IN_FLIGHT_MAX,
-    meaning: "Maximum number of concurrent HTTP requests; further requests get status 503",
+    description: "Maximum number of concurrent HTTP requests; further requests get status 503",
   }),
 } as const;
 
 const STORAGE_FLAGS = {
   "on-disk": switchFlag({
     group: STORAGE,
-    meaning: "Store the database file on disk instead of in memory. Use it for databases " +
+    description: "Store the database file on disk instead of in memory. Use it for databases " +
       "larger than memory, or to make startup time independent of database size",
   }),
   "ram-dir": textFlag({
     group: STORAGE,
     placeholder: "DIR",
     initial: "/dev/shm",
-    meaning: "Directory on tmpfs that holds the database file, unless --on-disk is set",
+    description: "Directory on tmpfs that holds the database file, unless --on-disk is set",
   }),
   "readers": countFlag({
     group: STORAGE,
     initial: 2,
     min: 1,
     max: 64,
-    meaning: "Number of threads for queries that are too slow for the main thread; they are " +
+    description: "Number of threads for queries that are too slow for the main thread; they are " +
       "started on demand",
   }),
   "db-max-ro-conns": countFlag({
     group: STORAGE,
     initial: 256,
-    meaning: "Upper limit on --readers; 0 for no limit",
+    description: "Upper limit on --readers; 0 for no limit",
   }),
   "fk": switchFlag({
     group: STORAGE,
-    meaning: "Enforce foreign key constraints. The setting is fixed when the cluster is " +
+    description: "Enforce foreign key constraints. The setting is fixed when the cluster is " +
       "created",
   }),
   "sqlite-lib": textFlag({
     group: STORAGE,
     placeholder: "FILE",
-    meaning: "Path of the SQLite shared library to load",
+    description: "Path of the SQLite shared library to load",
     defaultText: "the pinned build",
   }),
   "extensions-path": listFlag({
     group: STORAGE,
     placeholder: "PATH,...",
-    meaning: "SQLite extensions to load: files, directories, or .zip or .tar.gz archives",
+    description: "SQLite extensions to load: files, directories, or .zip or .tar.gz archives",
   }),
   "auto-vacuum-int": durationFlag({
     group: STORAGE,
     initial: "0s",
-    meaning: "Interval at which the leader runs VACUUM, if at least 5% of the database file is " +
+    description:
+      "Interval at which the leader runs VACUUM, if at least 5% of the database file is " +
       "free space; 0s disables it",
   }),
   "auto-optimize-int": durationFlag({
     group: STORAGE,
     initial: "24h",
-    meaning: "Interval at which the leader refreshes query planner statistics, as PRAGMA " +
+    description: "Interval at which the leader refreshes query planner statistics, as PRAGMA " +
       "optimize does; 0s disables it",
   }),
   "scrub-int": durationFlag({
     group: STORAGE,
     initial: "20s",
     minMs: 100,
-    meaning: "Pause between background checks of the Raft log for corruption, capped at 12h. " +
+    description: "Pause between background checks of the Raft log for corruption, capped at 12h. " +
       "The pause between checks of the database is 30 times as long",
   }),
 } as const;
@@ -145,26 +146,26 @@ const RAFT_FLAGS = {
   "raft-addr": textFlag({
     group: RAFT,
     placeholder: "HOST:PORT",
-    meaning: "Address on which this node listens for other nodes",
+    description: "Address on which this node listens for other nodes",
     initial: "localhost:4002",
   }),
   "raft-adv-addr": textFlag({
     group: RAFT,
     placeholder: "HOST:PORT",
-    meaning: "Raft address that this node advertises to other nodes",
+    description: "Raft address that this node advertises to other nodes",
     defaultText: "--raft-addr",
   }),
   "raft-snap": countFlag({
     group: RAFT,
     initial: 8192,
-    meaning: "Number of log entries since the last snapshot that triggers a new one. If this " +
+    description: "Number of log entries since the last snapshot that triggers a new one. If this " +
       "flag is not set, an in-memory database also waits until the log is as large as the " +
       "database",
   }),
   "raft-snap-wal-size": sizeFlag({
     group: RAFT,
     initial: 4_194_304,
-    meaning:
+    description:
       "Bytes of log entries since the last snapshot that trigger a new one; 0 disables this " +
       "trigger. An in-memory database also waits until the log is as large as the database",
   }),
@@ -172,13 +173,13 @@ const RAFT_FLAGS = {
     group: RAFT,
     initial: "10s",
     minMs: 5,
-    meaning: "Interval at which the node checks whether a snapshot is due",
+    description: "Interval at which the node checks whether a snapshot is due",
   }),
   "raft-heartbeat-timeout": durationFlag({
     group: RAFT,
     initial: "1s",
     minMs: 5,
-    meaning: "Minimum time without contact from the leader before a follower starts an " +
+    description: "Minimum time without contact from the leader before a follower starts an " +
       "election. Raise it for slow networks; values up to 1s mean 800ms. A leader whose process " +
       "has exited is detected sooner",
   }),
@@ -186,35 +187,35 @@ const RAFT_FLAGS = {
     group: RAFT,
     initial: "1s",
     minMs: 5,
-    meaning: "Accepted for compatibility with rqlite; use --raft-heartbeat-timeout to tune " +
+    description: "Accepted for compatibility with rqlite; use --raft-heartbeat-timeout to tune " +
       "elections",
   }),
   "raft-leader-lease-timeout": durationFlag({
     group: RAFT,
     initial: "0s",
-    meaning: "Accepted for compatibility with rqlite; a leader steps down after one election " +
+    description: "Accepted for compatibility with rqlite; a leader steps down after one election " +
       "timeout without contact from a majority",
   }),
   "raft-commit-timeout": durationFlag({
     group: RAFT,
     initial: "50ms",
     minMs: 1,
-    meaning: "Accepted for compatibility with rqlite and ignored: Dust commits without delay",
+    description: "Accepted for compatibility with rqlite and ignored: Dust commits without delay",
   }),
   "raft-apply-timeout": durationFlag({
     group: RAFT,
     initial: "10s",
     minMs: 1,
-    meaning: "Maximum time that a write waits to be appended to the Raft log",
+    description: "Maximum time that a write waits to be appended to the Raft log",
   }),
   "raft-shutdown-stepdown": switchFlag({
     group: RAFT,
     on: true,
-    meaning: "Transfer leadership before shutting down, if this node is the leader",
+    description: "Transfer leadership before shutting down, if this node is the leader",
   }),
   "raft-remove-shutdown": switchFlag({
     group: RAFT,
-    meaning: "Shut down when this node is removed from the cluster",
+    description: "Shut down when this node is removed from the cluster",
   }),
 } as const;
 
@@ -223,95 +224,98 @@ const CLUSTER_FLAGS = {
     group: CLUSTER,
     choices: ["serve", "stop"],
     initial: "serve",
-    meaning: "Whether to keep serving or to stop when replicas hold different data and no " +
+    description: "Whether to keep serving or to stop when replicas hold different data and no " +
       "majority shows which is correct",
   }),
   "abort-entry": countFlag({
     group: CLUSTER,
     initial: 0,
-    meaning: "Log index of a write that repeatedly hangs or crashes nodes. The write is " +
+    description: "Log index of a write that repeatedly hangs or crashes nodes. The write is " +
       "aborted, even if it was already acknowledged; 0 for none",
   }),
   "join": listFlag({
     group: CLUSTER,
     placeholder: "HOST:PORT,...",
-    meaning: "Raft addresses of nodes of the cluster to join. An existing member uses them to " +
+    description:
+      "Raft addresses of nodes of the cluster to join. An existing member uses them to " +
       "find the other members when all their addresses have changed",
   }),
   "join-attempts": countFlag({
     group: CLUSTER,
     initial: 5,
-    meaning: "Number of times to try the addresses in --join",
+    description: "Number of times to try the addresses in --join",
   }),
   "join-interval": durationFlag({
     group: CLUSTER,
     initial: "3s",
-    meaning: "Pause between attempts to join a cluster",
+    description: "Pause between attempts to join a cluster",
   }),
   "join-as": textFlag({
     group: CLUSTER,
     placeholder: "USER",
-    meaning: "User to authenticate as with other nodes; the --auth file must hold this user's " +
+    description:
+      "User to authenticate as with other nodes; the --auth file must hold this user's " +
       "password in plain text",
   }),
   "bootstrap-expect": countFlag({
     group: CLUSTER,
     initial: 0,
     max: 99,
-    meaning: "Number of nodes that bootstrap a new cluster together. List them all in --join, " +
+    description:
+      "Number of nodes that bootstrap a new cluster together. List them all in --join, " +
       "or find them with --disco-mode",
   }),
   "bootstrap-expect-timeout": durationFlag({
     group: CLUSTER,
     initial: "120s",
-    meaning: "Maximum time to wait for the nodes of --bootstrap-expect",
+    description: "Maximum time to wait for the nodes of --bootstrap-expect",
   }),
   "disco-mode": textFlag({
     group: CLUSTER,
     placeholder: "MODE",
-    meaning: "Discovery method for finding other nodes instead of --join: dns, dns-srv, " +
+    description: "Discovery method for finding other nodes instead of --join: dns, dns-srv, " +
       "etcd-kv or consul-kv",
   }),
   "disco-key": textFlag({
     group: CLUSTER,
     placeholder: "KEY",
     initial: "rqlite",
-    meaning: "Key prefix that identifies the cluster in etcd or Consul",
+    description: "Key prefix that identifies the cluster in etcd or Consul",
   }),
   "disco-config": textFlag({
     group: CLUSTER,
     placeholder: "FILE",
-    meaning: "Settings for --disco-mode: the path of a JSON file, or the JSON itself, " +
+    description: "Settings for --disco-mode: the path of a JSON file, or the JSON itself, " +
       'such as {"name": "dust-nodes"}',
   }),
   "raft-non-voter": switchFlag({
     group: CLUSTER,
-    meaning: "Run as a read replica, which receives all data but does not vote",
+    description: "Run as a read replica, which receives all data but does not vote",
   }),
   "raft-cluster-remove-shutdown": switchFlag({
     group: CLUSTER,
-    meaning: "Remove this node from the cluster on a graceful shutdown",
+    description: "Remove this node from the cluster on a graceful shutdown",
   }),
   "raft-reap-node-timeout": durationFlag({
     group: CLUSTER,
     initial: "0h",
-    meaning: "Remove a voter from the cluster after it has been unreachable for this long; " +
+    description: "Remove a voter from the cluster after it has been unreachable for this long; " +
       "disabled unless set",
   }),
   "raft-reap-read-only-node-timeout": durationFlag({
     group: CLUSTER,
     initial: "0h",
-    meaning: "Remove a read replica from the cluster after it has been unreachable for this " +
+    description: "Remove a read replica from the cluster after it has been unreachable for this " +
       "long; disabled unless set",
   }),
   "cluster-connect-timeout": durationFlag({
     group: CLUSTER,
     initial: "30s",
-    meaning: "Timeout of each request to another node while joining a cluster",
+    description: "Timeout of each request to another node while joining a cluster",
   }),
   "compress-snap-transport": switchFlag({
     group: CLUSTER,
-    meaning: "Compress snapshots sent between nodes",
+    description: "Compress snapshots sent between nodes",
   }),
 } as const;
 
@@ -320,22 +324,22 @@ const QUEUE_FLAGS = {
     group: QUEUE,
     initial: 1024,
     min: 1,
-    meaning: "Maximum number of requests in the write queue",
+    description: "Maximum number of requests in the write queue",
   }),
   "write-queue-batch-size": countFlag({
     group: QUEUE,
     initial: 128,
     min: 1,
-    meaning: "Maximum number of queued requests written as one batch",
+    description: "Maximum number of queued requests written as one batch",
   }),
   "write-queue-timeout": durationFlag({
     group: QUEUE,
     initial: "50ms",
-    meaning: "Maximum time that queued requests wait for their batch to fill",
+    description: "Maximum time that queued requests wait for their batch to fill",
   }),
   "write-queue-tx": switchFlag({
     group: QUEUE,
-    meaning: "Run each batch of queued writes as one transaction",
+    description: "Run each batch of queued writes as one transaction",
   }),
 } as const;
 
@@ -344,13 +348,13 @@ const LOG_FLAGS = {
     group: LOG,
     choices: ["ERROR", "WARN", "INFO", "DEBUG"],
     initial: "WARN",
-    meaning: "Minimum level of log messages, for the whole node",
+    description: "Minimum level of log messages, for the whole node",
   }),
   "log-format": choiceFlag({
     group: LOG,
     choices: ["text", "json"],
     initial: "text",
-    meaning: "Format of log messages: plain text, or one JSON object per line",
+    description: "Format of log messages: plain text, or one JSON object per line",
   }),
 } as const;
 
@@ -361,12 +365,12 @@ const SECURITY_FLAGS = {
   "http-key": file(SECURITY, "Private key for --http-cert"),
   "http-verify-client": switchFlag({
     group: SECURITY,
-    meaning: "Require HTTPS clients to present a valid certificate (mutual TLS)",
+    description: "Require HTTPS clients to present a valid certificate (mutual TLS)",
   }),
   "http-verify-common-name": textFlag({
     group: SECURITY,
     placeholder: "NAME",
-    meaning: "Common name that the certificate of an HTTPS client must have",
+    description: "Common name that the certificate of an HTTPS client must have",
   }),
   "node-ca-cert": file(SECURITY, "CA certificate for verifying the certificates of other nodes"),
   "node-cert": file(
@@ -376,30 +380,30 @@ const SECURITY_FLAGS = {
   "node-key": file(SECURITY, "Private key for --node-cert"),
   "node-no-verify": switchFlag({
     group: SECURITY,
-    meaning: "Do not verify the certificates of nodes that this node connects to",
+    description: "Do not verify the certificates of nodes that this node connects to",
   }),
   "node-verify-client": switchFlag({
     group: SECURITY,
-    meaning: "Require connecting nodes to present a valid certificate (mutual TLS)",
+    description: "Require connecting nodes to present a valid certificate (mutual TLS)",
   }),
   "node-verify-server-name": textFlag({
     group: SECURITY,
     placeholder: "NAME",
-    meaning: "Host name expected in the certificates of nodes that this node connects to",
+    description: "Host name expected in the certificates of nodes that this node connects to",
   }),
   "node-verify-common-name": textFlag({
     group: SECURITY,
     placeholder: "NAME",
-    meaning: "Common name that the certificate of a connecting node must have",
+    description: "Common name that the certificate of a connecting node must have",
   }),
   "insecure-peers": switchFlag({
     group: SECURITY,
-    meaning: "Allow a --raft-addr other than loopback without --node-verify-client. Use it " +
+    description: "Allow a --raft-addr other than loopback without --node-verify-client. Use it " +
       "only on a trusted network",
   }),
   "allow-unpinned-sqlite": switchFlag({
     group: SECURITY,
-    meaning: "Allow a cluster whose nodes run different builds of SQLite; replicas may diverge",
+    description: "Allow a cluster whose nodes run different builds of SQLite; replicas may diverge",
   }),
 } as const;
 
@@ -415,26 +419,27 @@ const OTHER_FLAGS = {
   "cdc-config": textFlag({
     group: OTHER,
     placeholder: "URL",
-    meaning: "Destination of change data capture (CDC) events: a URL, stdout, or the path of a " +
+    description:
+      "Destination of change data capture (CDC) events: a URL, stdout, or the path of a " +
       "JSON settings file",
   }),
   "otlp-endpoint": textFlag({
     group: OTHER,
     placeholder: "HOST:PORT",
-    meaning: "Address of an OpenTelemetry collector",
+    description: "Address of an OpenTelemetry collector",
   }),
   "otlp-interval": durationFlag({
     group: OTHER,
     initial: "30s",
-    meaning: "Interval between exports to --otlp-endpoint, which is not implemented",
+    description: "Interval between exports to --otlp-endpoint, which is not implemented",
   }),
   "otlp-insecure": switchFlag({
     group: OTHER,
-    meaning: "Connect without TLS to --otlp-endpoint, which is not implemented",
+    description: "Connect without TLS to --otlp-endpoint, which is not implemented",
   }),
   "otlp-no-verify": switchFlag({
     group: OTHER,
-    meaning: "Do not verify the certificate of --otlp-endpoint, which is not implemented",
+    description: "Do not verify the certificate of --otlp-endpoint, which is not implemented",
   }),
   "otlp-ca-cert": file(OTHER, "CA certificate for --otlp-endpoint, which is not implemented"),
   "otlp-cert": file(OTHER, "Client certificate for --otlp-endpoint, which is not implemented"),
@@ -444,8 +449,8 @@ const OTHER_FLAGS = {
   "trace-profile": file(OTHER, "File to write an execution trace to"),
 } as const;
 
-function file(group: string, meaning: string): ReturnType<typeof textFlag> {
-  return textFlag({ group, placeholder: "FILE", meaning });
+function file(group: string, description: string): ReturnType<typeof textFlag> {
+  return textFlag({ group, placeholder: "FILE", description });
 }
 
 /** All flags of `dust serve`, in the order of the help text. */

@@ -7,7 +7,7 @@
 import { OperatingError } from "../base/errors.ts";
 import { addressText } from "../config/address.ts";
 import type { Config } from "../config/config.ts";
-import type { FactTree } from "../telemetry/status_tree.ts";
+import type { StatusTree } from "../telemetry/status_tree.ts";
 import type { NameService } from "./name_service.ts";
 import {
   type DiscoverySettings,
@@ -21,22 +21,22 @@ const NAME_DEFAULT = "rqlite";
 /** A source of peer addresses for joining or bootstrapping a cluster. */
 export interface Discovery {
   /** Whether any addresses or a DNS name are configured. */
-  readonly isGiven: boolean;
+  readonly isConfigured: boolean;
   /**
    * Returns Raft addresses. With --join, they can include this node's own.
    * @throws {OperatingError} `not_ready` if the name does not resolve.
    */
   find(): Promise<readonly string[]>;
   /** Fields for /status; undefined unless DNS is used. */
-  facts(): FactTree | undefined;
+  status(): StatusTree | undefined;
 }
 
 /** A `Discovery` that always returns `addresses`. */
 export function fixedAddresses(addresses: readonly string[]): Discovery {
   return {
-    isGiven: addresses.length > 0,
+    isConfigured: addresses.length > 0,
     find: () => Promise.resolve(addresses),
-    facts: () => undefined,
+    status: () => undefined,
   };
 }
 
@@ -80,7 +80,7 @@ async function findAny(lookups: readonly Promise<readonly string[]>[]): Promise<
 }
 
 class DnsDiscovery implements Discovery {
-  readonly isGiven = true;
+  readonly isConfigured = true;
   readonly #query: { readonly mode: string; readonly name: string };
   readonly #resolve: () => Promise<readonly string[]>;
   readonly #own: () => readonly string[];
@@ -88,7 +88,9 @@ class DnsDiscovery implements Discovery {
   #lastError = "";
 
   constructor(
-    query: { readonly mode: string; readonly name: string } & { readonly [key: string]: FactTree },
+    query: { readonly mode: string; readonly name: string } & {
+      readonly [key: string]: StatusTree;
+    },
     { resolve, own }: {
       readonly resolve: () => Promise<readonly string[]>;
       /** Returns this node's own addresses, which are excluded from the result. */
@@ -114,7 +116,7 @@ class DnsDiscovery implements Discovery {
     }
   }
 
-  facts(): FactTree {
+  status(): StatusTree {
     return { ...this.#query, last_addresses: this.#found, last_error: this.#lastError };
   }
 }

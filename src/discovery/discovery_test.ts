@@ -43,7 +43,7 @@ Deno.test("openDiscovery() finds a name's addresses except its own, with this no
   deepStrictEqual(await (await byName("dns", "")).find(), ["10.0.0.1:5002", "10.0.0.2:5002"]);
   const nodes = await byName("dns", '{"name": "nodes", "port": 4002, "more": 1}');
   deepStrictEqual(await nodes.find(), ["[fd00::1]:4002"]);
-  deepStrictEqual(nodes.facts(), {
+  deepStrictEqual(nodes.status(), {
     mode: "dns",
     name: "nodes",
     port: 4002,
@@ -66,13 +66,13 @@ Deno.test("openDiscovery() finds each SRV target once, with its port, even if on
 
 Deno.test("openDiscovery() returns the --join addresses unchanged, and reads settings from a file", async () => {
   const joined = await open("--join", "b:1,a:1");
-  deepStrictEqual([joined.isGiven, await joined.find(), joined.facts()], [
+  deepStrictEqual([joined.isConfigured, await joined.find(), joined.status()], [
     true,
     ["b:1", "a:1"],
     undefined,
   ]);
   const alone = await open();
-  deepStrictEqual([alone.isGiven, await alone.find()], [false, []]);
+  deepStrictEqual([alone.isConfigured, await alone.find()], [false, []]);
   const path = await Deno.makeTempFile();
   try {
     await Deno.writeTextFile(path, '{"name": "nodes", "port": 1}');

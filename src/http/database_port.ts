@@ -7,28 +7,28 @@
  * response, and the client sees the message. Any other exception terminates the process.
  */
 import type {
-  Answer,
+  AdminRequestOptions,
   Backup,
   BackupRequest,
+  DatabaseResponse,
   ExecuteRequest,
   LoadSource,
   MixedRequest,
-  OrderOptions,
   QueryRequest,
   ReadLevel,
   SpeculateRequest,
   Speculation,
 } from "../command/request.ts";
-import type { FactTree } from "../telemetry/status_tree.ts";
+import type { StatusTree } from "../telemetry/status_tree.ts";
 
 /** Reads and writes. Implemented by the node's `Database`. */
 export interface DatabasePort {
   /** Runs a write. Resolves once it is durable and applied. */
-  execute(request: ExecuteRequest): Promise<Answer>;
+  execute(request: ExecuteRequest): Promise<DatabaseResponse>;
   /** Runs a read. */
-  query(request: QueryRequest): Promise<Answer>;
+  query(request: QueryRequest): Promise<DatabaseResponse>;
   /** Runs a mix of reads and writes. */
-  request(request: MixedRequest): Promise<Answer>;
+  request(request: MixedRequest): Promise<DatabaseResponse>;
   /**
    * Runs an interactive transaction's statements so far, then rolls them back. To commit, call
    * `execute` with `replay`.
@@ -66,7 +66,7 @@ export interface AdminPort {
    * Returns the sections of `/status` except `http`, which endpoints/admin_endpoints.ts adds. Also
    * works while the store is closed; `store` is then `{"open":false}`.
    */
-  status(): Promise<{ readonly [section: string]: FactTree }>;
+  status(): Promise<{ readonly [section: string]: StatusTree }>;
   /**
    * Returns the cluster's members sorted by id, each with the result of contacting it.
    * @throws {OperatingError} `not_ready` while the store is closed.
@@ -75,9 +75,9 @@ export interface AdminPort {
     /** How long to wait for another node. Milliseconds, at least 0. */
     readonly timeoutMs: number;
     readonly nonVoters: boolean;
-  }): Promise<readonly NodeFacts[]>;
+  }): Promise<readonly NodesEntry[]>;
   /** Returns the leader, or undefined if none is known or it does not respond. */
-  leader(options: { readonly timeoutMs: number }): Promise<NodeFacts | undefined>;
+  leader(options: { readonly timeoutMs: number }): Promise<NodesEntry | undefined>;
   /** Whether this node can serve requests. */
   readiness(options: {
     /** Also wait until this node has caught up to the leader's commit index at call time. */
@@ -96,24 +96,24 @@ export interface AdminPort {
     options: { readonly timeoutMs: number },
   ): Promise<string | undefined>;
   /** Removes a member through the leader. An unknown id is no error. @throws {OperatingError} */
-  remove(id: string, options: OrderOptions): Promise<void>;
+  remove(id: string, options: AdminRequestOptions): Promise<void>;
   /** Transfers leadership to member `id`, or to any voter if undefined. @throws {OperatingError} */
-  stepDown(id: string | undefined, options: OrderOptions): Promise<void>;
+  stepDown(id: string | undefined, options: AdminRequestOptions): Promise<void>;
   /** Sets the replicated time to the voters' clocks, even backward. @throws {OperatingError} */
-  setTime(options: OrderOptions): Promise<void>;
+  setTime(options: AdminRequestOptions): Promise<void>;
   /** Takes a snapshot now. @throws {OperatingError} */
   snapshot(options: {
     /** Log entries to retain before the snapshot; 0 for the configured number. */
     readonly trailingLogs: number;
   }): Promise<"taken" | "nothing_new">;
   /** The node's part of /debug/vars: those of rqlite's maps and names that apply to Dust. */
-  variables(): { readonly [name: string]: FactTree };
+  variables(): { readonly [name: string]: StatusTree };
   /** All metrics, in Prometheus' text format. */
   metricsText(): Promise<string>;
 }
 
 /** One member of the cluster, as `/nodes` reports it. */
-export interface NodeFacts {
+export interface NodesEntry {
   readonly id: string;
   /** Its Raft address, host:port. */
   readonly address: string;

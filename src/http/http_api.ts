@@ -21,7 +21,7 @@ import { DataResponses } from "./response/data_responses.ts";
 import { DataEndpoints } from "./endpoints/data_endpoints.ts";
 import { ClusterEndpoints } from "./endpoints/cluster_endpoints.ts";
 import type { AdminPort, DatabasePort } from "./database_port.ts";
-import type { FactTree } from "../telemetry/status_tree.ts";
+import type { StatusTree } from "../telemetry/status_tree.ts";
 import { DelayedCalls } from "./server/delayed_calls.ts";
 import { adminErrorResponse } from "./response/error_response.ts";
 import {
@@ -220,7 +220,7 @@ export class HttpApi {
     const credentials = headers.get("authorization") ?? undefined;
     // Idempotency keys (X2) are scoped to a user, so verify the user even if anyone may write.
     const isAllowed = await users.allows(credentials, permissions, client) &&
-      (!headers.has("idempotency-key") || await users.isHonest(credentials, client));
+      (!headers.has("idempotency-key") || await users.hasValidCredentials(credentials, client));
     if (!isAllowed) {
       this.#counters.add("auth_fail");
       return this.#responses.empty({ status: 401, contentType: endpoint.contentType });
@@ -248,7 +248,7 @@ export class HttpApi {
   }
 }
 
-function httpStatus(options: HttpApiOptions): { readonly [key: string]: FactTree } {
+function httpStatus(options: HttpApiOptions): { readonly [key: string]: StatusTree } {
   return {
     ...(options.allowOrigin === undefined ? {} : { allow_origin: options.allowOrigin }),
     auth: options.users === undefined ? "disabled" : "enabled",

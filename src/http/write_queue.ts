@@ -11,12 +11,12 @@ import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
 import { OperatingError } from "../base/errors.ts";
 import { STATEMENTS_MAX } from "../command/limits.ts";
-import { type Answer, type BodyText, decodeBody } from "../command/request.ts";
+import { type BodyText, type DatabaseResponse, decodeBody } from "../command/request.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
 import type { Clock, Timer } from "../os/clock.ts";
 import type { Counters } from "./counters.ts";
 import type { DatabasePort } from "./database_port.ts";
-import type { FactTree } from "../telemetry/status_tree.ts";
+import type { StatusTree } from "../telemetry/status_tree.ts";
 import {
   QUEUE_ATTEMPTS_MAX,
   QUEUE_BATCH_BYTES_MAX,
@@ -120,7 +120,7 @@ export class WriteQueue {
   }
 
   /** The queue's section of /status. */
-  stats(): FactTree {
+  stats(): StatusTree {
     return {
       batch_size: this.#settings.batchSize,
       max_size: this.#settings.capacity,
@@ -312,7 +312,7 @@ export class WriteQueue {
       try {
         const result = await this.#database.execute({
           body: { kind: "json", text },
-          isPromised: true,
+          isAcknowledged: true,
           transaction: this.#settings.transaction,
           format: 0,
           timeoutMs: 0,
@@ -344,7 +344,7 @@ function summarizeStatements(text: string): typeof NO_STATEMENTS {
 }
 
 /** Whether the entry was aborted, which yields a single error instead of a result per statement. */
-function isAborted(batch: readonly QueuedWrite[], { results }: Answer): boolean {
+function isAborted(batch: readonly QueuedWrite[], { results }: DatabaseResponse): boolean {
   const resultCount = batch.reduce((count, queued) => count + queued.resultCount, 0);
   if (resultCount < 2 || typeof results !== "string") return false;
   if (results.length > ABORTED_RESULTS_LENGTH_MAX || !results.startsWith('[{"error":')) {

@@ -132,7 +132,7 @@ Deno.test("WriteQueue passes on its transaction setting, and marks writes as alr
   await settle();
   deepStrictEqual(database.calls[0]?.argument, {
     body: { kind: "json", text: '["a"]' },
-    isPromised: true,
+    isAcknowledged: true,
     transaction: true,
     format: 0,
     timeoutMs: 0,

@@ -243,21 +243,22 @@ class Recovery {
    * Initializes the contents from the first segment's head, and checks later heads against them.
    */
   #problemWithHead(records: readonly LogRecord[]): string | undefined {
-    const [head, state, marker] = records;
-    if (head?.kind !== "head" || state?.kind !== "hard_state" || marker?.kind !== "marker") {
+    const [head, state, snapshotPoint] = records;
+    if (head?.kind !== "head" || state?.kind !== "hard_state" || snapshotPoint?.kind !== "marker") {
       return "the head is not complete";
     }
     if (this.#contents === undefined) {
       const { previous: base } = head;
-      this.#contents = new LogContents({ base, hardState: state.hardState, marker });
+      this.#contents = new LogContents({ base, hardState: state.hardState, snapshotPoint });
       return undefined;
     }
-    const { last, hardState, marker: known } = this.#contents;
+    const { last, hardState, snapshotPoint: known } = this.#contents;
     const isSame = head.previous.index === last.index && head.previous.term === last.term &&
       isSameEntryChain(head.previous.chain, last.chain) &&
       state.hardState.term === hardState.term && state.hardState.vote === hardState.vote &&
       state.hardState.commit === hardState.commit &&
-      marker.point.index === known.point.index && marker.generation === known.generation;
+      snapshotPoint.point.index === known.point.index &&
+      snapshotPoint.generation === known.generation;
     return isSame ? undefined : "its head does not agree with the segments before it";
   }
 

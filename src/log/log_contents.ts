@@ -33,19 +33,19 @@ export class LogContents {
   #base: LogPoint;
   #last: LogPoint;
   #hardState: HardState;
-  #marker: SnapshotRecord;
+  #snapshotPoint: SnapshotRecord;
   #replacedCount = 0;
 
   /** Starts with no entries; the first entry will follow `base`. */
   constructor(options: {
     readonly base: LogPoint;
     readonly hardState: HardState;
-    readonly marker: SnapshotRecord;
+    readonly snapshotPoint: SnapshotRecord;
   }) {
     this.#base = options.base;
     this.#last = options.base;
     this.#hardState = options.hardState;
-    this.#marker = options.marker;
+    this.#snapshotPoint = options.snapshotPoint;
     this.#terms.reset(options.base.index, options.base.term);
     this.#chains.reset(options.base.index, options.base.chain);
   }
@@ -63,8 +63,8 @@ export class LogContents {
     return this.#hardState;
   }
 
-  get marker(): SnapshotRecord {
-    return this.#marker;
+  get snapshotPoint(): SnapshotRecord {
+    return this.#snapshotPoint;
   }
 
   /** Incremented whenever the log is truncated, so that a concurrent read can detect it. */
@@ -74,7 +74,7 @@ export class LogContents {
 
   /** The term at an index in [base, last], or at the snapshot's index. */
   term(index: LogIndex): Term | undefined {
-    if (index === this.#marker.point.index) return this.#marker.point.term;
+    if (index === this.#snapshotPoint.point.index) return this.#snapshotPoint.point.term;
     if (index < this.#base.index || index > this.#last.index) return undefined;
     return this.#terms.find(index);
   }
@@ -83,7 +83,7 @@ export class LogContents {
    * The hash chain value at an index, if in memory. Older values are on disk with their entries.
    */
   chain(index: LogIndex): EntryChain | undefined {
-    if (index === this.#marker.point.index) return this.#marker.point.chain;
+    if (index === this.#snapshotPoint.point.index) return this.#snapshotPoint.point.chain;
     if (index === this.#base.index) return this.#base.chain;
     return this.#chains.find(index);
   }
@@ -141,7 +141,7 @@ export class LogContents {
         this.#truncateAfter(record.point);
         return;
       case "marker":
-        this.#marker = record;
+        this.#snapshotPoint = record;
         if (record.isReset) this.#restart(record.point);
         return;
       case "head":

@@ -32,12 +32,12 @@ function hardState(at: number, vote: number, commit: number): LogRecord {
   return { kind: "hard_state", hardState: state };
 }
 
-function marker(point: LogPoint): SnapshotRecord {
+function snapshotPoint(point: LogPoint): SnapshotRecord {
   return { kind: "marker", isReset: false, point, generation: 1, configuration: new Uint8Array(0) };
 }
 
 function reset(point: LogPoint): SnapshotRecord {
-  return { ...marker(point), isReset: true };
+  return { ...snapshotPoint(point), isReset: true };
 }
 
 /** Five entries, the last two of term 2; committed up to 3; voted for 2 in term 2. */
@@ -45,7 +45,7 @@ function contents(): { contents: LogContents; points: readonly LogPoint[] } {
   const made = new LogContents({
     base: START,
     hardState: { term: term(0), vote: nodeId(0), commit: logIndex(0) },
-    marker: marker(START),
+    snapshotPoint: snapshotPoint(START),
   });
   const points = [START];
   for (const at of [1, 1, 1, 2, 2]) {
@@ -111,13 +111,13 @@ Deno.test("problemWith() refuses truncations of committed, unknown or other entr
 Deno.test("problemWith() refuses snapshot records that do not match the log, or discard commits", () => {
   const { contents: made, points } = contents();
   const [, , two = START, three = START] = points;
-  strictEqual(made.problemWith(marker(three)), undefined);
+  strictEqual(made.problemWith(snapshotPoint(three)), undefined);
   strictEqual(
-    made.problemWith(marker({ ...three, index: logIndex(6) })),
+    made.problemWith(snapshotPoint({ ...three, index: logIndex(6) })),
     "the snapshot record at 6 is past the last entry",
   );
   strictEqual(
-    made.problemWith(marker({ ...three, term: term(2) })),
+    made.problemWith(snapshotPoint({ ...three, term: term(2) })),
     "the snapshot record at 3 has another term",
   );
   strictEqual(made.problemWith(reset({ ...three, index: logIndex(6) })), undefined);

@@ -6,7 +6,7 @@
  */
 import { FatalError } from "../base/errors.ts";
 import { type FileSystem, joinPath } from "../os/files/file_system.ts";
-import { UntouchedFileSystem } from "../os/files/overlay_file_system.ts";
+import { OverlayFileSystem } from "../os/files/overlay_file_system.ts";
 import { LogDamageError, type LogPosition } from "./damage.ts";
 import { listSegments } from "./crash_recovery.ts";
 import { SegmentedLog } from "./segmented_log.ts";
@@ -38,7 +38,7 @@ export interface LogPrefix {
  * @throws {FatalError}
  */
 export async function readLogPrefix({ fileSystem, directory }: LogDirectory): Promise<LogPrefix> {
-  const overlay = new UntouchedFileSystem(fileSystem);
+  const overlay = new OverlayFileSystem(fileSystem);
   const copyTo = (to: string): Promise<void> =>
     copySegments({ fileSystem: overlay, directory }, { fileSystem, directory: to });
   let damage: LogDamageError | undefined;
@@ -52,7 +52,11 @@ export async function readLogPrefix({ fileSystem, directory }: LogDirectory): Pr
       return { damage, log: undefined, copyTo };
     }
     try {
-      return { damage, log: await SegmentedLog.look({ fileSystem: overlay, directory }), copyTo };
+      return {
+        damage,
+        log: await SegmentedLog.openReadOnly({ fileSystem: overlay, directory }),
+        copyTo,
+      };
     } catch (error) {
       if (!(error instanceof LogDamageError) || error.kind === "foreign") throw error;
       if (cuts === CUTS_MAX) throw error;

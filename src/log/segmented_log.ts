@@ -26,7 +26,7 @@ import { FatalError, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex, nodeId, type Term, term } from "../base/ids.ts";
 import { LARGE_ENTRY_BYTES, LARGE_PIECE_BYTES } from "../base/limits.ts";
 import type { LogCheck, VerifiableLog } from "../node/integrity/log_scrubber.ts";
-import type { HardState, LogEntry, LogMarker, LogPort } from "../node/ports.ts";
+import type { HardState, LogEntry, LogPort, SnapshotPoint } from "../node/ports.ts";
 import type { FileSystem, SyncOptions } from "../os/files/file_system.ts";
 import { type EntryRange, EntryReader } from "./entry_reader.ts";
 import { CONFIGURATION_BYTES_MAX, SEGMENT_SIZE_BYTES } from "./limits.ts";
@@ -55,7 +55,7 @@ export interface LogOptions {
 export interface NewLogOptions extends LogOptions {
   readonly identity: LogIdentity;
   /** The snapshot that the log continues from. Default: an empty one at index 0, generation 0. */
-  readonly marker?: LogMarker;
+  readonly snapshotPoint?: SnapshotPoint;
   /** Default: the snapshot's term, its index as the commit index, and no vote. */
   readonly hardState?: HardState;
 }
@@ -127,7 +127,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
    * @throws {FatalError} (1) if there is no log, (74) on an I/O error.
    */
   static async open(options: LogOptions): Promise<SegmentedLog> {
-    const log = await SegmentedLog.look(options);
+    const log = await SegmentedLog.openReadOnly(options);
     log.#files.prepare();
     return log;
   }
@@ -136,7 +136,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
    * Like `open`, but does not preallocate a segment, and the caller must not append. For use on a
    * file system that discards writes (os/files/overlay_file_system.ts). @throws as `open` does.
    */
-  static async look(options: LogOptions): Promise<SegmentedLog> {
+  static async openReadOnly(options: LogOptions): Promise<SegmentedLog> {
     const recovered = await recoverLog(options);
     const files = new SegmentFiles({ ...withDefaults(options), segments: recovered.segments });
     return new SegmentedLog({ ...options, ...recovered, files });
@@ -155,8 +155,8 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     return this.#contents.hardState;
   }
 
-  get marker(): LogMarker {
-    const { point, configuration, generation } = this.#contents.marker;
+  get snapshotPoint(): SnapshotPoint {
+    const { point, configuration, generation } = this.#contents.snapshotPoint;
     const entryChain = entryChainText(point.chain);
     return { index: point.index, term: point.term, entryChain, configuration, generation };
   }
@@ -254,17 +254,22 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     this.#files.cut();
   }
 
-  async saveMarker(
-    options: { readonly marker: LogMarker; readonly hardState: HardState },
+  async saveSnapshotRecord(
+    options: { readonly snapshotPoint: SnapshotPoint; readonly hardState: HardState },
   ): Promise<void> {
     this.#assertUsable();
-    const { marker, hardState } = options;
-    const record = snapshotRecord(marker, { isReset: !this.#contents.holds(pointOf(marker)) });
+    const { snapshotPoint, hardState } = options;
+    const record = snapshotRecord(snapshotPoint, {
+      isReset: !this.#contents.holds(pointOf(snapshotPoint)),
+    });
     if (record.isReset) {
       const { commit } = this.#contents.hardState;
-      assert(marker.index >= commit, "SegmentedLog.saveMarker: would discard committed entries");
+      assert(
+        snapshotPoint.index >= commit,
+        "SegmentedLog.saveSnapshotRecord: would discard committed entries",
+      );
     } else await this.#assertChain(record.point);
-    const last = record.isReset ? marker.index : this.#contents.last.index;
+    const last = record.isReset ? snapshotPoint.index : this.#contents.last.index;
     this.#assertHardState(hardState, last);
     this.#write([record, { kind: "hard_state", hardState }], { mayUseReserve: true });
     await this.sync();
@@ -388,7 +393,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
   }
 
   #batch(records: readonly LogRecord[]): Omit<RecordBatch, "mayUseReserve"> {
-    const { last, hardState, marker } = this.#contents;
+    const { last, hardState, snapshotPoint } = this.#contents;
     const { identity } = this;
     return {
       records,
@@ -396,7 +401,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
       headRecords: (sizeBytes) => [
         { kind: "head", identity, sizeBytes, previous: last },
         { kind: "hard_state", hardState },
-        { ...marker, isReset: false },
+        { ...snapshotPoint, isReset: false },
       ],
     };
   }
@@ -434,30 +439,37 @@ function withDefaults(options: LogOptions): LogOptions & { readonly segmentSizeB
 }
 
 function initialContents(options: NewLogOptions): LogContents {
-  const marker: LogMarker = options.marker ?? {
+  const snapshotPoint: SnapshotPoint = options.snapshotPoint ?? {
     index: logIndex(0),
     term: term(0),
     entryChain: entryChainText(startEntryChain(options.identity.clusterId)),
     configuration: new Uint8Array(0),
     generation: 0,
   };
-  const { index: commit, term: markerTerm } = marker;
-  const hardState = options.hardState ?? { term: markerTerm, vote: nodeId(0), commit };
+  const { index: commit, term: snapshotTerm } = snapshotPoint;
+  const hardState = options.hardState ?? { term: snapshotTerm, vote: nodeId(0), commit };
   assert(hardState.commit === commit, "SegmentedLog.create: commit is not the marker's index");
   return new LogContents({
-    base: pointOf(marker),
+    base: pointOf(snapshotPoint),
     hardState,
-    marker: snapshotRecord(marker, { isReset: false }),
+    snapshotPoint: snapshotRecord(snapshotPoint, { isReset: false }),
   });
 }
 
-function pointOf(marker: LogMarker): LogPoint {
-  return { index: marker.index, term: marker.term, chain: parseEntryChain(marker.entryChain) };
+function pointOf(snapshotPoint: SnapshotPoint): LogPoint {
+  return {
+    index: snapshotPoint.index,
+    term: snapshotPoint.term,
+    chain: parseEntryChain(snapshotPoint.entryChain),
+  };
 }
 
-function snapshotRecord(marker: LogMarker, options: { readonly isReset: boolean }): SnapshotRecord {
-  const { configuration, generation } = marker;
+function snapshotRecord(
+  snapshotPoint: SnapshotPoint,
+  options: { readonly isReset: boolean },
+): SnapshotRecord {
+  const { configuration, generation } = snapshotPoint;
   assert(configuration.length <= CONFIGURATION_BYTES_MAX, "SegmentedLog: configuration too large");
   const { isReset } = options;
-  return { kind: "marker", isReset, point: pointOf(marker), generation, configuration };
+  return { kind: "marker", isReset, point: pointOf(snapshotPoint), generation, configuration };
 }

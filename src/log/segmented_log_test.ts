@@ -2,7 +2,7 @@ import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/s
 import { entryChainText, nextEntryChain, startEntryChain } from "../base/entry_chain.ts";
 import { OperatingError } from "../base/errors.ts";
 import { logIndex, nodeId, term } from "../base/ids.ts";
-import type { HardState, LogEntry, LogMarker } from "../node/ports.ts";
+import type { HardState, LogEntry, SnapshotPoint } from "../node/ports.ts";
 import { SimFileSystem } from "../../tests/sim/sim_file_system.ts";
 import { FRAME_BODY_BYTES_MAX } from "./limits.ts";
 import { type LogOptions, SegmentedLog } from "./segmented_log.ts";
@@ -33,7 +33,7 @@ function entries(
   return Array.from({ length: to - from }, (_, at) => entry(from + at, options));
 }
 
-function markerAt(index: number, options: { term?: number; entryChain: string }): LogMarker {
+function markerAt(index: number, options: { term?: number; entryChain: string }): SnapshotPoint {
   return {
     index: logIndex(index),
     term: term(options.term ?? 1),
@@ -88,7 +88,7 @@ Deno.test("create() makes an empty log, once; open() needs one", async () => {
   deepStrictEqual(fixture.log.hardState, state({ term: 0 }));
   const chain = entryChainText(startEntryChain(IDENTITY.clusterId));
   strictEqual(await fixture.log.entryChain(logIndex(0)), chain);
-  strictEqual(fixture.log.marker.entryChain, chain);
+  strictEqual(fixture.log.snapshotPoint.entryChain, chain);
   ok(await SegmentedLog.exists(fixture.options));
   await rejects(SegmentedLog.create({ ...fixture.options, identity: IDENTITY }), {
     name: "FatalError",
@@ -105,14 +105,14 @@ Deno.test("create() makes an empty log, once; open() needs one", async () => {
 
 Deno.test("create() can start the log at a snapshot", async () => {
   const { options } = await newLog();
-  const marker = markerAt(70, { term: 4, entryChain: "00000000000000ab" });
+  const snapshotPoint = markerAt(70, { term: 4, entryChain: "00000000000000ab" });
   const other = { ...options, directory: "/other" };
-  let log = await SegmentedLog.create({ ...other, identity: IDENTITY, marker });
+  let log = await SegmentedLog.create({ ...other, identity: IDENTITY, snapshotPoint });
   log.append({ entries: [entry(71, { term: 4 })], hardState: state({ term: 4, commit: 70 }) });
   await log.sync();
   await log.close();
   log = await SegmentedLog.open(other);
-  deepStrictEqual(log.marker, marker);
+  deepStrictEqual(log.snapshotPoint, snapshotPoint);
   deepStrictEqual([log.firstIndex, log.lastIndex, log.term(logIndex(70))], [71, 71, 4]);
   const chain = nextEntryChain({ high: 0, low: 0xab }, entry(71, { term: 4 }));
   strictEqual(await log.entryChain(logIndex(71)), entryChainText(chain));
@@ -137,8 +137,10 @@ Deno.test("append() while a sync is in flight is a bug (D6)", async () => {
   const syncing = log.sync();
   assertBug(() => log.append({ entries: [entry(3)], hardState: state() }));
   await rejects(log.sync(), { name: "AssertionError" });
-  const marker = markerAt(0, { entryChain: log.marker.entryChain });
-  await rejects(log.saveMarker({ marker, hardState: state() }), { name: "AssertionError" });
+  const snapshotPoint = markerAt(0, { entryChain: log.snapshotPoint.entryChain });
+  await rejects(log.saveSnapshotRecord({ snapshotPoint, hardState: state() }), {
+    name: "AssertionError",
+  });
   await rejects(log.close(), { name: "AssertionError" });
   await syncing;
   strictEqual(log.lastIndex, 2);
@@ -201,8 +203,8 @@ Deno.test("a new segment repeats the hard state, snapshot record and last point,
   const { log } = fixture;
   log.append({ entries: entries(1, 11), hardState: state({ vote: 3, commit: 10 }) });
   const entryChain = await log.entryChain(logIndex(10)) ?? "";
-  const marker = markerAt(10, { entryChain });
-  await log.saveMarker({ marker, hardState: state({ vote: 3, commit: 10 }) });
+  const snapshotPoint = markerAt(10, { entryChain });
+  await log.saveSnapshotRecord({ snapshotPoint, hardState: state({ vote: 3, commit: 10 }) });
   let index = 11;
   while ((await fixture.names()).length < 4) {
     log.append({ entries: [entry(index)], hardState: state({ vote: 3, commit: index }) });
@@ -224,7 +226,7 @@ Deno.test("a new segment repeats the hard state, snapshot record and last point,
   strictEqual(await fixture.log.entryChain(logIndex(before.first - 1)), before.chain);
   strictEqual(fixture.log.term(logIndex(before.first - 1)), 1);
   strictEqual(fixture.log.term(logIndex(before.first - 2)), undefined);
-  deepStrictEqual(fixture.log.marker, marker);
+  deepStrictEqual(fixture.log.snapshotPoint, snapshotPoint);
   deepStrictEqual(fixture.log.hardState, state({ vote: 3, commit: index - 1 }));
   deepStrictEqual(await readAll(fixture.log), entries(before.first, index));
   await fixture.log.close();
@@ -271,26 +273,26 @@ Deno.test("purge() waits for a durable commit index, so that a crash cannot leav
   await log.close();
 });
 
-Deno.test("saveMarker() within the log keeps the entries after it", async () => {
+Deno.test("saveSnapshotRecord() within the log keeps the entries after it", async () => {
   const fixture = await newLog();
   fixture.log.append({ entries: entries(1, 9), hardState: state({ commit: 6 }) });
   const entryChain = await fixture.log.entryChain(logIndex(5)) ?? "";
-  const marker = markerAt(5, { entryChain });
-  await fixture.log.saveMarker({ marker, hardState: state({ commit: 7 }) });
+  const snapshotPoint = markerAt(5, { entryChain });
+  await fixture.log.saveSnapshotRecord({ snapshotPoint, hardState: state({ commit: 7 }) });
   await fixture.reopen();
-  deepStrictEqual(fixture.log.marker, marker);
+  deepStrictEqual(fixture.log.snapshotPoint, snapshotPoint);
   deepStrictEqual(fixture.log.hardState, state({ commit: 7 }));
   deepStrictEqual(await readAll(fixture.log), entries(1, 9));
   await fixture.log.close();
 });
 
-Deno.test("saveMarker() past the log, or with another term, resets the log to the snapshot (S2)", async () => {
+Deno.test("saveSnapshotRecord() past the log, or with another term, resets the log to the snapshot (S2)", async () => {
   for (const index of [8, 5]) {
     const fixture = await newLog();
     fixture.log.append({ entries: entries(1, 7), hardState: state({ commit: 4 }) });
-    const marker = markerAt(index, { term: 3, entryChain: "0123456789abcdef" });
+    const snapshotPoint = markerAt(index, { term: 3, entryChain: "0123456789abcdef" });
     const hardState = state({ term: 3, commit: index });
-    await fixture.log.saveMarker({ marker, hardState });
+    await fixture.log.saveSnapshotRecord({ snapshotPoint, hardState });
     for (const round of ["before", "after"]) {
       deepStrictEqual([fixture.log.firstIndex, fixture.log.lastIndex], [index + 1, index], round);
       strictEqual(fixture.log.term(logIndex(index)), 3);
@@ -305,19 +307,22 @@ Deno.test("saveMarker() past the log, or with another term, resets the log to th
   }
 });
 
-Deno.test("saveMarker() rejects a snapshot of another history, or one that discards committed entries", async () => {
+Deno.test("saveSnapshotRecord() rejects a snapshot of another history, or one that discards committed entries", async () => {
   const { log } = await newLog();
   log.append({ entries: entries(1, 7), hardState: state({ commit: 4 }) });
   const wrong = markerAt(5, { entryChain: "0123456789abcdef" });
-  await rejects(log.saveMarker({ marker: wrong, hardState: state({ commit: 5 }) }), {
+  await rejects(log.saveSnapshotRecord({ snapshotPoint: wrong, hardState: state({ commit: 5 }) }), {
     name: "FatalError",
     exitStatus: 65,
   });
   const early = markerAt(3, { term: 2, entryChain: "0123456789abcdef" });
-  await rejects(log.saveMarker({ marker: early, hardState: state({ term: 2, commit: 4 }) }), {
-    name: "AssertionError",
-  });
-  deepStrictEqual([log.lastIndex, log.marker.index], [6, 0]);
+  await rejects(
+    log.saveSnapshotRecord({ snapshotPoint: early, hardState: state({ term: 2, commit: 4 }) }),
+    {
+      name: "AssertionError",
+    },
+  );
+  deepStrictEqual([log.lastIndex, log.snapshotPoint.index], [6, 0]);
   await log.close();
 });
 
@@ -437,7 +442,10 @@ Deno.test("purge() does not let the log begin at an entry that was replaced sinc
   for (const round of ["before", "after"]) {
     const at = logIndex(fixture.log.firstIndex - 1);
     strictEqual(fixture.log.term(at), at >= third - 3 ? 2 : 1, round);
-    strictEqual(await fixture.log.entryChain(at), chains.get(at) ?? fixture.log.marker.entryChain);
+    strictEqual(
+      await fixture.log.entryChain(at),
+      chains.get(at) ?? fixture.log.snapshotPoint.entryChain,
+    );
     deepStrictEqual((await readAll(fixture.log)).slice(-6), replacement);
     await fixture.reopen();
   }
@@ -494,7 +502,7 @@ Deno.test("a full disk is reported before anything is written; votes still succe
   deepStrictEqual(await readAll(log), entries(1, index));
   const entryChain = await log.entryChain(logIndex(index - 1)) ?? "";
   const hardState = state({ term: 4, vote: 3, commit: index - 1 });
-  await log.saveMarker({ marker: markerAt(index - 1, { entryChain }), hardState });
+  await log.saveSnapshotRecord({ snapshotPoint: markerAt(index - 1, { entryChain }), hardState });
   throws(() => log.append({ entries: [entry(index, { term: 4 })], hardState }), isDiskFull);
   await log.purge(logIndex(index - 1));
   for (let round = 0; round < 30; round++) {
@@ -545,8 +553,8 @@ Deno.test("verify() finds a damaged entry, and the log stays usable until it is 
   strictEqual((await log.verify(behind)).damage, undefined);
   log.append({ entries: entries(200, 202), hardState: state({ commit: 201 }) });
   await log.sync();
-  const marker = markerAt(190, { entryChain: await log.entryChain(logIndex(190)) ?? "" });
-  await log.saveMarker({ marker, hardState: state({ commit: 201 }) });
+  const snapshotPoint = markerAt(190, { entryChain: await log.entryChain(logIndex(190)) ?? "" });
+  await log.saveSnapshotRecord({ snapshotPoint, hardState: state({ commit: 201 }) });
   await log.purge(logIndex(190));
   strictEqual((await log.verify({ ...whole, from: log.firstIndex })).damage, undefined);
   await reopen();
@@ -563,8 +571,8 @@ Deno.test("cut() lets the active segment be purged, and a crash at any point lea
   const whole = { from: logIndex(1), to: logIndex(20), sizeBytesMax: 1_000_000 };
   ok((await log.verify(whole)).damage !== undefined);
   log.cut();
-  const marker = markerAt(19, { entryChain: await log.entryChain(logIndex(19)) ?? "" });
-  await log.saveMarker({ marker, hardState: state({ commit: 19 }) });
+  const snapshotPoint = markerAt(19, { entryChain: await log.entryChain(logIndex(19)) ?? "" });
+  await log.saveSnapshotRecord({ snapshotPoint, hardState: state({ commit: 19 }) });
   await log.purge(logIndex(19));
   ok(!(await names()).includes(only));
   await reopen();

@@ -21,7 +21,7 @@ const POLL_MS_MIN = 100;
 const RETRY_SHARE = 1 / 8;
 
 /** The database, and the node state that decides when a job is due. */
-export interface UpkeepSource extends MaintainedDatabase {
+export interface MaintenanceSource extends MaintainedDatabase {
   /** Time of the last write, in replicated time (T1): Unix milliseconds, or 0 if there was none. */
   writtenMs(): number;
   /** Whether this node is the leader, and so runs the jobs. */
@@ -42,7 +42,7 @@ interface Job {
 }
 
 /** Runs the maintenance jobs when they are due. One per process. */
-export class Upkeep {
+export class MaintenanceScheduler {
   readonly #jobs: readonly Job[];
   readonly #clock: Clock;
   readonly #logger: Logger;
@@ -71,7 +71,7 @@ export class Upkeep {
 
   /** Runs until `stop` aborts. `openedMs` is the value of `writtenMs` when the node was opened. */
   async run(
-    source: UpkeepSource,
+    source: MaintenanceSource,
     { openedMs, stop }: { readonly openedMs: number; readonly stop: AbortSignal },
   ): Promise<void> {
     const jobs = this.#jobs;
@@ -90,7 +90,7 @@ export class Upkeep {
   }
 
   /** Fields for the `store` section of /status. The VACUUM fields are named as in rqlite. */
-  facts(): { readonly [section: string]: { readonly [name: string]: string } } {
+  status(): { readonly [section: string]: { readonly [name: string]: string } } {
     return Object.fromEntries(this.#jobs.map(({ name, periodMs, period, lastMs }) => [
       `auto_${name}`,
       {
@@ -113,7 +113,7 @@ export class Upkeep {
   }
 
   /** Followers track the period too, but only the leader runs the job. */
-  #updateDue(job: Job, source: UpkeepSource): void {
+  #updateDue(job: Job, source: MaintenanceSource): void {
     const period = Math.floor(source.writtenMs() / job.periodMs);
     // Period 0 means that the database had never been written; its first write triggers nothing.
     if (period > job.period && job.period > 0) job.dueMs = this.#clock.monotonicMs();
@@ -121,7 +121,7 @@ export class Upkeep {
     if (!source.isLeading()) job.dueMs = undefined;
   }
 
-  async #runJob(job: Job, source: UpkeepSource, stop: AbortSignal): Promise<void> {
+  async #runJob(job: Job, source: MaintenanceSource, stop: AbortSignal): Promise<void> {
     const { name, task, periodMs, counts } = job;
     const startedMs = this.#clock.monotonicMs();
     job.dueMs = undefined;

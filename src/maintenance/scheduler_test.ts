@@ -7,17 +7,17 @@ import { type ErrorCode, OperatingError } from "../base/errors.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
 import { Logger } from "../telemetry/logger.ts";
 import { optimize } from "./tasks.ts";
-import { Upkeep, type UpkeepSource } from "./scheduler.ts";
+import { MaintenanceScheduler, type MaintenanceSource } from "./scheduler.ts";
 
 const HOUR_MS = 3_600_000;
 const LOOK_MS = 10_000;
 
 /** A node with a daily VACUUM, and a database with many free pages. */
-class Fixture implements UpkeepSource {
+class Fixture implements MaintenanceSource {
   readonly #clock = new FakeClock();
   readonly #stop = new AbortController();
   readonly #running: Promise<void>;
-  readonly upkeep: Upkeep;
+  readonly maintenance: MaintenanceScheduler;
   readonly lines: string[] = [];
   readonly written: string[] = [];
   freePages = 50;
@@ -27,7 +27,7 @@ class Fixture implements UpkeepSource {
 
   constructor(openedMs: number) {
     this.#writtenMs = openedMs;
-    this.upkeep = new Upkeep({
+    this.maintenance = new MaintenanceScheduler({
       vacuumMs: 24 * HOUR_MS,
       optimizeMs: 0,
       clock: this.#clock,
@@ -39,7 +39,7 @@ class Fixture implements UpkeepSource {
         wallClockMs: () => 0,
       }),
     });
-    this.#running = this.upkeep.run(this, { openedMs, stop: this.#stop.signal });
+    this.#running = this.maintenance.run(this, { openedMs, stop: this.#stop.signal });
   }
 
   writtenMs(): number {
@@ -50,7 +50,7 @@ class Fixture implements UpkeepSource {
     return this.leads;
   }
 
-  read(): ReturnType<UpkeepSource["read"]> {
+  read(): ReturnType<MaintenanceSource["read"]> {
     return Promise.resolve([[[this.freePages]], [[1000]]]);
   }
 
@@ -80,25 +80,25 @@ class Fixture implements UpkeepSource {
 /** Noon on an arbitrary day. */
 const NOON_MS = 20_000.5 * 24 * HOUR_MS;
 
-Deno.test("Upkeep.run() runs a job once a day, at the day's first write", async () => {
+Deno.test("MaintenanceScheduler.run() runs a job once a day, at the day's first write", async () => {
   await using fixture = new Fixture(NOON_MS);
   const counts = [];
   for (const hours of [0, 11, 2, 20, 4, 72, 1]) counts.push(await fixture.after(hours));
   deepStrictEqual(counts, [0, 0, 1, 1, 2, 3, 3]);
   deepStrictEqual(fixture.written, ["VACUUM", "VACUUM", "VACUUM"]);
-  match(fixture.upkeep.metricsText(), /job="vacuum",outcome="done"\} 3/);
+  match(fixture.maintenance.metricsText(), /job="vacuum",outcome="done"\} 3/);
 });
 
-Deno.test("Upkeep.run() does not skip a day that began while the node was down", async () => {
+Deno.test("MaintenanceScheduler.run() does not skip a day that began while the node was down", async () => {
   // It compares the last write before the shutdown with the first write after it.
   await using fixture = new Fixture(NOON_MS);
   strictEqual(await fixture.after(13), 1);
 });
 
-Deno.test("Upkeep.run() skips an empty database, one with little to gain, and another leader's work", async () => {
+Deno.test("MaintenanceScheduler.run() skips an empty database, one with little to gain, and another leader's work", async () => {
   await using fresh = new Fixture(0);
   strictEqual(await fresh.after(NOON_MS / HOUR_MS), 0);
-  deepStrictEqual(Object.keys(fresh.upkeep.facts().auto_vacuum ?? {}), ["next_vacuum_after"]);
+  deepStrictEqual(Object.keys(fresh.maintenance.status().auto_vacuum ?? {}), ["next_vacuum_after"]);
   fresh.freePages = 49;
   strictEqual(await fresh.after(24), 0);
   fresh.freePages = 50;
@@ -109,7 +109,7 @@ Deno.test("Upkeep.run() skips an empty database, one with little to gain, and an
   strictEqual(await fresh.after(24), 1);
 });
 
-Deno.test("Upkeep.run() retries a failed job three hours later", async () => {
+Deno.test("MaintenanceScheduler.run() retries a failed job three hours later", async () => {
   await using fixture = new Fixture(NOON_MS);
   fixture.failure = "disk_full";
   strictEqual(await fixture.after(13), 0);

@@ -14,10 +14,9 @@ import { FLAG, KIND, kindByteOf, LITTLE_ENDIAN, OFFSET } from "../command/comman
 import { checkCommand } from "../command/command_reader.ts";
 import { encodeExecuteBody } from "../command/parsing/execute_body.ts";
 import {
-  type Answer,
   type Backup,
   type BackupRequest,
-  CHANGED_MESSAGE,
+  type DatabaseResponse,
   type ExecuteRequest,
   type LoadSource,
   type MixedRequest,
@@ -25,11 +24,12 @@ import {
   type RequestBody,
   type SpeculateRequest,
   type Speculation,
-  type TransactionMark,
+  TRANSACTION_CONFLICT_MESSAGE,
+  type TransactionProgress,
 } from "../command/request.ts";
-import { attachRetryName } from "../command/deduplication.ts";
+import { attachDedupId } from "../command/deduplication.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
-import { NOBODY } from "../raft/types.ts";
+import { NO_NODE } from "../raft/types.ts";
 import { executeWrites, type WriteInCall } from "./forwarding/forwarded_writes.ts";
 import type { ForwardedWork, Forwarding } from "./forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
@@ -66,7 +66,7 @@ const UTF8 = new TextDecoder();
  * Authorizes a forwarded write. `hasRows` is set if it came to /db/request, which also reads.
  * @throws {OperatingError} `unauthorized`.
  */
-export type WriteJudge = (
+export type WriteAuthorizer = (
   credentials: string | undefined,
   options: { readonly hasRows: boolean },
 ) => Promise<void>;
@@ -84,7 +84,7 @@ export interface OpenedNode {
 /** The fields of a request that control how its write is proposed and its result returned. */
 type ProposedRequest = Pick<
   ExecuteRequest,
-  "format" | "idempotencyKey" | "isPromised" | "leaderTimeoutMs" | "credentials"
+  "format" | "idempotencyKey" | "isAcknowledged" | "leaderTimeoutMs" | "credentials"
 >;
 
 /** How a read satisfies its consistency level. */
@@ -125,7 +125,7 @@ export class Database {
   }
 
   /** Runs a write as one log entry. Resolves once the entry is durable and applied. */
-  execute(request: ExecuteRequest): Promise<Answer> {
+  execute(request: ExecuteRequest): Promise<DatabaseResponse> {
     return this.#write(request, { rows: false });
   }
 
@@ -145,7 +145,9 @@ export class Database {
     const { answeredCount, digest } = mark;
     const before = { answeredCount, digest: digest || NO_DIGEST };
     const outcome = await stateMachine.speculate({ payload: payload.slice(), format, ...before });
-    if (outcome.kind === "changed") throw new OperatingError("conflict", CHANGED_MESSAGE);
+    if (outcome.kind === "changed") {
+      throw new OperatingError("conflict", TRANSACTION_CONFLICT_MESSAGE);
+    }
     if (outcome.kind === "refused") throw new OperatingError("conflict", outcome.reason);
     const { results, isOpen, hasWritten } = outcome;
     const count = new DataView(payload.buffer, payload.byteOffset)
@@ -154,7 +156,10 @@ export class Database {
     return { results, isOpen, hasWritten, mark: next };
   }
 
-  async #write(request: ExecuteRequest, { rows }: { readonly rows: boolean }): Promise<Answer> {
+  async #write(
+    request: ExecuteRequest,
+    { rows }: { readonly rows: boolean },
+  ): Promise<DatabaseResponse> {
     const { node, stateMachine, forwarding } = this.require();
     if (forwarding === undefined || node.isLeader) node.assertWritable();
     const { body, transaction, timeoutMs, format, idempotencyKey: key } = request;
@@ -169,7 +174,7 @@ export class Database {
       return { results: "[]", raftIndex: 0, stateIndex: node.appliedIndex };
     }
     if (key !== undefined) {
-      payload = attachRetryName(payload, { kind: "key", user, key, format });
+      payload = attachDedupId(payload, { kind: "key", user, key, format });
     }
     return await this.#propose(payload, request);
   }
@@ -178,16 +183,24 @@ export class Database {
    * Proposes an encoded command, locally or through the leader. The command carries the client's
    * idempotency key or no deduplication id at all.
    */
-  #propose(payload: Uint8Array, request: ProposedRequest): Promise<Answer> {
+  #propose(payload: Uint8Array, request: ProposedRequest): Promise<DatabaseResponse> {
     const { node, forwarding } = this.require();
-    const { format, idempotencyKey, isPromised, leaderTimeoutMs: timeoutMs, credentials } = request;
+    const { format, idempotencyKey, isAcknowledged, leaderTimeoutMs: timeoutMs, credentials } =
+      request;
     if (forwarding === undefined) return node.write(payload, format);
-    const isNamed = idempotencyKey !== undefined;
-    const forward = (): Promise<Answer> =>
-      forwarding.write({ payload, format, isNamed, isPromised, timeoutMs, credentials });
+    const hasIdempotencyKey = idempotencyKey !== undefined;
+    const forward = (): Promise<DatabaseResponse> =>
+      forwarding.write({
+        payload,
+        format,
+        hasIdempotencyKey,
+        isAcknowledged,
+        timeoutMs,
+        credentials,
+      });
     // A sole voter stays the leader for as long as it runs, so it needs no deduplication.
     const isForwarded = !node.isLeader ||
-      isPromised === true && node.loop.configuration.voters.length > 1;
+      isAcknowledged === true && node.loop.configuration.voters.length > 1;
     if (isForwarded) return forward();
     return node.write(payload, format).catch((error) => {
       // The write was not proposed: leadership has moved, or a transfer (E5) is in progress.
@@ -200,16 +213,20 @@ export class Database {
    * Executes a request that another node has forwarded to this one as the leader.
    * @param judge rejects writes of unauthorized clients; undefined if all clients may write.
    */
-  async carryOut(
+  async executeForwarded(
     work: ForwardedWork,
     body: Uint8Array<ArrayBuffer>,
-    { signal, judge }: { readonly signal: AbortSignal; readonly judge?: WriteJudge | undefined },
-  ): Promise<Answer> {
+    { signal, authorize }: {
+      readonly signal: AbortSignal;
+      readonly authorize?: WriteAuthorizer | undefined;
+    },
+  ): Promise<DatabaseResponse> {
     const { node } = this.require();
     const write = (
       payload: Uint8Array,
       { format, credentials }: Pick<WriteInCall, "format" | "credentials">,
-    ): Promise<WriteOutcome> => this.#acceptForwardedWrite(payload, { format, credentials, judge });
+    ): Promise<WriteOutcome> =>
+      this.#acceptForwardedWrite(payload, { format, credentials, authorize });
     if (work.kind === "execute") return await write(body, work);
     if (work.kind === "executes") {
       const results = await executeWrites({ writes: work.writes, body }, write);
@@ -231,15 +248,15 @@ export class Database {
   /** Validates and proposes a forwarded command. */
   async #acceptForwardedWrite(
     payload: Uint8Array,
-    { format, credentials, judge }: Pick<WriteInCall, "format" | "credentials"> & {
-      readonly judge: WriteJudge | undefined;
+    { format, credentials, authorize }: Pick<WriteInCall, "format" | "credentials"> & {
+      readonly authorize: WriteAuthorizer | undefined;
     },
   ): Promise<WriteOutcome> {
     const { node } = this.require();
     const kind = kindByteOf(payload);
     // Nodes send the other commands on their own behalf, and those change no data.
-    if (judge !== undefined && kind === KIND.execute) {
-      await judge(credentials, { hasRows: ((payload[OFFSET.flags] ?? 0) & FLAG.rows) !== 0 });
+    if (authorize !== undefined && kind === KIND.execute) {
+      await authorize(credentials, { hasRows: ((payload[OFFSET.flags] ?? 0) & FLAG.rows) !== 0 });
     }
     // A strong-read barrier (A5) needs no space, so strong reads continue while a full disk rejects
     // writes (A3).
@@ -257,7 +274,7 @@ export class Database {
     return await node.write(payload, format);
   }
 
-  query(request: QueryRequest): Promise<Answer> {
+  query(request: QueryRequest): Promise<DatabaseResponse> {
     return this.#read("query", request);
   }
 
@@ -265,7 +282,7 @@ export class Database {
    * Runs mixed statements: as a read if all are read-only and there is no idempotency key,
    * otherwise as one log entry.
    */
-  request(request: MixedRequest): Promise<Answer> {
+  request(request: MixedRequest): Promise<DatabaseResponse> {
     // A retry would be classified as a read or a write by the current schema, which may differ from
     // that of the first attempt.
     return request.idempotencyKey === undefined
@@ -274,7 +291,7 @@ export class Database {
   }
 
   /** Serves a read locally or through the leader, and retries if leadership changes. */
-  async #read(kind: "query" | "request", request: QueryRequest): Promise<Answer> {
+  async #read(kind: "query" | "request", request: QueryRequest): Promise<DatabaseResponse> {
     const { node, forwarding } = this.require();
     this.#assertWellFormed(request);
     for (let attempt = 1;; attempt++) {
@@ -297,7 +314,7 @@ export class Database {
    * Runs a possible read at its consistency level. Repeats a weak read (E4) if another node may
    * have become the leader meanwhile.
    */
-  async #readLocally(kind: "query" | "request", request: QueryRequest): Promise<Answer> {
+  async #readLocally(kind: "query" | "request", request: QueryRequest): Promise<DatabaseResponse> {
     const { node, stateMachine } = this.require();
     const unified = kind === "request";
     this.#assertNotQuarantined();
@@ -324,7 +341,7 @@ export class Database {
    * once (X1); a read goes to the leader as it is. The classification uses this node's current
    * schema, and the leader repeats it.
    */
-  async #forwardMixed(request: QueryRequest): Promise<Answer> {
+  async #forwardMixed(request: QueryRequest): Promise<DatabaseResponse> {
     const { stateMachine } = this.require();
     const outcome = await stateMachine.query(copyOf(request), { unified: true });
     if (outcome.kind === "write") return await this.#propose(outcome.payload, request);
@@ -361,13 +378,15 @@ export class Database {
         return this.#assertNotQuarantined();
       } catch (error) {
         if (!isCode(error, "not_leader") || attempt >= LEADER_ATTEMPTS_MAX) throw error;
-        const leaderId = await node.leaderWaits.untilKnown(Math.min(timeoutMs, LEADER_WAIT_MS_MAX));
-        if (leaderId === NOBODY) throw error;
+        const leaderId = await node.leaderWaiters.untilKnown(
+          Math.min(timeoutMs, LEADER_WAIT_MS_MAX),
+        );
+        if (leaderId === NO_NODE) throw error;
       }
     }
   }
 
-  async #forward(kind: "query" | "request", request: QueryRequest): Promise<Answer> {
+  async #forward(kind: "query" | "request", request: QueryRequest): Promise<DatabaseResponse> {
     const { forwarding } = this.require();
     assert(forwarding !== undefined, "Database: forwarding is not configured");
     const { body, leaderTimeoutMs: timeoutMs, credentials, ...rest } = request;
@@ -425,7 +444,7 @@ export class Database {
    */
   #assertWellFormed(request: QueryRequest): void {
     const { node } = this.require();
-    if (node.leaderId !== NOBODY || this.#levelOf(request) === "none") return;
+    if (node.leaderId !== NO_NODE || this.#levelOf(request) === "none") return;
     if (request.body.text.length <= LARGE_BODY_CHARACTERS) parseStatements(request.body);
   }
 
@@ -444,7 +463,7 @@ export class Database {
     const hasEntry = this.#levelOf(request) === "strong";
     const hasWaited = isFollower && (hasEntry || this.#mustForward(request));
     const waitMs = hasWaited ? 0 : Math.min(leaderTimeoutMs, LEADER_WAIT_MS_MAX);
-    return await this.require().node.leaderWaits.untilKnown(waitMs) !== NOBODY;
+    return await this.require().node.leaderWaiters.untilKnown(waitMs) !== NO_NODE;
   }
 
   /**
@@ -514,7 +533,7 @@ export class Database {
 /** The options that make each run of an interactive transaction repeat the earlier ones. */
 function replayOptions(
   { body }: { readonly body: RequestBody },
-  { nowMs, seed, digest }: TransactionMark,
+  { nowMs, seed, digest }: TransactionProgress,
 ): Parameters<typeof encodeExecuteBody>[0] {
   const replay = { nowMs, seed, digest: parseEntryChain(digest || NO_DIGEST) };
   return { body, transaction: false, rows: true, timeoutMs: 0, replay };

@@ -7,7 +7,7 @@ import { decodeCommand } from "../command/command_decoder.ts";
 import type { QueryRequest } from "../command/request.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
 import { encodeConfiguration, votersOnly } from "../raft/membership/configuration.ts";
-import { NOBODY } from "../raft/types.ts";
+import { NO_NODE } from "../raft/types.ts";
 import { Database } from "./database.ts";
 import { FORWARD_RETRY_MS, Forwarding } from "./forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
@@ -140,10 +140,10 @@ Deno.test("Database.query() on a follower waits for a leader only once, at every
   const node = {
     isLeader: false,
     confirmRead: () => Promise.reject(refusal),
-    leaderWaits: {
+    leaderWaiters: {
       untilKnown: (timeoutMs: number) => {
         waitsMs.push(timeoutMs);
-        return Promise.resolve(NOBODY);
+        return Promise.resolve(NO_NODE);
       },
     },
   } as unknown as Node;
@@ -163,7 +163,7 @@ Deno.test("Database.query() retries a large request after a leader change, unles
   const node = {
     isLeader: false,
     confirmRead: () => refusals.pop() === "before" ? Promise.reject(refusal) : Promise.resolve(),
-    leaderWaits: { untilKnown: () => Promise.resolve(2) },
+    leaderWaiters: { untilKnown: () => Promise.resolve(2) },
   } as unknown as Node;
   const stateMachine = {
     query: ({ body: { text } }: QueryRequest): Promise<QueryOutcome> => {
@@ -186,11 +186,11 @@ Deno.test("Database.query() retries a large request after a leader change, unles
 });
 
 Deno.test("Database.speculate() waits for the next leader, so a transaction survives a failover", async () => {
-  let leaderId = NOBODY;
+  let leaderId = NO_NODE;
   const refusal = new OperatingError("not_leader", "leader not found");
   const node = {
-    confirmRead: () => leaderId === NOBODY ? Promise.reject(refusal) : Promise.resolve(),
-    leaderWaits: { untilKnown: () => Promise.resolve(leaderId = nodeId(2)) },
+    confirmRead: () => leaderId === NO_NODE ? Promise.reject(refusal) : Promise.resolve(),
+    leaderWaiters: { untilKnown: () => Promise.resolve(leaderId = nodeId(2)) },
   } as unknown as Node;
   const outcome = { kind: "ran", results: "[1]", digest: "", isOpen: true, hasWritten: false };
   const stateMachine = {
@@ -227,7 +227,7 @@ Deno.test("Database.execute() retries a queued write with its deduplication id d
   const node = {
     ...{ id: 1, isLeader: true, assertWritable: () => {}, write },
     loop: { configuration: votersOnly([1, 2, 3].map(nodeId)), hardState: { commit: 1 } },
-    leaderWaits: {
+    leaderWaiters: {
       get present() {
         return present;
       },
@@ -243,7 +243,7 @@ Deno.test("Database.execute() retries a queued write with its deduplication id d
   const database = new Database();
   database.attach({ node, stateMachine: {} as QueryPort, forwarding });
   const { body } = WEAK;
-  const options = { transaction: false, format: 0, timeoutMs: 0, isPromised: true };
+  const options = { transaction: false, format: 0, timeoutMs: 0, isAcknowledged: true };
   const answer = database.execute({ body, ...options });
   await settle();
   clock.advance(FORWARD_RETRY_MS);
@@ -253,7 +253,7 @@ Deno.test("Database.execute() retries a queued write with its deduplication id d
   deepStrictEqual(waitsMs, [FORWARD_TIMEOUT_MS_DEFAULT - FORWARD_RETRY_MS]);
 });
 
-Deno.test("Database.carryOut() rejects a command that this build cannot decode, which would stop every node (F1)", async () => {
+Deno.test("Database.executeForwarded() rejects a command that this build cannot decode, which would stop every node (F1)", async () => {
   const proposed: Uint8Array[] = [];
   const node = {
     assertWritable: () => undefined,
@@ -268,18 +268,18 @@ Deno.test("Database.carryOut() rejects a command that this build cannot decode, 
   const known = new Uint8Array(writePayload());
   const newer = new Uint8Array(known);
   newer[0] = 255;
-  await rejects(database.carryOut({ kind: "execute", format: 0 }, newer, { signal }), {
+  await rejects(database.executeForwarded({ kind: "execute", format: 0 }, newer, { signal }), {
     code: "bad_request",
   });
   const both = new Uint8Array([...newer, ...known]);
   const writes = [newer, known].map(({ length }) => ({ format: 0, sizeBytes: length }));
-  const answer = await database.carryOut({ kind: "executes", writes }, both, { signal });
+  const answer = await database.executeForwarded({ kind: "executes", writes }, both, { signal });
   const results = String(answer.results);
   match(results, /^\[\{"code":"bad_request".*\},\{"results":"\[1\]","index":9\}\]$/);
   deepStrictEqual(proposed, [known]);
 });
 
-Deno.test("Database.carryOut() rejects commands that only the leader itself may propose", async () => {
+Deno.test("Database.executeForwarded() rejects commands that only the leader itself may propose", async () => {
   const node = {
     assertWritable: () => undefined,
     write: () => Promise.reject(new Error("proposed")),
@@ -290,12 +290,12 @@ Deno.test("Database.carryOut() rejects commands that only the leader itself may 
   const commands = [{ kind: "raise_level", level: 999 }, { kind: "set_time", nowMs: 0 }] as const;
   for (const command of commands) {
     const payload = new Uint8Array(encodeCommand(command));
-    const written = database.carryOut({ kind: "execute", format: 0 }, payload, { signal });
+    const written = database.executeForwarded({ kind: "execute", format: 0 }, payload, { signal });
     await rejects(written, { code: "bad_request" });
   }
 });
 
-Deno.test("Database.carryOut() accepts a forwarded strong-read barrier while the disk is full (A3, A5)", async () => {
+Deno.test("Database.executeForwarded() accepts a forwarded strong-read barrier while the disk is full (A3, A5)", async () => {
   const full = new OperatingError("disk_full", "Cannot accept write: the disk is full");
   const node = {
     isLeader: true,
@@ -309,11 +309,11 @@ Deno.test("Database.carryOut() accepts a forwarded strong-read barrier while the
   const { signal } = new AbortController();
   const barrier = new Uint8Array(encodeCommand({ kind: "barrier" }));
   const work = { kind: "execute", format: 0 } as const;
-  strictEqual((await database.carryOut(work, barrier, { signal })).raftIndex, 9);
-  await rejects(database.carryOut(work, new Uint8Array(writePayload()), { signal }), full);
+  strictEqual((await database.executeForwarded(work, barrier, { signal })).raftIndex, 9);
+  await rejects(database.executeForwarded(work, new Uint8Array(writePayload()), { signal }), full);
 });
 
-Deno.test("Database.carryOut() runs a forwarded read concurrently with a local one", async () => {
+Deno.test("Database.executeForwarded() runs a forwarded read concurrently with a local one", async () => {
   const queries = new InFlightMap<string>();
   const node = { isLeader: true, assertFresh: () => undefined } as unknown as Node;
   const stateMachine = {
@@ -329,8 +329,8 @@ Deno.test("Database.carryOut() runs a forwarded read concurrently with a local o
   const { signal } = new AbortController();
   const work = { kind: "query", bodyKind: "sql", request } as const;
   await database.query({ ...WEAK, level: "none" });
-  await database.carryOut(work, new TextEncoder().encode("SELECT 2"), { signal });
-  await database.carryOut(work, new TextEncoder().encode("SELECT 3"), { signal });
+  await database.executeForwarded(work, new TextEncoder().encode("SELECT 2"), { signal });
+  await database.executeForwarded(work, new TextEncoder().encode("SELECT 3"), { signal });
   deepStrictEqual(queries.items(), ["SELECT 1", "SELECT 2", "SELECT 3"]);
 });
 
@@ -342,7 +342,7 @@ function quarantined(options: { readonly isLeader: boolean }): Database {
     leaderId: 1,
     automaticLevel: "weak",
     assertFresh: () => undefined,
-    leaderWaits: { untilKnown: () => Promise.resolve(0) },
+    leaderWaiters: { untilKnown: () => Promise.resolve(0) },
   } as unknown as Node;
   const forwarding = {
     read: ({ kind }: { readonly kind: string }) =>

@@ -22,7 +22,7 @@ import type { Clock, Timer } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
 import { allVoters } from "../raft/membership/configuration.ts";
 import type { ConfChange } from "../raft/membership/conf_change.ts";
-import { isWordOf, type Message, tellsTime } from "../raft/message.ts";
+import { carriesWallClock, isLeaderMessageFrom, type Message } from "../raft/message.ts";
 import type { RefusalReason } from "../raft/replication/proposal.ts";
 import { Raft } from "../raft/raft.ts";
 import type { RaftConfig } from "../raft/config.ts";
@@ -57,7 +57,7 @@ import type {
 } from "./ports.ts";
 import { type Proposal, Proposals } from "./write/proposals.ts";
 import { QuorumClock } from "./read/quorum_clock.ts";
-import { type ReplicaListener, tellOfReplicas } from "./integrity/replica_entries.ts";
+import { notifyReplicaListener, type ReplicaListener } from "./integrity/replica_entries.ts";
 
 /** The interval of the Raft core's clock (Raft timers, E1). */
 export const TICK_MS = 50;
@@ -224,7 +224,7 @@ export class EventLoop {
    */
   receive(message: Message): void {
     if (this.#stopped || this.#inbox.length >= INBOX_MESSAGES_MAX) return;
-    if (isWordOf(this.#softState.leader, message)) {
+    if (isLeaderMessageFrom(this.#softState.leader, message)) {
       const ms = this.#clock.monotonicMs();
       this.#leaderContactMs = ms;
       const { appliedIndex } = this.applyQueue;
@@ -232,7 +232,7 @@ export class EventLoop {
     }
     const isResponse = message.kind === "heartbeat_response" && message.term === this.#raft.term;
     if (isResponse) this.quorum.answered(message.from, message.readRound);
-    if (tellsTime(message) && message.wallMs !== undefined) {
+    if (carriesWallClock(message) && message.wallMs !== undefined) {
       this.#stamps.recordClock(message.from, message.wallMs);
     }
     this.#inbox.push(message);
@@ -272,14 +272,14 @@ export class EventLoop {
 
   /** Starts an election with a pre-vote, unless campaigning is suppressed on this node. */
   campaign(): void {
-    if (this.#raft.state.isReluctant) return;
+    if (this.#raft.state.avoidsLeadership) return;
     this.#raft.campaign();
     this.#scheduleTurn();
   }
 
   /** Sets whether this node refrains from campaigning. */
-  setReluctant(options: { readonly isReluctant: boolean }): void {
-    this.#raft.setReluctant(options);
+  setAvoidsLeadership(options: { readonly avoidsLeadership: boolean }): void {
+    this.#raft.setAvoidsLeadership(options);
   }
 
   /** Reports that a message to `peer` was definitely lost. */
@@ -479,7 +479,7 @@ export class EventLoop {
    */
   #annotate(message: Message): Message {
     if (message.kind === "heartbeat") return { ...message, leaderCommit: this.#commitToAnnounce() };
-    return tellsTime(message) ? { ...message, wallMs: this.#clock.wallMs() } : message;
+    return carriesWallClock(message) ? { ...message, wallMs: this.#clock.wallMs() } : message;
   }
 
   /**
@@ -502,16 +502,16 @@ export class EventLoop {
     const hardState = { term, vote, commit: snapshot.index };
     const installed = this.appendQueue.runExclusive(async () => {
       await this.applyQueue.drain();
-      const marker = await peers.stage(snapshot);
-      await this.#log.saveMarker({ marker, hardState });
-      await peers.activate(marker);
+      const snapshotPoint = await peers.stage(snapshot);
+      await this.#log.saveSnapshotRecord({ snapshotPoint, hardState });
+      await peers.activate(snapshotPoint);
       this.#members.replace(snapshot.configuration, this.#stateMachine.applied);
       this.#listener.onMembersChanged?.();
-      this.#view.skipTo(marker.index);
-      this.#listener.onStateReplaced?.(marker.index);
-      this.applyQueue.resumeAt(marker.index);
-      this.proposals.forget(marker.index);
-      this.#listener.onApplied(marker.index);
+      this.#view.skipTo(snapshotPoint.index);
+      this.#listener.onStateReplaced?.(snapshotPoint.index);
+      this.applyQueue.resumeAt(snapshotPoint.index);
+      this.proposals.forget(snapshotPoint.index);
+      this.#listener.onApplied(snapshotPoint.index);
     });
     runInBackground(installed, (error) => this.#fail(error));
   }
@@ -558,7 +558,7 @@ export class EventLoop {
     for (const [place, entry] of entries.entries()) {
       if (entry.index > outcome.appliedIndex) break;
       if (entry.kind === "conf_change") this.#changeConfiguration(entry);
-      tellOfReplicas(this.#listener, entry);
+      notifyReplicaListener(this.#listener, entry);
       const result = outcome.results[place];
       if (result !== undefined) this.proposals.settle(entry.index, result);
     }

@@ -12,7 +12,7 @@ import { decodeConfiguration, encodeConfiguration } from "../raft/membership/con
 import type { Message } from "../raft/message.ts";
 import type { ConfState, Entry } from "../raft/types.ts";
 import { EventLoop, TICK_MS } from "./event_loop.ts";
-import type { LogMarker, PeersPort } from "./ports.ts";
+import type { PeersPort, SnapshotPoint } from "./ports.ts";
 import {
   decisionPayload,
   memoryEntry,
@@ -56,8 +56,12 @@ function startFollower(log = new MemoryLog(), clock = new FakeClock()): Follower
     send: (message) => void sent.push(message),
     snapshotToSend: () => undefined,
     stage: (snapshot) => Promise.resolve(markerAt(snapshot)),
-    activate: (marker) => {
-      stateMachine.applied = { ...stateMachine.applied, index: marker.index, term: marker.term };
+    activate: (snapshotPoint) => {
+      stateMachine.applied = {
+        ...stateMachine.applied,
+        index: snapshotPoint.index,
+        term: snapshotPoint.term,
+      };
       return Promise.resolve();
     },
   };
@@ -86,7 +90,7 @@ function startFollower(log = new MemoryLog(), clock = new FakeClock()): Follower
   return { loop, log, stateMachine, sent, missing, clock };
 }
 
-function markerAt(snapshot: { readonly index: LogMarker["index"] }): LogMarker {
+function markerAt(snapshot: { readonly index: SnapshotPoint["index"] }): SnapshotPoint {
   return {
     index: snapshot.index,
     term: term(2),
@@ -224,7 +228,7 @@ Deno.test("EventLoop does not count a former leader's requests as leader contact
 Deno.test("EventLoop ignores an older leader's decision entry that is about to be replaced (A4)", async () => {
   const log = new MemoryLog();
   const { commit } = log.hardState;
-  const old = [memoryEntry(2), memoryEntry(3, { payload: decisionPayload(2, "void") })];
+  const old = [memoryEntry(2), memoryEntry(3, { payload: decisionPayload(2, "abort") })];
   log.append({ entries: old, hardState: { term: term(1), vote: nodeId(2), commit } });
   await log.sync();
   const { loop, stateMachine, missing } = startFollower(log);

@@ -129,7 +129,7 @@ Deno.test("A node that was partitioned or suspended is ready only after catching
   ok(node.isReady);
   hear(parts, 4);
   node.assertFresh(strictly);
-  clock.standStill(60_000);
+  clock.advanceWithoutTimers(60_000);
   await append(5, 5);
   // This message was sent long ago.
   hear(parts, 5);

@@ -14,7 +14,7 @@ import type { Entropy } from "../os/entropy.ts";
 import type { RaftConfig } from "../raft/config.ts";
 import type { ConfChange } from "../raft/membership/conf_change.ts";
 import { isVoter } from "../raft/membership/configuration.ts";
-import { type HardState, NOBODY } from "../raft/types.ts";
+import { type HardState, NO_NODE } from "../raft/types.ts";
 import { Compaction, type CompactionPolicy, type CompactionSource } from "./log/compaction.ts";
 import { EventLoop } from "./event_loop.ts";
 import { LeaderWaiters } from "./membership/leader_waiters.ts";
@@ -98,7 +98,7 @@ export class Node {
   #ready = false;
   readonly #missed: MissedEntries;
   #onReady: (() => void)[] = [];
-  readonly #leaderWaits: LeaderWaiters;
+  readonly #leaderWaiters: LeaderWaiters;
   readonly #observers: NodeObserver[] = [];
   #updateTimeMs: number | undefined;
   #strongReadTerm = 0;
@@ -110,11 +110,11 @@ export class Node {
   constructor(options: NodeOptions) {
     this.#options = options;
     const { log, stateMachine, clock, policy, onFatal } = options;
-    this.#leaderWaits = new LeaderWaiters(clock, () => ({
+    this.#leaderWaiters = new LeaderWaiters(clock, () => ({
       leaderId: this.leaderId,
       isKnown: this.isLeader
-        ? this.#ready && this.#loop.raft.state.transferee === NOBODY
-        : this.leaderId !== NOBODY,
+        ? this.#ready && this.#loop.raft.state.transferee === NO_NODE
+        : this.leaderId !== NO_NODE,
       isStopping: this.#isStopping,
     }));
     this.#decisions = new Decisions({
@@ -164,7 +164,7 @@ export class Node {
       stateMachine,
       clock,
       policy,
-      saveMarker: (marker) => this.#saveMarker(marker),
+      saveSnapshotRecord: (snapshotPoint) => this.#saveSnapshotRecord(snapshotPoint),
       heldIndex: () => options.peers?.heldIndex,
       isTrusted: () => !this.isQuarantined,
       onFatal,
@@ -213,8 +213,8 @@ export class Node {
   }
 
   /** Whether this node is quarantined and no healthy replica is left to re-seed it. */
-  get isStranded(): boolean {
-    return this.#options.health?.isStranded === true;
+  get hasNoHealthyReplica(): boolean {
+    return this.#options.health?.hasNoHealthyReplica === true;
   }
 
   /** Re-evaluates readiness after the replica's health has changed. */
@@ -251,8 +251,11 @@ export class Node {
    * Lets requests wait for a leader. This node counts as an available leader only when it is ready
    * and not transferring leadership (E5).
    */
-  get leaderWaits(): Pick<LeaderWaiters, "present" | "untilKnown" | "untilOther" | "whileLeading"> {
-    return this.#leaderWaits;
+  get leaderWaiters(): Pick<
+    LeaderWaiters,
+    "present" | "untilKnown" | "untilOther" | "whileLeading"
+  > {
+    return this.#leaderWaiters;
   }
 
   /**
@@ -284,7 +287,7 @@ export class Node {
   }
 
   /** The log's position and size, for /status. */
-  logFacts(): {
+  logStats(): {
     readonly firstLogIndex: LogIndex;
     readonly lastLogIndex: LogIndex;
     readonly lastLogTerm: number;
@@ -299,9 +302,9 @@ export class Node {
       lastLogIndex: log.lastIndex,
       lastLogTerm: log.term(log.lastIndex) ?? 0,
       logBytes: log.sizeBytes,
-      snapshotIndex: log.marker.index,
-      snapshotTerm: log.marker.term,
-      snapshotGeneration: log.marker.generation,
+      snapshotIndex: log.snapshotPoint.index,
+      snapshotTerm: log.snapshotPoint.term,
+      snapshotGeneration: log.snapshotPoint.generation,
     };
   }
 
@@ -320,16 +323,16 @@ export class Node {
    */
   assertWritable(): void {
     if (!this.isLeader) throw notLeader();
-    if (!this.hasRoom) throw fullDisk();
+    if (!this.hasFreeSpace) throw fullDisk();
   }
 
   /** Whether there was enough free space for writes at the last check. */
-  get hasRoom(): boolean {
+  get hasFreeSpace(): boolean {
     const { appendQueue, applyQueue } = this.#loop;
     // Turns false while some space is still left: a logged entry that runs out of space blocks all
     // later entries, even a DELETE.
     return !appendQueue.isDiskFull && !applyQueue.isDiskFull &&
-      this.#options.stateMachine.hasRoom;
+      this.#options.stateMachine.hasFreeSpace;
   }
 
   /** Proposes an encoded command. @throws {OperatingError} a rejection, or `outcome_unknown`. */
@@ -394,7 +397,7 @@ export class Node {
 
   /** Resolves when a read that starts now is linearizable here (ReadIndex, Raft thesis 6.4). */
   confirmRead(timeoutMs: number): Promise<void> {
-    if (this.leaderId === NOBODY) throw notLeader();
+    if (this.leaderId === NO_NODE) throw notLeader();
     return this.#confirmations.confirm(timeoutMs);
   }
 
@@ -429,7 +432,7 @@ export class Node {
   }
 
   /** Whether the log has entries that ran with other extensions, which a new member may lack. */
-  get needsPastExtensions(): boolean {
+  get needsOldExtensions(): boolean {
     const { stateMachine: { extensions }, log } = this.#options;
     return log.firstIndex <= extensions.replacedAt;
   }
@@ -453,7 +456,7 @@ export class Node {
    */
   get hasRecentQuorum(): boolean {
     // The transferee campaigns immediately, and may already have committed writes.
-    if (this.#loop.raft.state.transferee !== NOBODY) return false;
+    if (this.#loop.raft.state.transferee !== NO_NODE) return false;
     const confirmedMs = this.#loop.quorum.confirmedMs(this.#loop.configuration, this.id);
     if (confirmedMs === Infinity) return this.isLeader;
     return this.isLeader && this.#options.clock.monotonicMs() - confirmedMs < ELECTION_TIMEOUT_MS;
@@ -492,7 +495,7 @@ export class Node {
    */
   async stop(): Promise<void> {
     this.#isStopping = true;
-    this.#leaderWaits.poll();
+    this.#leaderWaiters.poll();
     this.#loop.appendQueue.stop();
     await this.#compaction.stop();
     await this.#loop.stop();
@@ -507,22 +510,22 @@ export class Node {
   }
 
   /** @returns false if a newer snapshot record, local or from the leader, was written meanwhile. */
-  async #saveMarker(marker: LogPort["marker"]): Promise<boolean> {
+  async #saveSnapshotRecord(snapshotPoint: LogPort["snapshotPoint"]): Promise<boolean> {
     const { log } = this.#options;
     let isSaved = false;
     await this.#loop.appendQueue.runExclusive(async () => {
-      const { index, generation } = log.marker;
+      const { index, generation } = log.snapshotPoint;
       // In disk mode local snapshots keep the generation, so only the index shows which is newer.
-      const isOvertaken = marker.index < index ||
-        marker.index === index && marker.generation !== generation;
+      const isOvertaken = snapshotPoint.index < index ||
+        snapshotPoint.index === index && snapshotPoint.generation !== generation;
       if (isOvertaken) return;
       // Use the log's hard state: a newer one may commit entries that are not written yet. Applied
       // entries are both committed and written.
       const { hardState } = log;
-      const commit = logIndex(Math.max(hardState.commit, marker.index));
-      await log.saveMarker({ marker, hardState: { ...hardState, commit } });
+      const commit = logIndex(Math.max(hardState.commit, snapshotPoint.index));
+      await log.saveSnapshotRecord({ snapshotPoint, hardState: { ...hardState, commit } });
       isSaved = true;
-    }, { mayMakeRoom: true });
+    }, { mayFreeSpace: true });
     return isSaved;
   }
 
@@ -558,14 +561,14 @@ export class Node {
 
   #checkReady(): void {
     const { appliedIndex } = this.#loop.applyQueue;
-    const hasOwnTerm = this.leaderId !== NOBODY && this.#loop.isOfOwnTerm(appliedIndex) &&
+    const hasOwnTerm = this.leaderId !== NO_NODE && this.#loop.isOfOwnTerm(appliedIndex) &&
       !this.isQuarantined;
     if (hasOwnTerm && this.isLeader) this.#missed.onLeading(this.#loop.raft.term);
     this.#ready = hasOwnTerm && this.#missed.isCaughtUp;
     if (hasOwnTerm && !this.#ready) this.#missed.ask();
     if (!this.#ready) return;
     for (const resolve of this.#onReady.splice(0)) resolve();
-    this.#leaderWaits.poll();
+    this.#leaderWaiters.poll();
   }
 
   #onRoleChanged(): void {
@@ -577,7 +580,7 @@ export class Node {
     if (this.isLeader) this.#options.stateMachine.crashes.onLeading(this.#loop.raft.term);
     this.#missed.poll(this.#options.clock.monotonicMs());
     this.#checkReady();
-    this.#leaderWaits.poll();
+    this.#leaderWaiters.poll();
     for (const observer of this.#observers) observer.onRoleChanged?.();
   }
 
@@ -591,7 +594,7 @@ export class Node {
     this.#missed.tick(nowMs);
     if (!this.#ready) this.#checkReady();
     // No event reports an abandoned leadership transfer, so poll for it.
-    this.#leaderWaits.poll();
+    this.#leaderWaiters.poll();
     for (const observer of this.#observers) observer.onTick?.(nowMs);
   }
 }

@@ -370,7 +370,7 @@ Deno.test("Node makes the dry run with the smallest member's memory limit (A4)",
 });
 
 Deno.test("Node finds a logged decision after a restart, and makes no dry run (A4)", async () => {
-  const log = usedLog([writePayload(), writePayload(), decisionPayload(2, "void")]);
+  const log = usedLog([writePayload(), writePayload(), decisionPayload(2, "abort")]);
   await log.sync();
   const stateMachine = new MemoryStateMachine(log);
   stateMachine.blocking.add(2);
@@ -393,7 +393,7 @@ Deno.test("Node killed between a blocked entry and its decision makes the decisi
 });
 
 Deno.test("Node makes no dry run before committing in its term, as the log may hold the decision (A4)", async () => {
-  const log = usedLog([writePayload(), writePayload(), decisionPayload(2, "void")]);
+  const log = usedLog([writePayload(), writePayload(), decisionPayload(2, "abort")]);
   log.hardState = { ...log.hardState, commit: logIndex(3) };
   await log.sync();
   const stateMachine = new MemoryStateMachine(log);
@@ -485,9 +485,9 @@ Deno.test("Node rejects queued writes while the log's disk is full, and proposed
 
 Deno.test("Node.assertWritable() rejects writes when space is low, before a write runs out of it (A3)", async () => {
   const { node, stateMachine } = await startReady();
-  stateMachine.hasRoom = false;
+  stateMachine.hasFreeSpace = false;
   throws(() => node.assertWritable(), { code: "disk_full" });
-  stateMachine.hasRoom = true;
+  stateMachine.hasFreeSpace = true;
   node.assertWritable();
 });
 

@@ -18,7 +18,7 @@ import { decodeConfiguration } from "../raft/membership/configuration.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { SnapshotMetadata } from "../raft/types.ts";
 import { ReplicaHealth } from "./integrity/replica_health.ts";
-import type { LogMarker, LogPort, PeersPort, SnapshotPort, StateExport } from "./ports.ts";
+import type { LogPort, PeersPort, SnapshotPoint, SnapshotPort, StateExport } from "./ports.ts";
 
 /** How much log is retained for a member that is receiving a snapshot (N3). */
 export const HELD_LOG_BYTES_MAX = 512 * 1024 * 1024;
@@ -42,7 +42,7 @@ export const EXPORT_IDLE_MS_MAX = 15_000;
 export const EXPORT_RETRY_MS = 1_000;
 
 /** Sends messages and files. An adapter implements it on top of the transport. */
-export interface PeerCarrier {
+export interface PeerTransport {
   /** The queue is bounded, and delivery is not guaranteed. */
   send(message: Message): void;
   /** Sends the message with a file's content. The file exists until `endSnapshot` is called. */
@@ -52,7 +52,7 @@ export interface PeerCarrier {
 }
 
 /** A request to send this node's database, at or past `indexMin`, to a member. */
-export interface StateWish {
+export interface SnapshotSendRequest {
   readonly from: NodeId;
   readonly to: NodeId;
   readonly term: Term;
@@ -74,7 +74,7 @@ interface HeldExport {
 
 /** One per node. */
 export class Peers implements PeersPort {
-  readonly #carrier: PeerCarrier;
+  readonly #carrier: PeerTransport;
   readonly #stateMachine: SnapshotPort;
   readonly #log: LogPort;
   readonly #clock: Clock;
@@ -82,7 +82,7 @@ export class Peers implements PeersPort {
   readonly #onFatal: (error: unknown) => void;
   readonly #matchOf: (member: NodeId) => LogIndex | undefined;
   readonly #onSnapshotLost: (to: NodeId) => void;
-  readonly #onNoCopy: ((reason: string) => void) | undefined;
+  readonly #onExportFailed: ((reason: string) => void) | undefined;
   /** Whether an export failure was reported since the last successful export. */
   #isExportFailureReported = false;
   #held: HeldExport | undefined;
@@ -97,7 +97,7 @@ export class Peers implements PeersPort {
   #partial: { readonly index: LogIndex; readonly path: string } | undefined;
 
   constructor(options: {
-    readonly carrier: PeerCarrier;
+    readonly carrier: PeerTransport;
     readonly stateMachine: SnapshotPort;
     readonly log: LogPort;
     readonly clock: Clock;
@@ -111,7 +111,7 @@ export class Peers implements PeersPort {
      * An export failed, for example for lack of space, so members that need a snapshot stay behind.
      * Not called again until an export has succeeded.
      */
-    readonly onNoCopy?: (reason: string) => void;
+    readonly onExportFailed?: (reason: string) => void;
     readonly onFatal: (error: unknown) => void;
   }) {
     this.#carrier = options.carrier;
@@ -121,7 +121,7 @@ export class Peers implements PeersPort {
     this.#health = options.health ?? new ReplicaHealth();
     this.#matchOf = options.matchOf;
     this.#onSnapshotLost = options.onSnapshotLost;
-    this.#onNoCopy = options.onNoCopy;
+    this.#onExportFailed = options.onExportFailed;
     this.#onFatal = options.onFatal;
   }
 
@@ -142,14 +142,14 @@ export class Peers implements PeersPort {
   }
 
   /** Called when the transfer to `to` has ended, successfully or not. */
-  endSnapshot(to: NodeId, { wasTaken }: { readonly wasTaken: boolean }): void {
+  endSnapshot(to: NodeId, { wasAccepted }: { readonly wasAccepted: boolean }): void {
     if (this.#held === undefined) return;
-    if (this.#held.receivers.delete(to) && wasTaken) this.#held.installers.add(to);
+    if (this.#held.receivers.delete(to) && wasAccepted) this.#held.installers.add(to);
     this.#held.usedMs = this.#clock.monotonicMs();
   }
 
   snapshotToSend(indexMin: LogIndex): SnapshotMetadata | undefined {
-    if (!this.#health.maySendState) return undefined;
+    if (!this.#health.maySendSnapshot) return undefined;
     const held = this.#held;
     if (held !== undefined && this.#isUsable(held, indexMin)) {
       held.usedMs = this.#clock.monotonicMs();
@@ -174,7 +174,7 @@ export class Peers implements PeersPort {
 
   /** Entries after this index must be retained; undefined if no member needs them. */
   get heldIndex(): LogIndex | undefined {
-    if (this.#health.isLogKept && this.#log.sizeBytes <= HELD_LOG_BYTES_MAX) return logIndex(0);
+    if (this.#health.mustRetainLog && this.#log.sizeBytes <= HELD_LOG_BYTES_MAX) return logIndex(0);
     const sizeBytesMax = this.#hasOutrunReceiver
       ? HELD_LOG_BYTES_AFTER_MISS_MAX
       : HELD_LOG_BYTES_MAX;
@@ -195,7 +195,7 @@ export class Peers implements PeersPort {
 
   /** Deletes an idle export, and received snapshots that the applied index has passed. */
   onTick(nowMs: number): void {
-    if (!this.#health.maySendState) this.#cancelAll();
+    if (!this.#health.maySendSnapshot) this.#cancelAll();
     for (const [index, unused] of this.#received) {
       if (index <= this.#stateMachine.applied.index) this.#forget(index, unused);
     }
@@ -208,7 +208,7 @@ export class Peers implements PeersPort {
     for (const member of held.installers) {
       const match = this.#matchOf(member);
       if (match === undefined) continue;
-      if (match < this.#log.marker.index) held.usedMs = nowMs;
+      if (match < this.#log.snapshotPoint.index) held.usedMs = nowMs;
       else held.installers.delete(member);
     }
     if (nowMs - held.usedMs < EXPORT_IDLE_MS_MAX) return;
@@ -233,7 +233,7 @@ export class Peers implements PeersPort {
    * An incoming transfer was interrupted, leaving a partial file at `path`. The file is deleted if
    * this node catches up from the log first.
    */
-  onCut(index: LogIndex, path: string): void {
+  onInterrupted(index: LogIndex, path: string): void {
     this.#partial = { index, path };
   }
 
@@ -258,9 +258,9 @@ export class Peers implements PeersPort {
    * @throws {OperatingError} `conflict` if this node's database must not be sent.
    */
   maybeSendState(
-    { from, to, term, indexMin }: StateWish,
+    { from, to, term, indexMin }: SnapshotSendRequest,
   ): boolean {
-    if (!this.#health.maySendState) {
+    if (!this.#health.maySendSnapshot) {
       throw new OperatingError(
         "conflict",
         "Cannot send a snapshot: this node's database may have diverged",
@@ -283,17 +283,17 @@ export class Peers implements PeersPort {
   }
 
   /** Stages the snapshot that `receivedState` returned; undefined if it was deleted meanwhile. */
-  async stageReceived(index: LogIndex): Promise<LogMarker | undefined> {
+  async stageReceived(index: LogIndex): Promise<SnapshotPoint | undefined> {
     return this.#received.has(index) ? await this.#stage(index) : undefined;
   }
 
-  async stage(snapshot: SnapshotMetadata): Promise<LogMarker> {
+  async stage(snapshot: SnapshotMetadata): Promise<SnapshotPoint> {
     const staged = await this.#stage(snapshot.index);
     assert(staged.term === snapshot.term, "Peers.stage: the snapshot has another term");
     return staged;
   }
 
-  async #stage(wanted: LogIndex): Promise<LogMarker> {
+  async #stage(wanted: LogIndex): Promise<SnapshotPoint> {
     const path = this.#received.get(wanted);
     assert(path !== undefined, "Peers.stage: no content");
     this.#received.delete(wanted);
@@ -303,9 +303,9 @@ export class Peers implements PeersPort {
     return { index, term, entryChain, configuration, generation };
   }
 
-  async activate(marker: LogMarker): Promise<void> {
-    await this.#stateMachine.activateGeneration(marker.generation);
-    await this.#stateMachine.releaseGenerations(marker.generation);
+  async activate(snapshotPoint: SnapshotPoint): Promise<void> {
+    await this.#stateMachine.activateGeneration(snapshotPoint.generation);
+    await this.#stateMachine.releaseGenerations(snapshotPoint.generation);
   }
 
   /**
@@ -313,7 +313,7 @@ export class Peers implements PeersPort {
    * up. It must also postdate the last re-seed, because the replaced database may have been wrong.
    */
   #isUsable({ metadata }: HeldExport, indexMin: LogIndex): boolean {
-    return metadata.index >= Math.max(indexMin, this.#health.mark.cleanIndex) &&
+    return metadata.index >= Math.max(indexMin, this.#health.record.cleanIndex) &&
       this.#log.firstIndex <= metadata.index + 1;
   }
 
@@ -337,7 +337,7 @@ export class Peers implements PeersPort {
       this.#isExportFailureReported = false;
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
-      if (!this.#isExportFailureReported) this.#onNoCopy?.(error.message);
+      if (!this.#isExportFailureReported) this.#onExportFailed?.(error.message);
       this.#isExportFailureReported = true;
       // There is no space for an export now.
       this.#notBeforeMs = this.#clock.monotonicMs() + EXPORT_RETRY_MS;

@@ -16,7 +16,7 @@ import { ALONE, MemoryLog, settle } from "./testing/fakes.ts";
 const [SECOND, THIRD] = [nodeId(2), nodeId(3)];
 const FIRST = logIndex(1);
 
-const TAKEN = { wasTaken: true };
+const TAKEN = { wasAccepted: true };
 
 interface Made {
   readonly peers: Peers;
@@ -74,7 +74,7 @@ function make(): Made {
     health,
     matchOf: (member) => matches.get(member),
     onSnapshotLost: (to) => void lost.push(to),
-    onNoCopy: (reason) => void calls.push(`no copy: ${reason}`),
+    onExportFailed: (reason) => void calls.push(`no copy: ${reason}`),
     onFatal: (error) => {
       throw error;
     },
@@ -133,7 +133,7 @@ Deno.test("Peers retains export and log until the receiver has caught up, howeve
   await settle();
   peers.send(snapshot(SECOND, 10));
   peers.endSnapshot(SECOND, TAKEN);
-  log.marker = { ...log.marker, index: logIndex(30) };
+  log.snapshotPoint = { ...log.snapshotPoint, index: logIndex(30) };
   const wait = (): void => {
     clock.advance(EXPORT_IDLE_MS_MAX);
     peers.onTick(clock.monotonicMs());
@@ -209,7 +209,7 @@ Deno.test("Peers does not throttle writes for a member that accepts no snapshot,
   peers.snapshotToSend(FIRST);
   await settle();
   peers.send(snapshot(SECOND, 10));
-  peers.endSnapshot(SECOND, { wasTaken: false });
+  peers.endSnapshot(SECOND, { wasAccepted: false });
   log.firstIndex = logIndex(25);
   disk.index = 40;
   peers.snapshotToSend(FIRST);
@@ -261,13 +261,13 @@ Deno.test("Peers keeps a snapshot that waits to be staged when a newer one arriv
 Deno.test("Peers keeps a partial snapshot for the next transfer, until the log has caught up (N3)", () => {
   const { peers, calls, disk, clock } = make();
   const tick = (): void => peers.onTick(clock.monotonicMs());
-  peers.onCut(logIndex(20), "part-20");
+  peers.onInterrupted(logIndex(20), "part-20");
   tick();
   peers.onOffered();
   disk.applied = 20;
   tick();
   deepStrictEqual(calls, [], "a transfer writes to it");
-  peers.onCut(logIndex(30), "part-30");
+  peers.onInterrupted(logIndex(30), "part-30");
   tick();
   deepStrictEqual(calls, []);
   disk.applied = 30;
@@ -294,11 +294,11 @@ Deno.test("Peers sends no snapshot of a suspect database, not even an earlier ex
   peers.snapshotToSend(FIRST);
   await settle();
   const wish = { from: nodeId(1), to: SECOND, term: term(1), indexMin: FIRST };
-  health.setMark({ cleanIndex: 0, quarantine: { index: 1, verdictIndex: 2 } });
+  health.setRecord({ cleanIndex: 0, quarantine: { index: 1, verdictIndex: 2 } });
   strictEqual(peers.snapshotToSend(FIRST), undefined);
   throws(() => peers.maybeSendState(wish), { code: "conflict" });
-  health.setMark({ cleanIndex: 3, quarantine: undefined });
-  health.judged({ kind: "undecided", reported: [] }, votersOnly([nodeId(1)]));
+  health.setRecord({ cleanIndex: 3, quarantine: undefined });
+  health.recordResult({ kind: "undecided", reported: [] }, votersOnly([nodeId(1)]));
   strictEqual(peers.snapshotToSend(FIRST), undefined);
   throws(() => peers.maybeSendState(wish), { code: "conflict" });
   deepStrictEqual(calls, ["make copy-10"]);
@@ -314,7 +314,7 @@ Deno.test("Peers cancels transfers when the database is found to have diverged (
   for (const to of [SECOND, THIRD]) peers.send(snapshot(to, 10));
   peers.endSnapshot(THIRD, TAKEN);
   peers.onTick(clock.monotonicMs());
-  health.setMark({ cleanIndex: 0, quarantine: { index: 1, verdictIndex: 2 } });
+  health.setRecord({ cleanIndex: 0, quarantine: { index: 1, verdictIndex: 2 } });
   peers.onTick(clock.monotonicMs());
   deepStrictEqual(calls.slice(1), ["send copy-10 to 2", "send copy-10 to 3", "cancel to 2"]);
 });
@@ -324,7 +324,7 @@ Deno.test("Peers sends no export of a database that has since been replaced (V2)
   peers.snapshotToSend(FIRST);
   await settle();
   disk.index = 20;
-  health.setMark({ cleanIndex: 20, quarantine: undefined });
+  health.setRecord({ cleanIndex: 20, quarantine: undefined });
   strictEqual(peers.snapshotToSend(FIRST), undefined);
   await settle();
   strictEqual(peers.snapshotToSend(FIRST)?.index, 20);

@@ -9,10 +9,10 @@ import type { Message } from "../raft/message.ts";
 import type { SnapshotMetadata } from "../raft/types.ts";
 import type { SyncOptions } from "../os/files/file_system.ts";
 import type {
-  Answer,
   Backup,
   BackupRequest,
   ChangesRequest,
+  DatabaseResponse,
   LoadSource,
   QueryRequest,
   RequestBody,
@@ -45,7 +45,7 @@ export interface HardState {
  * A snapshot record: the log position of a local snapshot or of one installed from a peer (atomic
  * snapshot install, S2).
  */
-export interface LogMarker {
+export interface SnapshotPoint {
   readonly index: LogIndex;
   readonly term: Term;
   /** The entry hash chain (S3) at `index`, as 16 hex digits. The log continues it. */
@@ -65,7 +65,7 @@ export interface LogPort {
   readonly firstIndex: LogIndex;
   readonly lastIndex: LogIndex;
   /** The latest snapshot record. */
-  readonly marker: LogMarker;
+  readonly snapshotPoint: SnapshotPoint;
   /** The hard state that was last written. */
   readonly hardState: HardState;
   /** The term of an entry in the log or of the snapshot record; otherwise undefined. */
@@ -100,7 +100,9 @@ export interface LogPort {
    * Durably writes a snapshot record (atomic snapshot install, S2). If its index is past
    * `lastIndex`, the log restarts after that index.
    */
-  saveMarker(options: { readonly marker: LogMarker; readonly hardState: HardState }): Promise<void>;
+  saveSnapshotRecord(
+    options: { readonly snapshotPoint: SnapshotPoint; readonly hardState: HardState },
+  ): Promise<void>;
   /** Deletes whole segments that hold only entries at or below `index`. */
   purge(index: LogIndex): Promise<void>;
   /**
@@ -133,9 +135,9 @@ export interface PeersPort {
    * snapshot install, S2). Nothing is applied meanwhile. The live database is unchanged until
    * `activate`.
    */
-  stage(snapshot: SnapshotMetadata): Promise<LogMarker>;
+  stage(snapshot: SnapshotMetadata): Promise<SnapshotPoint>;
   /** Switches to the new generation. Called once the snapshot record is durable. */
-  activate(marker: LogMarker): Promise<void>;
+  activate(snapshotPoint: SnapshotPoint): Promise<void>;
   /**
    * Entries after this index must stay in the log, because a member is receiving a snapshot at this
    * index (snapshot transfer, N3).
@@ -209,9 +211,9 @@ export interface ApplyOutcome {
   readonly results: readonly (EntryResult | undefined)[];
   /**
    * Set if the entry after `appliedIndex` exceeded its soft limit (runaway writes, A4). The entry
-   * was rolled back, and apply is blocked until `verdict` is called for it.
+   * was rolled back, and apply is blocked until `decision` is called for it.
    */
-  readonly parked: { readonly index: LogIndex; readonly timeoutMs: number } | undefined;
+  readonly blocked: { readonly index: LogIndex; readonly timeoutMs: number } | undefined;
   /**
    * True if the disk is full. The entry after `appliedIndex` must be retried (error classes, A3).
    */
@@ -285,7 +287,7 @@ export interface ApplyPort {
   readonly applied: AppliedState;
   readonly extensions: UsedExtensions;
   /** False while the database's file system is low on free space (error classes, A3). */
-  readonly hasRoom: boolean;
+  readonly hasFreeSpace: boolean;
   /** Records which entries have crashed this node. */
   readonly crashes: CrashRecordsPort;
   /**
@@ -299,14 +301,14 @@ export interface ApplyPort {
    * the smallest of the other members allows.
    * @returns whether it finished, and if not, the error text with which to abort it.
    */
-  tryParked(
+  dryRunBlocked(
     index: LogIndex,
     options?: { readonly othersMemoryBytes: number },
-  ): Promise<{ readonly ended: boolean; readonly reason: string }>;
+  ): Promise<{ readonly finished: boolean; readonly reason: string }>;
   /** Delivers the decision on the blocked entry. The next `apply` starts with it and obeys. */
-  verdict(options: {
+  decision(options: {
     readonly index: LogIndex;
-    readonly verdict: "run" | "void";
+    readonly decision: "run" | "abort";
     readonly reason: string;
   }): void;
 }
@@ -412,12 +414,16 @@ export interface IntegrityPort {
    * Exits the process because the live file is corrupt. The next start re-seeds from the leader
    * (quarantine, V2).
    */
-  giveUpState(damage: string): void;
+  discardState(damage: string): void;
 }
 
 export type QueryOutcome =
   /** `index` is the last entry whose effects the results include. */
-  | { readonly kind: "answer"; readonly results: Answer["results"]; readonly index: LogIndex }
+  | {
+    readonly kind: "answer";
+    readonly results: DatabaseResponse["results"];
+    readonly index: LogIndex;
+  }
   /** At least one statement writes. `payload` is the encoded command to propose. */
   | { readonly kind: "write"; readonly payload: Uint8Array };
 

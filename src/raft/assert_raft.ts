@@ -9,7 +9,7 @@ import { assertConfiguration } from "./membership/configuration.ts";
 import type { Progress } from "./replication/progress.ts";
 import type { Raft } from "./raft.ts";
 import type { RaftState } from "./state.ts";
-import { NOBODY } from "./types.ts";
+import { NO_NODE } from "./types.ts";
 
 /** @throws {AssertionError} naming the first violated invariant. */
 export function assertRaft(raft: Raft): void {
@@ -26,10 +26,10 @@ function assertRole(state: RaftState): void {
   assert(role !== "leader" || vote === id, "assertRaft: a leader did not vote for itself");
   assert(role !== "candidate" || vote === id, "assertRaft: a candidate did not vote for itself");
   assert(
-    role === "follower" || role === "leader" || leader === NOBODY,
+    role === "follower" || role === "leader" || leader === NO_NODE,
     "assertRaft: a candidate has a leader",
   );
-  assert(role === "leader" || transferee === NOBODY, "assertRaft: a non-leader has a transferee");
+  assert(role === "leader" || transferee === NO_NODE, "assertRaft: a non-leader has a transferee");
   assert(role === "leader" || !state.areAppendsDue, "assertRaft: a non-leader has appends due");
   assert(
     role === "candidate" || role === "pre_candidate" || votes.size === 0,

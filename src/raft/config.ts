@@ -6,7 +6,7 @@
  */
 import { assert } from "../base/assert.ts";
 import type { NodeId } from "../base/ids.ts";
-import { NOBODY } from "./types.ts";
+import { NO_NODE } from "./types.ts";
 
 /** The settings of one Raft node. They cannot be changed after construction. */
 export interface RaftConfig {
@@ -106,7 +106,7 @@ export function productionConfig(id: NodeId, electionTicks = 16): RaftConfig {
 
 /** @throws {AssertionError} when settings contradict each other. */
 export function assertConfig(config: RaftConfig): void {
-  assert(config.id !== NOBODY, "assertConfig: a node needs an id above 0");
+  assert(config.id !== NO_NODE, "assertConfig: a node needs an id above 0");
   assert(config.heartbeatTicks > 0, "assertConfig: heartbeatTicks must be positive");
   assert(config.electionTicks > config.heartbeatTicks, "assertConfig: electionTicks too low");
   assert(config.electionTicksMax >= config.electionTicks, "assertConfig: electionTicksMax too low");

@@ -160,7 +160,7 @@ export type Message =
   | TransferLeaderMessage;
 
 /** Whether the message comes from `leader` and is of a kind that only leaders send. */
-export function isWordOf(leader: NodeId, { kind, from }: Message): boolean {
+export function isLeaderMessageFrom(leader: NodeId, { kind, from }: Message): boolean {
   return from === leader && (kind === "append" || kind === "heartbeat" || kind === "snapshot");
 }
 
@@ -168,6 +168,6 @@ export function isWordOf(leader: NodeId, { kind, from }: Message): boolean {
  * Whether the message kind carries a wall clock. A leader has received such responses from a
  * majority of the voters before it proposes anything.
  */
-export function tellsTime(message: Message): message is HeartbeatResponse | VoteResponse {
+export function carriesWallClock(message: Message): message is HeartbeatResponse | VoteResponse {
   return message.kind === "heartbeat_response" || message.kind === "vote_response";
 }

@@ -23,7 +23,7 @@ import { RaftLog } from "./log/raft_log.ts";
 import { readIndex, type ReadOutcome } from "./read/read_index.ts";
 import type { AppendAcknowledgement, Ready, StorageAppend, StorageApply } from "./ready.ts";
 import { ReadyBuilder } from "./ready_maker.ts";
-import { entriesFetched, tellCommit } from "./replication/replication.ts";
+import { entriesFetched, flushCommit } from "./replication/replication.ts";
 import { becomeFollower } from "./roles.ts";
 import { reportSnapshot, requestSnapshot, type SnapshotReport } from "./replication/snapshot.ts";
 import { RaftState } from "./state.ts";
@@ -36,7 +36,7 @@ import { transferLeadership, type TransferOutcome } from "./election/transfer.ts
 import {
   type ConfState,
   type HardState,
-  NOBODY,
+  NO_NODE,
   type ProposedEntry,
   type ReadContext,
   type Role,
@@ -80,7 +80,7 @@ export class Raft {
     const { random } = options;
     this.#state = new RaftState({ config, log, hardState, configuration, random, trace });
     switchConfiguration(this.#state, { configuration, resetIds: [] });
-    becomeFollower(this.#state, { term: hardState.term, leader: NOBODY });
+    becomeFollower(this.#state, { term: hardState.term, leader: NO_NODE });
     this.#builder = new ReadyBuilder(this.#state);
     trace?.({
       kind: "started",
@@ -143,8 +143,8 @@ export class Raft {
   }
 
   /** Sets whether this node delays campaigning so that others lead if they can (quarantine, V2). */
-  setReluctant(options: { readonly isReluctant: boolean }): void {
-    this.#state.isReluctant = options.isReluctant;
+  setAvoidsLeadership(options: { readonly avoidsLeadership: boolean }): void {
+    this.#state.avoidsLeadership = options.avoidsLeadership;
   }
 
   /** Proposes entries as one atomic batch. The returned index is that of the first entry. */
@@ -217,15 +217,15 @@ export class Raft {
   /**
    * Whether the latest commit index has not been sent to followers because it is waiting to be
    * piggybacked on new entries. Heartbeats carry it too; a driver that wants it sent sooner calls
-   * `tellCommit` after a delay.
+   * `flushCommit` after a delay.
    */
-  get hasUntoldCommit(): boolean {
+  get hasUnsentCommit(): boolean {
     return this.#state.unsentCommit === "waits";
   }
 
   /** Sends the commit index, in the next Ready, to all followers that lack it. */
-  tellCommit(): void {
-    tellCommit(this.#state);
+  flushCommit(): void {
+    flushCommit(this.#state);
   }
 
   /** Whether there is anything for the driver to do. */

@@ -5,9 +5,9 @@
 import { assert } from "../base/assert.ts";
 import { type NodeId, type Term, term as toTerm } from "../base/ids.ts";
 import type { RaftState } from "./state.ts";
-import { NOBODY } from "./types.ts";
+import { NO_NODE } from "./types.ts";
 
-/** Becomes a follower in `term`. `leader` is `NOBODY` if it is not known yet. */
+/** Becomes a follower in `term`. `leader` is `NO_NODE` if it is not known yet. */
 export function becomeFollower(
   state: RaftState,
   options: { readonly term: Term; readonly leader: NodeId },
@@ -33,6 +33,6 @@ export function becomePreCandidate(state: RaftState): void {
   state.role = "pre_candidate";
   state.votes.clear();
   state.wantsSnapshot = false;
-  state.setLeader(NOBODY);
+  state.setLeader(NO_NODE);
   state.trace?.({ kind: "role_changed", role: "pre_candidate", term: state.term });
 }

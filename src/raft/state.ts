@@ -17,7 +17,7 @@ import type { AppendResponse, Message, VoteRequest, VoteResponse } from "./messa
 import type { RaftLog } from "./log/raft_log.ts";
 import { ReadQueue } from "./read/read_queue.ts";
 import type { TraceSink } from "./trace.ts";
-import { type ConfState, type HardState, NO_INDEX, NOBODY, type Role } from "./types.ts";
+import { type ConfState, type HardState, NO_INDEX, NO_NODE, type Role } from "./types.ts";
 
 /** A message that is sent only after earlier state changes are durable. */
 export type WaitingMessage = AppendResponse | VoteResponse | VoteRequest;
@@ -40,7 +40,7 @@ export class RaftState {
   vote: NodeId;
   role: Role = "follower";
   /** The leader of `term` as far as known; this node's own id while it leads. */
-  leader: NodeId = NOBODY;
+  leader: NodeId = NO_NODE;
   /** The votes received in the current (pre-)election. */
   votes = new Map<NodeId, boolean>();
 
@@ -53,8 +53,8 @@ export class RaftState {
   /** The randomized election timeout, in ticks. */
   electionTimeout = 0;
 
-  /** The target of the leadership transfer in progress, or `NOBODY`. */
-  transferee: NodeId = NOBODY;
+  /** The target of the leadership transfer in progress, or `NO_NODE`. */
+  transferee: NodeId = NO_NODE;
   /**
    * An upper bound on the index of the last configuration change. The leader accepts no new change
    * until it is applied.
@@ -65,7 +65,7 @@ export class RaftState {
   /** The configuration at the applied index. A pending snapshot's configuration is ahead of it. */
   appliedConfiguration: ConfState;
   /** Whether this node waits longer than others before it campaigns (quarantine, V2). */
-  isReluctant = false;
+  avoidsLeadership = false;
   /** Whether this follower requested a snapshot that has not arrived yet. */
   wantsSnapshot = false;
   /** With batched appends: some `Progress.appendDue` is set. */
@@ -107,13 +107,13 @@ export class RaftState {
   /** Queues a message that does not depend on durable state. */
   send(message: ImmediateMessage): void {
     assert(message.to !== this.id, "RaftState.send: a message to itself must wait");
-    assert(message.to !== NOBODY, "RaftState.send: no recipient");
+    assert(message.to !== NO_NODE, "RaftState.send: no recipient");
     this.messages.push(message);
   }
 
   /** Queues a message that must wait for durability. */
   sendWhenDurable(message: WaitingMessage): void {
-    assert(message.to !== NOBODY, "RaftState.sendWhenDurable: no recipient");
+    assert(message.to !== NO_NODE, "RaftState.sendWhenDurable: no recipient");
     this.waiting.push(message);
   }
 
@@ -145,14 +145,14 @@ export class RaftState {
     assert(term >= this.term, "RaftState.reset: the term decreased");
     if (term !== this.term) {
       this.term = term;
-      this.vote = NOBODY;
+      this.vote = NO_NODE;
     }
-    this.setLeader(NOBODY);
+    this.setLeader(NO_NODE);
     this.electionElapsed = 0;
     this.heartbeatElapsed = 0;
     this.quorumElapsed = 0;
     this.electionTimeout = this.#drawElectionTimeout();
-    this.transferee = NOBODY;
+    this.transferee = NO_NODE;
     this.votes.clear();
     this.members.resetProgress({ self: this.id, lastIndex: this.log.lastIndex });
     this.pendingConfIndex = NO_INDEX;

@@ -14,7 +14,7 @@ import { becomeFollower } from "./roles.ts";
 import { handleSnapshot, handleSnapshotRequest } from "./replication/snapshot.ts";
 import type { RaftState } from "./state.ts";
 import { handleTimeoutNow, handleTransferLeader } from "./election/transfer.ts";
-import { NO_INDEX, NO_TERM, NOBODY } from "./types.ts";
+import { NO_INDEX, NO_NODE, NO_TERM } from "./types.ts";
 import {
   handleVoteRequest,
   handleVoteResponse,
@@ -96,7 +96,7 @@ function handleHigherTerm(state: RaftState, message: Message): boolean {
     return true;
   }
   state.trace?.({ kind: "higher_term_seen", message, term: state.term });
-  const leader = isFromLeader(message) ? message.from : NOBODY;
+  const leader = isFromLeader(message) ? message.from : NO_NODE;
   becomeFollower(state, { term: message.term, leader });
   return true;
 }

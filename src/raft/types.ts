@@ -10,7 +10,7 @@
 import { type LogIndex, logIndex, type NodeId, nodeId, type Term, term } from "../base/ids.ts";
 
 /** The id that means "no node": no vote cast, or no leader known. */
-export const NOBODY: NodeId = nodeId(0);
+export const NO_NODE: NodeId = nodeId(0);
 
 /** Before the first entry; also "no index" where a field says so. */
 export const NO_INDEX: LogIndex = logIndex(0);
@@ -48,7 +48,7 @@ export interface HardState {
 }
 
 /** The hard state of a node that has never run. */
-export const EMPTY_HARD_STATE: HardState = { term: NO_TERM, vote: NOBODY, commit: NO_INDEX };
+export const EMPTY_HARD_STATE: HardState = { term: NO_TERM, vote: NO_NODE, commit: NO_INDEX };
 
 /** A node's role in a term. A pre-candidate is checking whether it could win an election. */
 export type Role = "follower" | "pre_candidate" | "candidate" | "leader";

@@ -9,7 +9,7 @@ import { Users } from "../auth/users.ts";
 import { FatalError } from "../base/errors.ts";
 import type { MemberRow } from "../command/member_table.ts";
 import type { Config } from "../config/config.ts";
-import type { WriteJudge } from "../node/database.ts";
+import type { WriteAuthorizer } from "../node/database.ts";
 import type { ForwardRequest, JoinRequest, PeerRequest } from "../transport/rpc/peer_calls.ts";
 
 /** The permissions that each administrative request needs, and the error without them. */
@@ -39,7 +39,7 @@ export class Access {
   /** The `Authorization` value with which this node joins a cluster (`--join-as`), if any. */
   readonly credentials: string | undefined;
   /** Authorizes one forwarded write. Undefined if authentication is disabled. */
-  readonly authorizeWrite: WriteJudge | undefined;
+  readonly authorizeWrite: WriteAuthorizer | undefined;
 
   /** @throws {FatalError} (1) if `joinAs` is not a user that a node can join as. */
   constructor(users: Users | undefined, joinAs: string | undefined) {

@@ -7,7 +7,7 @@ import { type LogIndex, type NodeId, nodeId } from "../base/ids.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
 import { decodeGenesis } from "../command/genesis.ts";
 import { isSameIdentity, type MemberRow } from "../command/member_table.ts";
-import type { Answer } from "../command/request.ts";
+import type { DatabaseResponse } from "../command/request.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
 import { ClusterView } from "../node/membership/cluster_view.ts";
@@ -22,13 +22,13 @@ import { LeaderWatch } from "../node/membership/leader_watch.ts";
 import { LogScrubber } from "../node/integrity/log_scrubber.ts";
 import { Membership } from "../node/membership/membership.ts";
 import { Node, type NodeObserver } from "../node/node.ts";
-import { PastExtensions } from "../node/apply/extension_compaction.ts";
+import { ExtensionCompaction } from "../node/apply/extension_compaction.ts";
 import { Peers } from "../node/peers.ts";
 import { PoisonCompaction } from "../node/runaway/poison_compaction.ts";
 import { StateScrubber } from "../node/integrity/state_scrubber.ts";
 import { TimeAlarm } from "../node/status/time_alarm.ts";
 import { ReplicaHealth } from "../node/integrity/replica_health.ts";
-import { WantedChanges } from "../node/apply/cdc_activation.ts";
+import { CdcActivation } from "../node/apply/cdc_activation.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
 import { productionConfig } from "../raft/config.ts";
@@ -98,7 +98,7 @@ export class ClusterNode {
     this.database = options.database;
     this.genesis = data.stateMachine.genesis;
     this.founders = decodeGenesis(this.genesis)?.members.members ?? [];
-    const health = new ReplicaHealth(data.health.mark);
+    const health = new ReplicaHealth(data.health.record);
     this.peers = new Peers({
       health,
       carrier: port,
@@ -112,7 +112,7 @@ export class ClusterNode {
       onSnapshotLost: (to) => {
         this.node.loop.reportSnapshot({ peer: to, outcome: "failed" });
       },
-      onNoCopy: (reason) =>
+      onExportFailed: (reason) =>
         options.logger.warn("Cannot create a snapshot for members that need one", { reason }),
       onFatal,
     });
@@ -156,7 +156,7 @@ export class ClusterNode {
       this.node.observe(observer);
     }
     if (options.config.changeEndpoint !== undefined) {
-      this.node.observe(new WantedChanges({ node: this.node, onFatal: options.onFatal }));
+      this.node.observe(new CdcActivation({ node: this.node, onFatal: options.onFatal }));
     }
     this.node.observe({ onMembersChanged: () => port.setMembers(this.node.loop.members) });
     port.setMembers(this.node.loop.members);
@@ -184,7 +184,7 @@ function makeEarlyCompactions(
   const { log, stateMachine: { crashes } } = data;
   const appliedIndex = (): LogIndex => node.appliedIndex;
   return [
-    new PastExtensions({ node, dropLog, removeOld, onFatal }),
+    new ExtensionCompaction({ node, dropLog, removeOld, onFatal }),
     new PoisonCompaction({ crashes, log, appliedIndex, dropLog, onFatal }),
   ];
 }
@@ -292,12 +292,12 @@ function makeScrubber(
   return new LogScrubber({
     log: data.log,
     appliedIndex: () => node.appliedIndex,
-    heal: () => node.compaction.dropApplied(),
+    repair: () => node.compaction.dropApplied(),
     clock,
     intervalMs: config.storage.scrubIntervalMs,
     onFound: (damage) =>
       logger.error("Raft log corruption detected; compacting the applied prefix", { damage }),
-    onHealed: () => logger.warn("Corrupt part of the Raft log removed"),
+    onRepaired: () => logger.warn("Corrupt part of the Raft log removed"),
     onFatal,
   });
 }
@@ -310,18 +310,19 @@ function makeStateScrubber(
   const { node } = cluster;
   return new StateScrubber({
     scan: () => stateMachine.scan(),
-    renewCopy: async () => {
+    replaceCopy: async () => {
       if (await node.snapshot(undefined)) return;
       // A snapshot needs an entry newer than the last snapshot. On an idle cluster, add one.
       await node.barrier();
       await node.snapshot(undefined);
     },
-    giveUpState: (damage) => stateMachine.giveUpState(damage),
-    mayGiveUp: async () => cluster.hasPeers && await cluster.replicas.quarantine.mayGiveUp(),
+    discardState: (damage) => stateMachine.discardState(damage),
+    mayDiscardState: async () =>
+      cluster.hasPeers && await cluster.replicas.quarantine.mayDiscardState(),
     clock,
     intervalMs: config.storage.scrubIntervalMs,
     onFound: (damage) => logger.error("Database file corruption detected", { damage }),
-    onHealed: () => logger.warn("Database file is intact again"),
+    onRepaired: () => logger.warn("Database file is intact again"),
     onFatal,
   });
 }
@@ -387,7 +388,7 @@ function leaderCalls(port: PeerPort): LeaderCalls {
         readonly credentials: string | undefined;
       },
       { timeoutMs, signal },
-    ): Promise<Answer> => {
+    ): Promise<DatabaseResponse> => {
       const request = { kind: "forward", ...forwarded, hops: 0 } as const;
       const options = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
       const address = port.addressOfLeader(leader);

@@ -4,7 +4,13 @@
  * their outermost handlers call `crash`.
  */
 import { AssertionError } from "../base/assert.ts";
-import { FatalError, isDiskFailure, isNoRoom, messageOf, OperatingError } from "../base/errors.ts";
+import {
+  FatalError,
+  isDiskFailure,
+  isOutOfSpace,
+  messageOf,
+  OperatingError,
+} from "../base/errors.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 import { sqliteFailed } from "../state_machine/fatal_reply.ts";
 import { tryWrite } from "./output.ts";
@@ -61,7 +67,7 @@ function classifySqliteError(error: unknown): unknown {
 }
 
 function isSystemError(error: unknown): error is Error {
-  if (isDiskFailure(error) || isNoRoom(error)) return true;
+  if (isDiskFailure(error) || isOutOfSpace(error)) return true;
   return error instanceof Error && "code" in error && SYSTEM_ERROR_CODES.has(error.code);
 }
 

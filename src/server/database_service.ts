@@ -10,18 +10,18 @@ import type { ChangeFeed } from "../cdc/change_feed.ts";
 import { extensionNames } from "../command/extension_list.ts";
 import { FEATURE_LEVEL } from "../command/feature_level.ts";
 import { DUST_VERSION } from "../config/version.ts";
-import type { Backup, BackupRequest, OrderOptions, ReadLevel } from "../command/request.ts";
-import type { AdminPort, NodeFacts, Readiness } from "../http/database_port.ts";
-import type { FactTree } from "../telemetry/status_tree.ts";
+import type { AdminRequestOptions, Backup, BackupRequest, ReadLevel } from "../command/request.ts";
+import type { AdminPort, NodesEntry, Readiness } from "../http/database_port.ts";
+import type { StatusTree } from "../telemetry/status_tree.ts";
 import { notLeader } from "../base/errors.ts";
-import { NOBODY } from "../raft/types.ts";
+import { NO_NODE } from "../raft/types.ts";
 import { Database, type OpenedNode } from "../node/database.ts";
 import type { Discovery } from "../discovery/discovery.ts";
 import { LEADER_WAIT_MS_MAX } from "../node/limits.ts";
 import { type NodeIdentity, NodeReport } from "../node/status/node_report.ts";
 import { nodeMetricsText } from "../node/status/node_metrics.ts";
 import type { Clock } from "../os/clock.ts";
-import type { Upkeep } from "../maintenance/scheduler.ts";
+import type { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { MaintainedDatabase } from "./services/maintenance.ts";
 import { gauge } from "../telemetry/prometheus.ts";
 
@@ -30,7 +30,7 @@ const CATCH_UP_MS_MAX = 30_000;
 
 /** A component that contributes to /status and /metrics. */
 export interface StatusSource {
-  facts(): FactTree;
+  status(): StatusTree;
   metricsText(): string;
 }
 
@@ -38,24 +38,24 @@ export interface StatusSource {
 export class DatabaseService implements AdminPort {
   readonly database = new Database();
   readonly #identity: NodeIdentity;
-  readonly #discovery: Pick<Discovery, "facts">;
+  readonly #discovery: Pick<Discovery, "status">;
   readonly #report: NodeReport;
   readonly #clock: Clock;
   readonly #startedMs: number;
   /** When the last backup was made; undefined if there was none. */
   #backupMs: number | undefined;
-  #peers: (() => FactTree) | undefined;
+  #peers: (() => StatusTree) | undefined;
   #replicas: StatusSource | undefined;
   #autoBackup: StatusSource | undefined;
   #changeFeed: StatusSource | undefined;
-  #upkeep: Upkeep | undefined;
+  #maintenance: MaintenanceScheduler | undefined;
   /** The time of the last write before the node started. */
   #openedMs = 0;
   #scrubbers: { readonly log: StatusSource; readonly state: StatusSource } | undefined;
 
   constructor(options: {
     readonly identity: NodeIdentity;
-    readonly discovery: Pick<Discovery, "facts">;
+    readonly discovery: Pick<Discovery, "status">;
     readonly clock: Clock;
     /** Aborted when the process receives a stop signal. */
     readonly stop: AbortSignal;
@@ -74,7 +74,7 @@ export class DatabaseService implements AdminPort {
   }
 
   /** Adds the peer connections to /status. */
-  setPeers(peers: () => FactTree): void {
+  setPeers(peers: () => StatusTree): void {
     this.#peers = peers;
   }
 
@@ -108,7 +108,7 @@ export class DatabaseService implements AdminPort {
         const { node } = this.database.require();
         return node.isLeader && node.isReady ? node.appliedIndex : undefined;
       },
-      keep: (deliveredIndex) => this.database.require().node.keepChanges(deliveredIndex),
+      retainAfter: (deliveredIndex) => this.database.require().node.keepChanges(deliveredIndex),
       read: async (request) => {
         const { stateMachine } = this.database.require();
         assert(stateMachine.changes !== undefined, "DatabaseService: this state keeps no changes");
@@ -120,9 +120,12 @@ export class DatabaseService implements AdminPort {
   }
 
   /** Runs periodic maintenance until `stop`, and adds it to /status and /metrics. */
-  async runMaintenance(upkeep: Upkeep, stop: AbortSignal): Promise<void> {
-    this.#upkeep = upkeep;
-    await upkeep.run(new MaintainedDatabase(this.database), { openedMs: this.#openedMs, stop });
+  async runMaintenance(maintenance: MaintenanceScheduler, stop: AbortSignal): Promise<void> {
+    this.#maintenance = maintenance;
+    await maintenance.run(new MaintainedDatabase(this.database), {
+      openedMs: this.#openedMs,
+      stop,
+    });
   }
 
   /** Adds the scrubbers of the log and of the database file to /status and /metrics. */
@@ -149,19 +152,19 @@ export class DatabaseService implements AdminPort {
   async hasLeader({ timeoutMs }: { readonly timeoutMs: number }): Promise<boolean> {
     const { opened } = this.database;
     if (opened === undefined) return false;
-    const { leaderId, leaderWaits } = opened.node;
-    if (leaderId !== NOBODY) return true;
-    return await leaderWaits.untilKnown(Math.min(timeoutMs, LEADER_WAIT_MS_MAX)) !== NOBODY;
+    const { leaderId, leaderWaiters } = opened.node;
+    if (leaderId !== NO_NODE) return true;
+    return await leaderWaiters.untilKnown(Math.min(timeoutMs, LEADER_WAIT_MS_MAX)) !== NO_NODE;
   }
 
-  async status(): Promise<{ readonly [section: string]: FactTree }> {
-    const store = await this.#report.store() as { readonly [key: string]: FactTree };
+  async status(): Promise<{ readonly [section: string]: StatusTree }> {
+    const store = await this.#report.store() as { readonly [key: string]: StatusTree };
     const { raftAddress, apiUrl } = this.#identity;
     const { opened } = this.database;
     const api = apiUrl.replace(/^https?:\/\//, "");
-    const discovery = this.#discovery.facts();
+    const discovery = this.#discovery.status();
     return {
-      ...(this.#autoBackup === undefined ? {} : { auto_backups: this.#autoBackup.facts() }),
+      ...(this.#autoBackup === undefined ? {} : { auto_backups: this.#autoBackup.status() }),
       build: {
         build_time: "",
         commit: "",
@@ -170,14 +173,14 @@ export class DatabaseService implements AdminPort {
         feature_level: FEATURE_LEVEL,
         version: DUST_VERSION,
       },
-      ...(this.#changeFeed === undefined ? {} : { cdc: this.#changeFeed.facts() }),
+      ...(this.#changeFeed === undefined ? {} : { cdc: this.#changeFeed.status() }),
       cluster: {
         addr: raftAddress,
         api_addr: api,
         ...(opened === undefined ? {} : { feature_level: opened.node.featureLevel }),
         https: String(apiUrl.startsWith("https:")),
         ...(this.#peers === undefined ? {} : { peers: this.#peers() }),
-        ...(this.#replicas === undefined ? {} : { replicas: this.#replicas.facts() }),
+        ...(this.#replicas === undefined ? {} : { replicas: this.#replicas.status() }),
       },
       ...(discovery === undefined ? {} : { disco: discovery }),
       extensions: { dir: "", names: extensionNames(opened?.node.extensions) },
@@ -189,17 +192,17 @@ export class DatabaseService implements AdminPort {
       node: this.#processStatus(),
       os: osStatus(),
       runtime: runtimeStatus(),
-      store: { ...store, ...this.#scrubStatus(), ...this.#upkeep?.facts() },
+      store: { ...store, ...this.#scrubStatus(), ...this.#maintenance?.status() },
     };
   }
 
   nodes(
     options: { readonly timeoutMs: number; readonly nonVoters: boolean },
-  ): Promise<readonly NodeFacts[]> {
+  ): Promise<readonly NodesEntry[]> {
     return this.#report.nodes(options);
   }
 
-  leader(options: { readonly timeoutMs: number }): Promise<NodeFacts | undefined> {
+  leader(options: { readonly timeoutMs: number }): Promise<NodesEntry | undefined> {
     return this.#report.leader(options);
   }
 
@@ -210,7 +213,7 @@ export class DatabaseService implements AdminPort {
     const { node, cluster } = this.database.require();
     const ownLevel = level === "auto" ? node.automaticLevel : level;
     if (node.isLeader || ownLevel === "none") return undefined;
-    const leaderId = await node.leaderWaits.untilKnown(Math.min(timeoutMs, LEADER_WAIT_MS_MAX));
+    const leaderId = await node.leaderWaiters.untilKnown(Math.min(timeoutMs, LEADER_WAIT_MS_MAX));
     if (leaderId === node.id) return undefined;
     // Redirect even to a newly elected leader: it responds as soon as it is ready.
     const leader = cluster?.members.find((member) => member.nodeId === leaderId);
@@ -219,20 +222,20 @@ export class DatabaseService implements AdminPort {
     return leader.apiUrl === this.#identity.apiUrl ? undefined : leader.apiUrl;
   }
 
-  async remove(name: string, options: OrderOptions): Promise<void> {
+  async remove(name: string, options: AdminRequestOptions): Promise<void> {
     const { cluster } = this.database.require();
     await cluster?.remove(name, options);
   }
 
   async stepDown(
     to: string | undefined,
-    options: OrderOptions,
+    options: AdminRequestOptions,
   ): Promise<void> {
     const { cluster } = this.database.require();
     await cluster?.transfer(to, options);
   }
 
-  async setTime(options: OrderOptions): Promise<void> {
+  async setTime(options: AdminRequestOptions): Promise<void> {
     const { cluster, node } = this.database.require();
     await (cluster === undefined ? node.setTime() : cluster.setTime(options));
   }
@@ -255,7 +258,7 @@ export class DatabaseService implements AdminPort {
   }
 
   /** Memory figures use Go's names, which dashboards for rqlite expect. */
-  variables(): { readonly [name: string]: FactTree } {
+  variables(): { readonly [name: string]: StatusTree } {
     const { heapTotal, heapUsed, rss } = Deno.memoryUsage();
     const { opened } = this.database;
     return {
@@ -271,19 +274,19 @@ export class DatabaseService implements AdminPort {
       (this.#replicas?.metricsText() ?? "") +
       (this.#autoBackup?.metricsText() ?? "") +
       (this.#changeFeed?.metricsText() ?? "") +
-      (this.#upkeep?.metricsText() ?? "") +
+      (this.#maintenance?.metricsText() ?? "") +
       (this.#scrubbers?.log.metricsText() ?? "") +
       (this.#scrubbers?.state.metricsText() ?? "") +
       processMetricsText(this.#startedMs);
   }
 
-  #scrubStatus(): { readonly [key: string]: FactTree } {
+  #scrubStatus(): { readonly [key: string]: StatusTree } {
     const scrubbers = this.#scrubbers;
     if (scrubbers === undefined) return {};
-    return { scrub: scrubbers.log.facts(), state_scan: scrubbers.state.facts() };
+    return { scrub: scrubbers.log.status(), state_scan: scrubbers.state.status() };
   }
 
-  #processStatus(): { readonly [key: string]: FactTree } {
+  #processStatus(): { readonly [key: string]: StatusTree } {
     const nowMs = this.#clock.wallMs();
     return {
       current_time: new Date(nowMs).toISOString(),
@@ -293,7 +296,7 @@ export class DatabaseService implements AdminPort {
   }
 }
 
-function osStatus(): { readonly [key: string]: FactTree } {
+function osStatus(): { readonly [key: string]: StatusTree } {
   return {
     executable: Deno.execPath(),
     hostname: Deno.hostname(),
@@ -303,7 +306,7 @@ function osStatus(): { readonly [key: string]: FactTree } {
   };
 }
 
-function runtimeStatus(): { readonly [key: string]: FactTree } {
+function runtimeStatus(): { readonly [key: string]: StatusTree } {
   return {
     GOARCH: Deno.build.arch,
     GOMAXPROCS: navigator.hardwareConcurrency,
@@ -315,7 +318,7 @@ function runtimeStatus(): { readonly [key: string]: FactTree } {
   };
 }
 
-function networkInterfaces(): { readonly [name: string]: FactTree } {
+function networkInterfaces(): { readonly [name: string]: StatusTree } {
   const interfaces: Record<string, { hardware_address: string; addresses: { address: string }[] }> =
     {};
   for (const { name, mac, cidr } of Deno.networkInterfaces()) {

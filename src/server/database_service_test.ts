@@ -4,7 +4,7 @@ import { LEADER_WAIT_MS_MAX } from "../node/limits.ts";
 import type { Node } from "../node/node.ts";
 import type { StateMachinePort } from "../node/ports.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
-import { NOBODY } from "../raft/types.ts";
+import { NO_NODE } from "../raft/types.ts";
 import { DatabaseService } from "./database_service.ts";
 import { fixedAddresses } from "../discovery/discovery.ts";
 
@@ -37,12 +37,12 @@ Deno.test("hasLeader() waits for an election as long as other requests do", asyn
   const clock = new FakeClock();
   const service = new DatabaseService({ ...PARTS, clock });
   const waitsMs: number[] = [];
-  const elected = [2, NOBODY];
+  const elected = [2, NO_NODE];
   const untilKnown = (timeoutMs: number): Promise<number | undefined> => {
     waitsMs.push(timeoutMs);
     return Promise.resolve(elected.shift());
   };
-  const node = { leaderId: NOBODY, leaderWaits: { untilKnown } } as unknown as Node;
+  const node = { leaderId: NO_NODE, leaderWaiters: { untilKnown } } as unknown as Node;
   service.database.attach({ node, stateMachine: {} as unknown as StateMachinePort });
   ok(await service.hasLeader({ timeoutMs: 30_000 }));
   ok(!(await service.hasLeader({ timeoutMs: 100 })));
@@ -52,8 +52,8 @@ Deno.test("hasLeader() waits for an election as long as other requests do", asyn
 Deno.test("leaderUrlFor() does not redirect to this node's own address, as shared behind a load balancer", async () => {
   const urlOf = (apiUrl: string): Promise<string | undefined> => {
     const service = new DatabaseService({ ...PARTS, clock: new FakeClock() });
-    const leaderWaits = { untilKnown: () => Promise.resolve(1) };
-    const node = { id: 2, isLeader: false, leaderWaits } as unknown as Node;
+    const leaderWaiters = { untilKnown: () => Promise.resolve(1) };
+    const node = { id: 2, isLeader: false, leaderWaiters } as unknown as Node;
     const cluster = { members: [{ nodeId: 1, apiUrl }] } as unknown as ClusterView;
     service.database.attach({ node, cluster, stateMachine: {} as unknown as StateMachinePort });
     return service.leaderUrlFor(undefined, { timeoutMs: 0 });

@@ -45,7 +45,7 @@ export async function listenForClients(
   const { config: { http }, clock, logger } = parts;
   try {
     const server = await startServer(parts, tls && pemOf(tls.material));
-    tls?.onChange((material) => server.renew(pemOf(material)));
+    tls?.onChange((material) => server.updateCertificates(pemOf(material)));
     tls?.startReloading({ clock, logger, onBug: crash });
     return server;
   } catch (error) {
@@ -86,10 +86,12 @@ async function startServer(
   });
   const { host: hostname, port } = http.listen;
   const options = { api, hostname, port, certificate, clock, crash };
-  if (http.clientCertificates === undefined && !http.takesUpgrades) return startHttpServer(options);
+  if (http.clientCertificates === undefined && !http.acceptsUpgrades) {
+    return startHttpServer(options);
+  }
   // Imported lazily: only client certificates and protocol upgrades need it.
-  const { startNodeServer } = await import("../http/server/nodejs_server.ts");
-  return await startNodeServer({ ...options, clients: http.clientCertificates });
+  const { startNodejsServer } = await import("../http/server/nodejs_server.ts");
+  return await startNodejsServer({ ...options, clients: http.clientCertificates });
 }
 
 /** The host names that browsers may use. Undefined if the API is open to other hosts or origins. */

@@ -11,15 +11,15 @@ import { INCARNATION_BYTES, isSameIdentity } from "../command/member_table.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
 import type { NodeIdentity } from "../node/status/node_report.ts";
-import type { LogMarker } from "../node/ports.ts";
+import type { SnapshotPoint } from "../node/ports.ts";
 import type { DenoClock } from "../os/deno_clock.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
 import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { memoryBytesMax } from "../os/deno_memory.ts";
 import { joinPath } from "../os/files/file_system.ts";
-import { NOBODY } from "../raft/types.ts";
+import { NO_NODE } from "../raft/types.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import type { FactTree } from "../telemetry/status_tree.ts";
+import type { StatusTree } from "../telemetry/status_tree.ts";
 import type { LocalIdentity } from "../transport/peer_identity.ts";
 import type { PeerStatus } from "../transport/peer_status.ts";
 import type { Access } from "./access.ts";
@@ -174,15 +174,15 @@ export class NodeStart {
       entropy: this.#entropy,
       logger,
       initialization: (incarnation) => this.#initialize(incarnation),
-      restore: (marker) => this.#restore(marker),
-      mayRejoin: discovery.isGiven || this.#winner !== undefined,
+      restore: (snapshotPoint) => this.#restore(snapshotPoint),
+      mayRejoin: discovery.isConfigured || this.#winner !== undefined,
       mayQuarantine: async () => await this.#cluster?.replicas.quarantine.mayBegin() ?? true,
       onFatal: crash,
     });
   }
 
   /** Fills a new cluster's initial database from a backup. @returns undefined to start it empty. */
-  async #restore(marker: LogMarker): Promise<LogMarker | undefined> {
+  async #restore(snapshotPoint: SnapshotPoint): Promise<SnapshotPoint | undefined> {
     const {
       config: { autoRestorePath, dataDirectory, nodeId },
       clock,
@@ -190,10 +190,10 @@ export class NodeStart {
       sqliteLibrary,
       extensions,
     } = this.#parts;
-    if (autoRestorePath === undefined) return marker;
+    if (autoRestorePath === undefined) return snapshotPoint;
     // Imported lazily: only -auto-restore needs it.
     const { restoreBackup } = await import("./services/auto_restore.ts");
-    const target = { dataDirectory, sqliteLibrary, marker, extensions };
+    const target = { dataDirectory, sqliteLibrary, snapshotPoint, extensions };
     return await restoreBackup(autoRestorePath, { ...target, nodeId, clock, logger });
   }
 
@@ -234,7 +234,7 @@ export class NodeStart {
     }
     const data = await this.#open();
     // The other nodes could archive their data and copy this wrong database.
-    if (data.health.mark.quarantine !== undefined) {
+    if (data.health.record.quarantine !== undefined) {
       throw new FatalError(1, CANNOT_RECOVER_QUARANTINED);
     }
     const winner = await this.#findWinner(data, peers);
@@ -313,7 +313,7 @@ export class NodeStart {
     const { bootstrapExpect, isReadOnly } = config.cluster;
     const winner = this.#winner;
     const others = winner === undefined ? this.#parts.discovery : fixedAddresses([winner]);
-    if (!others.isGiven) {
+    if (!others.isConfigured) {
       if (bootstrapExpect > 1) throw new FatalError(1, BOOTSTRAP_NEEDS_PEERS);
       if (isReadOnly) throw new FatalError(1, NON_VOTER_NEEDS_JOIN);
       return this.#createCluster({
@@ -321,7 +321,7 @@ export class NodeStart {
         incarnation,
       });
     }
-    const port = this.#makePort({ clusterId: undefined, nodeId: NOBODY, incarnation });
+    const port = this.#makePort({ clusterId: undefined, nodeId: NO_NODE, incarnation });
     // Retry forever: the node that creates the cluster may take long to prepare its database.
     const retriesForever = winner !== undefined || config.autoRestorePath !== undefined;
     const attemptsMax = retriesForever ? Infinity : config.cluster.joinAttempts;
@@ -410,7 +410,7 @@ export class NodeStart {
     service.setReplicas(cluster.replicas);
     service.setScrubbers({ log: cluster.scrubber, state: cluster.stateScrubber });
     node.observe({ onTick: () => port.setServing({ isServing: service.isReady }) });
-    if (cluster.hasPeers || discovery.isGiven) await port.open();
+    if (cluster.hasPeers || discovery.isConfigured) await port.open();
     else port.openOnFirstConnection();
     node.start();
     runInBackground(this.#findMembers(cluster), crash);
@@ -428,7 +428,7 @@ export class NodeStart {
   async #findMembers({ node, port }: ClusterNode): Promise<void> {
     const { discovery, clock, logger, stop } = this.#parts;
     const reported = new Set<string>();
-    for (let round = 1; round <= PROBE_ROUNDS_MIN || node.leaderId === NOBODY; round++) {
+    for (let round = 1; round <= PROBE_ROUNDS_MIN || node.leaderId === NO_NODE; round++) {
       await clock.sleep(PROBE_MS);
       for (const address of await findNow(discovery)) {
         if (stop.aborted || port.isClosed) return;
@@ -509,7 +509,7 @@ async function findNow(discovery: Discovery): Promise<readonly string[]> {
   }
 }
 
-function peerStatusTree(peer: PeerStatus): FactTree {
+function peerStatusTree(peer: PeerStatus): StatusTree {
   return {
     address: peer.address,
     bulk_connected: peer.bulk.isConnected,

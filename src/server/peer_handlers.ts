@@ -6,24 +6,24 @@ import { notLeader, OperatingError } from "../base/errors.ts";
 import { logIndex, type NodeId, nodeId } from "../base/ids.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
 import { isSameIdentity } from "../command/member_table.ts";
-import { makeIncoming } from "../state_machine/storage/state_folders.ts";
+import { makeIncomingFolder } from "../state_machine/storage/state_folders.ts";
 import type { Config } from "../config/config.ts";
 import type { Node } from "../node/node.ts";
 import type { FileSystem } from "../os/files/file_system.ts";
 import type { Message } from "../raft/message.ts";
-import { NOBODY } from "../raft/types.ts";
+import { NO_NODE } from "../raft/types.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import { fingerprintRemedy, isFittingFingerprint } from "../transport/fingerprint.ts";
+import { fingerprintRemedy, isCompatibleFingerprint } from "../transport/fingerprint.ts";
 import type {
-  ForwardAnswer,
+  BootstrapPromiseRequest,
+  BootstrapPromiseResponse,
   ForwardRequest,
-  IdentifyAnswer,
-  JoinAnswer,
+  ForwardResponse,
+  IdentifyResponse,
   JoinRequest,
-  PeerAnswers,
+  JoinResponse,
   PeerRequest,
-  PledgeAnswer,
-  PledgeRequest,
+  PeerResponses,
   RemoveRequest,
 } from "../transport/rpc/peer_calls.ts";
 import type { RemoteIdentity } from "../transport/peer_identity.ts";
@@ -117,7 +117,7 @@ export class PeerHandlers implements PeerServices {
   onSnapshotReport(
     peer: NodeId,
     outcome: SnapshotTransferOutcome,
-    options: { readonly wasTaken: boolean },
+    options: { readonly wasAccepted: boolean },
   ): void {
     this.#cluster?.peers.endSnapshot(peer, options);
     this.#cluster?.node.loop.reportSnapshot({
@@ -177,21 +177,21 @@ export class PeerHandlers implements PeerServices {
     const { openSnapshotFile } = await import("../transport/snapshot/snapshot_file.ts");
     return await openSnapshotFile({
       fileSystem: this.#fileSystem,
-      directory: makeIncoming(this.#config.dataDirectory),
+      directory: makeIncomingFolder(this.#config.dataDirectory),
       offer,
       onComplete: (path) => cluster.peers.onReceived(index, path),
-      onCut: (path) => cluster.peers.onCut(index, path),
+      onInterrupted: (path) => cluster.peers.onInterrupted(index, path),
     });
   }
 
   async answer<Kind extends PeerRequest["kind"]>(
     request: Extract<PeerRequest, { readonly kind: Kind }>,
     context: CallContext,
-  ): Promise<PeerAnswers[Kind]>;
+  ): Promise<PeerResponses[Kind]>;
   async answer(
     request: PeerRequest,
     context: CallContext,
-  ): Promise<PeerAnswers[PeerRequest["kind"]]> {
+  ): Promise<PeerResponses[PeerRequest["kind"]]> {
     const access = this.#access;
     const { caller } = context;
     switch (request.kind) {
@@ -216,7 +216,7 @@ export class PeerHandlers implements PeerServices {
         await this.#require().node.snapshot(undefined);
         return { kind: "done" };
       case "report_digest":
-        this.#require().replicas.hear(caller.nodeId, request);
+        this.#require().replicas.onReport(caller.nodeId, request);
         return { kind: "done" };
       case "send_state":
         await this.#require().replicas.sendState(caller.nodeId, request.indexMin);
@@ -229,7 +229,7 @@ export class PeerHandlers implements PeerServices {
         return { kind: "pledge", outcome: await this.#givePromise(request) };
       case "form":
         if (this.#recovery === undefined) throw new OperatingError("not_ready", NOT_RECOVERING);
-        this.#recovery.hear(request.genesis);
+        this.#recovery.onReport(request.genesis);
         return { kind: "done" };
       case "abort_pledge":
         await this.#bootstrap?.abort(request.clusterId);
@@ -237,7 +237,9 @@ export class PeerHandlers implements PeerServices {
     }
   }
 
-  async #givePromise(request: PledgeRequest): Promise<PledgeAnswer["outcome"]> {
+  async #givePromise(
+    request: BootstrapPromiseRequest,
+  ): Promise<BootstrapPromiseResponse["outcome"]> {
     const { clusterId } = this.#requirePort().identity;
     if (clusterId !== undefined) return { kind: "member", clusterId };
     if (this.#bootstrap === undefined) {
@@ -250,7 +252,7 @@ export class PeerHandlers implements PeerServices {
     return await this.#bootstrap.promise(request);
   }
 
-  #identify(): IdentifyAnswer {
+  #identify(): IdentifyResponse {
     const port = this.#requirePort();
     const row = this.#cluster?.membership.leader;
     const leader = row === undefined
@@ -266,13 +268,13 @@ export class PeerHandlers implements PeerServices {
   }
 
   /** The leader admits the node. A follower forwards the request to the leader, once. */
-  async #join(request: JoinRequest, { caller }: CallContext): Promise<JoinAnswer> {
+  async #join(request: JoinRequest, { caller }: CallContext): Promise<JoinResponse> {
     // A member that only changed its name or address calls with its node id, and still has data.
-    if (caller.nodeId === NOBODY) this.#recovery?.recordJoiner(request.name);
+    if (caller.nodeId === NO_NODE) this.#recovery?.recordJoiner(request.name);
     const { node, membership, genesis, founders } = this.#require();
     const port = this.#requirePort();
     const founder = founders.find((row) => isSameIdentity(row.incarnation, request.incarnation));
-    if (founder !== undefined && caller.nodeId === NOBODY) {
+    if (founder !== undefined && caller.nodeId === NO_NODE) {
       // An initial member that gave its bootstrap promise but does not know yet that the cluster
       // exists. Respond without a leader: none can be elected until a quorum knows.
       const { clusterId } = port.identity;
@@ -283,10 +285,10 @@ export class PeerHandlers implements PeerServices {
       isSameIdentity(row.incarnation, request.incarnation)
     );
     // Record the address whatever the outcome: it may be new, and peers must reach the member.
-    if (known !== undefined) port.heardOf({ ...known, raftAddress: request.raftAddress });
+    if (known !== undefined) port.learnPeerAddress({ ...known, raftAddress: request.raftAddress });
     if (!node.isLeader) {
       const { leader } = membership;
-      if (leader === undefined || node.leaderId === NOBODY) {
+      if (leader === undefined || node.leaderId === NO_NODE) {
         const isOwn = isSameIdentity(caller.incarnation, request.incarnation);
         if (known !== undefined && isOwn) await this.#announceAddress(request);
         throw notLeader();
@@ -297,7 +299,7 @@ export class PeerHandlers implements PeerServices {
     const { clusterId, sqliteFingerprint: ours, allowsOtherSqlite } = port.identity;
     if (clusterId === undefined) throw new OperatingError("not_ready", "store not open");
     const { sqliteFingerprint: theirs } = request;
-    if (!isFittingFingerprint(theirs, { ours, allowsOtherSqlite })) {
+    if (!isCompatibleFingerprint(theirs, { ours, allowsOtherSqlite })) {
       throw new OperatingError(
         "conflict",
         `Cannot join: ${request.name} has build fingerprint ${theirs}, but this cluster has ${ours}; ` +
@@ -306,13 +308,13 @@ export class PeerHandlers implements PeerServices {
     }
     await this.#access.authorizeJoin(request, known);
     const { name, incarnation, raftAddress, apiUrl, isReadOnly } = request;
-    const wish = { name, incarnation, raftAddress, apiUrl, isReadOnly };
+    const joiner = { name, incarnation, raftAddress, apiUrl, isReadOnly };
     // The caller's node id is that of the joining node only if the request was not forwarded.
     if (isSameIdentity(caller.incarnation, incarnation)) {
       membership.assertNotRemoved(caller.nodeId, incarnation);
     }
     const assertFit = (): void => assertExtensions(request, node);
-    const id = await membership.join(wish, request.featureLevel, assertFit);
+    const id = await membership.join(joiner, request.featureLevel, assertFit);
     return { kind: "join", clusterId, nodeId: id, genesis };
   }
 
@@ -338,14 +340,14 @@ export class PeerHandlers implements PeerServices {
     }));
   }
 
-  async #forward(request: ForwardRequest, { signal }: CallContext): Promise<ForwardAnswer> {
+  async #forward(request: ForwardRequest, { signal }: CallContext): Promise<ForwardResponse> {
     const { database } = this.#require();
     const { work, body } = request;
     await this.#access.authorizeRead(request);
-    const judge = this.#access.authorizeWrite;
-    const answer = await database.carryOut(work, body as Uint8Array<ArrayBuffer>, {
+    const authorize = this.#access.authorizeWrite;
+    const answer = await database.executeForwarded(work, body as Uint8Array<ArrayBuffer>, {
       signal,
-      judge,
+      authorize,
     });
     return { kind: "forward", answer };
   }
@@ -374,7 +376,7 @@ export class PeerHandlers implements PeerServices {
  * @throws {OperatingError} `conflict` if not; `not_ready` while the log still needs older ones.
  */
 function assertExtensions({ name, extensions }: JoinRequest, node: Node): void {
-  if (node.needsPastExtensions) {
+  if (node.needsOldExtensions) {
     throw new OperatingError("not_ready", "the cluster is still replacing its SQLite extensions");
   }
   const { extensions: used } = node;

@@ -11,13 +11,13 @@ import { asError, FatalError, OperatingError } from "../base/errors.ts";
 import type { MemberRow, MemberTable } from "../command/member_table.ts";
 import type { Config, PeerTlsConfig } from "../config/config.ts";
 import { isLoopback } from "../config/address.ts";
-import type { PeerCarrier } from "../node/peers.ts";
+import type { PeerTransport } from "../node/peers.ts";
 import type { StateExport } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import type { PeerAnswers, PeerRequest } from "../transport/rpc/peer_calls.ts";
+import type { PeerRequest, PeerResponses } from "../transport/rpc/peer_calls.ts";
 import type { LocalIdentity, RemoteIdentity } from "../transport/peer_identity.ts";
 import type { PeerNetwork } from "../transport/peer_network.ts";
 import type { PeerServices } from "../transport/peer_services.ts";
@@ -37,7 +37,7 @@ export interface PeerPortOptions {
 }
 
 /** One per process. */
-export class PeerPort implements PeerCarrier {
+export class PeerPort implements PeerTransport {
   readonly #options: PeerPortOptions;
   #identity: LocalIdentity;
   #network: PeerNetwork | undefined;
@@ -123,7 +123,7 @@ export class PeerPort implements PeerCarrier {
   sendSnapshot(message: SnapshotMessage, file: StateExport): void {
     const { services } = this.#options;
     if (this.#network === undefined) {
-      services.onSnapshotReport(message.to, "failed", { wasTaken: false });
+      services.onSnapshotReport(message.to, "failed", { wasAccepted: false });
     } else this.#network.sendSnapshot(message, file);
   }
 
@@ -136,7 +136,7 @@ export class PeerPort implements PeerCarrier {
     address: string,
     request: Extract<PeerRequest, { readonly kind: Kind }>,
     options: { readonly timeoutMs: number; readonly signal?: AbortSignal },
-  ): Promise<PeerAnswers[Kind]> {
+  ): Promise<PeerResponses[Kind]> {
     const network = await this.open();
     // The wire format takes an integer.
     const timeoutMs = Math.max(1, Math.ceil(options.timeoutMs));
@@ -165,9 +165,9 @@ export class PeerPort implements PeerCarrier {
   }
 
   /** Records the address that a member has reported. */
-  heardOf(member: Pick<MemberRow, "nodeId" | "incarnation" | "raftAddress">): void {
+  learnPeerAddress(member: Pick<MemberRow, "nodeId" | "incarnation" | "raftAddress">): void {
     const { clusterId } = this.#identity;
-    this.#network?.heardOf({ ...member, clusterId, nodeId: nodeId(member.nodeId) });
+    this.#network?.learnPeerAddress({ ...member, clusterId, nodeId: nodeId(member.nodeId) });
   }
 
   /**
@@ -178,7 +178,7 @@ export class PeerPort implements PeerCarrier {
     options: { readonly timeoutMs: number },
   ): Promise<RemoteIdentity> {
     const { identity } = await this.call<"identify">(address, { kind: "identify" }, options);
-    this.#network?.heardOf(identity);
+    this.#network?.learnPeerAddress(identity);
     return identity;
   }
 

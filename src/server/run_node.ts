@@ -23,7 +23,7 @@ import { ServiceManager } from "../os/deno_service_manager.ts";
 import type { Library } from "../sqlite/library.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
 import { Logger } from "../telemetry/logger.ts";
-import { Upkeep } from "../maintenance/scheduler.ts";
+import { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { loadAccess } from "./access.ts";
 import { crash, describeError, exitStatusOf } from "./crash.ts";
 import type { OpenedData } from "./data_directory/data_directory.ts";
@@ -103,19 +103,19 @@ async function runUntilStopped(
   const server = await listenForClients(parts, tls);
   if (server === undefined) return 1;
   let running = await new NodeStart(parts).run();
-  if (running?.isRemoved === true && discovery.isGiven) {
+  if (running?.isRemoved === true && discovery.isConfigured) {
     // The node learned of its removal during startup. With -join it rejoins as a new member (M4).
     await closeNode(running, { logger, clock });
     running = await new NodeStart(parts).run();
   }
-  const upkeep = new Upkeep({ ...config.upkeep, clock, logger });
+  const maintenance = new MaintenanceScheduler({ ...config.maintenance, clock, logger });
   let [backups, changes, maintaining] = [Promise.resolve(), Promise.resolve(), Promise.resolve()];
   if (running !== undefined) {
     if (changeFeed !== undefined) {
       changes = service.runChangeFeed(changeFeed, stop);
       runInBackground(changes, crash);
     }
-    maintaining = service.runMaintenance(upkeep, stop);
+    maintaining = service.runMaintenance(maintenance, stop);
     runInBackground(maintaining, crash);
     await untilPromoted(running, { clock, stop });
     if (!stop.aborted) await deletePromise(new DenoFileSystem(), config.dataDirectory);

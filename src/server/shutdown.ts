@@ -78,7 +78,7 @@ async function transferLeadership({ cluster }: RunningNode, { raft }: Config): P
 async function leave({ cluster }: RunningNode, { nodeId: name }: Config): Promise<void> {
   const { node, membership, port, hasPeers } = cluster;
   if (!hasPeers) return;
-  await node.leaderWaits.untilKnown(LEAVE_MS_MAX);
+  await node.leaderWaiters.untilKnown(LEAVE_MS_MAX);
   const { leader } = membership;
   if (leader === undefined || leader.name === name) return;
   const removal = { kind: "remove", name, credentials: undefined } as const;

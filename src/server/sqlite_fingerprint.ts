@@ -6,14 +6,17 @@
  */
 import { crc32c } from "../base/crc32c.ts";
 import type { Library } from "../sqlite/library.ts";
-import { recipeHash } from "../sqlite/build/pinned_build.ts";
-import { meaningDigest } from "../state_machine/determinism/apply_semantics.ts";
+import { declaredBuildId } from "../sqlite/build/pinned_build.ts";
+import { applySemanticsDigest } from "../state_machine/determinism/apply_semantics.ts";
 import { makeFingerprint } from "../transport/fingerprint.ts";
 
 export function sqliteFingerprint(library: Library): string {
   const options = [...library.compileOptions].sort().join("\n");
-  const build = library.isPinned ? `pinned ${recipeHash().slice(0, 12)}` : "system";
+  const build = library.isPinned ? `pinned ${declaredBuildId().slice(0, 12)}` : "system";
   const hash = crc32c(new TextEncoder().encode(options)).toString(16).padStart(8, "0");
   const sqlite = `SQLite ${library.versionNumber} (${build}, options ${hash})`;
-  return makeFingerprint({ engine: `${sqlite}, V8 ${Deno.version.v8}`, rules: meaningDigest() });
+  return makeFingerprint({
+    engine: `${sqlite}, V8 ${Deno.version.v8}`,
+    rules: applySemanticsDigest(),
+  });
 }

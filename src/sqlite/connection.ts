@@ -7,7 +7,7 @@
  * pragmas are allowed.
  */
 import { assert } from "../base/assert.ts";
-import { isNoRoomNumber, messageOf } from "../base/errors.ts";
+import { isOutOfSpaceErrno, messageOf } from "../base/errors.ts";
 import { CallbackError, ResultCode, SqliteError } from "./errors.ts";
 import { allocate, cString, type Library, readCString, type Symbols } from "./library.ts";
 import { SqlText } from "./sql_text.ts";
@@ -207,7 +207,7 @@ export class Connection implements Disposable, StatementOwner {
   /** SQLite reports only ENOSPC as a full disk; an exceeded quota appears as an I/O error. */
   #isOverQuota(code: number): boolean {
     return code === ResultCode.IOERR_WRITE &&
-      isNoRoomNumber(this.#symbols.sqlite3_system_errno(this.#pointer));
+      isOutOfSpaceErrno(this.#symbols.sqlite3_system_errno(this.#pointer));
   }
 
   /** @throws {SqliteError} unless `code` is OK. @throws {CallbackError} as `checkCallbacks`. */

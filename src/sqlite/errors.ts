@@ -99,7 +99,7 @@ export class SqliteError extends OperatingError {
   }
 
   /** Whether the file is corrupt or not a database. */
-  get isDamage(): boolean {
+  get isCorruption(): boolean {
     const code = this.extendedCode & 0xff;
     return this.class === "fatal" && (code === ResultCode.CORRUPT || code === ResultCode.NOTADB);
   }

@@ -15,7 +15,7 @@ import { assert } from "../base/assert.ts";
 import { FatalError } from "../base/errors.ts";
 import { Library } from "./library.ts";
 import type { LibraryLocation, LibraryOrigin } from "./library_location.ts";
-import { libraryFileName, recipeHash } from "./build/pinned_build.ts";
+import { declaredBuildId, libraryFileName } from "./build/pinned_build.ts";
 
 export interface SearchOptions {
   /** The operator's choice (`DUST_SQLITE_LIB`). If set, no other location is tried. */
@@ -46,7 +46,7 @@ export function findLibrary(
 ): { readonly library: Library; readonly location: LibraryLocation } {
   const found = search(options);
   const path = Deno.realPathSync(found.path);
-  const pinnedBuildId = recipeHash();
+  const pinnedBuildId = declaredBuildId();
   const library = opened.get(path) ?? Library.open(path, { pinnedBuildId });
   opened.set(path, library);
   const { vfsAddress } = library;
@@ -115,7 +115,7 @@ function projectPath(): string {
 
 /** Whether the project's lib/ holds the build that this source tree declares. */
 function isBuilt(): boolean {
-  return isFile(projectPath()) && recordedBuildId() === recipeHash();
+  return isFile(projectPath()) && recordedBuildId() === declaredBuildId();
 }
 
 function recordedBuildId(): string | undefined {

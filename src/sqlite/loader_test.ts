@@ -10,7 +10,7 @@ import { FatalError } from "../base/errors.ts";
 import { Library } from "./library.ts";
 import { openLibrary } from "./library_location.ts";
 import { findLibrary, unpackLibrary } from "./loader.ts";
-import { recipeHash } from "./build/pinned_build.ts";
+import { declaredBuildId } from "./build/pinned_build.ts";
 import { TemporaryFolder, testLibrary, testLibraryLocation } from "./testing/fixtures.ts";
 
 Deno.test("findLibrary() resolves an explicit path and tries no other", () => {
@@ -22,7 +22,7 @@ Deno.test("findLibrary() resolves an explicit path and tries no other", () => {
     path: testLibrary().path,
     origin: "given",
     vfsAddress: testLibrary().vfsAddress,
-    pinnedBuildId: recipeHash(),
+    pinnedBuildId: declaredBuildId(),
   });
   throws(
     () => findLibrary({ path: folder.file("missing.so") }),

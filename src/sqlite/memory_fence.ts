@@ -12,9 +12,9 @@ const MIB_COUNT_MAX = 2 ** 31 - 1;
 
 /**
  * Allows `sizeBytes` of heap above current use, and `stackBytes` of stack below the caller.
- * `Infinity` means no limit. Also resets `hasMetFence`.
+ * `Infinity` means no limit. Also resets `hasHitMemoryLimit`.
  */
-export function fenceMemory(
+export function setMemoryLimit(
   library: Library,
   sizeBytes: number,
   options: { readonly stackBytes: number } = { stackBytes: Infinity },
@@ -25,20 +25,20 @@ export function fenceMemory(
 }
 
 /**
- * From the next `fenceMemory` call on, counts this thread's limited allocations, except for a few
+ * From the next `setMemoryLimit` call on, counts this thread's limited allocations, except for a few
  * MiB, against a budget of `sizeBytes` common to all threads that call this. `Infinity` opts out.
  */
-export function shareMemory(library: Library, sizeBytes: number): void {
+export function shareMemoryBudget(library: Library, sizeBytes: number): void {
   library.symbols.dust_memory_share?.(mibCount(sizeBytes));
 }
 
 /** Whether an allocation was refused since the limit was set, even if SQLite reported no error. */
-export function hasMetFence(library: Library): boolean {
+export function hasHitMemoryLimit(library: Library): boolean {
   return library.symbols.dust_memory_refused?.() === 1;
 }
 
 /** 0 for `Infinity`. */
 function mibCount(sizeBytes: number): number {
-  assert(sizeBytes >= MIB, "fenceMemory: less than a MiB");
+  assert(sizeBytes >= MIB, "setMemoryLimit: less than a MiB");
   return sizeBytes === Infinity ? 0 : Math.min(Math.floor(sizeBytes / MIB), MIB_COUNT_MAX);
 }

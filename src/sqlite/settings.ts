@@ -142,7 +142,7 @@ function callConfigure(
  * Drops all virtual table modules except FTS5, so that integrity_check skips the others' tables.
  * Call it before the connection has used any virtual table.
  */
-export function keepModuleOfFts5(connection: Connection): void {
+export function dropModulesExceptFts5(connection: Connection): void {
   connection.library.symbols.sqlite3_drop_modules?.(connection.pointer, KEPT_MODULES);
 }
 
@@ -155,7 +155,7 @@ export function readCounter(connection: Connection, name: Counter): number {
 }
 
 /** A counter's increase between two readings. Counters wrap after 2^31 - 1, or 8 TB of pages. */
-export function growthOf(
+export function counterIncrease(
   { before, now }: { readonly before: number; readonly now: number },
 ): number {
   return now >= before ? now - before : now - before + 2 ** 31;

@@ -2,7 +2,7 @@ import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { Connection } from "./connection.ts";
 import { SqliteError } from "./errors.ts";
 import {
-  growthOf,
+  counterIncrease,
   hasDeferredForeignKeys,
   readCounter,
   readLimit,
@@ -82,10 +82,10 @@ Deno.test("readCounter() reports the sizes of cache, schema and statements", () 
   ok(!statement.isBusy);
 });
 
-Deno.test("growthOf() handles a counter that wraps around", () => {
-  strictEqual(growthOf({ before: 5, now: 12 }), 7);
-  strictEqual(growthOf({ before: 5, now: 5 }), 0);
-  strictEqual(growthOf({ before: 2 ** 31 - 3, now: 4 }), 7);
+Deno.test("counterIncrease() handles a counter that wraps around", () => {
+  strictEqual(counterIncrease({ before: 5, now: 12 }), 7);
+  strictEqual(counterIncrease({ before: 5, now: 5 }), 0);
+  strictEqual(counterIncrease({ before: 2 ** 31 - 3, now: 4 }), 7);
 });
 
 Deno.test("noCheckpointOnClose keeps the -wal when the last connection closes", () => {

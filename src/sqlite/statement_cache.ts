@@ -35,24 +35,24 @@ export class StatementCache {
 
   /**
    * Returns the first statement of `sql`, reset and unbound, and the offset of the next one for
-   * `Connection.prepareNext`. If `isKept` is false, the statement is not cached (it is too large,
+   * `Connection.prepareNext`. If `isCached` is false, the statement is not cached (it is too large,
    * or the cached one is running) and the caller must finalize it.
    * @throws as `Connection.prepareNext` and `SqlText`.
    */
-  prepare(sql: string): Prepared & { readonly isKept: boolean } {
+  prepare(sql: string): Prepared & { readonly isCached: boolean } {
     // Looking up a long text would hash all of it.
     const isShort = sql.length <= CACHED_SQL_LENGTH_MAX;
     const cached = isShort ? this.#young.get(sql) ?? this.#promote(sql) : undefined;
     if (cached !== undefined && cached.statement?.isBusy !== true) {
       cached.statement?.clearBindings();
-      return { statement: cached.statement, tail: cached.tail, isKept: true };
+      return { statement: cached.statement, tail: cached.tail, isCached: true };
     }
     const persistent = cached === undefined && isShort;
     const prepared = this.#connection.prepareNext(new SqlText(sql), 0, { persistent });
     const sizeBytes = persistent ? sizeOf(prepared) : 0;
-    const isKept = persistent && sizeBytes <= CACHED_STATEMENT_BYTES_MAX;
-    if (isKept) this.#keep(sql, { ...prepared, sizeBytes });
-    return { statement: prepared.statement, tail: prepared.tail, isKept };
+    const isCached = persistent && sizeBytes <= CACHED_STATEMENT_BYTES_MAX;
+    if (isCached) this.#keep(sql, { ...prepared, sizeBytes });
+    return { statement: prepared.statement, tail: prepared.tail, isCached };
   }
 
   /** Removes a statement from the cache. The caller now owns it and must finalize it. */

@@ -14,7 +14,7 @@ Deno.test("StatementCache returns the same statement again, without its bindings
   const second = cache.prepare("SELECT ?1");
   strictEqual(second.statement, first.statement);
   deepStrictEqual(second.statement?.all(), [[null]]);
-  ok(first.isKept && second.isKept);
+  ok(first.isCached && second.isCached);
 });
 
 Deno.test("StatementCache is bounded, keeps what is used, and finalizes the rest", () => {
@@ -39,7 +39,7 @@ Deno.test("StatementCache caches tails and empty statements, but not long or inv
   strictEqual(cache.prepare("-- nothing").statement, undefined);
   strictEqual(cache.count, 2);
   const long = cache.prepare(`SELECT '${"x".repeat(CACHED_SQL_LENGTH_MAX)}'`);
-  ok(!long.isKept);
+  ok(!long.isCached);
   long.statement?.finalize();
   throws(() => cache.prepare("nonsense"), /syntax error/);
   strictEqual(cache.count, 2);
@@ -49,11 +49,11 @@ Deno.test("StatementCache does not cache short SQL that compiles to a large stat
   using db = openMemory();
   const cache = new StatementCache(db, 10);
   const sql = `WITH c("${"x".repeat(8000)}") AS (SELECT 1) SELECT ${"*, ".repeat(1999)}* FROM c`;
-  const { statement, isKept } = cache.prepare(sql);
-  ok(!isKept);
+  const { statement, isCached } = cache.prepare(sql);
+  ok(!isCached);
   ok((statement?.status(StatementStatus.MEMORY_USED) ?? 0) > 16_000_000);
   strictEqual(cache.count, 0);
-  ok(cache.prepare("SELECT * FROM sqlite_schema JOIN sqlite_schema AS s USING (name)").isKept);
+  ok(cache.prepare("SELECT * FROM sqlite_schema JOIN sqlite_schema AS s USING (name)").isCached);
 });
 
 Deno.test("StatementCache limits the total memory of statements that differ in inline values", () => {
@@ -94,7 +94,7 @@ Deno.test("StatementCache never hands out a statement that is running", () => {
   ok(running.statement?.step());
   const other = cache.prepare("SELECT 1 UNION SELECT 2");
   notStrictEqual(other.statement, running.statement);
-  ok(!other.isKept);
+  ok(!other.isCached);
   deepStrictEqual(running.statement?.row(), [1]);
 });
 

@@ -25,7 +25,7 @@ export interface WalSummary {
   /** Where those frames end. The file may be longer, with stale frames from before a WAL reset. */
   readonly endOffset: number;
   /** Frames past `endOffset` with the current salts; 0 unless a frame was lost or corrupted. */
-  readonly strandedFrames: number;
+  readonly framesAfterGap: number;
 }
 
 /** Reads the whole file. Reports 0 frames if the header is invalid. */
@@ -35,15 +35,15 @@ export function readWalFile(readAt: ReadAt): WalSummary {
   const isWhole = readAt(header, 0) === HEADER_BYTES;
   const magic = view.getUint32(0);
   if (!isWhole || (magic !== MAGIC && magic !== BIG_ENDIAN_MAGIC)) {
-    return { validFrames: 0, endOffset: 0, strandedFrames: 0 };
+    return { validFrames: 0, endOffset: 0, framesAfterGap: 0 };
   }
   const sum = new WalChecksum(magic === MAGIC);
   sum.add(view, { from: 0, to: 24 });
-  if (!sum.isAt(view, 24)) return { validFrames: 0, endOffset: 0, strandedFrames: 0 };
+  if (!sum.isAt(view, 24)) return { validFrames: 0, endOffset: 0, framesAfterGap: 0 };
   const frame = new DataView(new ArrayBuffer(FRAME_HEADER_BYTES + view.getUint32(8)));
   const bytes = new Uint8Array(frame.buffer);
   let validFrames = 0;
-  let strandedFrames = 0;
+  let framesAfterGap = 0;
   let endOffset = HEADER_BYTES;
   for (let at = HEADER_BYTES; readAt(bytes, at) === bytes.length; at += bytes.length) {
     const hasCurrentSalts = frame.getUint32(8) === view.getUint32(16) &&
@@ -57,9 +57,9 @@ export function readWalFile(readAt: ReadAt): WalSummary {
         continue;
       }
     }
-    if (hasCurrentSalts) strandedFrames += 1;
+    if (hasCurrentSalts) framesAfterGap += 1;
   }
-  return { validFrames, endOffset, strandedFrames };
+  return { validFrames, endOffset, framesAfterGap };
 }
 
 class WalChecksum {

@@ -42,7 +42,7 @@ Deno.test("readWalFile() counts the valid frames, and those after an invalid one
   const bytes = makeWal();
   const count = (bytes.length - 32) / FRAME_BYTES;
   ok(Number.isInteger(count) && count > 20);
-  const whole = { validFrames: count, endOffset: bytes.length, strandedFrames: 0 };
+  const whole = { validFrames: count, endOffset: bytes.length, framesAfterGap: 0 };
   deepStrictEqual(readWalFile(reader(bytes)), whole);
   const changed = bytes.slice();
   const at = 32 + 3 * FRAME_BYTES;
@@ -50,10 +50,10 @@ Deno.test("readWalFile() counts the valid frames, and those after an invalid one
   deepStrictEqual(readWalFile(reader(changed)), {
     validFrames: 3,
     endOffset: at,
-    strandedFrames: count - 3,
+    framesAfterGap: count - 3,
   });
   const cut = readWalFile(reader(bytes.subarray(0, at + 100)));
-  deepStrictEqual([cut.validFrames, cut.strandedFrames], [3, 0]);
+  deepStrictEqual([cut.validFrames, cut.framesAfterGap], [3, 0]);
   const headless = bytes.slice();
   headless[20] = (headless[20] ?? 0) ^ 1;
   strictEqual(readWalFile(reader(headless)).endOffset, 0);

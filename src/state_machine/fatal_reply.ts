@@ -36,7 +36,7 @@ export function errorOfReply({ message, exitStatus, isStateDamaged }: FatalReply
 
 /** Wraps a SQLite failure that is caused by the node and not by a statement (error classes, A3). */
 export function sqliteFailed(action: "apply" | "read" | "go on", error: SqliteError): FatalError {
-  const { extendedCode, message, isDamage } = error;
+  const { extendedCode, message, isCorruption } = error;
   const text = `Cannot ${action}: SQLite reported ${extendedCode}: ${message}`;
-  return new FatalError(74, text, { cause: error, isStateDamaged: isDamage });
+  return new FatalError(74, text, { cause: error, isStateDamaged: isCorruption });
 }

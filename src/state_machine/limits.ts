@@ -70,10 +70,10 @@ export const EXPRESS_ALL_MS_MAX = 5_000;
  * A query this fast costs less than its message, so such queries are sent in batches of this size.
  */
 export const QUICK_QUERY_MS = 0.1;
-export const QUERIES_TOGETHER_MIN = 8;
+export const QUICK_QUERY_BATCH_MIN = 8;
 
 /** A reader that spends this long on one query counts as blocked, and its queue is reassigned. */
-export const READER_HELD_UP_MS = 25;
+export const READER_BLOCKED_MS = 25;
 
 /**
  * Share of the process's memory that SQLite may use for one query, and the minimum in bytes. The
@@ -151,8 +151,8 @@ export const SHORT_READ_CHARACTERS_MAX = 4096;
 export const SHORT_READ_MEMORY_BYTES = 1024 * 1024;
 
 /** How many statements that turned out not to be short are remembered, and for how long. */
-export const LONG_READS_KNOWN_MAX = 256;
-export const LONG_READS_KNOWN_MS = 10_000;
+export const LONG_READS_CACHED_MAX = 256;
+export const LONG_READS_CACHED_MS = 10_000;
 
 /**
  * Time limit for reloading a changed schema on the main thread; if it is exceeded, short reads are
@@ -160,7 +160,7 @@ export const LONG_READS_KNOWN_MS = 10_000;
  * machine anything can take ten milliseconds.
  */
 export const SHORT_READ_SCHEMA_MS_MAX = 10;
-export const SHORT_READ_SCHEMA_LOOKS = 100;
+export const SHORT_READ_SCHEMA_EXEMPT_CHECKS = 100;
 
 /**
  * VM steps between clock checks in a short read; one step can cost as much as a thousand others.
@@ -168,7 +168,7 @@ export const SHORT_READ_SCHEMA_LOOKS = 100;
  * machine the thread may already have been descheduled by then.
  */
 export const SHORT_READ_STEPS = 1_000;
-export const SHORT_READ_LOOKS = 4;
+export const SHORT_READ_EXEMPT_CHECKS = 4;
 
 /** Retry interval for WAL truncation while the read gate is closed and the writer is idle. */
 export const WAL_GATE_RETRY_MS = 20;
@@ -216,8 +216,8 @@ export const SWEEP_MS_MAX = 300;
  * Attempts, and the pause between them, to lock this node's tmpfs directory at startup while
  * another process is removing it.
  */
-export const HOLD_ATTEMPTS_MAX = 50;
-export const HOLD_PAUSE_MS = 20;
+export const LOCK_ATTEMPTS_MAX = 50;
+export const LOCK_PAUSE_MS = 20;
 
 /**
  * After several consecutive small batches, the writer briefly waits for the next one in shared
@@ -233,7 +233,7 @@ export const MAILBOX_CONSECUTIVE_BATCHES_MAX = 256;
 export const DIGEST_SLICE_BYTES = 4 * 1024 * 1024;
 
 /** Pause after each slice, as a multiple of the slice's duration. */
-export const DIGEST_REST_FACTOR = 0.5;
+export const DIGEST_PAUSE_FACTOR = 0.5;
 
 /**
  * A scrub of the database file (integrity/state_scan_worker.ts) runs in slices of about
@@ -242,7 +242,7 @@ export const DIGEST_REST_FACTOR = 0.5;
  * keep interrupting the scan of a table, the last attempt runs without pauses.
  */
 export const SCAN_SLICE_MS = 10;
-export const SCAN_REST_FACTOR = 9;
+export const SCAN_PAUSE_FACTOR = 9;
 export const SCAN_STEPS = 10;
 export const SCAN_ATTEMPTS_MAX = 4;
 
@@ -250,13 +250,13 @@ export const SCAN_ATTEMPTS_MAX = 4;
 export const BACKUPS_AT_ONCE_MAX = 4;
 
 /** A backup whose client has read nothing for this long is evicted if another needs its slot. */
-export const BACKUP_GIVES_WAY_MS = 30_000;
+export const BACKUP_IDLE_EVICTION_MS = 30_000;
 
 /**
  * Space that a backup leaves free for the log and the database. On a small disk the share applies.
  */
-export const BACKUP_LEAVES_BYTES = 256 * 1024 * 1024;
-export const BACKUP_LEAVES_SHARE = 1 / 8;
+export const BACKUP_RESERVE_BYTES = 256 * 1024 * 1024;
+export const BACKUP_RESERVE_SHARE = 1 / 8;
 
 /** Bytes of change events read at once. The events of one entry are never split. */
 export const CHANGES_READ_BYTES = 1024 * 1024;
@@ -269,5 +269,5 @@ export const LOAD_MS_MAX = 120_000;
 export const LOAD_MEMORY_BYTES = 512 * 1024 * 1024;
 
 /** Chunk size for writing or sending a backup, and bytes between checks of the free space. */
-export const BACKUP_PIECE_BYTES = 256 * 1024;
-export const BACKUP_LOOK_BYTES = 16 * 1024 * 1024;
+export const BACKUP_CHUNK_BYTES = 256 * 1024;
+export const BACKUP_SPACE_CHECK_BYTES = 16 * 1024 * 1024;

@@ -2,7 +2,7 @@
  * The live file: the database file that the state machine's threads use, and the hooks that replace
  * it.
  */
-import type { FolderHold } from "../os/files/deno_folder_lock.ts";
+import type { FolderLock } from "../os/files/deno_folder_lock.ts";
 import type { Library } from "../sqlite/library.ts";
 import type { LibraryLocation } from "../sqlite/library_location.ts";
 import type { StateRecord } from "./system_tables/state_record.ts";
@@ -16,7 +16,7 @@ export interface LiveState {
   /** Whether the live file is on tmpfs. */
   readonly isRam: boolean;
   /** Lock that keeps the live file's tmpfs directory from being removed. Released on close. */
-  readonly hold?: FolderHold | undefined;
+  readonly hold?: FolderLock | undefined;
   readonly dataDirectory: string;
   /** The generation recorded in the log. */
   readonly generation: number;
@@ -31,10 +31,10 @@ export interface LiveState {
    * RAM mode: replaces the live file, which must be closed, with a generation's copy.
    * @returns the new location.
    */
-  readonly renew?: ((generation: number) => Promise<Partial<LiveState>>) | undefined;
+  readonly reseed?: ((generation: number) => Promise<Partial<LiveState>>) | undefined;
   /**
    * For a live file in memory: copies it to the data directory, where it is used from then on.
    * @throws {OperatingError} `disk_full`
    */
-  readonly leaveMemory?: (() => Promise<Partial<LiveState>>) | undefined;
+  readonly spillToDisk?: (() => Promise<Partial<LiveState>>) | undefined;
 }

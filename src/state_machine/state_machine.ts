@@ -88,7 +88,7 @@ export class StateMachine implements StateMachinePort {
   #batchesInFlight = 0;
   /** Tail of the queue that keeps batches in order. Resolves once the last queued batch is sent. */
   #turn: Promise<void> | undefined;
-  #hasRoom = true;
+  #hasFreeSpace = true;
   /** Since when a change of extensions has been waiting for disk space; undefined if none is. */
   #stalledSinceMs: number | undefined;
   #spaceTimer: Timer | undefined;
@@ -151,8 +151,8 @@ export class StateMachine implements StateMachinePort {
    * False while the live file is low on space and cannot spill. New writes must then be rejected
    * (error classes, A3).
    */
-  get hasRoom(): boolean {
-    return this.#hasRoom || this.#spill.isDue;
+  get hasFreeSpace(): boolean {
+    return this.#hasFreeSpace || this.#spill.isDue;
   }
 
   get isReading(): boolean {
@@ -166,8 +166,9 @@ export class StateMachine implements StateMachinePort {
     const outcome = await this.#applyAll(entries);
     this.#batchesInFlight -= 1;
     this.#blocked.onApplied(entries, outcome);
-    const parked = outcome.parked && entries.find(({ index }) => index === outcome.parked?.index);
-    if (parked !== undefined) this.crashes.onBlocked(parked);
+    const blocked = outcome.blocked &&
+      entries.find(({ index }) => index === outcome.blocked?.index);
+    if (blocked !== undefined) this.crashes.onBlocked(blocked);
     const last = entries.at(-1);
     if (isExtensionsEntry(last) && outcome.appliedIndex === last?.index) {
       // A spill to disk may have started meanwhile.
@@ -250,40 +251,40 @@ export class StateMachine implements StateMachinePort {
   #stall(): ApplyOutcome {
     this.#stalledSinceMs ??= this.#options.clock.monotonicMs();
     const stop = this.#spill.outcome(this.#live, { isDiskFull: true });
-    return { appliedIndex: this.#applied.index, results: [], parked: undefined, ...stop };
+    return { appliedIndex: this.#applied.index, results: [], blocked: undefined, ...stop };
   }
 
   #outcomeOf(reply: AppliedReply): ApplyOutcome {
     this.#advance(reply.state);
     this.#onSpaceReport(reply);
-    const { parked } = reply;
+    const { blocked } = reply;
     return {
       appliedIndex: this.#applied.index,
       results: unpackResults(reply.answers),
-      parked: parked === undefined
+      blocked: blocked === undefined
         ? undefined
-        : { index: logIndex(parked.index), timeoutMs: parked.timeoutMs },
+        : { index: logIndex(blocked.index), timeoutMs: blocked.timeoutMs },
       ...this.#spill.outcome(this.#live, reply),
     };
   }
 
-  async tryParked(
+  async dryRunBlocked(
     index: LogIndex,
     { othersMemoryBytes } = { othersMemoryBytes: Infinity },
-  ): Promise<{ readonly ended: boolean; readonly reason: string }> {
-    if (this.crashes.mayAbort(index)) return { ended: false, reason: CRASH_REASON };
+  ): Promise<{ readonly finished: boolean; readonly reason: string }> {
+    if (this.crashes.mayAbort(index)) return { finished: false, reason: CRASH_REASON };
     while (this.#switching !== undefined) await this.#switching;
     // The log had a decision after all, and only the first one counts.
-    if (this.#blocked.index !== index) return { ended: true, reason: "" };
+    if (this.#blocked.index !== index) return { finished: true, reason: "" };
     const { outcome } = await this.#threads.writer.ask(
       "tried",
       (id) => ({ kind: "try", id, index, othersMemoryBytes }),
     );
     if ((outcome === "full" || outcome === "full_early") && await this.#maybeSpill()) {
-      return await this.tryParked(index, { othersMemoryBytes });
+      return await this.dryRunBlocked(index, { othersMemoryBytes });
     }
-    const ended = outcome === "ended" || outcome === "full_early";
-    return { ended, reason: abortReason(outcome, this.#blocked.timeoutMs) };
+    const finished = outcome === "finished" || outcome === "full_early";
+    return { finished, reason: abortReason(outcome, this.#blocked.timeoutMs) };
   }
 
   async speculate(request: SpeculationRequest): Promise<SpeculationOutcome> {
@@ -296,14 +297,14 @@ export class StateMachine implements StateMachinePort {
     return isFull && await this.#maybeSpill() ? await this.speculate(request) : outcome;
   }
 
-  verdict(options: {
+  decision(options: {
     readonly index: LogIndex;
-    readonly verdict: "run" | "void";
+    readonly decision: "run" | "abort";
     readonly reason: string;
   }): void {
-    if (options.verdict === "void") this.crashes.onAborted(options.index);
+    if (options.decision === "abort") this.crashes.onAborted(options.index);
     this.#blocked.onDecision(options);
-    if (this.#switching === undefined) this.#blocked.tell(this.#threads.writer);
+    if (this.#switching === undefined) this.#blocked.notify(this.#threads.writer);
   }
 
   query(
@@ -379,10 +380,10 @@ export class StateMachine implements StateMachinePort {
   }
 
   async stageFile(path: string): Promise<SnapshotOutcome> {
-    const { dataDirectory, location: library, renew } = this.#live;
+    const { dataDirectory, location: library, reseed } = this.#live;
     const place = { dataDirectory, generation: ++this.#lastGeneration };
     const from = await adoptFile(path, place);
-    const isCopy = renew !== undefined;
+    const isCopy = reseed !== undefined;
     const { list: extensions } = this.extensions;
     const request = { library, from, to: "nowhere", isCopy, extensions, ...place } as const;
     const staged = await this.#onThread(request);
@@ -399,10 +400,10 @@ export class StateMachine implements StateMachinePort {
   }
 
   async #activate(generation: number): Promise<void> {
-    const { renew, dataDirectory } = this.#live;
+    const { reseed, dataDirectory } = this.#live;
     const path = generationPath({ dataDirectory, generation });
     await this.#restartThreads(async () => ({
-      ...(await renew?.(generation) ?? { path }),
+      ...(await reseed?.(generation) ?? { path }),
       generation,
     }));
     this.#generation = generation;
@@ -444,11 +445,11 @@ export class StateMachine implements StateMachinePort {
       await this.#restartThreads(() => place ?? {});
     }
     if (place !== undefined) {
-      this.#hasRoom = true;
+      this.#hasFreeSpace = true;
       await emptyRamFolder(parentPath(path));
       hold?.release();
     }
-    this.#blocked.tell(this.#threads.writer);
+    this.#blocked.notify(this.#threads.writer);
     this.#spill.end();
     this.#switching = undefined;
   }
@@ -502,9 +503,9 @@ export class StateMachine implements StateMachinePort {
 
   async scan(): Promise<StateScan | undefined> {
     await this.#switching;
-    const { dataDirectory, renew, path: live } = this.#live;
+    const { dataDirectory, reseed, path: live } = this.#live;
     const generation = this.#generation;
-    const isCopy = renew !== undefined;
+    const isCopy = reseed !== undefined;
     const place = { dataDirectory, generation };
     const path = isCopy ? generationPath(place) : live;
     const scanned = await this.#threads.scans.scan(path, isCopy ? place : undefined);
@@ -513,7 +514,7 @@ export class StateMachine implements StateMachinePort {
     return { ...scanned, path, isCopy };
   }
 
-  giveUpState(damage: string): void {
+  discardState(damage: string): void {
     const text = `The state on disk is damaged: ${damage}`;
     this.#options.onFatal(new FatalError(74, text, { isStateDamaged: true }));
   }
@@ -568,9 +569,9 @@ export class StateMachine implements StateMachinePort {
   /**
    * Polls while space is low: with writes rejected, no batch would report that space is free again.
    */
-  #onSpaceReport({ hasRoom }: { readonly hasRoom: boolean }): void {
-    this.#hasRoom = hasRoom;
-    if (hasRoom || this.#isClosed) return;
+  #onSpaceReport({ hasFreeSpace }: { readonly hasFreeSpace: boolean }): void {
+    this.#hasFreeSpace = hasFreeSpace;
+    if (hasFreeSpace || this.#isClosed) return;
     this.#spill.request(this.#live, "low");
     const { clock, onFatal } = this.#options;
     this.#spaceTimer ??= clock.startTimer(LOW_SPACE_POLL_MS, () => {

@@ -153,12 +153,12 @@ Deno.test("An entry that blocks after small ones gets its decision before it is 
     await test.apply([["CREATE TABLE t(a)"]]);
     for (let round = 0; round < 5; round++) {
       for (let count = 0; count < 10; count++) await test.apply([["INSERT INTO t VALUES(1)"]]);
-      const [parked] = test.entries([[`INSERT INTO t ${ENDLESS}`], { timeoutMs: 5 }]);
-      ok(parked !== undefined);
-      const { index } = parked;
-      deepStrictEqual((await test.machine.apply([parked])).parked, { index, timeoutMs: 5 });
-      test.machine.verdict({ index, verdict: "void", reason: "execute timeout" });
-      const { results } = await test.machine.apply([parked]);
+      const [blocked] = test.entries([[`INSERT INTO t ${ENDLESS}`], { timeoutMs: 5 }]);
+      ok(blocked !== undefined);
+      const { index } = blocked;
+      deepStrictEqual((await test.machine.apply([blocked])).blocked, { index, timeoutMs: 5 });
+      test.machine.decision({ index, decision: "abort", reason: "execute timeout" });
+      const { results } = await test.machine.apply([blocked]);
       deepStrictEqual(results, ['[{"error":"execute timeout"}]']);
     }
   });
@@ -310,8 +310,8 @@ Deno.test("Column names too long for a string fail only their own statement", as
     ]]);
     ok(update !== undefined);
     const { index } = update;
-    strictEqual((await test.machine.apply([update])).parked?.index, index, "it takes much memory");
-    test.machine.verdict({ index, verdict: "run", reason: "" });
+    strictEqual((await test.machine.apply([update])).blocked?.index, index, "it takes much memory");
+    test.machine.decision({ index, decision: "run", reason: "" });
     await test.machine.apply([update]);
     match(await test.text("SELECT count(*) AS n FROM t"), /\[\[2\]\]/);
   });
@@ -366,14 +366,14 @@ Deno.test("A canceled query stops, whether running or waiting; unknown ids are i
 Deno.test("Long queries block no others: queries behind them move to other threads", async () => {
   await withMachine(async (test) => {
     const long = [1, 2, 3].map(() => test.request(ENDLESS));
-    const ended = long.map((request) =>
+    const finished = long.map((request) =>
       rejects(test.machine.query(request, { unified: false }), { code: "canceled" })
     );
     const answers = await Promise.all([4, 5, 6, 7].map((at) => test.text(`SELECT ${at} AS a`)));
     deepStrictEqual(answers.map((text) => /\[\[(\d)\]\]/.exec(text)?.[1]), ["4", "5", "6", "7"]);
     ok((await test.machine.stats()).readers > 1);
     for (const { id } of long) test.machine.cancelQuery(id);
-    await Promise.all(ended);
+    await Promise.all(finished);
     strictEqual((await test.machine.stats()).queriesInFlight, 0);
   });
 });
@@ -381,7 +381,7 @@ Deno.test("Long queries block no others: queries behind them move to other threa
 Deno.test("A deadline is enforced behind a long query when no other thread is free (6.10)", async () => {
   await withMachine(async (test) => {
     const long = Array.from({ length: 1 + READERS_EXTRA_MAX }, () => test.request(ENDLESS));
-    const ended = long.map((request) =>
+    const finished = long.map((request) =>
       rejects(test.machine.query(request, { unified: false }), { code: "canceled" })
     );
     const late = test.machine.query(test.request("SELECT 1", { timeoutMs: 1 }), { unified: false });
@@ -390,14 +390,14 @@ Deno.test("A deadline is enforced behind a long query when no other thread is fr
     strictEqual((await test.machine.stats()).queriesInFlight, long.length);
     clearTimeout(limit);
     for (const { id } of long) test.machine.cancelQuery(id);
-    await Promise.all(ended);
+    await Promise.all(finished);
   });
 });
 
 Deno.test("A large write is parsed while long queries occupy all threads", async () => {
   await withMachine(async (test) => {
     const long = Array.from({ length: 2 + READERS_EXTRA_MAX }, () => test.request(ENDLESS));
-    const ended = Promise.allSettled(
+    const finished = Promise.allSettled(
       long.map((request) => test.machine.query(request, { unified: false })),
     );
     while ((await test.machine.stats()).readers < 1 + READERS_EXTRA_MAX);
@@ -408,7 +408,7 @@ Deno.test("A large write is parsed while long queries occupy all threads", async
     strictEqual((await test.machine.stats()).queriesInFlight, long.length);
     clearTimeout(limit);
     for (const { id } of long) test.machine.cancelQuery(id);
-    await ended;
+    await finished;
   });
 });
 
@@ -429,11 +429,11 @@ Deno.test("Large writes still waiting to be parsed when the state machine closes
 Deno.test("A stream continues when the blocked thread also reaches its query", async () => {
   await withMachine(async (test) => {
     const long = test.request(ENDLESS);
-    const ended = rejects(test.machine.query(long, { unified: false }), { code: "canceled" });
+    const finished = rejects(test.machine.query(long, { unified: false }), { code: "canceled" });
     // It is assigned to the same thread and then withdrawn, so another thread streams it.
     const outcome = await test.machine.query(test.request(LARGE), { unified: false });
     test.machine.cancelQuery(long.id);
-    await ended;
+    await finished;
     match(await test.text("SELECT 1 AS a"), /\[\[1\]\]/);
     const [result] = JSON.parse(await textOf(outcome));
     strictEqual(result.values.length, 300_000);
@@ -443,27 +443,27 @@ Deno.test("A stream continues when the blocked thread also reaches its query", a
 Deno.test("A blocked entry waits for its decision; later batches are returned unapplied (A4)", async () => {
   await withMachine(async (test) => {
     await test.apply([["CREATE TABLE t(a)"]]);
-    const [parked, behind] = test.entries(
+    const [blocked, behind] = test.entries(
       [[`INSERT INTO t ${ENDLESS}`], { timeoutMs: 20 }],
       [["INSERT INTO t VALUES(2)"]],
     );
-    ok(parked !== undefined && behind !== undefined);
-    const first = test.machine.apply([parked]);
+    ok(blocked !== undefined && behind !== undefined);
+    const first = test.machine.apply([blocked]);
     const second = test.machine.apply([behind]);
     const expected = {
       appliedIndex: 2,
       results: [],
-      parked: { index: 3, timeoutMs: 20 },
+      blocked: { index: 3, timeoutMs: 20 },
       diskFull: false,
     };
     deepStrictEqual(await first, expected);
     deepStrictEqual(await second, expected);
-    deepStrictEqual(await test.machine.tryParked(logIndex(3)), {
-      ended: false,
+    deepStrictEqual(await test.machine.dryRunBlocked(logIndex(3)), {
+      finished: false,
       reason: "execute timeout",
     });
-    test.machine.verdict({ index: logIndex(3), verdict: "void", reason: "execute timeout" });
-    const outcome = await test.machine.apply([parked, behind]);
+    test.machine.decision({ index: logIndex(3), decision: "abort", reason: "execute timeout" });
+    const outcome = await test.machine.apply([blocked, behind]);
     deepStrictEqual(outcome.results, [
       '[{"error":"execute timeout"}]',
       '[{"last_insert_id":1,"rows_affected":1}]',
@@ -477,9 +477,9 @@ Deno.test("A dry run uses no more memory than the smallest member has (A4)", asy
     await test.apply([["CREATE TABLE t(a)"]], [half], [half]);
     const [vacuum] = test.entries([["VACUUM"]]);
     ok(vacuum !== undefined);
-    strictEqual((await test.machine.apply([vacuum])).parked?.index, vacuum.index);
+    strictEqual((await test.machine.apply([vacuum])).blocked?.index, vacuum.index);
     const isTaken = async (othersMemoryBytes: number): Promise<boolean> =>
-      (await test.machine.tryParked(vacuum.index, { othersMemoryBytes })).ended;
+      (await test.machine.dryRunBlocked(vacuum.index, { othersMemoryBytes })).finished;
     deepStrictEqual([await isTaken(1024 ** 3), await isTaken(64 * 1024 ** 2)], [true, false]);
   });
 });

@@ -7,7 +7,7 @@ import type { Clock } from "../os/clock.ts";
 import type { FileReserve } from "../os/deno_workarounds/deno_file_reserve.ts";
 import { Comparisons } from "./integrity/comparisons.ts";
 import { NO_ENTRY, Watchdog, WriterHeartbeat } from "./runaway/watchdog.ts";
-import { loadExtensionsOf, type SettledExtensions } from "./extensions/extensions.ts";
+import { type LoadedExtensions, loadExtensionsOf } from "./extensions/extensions.ts";
 import { ReadGate } from "./reader/read_gate.ts";
 import { ReaderPool } from "./reader/reader_pool.ts";
 import { ShortReads } from "./reader/short_reads.ts";
@@ -42,7 +42,7 @@ export interface Threads {
   readonly comparisons: Comparisons;
   readonly scans: StateScans;
   readonly state: WriterState;
-  readonly extensions: SettledExtensions;
+  readonly extensions: LoadedExtensions;
 }
 
 /** Opens the file on new threads. No read is served before the writer is ready. */

@@ -24,7 +24,7 @@ export function failedReply(error: unknown): FailedReply {
  * @throws {OperatingError} if the thread reports a failure.
  * @throws {FatalError} if it dies without replying.
  */
-export async function askThread<Reply extends { readonly kind: string }>(
+export async function callThread<Reply extends { readonly kind: string }>(
   url: URL,
   job: unknown,
   transfer: Transferable[] = [],

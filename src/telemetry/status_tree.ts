@@ -3,11 +3,11 @@
  */
 
 /** Numbers are finite, and integers above 2^53 are bigints. Keys are sorted on output. */
-export type FactTree =
+export type StatusTree =
   | null
   | boolean
   | number
   | bigint
   | string
-  | readonly FactTree[]
-  | { readonly [key: string]: FactTree };
+  | readonly StatusTree[]
+  | { readonly [key: string]: StatusTree };

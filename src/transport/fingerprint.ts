@@ -17,7 +17,7 @@ export function makeFingerprint(
 }
 
 /** Returns whether nodes with these two fingerprints may belong to the same cluster. */
-export function isFittingFingerprint(
+export function isCompatibleFingerprint(
   theirs: string,
   options: { readonly ours: string; readonly allowsOtherSqlite: boolean },
 ): boolean {

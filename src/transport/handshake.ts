@@ -6,7 +6,7 @@
  */
 import { nodeId } from "../base/ids.ts";
 import { isSameIdentity } from "../command/member_table.ts";
-import { fingerprintRemedy, isFittingFingerprint } from "./fingerprint.ts";
+import { fingerprintRemedy, isCompatibleFingerprint } from "./fingerprint.ts";
 import { type Hello, Lane } from "./generated/dust.ts";
 import type { LocalIdentity, Peer, RemoteIdentity } from "./peer_identity.ts";
 
@@ -123,7 +123,7 @@ function fingerprintRefusal(
   const { sqliteFingerprint: theirs } = hello;
   const { sqliteFingerprint: ours } = local;
   const allowsOtherSqlite = hello.allowsOtherSqlite && local.allowsOtherSqlite;
-  if (isFittingFingerprint(theirs, { ours, allowsOtherSqlite })) return undefined;
+  if (isCompatibleFingerprint(theirs, { ours, allowsOtherSqlite })) return undefined;
   return `${hello.name} has build fingerprint ${theirs}, but ${local.name} has ${ours}: ` +
     fingerprintRemedy(theirs, ours);
 }

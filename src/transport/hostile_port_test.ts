@@ -57,10 +57,10 @@ async function open(): Promise<Target> {
 /** Asserts that the members still communicate and that the services received nothing else. */
 async function assertUnmoved({ one, two }: Target): Promise<void> {
   one.network.send(HEARTBEAT);
-  await until(() => two.told.messages.length > 0, "a heartbeat");
-  deepStrictEqual(two.told.messages, [HEARTBEAT]);
+  await until(() => two.recorded.messages.length > 0, "a heartbeat");
+  deepStrictEqual(two.recorded.messages, [HEARTBEAT]);
   strictEqual(one.network.peers()[0]?.control.connects, 1);
-  deepStrictEqual(two.told.events.filter((each) => !each.startsWith("refused")), []);
+  deepStrictEqual(two.recorded.events.filter((each) => !each.startsWith("refused")), []);
 }
 
 /** Sends bytes, then reads until the server closes the connection or `waitMs` has passed. */
@@ -321,5 +321,5 @@ Deno.test("peer port: a member's message without its payload or file closes the 
     const code = await talk(target.port, { messages });
     strictEqual(code, grpc.status.UNAVAILABLE);
   }
-  deepStrictEqual(target.two.told.messages, []);
+  deepStrictEqual(target.two.recorded.messages, []);
 });

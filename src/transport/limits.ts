@@ -128,7 +128,7 @@ export const STREAMED_CALL_MS_MAX = 24 * 60 * 60 * 1000;
 
 /**
  * How long a connection may accept no bytes of a response, which keeps a query waiting. It is
- * longer than the pause allowed to an HTTP client (ANSWER_STALL_MS_MAX), because the forwarding
+ * longer than the pause allowed to an HTTP client (RESPONSE_STALL_MS_MAX), because the forwarding
  * node relays half a window at a time.
  */
 export const RESPONSE_STALL_MS_MAX = 120_000;

@@ -19,7 +19,7 @@ export type ProbeResult = "refused" | "connected" | "unknown";
 export type Probe = (address: string) => Promise<ProbeResult>;
 
 /** Probes one peer. */
-export class ProcessEvidence {
+export class PeerDeathDetector {
   readonly #options: {
     readonly clock: Clock;
     readonly probe: Probe;

@@ -2,12 +2,12 @@ import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { nodeId, term } from "../base/ids.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { PROBE_GAP_MS } from "./limits.ts";
-import { probeByTcp, type ProbeResult, ProcessEvidence } from "./peer_death_detector.ts";
+import { PeerDeathDetector, probeByTcp, type ProbeResult } from "./peer_death_detector.ts";
 import { identityOf, introduce, TestNetworks, until, untilConnected } from "./testing/fixtures.ts";
 
 /** Returns a detector whose probes yield `results` in order, repeating the last one. */
 function asking(results: readonly ProbeResult[]): {
-  readonly evidence: ProcessEvidence;
+  readonly evidence: PeerDeathDetector;
   readonly probedMs: number[];
 } {
   const clock = new DenoClock();
@@ -19,10 +19,10 @@ function asking(results: readonly ProbeResult[]): {
   const onBug = (error: unknown): void => {
     throw error;
   };
-  return { evidence: new ProcessEvidence({ clock, probe, onBug }), probedMs };
+  return { evidence: new PeerDeathDetector({ clock, probe, onBug }), probedMs };
 }
 
-Deno.test("ProcessEvidence needs two refusals, PROBE_GAP_MS apart", async () => {
+Deno.test("PeerDeathDetector needs two refusals, PROBE_GAP_MS apart", async () => {
   const { evidence, probedMs } = asking(["refused"]);
   let gone = 0;
   evidence.begin("a:1", () => gone += 1);
@@ -33,7 +33,7 @@ Deno.test("ProcessEvidence needs two refusals, PROBE_GAP_MS apart", async () => 
 });
 
 for (const other of ["connected", "unknown"] as const) {
-  Deno.test(`ProcessEvidence: ${other} after a refusal is not evidence, and probing continues`, async () => {
+  Deno.test(`PeerDeathDetector: ${other} after a refusal is not evidence, and probing continues`, async () => {
     const { evidence, probedMs } = asking(["refused", other, other, "refused", "refused"]);
     let probesAtGone = 0;
     evidence.begin("a:1", () => probesAtGone = probedMs.length);
@@ -42,7 +42,7 @@ for (const other of ["connected", "unknown"] as const) {
   });
 }
 
-Deno.test("ProcessEvidence.cancel() stops probing", async () => {
+Deno.test("PeerDeathDetector.cancel() stops probing", async () => {
   const { evidence, probedMs } = asking(["unknown"]);
   let gone = 0;
   evidence.begin("a:1", () => gone += 1);
@@ -71,14 +71,14 @@ Deno.test("PeerNetwork: a dead process is reported once, and so is its successor
   await Promise.all([one, two].map(untilConnected));
   await two.network.close();
   const gone = `gone 2 ${before.bootNonce.toHex()}`;
-  await until(() => one.told.events.includes(gone), "evidence");
+  await until(() => one.recorded.events.includes(gone), "evidence");
   const after = identityOf(2);
   const port = Number(two.peer.address.split(":").at(-1));
   const again = await networks.open(after, { listen: { host: "127.0.0.1", port } });
   again.network.setPeers({ peers: [one.peer], nextNodeId: 100 });
   const back = `back 2 ${after.bootNonce.toHex()}`;
-  await until(() => one.told.events.includes(back), "its successor");
-  deepStrictEqual(one.told.events.filter((each) => /gone|back/.test(each)), [gone, back]);
+  await until(() => one.recorded.events.includes(back), "its successor");
+  deepStrictEqual(one.recorded.events.filter((each) => /gone|back/.test(each)), [gone, back]);
 });
 
 Deno.test("PeerNetwork: a peer whose port still accepts connections is not reported dead", async () => {
@@ -94,7 +94,7 @@ Deno.test("PeerNetwork: a peer whose port still accepts connections is not repor
   await Promise.all([one, two].map(untilConnected));
   await two.network.close();
   await until(() => probes >= 4, "probes");
-  ok(!one.told.events.some((each) => each.startsWith("gone")));
+  ok(!one.recorded.events.some((each) => each.startsWith("gone")));
 });
 
 Deno.test("PeerNetwork: a second process with the same identity is refused and raises an alarm", async () => {
@@ -105,7 +105,7 @@ Deno.test("PeerNetwork: a second process with the same identity is refused and r
   await Promise.all([one, two].map(untilConnected));
   const copy = await networks.open(identityOf(2));
   copy.network.setPeers({ peers: [one.peer], nextNodeId: 100 });
-  await until(() => one.told.events.includes("duplicate 2"), "the alarm");
+  await until(() => one.recorded.events.includes("duplicate 2"), "the alarm");
   match(copy.network.peers()[0]?.lastError ?? "", /Another process with this identity/);
   ok(!copy.network.peers()[0]?.control.isConnected);
   copy.network.send({
@@ -114,6 +114,6 @@ Deno.test("PeerNetwork: a second process with the same identity is refused and r
     to: nodeId(1),
     term: term(1),
   });
-  strictEqual(one.told.messages.length, 0);
+  strictEqual(one.recorded.messages.length, 0);
   ok(one.network.peers()[0]?.control.isConnected, "the first is still there");
 });

@@ -24,13 +24,13 @@ import {
   CONTROL_SILENCE_MS_MAX,
   DUPLICATE_ALARM_INTERVAL_MS,
 } from "./limits.ts";
-import { type DialedStream, OutboundLane } from "./raft_stream/outbound_stream.ts";
+import { type DialedStream, OutboundStream } from "./raft_stream/outbound_stream.ts";
 import type { Outgoing } from "./raft_stream/outbound_queue.ts";
-import type { ForwardAnswer, ForwardRequest } from "./rpc/peer_calls.ts";
+import type { ForwardRequest, ForwardResponse } from "./rpc/peer_calls.ts";
 import type { LocalIdentity, Peer, RemoteIdentity } from "./peer_identity.ts";
 import type { PeerServices } from "./peer_services.ts";
 import type { PeerStatus } from "./peer_status.ts";
-import { type Probe, ProcessEvidence } from "./peer_death_detector.ts";
+import { PeerDeathDetector, type Probe } from "./peer_death_detector.ts";
 
 /** The dependencies of a link. */
 export interface PeerLinkOptions {
@@ -47,12 +47,12 @@ export class PeerLink {
   readonly nodeId: NodeId;
   readonly incarnation: Uint8Array;
   readonly #options: PeerLinkOptions;
-  readonly #outbound: Readonly<Record<StreamName, OutboundLane>>;
+  readonly #outbound: Readonly<Record<StreamName, OutboundStream>>;
   readonly #inbound = new Set<InboundStream>();
   /** Inbound streams with an unanswered liveness challenge. */
   readonly #challenged = new WeakSet<InboundStream>();
   #duplicateReportedMs = -Infinity;
-  readonly #evidence: ProcessEvidence;
+  readonly #evidence: PeerDeathDetector;
   /** The address in the membership. `#address` is the one that the peer last advertised. */
   #memberAddress: string;
   #address: string;
@@ -83,7 +83,7 @@ export class PeerLink {
     this.#address = peer.address;
     this.#options = options;
     const { clock, entropy, probe, services } = options;
-    this.#evidence = new ProcessEvidence({ clock, probe, onBug: services.onBug });
+    this.#evidence = new PeerDeathDetector({ clock, probe, onBug: services.onBug });
     this.#calls = new StreamCalls({
       clock,
       entropy,
@@ -165,7 +165,7 @@ export class PeerLink {
   ask(
     request: ForwardRequest,
     options: { readonly timeoutMs: number },
-  ): Promise<ForwardAnswer> | undefined {
+  ): Promise<ForwardResponse> | undefined {
     const canReceiveResponse = this.#inbound.size >= Object.keys(this.#outbound).length;
     return canReceiveResponse ? this.#calls.ask(request, options) : undefined;
   }
@@ -240,9 +240,9 @@ export class PeerLink {
     for (const stream of [...this.#inbound]) stream.close(reason.kind, reason.text);
   }
 
-  #makeStream(lane: StreamName, queueBytesMax: number, silenceMsMax: number): OutboundLane {
+  #makeStream(lane: StreamName, queueBytesMax: number, silenceMsMax: number): OutboundStream {
     const { clock, entropy, identity, dial, services } = this.#options;
-    return new OutboundLane({
+    return new OutboundStream({
       clock,
       entropy,
       queueBytesMax,

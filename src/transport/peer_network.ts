@@ -30,7 +30,7 @@ import {
 } from "./limits.ts";
 import type { DialedStream } from "./raft_stream/outbound_stream.ts";
 import type { LocalIdentity, Peer, RemoteIdentity } from "./peer_identity.ts";
-import type { ForwardAnswer, PeerAnswers, PeerRequest } from "./rpc/peer_calls.ts";
+import type { ForwardResponse, PeerRequest, PeerResponses } from "./rpc/peer_calls.ts";
 import { PeerLink } from "./peer_link.ts";
 import type { PeerServices } from "./peer_services.ts";
 import type { PeerStatus } from "./peer_status.ts";
@@ -166,7 +166,7 @@ export class PeerNetwork {
   }
 
   /** Learns the address that a node reported. Nodes of other clusters are ignored. */
-  heardOf(
+  learnPeerAddress(
     identity: Pick<RemoteIdentity, "clusterId" | "nodeId" | "incarnation" | "raftAddress">,
   ): void {
     const { clusterId } = this.#identity;
@@ -216,12 +216,12 @@ export class PeerNetwork {
     address: string,
     request: Extract<PeerRequest, { readonly kind: Kind }>,
     options: { readonly timeoutMs: number; readonly signal?: AbortSignal },
-  ): Promise<PeerAnswers[Kind]>;
+  ): Promise<PeerResponses[Kind]>;
   call(
     address: string,
     request: PeerRequest,
     options: { readonly timeoutMs: number; readonly signal?: AbortSignal },
-  ): Promise<PeerAnswers[PeerRequest["kind"]]> {
+  ): Promise<PeerResponses[PeerRequest["kind"]]> {
     return this.#callOverRaftStream(address, request, options) ??
       this.#calls.call(address, request, options);
   }
@@ -234,7 +234,7 @@ export class PeerNetwork {
     address: string,
     request: PeerRequest,
     options: { readonly timeoutMs: number },
-  ): Promise<ForwardAnswer> | undefined {
+  ): Promise<ForwardResponse> | undefined {
     const isSmall = request.kind === "forward" && request.work.kind === "executes" &&
       request.body.length <= STREAM_CALL_BYTES_MAX;
     if (!isSmall || this.#isClosed) return undefined;
@@ -331,7 +331,7 @@ export class PeerNetwork {
     const refusal = refusalOf(hello, { local: this.#identity, expected: known });
     if (refusal !== undefined) {
       // The sender may be dialing a node that used to be at this address. Learn its address anyway.
-      this.heardOf(identityOf(hello));
+      this.learnPeerAddress(identityOf(hello));
       this.#options.services.onRefused(id, refusal);
       return { kind: "refused", text: refusal };
     }

@@ -48,12 +48,12 @@ Deno.test("PeerNetwork.send() delivers messages in order, in both directions", a
   for (const message of sent) one.network.send(message);
   two.network.send(heartbeat(2, 1));
   await until(
-    () => two.told.messages.length === 1000 && one.told.messages.length === 1,
+    () => two.recorded.messages.length === 1000 && one.recorded.messages.length === 1,
     "messages",
   );
-  deepStrictEqual(two.told.messages, sent);
-  deepStrictEqual(one.told.messages, [heartbeat(2, 1)]);
-  deepStrictEqual(two.told.events, []);
+  deepStrictEqual(two.recorded.messages, sent);
+  deepStrictEqual(one.recorded.messages, [heartbeat(2, 1)]);
+  deepStrictEqual(two.recorded.events, []);
   const [status] = one.network.peers();
   strictEqual(status?.sentMessages.heartbeat, 1000);
   strictEqual(status?.receivedMessages.heartbeat, 1);
@@ -65,8 +65,8 @@ Deno.test("PeerNetwork.send() delivers an entry above the gRPC size limit, and s
   const sizes = [10, 3 * GRPC_MESSAGE_BYTES_MAX + 1, 20];
   const sent = sizes.map((size, at) => append({ size, at }));
   for (const message of sent) one.network.send(message);
-  await until(() => two.told.messages.length === 3, "appends");
-  for (const [place, message] of two.told.messages.entries()) {
+  await until(() => two.recorded.messages.length === 3, "appends");
+  for (const [place, message] of two.recorded.messages.entries()) {
     const expected = sent[place];
     ok(message.kind === "append" && expected?.kind === "append");
     const [left, right] = [message.entries[0]?.payload, expected.entries[0]?.payload];
@@ -81,8 +81,8 @@ Deno.test("PeerNetwork: a heartbeat overtakes entries that were sent before it",
   const [one, two] = await pair(networks);
   for (let at = 0; at < 8; at++) one.network.send(append({ size: 4 << 20, at }));
   one.network.send(heartbeat(1, 2));
-  await until(() => two.told.messages.length === 9, "messages");
-  const place = two.told.messages.findIndex(({ kind }) => kind === "heartbeat");
+  await until(() => two.recorded.messages.length === 9, "messages");
+  const place = two.recorded.messages.findIndex(({ kind }) => kind === "heartbeat");
   ok(place <= 2, `the heartbeat came as number ${place}`);
 });
 
@@ -94,8 +94,8 @@ Deno.test("PeerNetwork.send() reports an unknown or offline member as unreachabl
   one.network.send(heartbeat(1, 2));
   one.network.send(heartbeat(1, 2));
   one.network.send(heartbeat(1, 7));
-  await until(() => one.told.events.length >= 2, "events");
-  deepStrictEqual(one.told.events.slice(0, 2).sort(), ["unreachable 2", "unreachable 7"]);
+  await until(() => one.recorded.events.length >= 2, "events");
+  deepStrictEqual(one.recorded.events.slice(0, 2).sort(), ["unreachable 2", "unreachable 7"]);
   strictEqual(one.network.peers()[0]?.droppedMessages, 2);
 });
 
@@ -113,7 +113,7 @@ Deno.test("PeerNetwork treats a malformed member address as unreachable", async 
   const errors = (): (string | undefined)[] => one.network.peers().map((peer) => peer.lastError);
   await until(() => errors().every((error) => error !== undefined), "errors");
   match(errors().at(-1) ?? "", /unix:1/);
-  deepStrictEqual(one.told.events.filter((event) => event.startsWith("bug")), []);
+  deepStrictEqual(one.recorded.events.filter((event) => event.startsWith("bug")), []);
 });
 
 /** Opens node 1 and a second node with `changes`, configured as members 1 and 2 of each other. */
@@ -129,13 +129,13 @@ async function mismatched(
     nextNodeId: 3,
   });
   two.network.setPeers({ peers: [one.peer], nextNodeId: 3 });
-  await until(() => [one, two].every(({ told }) => told.events.length > 0), "both refuse");
-  for (const { network, told } of [one, two]) {
+  await until(() => [one, two].every(({ recorded }) => recorded.events.length > 0), "both refuse");
+  for (const { network, recorded } of [one, two]) {
     const [status] = network.peers();
     ok(!status?.control.isConnected && !status?.bulk.isConnected);
-    deepStrictEqual(told.messages, []);
+    deepStrictEqual(recorded.messages, []);
   }
-  return [...one.told.events, ...two.told.events];
+  return [...one.recorded.events, ...two.recorded.events];
 }
 
 const MISMATCHES: readonly (readonly [
@@ -174,8 +174,8 @@ Deno.test("PeerNetwork reports a different node at a member's address as a possi
   network.setPeers({ peers: [one.peer], nextNodeId: 4 });
   const former = { nodeId: nodeId(2), incarnation: idOf(2), address };
   one.network.setPeers({ peers: [former], nextNodeId: 4 });
-  await until(() => one.told.events.length > 0, "a refusal");
-  match(one.told.events[0] ?? "", /former address of node 2, which was replaced or has moved$/);
+  await until(() => one.recorded.events.length > 0, "a refusal");
+  match(one.recorded.events[0] ?? "", /former address of node 2, which was replaced or has moved$/);
 });
 
 Deno.test("PeerNetwork admits a member that it does not know yet, but not a removed one", async () => {
@@ -188,12 +188,15 @@ Deno.test("PeerNetwork admits a member that it does not know yet, but not a remo
   for (const node of [guest, former]) node.network.setPeers({ peers: [one.peer], nextNodeId: 6 });
   await untilConnected(guest);
   guest.network.send(heartbeat(5, 1));
-  await until(() => one.told.messages.length === 1, "the guest's message");
-  await until(() => former.told.events.length > 0, "a refusal");
-  match(former.told.events[0] ?? "", /Node 3 was removed from the cluster/);
+  await until(() => one.recorded.messages.length === 1, "the guest's message");
+  await until(() => former.recorded.events.length > 0, "a refusal");
+  match(former.recorded.events[0] ?? "", /Node 3 was removed from the cluster/);
   // Node 1 now learns that the guest was removed too.
   one.network.setPeers({ peers: [], nextNodeId: 6 });
-  await until(() => guest.told.events.some((event) => event.includes("was removed")), "a refusal");
+  await until(
+    () => guest.recorded.events.some((event) => event.includes("was removed")),
+    "a refusal",
+  );
 });
 
 Deno.test("PeerNetwork.setPeers() disconnects a member that left and redials one that returns", async () => {
@@ -205,7 +208,7 @@ Deno.test("PeerNetwork.setPeers() disconnects a member that left and redials one
   one.network.setPeers({ peers: [two.peer], nextNodeId: 100 });
   await Promise.all([one, two].map(untilConnected));
   one.network.send(heartbeat(1, 2));
-  await until(() => two.told.messages.length === 1, "a message");
+  await until(() => two.recorded.messages.length === 1, "a message");
 });
 
 Deno.test("PeerNetwork accepts no messages before setPeers()", async () => {

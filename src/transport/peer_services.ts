@@ -6,7 +6,7 @@
  */
 import type { NodeId } from "../base/ids.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
-import type { PeerAnswers, PeerRequest } from "./rpc/peer_calls.ts";
+import type { PeerRequest, PeerResponses } from "./rpc/peer_calls.ts";
 import type { RemoteIdentity } from "./peer_identity.ts";
 
 /**
@@ -67,13 +67,13 @@ export interface PeerServices {
    */
   onUnreachable(nodeId: NodeId): void;
   /**
-   * Reports the outcome of sending a snapshot. `wasTaken` is true if the receiver accepted the
+   * Reports the outcome of sending a snapshot. `wasAccepted` is true if the receiver accepted the
    * offer, which it does only if it has enough free space.
    */
   onSnapshotReport(
     nodeId: NodeId,
     outcome: SnapshotTransferOutcome,
-    options: { readonly wasTaken: boolean },
+    options: { readonly wasAccepted: boolean },
   ): void;
   /**
    * Reports evidence that a member's process has exited (dead-leader detection, E2): its streams
@@ -95,7 +95,7 @@ export interface PeerServices {
   answer<Kind extends PeerRequest["kind"]>(
     request: Extract<PeerRequest, { readonly kind: Kind }>,
     context: CallContext,
-  ): Promise<PeerAnswers[Kind]>;
+  ): Promise<PeerResponses[Kind]>;
   /** Reports an unexpected error. The process must exit. */
   onBug(error: unknown): void;
 }

@@ -37,16 +37,16 @@ async function start(one: TestNode, port = 0): Promise<TalkingProcess> {
   await two.connect(one.peer.address);
   await untilConnected(one);
   // Check that the process has dialed too: its responses arrive on its own outbound stream.
-  const before = one.told.messages.length;
+  const before = one.recorded.messages.length;
   await until(() => {
     one.network.send(heartbeat(1));
-    return one.told.messages.length > before;
+    return one.recorded.messages.length > before;
   }, "an answer");
   return two;
 }
 
-function evidence({ told }: TestNode): string[] {
-  return told.events.filter((each) => /^(gone|back)/.test(each));
+function evidence({ recorded }: TestNode): string[] {
+  return recorded.events.filter((each) => /^(gone|back)/.test(each));
 }
 
 Deno.test("PeerNetwork: a killed process is detected long before an election timeout", async () => {
@@ -96,7 +96,7 @@ Deno.test("PeerNetwork: a suspended process is not reported dead, and continues 
   const connects = one.network.peers()[0]?.control.connects;
   two.child.kill("SIGSTOP");
   const answered = (): number =>
-    one.told.messages.filter((each) =>
+    one.recorded.messages.filter((each) =>
       each.kind === "heartbeat_response" && each.readRound >= WHILE_STOPPED
     ).length;
   for (let round = 0; round < 10; round++) {

@@ -3,7 +3,7 @@
  * with a request in flight is tested on an in-process server.
  */
 import { match, ok, rejects, strictEqual, throws } from "node:assert/strict";
-import type { Answer } from "../../src/command/request.ts";
+import type { DatabaseResponse } from "../../src/command/request.ts";
 import { FakeDatabase } from "../../src/http/testing/fake_database.ts";
 import { HttpApi } from "../../src/http/http_api.ts";
 import { startHttpServer } from "../../src/http/server/server.ts";
@@ -219,18 +219,18 @@ Deno.test("HttpServer.renew() lets in-flight requests finish, and keeps its cert
   const server = startHttpServer({ ...options, certificate: first.own });
   const url = `https://127.0.0.1:${server.port}/db/query?q=x`;
   using old = trusting(first);
-  const answer = Promise.withResolvers<Answer>();
+  const answer = Promise.withResolvers<DatabaseResponse>();
   database.answer = () => answer.promise;
   const underWay = statusOf(url, old);
   await eventually(() => Promise.resolve(database.calls.length === 1), "the request");
-  server.renew(second.own);
+  server.updateCertificates(second.own);
   database.answer = { results: "[]", raftIndex: 0 };
   // A client that connects during the switch may have to retry.
   await eventually(() => isTrusted(url, second), "the new one");
   ok(!(await isTrusted(url, first)));
   answer.resolve(database.answer);
   strictEqual(await underWay, 200);
-  throws(() => server.renew({ certificate: "x", key: "y" }), { code: "conflict" });
+  throws(() => server.updateCertificates({ certificate: "x", key: "y" }), { code: "conflict" });
   ok(await isTrusted(url, second));
   await server.shutdown();
 });

@@ -200,10 +200,10 @@ async function benchSnapshot(bench: Bench): Promise<void> {
   };
   const snapshot = { index: logIndex(1), term: term(1), configuration };
   const { elapsedMs, here, there } = await measure(bench, async () => {
-    const before = bench.node.told.events.length;
+    const before = bench.node.recorded.events.length;
     const content = { path, sizeBytes: SNAPSHOT_BYTES, entryChain: "" };
     bench.node.network.sendSnapshot({ kind: "snapshot", ...ENVELOPE, snapshot }, content);
-    while (bench.node.told.events.length === before) {
+    while (bench.node.recorded.events.length === before) {
       await new Promise((resolve) => setTimeout(resolve, 5));
     }
   });
@@ -211,7 +211,7 @@ async function benchSnapshot(bench: Bench): Promise<void> {
   print(
     `snapshot of ${megabytes.toFixed(0)} MB, file to synced file: ${
       (megabytes / elapsedMs * 1000).toFixed(0)
-    } MB/s; processor ${here} ms here, ${there} ms there; ${bench.node.told.events.at(-1)}`,
+    } MB/s; processor ${here} ms here, ${there} ms there; ${bench.node.recorded.events.at(-1)}`,
   );
 }
 
@@ -230,7 +230,7 @@ async function benchCalls({ node }: Bench, address: string): Promise<void> {
 async function benchDeath({ node }: Bench, kill: () => void): Promise<void> {
   const startMs = performance.now();
   kill();
-  while (!node.told.events.some((each) => each.startsWith("gone"))) {
+  while (!node.recorded.events.some((each) => each.startsWith("gone"))) {
     await new Promise((resolve) => setTimeout(resolve, 1));
   }
   print(`killed process known to be gone after ${(performance.now() - startMs).toFixed(0)} ms`);

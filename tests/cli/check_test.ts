@@ -4,8 +4,8 @@
  * which is verified by comparing the bytes of all files.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { look } from "../../src/cli/check.ts";
-import { type NodeReport, reportText } from "../../src/server/recovery/inspection_report.ts";
+import { inspectDirectory } from "../../src/cli/check.ts";
+import { type InspectionReport, reportText } from "../../src/server/recovery/inspection_report.ts";
 import { eventually, execute, get, TestCluster } from "../support/cluster.ts";
 import { dust, startNode, type TestNode } from "../support/process.ts";
 
@@ -56,9 +56,9 @@ async function fill(node: TestNode): Promise<void> {
 }
 
 /** Runs a check in this process and asserts that it modified nothing. */
-async function check(directory: string): Promise<NodeReport> {
+async function check(directory: string): Promise<InspectionReport> {
   const before = await contents(directory);
-  const report = await look(directory, FLAGS);
+  const report = await inspectDirectory(directory, FLAGS);
   deepStrictEqual(await contents(directory), before, reportText(report));
   return report;
 }
@@ -228,9 +228,9 @@ Deno.test("dust check and dust recover refuse a path without data, and unreadabl
       match(stderr, message);
     }
     const report = `${empty}/report.json`;
-    await rejects(look(report, FLAGS), /there is no such directory/);
+    await rejects(inspectDirectory(report, FLAGS), /there is no such directory/);
     await Deno.writeTextFile(`${empty}/raft.db`, "");
-    await rejects(look(empty, FLAGS), /it holds no log and no state/);
+    await rejects(inspectDirectory(empty, FLAGS), /it holds no log and no state/);
     deepStrictEqual([...Deno.readDirSync(empty)].map(({ name }) => name), ["raft.db"]);
   } finally {
     await Deno.remove(empty, { recursive: true });

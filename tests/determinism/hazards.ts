@@ -12,7 +12,8 @@ export interface Hazard {
   readonly tests: readonly string[];
 }
 
-const REFUSED = "SQL that reaches outside the file, the node or the session is denied (S7, S22 to S28)";
+const REFUSED =
+  "SQL that reaches outside the file, the node or the session is denied (S7, S22 to S28)";
 const TWINS = "Two processes that share only the log reach the same state";
 
 /** The hazards, keyed by id. */
@@ -114,7 +115,7 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
   S17: {
     what: "CPU-dependent math functions: replaced by V8's software implementations",
     tests: [
-      "freezeArithmetic() returns V8's values on any CPU",
+      "installDeterministicMath() returns V8's values on any CPU",
       "Math functions do not depend on CPU features (Q2)",
     ],
   },
@@ -141,7 +142,9 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
   },
   S21: {
     what: "AUTOINCREMENT and edits of sqlite_sequence: ordinary replicated state",
-    tests: ["sqlite_sequence is replicated state: edits apply on every replica and in every copy (S21)"],
+    tests: [
+      "sqlite_sequence is replicated state: edits apply on every replica and in every copy (S21)",
+    ],
   },
   S22: { what: "ATTACH and DETACH: refused", tests: [REFUSED] },
   S23: {
@@ -195,8 +198,8 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
     tests: [
       "setLimits() bounds values, SQL, columns, parameters, depth and attached databases",
       "A write whose returned rows exceed the limit fails (A3)",
-      "meaningDigest() changes with any limit or policy rule (Q16, S30)",
-      "isFittingFingerprint() can allow a different SQLite build, but never different rules (Q16, S30)",
+      "applySemanticsDigest() changes with any limit or policy rule (Q16, S30)",
+      "isCompatibleFingerprint() can allow a different SQLite build, but never different rules (Q16, S30)",
     ],
   },
   S31: {

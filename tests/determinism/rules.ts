@@ -89,7 +89,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     what: "Math functions do not depend on the CPU",
     tests: [
       "Math functions do not depend on CPU features (Q2)",
-      "freezeArithmetic() returns V8's values on any CPU",
+      "installDeterministicMath() returns V8's values on any CPU",
     ],
   },
   Q3: {
@@ -187,8 +187,8 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     tests: [
       "A build with another patch is not the pinned one (Q16)",
       "sqliteFingerprint() covers the SQLite build, V8, and Dust's limits and policy (Q16)",
-      "isFittingFingerprint() can allow a different SQLite build, but never different rules (Q16, S30)",
-      "meaningDigest() changes with any limit or policy rule (Q16, S30)",
+      "isCompatibleFingerprint() can allow a different SQLite build, but never different rules (Q16, S30)",
+      "applySemanticsDigest() changes with any limit or policy rule (Q16, S30)",
     ],
   },
 };

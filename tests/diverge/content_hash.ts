@@ -10,7 +10,7 @@ import { Connection } from "../../src/sqlite/connection.ts";
 import { setSwitches } from "../../src/sqlite/settings.ts";
 import type { Statement } from "../../src/sqlite/statement.ts";
 import { checkDatabase } from "../../src/state_machine/integrity/database_check.ts";
-import { freezeArithmetic } from "../../src/state_machine/determinism/deterministic_functions.ts";
+import { installDeterministicMath } from "../../src/state_machine/determinism/deterministic_functions.ts";
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { ValueType } from "../../src/sqlite/values.ts";
 
@@ -64,7 +64,7 @@ function openPlain(path: string): Connection {
   const connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
   setSwitches(connection, { noCheckpointOnClose: true });
   // Expression indexes hold values computed by these functions.
-  freezeArithmetic(connection);
+  installDeterministicMath(connection);
   return connection;
 }
 

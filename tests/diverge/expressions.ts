@@ -19,7 +19,7 @@ export interface Place {
 }
 
 const PURE_NAMES = Object.keys(PURE);
-const FROZEN_NAMES = Object.keys(FROZEN);
+const OVERRIDDEN_FUNCTIONS = Object.keys(FROZEN);
 const PATHS = ["$", "$.a", "$.b[1]", "$.b[#-1]", '$."é"', "$[0]", "$.a.b.c", "$.x[", "a"];
 const MODIFIERS = (
   "+1 day|-7 hours|start of month|start of year|weekday 0|localtime|utc|subsec|auto|unixepoch|" +
@@ -52,7 +52,7 @@ export function expression(draw: Draw, place: Place): string {
   return draw.choose([
     [6, () => leaf(draw, place)],
     [5, () => call(draw, PURE_NAMES, PURE, inner)],
-    [place.isPure === true ? 0 : 3, () => call(draw, FROZEN_NAMES, FROZEN, inner)],
+    [place.isPure === true ? 0 : 3, () => call(draw, OVERRIDDEN_FUNCTIONS, FROZEN, inner)],
     [place.isPure === true ? 0 : 1, () => timeWord(draw)],
     [3, () => draw.mark("operator", `(${next()} ${draw.pick(BINARY)} ${next()})`)],
     [1, () => `(${draw.pick(["-", "+", "~", "NOT "])}${next()})`],

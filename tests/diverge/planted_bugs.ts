@@ -39,7 +39,7 @@ const CHANCE_AND_TIME: readonly PlantedBug[] = [
   }),
   bug("arithmetic_of_the_processor", "mathematics does not ask the processor (rule Q2)", {
     in: WRITER,
-    find: "    freezeArithmetic(this.connection);\n",
+    find: "    installDeterministicMath(this.connection);\n",
     replace: "",
   }),
 ];
@@ -95,7 +95,7 @@ const LEAKS: readonly PlantedBug[] = [
 const BATCH_BOUNDARIES: readonly PlantedBug[] = [
   bug("deferred_keys_at_commit", "keys are checked where SQLite would (rule A1)", {
     in: STATEMENTS,
-    find: "    if (options.isLoose && hasDeferredForeignKeys(session.connection)) {",
+    find: "    if (options.isAutocommitted && hasDeferredForeignKeys(session.connection)) {",
     replace: "    if (!options && hasDeferredForeignKeys(session.connection)) {",
   }),
   bug("prefix_of_a_batch_lost", "a rolled-back transaction takes no others along (rule A4c)", {
@@ -151,7 +151,7 @@ const POLICIES: readonly PlantedBug[] = [
   }),
   bug("explain_is_kept", "kept answers are the same everywhere (rule X2)", {
     in: ENTRIES,
-    find: "      if (this.#context.isNamed && isQuery && statement.explain !== 0) {",
+    find: "      if (this.#context.isDeduplicated && isQuery && statement.explain !== 0) {",
     replace: "      if (!options && isQuery && statement.explain !== 0) {",
   }),
   bug("kept_statements_fail_later", "results do not depend on what is kept (rule Q5)", {

@@ -4,7 +4,7 @@
  * is one request. After the schema, the cluster determines the order. Requests cannot carry an
  * entry's time and seed, which the leader assigns, or infinite values, which JSON cannot represent.
  */
-import { findDisallowedPragma } from "../../src/command/parsing/pragma_filter.ts";
+import { startsWithDisallowedPragma } from "../../src/command/parsing/pragma_filter.ts";
 import { Real, type Value } from "../../src/command/value.ts";
 import type { Member } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
@@ -220,7 +220,7 @@ export class Traffic {
 /** Whether an entry may be batched. One whose rejection would fail the whole request may not. */
 function goesAlong({ statements, key, isTransaction, own }: GeneratedEntry): boolean {
   return key === undefined && !isTransaction && own === undefined &&
-    !statements.some(({ sql }) => findDisallowedPragma(sql));
+    !statements.some(({ sql }) => startsWithDisallowedPragma(sql));
 }
 
 interface Envelope {

@@ -137,19 +137,21 @@ export class Replica implements Disposable {
       const outcome = this.#writer.apply(batch);
       answers.push(...outcome.answers);
       if (outcome.isDiskFull) throw new Error("Disk full: nothing can be said");
-      if (outcome.parked !== undefined) this.#decide(entries.slice(answers.length), outcome.parked);
+      if (outcome.blocked !== undefined) {
+        this.#decide(entries.slice(answers.length), outcome.blocked);
+      }
     }
     return answers;
   }
 
   /** Makes the leader's decision for an entry that exceeded its step limit. */
-  #decide(entries: readonly ApplyEntry[], parked: { readonly index: number }): void {
+  #decide(entries: readonly ApplyEntry[], blocked: { readonly index: number }): void {
     const outcome = this.#writer.try(new ApplyBatch(packBatch(entries.slice(0, 1))), 0, {
       memoryBytes: 0,
     });
-    this.#writer.setVerdict({
-      index: parked.index,
-      verdict: outcome === "ended" ? "run" : "void",
+    this.#writer.setDecision({
+      index: blocked.index,
+      decision: outcome === "finished" ? "run" : "abort",
       reason: VERDICT,
     });
   }

@@ -162,7 +162,7 @@ Deno.test("inspectState() verifies indexes using the extensions they were built 
   loadExtensions(testLibrary(), []);
   const dataDirectory = folder.file("data");
   const hear = (): void => undefined;
-  const place = { dataDirectory, generation: 1, onLong: hear, onProgress: hear };
+  const place = { dataDirectory, generation: 1, onLongStep: hear, onProgress: hear };
   deepStrictEqual(inspectState(testLibrary(), place).damages, []);
 });
 

@@ -20,7 +20,7 @@ import type { StateMachine } from "../../src/state_machine/state_machine.ts";
 import { entry, openNode } from "../../src/state_machine/testing/fixtures.ts";
 import {
   adoptFile,
-  makeIncoming,
+  makeIncomingFolder,
   outgoingPath,
 } from "../../src/state_machine/storage/state_folders.ts";
 import {
@@ -236,13 +236,13 @@ diskTest(
     Deno.writeTextFileSync(arrived, "a state");
     disk.fill();
     // Any other error would stop the node.
-    throws(() => makeIncoming(disk.path), { code: "disk_full" });
+    throws(() => makeIncomingFolder(disk.path), { code: "disk_full" });
     throws(() => outgoingPath(disk.path, 1), { code: "disk_full" });
     const place = { dataDirectory: disk.path, generation: 2 };
     await rejects(adoptFile(arrived, place), { code: "disk_full" });
     throws(() => Deno.statSync(arrived), Deno.errors.NotFound);
     disk.empty();
-    makeIncoming(disk.path);
+    makeIncomingFolder(disk.path);
     outgoingPath(disk.path, 1);
   },
 );

@@ -78,7 +78,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "LeaderWatch waits according to its rank among the other voters (E2)",
       "LeaderWatch stops campaigning on a message from the leader, and ignores repeated false evidence (E2)",
       "LeaderWatch resolves a split vote without waiting for an election timeout (E2)",
-      "ProcessEvidence needs two refusals, PROBE_GAP_MS apart",
+      "PeerDeathDetector needs two refusals, PROBE_GAP_MS apart",
       "PeerNetwork: a killed process is detected long before an election timeout",
       "PeerNetwork: a suspended process is not reported dead, and continues when resumed",
       "PeerNetwork: a killed and restarted process is reported back, with a new boot nonce",
@@ -115,7 +115,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     what: "Consistency check: replicas are compared at one index, and the result goes in the log",
     tests: [
       "a diverged follower is detected, serves no reads and is re-seeded by the leader, in RAM mode (V1, V2)",
-      "judgeDigests() never finds a majority of the voters diverged, and ignores report order (V1)",
+      "evaluateDigests() never finds a majority of the voters diverged, and ignores report order (V1)",
       "Comparison ignores reports for another entry, from non-members, and outdated ones (V1)",
       "A check result quarantines no node with the correct digest, and none when undecided (V1)",
       "ReplicaHealth allows no snapshots in quarantine or while a check is undecided (V1, V2)",
@@ -163,8 +163,8 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "PeerNetwork: a heartbeat overtakes entries that were sent before it",
       "PeerNetwork.send() delivers an entry above the gRPC size limit, and small ones around it",
       "OutboundQueue refuses messages beyond its byte or count limit, and accepts more once drained",
-      "OutboundLane keeps at most one window in flight on a stalled connection",
-      "OutboundLane closes a silent half-open connection, and keeps one that responds",
+      "OutboundStream keeps at most one window in flight on a stalled connection",
+      "OutboundStream closes a silent half-open connection, and keeps one that responds",
     ],
   },
   N2: {

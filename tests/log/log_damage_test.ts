@@ -264,20 +264,20 @@ Deno.test("open() refuses a segment whose header does not match the preceding lo
   const frame = readFrame(window, { at: 0, chain: undefined });
   ok(frame.kind === "good");
   const body = { from: frame.bodyAt, to: frame.bodyAt + frame.bodyBytes };
-  const [head, state, marker] = decodeRecords(window.data, body, { file: last, offset: 0 });
-  ok(head?.kind === "head" && state?.kind === "hard_state" && marker?.kind === "marker");
+  const [head, state, snapshotPoint] = decodeRecords(window.data, body, { file: last, offset: 0 });
+  ok(head?.kind === "head" && state?.kind === "hard_state" && snapshotPoint?.kind === "marker");
   const { hardState } = state;
   const { previous } = head;
   const otherVote = { ...hardState, vote: nodeId(hardState.vote + 1) };
   const otherTerm = { ...hardState, term: term(hardState.term + 1) };
   const heads: readonly (readonly LogRecord[])[] = [
-    [head, { kind: "hard_state", hardState: otherVote }, marker],
-    [head, { kind: "hard_state", hardState: otherTerm }, marker],
-    [head, state, { ...marker, generation: marker.generation + 1 }],
-    [{ ...head, previous: { ...previous, term: term(previous.term + 1) } }, state, marker],
-    [{ ...head, previous: { ...previous, chain: { high: 1, low: 2 } } }, state, marker],
+    [head, { kind: "hard_state", hardState: otherVote }, snapshotPoint],
+    [head, { kind: "hard_state", hardState: otherTerm }, snapshotPoint],
+    [head, state, { ...snapshotPoint, generation: snapshotPoint.generation + 1 }],
+    [{ ...head, previous: { ...previous, term: term(previous.term + 1) } }, state, snapshotPoint],
+    [{ ...head, previous: { ...previous, chain: { high: 1, low: 2 } } }, state, snapshotPoint],
     [head, state],
-    [state, head, marker],
+    [state, head, snapshotPoint],
   ];
   for (const records of heads) {
     const plan = planFrames([records], 0);

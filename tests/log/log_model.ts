@@ -10,7 +10,7 @@ import { crc32c } from "../../src/base/crc32c.ts";
 import { entryChainText, nextEntryChain, startEntryChain } from "../../src/base/entry_chain.ts";
 import { logIndex, nodeId, term } from "../../src/base/ids.ts";
 import { type LogOptions, SegmentedLog } from "../../src/log/segmented_log.ts";
-import type { HardState, LogEntry, LogMarker } from "../../src/node/ports.ts";
+import type { HardState, LogEntry, SnapshotPoint } from "../../src/node/ports.ts";
 import type { FileSystem } from "../../src/os/files/file_system.ts";
 import { SimEntropy } from "../sim/sim_entropy.ts";
 
@@ -31,7 +31,7 @@ export interface LogModel {
   readonly firstIndexMax: number;
   readonly lastIndex: number;
   readonly hardState: HardState;
-  readonly marker: LogMarker;
+  readonly snapshotPoint: SnapshotPoint;
 }
 
 /** One operation on the log. */
@@ -42,7 +42,11 @@ export type LogStep =
     readonly hardState: HardState;
   }
   | { readonly kind: "sync" }
-  | { readonly kind: "marker"; readonly marker: LogMarker; readonly hardState: HardState }
+  | {
+    readonly kind: "marker";
+    readonly snapshotPoint: SnapshotPoint;
+    readonly hardState: HardState;
+  }
   | { readonly kind: "purge"; readonly index: number }
   | { readonly kind: "reopen" };
 
@@ -55,7 +59,7 @@ export function emptyModel(): LogModel {
     firstIndexMax: 1,
     lastIndex: 0,
     hardState: { term: term(0), vote: nodeId(0), commit: logIndex(0) },
-    marker: {
+    snapshotPoint: {
       index: logIndex(0),
       term: term(0),
       entryChain,
@@ -84,15 +88,15 @@ export function applyStep(model: LogModel, step: LogStep): LogModel {
       return { ...model, entries, chains, lastIndex, hardState: step.hardState };
     }
     case "marker": {
-      const { marker, hardState } = step;
-      const found = model.entries.get(marker.index);
-      if (found?.term === marker.term || marker.index === model.marker.index) {
-        return { ...model, marker, hardState };
+      const { snapshotPoint, hardState } = step;
+      const found = model.entries.get(snapshotPoint.index);
+      if (found?.term === snapshotPoint.term || snapshotPoint.index === model.snapshotPoint.index) {
+        return { ...model, snapshotPoint, hardState };
       }
-      const chains = new Map([[marker.index as number, marker.entryChain]]);
-      const firstIndexMax = marker.index + 1;
-      const lastIndex = marker.index;
-      return { entries: new Map(), chains, firstIndexMax, lastIndex, hardState, marker };
+      const chains = new Map([[snapshotPoint.index as number, snapshotPoint.entryChain]]);
+      const firstIndexMax = snapshotPoint.index + 1;
+      const lastIndex = snapshotPoint.index;
+      return { entries: new Map(), chains, firstIndexMax, lastIndex, hardState, snapshotPoint };
     }
     case "purge":
       return { ...model, firstIndexMax: Math.max(model.firstIndexMax, step.index + 1) };
@@ -185,26 +189,30 @@ export class LogWorkload {
     const entryChain = model.chains.get(commit);
     if (entry === undefined || entryChain === undefined) return { kind: "sync" };
     const { index, term } = entry;
-    const marker = { index, term, entryChain, ...this.#stateOf(model) };
-    return { kind: "marker", marker, hardState: model.hardState };
+    const snapshotPoint = { index, term, entryChain, ...this.#stateOf(model) };
+    return { kind: "marker", snapshotPoint, hardState: model.hardState };
   }
 
   #install(model: LogModel): LogStep {
     const index = logIndex(model.lastIndex + 1 + this.#entropy.below(50));
     const atTerm = term(model.hardState.term + 1);
     const entryChain = Array.from(this.#entropy.bytes(8), (b) => b.toString(16).padStart(2, "0"));
-    const marker = {
+    const snapshotPoint = {
       index,
       term: atTerm,
       entryChain: entryChain.join(""),
       ...this.#stateOf(model),
     };
-    return { kind: "marker", marker, hardState: { term: atTerm, vote: nodeId(0), commit: index } };
+    return {
+      kind: "marker",
+      snapshotPoint,
+      hardState: { term: atTerm, vote: nodeId(0), commit: index },
+    };
   }
 
   #stateOf(model: LogModel): { readonly configuration: Uint8Array; readonly generation: number } {
     const configuration = this.#entropy.bytes(this.#entropy.below(40));
-    return { configuration, generation: model.marker.generation + 1 };
+    return { configuration, generation: model.snapshotPoint.generation + 1 };
   }
 }
 
@@ -222,7 +230,7 @@ export async function doStep(
       await log.sync();
       return log;
     case "marker":
-      await log.saveMarker(step);
+      await log.saveSnapshotRecord(step);
       return log;
     case "purge":
       await log.purge(logIndex(step.index));
@@ -259,8 +267,15 @@ export async function describeLog(log: SegmentedLog, firstIndex: number): Promis
     const chain = await log.entryChain(logIndex(index));
     if (index <= log.lastIndex) chains.set(index, chain ?? "unknown");
   }
-  const { hardState, marker, lastIndex } = log;
-  return describe({ entries, chains, firstIndexMax: firstIndex, lastIndex, hardState, marker });
+  const { hardState, snapshotPoint, lastIndex } = log;
+  return describe({
+    entries,
+    chains,
+    firstIndexMax: firstIndex,
+    lastIndex,
+    hardState,
+    snapshotPoint,
+  });
 }
 
 const DESCRIPTIONS = new WeakMap<LogModel, string>();
@@ -275,7 +290,10 @@ export function describe(model: LogModel): string {
 function makeDescription(model: LogModel): string {
   const lines = [
     `last ${model.lastIndex}, ${JSON.stringify(model.hardState)}, marker ` +
-    JSON.stringify({ ...model.marker, configuration: [...model.marker.configuration] }),
+    JSON.stringify({
+      ...model.snapshotPoint,
+      configuration: [...model.snapshotPoint.configuration],
+    }),
   ];
   for (let index = model.firstIndexMax; index <= model.lastIndex; index++) {
     const entry = model.entries.get(index);

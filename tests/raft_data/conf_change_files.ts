@@ -5,8 +5,8 @@
 import { logIndex } from "../../src/base/ids.ts";
 import { configurationText } from "../../src/raft/membership/configuration.ts";
 import {
+  applySimpleChange,
   type ChangeOutcome,
-  changeSimply,
   enterJoint,
   leaveJoint,
 } from "../../src/raft/membership/configuration_changer.ts";
@@ -43,7 +43,7 @@ function change(members: Members, example: Case): ChangeOutcome {
   const changes = parseChanges(example.input);
   switch (example.command) {
     case "simple":
-      return changeSimply(configuration, changes);
+      return applySimpleChange(configuration, changes);
     case "enter-joint": {
       const autoLeave = parseBoolean(valueOf(example.args, "autoleave") ?? "false");
       return enterJoint(configuration, { changes, autoLeave });

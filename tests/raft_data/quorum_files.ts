@@ -5,10 +5,10 @@
 import { type NodeId, nodeId } from "../../src/base/ids.ts";
 import { ascending } from "../../src/raft/membership/configuration.ts";
 import {
-  EVERYTHING,
   jointIndex,
   jointVote,
   type JointVoters,
+  UNBOUNDED_INDEX,
 } from "../../src/raft/membership/quorum.ts";
 import { type Case, parseNumber, ScriptError, valuesOf } from "./script.ts";
 
@@ -58,7 +58,7 @@ function committedOutput(
     if (value !== "_") indexes.set(ids[i] as NodeId, parseNumber(value));
   });
   const committed = jointIndex(joint, (id) => indexes.get(id) ?? 0);
-  return tableText(ids, indexes) + (committed === EVERYTHING ? "∞" : `${committed}`);
+  return tableText(ids, indexes) + (committed === UNBOUNDED_INDEX ? "∞" : `${committed}`);
 }
 
 /** One bar per voter, whose length is the number of voters with a lower index. */

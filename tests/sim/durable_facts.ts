@@ -3,7 +3,7 @@
  * judge checks the node's promises, and the log found at startup, against this record.
  * Invariant: entries at or below `durableUpTo` were durable when they were last written.
  */
-import type { HardState, LogEntry, LogMarker, LogPort } from "../../src/node/ports.ts";
+import type { HardState, LogEntry, LogPort, SnapshotPoint } from "../../src/node/ports.ts";
 import { logIndex, nodeId, term } from "../../src/base/ids.ts";
 
 /** The record for one machine. It outlives the machine's processes. */
@@ -19,7 +19,7 @@ export class DurableFacts {
   hardState: HardState = { term: term(0), vote: nodeId(0), commit: logIndex(0) };
   durableHardState: HardState = this.hardState;
   /** A snapshot record that resets the log and is not yet durable. */
-  pendingReset: LogMarker | undefined;
+  pendingReset: SnapshotPoint | undefined;
 
   /** Initializes the record from an existing log. */
   adopt(log: LogPort, hardState: HardState): void {
@@ -59,13 +59,13 @@ export class DurableFacts {
     this.durableHardState = this.hardState;
   }
 
-  /** Records that the log was durably reset to start after `marker`. */
-  restarted(marker: LogMarker, hardState: HardState): void {
+  /** Records that the log was durably reset to start after `snapshotPoint`. */
+  restarted(snapshotPoint: SnapshotPoint, hardState: HardState): void {
     this.terms = [];
-    this.terms[marker.index] = marker.term;
+    this.terms[snapshotPoint.index] = snapshotPoint.term;
     this.changes = [];
-    this.base = marker.index;
-    this.durableUpTo = marker.index;
+    this.base = snapshotPoint.index;
+    this.durableUpTo = snapshotPoint.index;
     this.hardState = hardState;
     this.durableHardState = hardState;
     this.pendingReset = undefined;

@@ -278,7 +278,9 @@ export class Judge {
     if (isSameTerm && durableHardState.vote !== 0 && hardState.vote !== durableHardState.vote) {
       this.fail(`node ${node} starts with another vote`);
     }
-    if (facts.pendingReset !== undefined && log.marker.index === facts.pendingReset.index) return;
+    if (facts.pendingReset !== undefined && log.snapshotPoint.index === facts.pendingReset.index) {
+      return;
+    }
     if (log.lastIndex < facts.durableUpTo) {
       this.fail(
         `node ${node} starts without durable entries ${log.lastIndex + 1} to ${facts.durableUpTo}`,

@@ -107,7 +107,7 @@ export async function giveBirth(
     directory: LOG_DIRECTORY,
     segmentSizeBytes,
     identity: { clusterId: CLUSTER_ID, nodeId: id, incarnation: new Uint8Array(16).fill(id) },
-    marker: { ...appliedOf(state), generation: 1 },
+    snapshotPoint: { ...appliedOf(state), generation: 1 },
   });
   await log.close();
 }

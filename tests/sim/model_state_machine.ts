@@ -44,7 +44,7 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
   #file: File;
   #fileEnd: number;
   #durableIndex: LogIndex;
-  #verdict: { readonly index: number; readonly isVoid: boolean } | undefined;
+  #decision: { readonly index: number; readonly isVoid: boolean } | undefined;
   #parkedWeight: Weight = "light";
   /** The last batch stopped early, blocked on a decision or out of disk space. */
   #hasStopped = false;
@@ -150,7 +150,7 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
       return {
         appliedIndex: this.#state.index,
         results,
-        parked: undefined,
+        blocked: undefined,
         diskFull: false,
         ...more,
       };
@@ -163,15 +163,15 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     this.#hasStopped = false;
     let state = this.#state;
     const steps: { readonly entry: ApplyEntry; readonly state: ModelState }[] = [];
-    let parked: ApplyOutcome["parked"];
+    let blocked: ApplyOutcome["blocked"];
     for (const entry of entries) {
       if (this.#parks(entry)) {
         this.#parkedWeight = decodeModelCommand(entry)?.weight ?? "light";
-        parked = { index: entry.index, timeoutMs: 100 };
+        blocked = { index: entry.index, timeoutMs: 100 };
         this.#hasStopped = true;
         break;
       }
-      const isVoid = this.#verdict?.index === entry.index && this.#verdict.isVoid;
+      const isVoid = this.#decision?.index === entry.index && this.#decision.isVoid;
       state = applyEntry(state, entry, { isVoid });
       steps.push({ entry, state });
     }
@@ -186,7 +186,7 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     }
     this.#state = state;
     if (this.#host.mode === "ram") this.#host.keepInMemory(state);
-    return outcome({ parked });
+    return outcome({ blocked });
   }
 
   #takeDigest({ index, digest, taint }: ModelState): void {
@@ -200,7 +200,7 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
    */
   #parks(entry: ApplyEntry): boolean {
     const weight = decodeModelCommand(entry)?.weight ?? "light";
-    if (weight === "light" || this.#verdict?.index === entry.index) return false;
+    if (weight === "light" || this.#decision?.index === entry.index) return false;
     if (weight !== "borderline" || this.#host.chance.happens(0.4)) return true;
     this.#host.onFinished(entry.index);
     return false;
@@ -220,23 +220,23 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     return true;
   }
 
-  tryParked(index: LogIndex): Promise<{ readonly ended: boolean; readonly reason: string }> {
+  dryRunBlocked(index: LogIndex): Promise<{ readonly finished: boolean; readonly reason: string }> {
     return this.#turns.take(() => {
       // Only an entry that no replica can have committed without a decision may exceed the hard
       // limit.
-      const ended = this.#parkedWeight !== "endless" || this.#host.chance.happens(0.5);
-      if (ended) this.#host.onFinished(index);
-      return ended ? { ended, reason: "" } : { ended, reason: "too long" };
+      const finished = this.#parkedWeight !== "endless" || this.#host.chance.happens(0.5);
+      if (finished) this.#host.onFinished(index);
+      return finished ? { finished, reason: "" } : { finished, reason: "too long" };
     });
   }
 
-  verdict(options: {
+  decision(options: {
     readonly index: LogIndex;
-    readonly verdict: "run" | "void";
+    readonly decision: "run" | "abort";
     readonly reason: string;
   }): void {
     this.#host.onVerdict(options);
-    this.#verdict = { index: options.index, isVoid: options.verdict === "void" };
+    this.#decision = { index: options.index, isVoid: options.decision === "abort" };
   }
 
   query(): Promise<never> {
@@ -289,7 +289,7 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     this.#generation = generation;
     this.#state = found.state;
     this.#durableIndex = found.state.index;
-    this.#verdict = undefined;
+    this.#decision = undefined;
     this.#hasStopped = false;
     if (this.#host.mode === "ram") this.#host.keepInMemory(found.state);
     return found.state;

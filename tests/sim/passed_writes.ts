@@ -6,7 +6,7 @@
  */
 import { runInBackground } from "../../src/base/background.ts";
 import { OperatingError } from "../../src/base/errors.ts";
-import { attachRetryName } from "../../src/command/deduplication.ts";
+import { attachDedupId } from "../../src/command/deduplication.ts";
 import type { Chance } from "./chance.ts";
 import type { SimProcess } from "./sim_process.ts";
 import { faultOfAnswer } from "./sql_commands.ts";
@@ -39,7 +39,7 @@ export class PassedWrites {
   begin(id: number, command: Uint8Array, over: () => void): void {
     const hasKey = this.#chance.happens(0.5);
     const name = { kind: "key", user: "", key: `${id}`, format: 0 } as const;
-    const payload = hasKey ? attachRetryName(command, name) : command;
+    const payload = hasKey ? attachDedupId(command, name) : command;
     this.#send({ id, payload, hasKey, over, attempts: 0, isOver: false, answer: undefined });
   }
 
@@ -60,12 +60,12 @@ export class PassedWrites {
 
   async #pass(write: PassedWrite, process: SimProcess): Promise<void> {
     const { judge, timeline } = this.#world;
-    const { id, payload, hasKey: isNamed } = write;
+    const { id, payload, hasKey: hasIdempotencyKey } = write;
     try {
       const passed = process.calls?.forwarding.write({
         payload,
         format: 0,
-        isNamed,
+        hasIdempotencyKey,
         timeoutMs: ANSWER_MS_MAX,
       });
       if (passed === undefined) return;
@@ -85,7 +85,8 @@ export class PassedWrites {
       if (!process.isAlive) return;
       this.#world.trace.note("not_passed", process.machine.id, [id], () => `${id} ${error.code}`);
       // A SQL error is a result. A forwarded write may be in the log without being executed.
-      const isRefused = isNamed && error.code !== "outcome_unknown" && error.code !== "internal";
+      const isRefused = hasIdempotencyKey && error.code !== "outcome_unknown" &&
+        error.code !== "internal";
       if (!isRefused || write.attempts > 1 || write.isOver) return;
       judge.history.refuse(id);
       end(write);

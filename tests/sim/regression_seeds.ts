@@ -59,7 +59,7 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
     seed: 3274,
     found:
       "a snapshot was installed over an entry that waited for its verdict, and the node read its " +
-      "empty log for ever (unit test: VerdictSearch ends where the log begins anew)",
+      "empty log for ever (unit test: DecisionSearch ends where the log begins anew)",
   },
   {
     seed: 15711,

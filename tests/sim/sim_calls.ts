@@ -4,7 +4,7 @@
  */
 import { notLeader, OperatingError } from "../../src/base/errors.ts";
 import type { NodeId } from "../../src/base/ids.ts";
-import type { Answer } from "../../src/command/request.ts";
+import type { DatabaseResponse } from "../../src/command/request.ts";
 import { Database } from "../../src/node/database.ts";
 import { type ForwardedWork, Forwarding } from "../../src/node/forwarding/forwarding.ts";
 import type { Node } from "../../src/node/node.ts";
@@ -44,8 +44,8 @@ export class SimCalls {
     this.#database.attach({ node, stateMachine, forwarding: this.forwarding });
   }
 
-  #call(to: NodeId, work: ForwardedWork, body: Uint8Array<ArrayBuffer>): Promise<Answer> {
-    const { promise, resolve, reject } = Promise.withResolvers<Answer>();
+  #call(to: NodeId, work: ForwardedWork, body: Uint8Array<ArrayBuffer>): Promise<DatabaseResponse> {
+    const { promise, resolve, reject } = Promise.withResolvers<DatabaseResponse>();
     const back = (end: () => void): void => void this.#process.plan(this.#passes(to) ?? 0, end);
     const lost = (): void =>
       reject(new OperatingError("outcome_unknown", "the connection is lost"));
@@ -57,7 +57,7 @@ export class SimCalls {
       const { calls } = process ?? {};
       if (process === undefined || calls === undefined) return back(() => reject(notLeader()));
       process.plan(0, () => {
-        const answer = calls.#database.carryOut(work, body, {
+        const answer = calls.#database.executeForwarded(work, body, {
           signal: new AbortController().signal,
         });
         answer.then((done) => {

@@ -3,8 +3,8 @@
  * snapshot is an in-memory copy of the state; a received one becomes a generation of the model.
  */
 import { type LogIndex, logIndex, type NodeId } from "../../src/base/ids.ts";
-import type { StateWish } from "../../src/node/peers.ts";
-import type { LogMarker, PeersPort } from "../../src/node/ports.ts";
+import type { SnapshotSendRequest } from "../../src/node/peers.ts";
+import type { PeersPort, SnapshotPoint } from "../../src/node/ports.ts";
 import {
   decodeConfiguration,
   encodeConfiguration,
@@ -75,7 +75,7 @@ export class SimPeers implements PeersPort {
 
   /** Mirrors the production code in node/peers.ts. */
   maybeSendState(
-    { from, to, term, indexMin }: StateWish,
+    { from, to, term, indexMin }: SnapshotSendRequest,
   ): boolean {
     if (!this.#host.maySend()) throw new OperatingError("conflict", "may be wrong itself");
     const snapshot = this.snapshotToSend(indexMin);
@@ -88,7 +88,7 @@ export class SimPeers implements PeersPort {
     return [...this.#received.keys()].filter((each) => each > index).sort((a, b) => b - a)[0];
   }
 
-  async stageReceived(index: LogIndex): Promise<LogMarker | undefined> {
+  async stageReceived(index: LogIndex): Promise<SnapshotPoint | undefined> {
     const content = this.#received.get(index);
     if (content === undefined) return undefined;
     this.#received.delete(index);
@@ -117,7 +117,7 @@ export class SimPeers implements PeersPort {
     this.#received.set(snapshot.index, content);
   }
 
-  async stage(snapshot: SnapshotMetadata): Promise<LogMarker> {
+  async stage(snapshot: SnapshotMetadata): Promise<SnapshotPoint> {
     const content = this.#received.get(snapshot.index);
     assert(content !== undefined, "SimPeers.stage: no content");
     const staged = await this.#host.stateMachine.stageContent(content);
@@ -128,8 +128,8 @@ export class SimPeers implements PeersPort {
     return { ...staged, configuration: encodeConfiguration(snapshot.configuration) };
   }
 
-  activate(marker: LogMarker): Promise<void> {
-    this.#host.onInstalled(this.#host.stateMachine.switchTo(marker.generation));
+  activate(snapshotPoint: SnapshotPoint): Promise<void> {
+    this.#host.onInstalled(this.#host.stateMachine.switchTo(snapshotPoint.generation));
     return Promise.resolve();
   }
 }

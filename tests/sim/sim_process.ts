@@ -9,10 +9,10 @@ import { FatalError, OperatingError } from "../../src/base/errors.ts";
 import { runInBackground } from "../../src/base/background.ts";
 import { SegmentedLog } from "../../src/log/segmented_log.ts";
 import { Node } from "../../src/node/node.ts";
-import { assertOwnHistory, isOwnHistory } from "../../src/node/log/history_check.ts";
+import { assertMatchesLog, matchesLog } from "../../src/node/log/history_check.ts";
 import { productionConfig } from "../../src/raft/config.ts";
 import type { Message } from "../../src/raft/message.ts";
-import { NOBODY } from "../../src/raft/types.ts";
+import { NO_NODE } from "../../src/raft/types.ts";
 import type { Chance } from "./chance.ts";
 import { Judge, type Witness } from "./judge.ts";
 import { HealthFile } from "../../src/node/integrity/health_file.ts";
@@ -188,7 +188,7 @@ export class SimProcess {
       raft: node.loop.raft,
       facts: machine.facts,
       isReady: node.isReady,
-      isCutOff: node.leaderId === NOBODY &&
+      isCutOff: node.leaderId === NO_NODE &&
         (node.leaderContactAgeMs ?? Infinity) > CUT_OFF_MS,
       appliedIndex: node.loop.applyQueue.appliedIndex,
       nowMs: this.nowMs,
@@ -211,15 +211,18 @@ export class SimProcess {
     judge.recovered(machine.id, machine.facts, { log, hardState: log.hardState });
     machine.facts.adopt(log, log.hardState);
     const { ram } = machine;
-    const isOwn = ram !== undefined && await isOwnHistory(appliedOf(ram), log);
-    const stateMachine = await this.#openState(log.marker.generation, isOwn ? ram : undefined);
+    const isOwn = ram !== undefined && await matchesLog(appliedOf(ram), log);
+    const stateMachine = await this.#openState(
+      log.snapshotPoint.generation,
+      isOwn ? ram : undefined,
+    );
     this.stateMachine = stateMachine;
-    await assertOwnHistory(stateMachine.applied, log);
+    await assertMatchesLog(stateMachine.applied, log);
     judge.history.loaded(stateMachine.state, machine.id);
     this.log = log;
     this.peers = new SimPeers(this.#peersHost(stateMachine));
     const store = await this.#openHealth();
-    const health = store === undefined ? undefined : new ReplicaHealth(store.mark);
+    const health = store === undefined ? undefined : new ReplicaHealth(store.record);
     this.#health = health;
     this.node = this.#makeNode({ log, stateMachine, peers: this.peers, health });
     if (store !== undefined && health !== undefined) this.#watchState(store, health);
@@ -323,9 +326,9 @@ export class SimProcess {
         judge.applies(entry.index, machine.facts, machine.id);
         judge.history.apply(entry, state, machine.id);
       },
-      onVerdict: ({ index, verdict }) => {
+      onVerdict: ({ index, decision }) => {
         this.#world.count("verdicts");
-        if (verdict === "void" || this.#world.finishedEntries.has(index)) return;
+        if (decision === "abort" || this.#world.finishedEntries.has(index)) return;
         judge.fail(`node ${machine.id} runs entry ${index} without limit; it may never end`);
       },
       onFinished: (index) => void this.#world.finishedEntries.add(index),
@@ -344,8 +347,8 @@ export class SimProcess {
         this.plan(delayMs, work);
       },
       send: (parcel) => this.#send(parcel),
-      maySend: () => this.#health?.maySendState !== false,
-      keepsLog: () => this.#health?.isLogKept === true,
+      maySend: () => this.#health?.maySendSnapshot !== false,
+      keepsLog: () => this.#health?.mustRetainLog === true,
       onInstalled: (state) => {
         this.#world.count("snapshotsInstalled");
         this.#world.trace.note("installed", this.machine.id, [state.index, state.digest]);

@@ -48,9 +48,9 @@ export class SimReplicas {
     this.quarantine = new Quarantine({
       ...parts,
       clock,
-      askForState: (leader, indexMin) =>
+      requestDatabaseCopy: (leader, indexMin) =>
         this.#call(leader, (there) => there.#sendState(own, indexMin)),
-      askWhetherOut: async (member) => {
+      isMemberQuarantined: async (member) => {
         let isOut = false;
         await this.#call(member, (there) => {
           isOut = there.#parts.health.isQuarantined;
@@ -73,7 +73,7 @@ export class SimReplicas {
       report: (leader, digest) =>
         this.#call(leader, (there) => {
           if (!there.#parts.node.isLeader) throw new OperatingError("not_leader", "not leader");
-          there.watch.hear(own, digest);
+          there.watch.onReport(own, digest);
         }),
       onAlarm: (alarm) => {
         world.trace.note(`alarm_${alarm.kind}`, own, [alarm.index]);

@@ -162,8 +162,8 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
     let chain = before.entryChain;
     let { configuration } = this.#writer;
     assert(entries[0]?.index === before.appliedIndex + 1, "SqliteStateMachine: not the next entry");
-    const { answers, parked, isDiskFull } = this.#writer.apply(new ApplyBatch(packBatch(entries)));
-    assert(parked === undefined && !isDiskFull, "SqliteStateMachine: a batch stopped short");
+    const { answers, blocked, isDiskFull } = this.#writer.apply(new ApplyBatch(packBatch(entries)));
+    assert(blocked === undefined && !isDiskFull, "SqliteStateMachine: a batch stopped short");
     const { state } = this;
     for (const entry of entries) {
       const { index, term, payload } = entry;
@@ -173,14 +173,14 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
       this.#host.onApplied(entry, { index, term, chain, configuration, digest });
     }
     this.#host.keepInMemory(state);
-    return { appliedIndex: state.index, results: answers, parked: undefined, diskFull: false };
+    return { appliedIndex: state.index, results: answers, blocked: undefined, diskFull: false };
   }
 
-  tryParked(): Promise<never> {
+  dryRunBlocked(): Promise<never> {
     throw new Error("SqliteStateMachine: nothing parks");
   }
 
-  verdict(): void {
+  decision(): void {
     throw new Error("SqliteStateMachine: nothing parks");
   }
 

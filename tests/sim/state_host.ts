@@ -40,7 +40,7 @@ export interface StateHost {
   /** Called for each applied entry, in order. */
   onApplied(entry: ApplyEntry, state: AppliedHere): void;
   /** Called when the decision for a blocked entry arrives. */
-  onVerdict(verdict: { readonly index: LogIndex; readonly verdict: "run" | "void" }): void;
+  onVerdict(decision: { readonly index: LogIndex; readonly decision: "run" | "abort" }): void;
   /** Called when an entry that may need a decision finishes without one, or in a dry run. */
   onFinished(index: LogIndex): void;
   /** Memory that outlives the process. */
@@ -70,7 +70,7 @@ export interface SimStateMachine
 export abstract class UnsimulatedMembers {
   readonly crashes = NO_CRASHES;
   readonly extensions = NO_EXTENSIONS;
-  readonly hasRoom = true;
+  readonly hasFreeSpace = true;
   readonly isReading = false;
 
   speculate(): Promise<never> {

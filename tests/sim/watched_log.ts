@@ -5,7 +5,7 @@
 import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex, Term } from "../../src/base/ids.ts";
 import type { SegmentedLog } from "../../src/log/segmented_log.ts";
-import type { HardState, LogEntry, LogMarker, LogPort } from "../../src/node/ports.ts";
+import type { HardState, LogEntry, LogPort, SnapshotPoint } from "../../src/node/ports.ts";
 import type { DurableFacts } from "./durable_facts.ts";
 import type { Judge } from "./judge.ts";
 
@@ -30,8 +30,8 @@ export class WatchedLog implements LogPort {
     return this.#log.lastIndex;
   }
 
-  get marker(): LogMarker {
-    return this.#log.marker;
+  get snapshotPoint(): SnapshotPoint {
+    return this.#log.snapshotPoint;
   }
 
   get hardState(): HardState {
@@ -74,16 +74,16 @@ export class WatchedLog implements LogPort {
     return await this.#log.read(options);
   }
 
-  async saveMarker(
-    options: { readonly marker: LogMarker; readonly hardState: HardState },
+  async saveSnapshotRecord(
+    options: { readonly snapshotPoint: SnapshotPoint; readonly hardState: HardState },
   ): Promise<void> {
-    const { marker, hardState } = options;
-    const { index, term } = marker;
+    const { snapshotPoint, hardState } = options;
+    const { index, term } = snapshotPoint;
     const isReset = index > this.#log.lastIndex || this.#log.term(index) !== term;
-    if (isReset) this.#facts.pendingReset = marker;
+    if (isReset) this.#facts.pendingReset = snapshotPoint;
     else this.#facts.hardState = hardState;
-    await this.#log.saveMarker(options);
-    if (isReset) this.#facts.restarted(marker, hardState);
+    await this.#log.saveSnapshotRecord(options);
+    if (isReset) this.#facts.restarted(snapshotPoint, hardState);
     else this.#facts.synced();
   }
 

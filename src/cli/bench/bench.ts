@@ -28,7 +28,7 @@ const BENCH_FLAGS = {
     group: LOAD,
     choices: BENCH_MODES,
     initial: "write",
-    meaning: "write: parameterized inserts; bulk: multi-row inserts of literals; read: one " +
+    description: "write: parameterized inserts; bulk: multi-row inserts of literals; read: one " +
       "row by key; range: a range of rows by key",
     aliases: ["m"],
   }),
@@ -37,7 +37,7 @@ const BENCH_FLAGS = {
     initial: 64,
     min: 1,
     max: 10_000,
-    meaning: "Number of connections, each with one request in flight",
+    description: "Number of connections, each with one request in flight",
     aliases: ["c"],
   }),
   "seconds": countFlag({
@@ -45,21 +45,21 @@ const BENCH_FLAGS = {
     initial: 5,
     min: 1,
     max: 86_400,
-    meaning: "Duration of the measurement in seconds",
+    description: "Duration of the measurement in seconds",
     aliases: ["s"],
   }),
   "warm-up": countFlag({
     group: LOAD,
     initial: 1,
     max: 3_600,
-    meaning: "Seconds of load before the measurement starts",
+    description: "Seconds of load before the measurement starts",
     aliases: ["w"],
   }),
   "batch": countFlag({
     group: LOAD,
     initial: 0,
     max: 100_000,
-    meaning: "Statements (write, in one transaction) or rows (bulk, range) per request",
+    description: "Statements (write, in one transaction) or rows (bulk, range) per request",
     defaultText: "1, or 1000 for bulk and range",
   }),
   "rows": countFlag({
@@ -67,24 +67,24 @@ const BENCH_FLAGS = {
     initial: 10_000,
     min: 1,
     max: 10_000_000,
-    meaning: "Number of rows in the table for read and range",
+    description: "Number of rows in the table for read and range",
   }),
   "size": countFlag({
     group: LOAD,
     initial: 40,
     max: 1_000_000,
-    meaning: "Characters of text per row",
+    description: "Characters of text per row",
   }),
   "level": choiceFlag({
     group: LOAD,
     choices: ["none", "weak", "linearizable", "strong", "auto"],
     initial: "none",
-    meaning: "Read consistency level",
+    description: "Read consistency level",
   }),
   "addr": listFlag({
     group: LOAD,
     placeholder: "HOST:PORT,...",
-    meaning: "Node addresses; clients are distributed evenly across them",
+    description: "Node addresses; clients are distributed evenly across them",
     defaultText: "127.0.0.1:4001",
     aliases: ["a"],
   }),
@@ -92,30 +92,31 @@ const BENCH_FLAGS = {
     group: LOAD,
     choices: ["http", "https"],
     initial: "http",
-    meaning: "Protocol for connecting to the nodes",
+    description: "Protocol for connecting to the nodes",
   }),
   "ca-cert": textFlag({
     group: LOAD,
     placeholder: "FILE",
-    meaning: "CA certificate for verifying the nodes",
+    description: "CA certificate for verifying the nodes",
   }),
   "user": textFlag({
     group: LOAD,
     placeholder: "NAME:PASSWORD",
-    meaning: `Credentials; prefer ${USER_VARIABLE}, since other users can see the command line`,
+    description: `Credentials; prefer ${USER_VARIABLE}, since other users can see the command line`,
     aliases: ["u"],
   }),
   "query": textFlag({
     group: LOAD,
     placeholder: "TEXT",
-    meaning: "Extra query string parameters, such as queue",
+    description: "Extra query string parameters, such as queue",
     aliases: ["q"],
   }),
-  "json": switchFlag({ group: OUTPUT, meaning: "Print the results as one line of JSON" }),
+  "json": switchFlag({ group: OUTPUT, description: "Print the results as one line of JSON" }),
   "limits": textFlag({
     group: OUTPUT,
     placeholder: "DIR",
-    meaning: "Also measure the machine's limits: syncs per second on DIR's disk, and requests " +
+    description:
+      "Also measure the machine's limits: syncs per second on DIR's disk, and requests " +
       "per second of a bare HTTP server",
   }),
 } as const;

@@ -9,7 +9,7 @@ const DISALLOWED =
   /pragma\s+(?:\w+\s*\.\s*)?(?:wal_checkpoint\b|(?:journal_mode|wal_autocheckpoint|synchronous|query_only)\s*[=(])/iy;
 
 /** Whether `sql` begins with a disallowed pragma. Linear in the length of the skipped prefix. */
-export function findDisallowedPragma(sql: string): boolean {
+export function startsWithDisallowedPragma(sql: string): boolean {
   const at = skipBlankAndComments(sql);
   const first = sql.charCodeAt(at);
   if (first !== 0x70 && first !== 0x50) return false;

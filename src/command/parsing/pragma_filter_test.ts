@@ -1,7 +1,7 @@
 import { ok } from "node:assert/strict";
-import { findDisallowedPragma } from "./pragma_filter.ts";
+import { startsWithDisallowedPragma } from "./pragma_filter.ts";
 
-Deno.test("findDisallowedPragma() finds assignments, in any case and spacing", () => {
+Deno.test("startsWithDisallowedPragma() finds assignments, in any case and spacing", () => {
   for (
     const sql of [
       "PRAGMA JOURNAL_MODE=DELETE",
@@ -17,10 +17,10 @@ Deno.test("findDisallowedPragma() finds assignments, in any case and spacing", (
       "-- note\nPRAGMA journal_mode=delete",
       "/* a */ /* b */ PRAGMA journal_mode=delete",
     ]
-  ) ok(findDisallowedPragma(sql), sql);
+  ) ok(startsWithDisallowedPragma(sql), sql);
 });
 
-Deno.test("findDisallowedPragma() lets everything else pass", () => {
+Deno.test("startsWithDisallowedPragma() lets everything else pass", () => {
   for (
     const sql of [
       "",
@@ -35,12 +35,12 @@ Deno.test("findDisallowedPragma() lets everything else pass", () => {
       "PRAGMA wal_checkpoints",
       "PRAGMATIC",
     ]
-  ) ok(!findDisallowedPragma(sql), sql);
+  ) ok(!startsWithDisallowedPragma(sql), sql);
 });
 
-Deno.test("findDisallowedPragma() takes linear time on comments without a pragma after them", () => {
+Deno.test("startsWithDisallowedPragma() takes linear time on comments without a pragma after them", () => {
   const started = performance.now();
-  ok(!findDisallowedPragma(`${"/* x */ ".repeat(100_000)}SELECT`));
-  ok(!findDisallowedPragma(`PRAGMA ${"x".repeat(1_000_000)}`));
+  ok(!startsWithDisallowedPragma(`${"/* x */ ".repeat(100_000)}SELECT`));
+  ok(!startsWithDisallowedPragma(`PRAGMA ${"x".repeat(1_000_000)}`));
   ok(performance.now() - started < 1000);
 });

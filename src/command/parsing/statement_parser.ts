@@ -21,7 +21,7 @@ import {
   REFUSED_BODY_CHECK_LENGTH_MAX,
   STATEMENTS_MAX,
 } from "../limits.ts";
-import { findDisallowedPragma } from "./pragma_filter.ts";
+import { startsWithDisallowedPragma } from "./pragma_filter.ts";
 import { decodeBody, type RequestBody } from "../request.ts";
 import { type NamedValue, Real, type Value } from "../value.ts";
 
@@ -67,7 +67,7 @@ export function parseStatements(body: RequestBody): readonly Statement[] {
   const statements = readBody(body.kind, text);
   for (let at = 0; at < statements.length; at++) {
     const statement = statements[at];
-    if (statement !== undefined && findDisallowedPragma(statement.sql)) {
+    if (statement !== undefined && startsWithDisallowedPragma(statement.sql)) {
       throw new OperatingError("internal", "disallowed pragma");
     }
   }

@@ -6,8 +6,8 @@ import { formatDuration } from "../../base/duration.ts";
 import { unreachable } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Counters } from "../counters.ts";
-import type { AdminPort, NodeFacts, Readiness } from "../database_port.ts";
-import type { FactTree } from "../../telemetry/status_tree.ts";
+import type { AdminPort, NodesEntry, Readiness } from "../database_port.ts";
+import type { StatusTree } from "../../telemetry/status_tree.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import type { Exchange } from "../exchange.ts";
 import { goJson, goSeconds, goString, isList } from "../response/go_json.ts";
@@ -22,7 +22,7 @@ export class AdminEndpoints {
   readonly #responses: Responses;
   readonly #counters: Counters;
   readonly #queue: WriteQueue;
-  readonly #httpStatus: { readonly [key: string]: FactTree };
+  readonly #httpStatus: { readonly [key: string]: StatusTree };
   readonly #commandLine: readonly string[];
 
   constructor(options: {
@@ -31,7 +31,7 @@ export class AdminEndpoints {
     readonly counters: Counters;
     readonly queue: WriteQueue;
     /** The `http` section of /status, except for the queue. */
-    readonly httpStatus: { readonly [key: string]: FactTree };
+    readonly httpStatus: { readonly [key: string]: StatusTree };
     /** What /debug/vars shows under `cmdline`. */
     readonly commandLine: readonly string[];
   }) {
@@ -58,7 +58,7 @@ export class AdminEndpoints {
   /** GET /nodes. */
   async nodes(exchange: Exchange): Promise<Response> {
     const { timeoutMs, nonVoters, pretty, version } = exchange.options;
-    let nodes: readonly NodeFacts[];
+    let nodes: readonly NodesEntry[];
     try {
       nodes = await this.#admin.nodes({ timeoutMs, nonVoters });
     } catch (error) {
@@ -110,7 +110,7 @@ export class AdminEndpoints {
 
   /** /debug/vars, with one line per variable. */
   variables(exchange: Exchange): Response {
-    const variables: [string, FactTree][] = [
+    const variables: [string, StatusTree][] = [
       ["cmdline", this.#commandLine],
       ["http", this.#counters.stats()],
       ...Object.entries(this.#admin.variables()),
@@ -137,11 +137,11 @@ export class AdminEndpoints {
 }
 
 /** Returns the subtree at the path `keys`, or `{}` if missing. Stops early at a non-object. */
-function select(tree: FactTree, keys: readonly string[]): FactTree {
+function select(tree: StatusTree, keys: readonly string[]): StatusTree {
   let value = tree;
   for (const key of keys) {
     if (value === null || typeof value !== "object" || isList(value)) return value;
-    const next: FactTree | undefined = Object.hasOwn(value, key) ? value[key] : undefined;
+    const next: StatusTree | undefined = Object.hasOwn(value, key) ? value[key] : undefined;
     if (next === undefined) return {};
     value = next;
   }
@@ -149,7 +149,7 @@ function select(tree: FactTree, keys: readonly string[]): FactTree {
 }
 
 /** Encodes one node as JSON, with members in rqlite's order. */
-function nodeJson(node: NodeFacts): string {
+function nodeJson(node: NodesEntry): string {
   const { contact } = node;
   const members: (readonly [name: string, json: string])[] = [];
   if (node.id !== "") members.push(["id", goString(node.id)]);

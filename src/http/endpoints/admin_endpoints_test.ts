@@ -1,7 +1,7 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
-import type { NodeFacts, Readiness } from "../database_port.ts";
+import type { NodesEntry, Readiness } from "../database_port.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
@@ -52,7 +52,7 @@ async function call(
 const JSON_TYPE = "application/json; charset=utf-8";
 const TEXT_TYPE = "text/plain; charset=utf-8";
 
-const LEADER: NodeFacts = {
+const LEADER: NodesEntry = {
   id: "10",
   address: "localhost:4002",
   voter: true,
@@ -65,7 +65,7 @@ const LEADER: NodeFacts = {
   },
 };
 
-const GONE: NodeFacts = {
+const GONE: NodesEntry = {
   id: "2",
   address: "localhost:5002",
   voter: false,

@@ -1,6 +1,6 @@
 /** The endpoints that change the cluster. */
 import { OperatingError } from "../../base/errors.ts";
-import { decodeBody, type OrderOptions } from "../../command/request.ts";
+import { type AdminRequestOptions, decodeBody } from "../../command/request.ts";
 import type { AdminPort } from "../database_port.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";
@@ -102,7 +102,7 @@ export class ClusterEndpoints {
   }
 }
 
-function adminOptions({ options, sender }: Exchange): OrderOptions {
+function adminOptions({ options, sender }: Exchange): AdminRequestOptions {
   return { timeoutMs: options.timeoutMs, ...sender };
 }
 

@@ -3,7 +3,7 @@
  * SQLite errors use SQLite's code names; the other codes describe cluster failures.
  */
 import { OperatingError } from "../../base/errors.ts";
-import { CHANGED_MESSAGE, WRITE_REFUSED } from "../../command/request.ts";
+import { TRANSACTION_CONFLICT_MESSAGE, WRITE_REFUSED } from "../../command/request.ts";
 
 /** An error in the protocol's format. */
 export interface HranaError {
@@ -93,6 +93,8 @@ export function requestError({ code, message }: OperatingError): HranaError {
 export function transactionError(error: OperatingError): HranaError {
   if (error.code === "outcome_unknown") return requestError(error);
   // Match the message, because the result of a retried write carries no error code.
-  const code = error.message === CHANGED_MESSAGE ? "SQLITE_BUSY" : requestError(error).code;
+  const code = error.message === TRANSACTION_CONFLICT_MESSAGE
+    ? "SQLITE_BUSY"
+    : requestError(error).code;
   return { message: `The transaction was rolled back: ${error.message}`, code };
 }

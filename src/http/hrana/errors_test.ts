@@ -1,12 +1,12 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
-import { CHANGED_MESSAGE } from "../../command/request.ts";
+import { TRANSACTION_CONFLICT_MESSAGE } from "../../command/request.ts";
 import { transactionError } from "./errors.ts";
 
 Deno.test("transactionError() returns SQLITE_BUSY only when a retry is safe", () => {
   const cases = [
-    ["conflict", CHANGED_MESSAGE, "SQLITE_BUSY"],
-    ["internal", CHANGED_MESSAGE, "SQLITE_BUSY"],
+    ["conflict", TRANSACTION_CONFLICT_MESSAGE, "SQLITE_BUSY"],
+    ["internal", TRANSACTION_CONFLICT_MESSAGE, "SQLITE_BUSY"],
     ["conflict", "it takes too long", "CONFLICT"],
     ["internal", "FOREIGN KEY constraint failed", "SQLITE_CONSTRAINT"],
   ] as const;

@@ -3,7 +3,7 @@
  * would not survive parsing and re-encoding.
  */
 import { OperatingError } from "../../base/errors.ts";
-import type { Answer } from "../../command/request.ts";
+import type { DatabaseResponse } from "../../command/request.ts";
 import type { StepOutcome } from "./batch.ts";
 import { statementError } from "./errors.ts";
 
@@ -56,7 +56,7 @@ export function responseTooLarge({ isWritten }: { readonly isWritten: boolean })
 }
 
 /** @throws {OperatingError} `too_large` */
-export async function textOf({ results }: Answer): Promise<string> {
+export async function textOf({ results }: DatabaseResponse): Promise<string> {
   if (typeof results === "string") return results;
   const decoder = new TextDecoder();
   let text = "";

@@ -1,7 +1,7 @@
 /** Connects Hrana streams to the database. */
 import { OperatingError } from "../../base/errors.ts";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
-import { type Answer, FORMAT, type QueryRequest } from "../../command/request.ts";
+import { type DatabaseResponse, FORMAT, type QueryRequest } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import type { DatabasePort } from "../database_port.ts";
@@ -88,7 +88,8 @@ export class HranaSql {
       throw new OperatingError("too_large", message);
     }
     const query = { ...this.#query(stmts, caller), transaction };
-    const send = (): Promise<Answer> => this.#database[readsOnly ? "query" : "request"](query);
+    const send = (): Promise<DatabaseResponse> =>
+      this.#database[readsOnly ? "query" : "request"](query);
     const outcomes = await this.#outcomes(send, caller);
     // Reads continue after an error, so drop the outcomes that follow it.
     const failedAt = transaction ? outcomes.findIndex(({ kind }) => kind === "error") : -1;
@@ -99,7 +100,7 @@ export class HranaSql {
   async describe(sql: string, caller: Caller): Promise<StepOutcome & object> {
     const query = this.#query([{ sql }], caller);
     const format = query.format | FORMAT.description;
-    const send = (): Promise<Answer> => this.#database.query({ ...query, format });
+    const send = (): Promise<DatabaseResponse> => this.#database.query({ ...query, format });
     const [outcome] = await this.#outcomes(send, caller);
     return outcome ?? NO_STATEMENT;
   }
@@ -122,7 +123,7 @@ export class HranaSql {
   }
 
   async #outcomes(
-    send: () => Promise<Answer>,
+    send: () => Promise<DatabaseResponse>,
     caller: Caller,
   ): Promise<readonly (StepOutcome & object)[]> {
     try {

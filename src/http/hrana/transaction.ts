@@ -1,6 +1,6 @@
 /** Interactive transactions over Hrana. */
 import { OperatingError } from "../../base/errors.ts";
-import { FORMAT, type TransactionMark } from "../../command/request.ts";
+import { FORMAT, type TransactionProgress } from "../../command/request.ts";
 import type { DatabasePort } from "../database_port.ts";
 import { TIMEOUT_MS_DEFAULT } from "../limits.ts";
 import { outcomesOf, textOf } from "./outcomes.ts";
@@ -24,7 +24,7 @@ export class HranaTransaction {
   readonly #isReadOnly: boolean;
   readonly #stmts: string[];
   #characters = 0;
-  #mark: TransactionMark;
+  #mark: TransactionProgress;
   #hasWritten = false;
   #isOpen = true;
   /** The error that aborted the transaction, if any. */
@@ -34,7 +34,7 @@ export class HranaTransaction {
     readonly database: DatabasePort;
     /** The start time, in milliseconds since 1970. */
     readonly nowMs: number;
-    readonly seed: TransactionMark["seed"];
+    readonly seed: TransactionProgress["seed"];
     /** Ends this transaction's write turn. */
     readonly endTurn: () => void;
     /** Whether the first statement opens the transaction, so that no BEGIN must be added. */

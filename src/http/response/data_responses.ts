@@ -1,7 +1,7 @@
 /** The responses of the endpoints that run a client's SQL. */
 import { OperatingError } from "../../base/errors.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
-import type { Answer, ReadLevel, RequestBody } from "../../command/request.ts";
+import type { DatabaseResponse, ReadLevel, RequestBody } from "../../command/request.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
 import { LongTexts, resultStream } from "./result_stream.ts";
@@ -68,7 +68,7 @@ export class DataResponses {
   }
 
   /** Builds the response to a request that succeeded. */
-  respond(exchange: Exchange, result: Answer): Response {
+  respond(exchange: Exchange, result: DatabaseResponse): Response {
     const response = this.envelope(exchange, {
       results: result.results,
       raftIndex: exchange.options.raftIndex ? result.raftIndex : undefined,
@@ -90,7 +90,7 @@ export class DataResponses {
 
   /** Builds `{"results":...}` with its other members. */
   envelope(exchange: Exchange, members: {
-    readonly results: Answer["results"];
+    readonly results: DatabaseResponse["results"];
     readonly error?: string;
     readonly sequenceNumber?: bigint;
     readonly raftIndex?: number | undefined;

@@ -2,7 +2,7 @@
  * JSON encoding that matches Go's, and so rqlite's, where JSON.stringify differs: additional
  * escapes in strings, and sorted object keys.
  */
-import type { FactTree } from "../../telemetry/status_tree.ts";
+import type { StatusTree } from "../../telemetry/status_tree.ts";
 
 const ESCAPED = /[<>&\u2028\u2029]/g;
 
@@ -15,7 +15,7 @@ export function goString(text: string): string {
 }
 
 /** Encodes a status tree as compact JSON, with object keys sorted by UTF-16 code units. */
-export function goJson(tree: FactTree): string {
+export function goJson(tree: StatusTree): string {
   if (typeof tree === "string") return goString(tree);
   if (tree === null || typeof tree !== "object") return String(tree);
   if (isList(tree)) return `[${tree.map(goJson).join()}]`;
@@ -25,7 +25,7 @@ export function goJson(tree: FactTree): string {
 }
 
 /** `Array.isArray` does not narrow readonly arrays. */
-export function isList(tree: object): tree is readonly FactTree[] {
+export function isList(tree: object): tree is readonly StatusTree[] {
   return Array.isArray(tree);
 }
 

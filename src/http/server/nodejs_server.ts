@@ -65,7 +65,7 @@ const SERVER_OPTIONS: ServerOptions = {
 };
 
 /** Starts the server. @throws {Error} the system error, if it cannot listen. */
-export async function startNodeServer(options: NodejsServerOptions): Promise<HttpServer> {
+export async function startNodejsServer(options: NodejsServerOptions): Promise<HttpServer> {
   const { hostname: host, port, certificate } = options;
   const server = certificate === undefined
     ? createServer(SERVER_OPTIONS)
@@ -117,13 +117,13 @@ class NodejsServer implements HttpServer {
     server.on(isSecure ? "secureConnection" : "connection", (socket: Socket | TLSSocket) => {
       this.#sockets.add(socket);
       socket.once("close", () => this.#sockets.delete(socket));
-      if (clients !== undefined && !this.#isWelcome(socket as TLSSocket, clients)) socket.destroy();
+      if (clients !== undefined && !this.#isTrusted(socket as TLSSocket, clients)) socket.destroy();
     });
   }
 
-  renew(certificate: ServerCertificate): void {
+  updateCertificates(certificate: ServerCertificate): void {
     try {
-      this.#sessions.renew(certificate.clientAuthorities ?? "");
+      this.#sessions.updateCertificates(certificate.clientAuthorities ?? "");
       (this.#server as TlsServer).setSecureContext(tlsOptions(certificate, this.#options.clients));
     } catch (error) {
       if (!(error instanceof Error)) throw error;
@@ -154,8 +154,8 @@ class NodejsServer implements HttpServer {
     this.#sockets.clear();
   }
 
-  #isWelcome(socket: TLSSocket, { commonName }: ClientCertificates): boolean {
-    return this.#sessions.isWelcome(socket) &&
+  #isTrusted(socket: TLSSocket, { commonName }: ClientCertificates): boolean {
+    return this.#sessions.isTrusted(socket) &&
       (commonName === undefined || socket.getPeerCertificate().subject?.CN === commonName);
   }
 

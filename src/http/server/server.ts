@@ -33,7 +33,7 @@ export interface HttpServer {
    * TLS only.
    * @throws {OperatingError} `conflict` if Deno cannot use the certificate; the old one stays.
    */
-  renew(certificate: ServerCertificate): void;
+  updateCertificates(certificate: ServerCertificate): void;
   /** Stops accepting connections, and resolves when the requests in flight are finished. */
   shutdown(): Promise<void>;
 }
@@ -86,7 +86,7 @@ class RestartingServer implements HttpServer {
     this.#hangUpPoller = new HangUpPoller({ clock: options.clock, serverPort: addr.port });
   }
 
-  renew(certificate: ServerCertificate): void {
+  updateCertificates(certificate: ServerCertificate): void {
     const old = { server: this.#server, certificate: this.#certificate };
     this.#certificate = certificate;
     // Without a server #listenAgain is about to start one, with the new certificate.

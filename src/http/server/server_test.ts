@@ -12,7 +12,7 @@ import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
 import { HttpApi } from "../http_api.ts";
 import { BODY_BYTES_MAX } from "../limits.ts";
-import { startNodeServer } from "./nodejs_server.ts";
+import { startNodejsServer } from "./nodejs_server.ts";
 import { type HttpServer, startHttpServer } from "./server.ts";
 
 interface Setup extends AsyncDisposable {
@@ -46,7 +46,7 @@ async function setUp(kind: Kind): Promise<Setup> {
     crash,
   });
   const options = { api, hostname: "127.0.0.1", port: 0, clock: new DenoClock(), crash };
-  const server = kind === "node" ? await startNodeServer(options) : startHttpServer(options);
+  const server = kind === "node" ? await startNodejsServer(options) : startHttpServer(options);
   return { server, database, crashes, [Symbol.asyncDispose]: () => server.shutdown() };
 }
 

@@ -3,50 +3,53 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import {
-  type Answer,
   type Backup,
-  CHANGED_MESSAGE,
+  type DatabaseResponse,
   type ExecuteRequest,
   type LoadSource,
   type MixedRequest,
   type QueryRequest,
   type ReadLevel,
   type Speculation,
+  TRANSACTION_CONFLICT_MESSAGE,
 } from "../../command/request.ts";
-import type { AdminPort, DatabasePort, NodeFacts, Readiness } from "../database_port.ts";
-import type { FactTree } from "../../telemetry/status_tree.ts";
+import type { AdminPort, DatabasePort, NodesEntry, Readiness } from "../database_port.ts";
+import type { StatusTree } from "../../telemetry/status_tree.ts";
 
 /** Each method returns the value of a public field, or rejects with it if it is an Error. */
 export class FakeDatabase implements DatabasePort, AdminPort {
   readonly calls: { readonly name: string; readonly argument: unknown }[] = [];
-  answer: Answer | Error | (() => Promise<Answer>) = { results: "[]", raftIndex: 0 };
+  answer: DatabaseResponse | Error | (() => Promise<DatabaseResponse>) = {
+    results: "[]",
+    raftIndex: 0,
+  };
   leaderKnown = true;
   /** The leader's API URL, if another node is the leader. */
   leaderUrl: string | undefined;
   /** The error that `remove`, `stepDown` and `setTime` fail with. */
   change: Error | undefined;
-  sections: { readonly [section: string]: FactTree } | Error = { store: { open: false } };
-  members: readonly NodeFacts[] | Error = [];
+  sections: { readonly [section: string]: StatusTree } | Error = { store: { open: false } };
+  members: readonly NodesEntry[] | Error = [];
   ready: Readiness | Error = { state: "ready" };
   snapshotOutcome: "taken" | "nothing_new" | Error = "taken";
   metrics: string | Error = "metric 1\n";
   /** The content of a backup. */
   backupText: string | Error = "backup";
 
-  execute(request: ExecuteRequest): Promise<Answer> {
+  execute(request: ExecuteRequest): Promise<DatabaseResponse> {
     return this.#answer("execute", request);
   }
 
-  query(request: QueryRequest): Promise<Answer> {
+  query(request: QueryRequest): Promise<DatabaseResponse> {
     return this.#answer("query", request);
   }
 
-  request(request: MixedRequest): Promise<Answer> {
+  request(request: MixedRequest): Promise<DatabaseResponse> {
     return this.#answer("request", request);
   }
 
   speculate(): Promise<Speculation> {
-    return Promise.reject(new OperatingError("conflict", CHANGED_MESSAGE));
+    return Promise.reject(new OperatingError("conflict", TRANSACTION_CONFLICT_MESSAGE));
   }
 
   async backup(request: unknown, options: unknown): Promise<Backup> {
@@ -68,11 +71,11 @@ export class FakeDatabase implements DatabasePort, AdminPort {
     return Promise.resolve(this.leaderKnown);
   }
 
-  status(): Promise<{ readonly [section: string]: FactTree }> {
+  status(): Promise<{ readonly [section: string]: StatusTree }> {
     return this.#reply("status", { argument: undefined, reply: this.sections });
   }
 
-  nodes(argument: unknown): Promise<readonly NodeFacts[]> {
+  nodes(argument: unknown): Promise<readonly NodesEntry[]> {
     return this.#reply("nodes", { argument, reply: this.members });
   }
 
@@ -84,7 +87,7 @@ export class FakeDatabase implements DatabasePort, AdminPort {
     return this.#reply("snapshot", { argument, reply: this.snapshotOutcome });
   }
 
-  variables(): { readonly [name: string]: FactTree } {
+  variables(): { readonly [name: string]: StatusTree } {
     return { memstats: { Sys: 7 } };
   }
 
@@ -92,7 +95,7 @@ export class FakeDatabase implements DatabasePort, AdminPort {
     return this.#reply("metricsText", { argument: undefined, reply: this.metrics });
   }
 
-  leader(): Promise<NodeFacts | undefined> {
+  leader(): Promise<NodesEntry | undefined> {
     const { members } = this;
     if (members instanceof Error) return Promise.reject(members);
     return Promise.resolve(
@@ -119,7 +122,7 @@ export class FakeDatabase implements DatabasePort, AdminPort {
     return this.#reply("setTime", { argument: { options }, reply: this.change });
   }
 
-  #answer(name: string, argument: unknown): Promise<Answer> {
+  #answer(name: string, argument: unknown): Promise<DatabaseResponse> {
     if (typeof this.answer !== "function") {
       return this.#reply(name, { argument, reply: this.answer });
     }

@@ -20,13 +20,13 @@ import {
   APPLY_BATCHES_IN_FLIGHT_MAX,
 } from "../../base/limits.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
-import type { VerdictCommand } from "../../command/command.ts";
+import type { DecisionCommand } from "../../command/command.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { StorageApply } from "../../raft/ready.ts";
 import type { Entry } from "../../raft/types.ts";
 import { ApplyDelay } from "./apply_delay.ts";
 import type { ApplyEntry, ApplyOutcome, ApplyPort, LogPort } from "../ports.ts";
-import { VerdictSearch } from "../runaway/decision_search.ts";
+import { DecisionSearch } from "../runaway/decision_search.ts";
 
 /** The minimum size of a batch sent while another is in flight, since each message has a cost. */
 const APPLY_AHEAD_ENTRIES_MIN = 16;
@@ -35,7 +35,7 @@ const APPLY_AHEAD_ENTRIES_MIN = 16;
 const DISK_FULL_RETRY_MS = 250;
 
 /** An entry that is blocked on a decision. */
-export interface Parked {
+export interface BlockedAt {
   readonly index: LogIndex;
   readonly timeoutMs: number;
 }
@@ -56,9 +56,9 @@ export interface ApplyListener {
 /** What the queue needs while an entry is blocked on a decision (runaway/decisions.ts). */
 export interface DecisionSource {
   /** Whether this node may obey a decision to run the entry. Polled until it returns true. */
-  mayRun(parked: Parked): boolean;
+  mayRun(blocked: BlockedAt): boolean;
   /** The committed log has no decision that this node may obey. Called until it has one. */
-  onMissing(parked: Parked): void;
+  onMissing(blocked: BlockedAt): void;
 }
 
 /** One per node. All methods are called from the event loop. */
@@ -84,8 +84,8 @@ export class ApplyQueue {
   #retry: Timer | undefined;
   readonly #delay: ApplyDelay;
   #isDiskFull = false;
-  #search: VerdictSearch | undefined;
-  #found: VerdictCommand | undefined;
+  #search: DecisionSearch | undefined;
+  #found: DecisionCommand | undefined;
 
   /** Starts after the state machine's applied index. */
   constructor(options: {
@@ -220,7 +220,7 @@ export class ApplyQueue {
       const skipped = this.#backlog.splice(0, count).map(toSkipped);
       const appliedIndex = logIndex(first.index + count - 1);
       this.#applied = appliedIndex;
-      const outcome = { appliedIndex, results: [], parked: undefined, diskFull: false };
+      const outcome = { appliedIndex, results: [], blocked: undefined, diskFull: false };
       this.#listener.onApplied(skipped, outcome);
       this.#finishItems();
     }
@@ -288,7 +288,7 @@ export class ApplyQueue {
       this.#listener.onApplied(batch, outcome);
       this.#finishItems();
     }
-    if (outcome.parked !== undefined) this.#block(outcome.parked);
+    if (outcome.blocked !== undefined) this.#block(outcome.blocked);
     if ((outcome.diskFull || outcome.mustDrain) && !this.#stopped) this.#retryLater();
     this.#resendOnceDrained();
     if (this.#inFlight === 0) { for (const resolve of this.#drained.splice(0)) resolve(); }
@@ -332,29 +332,32 @@ export class ApplyQueue {
     });
   }
 
-  #block(parked: Parked): void {
+  #block(blocked: BlockedAt): void {
     if (this.#search !== undefined || this.#stopped) return;
-    assert(parked.index === this.#applied + 1, "ApplyQueue: the blocked entry is not the next one");
-    this.#search = new VerdictSearch({
-      parked,
+    assert(
+      blocked.index === this.#applied + 1,
+      "ApplyQueue: the blocked entry is not the next one",
+    );
+    this.#search = new DecisionSearch({
+      blocked,
       log: this.#log,
-      mayObey: ({ verdict }) => verdict === "void" || this.#decisions.mayRun(parked),
-      onFound: (verdict) => {
-        this.#found = verdict;
+      mayObey: ({ decision }) => decision === "abort" || this.#decisions.mayRun(blocked),
+      onFound: (decision) => {
+        this.#found = decision;
         this.#resendOnceDrained();
         this.#pump();
       },
-      onMissing: () => this.#decisions.onMissing(parked),
+      onMissing: () => this.#decisions.onMissing(blocked),
       onFatal: (error) => this.#listener.onFatal(error),
     });
     this.#search.advance(logIndex(this.#committed));
   }
 
-  #obey(verdict: VerdictCommand): void {
-    this.#stateMachine.verdict({
-      index: logIndex(verdict.index),
-      verdict: verdict.verdict,
-      reason: verdict.reason,
+  #obey(decision: DecisionCommand): void {
+    this.#stateMachine.decision({
+      index: logIndex(decision.index),
+      decision: decision.decision,
+      reason: decision.reason,
     });
     this.#search = undefined;
     this.#found = undefined;

@@ -209,7 +209,7 @@ Deno.test("ApplyQueue obeys a decision only after later batches in flight have r
     return await apply.call(stateMachine, entries);
   };
   await give(2);
-  await give(40, { 3: decisionPayload(2, "void") });
+  await give(40, { 3: decisionPayload(2, "abort") });
   answers[0]?.();
   await settle();
   deepStrictEqual(stateMachine.decisions, []);

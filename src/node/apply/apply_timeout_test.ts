@@ -43,7 +43,12 @@ class HangingDisk {
       get lastIndex(): LogIndex {
         return last();
       },
-      marker: { index: logIndex(1), term: term(1), configuration: CONFIGURATION, generation: 1 },
+      snapshotPoint: {
+        index: logIndex(1),
+        term: term(1),
+        configuration: CONFIGURATION,
+        generation: 1,
+      },
       term: (index: LogIndex) => index === 1 ? term(1) : entries[index - 2]?.term,
       append: (batch: { readonly entries: readonly LogEntry[] }) =>
         void entries.push(...batch.entries),
@@ -62,13 +67,13 @@ function stateMachine(): StateMachinePort {
   };
   const port = {
     applied,
-    hasRoom: true,
+    hasFreeSpace: true,
     crashes: NO_CRASHES,
     apply: (entries: readonly ApplyEntry[]) =>
       Promise.resolve({
         appliedIndex: entries.at(-1)?.index,
         results: entries.map(({ format }) => format === undefined ? undefined : "[{}]"),
-        parked: undefined,
+        blocked: undefined,
         diskFull: false,
       }),
   };

@@ -7,7 +7,7 @@ import { OperatingError } from "../../base/errors.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
 /** One per node. */
-export class WantedChanges implements NodeObserver {
+export class CdcActivation implements NodeObserver {
   readonly #node: Pick<Node, "isLeader" | "keepChanges">;
   readonly #onFatal: (error: unknown) => void;
   #wasLeader = false;

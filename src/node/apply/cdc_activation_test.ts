@@ -1,8 +1,8 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { notLeader } from "../../base/errors.ts";
-import { WantedChanges } from "./cdc_activation.ts";
+import { CdcActivation } from "./cdc_activation.ts";
 
-Deno.test("WantedChanges turns on change events as soon as this node becomes the leader", async () => {
+Deno.test("CdcActivation turns on change events as soon as this node becomes the leader", async () => {
   const failures: unknown[] = [];
   const kept: number[] = [];
   const node = {
@@ -12,7 +12,7 @@ Deno.test("WantedChanges turns on change events as soon as this node becomes the
       return Promise.reject(notLeader());
     },
   };
-  const changes = new WantedChanges({ node, onFatal: (error) => void failures.push(error) });
+  const changes = new CdcActivation({ node, onFatal: (error) => void failures.push(error) });
   const counts = [false, true, true, false, true].map((isLeader) => {
     node.isLeader = isLeader;
     changes.onRoleChanged();

@@ -10,14 +10,14 @@ import type { Node, NodeObserver } from "../node.ts";
 const PAUSE_MS = 1_000;
 
 /** One per node. */
-export class PastExtensions implements NodeObserver {
-  readonly #options: ConstructorParameters<typeof PastExtensions>[0];
+export class ExtensionCompaction implements NodeObserver {
+  readonly #options: ConstructorParameters<typeof ExtensionCompaction>[0];
   #nextMs = 0;
   /** Whether old copies were deleted since the log last needed one. */
   #hasRemovedOld = false;
 
   constructor(options: {
-    readonly node: Pick<Node, "needsPastExtensions" | "isReady">;
+    readonly node: Pick<Node, "needsOldExtensions" | "isReady">;
     /** Takes a snapshot and deletes the log before it. */
     readonly dropLog: () => Promise<void>;
     /** Deletes copies that neither the flags nor the database have referenced for a long time. */
@@ -30,7 +30,7 @@ export class PastExtensions implements NodeObserver {
   onTick(nowMs: number): void {
     const { node, dropLog, removeOld, onFatal } = this.#options;
     if (nowMs < this.#nextMs) return;
-    if (!node.needsPastExtensions) {
+    if (!node.needsOldExtensions) {
       // Until the node is ready, it may still replay entries that an earlier process had applied.
       if (this.#hasRemovedOld || !node.isReady) return;
       this.#hasRemovedOld = true;

@@ -1,15 +1,15 @@
 import { strictEqual } from "node:assert/strict";
-import { PastExtensions } from "./extension_compaction.ts";
+import { ExtensionCompaction } from "./extension_compaction.ts";
 
-Deno.test("PastExtensions compacts the log while it needs old extensions, one attempt at a time", async () => {
-  const node = { needsPastExtensions: false, isReady: false };
+Deno.test("ExtensionCompaction compacts the log while it needs old extensions, one attempt at a time", async () => {
+  const node = { needsOldExtensions: false, isReady: false };
   let [dropped, removed] = [0, 0];
   const dropLog = (): Promise<void> => Promise.resolve(void dropped++);
   const removeOld = (): void => void removed++;
-  const past = new PastExtensions({ node, dropLog, removeOld, onFatal: () => undefined });
+  const past = new ExtensionCompaction({ node, dropLog, removeOld, onFatal: () => undefined });
   const counts: number[] = [];
   for (const nowMs of [0, 100, 110, 1_000, 1_100, 2_100]) {
-    node.needsPastExtensions = nowMs >= 100 && nowMs < 2_000;
+    node.needsOldExtensions = nowMs >= 100 && nowMs < 2_000;
     past.onTick(nowMs);
     past.onTick(nowMs);
     await Promise.resolve();

@@ -17,8 +17,8 @@
 import { type ErrorCode, notLeader, OperatingError } from "../../base/errors.ts";
 import { runInBackground } from "../../base/background.ts";
 import type { NodeId } from "../../base/ids.ts";
-import type { Answer, ResultFormat } from "../../command/request.ts";
-import { NO_RESULTS_ROOM, ResultsRoom } from "../../command/results_budget.ts";
+import type { DatabaseResponse, ResultFormat } from "../../command/request.ts";
+import { RESULTS_DROPPED_MESSAGE, ResultsBudget } from "../../command/results_budget.ts";
 import type { Clock } from "../../os/clock.ts";
 import { FORWARDED_WRITES_MAX } from "../limits.ts";
 
@@ -47,7 +47,7 @@ export type SendWrites = (
   leader: NodeId,
   call: { readonly writes: readonly WriteInCall[]; readonly body: Uint8Array },
   options: { readonly timeoutMs: number },
-) => Promise<Answer>;
+) => Promise<DatabaseResponse>;
 
 /** Watches a leader until the returned function is called (`LeaderWaiters.whileLeading`). */
 export type WatchLeader = (
@@ -67,7 +67,7 @@ interface Waiting {
   readonly timeoutMs: number;
   readonly arrivedMs: number;
   readonly deadlineMs: number;
-  readonly resolve: (answer: Answer) => void;
+  readonly resolve: (answer: DatabaseResponse) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -109,9 +109,9 @@ export class ForwardedWrites {
       readonly credentials?: string | undefined;
       readonly timeoutMs: number;
     },
-  ): Promise<Answer> {
+  ): Promise<DatabaseResponse> {
     const queue = this.#queues.get(leader) ?? this.#open(leader);
-    const { promise, resolve, reject } = Promise.withResolvers<Answer>();
+    const { promise, resolve, reject } = Promise.withResolvers<DatabaseResponse>();
     const nowMs = this.#clock.monotonicMs();
     if (queue.waiting.length >= FORWARDED_WRITES_MAX) rejectExpired(queue, nowMs);
     queue.waiting.push({
@@ -251,7 +251,7 @@ export async function executeWrites(
   ) => Promise<{ readonly results: string; readonly raftIndex: number }>,
 ): Promise<string> {
   let at = 0;
-  const room = new ResultsRoom();
+  const budget = new ResultsBudget();
   const answers = call.writes.map(async (options): Promise<WriteResult> => {
     const { sizeBytes } = options;
     const payload = call.body.subarray(at, at + sizeBytes);
@@ -264,7 +264,9 @@ export async function executeWrites(
         );
       }
       const { results, raftIndex: index } = await write(payload, options);
-      if (!room.take(results.length)) throw new OperatingError("conflict", NO_RESULTS_ROOM);
+      if (!budget.take(results.length)) {
+        throw new OperatingError("conflict", RESULTS_DROPPED_MESSAGE);
+      }
       return { results, index };
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;

@@ -1,8 +1,8 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
-import type { Answer } from "../../command/request.ts";
-import { RESULTS_TOGETHER_LENGTH_MAX } from "../../command/results_budget.ts";
+import type { DatabaseResponse } from "../../command/request.ts";
+import { RESULTS_TOTAL_LENGTH_MAX } from "../../command/results_budget.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import {
   executeWrites,
@@ -18,7 +18,7 @@ const LEADER = nodeId(1);
 interface Call {
   readonly writes: readonly WriteInCall[];
   readonly body: Uint8Array;
-  readonly settle: PromiseWithResolvers<Answer>;
+  readonly settle: PromiseWithResolvers<DatabaseResponse>;
 }
 
 type Watch = Parameters<WatchLeader>[1];
@@ -36,7 +36,7 @@ function setUp(): {
   const writes = new ForwardedWrites({
     clock,
     carry: (_leader, call) => {
-      const settle = Promise.withResolvers<Answer>();
+      const settle = Promise.withResolvers<DatabaseResponse>();
       calls.push({ ...call, settle });
       return settle.promise;
     },
@@ -51,7 +51,7 @@ function setUp(): {
   return { writes, calls, clock, watches };
 }
 
-function send(writes: ForwardedWrites, byte: number): Promise<Answer> {
+function send(writes: ForwardedWrites, byte: number): Promise<DatabaseResponse> {
   return writes.send(LEADER, { payload: Uint8Array.of(byte), format: byte, timeoutMs: 1000 });
 }
 
@@ -86,7 +86,7 @@ Deno.test("ForwardedWrites batches concurrent writes, and gives each its own res
 
 Deno.test("ForwardedWrites limits the calls in flight, and batches meanwhile", async () => {
   const { writes, calls } = setUp();
-  const sent: Promise<Answer>[] = [];
+  const sent: Promise<DatabaseResponse>[] = [];
   for (let byte = 1; byte <= 9; byte++) {
     sent.push(send(writes, byte));
     await turn();
@@ -210,7 +210,7 @@ Deno.test("ForwardedWrites enforces each write's own deadline within a call", as
 
 Deno.test("executeWrites() limits the total size of results: twenty of 30 MB would crash the leader", async () => {
   const writes = Array.from({ length: 3 }, () => ({ format: 0, sizeBytes: 0 }));
-  const results = JSON.stringify(["x".repeat(RESULTS_TOGETHER_LENGTH_MAX / 2)]);
+  const results = JSON.stringify(["x".repeat(RESULTS_TOTAL_LENGTH_MAX / 2)]);
   const answers = JSON.parse(
     await executeWrites(
       { writes, body: new Uint8Array(0) },

@@ -9,10 +9,15 @@
 import { type ErrorCode, isCode, notLeader, OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
-import type { Answer, ForwardedQuery, RequestBody, ResultFormat } from "../../command/request.ts";
-import { attachRetryName } from "../../command/deduplication.ts";
+import type {
+  DatabaseResponse,
+  ForwardedQuery,
+  RequestBody,
+  ResultFormat,
+} from "../../command/request.ts";
+import { attachDedupId } from "../../command/deduplication.ts";
 import type { Clock } from "../../os/clock.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import { ForwardedWrites, type WriteInCall } from "./forwarded_writes.ts";
 import { ForwardingSession } from "./forwarding_session.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../limits.ts";
@@ -63,7 +68,7 @@ export interface LeaderCalls {
       readonly credentials?: string | undefined;
     },
     options: { readonly timeoutMs: number; readonly signal: AbortSignal | undefined },
-  ): Promise<Answer>;
+  ): Promise<DatabaseResponse>;
 }
 
 /** One per node. */
@@ -93,7 +98,7 @@ export class Forwarding {
         const request = { work, body, credentials: undefined };
         return this.#calls.forward(leader, request, { timeoutMs, signal: undefined });
       },
-      whileLeading: (leader, watch) => this.#node.leaderWaits.whileLeading(leader, watch),
+      whileLeading: (leader, watch) => this.#node.leaderWaiters.whileLeading(leader, watch),
       onBug: options.onBug,
     });
     this.#node = options.node;
@@ -108,30 +113,35 @@ export class Forwarding {
 
   /**
    * Writes an encoded command through the leader, which may be this node by then.
-   * `isNamed`: the command carries the client's idempotency key.
-   * `isPromised`: the client already has its response and cannot retry, so the write waits for a
+   * `hasIdempotencyKey`: the command carries the client's idempotency key.
+   * `isAcknowledged`: the client already has its response and cannot retry, so the write waits for a
    * leader until its timeout, not just briefly.
    * @throws {OperatingError} a rejection, or `outcome_unknown`.
    */
   async write(write: {
     readonly payload: Uint8Array;
     readonly format: ResultFormat;
-    readonly isNamed: boolean;
-    readonly isPromised?: boolean | undefined;
+    readonly hasIdempotencyKey: boolean;
+    readonly isAcknowledged?: boolean | undefined;
     readonly timeoutMs: number | undefined;
     readonly credentials?: string | undefined;
-  }): Promise<Answer> {
-    const { payload, format, credentials, isPromised } = write;
+  }): Promise<DatabaseResponse> {
+    const { payload, format, credentials, isAcknowledged } = write;
     const deadlineMs = this.#deadline(write.timeoutMs);
-    const options = { format, credentials, isPromised, deadlineMs };
-    if (write.isNamed) return await this.#send({ ...options, payload: () => payload.slice() });
+    const options = { format, credentials, isAcknowledged, deadlineMs };
+    if (write.hasIdempotencyKey) {
+      return await this.#send({
+        ...options,
+        payload: () => payload.slice(),
+      });
+    }
     for (let attempt = 0;; attempt++) {
       if (!this.#session.isOpen) await this.#withDeadline(this.#session.open(), deadlineMs);
       const deduplicated = this.#session.begin();
       try {
         return await this.#send({
           ...options,
-          payload: () => attachRetryName(payload, deduplicated.name(format)),
+          payload: () => attachDedupId(payload, deduplicated.name(format)),
         });
       } catch (error) {
         // The write had no effect: it was never proposed with this id, or the session was unknown.
@@ -184,7 +194,7 @@ export class Forwarding {
       readonly signal: AbortSignal;
       readonly credentials?: string | undefined;
     },
-  ): Promise<Answer> {
+  ): Promise<DatabaseResponse> {
     const { signal, credentials } = options;
     const deadlineMs = this.#deadline(options.timeoutMs);
     return await this.#withLeader(deadlineMs, {
@@ -203,13 +213,13 @@ export class Forwarding {
     readonly payload: () => Uint8Array;
     readonly format: ResultFormat;
     readonly credentials?: string | undefined;
-    readonly isPromised?: boolean | undefined;
+    readonly isAcknowledged?: boolean | undefined;
     readonly deadlineMs: number;
-  }): Promise<Answer> {
+  }): Promise<DatabaseResponse> {
     const { format, credentials } = write;
     return await this.#withLeader(write.deadlineMs, {
       isRepeatable: true,
-      leaderWaitMs: write.isPromised === true ? Infinity : LEADER_WAIT_MS_MAX,
+      leaderWaitMs: write.isAcknowledged === true ? Infinity : LEADER_WAIT_MS_MAX,
       local: () => this.#node.write(write.payload(), format),
       remote: (leader, timeoutMs) => {
         const payload = write.payload();
@@ -221,20 +231,20 @@ export class Forwarding {
   /** Retries until the request succeeds, fails permanently or times out. */
   async #withLeader(deadlineMs: number, attempt: {
     /** Runs the request if this node is the leader. If undefined, the caller handles that case. */
-    readonly local: (() => Promise<Answer>) | undefined;
+    readonly local: (() => Promise<DatabaseResponse>) | undefined;
     /** Whether it is safe to retry after an unknown outcome. */
     readonly isRepeatable: boolean;
     /** How long to wait while there is no leader. */
     readonly leaderWaitMs: number;
-    readonly remote: (leader: NodeId, leftMs: number) => Promise<Answer>;
-  }): Promise<Answer> {
+    readonly remote: (leader: NodeId, leftMs: number) => Promise<DatabaseResponse>;
+  }): Promise<DatabaseResponse> {
     /** The error of an earlier attempt whose outcome is unknown. */
     let unknown: OperatingError | undefined;
     for (;;) {
       const leftMs = deadlineMs - this.#clock.monotonicMs();
       const leader = this.#presentLeader(leftMs) ??
         await this.#untilLeader(Math.min(leftMs, attempt.leaderWaitMs));
-      if (leader === NOBODY) throw unknown ?? this.#deadlineError();
+      if (leader === NO_NODE) throw unknown ?? this.#deadlineError();
       try {
         if (leader !== this.#node.id) return await attempt.remote(leader, leftMs);
         if (attempt.local === undefined) throw notLeader();
@@ -246,18 +256,18 @@ export class Forwarding {
         else if (!isCode(error, "not_leader")) throw error;
         else if (attempt.local === undefined && this.#node.isLeader) throw error;
       }
-      await this.#node.leaderWaits.untilOther(leader, FORWARD_RETRY_MS);
+      await this.#node.leaderWaiters.untilOther(leader, FORWARD_RETRY_MS);
     }
   }
 
   /** Undefined if there is no leader or no time left. */
   #presentLeader(leftMs: number): NodeId | undefined {
-    return leftMs <= 0 ? undefined : this.#node.leaderWaits.present;
+    return leftMs <= 0 ? undefined : this.#node.leaderWaiters.present;
   }
 
   /** Waits up to `waitMs` for a leader; NOBODY if there is none by then. */
   async #untilLeader(waitMs: number): Promise<NodeId> {
-    return waitMs <= 0 ? NOBODY : await this.#node.leaderWaits.untilKnown(waitMs);
+    return waitMs <= 0 ? NO_NODE : await this.#node.leaderWaiters.untilKnown(waitMs);
   }
 
   /**
@@ -266,11 +276,11 @@ export class Forwarding {
    */
   async #whileLeading(
     leader: NodeId,
-    { call, deadlineMs }: { readonly call: Promise<Answer>; readonly deadlineMs: number },
-  ): Promise<Answer> {
+    { call, deadlineMs }: { readonly call: Promise<DatabaseResponse>; readonly deadlineMs: number },
+  ): Promise<DatabaseResponse> {
     const { promise, reject } = Promise.withResolvers<never>();
     const giveUp = (text: string): void => reject(new OperatingError("outcome_unknown", text));
-    const endWatch = this.#node.leaderWaits.whileLeading(leader, {
+    const endWatch = this.#node.leaderWaiters.whileLeading(leader, {
       onOther: () => giveUp("leadership lost while committing log"),
       onPoll: (nowMs) => {
         if (nowMs >= deadlineMs) giveUp("timeout waiting for the leader to respond");
@@ -326,7 +336,7 @@ export class Forwarding {
   }
 
   #deadlineError(): OperatingError {
-    if (this.#node.leaderId === NOBODY) return notLeader();
+    if (this.#node.leaderId === NO_NODE) return notLeader();
     return new OperatingError("timeout", "timeout waiting for the leader to respond");
   }
 

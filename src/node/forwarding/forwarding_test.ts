@@ -3,10 +3,10 @@ import { type ErrorCode, OperatingError } from "../../base/errors.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
 import type { Command } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
-import type { Answer } from "../../command/request.ts";
+import type { DatabaseResponse } from "../../command/request.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import { FORWARD_RETRY_MS, Forwarding } from "./forwarding.ts";
 import { LeaderWaiters } from "../membership/leader_waiters.ts";
 import type { Node } from "../node.ts";
@@ -25,7 +25,7 @@ function follower(clock: Clock): Node {
     id: 1,
     isLeader: false,
     appliedIndex: 3,
-    leaderWaits: {
+    leaderWaiters: {
       present: LEADER,
       untilOther: (_: number, timeoutMs: number) => clock.sleep(timeoutMs),
       whileLeading: (_: number, watch: { readonly onPoll: (nowMs: number) => void }) => {
@@ -60,7 +60,7 @@ async function forwardWrite(codes: readonly ErrorCode[]): Promise<number> {
       throw error;
     },
   });
-  const write = { payload: writePayload(), format: 0, isNamed: true, timeoutMs: 10_000 };
+  const write = { payload: writePayload(), format: 0, hasIdempotencyKey: true, timeoutMs: 10_000 };
   const code = codes.at(-1);
   const isLost = codes.includes("outcome_unknown");
   const answer = rejects(forwarding.write(write), { code: isLost ? "outcome_unknown" : code });
@@ -82,13 +82,13 @@ Deno.test("Forwarding.write() reports no rejection if an earlier attempt may hav
 Deno.test("Forwarding.write() retries with the next leader as soon as it is known (E5)", async () => {
   const clock = new FakeClock();
   let leaderId = LEADER;
-  const leaderWaits = new LeaderWaiters(
+  const leaderWaiters = new LeaderWaiters(
     clock,
     () => ({ leaderId, isKnown: true, isStopping: false }),
   );
   const asked: NodeId[] = [];
   const forwarding = new Forwarding({
-    node: { ...follower(clock), leaderWaits } as unknown as Node,
+    node: { ...follower(clock), leaderWaiters } as unknown as Node,
     clock,
     calls: {
       forward: (leader) => {
@@ -106,13 +106,13 @@ Deno.test("Forwarding.write() retries with the next leader as soon as it is know
   const answer = forwarding.write({
     payload: writePayload(),
     format: 0,
-    isNamed: true,
+    hasIdempotencyKey: true,
     timeoutMs: 1_000,
   });
   await settle();
   deepStrictEqual(asked, [LEADER]);
   leaderId = nodeId(3);
-  leaderWaits.poll();
+  leaderWaiters.poll();
   await settle();
   deepStrictEqual(asked, [LEADER, leaderId]);
   strictEqual((await answer).raftIndex, 10);
@@ -134,7 +134,7 @@ Deno.test("Forwarding.write() reaches a leader whose join is not applied here ye
       throw error;
     },
   });
-  const write = { payload: writePayload(), format: 0, isNamed: true, timeoutMs: 1_000 };
+  const write = { payload: writePayload(), format: 0, hasIdempotencyKey: true, timeoutMs: 1_000 };
   strictEqual((await forwarding.write(write)).raftIndex, 10);
   deepStrictEqual(asked, [LEADER]);
 });
@@ -156,7 +156,7 @@ Deno.test("Forwarding.write() replaces the previous process's session, even befo
       throw error;
     },
   });
-  const write = { payload: writePayload(), format: 0, isNamed: false, timeoutMs: 1_000 };
+  const write = { payload: writePayload(), format: 0, hasIdempotencyKey: false, timeoutMs: 1_000 };
   await forwarding.write(write);
   const [opening] = sent;
   deepStrictEqual(opening, { kind: "open_session", nodeId: 1, bootNonce: 0n, seenIndex: 9 });
@@ -185,7 +185,7 @@ Deno.test("Forwarding.write() opens its session even before this node's log cont
       throw error;
     },
   });
-  const write = { payload: writePayload(), format: 0, isNamed: false, timeoutMs: 1_000 };
+  const write = { payload: writePayload(), format: 0, hasIdempotencyKey: false, timeoutMs: 1_000 };
   strictEqual((await forwarding.write(write)).raftIndex, 24);
   deepStrictEqual(sent.map(({ kind }) => kind), [
     "open_session",
@@ -196,14 +196,14 @@ Deno.test("Forwarding.write() opens its session even before this node's log cont
 });
 
 Deno.test("Forwarding.barrier() shares one entry among waiting reads, and uses a new one for later reads (A5)", async () => {
-  const calls: PromiseWithResolvers<Answer>[] = [];
+  const calls: PromiseWithResolvers<DatabaseResponse>[] = [];
   const clock = new FakeClock();
   const forwarding = new Forwarding({
     node: follower(clock),
     clock,
     calls: {
       forward: () => {
-        const call = Promise.withResolvers<Answer>();
+        const call = Promise.withResolvers<DatabaseResponse>();
         calls.push(call);
         return call.promise;
       },
@@ -232,11 +232,11 @@ Deno.test("Forwarding.barrier() shares one entry among waiting reads, and uses a
 async function askDying(ask: (forwarding: Forwarding) => Promise<unknown>): Promise<void> {
   let leaderId: NodeId = LEADER;
   const clock = new FakeClock();
-  const { leaderWaits, ...rest } = follower(clock);
+  const { leaderWaiters, ...rest } = follower(clock);
   const node = {
     ...rest,
-    leaderWaits: {
-      ...leaderWaits,
+    leaderWaiters: {
+      ...leaderWaiters,
       get present() {
         return leaderId || undefined;
       },
@@ -251,7 +251,7 @@ async function askDying(ask: (forwarding: Forwarding) => Promise<unknown>): Prom
     clock,
     calls: {
       forward: () => {
-        leaderId = NOBODY;
+        leaderId = NO_NODE;
         return Promise.reject(new OperatingError("outcome_unknown", "The connection is gone"));
       },
     },
@@ -271,7 +271,7 @@ Deno.test("Forwarding.barrier() that is lost with its leader fails with a retrya
 });
 
 Deno.test("Forwarding.write() is rejected when the opening of its session is lost with the leader (X1)", async () => {
-  const write = { payload: writePayload(), format: 0, isNamed: false, timeoutMs: 1000 };
+  const write = { payload: writePayload(), format: 0, hasIdempotencyKey: false, timeoutMs: 1000 };
   await askDying((forwarding) => forwarding.write(write));
 });
 
@@ -286,7 +286,7 @@ Deno.test("Forwarding.write() times out at its own deadline, regardless of the o
       throw error;
     },
   });
-  const write = { payload: writePayload(), format: 0, isNamed: true };
+  const write = { payload: writePayload(), format: 0, hasIdempotencyKey: true };
   const patient = forwarding.write({ ...write, timeoutMs: 30_000 }).catch(() =>
     clock.monotonicMs()
   );

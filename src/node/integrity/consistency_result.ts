@@ -30,7 +30,7 @@ export type ConsistencyResult =
   | { readonly kind: "undecided"; readonly reported: readonly NodeId[] };
 
 /** Evaluates the reported digests. Reports from removed members are ignored. */
-export function judgeDigests(
+export function evaluateDigests(
   reports: readonly MemberDigest[],
   configuration: ConfState,
 ): ConsistencyResult {
@@ -51,7 +51,7 @@ export function judgeDigests(
   const diverged = reported.filter((id) => digests.get(id) !== majorityDigest);
   assert(
     jointVote(configuration, (id) => diverged.includes(id)) !== "won",
-    "judgeDigests: a majority would go into quarantine",
+    "evaluateDigests: a majority would go into quarantine",
   );
   return { kind: "decided", digest: majorityDigest, healthy, diverged };
 }

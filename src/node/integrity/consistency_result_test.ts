@@ -6,7 +6,7 @@ import fc from "fast-check";
 import { nodeId } from "../../base/ids.ts";
 import { allVoters, votersOnly } from "../../raft/membership/configuration.ts";
 import type { ConfState } from "../../raft/types.ts";
-import { type ConsistencyResult, judgeDigests } from "./consistency_result.ts";
+import { type ConsistencyResult, evaluateDigests } from "./consistency_result.ts";
 
 /** Parses a configuration: `123` are voters, outgoing voters follow a slash, learners a plus. */
 function members(text: string): ConfState {
@@ -26,7 +26,7 @@ function judge(configuration: string, reports: string): string {
     nodeId: Number(each[0]),
     digest: each.slice(1),
   }));
-  return textOf(judgeDigests(parsed, members(configuration)));
+  return textOf(evaluateDigests(parsed, members(configuration)));
 }
 
 function textOf(result: ConsistencyResult): string {
@@ -64,12 +64,12 @@ const CASES: readonly (readonly [what: string, members: string, reports: string,
 ];
 
 for (const [what, configuration, reports, expected] of CASES) {
-  Deno.test(`judgeDigests() when ${what} (V1)`, () => {
+  Deno.test(`evaluateDigests() when ${what} (V1)`, () => {
     deepStrictEqual(judge(configuration, reports), expected);
   });
 }
 
-Deno.test("judgeDigests() never finds a majority of the voters diverged, and ignores report order (V1)", () => {
+Deno.test("evaluateDigests() never finds a majority of the voters diverged, and ignores report order (V1)", () => {
   const digest = fc.constantFrom("a", "b", "c", undefined);
   const property = fc.property(
     fc.integer({ min: 1, max: 7 }),
@@ -85,8 +85,8 @@ Deno.test("judgeDigests() never finds a majority of the voters diverged, and ign
       const reports = held.flatMap((each, at) =>
         each === undefined ? [] : [{ nodeId: at + 1, digest: each }]
       );
-      const result = judgeDigests(reports, configuration);
-      const again = judgeDigests([...reports].reverse(), configuration);
+      const result = evaluateDigests(reports, configuration);
+      const again = evaluateDigests([...reports].reverse(), configuration);
       deepStrictEqual(again.kind, result.kind);
       if (result.kind !== "decided") return;
       const voters = allVoters(configuration);

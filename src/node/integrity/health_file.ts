@@ -4,32 +4,32 @@
  * the database nor the log. Its property names are the keys on disk and must not change.
  */
 import { type FileSystem, joinPath } from "../../os/files/file_system.ts";
-import { readSmallFile, replaceSmallFile, UNFINISHED_SUFFIX } from "../../os/files/small_file.ts";
+import { readSmallFile, replaceSmallFile, TEMPORARY_SUFFIX } from "../../os/files/small_file.ts";
 import { CLEAN_RECORD, type HealthRecord, type HealthStore } from "./replica_health.ts";
 
 const NAME = "replica";
 
 /** The file names that the health file uses in the data directory. */
-export const HEALTH_NAMES: readonly string[] = [NAME, NAME + UNFINISHED_SUFFIX];
+export const HEALTH_NAMES: readonly string[] = [NAME, NAME + TEMPORARY_SUFFIX];
 
 /** One instance per data directory, which must be locked. */
 export class HealthFile implements HealthStore {
   readonly #fileSystem: FileSystem;
   readonly #directory: string;
-  #mark: HealthRecord;
+  #record: HealthRecord;
 
   /** Use `HealthFile.open`. */
   constructor(
     options: { readonly fileSystem: FileSystem; readonly directory: string },
-    mark: HealthRecord,
+    record: HealthRecord,
   ) {
     this.#fileSystem = options.fileSystem;
     this.#directory = options.directory;
-    this.#mark = mark;
+    this.#record = record;
   }
 
-  get mark(): HealthRecord {
-    return this.#mark;
+  get record(): HealthRecord {
+    return this.#record;
   }
 
   /** Loads the file if it exists. @throws {FatalError} on a file system error. */
@@ -41,10 +41,10 @@ export class HealthFile implements HealthStore {
     return new HealthFile(options, text === undefined ? CLEAN_RECORD : parseRecord(text));
   }
 
-  async save(mark: HealthRecord): Promise<void> {
+  async save(record: HealthRecord): Promise<void> {
     const path = joinPath(this.#directory, NAME);
-    await replaceSmallFile(this.#fileSystem, { path, text: `${JSON.stringify(mark)}\n` });
-    this.#mark = mark;
+    await replaceSmallFile(this.#fileSystem, { path, text: `${JSON.stringify(record)}\n` });
+    this.#record = record;
   }
 }
 

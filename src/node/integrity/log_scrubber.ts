@@ -52,14 +52,14 @@ export interface LogScrubberOptions {
    * Makes the database durable and compacts the log up to it. May be called repeatedly, and may do
    * nothing for now.
    */
-  readonly heal: () => Promise<void>;
+  readonly repair: () => Promise<void>;
   readonly clock: Clock;
   /** Pause before each pass over the whole log. */
   readonly intervalMs: number;
   /** Called once for each corruption found. */
   readonly onFound: (damage: string) => void;
   /** Called when a full pass after a corruption finds the log intact. */
-  readonly onHealed: () => void;
+  readonly onRepaired: () => void;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -97,7 +97,7 @@ export class LogScrubber implements NodeObserver {
   }
 
   /** For /status. */
-  facts(): { readonly damage: string; readonly passes: number } {
+  status(): { readonly damage: string; readonly passes: number } {
     return { damage: this.#damage ?? "", passes: this.#passCount };
   }
 
@@ -164,7 +164,7 @@ export class LogScrubber implements NodeObserver {
     this.#passCount += 1;
     if (this.#damage !== undefined) {
       this.#damage = undefined;
-      this.#options.onHealed();
+      this.#options.onRepaired();
     }
     this.#schedule(this.#options.intervalMs);
   }
@@ -174,7 +174,7 @@ export class LogScrubber implements NodeObserver {
     if (this.#damage !== damage) this.#options.onFound(damage);
     this.#damage = damage;
     this.#options.log.cut();
-    await this.#options.heal();
+    await this.#options.repair();
     this.#next = logIndex(0);
     this.#schedule(this.#options.intervalMs);
   }

@@ -25,7 +25,7 @@ class Scrubbed {
     this.scrubber = new LogScrubber({
       log: this,
       appliedIndex: () => logIndex(this.applied),
-      heal: () => {
+      repair: () => {
         this.events.push("heal");
         if (this.mayHeal) this.firstIndex = logIndex(8);
         return Promise.resolve();
@@ -33,7 +33,7 @@ class Scrubbed {
       clock: this.clock,
       intervalMs: SCRUB_REST_MS,
       onFound: (damage) => this.events.push(damage),
-      onHealed: () => this.events.push("healed"),
+      onRepaired: () => this.events.push("healed"),
       onFatal: (error) => this.fatal.push(error),
     });
     this.scrubber.start();

@@ -23,10 +23,10 @@ import { runInBackground } from "../../base/background.ts";
 import { isCode, OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import type { Node, NodeObserver } from "../node.ts";
 import type { Peers } from "../peers.ts";
-import type { LogMarker, LogPort, StateMachinePort } from "../ports.ts";
+import type { LogPort, SnapshotPoint, StateMachinePort } from "../ports.ts";
 import { QuarantineCensus } from "./quarantine_census.ts";
 import type { HealthRecord, HealthStore, ReplicaHealth } from "./replica_health.ts";
 
@@ -60,9 +60,9 @@ export interface QuarantineOptions {
    * Requests a copy of the leader's database at or after `indexMin`.
    * @throws {OperatingError} if the request fails.
    */
-  readonly askForState: (leader: NodeId, indexMin: LogIndex) => Promise<void>;
+  readonly requestDatabaseCopy: (leader: NodeId, indexMin: LogIndex) => Promise<void>;
   /** Asks a member whether it is in quarantine. @throws {OperatingError} if it does not respond. */
-  readonly askWhetherOut: (member: NodeId) => Promise<boolean>;
+  readonly isMemberQuarantined: (member: NodeId) => Promise<boolean>;
   readonly onChanged: (change: QuarantineChange) => void;
   readonly onFatal: (error: unknown) => void;
 }
@@ -108,11 +108,11 @@ export class Quarantine implements NodeObserver {
     this.#census = new QuarantineCensus({
       self: node.id,
       configuration: () => node.loop.configuration,
-      ask: options.askWhetherOut,
+      ask: options.isMemberQuarantined,
     });
     if (!health.isQuarantined) return;
     node.loop.applyQueue.hold();
-    node.loop.setReluctant({ isReluctant: true });
+    node.loop.setAvoidsLeadership({ avoidsLeadership: true });
     this.#leaderSeenMs = options.clock.monotonicMs();
     this.#step = "waiting_for_leader";
   }
@@ -143,7 +143,7 @@ export class Quarantine implements NodeObserver {
    * asks last. Always false in quarantine: the leader's copy is about to replace this database, and
    * exiting would abort that transfer after every restart.
    */
-  async mayGiveUp(): Promise<boolean> {
+  async mayDiscardState(): Promise<boolean> {
     const { node, health, clock } = this.#options;
     if (health.isQuarantined) return false;
     if (node.isLeader) await clock.sleep(LEADER_DISCARD_DELAY_MS);
@@ -158,8 +158,8 @@ export class Quarantine implements NodeObserver {
     this.#leaderSeenMs = clock.monotonicMs();
     this.#step = "waiting_for_leader";
     this.#lastError = undefined;
-    this.#setMark({ ...health.mark, quarantine: found });
-    node.loop.setReluctant({ isReluctant: true });
+    this.#setRecord({ ...health.record, quarantine: found });
+    node.loop.setAvoidsLeadership({ avoidsLeadership: true });
     node.healthChanged();
     onChanged({ kind: "entered", index: found.index });
   }
@@ -170,25 +170,25 @@ export class Quarantine implements NodeObserver {
    */
   #leaveWithoutReseed(): void {
     const { health, node } = this.#options;
-    this.#end({ cleanIndex: health.mark.cleanIndex, quarantine: undefined });
+    this.#end({ cleanIndex: health.record.cleanIndex, quarantine: undefined });
     this.#options.onChanged({ kind: "given_up", index: node.appliedIndex });
   }
 
   /** The database was replaced by another node's copy, by any mechanism. That ends a quarantine. */
   onStateReplaced(index: LogIndex): void {
     const { health, onChanged } = this.#options;
-    const mark = health.replacedAt(index);
-    if (!health.isQuarantined) return this.#setMark(mark);
-    this.#end(mark);
+    const record = health.replacedAt(index);
+    if (!health.isQuarantined) return this.#setRecord(record);
+    this.#end(record);
     onChanged({ kind: "left", index });
   }
 
-  #end(mark: HealthRecord): void {
+  #end(record: HealthRecord): void {
     const { node } = this.#options;
-    this.#setMark(mark);
+    this.#setRecord(record);
     this.#step = "none";
     this.#lastError = undefined;
-    node.loop.setReluctant({ isReluctant: false });
+    node.loop.setAvoidsLeadership({ avoidsLeadership: false });
     node.loop.applyQueue.release();
     node.healthChanged();
   }
@@ -206,7 +206,7 @@ export class Quarantine implements NodeObserver {
     if (nowMs < this.#nextMs || this.#isWorking) return;
     this.#nextMs = nowMs + QUARANTINE_STEP_MS;
     if (node.isLeader) this.#transferLeadership();
-    else if (node.leaderId === NOBODY) this.#step = "waiting_for_leader";
+    else if (node.leaderId === NO_NODE) this.#step = "waiting_for_leader";
     else {
       this.#isWorking = true;
       const reseeded = this.#reseed(node.leaderId).finally(() => {
@@ -220,10 +220,10 @@ export class Quarantine implements NodeObserver {
     const { health, node, onChanged, onFatal } = this.#options;
     this.#nextCensusMs = nowMs + CENSUS_INTERVAL_MS;
     const polled = this.#census.poll().then(() => {
-      const { isStranded } = this.#census;
-      const hadNoHealthyReplica = health.isStranded;
-      health.setNoHealthyReplica({ isStranded });
-      if (health.isStranded && !hadNoHealthyReplica) {
+      const { hasNoHealthyReplica } = this.#census;
+      const hadNoHealthyReplica = health.hasNoHealthyReplica;
+      health.setNoHealthyReplica({ hasNoHealthyReplica });
+      if (health.hasNoHealthyReplica && !hadNoHealthyReplica) {
         onChanged({ kind: "stranded", index: node.appliedIndex });
       }
     });
@@ -242,7 +242,7 @@ export class Quarantine implements NodeObserver {
     this.#leaderSeenMs = Math.max(this.#leaderSeenMs, leaderContactMs ?? -Infinity);
     const isLeaderless = nowMs - this.#leaderSeenMs > QUARANTINE_LEADERLESS_MS;
     if (isLeaderless && !this.#isWorking) applyQueue.release();
-    else if (!isLeaderless && node.leaderId !== NOBODY) applyQueue.hold();
+    else if (!isLeaderless && node.leaderId !== NO_NODE) applyQueue.hold();
   }
 
   /** Transfers leadership to the healthy, recently active voter with the highest match index. */
@@ -250,7 +250,7 @@ export class Quarantine implements NodeObserver {
     const { node, health } = this.#options;
     const { loop } = node;
     this.#step = "handing_over";
-    if (loop.raft.state.transferee !== NOBODY) return;
+    if (loop.raft.state.transferee !== NO_NODE) return;
     const candidates = loop.raft.status().members.filter(({ id, isActive, isLearner }) =>
       id !== node.id && isActive && !isLearner && !health.diverged.has(id) &&
       !this.#census.isOutOfService(id)
@@ -260,7 +260,7 @@ export class Quarantine implements NodeObserver {
   }
 
   async #reseed(leader: NodeId): Promise<void> {
-    const { peers, stateMachine, askForState } = this.#options;
+    const { peers, stateMachine, requestDatabaseCopy } = this.#options;
     const { applied } = stateMachine;
     try {
       const received = peers.receivedState(applied.index);
@@ -268,8 +268,11 @@ export class Quarantine implements NodeObserver {
         this.#step = "fetching";
         // The copy must be newer than the check result: before that, the leader's own database may
         // have been the wrong one.
-        const verdictIndex = this.#options.health.mark.quarantine?.verdictIndex ?? 0;
-        return await askForState(leader, logIndex(Math.max(applied.index, verdictIndex) + 1));
+        const verdictIndex = this.#options.health.record.quarantine?.verdictIndex ?? 0;
+        return await requestDatabaseCopy(
+          leader,
+          logIndex(Math.max(applied.index, verdictIndex) + 1),
+        );
       }
       // If the copy's index is not in the local log yet, a later step retries.
       if (this.#canReplayFrom(received)) await this.#switchTo(received);
@@ -288,39 +291,42 @@ export class Quarantine implements NodeObserver {
   async #switchTo(index: LogIndex): Promise<void> {
     const { peers, log } = this.#options;
     this.#step = "switching";
-    const marker = await peers.stageReceived(index);
-    if (marker === undefined || !this.#options.health.isQuarantined) return;
+    const snapshotPoint = await peers.stageReceived(index);
+    if (snapshotPoint === undefined || !this.#options.health.isQuarantined) return;
     const chain = await log.entryChain(index);
-    if (log.term(index) !== marker.term || chain !== marker.entryChain) {
+    if (log.term(index) !== snapshotPoint.term || chain !== snapshotPoint.entryChain) {
       const state = `the copy at index ${index} has a different history than this node's log`;
       throw new OperatingError("conflict", `Cannot re-seed the database: ${state}`);
     }
     const { appendQueue } = this.#options.node.loop;
     // A quarantined node does not compact its log, so on a full disk only this switch can free
     // space.
-    await appendQueue.runExclusive(() => this.#switch(marker), { mayMakeRoom: true });
+    await appendQueue.runExclusive(() => this.#switch(snapshotPoint), { mayFreeSpace: true });
   }
 
-  async #switch(marker: LogMarker): Promise<void> {
+  async #switch(snapshotPoint: SnapshotPoint): Promise<void> {
     const { peers, log, node, stateMachine } = this.#options;
     const { applyQueue } = node.loop;
     await applyQueue.drain();
     // During staging the Raft core may have installed a newer snapshot, or apply may have advanced
     // while there was no leader.
-    if (marker.index <= stateMachine.applied.index || marker.index <= log.marker.index) {
+    if (
+      snapshotPoint.index <= stateMachine.applied.index ||
+      snapshotPoint.index <= log.snapshotPoint.index
+    ) {
       return applyQueue.resumeAt(applyQueue.appliedIndex);
     }
     // Use the log's hard state: the node's in-memory one may commit entries that are not written
     // yet.
-    const commit = logIndex(Math.max(log.hardState.commit, marker.index));
-    await log.saveMarker({ marker, hardState: { ...log.hardState, commit } });
-    await peers.activate(marker);
-    this.onStateReplaced(marker.index);
-    applyQueue.skipTo(marker.index);
+    const commit = logIndex(Math.max(log.hardState.commit, snapshotPoint.index));
+    await log.saveSnapshotRecord({ snapshotPoint, hardState: { ...log.hardState, commit } });
+    await peers.activate(snapshotPoint);
+    this.onStateReplaced(snapshotPoint.index);
+    applyQueue.skipTo(snapshotPoint.index);
   }
 
-  #setMark(mark: HealthRecord): void {
-    this.#options.health.setMark(mark);
+  #setRecord(record: HealthRecord): void {
+    this.#options.health.setRecord(record);
     this.#isSaved = false;
     this.#save();
   }
@@ -341,14 +347,14 @@ export class Quarantine implements NodeObserver {
   async #saveNewest(): Promise<void> {
     const { health, store } = this.#options;
     while (!this.#isSaved) {
-      const { mark } = health;
+      const { record } = health;
       try {
-        await store.save(mark);
+        await store.save(record);
       } catch (error) {
         if (!isCode(error, "disk_full")) throw error;
         return;
       }
-      this.#isSaved = mark === health.mark;
+      this.#isSaved = record === health.record;
     }
   }
 }

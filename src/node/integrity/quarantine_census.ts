@@ -9,7 +9,7 @@ import type { NodeId } from "../../base/ids.ts";
 import type { ConfState } from "../../raft/types.ts";
 
 /** Advice for the operator when no healthy replica is left to re-seed from. */
-export const STRANDED_ADVICE =
+export const NO_HEALTHY_REPLICA_ADVICE =
   "No healthy replica is reachable and a majority of the voters is in quarantine. Start a healthy node if one " +
   "exists; otherwise stop all nodes and run dust recover on all data directories to choose which database to keep";
 
@@ -55,7 +55,7 @@ export class QuarantineCensus {
    * Whether the quarantined voters, including this node, are a majority, and no healthy voter
    * responded.
    */
-  get isStranded(): boolean {
+  get hasNoHealthyReplica(): boolean {
     const { self, configuration } = this.#options;
     const { voters, votersOutgoing } = configuration();
     return this.hasNoReseedSource && [voters, votersOutgoing].some((set) => {

@@ -38,7 +38,7 @@ Deno.test("QuarantineCensus detects when no healthy replica is left, and when th
     ["oo..", [true, true, false]],
   ];
   for (const [said, expected] of cases) {
-    const { hasNoReseedSource, isStranded, hasFreeReseedSource } = await taken(said);
-    deepStrictEqual([hasNoReseedSource, isStranded, hasFreeReseedSource], expected, said);
+    const { hasNoReseedSource, hasNoHealthyReplica, hasFreeReseedSource } = await taken(said);
+    deepStrictEqual([hasNoReseedSource, hasNoHealthyReplica, hasFreeReseedSource], expected, said);
   }
 });

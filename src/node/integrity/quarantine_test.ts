@@ -13,7 +13,7 @@ import { encodeConfiguration, votersOnly } from "../../raft/membership/configura
 import type { Message } from "../../raft/message.ts";
 import { APPLY_DELAY_MS } from "../apply/apply_delay.ts";
 import type { Node } from "../node.ts";
-import type { LogEntry, LogMarker, PeersPort, StateDigest } from "../ports.ts";
+import type { LogEntry, PeersPort, SnapshotPoint, StateDigest } from "../ports.ts";
 import { CENSUS_INTERVAL_MS, Quarantine } from "./quarantine.ts";
 import { readReplicaCommand } from "./replica_entries.ts";
 import { CLEAN_RECORD, type HealthRecord, ReplicaHealth } from "./replica_health.ts";
@@ -31,7 +31,7 @@ const LEADER = nodeId(1);
 const TICK_MS = 50;
 
 interface Setup {
-  readonly mark?: HealthRecord;
+  readonly record?: HealthRecord;
   readonly log?: MemoryLog;
   readonly voters?: readonly number[];
 }
@@ -51,20 +51,20 @@ class Follower {
   readonly asked: number[] = [];
   readonly reported: number[] = [];
   /** The copy received from the leader. */
-  received: LogMarker | undefined;
+  received: SnapshotPoint | undefined;
   isDiskFull = false;
   hasDigests = true;
   /** Other nodes that are in quarantine, and those that do not respond. */
   readonly out = new Set<NodeId>();
   readonly silent = new Set<NodeId>();
 
-  constructor({ mark = CLEAN_RECORD, log = new MemoryLog(), voters = [1, 2, 3] }: Setup = {}) {
+  constructor({ record = CLEAN_RECORD, log = new MemoryLog(), voters = [1, 2, 3] }: Setup = {}) {
     this.log = log;
     const stateMachine = new MemoryStateMachine(log);
     this.stateMachine = stateMachine;
     const configuration = encodeConfiguration(votersOnly(voters.map(nodeId)));
     stateMachine.applied = { ...stateMachine.applied, configuration };
-    const health = new ReplicaHealth(mark);
+    const health = new ReplicaHealth(record);
     this.health = health;
     const { clock } = this;
     const peers: Partial<PeersPort> = {
@@ -87,17 +87,17 @@ class Follower {
     this.quarantine = new Quarantine({
       node: this.node,
       health,
-      store: { mark, save: (saved) => this.#save(saved) },
+      store: { record, save: (saved) => this.#save(saved) },
       log,
       stateMachine,
       peers: {
         receivedState: (index) => this.#receivedState(index),
         stageReceived: () => Promise.resolve(this.received),
-        activate: (marker) => this.#activate(marker),
+        activate: (snapshotPoint) => this.#activate(snapshotPoint),
       },
       clock,
-      askForState: (_, indexMin) => Promise.resolve(void this.asked.push(indexMin)),
-      askWhetherOut: (member) => this.#askWhetherOut(member),
+      requestDatabaseCopy: (_, indexMin) => Promise.resolve(void this.asked.push(indexMin)),
+      isMemberQuarantined: (member) => this.#isMemberQuarantined(member),
       onChanged: ({ kind, index }) => this.said.push(`${kind} ${index}`),
       onFatal,
     });
@@ -133,13 +133,13 @@ class Follower {
     });
   }
 
-  #save(mark: HealthRecord): Promise<void> {
+  #save(record: HealthRecord): Promise<void> {
     if (this.isDiskFull) return Promise.reject(new OperatingError("disk_full", "full"));
-    this.saved.push(mark);
+    this.saved.push(record);
     return Promise.resolve();
   }
 
-  #askWhetherOut(member: NodeId): Promise<boolean> {
+  #isMemberQuarantined(member: NodeId): Promise<boolean> {
     if (!this.silent.has(member)) return Promise.resolve(this.out.has(member));
     return Promise.reject(new OperatingError("not_ready", "silent"));
   }
@@ -150,7 +150,7 @@ class Follower {
       : undefined;
   }
 
-  #activate({ index, term, entryChain }: LogMarker): Promise<void> {
+  #activate({ index, term, entryChain }: SnapshotPoint): Promise<void> {
     const { configuration } = this.stateMachine.applied;
     this.stateMachine.applied = { index, term, entryChain, configuration };
     this.said.push(`switched ${index}`);
@@ -238,10 +238,10 @@ function isCompare(entry: LogEntry): boolean {
 /** `"aab"`: after entry `index`, nodes 1 and 2 reported digest a and node 3 reported b. */
 function checkResult(index: number, reports: string): Uint8Array {
   const digests = [...reports].map((digest, at) => ({ nodeId: at + 1, digest }));
-  return encodeCommand({ kind: "digest_verdict", index, digests });
+  return encodeCommand({ kind: "check_result", index, digests });
 }
 
-function markerAt(index: number): LogMarker {
+function markerAt(index: number): SnapshotPoint {
   const entryChain = index.toString(16).padStart(16, "0");
   const configuration = encodeConfiguration(votersOnly([1, 2, 3].map(nodeId)));
   return { index: logIndex(index), term: term(2), entryChain, configuration, generation: 2 };
@@ -270,7 +270,7 @@ Deno.test("A check result quarantines no node with the correct digest, and none 
     "alarm undecided",
     "undecided",
   ]);
-  deepStrictEqual([follower.health.isQuarantined, follower.health.maySendState], [false, false]);
+  deepStrictEqual([follower.health.isQuarantined, follower.health.maySendSnapshot], [false, false]);
   deepStrictEqual(follower.reported, [2]);
   ok(follower.node.isReady);
 });
@@ -290,7 +290,7 @@ Deno.test("A node whose digests fail for minutes warns, and warns again after th
 });
 
 Deno.test("A check result is ignored for a database that was replaced since, and never counts twice (V2)", async () => {
-  const follower = new Follower({ mark: { cleanIndex: 2, quarantine: undefined } });
+  const follower = new Follower({ record: { cleanIndex: 2, quarantine: undefined } });
   await follower.give(COMPARE, checkResult(2, "aab"));
   ok(!follower.health.isQuarantined);
   deepStrictEqual(follower.reported, [], "no digest for an entry older than the installed copy");
@@ -302,7 +302,7 @@ Deno.test("A check result is ignored for a database that was replaced since, and
 
 Deno.test("A new leader starts its own check, since it may have no digest for an earlier leader's (V1)", async () => {
   for (const cleanIndex of [0, 2]) {
-    const follower = new Follower({ mark: { cleanIndex, quarantine: undefined } });
+    const follower = new Follower({ record: { cleanIndex, quarantine: undefined } });
     follower.stateMachine.hold();
     await follower.give(COMPARE);
     await follower.passAndAgree(5_000);
@@ -315,8 +315,8 @@ Deno.test("A new leader starts its own check, since it may have no digest for an
 });
 
 Deno.test("A node that starts in quarantine applies nothing, and reports nothing (V2)", async () => {
-  const mark = { cleanIndex: 0, quarantine: { index: 2, verdictIndex: 3 } };
-  const follower = new Follower({ mark });
+  const record = { cleanIndex: 0, quarantine: { index: 2, verdictIndex: 3 } };
+  const follower = new Follower({ record });
   await follower.give(COMPARE, undefined);
   deepStrictEqual([follower.acknowledged, follower.node.appliedIndex], [3, 1]);
   ok(!follower.node.isReady);
@@ -413,8 +413,8 @@ Deno.test("A node in quarantine does not campaign for three election timeouts, t
 });
 
 Deno.test("A node in quarantine that cannot campaign applies committed entries when its leader goes silent (V2, D2)", async () => {
-  const mark = { cleanIndex: 0, quarantine: { index: 1, verdictIndex: 1 } };
-  const follower = new Follower({ mark, voters: [1, 2] });
+  const record = { cleanIndex: 0, quarantine: { index: 1, verdictIndex: 1 } };
+  const follower = new Follower({ record, voters: [1, 2] });
   await follower.give(undefined, undefined);
   await follower.pass(1_000);
   const rested = follower.node.appliedIndex;
@@ -425,8 +425,8 @@ Deno.test("A node in quarantine that cannot campaign applies committed entries w
 });
 
 Deno.test("A node leaves quarantine when all other members were removed and none can re-seed it (V2)", async () => {
-  const mark = { cleanIndex: 4, quarantine: { index: 7, verdictIndex: 8 } };
-  const follower = new Follower({ mark, voters: [3] });
+  const record = { cleanIndex: 4, quarantine: { index: 7, verdictIndex: 8 } };
+  const follower = new Follower({ record, voters: [3] });
   await follower.pass(200);
   deepStrictEqual(follower.said.slice(0, 1).map((each) => each.split(" ")[0]), ["given_up"]);
   deepStrictEqual(follower.saved.at(-1), { cleanIndex: 4, quarantine: undefined });
@@ -435,32 +435,35 @@ Deno.test("A node leaves quarantine when all other members were removed and none
 
 Deno.test("A node in quarantine reports that no healthy replica is left, until one returns (V2)", async () => {
   const follower = new Follower({
-    mark: { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } },
+    record: { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } },
   });
   follower.out.add(nodeId(1));
   follower.silent.add(nodeId(2));
   await follower.pass(CENSUS_INTERVAL_MS);
-  deepStrictEqual([follower.said, follower.node.isStranded], [["stranded 1"], true]);
+  deepStrictEqual([follower.said, follower.node.hasNoHealthyReplica], [["stranded 1"], true]);
   ok(!await follower.quarantine.mayBegin());
   follower.silent.clear();
   await follower.pass(CENSUS_INTERVAL_MS);
-  deepStrictEqual([follower.said.length, follower.node.isStranded], [1, false]);
+  deepStrictEqual([follower.said.length, follower.node.hasNoHealthyReplica], [1, false]);
   ok(await follower.quarantine.mayBegin());
 });
 
 Deno.test("A node discards a corrupt database only while no node is in quarantine, itself included (V2)", async () => {
   const healthy = new Follower();
-  ok(await healthy.quarantine.mayGiveUp());
+  ok(await healthy.quarantine.mayDiscardState());
   healthy.out.add(nodeId(1));
-  ok(!await healthy.quarantine.mayGiveUp(), "one at a time");
-  const mark = { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } };
-  ok(!await new Follower({ mark }).quarantine.mayGiveUp(), "its database is being replaced");
+  ok(!await healthy.quarantine.mayDiscardState(), "one at a time");
+  const record = { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } };
+  ok(
+    !await new Follower({ record }).quarantine.mayDiscardState(),
+    "its database is being replaced",
+  );
 });
 
 Deno.test("A leader in quarantine does not transfer leadership to another quarantined node (V2)", async () => {
   for (const isOut of [true, false]) {
-    const mark = { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } };
-    const follower = new Follower({ mark });
+    const record = { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } };
+    const follower = new Follower({ record });
     if (isOut) follower.out.add(nodeId(1));
     const handedTo: number[] = [];
     for (let ms = 0; ms < 10_000 && handedTo.length === 0; ms += TICK_MS) {

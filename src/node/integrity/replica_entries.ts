@@ -2,14 +2,14 @@
  * Recognizes the log entries of the consistency check (V1). Every applied entry passes through
  * here, so other entries are filtered out by one byte, without decoding.
  */
-import type { CompareCommand, DigestVerdictCommand } from "../../command/command.ts";
+import type { CheckResultCommand, CompareCommand } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import type { LogIndex } from "../../base/ids.ts";
 import type { ApplyEntry } from "../ports.ts";
 
 /** A command that starts a consistency check or records its result. */
-export type ReplicaCommand = CompareCommand | DigestVerdictCommand;
+export type ReplicaCommand = CompareCommand | CheckResultCommand;
 
 /** Receives the events that affect this replica's consistency with the others. */
 export interface ReplicaListener {
@@ -20,7 +20,7 @@ export interface ReplicaListener {
 }
 
 /** Notifies the listener if an applied entry belongs to the consistency check. */
-export function tellOfReplicas(listener: ReplicaListener, entry: ApplyEntry): void {
+export function notifyReplicaListener(listener: ReplicaListener, entry: ApplyEntry): void {
   const command = readReplicaCommand(entry);
   if (command !== undefined) listener.onReplicaCommand?.(entry.index, command);
 }
@@ -31,7 +31,7 @@ export function readReplicaCommand(
 ): ReplicaCommand | undefined {
   if (kind !== "normal") return undefined;
   const byte = kindByteOf(payload);
-  if (byte !== KIND.compare && byte !== KIND.digestVerdict) return undefined;
+  if (byte !== KIND.compare && byte !== KIND.checkResult) return undefined;
   const command = decodeCommand(payload);
-  return command.kind === "compare" || command.kind === "digest_verdict" ? command : undefined;
+  return command.kind === "compare" || command.kind === "check_result" ? command : undefined;
 }

@@ -27,12 +27,12 @@ export interface HealthRecord {
 /** Persists the health record. */
 export interface HealthStore {
   /** The record loaded at startup, or the last one saved. */
-  readonly mark: HealthRecord;
+  readonly record: HealthRecord;
   /**
    * The record is durable when the promise resolves.
    * @throws {OperatingError} `disk_full`, leaving the old record in place.
    */
-  save(mark: HealthRecord): Promise<void>;
+  save(record: HealthRecord): Promise<void>;
 }
 
 /** The record of a node that was never quarantined or re-seeded. */
@@ -40,18 +40,18 @@ export const CLEAN_RECORD: HealthRecord = { cleanIndex: 0, quarantine: undefined
 
 /** The in-memory health status of the replicas. One per node. */
 export class ReplicaHealth {
-  #mark: HealthRecord;
+  #record: HealthRecord;
   #isUndecided = false;
   #areSnapshotsBlocked = false;
-  #isStranded = false;
+  #hasNoHealthyReplica = false;
   readonly #diverged = new Set<NodeId>();
 
-  constructor(mark: HealthRecord = CLEAN_RECORD) {
-    this.#mark = mark;
+  constructor(record: HealthRecord = CLEAN_RECORD) {
+    this.#record = record;
   }
 
-  get mark(): HealthRecord {
-    return this.#mark;
+  get record(): HealthRecord {
+    return this.#record;
   }
 
   /**
@@ -59,7 +59,7 @@ export class ReplicaHealth {
    * briefly.
    */
   get isQuarantined(): boolean {
-    return this.#mark.quarantine !== undefined;
+    return this.#record.quarantine !== undefined;
   }
 
   /** Whether the last check found different digests and none had a majority. */
@@ -71,13 +71,13 @@ export class ReplicaHealth {
    * Whether this node is in quarantine with no healthy replica to re-seed from, so that the
    * operator must choose a database.
    */
-  get isStranded(): boolean {
-    return this.#isStranded && this.isQuarantined;
+  get hasNoHealthyReplica(): boolean {
+    return this.#hasNoHealthyReplica && this.isQuarantined;
   }
 
   /** Records the result of polling the voters. */
-  setNoHealthyReplica({ isStranded }: { readonly isStranded: boolean }): void {
-    this.#isStranded = isStranded;
+  setNoHealthyReplica({ hasNoHealthyReplica }: { readonly hasNoHealthyReplica: boolean }): void {
+    this.#hasNoHealthyReplica = hasNoHealthyReplica;
   }
 
   /** Members whose last reported digest differed from the majority's. */
@@ -86,7 +86,7 @@ export class ReplicaHealth {
   }
 
   /** Quarantine (V2): a database that may be wrong must not spread to other nodes. */
-  get maySendState(): boolean {
+  get maySendSnapshot(): boolean {
     return !this.isQuarantined && !this.#areSnapshotsBlocked;
   }
 
@@ -94,7 +94,7 @@ export class ReplicaHealth {
    * Whether to retain the log so that lagging members replay it instead of receiving a snapshot,
    * because it is unknown which database is correct.
    */
-  get isLogKept(): boolean {
+  get mustRetainLog(): boolean {
     return this.#areSnapshotsBlocked;
   }
 
@@ -107,12 +107,12 @@ export class ReplicaHealth {
   }
 
   /** Sets the in-memory record. The caller must persist it. */
-  setMark(mark: HealthRecord): void {
-    this.#mark = mark;
+  setRecord(record: HealthRecord): void {
+    this.#record = record;
   }
 
   /** Records a consistency check result from the log. */
-  judged(result: ConsistencyResult, configuration: ConfState): void {
+  recordResult(result: ConsistencyResult, configuration: ConfState): void {
     const members = allMembers(configuration);
     for (const id of this.#diverged) if (!members.includes(id)) this.#diverged.delete(id);
     if (result.kind === "unknown") return;
@@ -156,7 +156,7 @@ export class ReplicaHealth {
    * Returns the record to save after the database was replaced by another node's copy at `index`.
    */
   replacedAt(index: LogIndex): HealthRecord {
-    const cleanIndex = Math.max(this.#mark.cleanIndex, index);
+    const cleanIndex = Math.max(this.#record.cleanIndex, index);
     return { cleanIndex, quarantine: undefined };
   }
 }

@@ -16,20 +16,28 @@ function decided(healthy: readonly number[], diverged: readonly number[]): Consi
 
 Deno.test("ReplicaHealth allows no snapshots in quarantine or while a check is undecided (V1, V2)", () => {
   const health = new ReplicaHealth();
-  ok(health.maySendState);
-  health.judged({ kind: "undecided", reported: [nodeId(1)] }, FIVE);
-  deepStrictEqual([health.maySendState, health.isLogKept, health.isUndecided], [false, true, true]);
+  ok(health.maySendSnapshot);
+  health.recordResult({ kind: "undecided", reported: [nodeId(1)] }, FIVE);
+  deepStrictEqual([health.maySendSnapshot, health.mustRetainLog, health.isUndecided], [
+    false,
+    true,
+    true,
+  ]);
   health.unblockSnapshots();
-  deepStrictEqual([health.maySendState, health.isLogKept, health.isUndecided], [true, false, true]);
-  health.judged({ kind: "undecided", reported: [nodeId(1)] }, FIVE);
-  health.judged({ kind: "unknown" }, FIVE);
-  ok(!health.maySendState, "too few reports decide nothing");
-  health.judged(decided([1, 2, 3], []), FIVE);
-  deepStrictEqual([health.maySendState, health.isUndecided], [true, false]);
-  health.setMark({ cleanIndex: 0, quarantine: { index: 7, verdictIndex: 8 } });
-  deepStrictEqual([health.maySendState, health.isQuarantined], [false, true]);
-  health.setMark(health.replacedAt(logIndex(20)));
-  deepStrictEqual(health.mark, { cleanIndex: 20, quarantine: undefined });
+  deepStrictEqual([health.maySendSnapshot, health.mustRetainLog, health.isUndecided], [
+    true,
+    false,
+    true,
+  ]);
+  health.recordResult({ kind: "undecided", reported: [nodeId(1)] }, FIVE);
+  health.recordResult({ kind: "unknown" }, FIVE);
+  ok(!health.maySendSnapshot, "too few reports decide nothing");
+  health.recordResult(decided([1, 2, 3], []), FIVE);
+  deepStrictEqual([health.maySendSnapshot, health.isUndecided], [true, false]);
+  health.setRecord({ cleanIndex: 0, quarantine: { index: 7, verdictIndex: 8 } });
+  deepStrictEqual([health.maySendSnapshot, health.isQuarantined], [false, true]);
+  health.setRecord(health.replacedAt(logIndex(20)));
+  deepStrictEqual(health.record, { cleanIndex: 20, quarantine: undefined });
   deepStrictEqual(health.replacedAt(logIndex(10)), { cleanIndex: 20, quarantine: undefined });
 });
 
@@ -37,20 +45,20 @@ Deno.test("ReplicaHealth tracks diverged members until they report the correct d
   const health = new ReplicaHealth();
   ok(!health.isWorthCommitting(decided([1, 2, 3, 4, 5], [])));
   ok(!health.isWorthCommitting({ kind: "unknown" }));
-  health.judged(decided([1, 2, 3], [4, 5]), FIVE);
+  health.recordResult(decided([1, 2, 3], [4, 5]), FIVE);
   deepStrictEqual([...health.diverged], [4, 5]);
   ok(!health.isWorthCommitting(decided([1, 2, 3], [])), "they have not reported");
   ok(health.isWorthCommitting(decided([1, 2, 3, 4], [])));
-  health.judged(decided([1, 2, 3, 4], []), FIVE);
+  health.recordResult(decided([1, 2, 3, 4], []), FIVE);
   deepStrictEqual([...health.diverged], [5]);
-  health.judged(decided([1, 2, 3, 4], []), votersOnly([1, 2, 3, 4].map(nodeId)));
+  health.recordResult(decided([1, 2, 3, 4], []), votersOnly([1, 2, 3, 4].map(nodeId)));
   deepStrictEqual([...health.diverged], []);
 });
 
 Deno.test("ReplicaHealth never lets half of the voters enter quarantine (V2)", () => {
   const health = new ReplicaHealth();
   ok(health.mayQuarantine(SELF, FIVE));
-  health.judged(decided([1, 2, 3], [4]), FIVE);
+  health.recordResult(decided([1, 2, 3], [4]), FIVE);
   ok(health.mayQuarantine(SELF, FIVE));
   // Members were removed meanwhile.
   const four = votersOnly([1, 2, 4, 5].map(nodeId));
@@ -67,7 +75,7 @@ Deno.test("ReplicaHealth never lets half of the voters enter quarantine (V2)", (
 Deno.test("HealthFile persists the record, and treats an unparsable one as quarantine (V2, S4)", async () => {
   const directory = await Deno.makeTempDir({ prefix: "dust-health-" });
   const options = { fileSystem: new DenoFileSystem(), directory };
-  deepStrictEqual((await HealthFile.open(options)).mark, CLEAN_RECORD);
+  deepStrictEqual((await HealthFile.open(options)).record, CLEAN_RECORD);
   const marks: HealthRecord[] = [
     { cleanIndex: 0, quarantine: { index: 7, verdictIndex: 9 } },
     { cleanIndex: 20, quarantine: undefined },
@@ -76,14 +84,14 @@ Deno.test("HealthFile persists the record, and treats an unparsable one as quara
   const file = await HealthFile.open(options);
   // A file left over from an interrupted save.
   Deno.writeTextFileSync(`${directory}/replica.new`, "{");
-  for (const mark of marks) {
-    await file.save(mark);
-    deepStrictEqual((await HealthFile.open(options)).mark, mark);
+  for (const record of marks) {
+    await file.save(record);
+    deepStrictEqual((await HealthFile.open(options)).record, record);
   }
   for (const text of ["", "{", "null", '{"cleanIndex":-1}', '{"cleanIndex":1,"quarantine":{}}']) {
     Deno.writeTextFileSync(`${directory}/replica`, text);
-    const { mark } = await HealthFile.open(options);
-    deepStrictEqual(mark, { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } }, text);
+    const { record } = await HealthFile.open(options);
+    deepStrictEqual(record, { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } }, text);
   }
   await Deno.remove(directory, { recursive: true });
 });

@@ -8,13 +8,13 @@
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
-import type { DigestVerdictCommand, MemberDigest } from "../../command/command.ts";
+import type { CheckResultCommand, MemberDigest } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import type { Clock } from "../../os/clock.ts";
 import { allMembers } from "../../raft/membership/configuration.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import { Comparison, type ComparisonReports, type ComparisonTimes } from "./comparison.ts";
-import { type ConsistencyResult, judgeDigests } from "./consistency_result.ts";
+import { type ConsistencyResult, evaluateDigests } from "./consistency_result.ts";
 import type { Node, NodeObserver } from "../node.ts";
 import type { StateDigest, StateMachinePort } from "../ports.ts";
 import type { ReplicaCommand } from "./replica_entries.ts";
@@ -90,7 +90,7 @@ export class ReplicaWatch implements NodeObserver {
    * Entries up to this index were committed before this process started, and were already handled.
    */
   readonly #replayedIndex: LogIndex;
-  #leaderSeen: NodeId = NOBODY;
+  #leaderSeen: NodeId = NO_NODE;
   #ownIndex = 0;
   /** When the latest check result was applied locally. */
   #lastResultMs = -Infinity;
@@ -122,7 +122,7 @@ export class ReplicaWatch implements NodeObserver {
   }
 
   /** Receives a member's digest on the leader. */
-  hear(from: NodeId, digest: StateDigest): void {
+  onReport(from: NodeId, digest: StateDigest): void {
     if (allMembers(this.#options.node.loop.configuration).includes(from)) {
       this.#comparison.recordReport(from, digest);
     }
@@ -146,7 +146,7 @@ export class ReplicaWatch implements NodeObserver {
     const awaited = members.filter((id) => id === node.id || isAlive(id));
     const expected = awaited.filter((id) => !health.diverged.has(id));
     const evaluate = (reports: ComparisonReports["reports"]): ConsistencyResult =>
-      judgeDigests(contentsOf(reports), configuration);
+      evaluateDigests(contentsOf(reports), configuration);
     const ended = this.#comparison.maybeEnd(nowMs, {
       members,
       awaited,
@@ -165,7 +165,7 @@ export class ReplicaWatch implements NodeObserver {
   }
 
   onReplicaCommand(index: LogIndex, command: ReplicaCommand): void {
-    if (command.kind === "digest_verdict") this.#applyResult(index, command);
+    if (command.kind === "check_result") this.#applyResult(index, command);
     else if (index > this.#replayedIndex) this.#compare(index);
   }
 
@@ -181,7 +181,7 @@ export class ReplicaWatch implements NodeObserver {
    */
   #compare(index: LogIndex): void {
     const { node, health, clock } = this.#options;
-    if (health.isQuarantined || index <= health.mark.cleanIndex) return;
+    if (health.isQuarantined || index <= health.record.cleanIndex) return;
     if (node.isLeader && node.loop.isOfOwnTerm(index)) {
       this.#comparison.begin(index, clock.monotonicMs());
     }
@@ -198,9 +198,9 @@ export class ReplicaWatch implements NodeObserver {
     this.#missedMs = undefined;
     for (let attempt = 1; attempt <= REPORT_ATTEMPTS_MAX; attempt++) {
       // Stop if the database has been replaced or a newer check has started.
-      if (index <= this.#options.health.mark.cleanIndex || index !== this.#ownIndex) return;
-      if (node.isLeader) return this.hear(node.id, digest);
-      if (node.leaderId !== NOBODY && await this.#tryReport(digest)) {
+      if (index <= this.#options.health.record.cleanIndex || index !== this.#ownIndex) return;
+      if (node.isLeader) return this.onReport(node.id, digest);
+      if (node.leaderId !== NO_NODE && await this.#tryReport(digest)) {
         this.#last = { index, reportCount: 0, wallMs: clock.wallMs() };
         return;
       }
@@ -238,7 +238,7 @@ export class ReplicaWatch implements NodeObserver {
     const { node, health, clock } = this.#options;
     this.#last = { index, reportCount: reports.size, wallMs: clock.wallMs() };
     const digests = contentsOf(reports);
-    const result = judgeDigests(digests, node.loop.configuration);
+    const result = evaluateDigests(digests, node.loop.configuration);
     const isDiffering = new Set(digests.map(({ digest }) => digest)).size > 1;
     const chains = listed(reports, ({ resultChain }) => resultChain);
     if (isDiffering) this.#alarm({ kind: "differs", index, digests });
@@ -246,7 +246,7 @@ export class ReplicaWatch implements NodeObserver {
       this.#alarm({ kind: "results", index, chains });
     }
     if (health.isWorthCommitting(result)) {
-      this.#propose(encodeCommand({ kind: "digest_verdict", index, digests }));
+      this.#propose(encodeCommand({ kind: "check_result", index, digests }));
     }
   }
 
@@ -262,11 +262,11 @@ export class ReplicaWatch implements NodeObserver {
     runInBackground(written, onFatal);
   }
 
-  #applyResult(verdictIndex: LogIndex, command: DigestVerdictCommand): void {
+  #applyResult(verdictIndex: LogIndex, command: CheckResultCommand): void {
     const { node, health, clock } = this.#options;
     const { configuration } = node.loop;
-    const result = judgeDigests(command.digests, configuration);
-    health.judged(result, configuration);
+    const result = evaluateDigests(command.digests, configuration);
+    health.recordResult(result, configuration);
     this.#lastResultMs = clock.monotonicMs();
     const index = logIndex(command.index);
     const isReplayed = verdictIndex <= this.#replayedIndex;
@@ -286,7 +286,7 @@ export class ReplicaWatch implements NodeObserver {
     const { node, health, onDiverged } = this.#options;
     if (!diverged.includes(node.id) || health.isQuarantined) return;
     // The compared database has since been replaced by another node's copy.
-    if (found.index <= health.mark.cleanIndex) return;
+    if (found.index <= health.record.cleanIndex) return;
     if (health.mayQuarantine(node.id, node.loop.configuration)) onDiverged(found);
     else this.#alarm({ kind: "undecided", index: found.index });
   }

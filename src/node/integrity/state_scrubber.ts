@@ -25,18 +25,18 @@ export interface StateScrubberOptions {
   /** See `StateMachinePort.scan`. */
   readonly scan: () => Promise<StateScan | undefined>;
   /** Makes a new durable copy. May do nothing for now. */
-  readonly renewCopy: () => Promise<void>;
+  readonly replaceCopy: () => Promise<void>;
   /** Exits the process, because the live file is corrupt and other nodes have its content. */
-  readonly giveUpState: (damage: string) => void;
+  readonly discardState: (damage: string) => void;
   /** Whether other nodes have the database and can spare this node during quarantine (V2). */
-  readonly mayGiveUp: () => Promise<boolean>;
+  readonly mayDiscardState: () => Promise<boolean>;
   readonly clock: Clock;
   /** Delay before the first scan. Later scans are SCAN_PAUSE_INTERVALS times as far apart. */
   readonly intervalMs: number;
   /** Called once for each corruption found. */
   readonly onFound: (damage: string) => void;
   /** Called when a full scan after a corruption finds the file intact. */
-  readonly onHealed: () => void;
+  readonly onRepaired: () => void;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -55,7 +55,7 @@ export class StateScrubber {
   }
 
   /** For /status. */
-  facts(): { readonly damage: string; readonly passes: number } {
+  status(): { readonly damage: string; readonly passes: number } {
     return { damage: this.#damage ?? "", passes: this.#passCount };
   }
 
@@ -94,19 +94,19 @@ export class StateScrubber {
     this.#passCount += 1;
     if (this.#damage === undefined) return;
     this.#damage = undefined;
-    this.#options.onHealed();
+    this.#options.onRepaired();
   }
 
   async #onDamage(scan: StateScan & { readonly damage: string }): Promise<void> {
-    const { onFound, mayGiveUp, renewCopy, giveUpState } = this.#options;
+    const { onFound, mayDiscardState, replaceCopy, discardState } = this.#options;
     const damage = `${scan.path}: ${scan.damage}`;
     if (this.#damage !== damage) onFound(damage);
     this.#damage = damage;
     if (!scan.isCopy) {
-      return await mayGiveUp() ? giveUpState(damage) : this.#schedule(this.#pauseMs);
+      return await mayDiscardState() ? discardState(damage) : this.#schedule(this.#pauseMs);
     }
     try {
-      await renewCopy();
+      await replaceCopy();
     } catch (error) {
       // No leader or no free space: retry after the next scan.
       if (!(error instanceof OperatingError)) throw error;

@@ -16,7 +16,7 @@ class Scrubbed {
   readonly clock = new FakeClock();
   readonly events: string[] = [];
   found: StateScan | undefined = SOUND;
-  mayGiveUp = true;
+  mayDiscardState = true;
   mayRenew = true;
   readonly scrubber: StateScrubber;
 
@@ -26,18 +26,18 @@ class Scrubbed {
         this.events.push("scan");
         return Promise.resolve(this.found);
       },
-      renewCopy: () => {
+      replaceCopy: () => {
         this.events.push("renew");
         if (!this.mayRenew) return Promise.reject(new OperatingError("not_leader", "no leader"));
         this.found = { ...SOUND, isCopy: true };
         return Promise.resolve();
       },
-      giveUpState: (damage) => this.events.push(`give up ${damage}`),
-      mayGiveUp: () => Promise.resolve(this.mayGiveUp),
+      discardState: (damage) => this.events.push(`give up ${damage}`),
+      mayDiscardState: () => Promise.resolve(this.mayDiscardState),
       clock: this.clock,
       intervalMs: SCAN_FIRST_MS,
       onFound: (damage) => this.events.push(damage),
-      onHealed: () => this.events.push("healed"),
+      onRepaired: () => this.events.push("healed"),
       onFatal: (error) => {
         throw error;
       },
@@ -61,7 +61,7 @@ Deno.test("StateScrubber scans soon after startup, pauses, and counts complete s
   deepStrictEqual(await parts.after(1), ["scan"]);
   parts.found = undefined;
   deepStrictEqual(await parts.after(SCAN_REST_MS), ["scan"]);
-  deepStrictEqual(parts.scrubber.facts(), { damage: "", passes: 1 });
+  deepStrictEqual(parts.scrubber.status(), { damage: "", passes: 1 });
   parts.scrubber.stop();
   deepStrictEqual(await parts.after(SCAN_REST_MS), []);
 });
@@ -71,20 +71,20 @@ Deno.test("StateScrubber replaces a corrupt copy, retries on failure, and scans 
   parts.found = { ...DAMAGED, isCopy: true };
   parts.mayRenew = false;
   deepStrictEqual(await parts.after(SCAN_FIRST_MS), ["scan", "f: page 7", "renew"]);
-  strictEqual(parts.scrubber.facts().damage, "f: page 7");
+  strictEqual(parts.scrubber.status().damage, "f: page 7");
   parts.mayRenew = true;
   deepStrictEqual(await parts.after(RESCAN_DELAY_MS), ["scan", "renew"]);
   deepStrictEqual(await parts.after(RESCAN_DELAY_MS), ["scan", "healed"]);
-  deepStrictEqual(parts.scrubber.facts(), { damage: "", passes: 1 });
+  deepStrictEqual(parts.scrubber.status(), { damage: "", passes: 1 });
   parts.scrubber.stop();
 });
 
 Deno.test("StateScrubber discards a corrupt live file if other nodes have its content, else only reports it", async () => {
   const parts = new Scrubbed();
   parts.found = DAMAGED;
-  parts.mayGiveUp = false;
+  parts.mayDiscardState = false;
   deepStrictEqual(await parts.after(SCAN_FIRST_MS), ["scan", "f: page 7"]);
-  parts.mayGiveUp = true;
+  parts.mayDiscardState = true;
   deepStrictEqual(await parts.after(SCAN_REST_MS), ["scan", "give up f: page 7"]);
   deepStrictEqual(await parts.after(SCAN_REST_MS), [], "the process is about to end");
 });

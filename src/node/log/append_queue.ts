@@ -38,7 +38,7 @@ interface Task {
   readonly run: () => Promise<void>;
   readonly refuse: (error: OperatingError) => void;
   /** Whether it may run ahead of entries that wait for free space. */
-  readonly mayMakeRoom: boolean;
+  readonly mayFreeSpace: boolean;
 }
 
 export class AppendQueue {
@@ -104,14 +104,14 @@ export class AppendQueue {
 
   /**
    * Runs `task` with exclusive access to the log after all earlier work, for example to write a
-   * snapshot record. With `mayMakeRoom` it does not wait for entries that hit a full disk, because
+   * snapshot record. With `mayFreeSpace` it does not wait for entries that hit a full disk, because
    * it may free the space that they need.
    */
-  runExclusive(task: () => Promise<void>, { mayMakeRoom = false } = {}): Promise<void> {
+  runExclusive(task: () => Promise<void>, { mayFreeSpace = false } = {}): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.#hasDroppedEntries) return reject(fullDisk());
       const run = (): Promise<void> => task().then(resolve, reject);
-      this.#waiting.push({ run, refuse: reject, mayMakeRoom });
+      this.#waiting.push({ run, refuse: reject, mayFreeSpace });
       this.#next();
     });
   }
@@ -222,7 +222,7 @@ export class AppendQueue {
     this.#diskFull = true;
     if (this.#isStopping) return this.#dropAll();
     const task = this.#waiting.find((each) => "run" in each);
-    if (task !== undefined && "run" in task && task.mayMakeRoom) {
+    if (task !== undefined && "run" in task && task.mayFreeSpace) {
       this.#waiting.splice(this.#waiting.indexOf(task), 1);
       await task.run();
     }

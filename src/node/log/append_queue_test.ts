@@ -160,14 +160,14 @@ Deno.test("AppendQueue.runExclusive() runs between two writes and passes its err
   const { log, queue, work } = setUp();
   queue.add(work([entry(1)]));
   const order: string[] = [];
-  const marker = queue.runExclusive(() => {
+  const snapshotPoint = queue.runExclusive(() => {
     order.push(...log.calls);
     return Promise.reject(new Error("no marker"));
   });
   queue.add(work([entry(2)]));
   strictEqual(order.length, 0);
   log.syncs[0]?.resolve();
-  await rejects(marker, /no marker/);
+  await rejects(snapshotPoint, /no marker/);
   await settle();
   deepStrictEqual(order, ["append 1/1", "sync"]);
   strictEqual(log.calls[2], "append 2/1");
@@ -177,11 +177,11 @@ Deno.test("AppendQueue.stop() drops entries that hit a full disk, and all later 
   const { log, queue, clock, outcomes, work } = setUp();
   log.fullTimes = 2;
   queue.add(work([entry(1)]));
-  const marker = queue.runExclusive(() => Promise.resolve());
+  const snapshotPoint = queue.runExclusive(() => Promise.resolve());
   queue.stop();
   const idle = queue.untilIdle();
   clock.advance(250);
-  await rejects(marker, { code: "disk_full" });
+  await rejects(snapshotPoint, { code: "disk_full" });
   await idle;
   queue.add(work([entry(2)]));
   await rejects(queue.runExclusive(() => Promise.resolve()), { code: "disk_full" });

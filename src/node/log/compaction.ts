@@ -51,7 +51,7 @@ export class Compaction {
   readonly #stateMachine: CompactionSource;
   readonly #clock: Clock;
   readonly #policy: CompactionPolicy;
-  readonly #saveMarker: (marker: LogPort["marker"]) => Promise<boolean>;
+  readonly #saveSnapshotRecord: (snapshotPoint: LogPort["snapshotPoint"]) => Promise<boolean>;
   readonly #heldIndex: () => LogIndex | undefined;
   readonly #isTrusted: () => boolean;
   readonly #onFatal: (error: unknown) => void;
@@ -73,7 +73,7 @@ export class Compaction {
      * Writes the snapshot record between two appends (no writes during fsync, D6). Resolves to
      * false, having written nothing, if a newer record exists.
      */
-    readonly saveMarker: (marker: LogPort["marker"]) => Promise<boolean>;
+    readonly saveSnapshotRecord: (snapshotPoint: LogPort["snapshotPoint"]) => Promise<boolean>;
     /** Entries after this index must be retained; undefined if no member needs them. */
     readonly heldIndex?: () => LogIndex | undefined;
     /** False in quarantine (V2). The log is then not compacted. */
@@ -86,7 +86,7 @@ export class Compaction {
     this.#stateMachine = options.stateMachine;
     this.#clock = options.clock;
     this.#policy = options.policy;
-    this.#saveMarker = options.saveMarker;
+    this.#saveSnapshotRecord = options.saveSnapshotRecord;
     this.#onFatal = options.onFatal;
   }
 
@@ -135,13 +135,13 @@ export class Compaction {
     if (this.#stopped || !this.#isTrusted()) return;
     // Only whole segments are deleted. This record starts a new one, and the snapshot must cover
     // everything before it, while writes keep arriving.
-    await ignoreDiskFull(this.#saveMarker(this.#log.marker));
+    await ignoreDiskFull(this.#saveSnapshotRecord(this.#log.snapshotPoint));
     await this.#untilApplied(this.#log.lastIndex);
     if (this.#stopped || !this.#isTrusted()) return;
     await ignoreDiskFull(this.snapshot({ trailingEntries: 0 }));
     if (this.#stopped || !this.#isTrusted()) return;
     // Purge even if no snapshot was needed, or if it was another caller's that keeps a tail.
-    await this.#log.purge(this.#log.marker.index);
+    await this.#log.purge(this.#log.snapshotPoint.index);
   }
 
   /** Gives up after APPLIED_POLLS_MAX polls; a later `dropApplied` tries again. */
@@ -167,7 +167,7 @@ export class Compaction {
   }
 
   async #isDue(): Promise<boolean> {
-    const entries = this.#stateMachine.applied.index - this.#log.marker.index;
+    const entries = this.#stateMachine.applied.index - this.#log.snapshotPoint.index;
     const bytes = this.#log.sizeBytes - this.#sizeAtSnapshot;
     const { entriesMin, bytesMin, entriesSuffice } = this.#policy;
     if (entries === 0) return false;
@@ -179,18 +179,18 @@ export class Compaction {
 
   async #snapshot(trailingEntries: number): Promise<boolean> {
     if (!this.#isTrusted()) return false;
-    if (this.#stateMachine.applied.index <= this.#log.marker.index) return false;
+    if (this.#stateMachine.applied.index <= this.#log.snapshotPoint.index) return false;
     // A new promise for each snapshot: a shared one would retain every race that waited on it.
     const { promise: abandoned, resolve } = Promise.withResolvers<undefined>();
     this.#abandonCopy = () => resolve(undefined);
-    const marker = await Promise.race([this.#stateMachine.snapshot(), abandoned]);
-    if (marker === undefined) throw shutdownError();
-    if (!this.#isTrusted() || !(await this.#saveMarker(marker))) return false;
-    const heldIndex = this.#heldIndex() ?? marker.index;
+    const snapshotPoint = await Promise.race([this.#stateMachine.snapshot(), abandoned]);
+    if (snapshotPoint === undefined) throw shutdownError();
+    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(snapshotPoint))) return false;
+    const heldIndex = this.#heldIndex() ?? snapshotPoint.index;
     await this.#log.purge(
-      logIndex(Math.max(0, Math.min(marker.index - trailingEntries, heldIndex))),
+      logIndex(Math.max(0, Math.min(snapshotPoint.index - trailingEntries, heldIndex))),
     );
-    await this.#stateMachine.releaseGenerations(marker.generation);
+    await this.#stateMachine.releaseGenerations(snapshotPoint.generation);
     this.#sizeAtSnapshot = this.#log.sizeBytes;
     this.#snapshotCount += 1;
     return true;

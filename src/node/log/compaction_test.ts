@@ -30,8 +30,8 @@ function setUp(applied: number, policy: Partial<CompactionPolicy> = {}): Parts {
     stateMachine: stateMachine.port,
     clock,
     policy: { ...POLICY, ...policy },
-    saveMarker: async (marker) => {
-      await log.saveMarker({ marker, hardState: log.hardState });
+    saveSnapshotRecord: async (snapshotPoint) => {
+      await log.saveSnapshotRecord({ snapshotPoint, hardState: log.hardState });
       return true;
     },
     onFatal: (error) => fatal.push(error),
@@ -49,7 +49,7 @@ const ALL_STEPS = ["marker 20", "purge 17", "release but 2"];
 Deno.test("Compaction.snapshot() writes the snapshot record before deleting the log and old generations", async () => {
   const { compaction, log } = setUp(20);
   ok(await compaction.snapshot({ trailingEntries: 3 }));
-  deepStrictEqual([log.calls, log.marker.generation], [ALL_STEPS, 2]);
+  deepStrictEqual([log.calls, log.snapshotPoint.generation], [ALL_STEPS, 2]);
   ok(!(await compaction.snapshot({ trailingEntries: 3 })));
   deepStrictEqual([log.calls, compaction.snapshotCount], [ALL_STEPS, 1]);
 });
@@ -70,7 +70,7 @@ Deno.test("Compaction deletes nothing if the snapshot record cannot be written",
     stateMachine: stateMachine.port,
     clock,
     policy: POLICY,
-    saveMarker: () => Promise.reject(new Error("no marker")),
+    saveSnapshotRecord: () => Promise.reject(new Error("no marker")),
     onFatal: (error) => fatal.push(error),
   });
   await rejects(compaction.snapshot({ trailingEntries: 3 }), /no marker/);
@@ -238,7 +238,7 @@ Deno.test("Compaction.dropApplied() continues when a full disk has no space for 
     stateMachine: stateMachine.port,
     clock,
     policy: POLICY,
-    saveMarker: () => Promise.reject(new OperatingError("disk_full", "full")),
+    saveSnapshotRecord: () => Promise.reject(new OperatingError("disk_full", "full")),
     onFatal: (error) => fatal.push(error),
   });
   await compaction.dropApplied();

@@ -13,7 +13,7 @@ import type { AppliedState, LogPort } from "../ports.ts";
  * @throws {FatalError} if entries that were once durable are missing. The node must then not vote
  * or acknowledge (lost log, D5), and nothing here repairs that.
  */
-export async function isOwnHistory(
+export async function matchesLog(
   state: AppliedState,
   log: LogPort,
   memory?: string,
@@ -39,8 +39,8 @@ export async function isOwnHistory(
  * Checks a database that cannot be rebuilt.
  * @throws {FatalError} if it is from another history than the log.
  */
-export async function assertOwnHistory(state: AppliedState, log: LogPort): Promise<void> {
-  if (await isOwnHistory(state, log)) return;
+export async function assertMatchesLog(state: AppliedState, log: LogPort): Promise<void> {
+  if (await matchesLog(state, log)) return;
   throw new FatalError(
     65,
     `Cannot start: the database at entry ${state.index} does not match this log (entries ${log.firstIndex} ` +

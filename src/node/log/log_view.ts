@@ -13,7 +13,7 @@ import { FatalError } from "../../base/errors.ts";
 import type { LogIndex, Term } from "../../base/ids.ts";
 import { logIndex } from "../../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX, APPLY_BATCH_ENTRIES_MAX } from "../../base/limits.ts";
-import type { EntriesAnswer, EntriesRange, LogStorage } from "../../raft/log/log_storage.ts";
+import type { EntriesRange, EntriesResult, LogStorage } from "../../raft/log/log_storage.ts";
 import type { Entry, SnapshotMetadata } from "../../raft/types.ts";
 import { EntryTail } from "./entry_tail.ts";
 import { MEMBERS_MAX } from "../limits.ts";
@@ -61,7 +61,7 @@ export class LogView implements LogStorage {
     return this.#log.term(index);
   }
 
-  entries(range: EntriesRange): EntriesAnswer {
+  entries(range: EntriesRange): EntriesResult {
     if (range.from < this.#log.firstIndex) return "compacted";
     const held = this.held(range);
     if (held.length > 0) return held.map(toEntry);

@@ -1,7 +1,7 @@
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { FatalError } from "../../base/errors.ts";
 import { logIndex, nodeId, term } from "../../base/ids.ts";
-import type { EntriesAnswer } from "../../raft/log/log_storage.ts";
+import type { EntriesResult } from "../../raft/log/log_storage.ts";
 import { EntryTail } from "./entry_tail.ts";
 import { LogView } from "./log_view.ts";
 import { memoryEntry, MemoryLog } from "../testing/fakes.ts";
@@ -44,7 +44,7 @@ function range(from: number, to: number): Parameters<LogView["entries"]>[0] {
   return { from: logIndex(from), to: logIndex(to), sizeBytesMax: 1_000_000 };
 }
 
-function places(answer: EntriesAnswer): string {
+function places(answer: EntriesResult): string {
   return typeof answer === "string"
     ? answer
     : answer.map(({ index, term }) => `${index}/${term}`).join(" ");

@@ -16,7 +16,7 @@ Deno.test("Node does not replace a snapshot record with an older one of the same
   const stateMachine = new MemoryStateMachine(log);
   // In disk mode a database keeps its generation.
   stateMachine.snapshot = () =>
-    Promise.resolve({ ...stateMachine.applied, generation: log.marker.generation });
+    Promise.resolve({ ...stateMachine.applied, generation: log.snapshotPoint.generation });
   const clock = new FakeClock();
   const node = makeTestNode({
     log,

@@ -6,7 +6,7 @@ import { unreachable } from "../../base/assert.ts";
 import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
 import type { MemberRow } from "../../command/member_table.ts";
-import type { OrderOptions } from "../../command/request.ts";
+import type { AdminRequestOptions } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import { allVoters } from "../../raft/membership/configuration.ts";
 import { LEADER_WAIT_MS_MAX } from "../limits.ts";
@@ -53,7 +53,7 @@ export interface ClusterViewOptions {
   readonly order: (
     leader: MemberRow,
     order: LeaderOperation,
-    options: OrderOptions,
+    options: AdminRequestOptions,
   ) => Promise<void>;
 }
 
@@ -151,7 +151,7 @@ export class ClusterView {
   }
 
   /** Asks the leader to remove a member by name. @throws {OperatingError} */
-  async remove(name: string, options: OrderOptions): Promise<void> {
+  async remove(name: string, options: AdminRequestOptions): Promise<void> {
     await this.#order({ kind: "remove", name }, options);
     // Wait until the removal is applied here, so that the client's next request sees it.
     const { clock } = this.#options;
@@ -164,7 +164,7 @@ export class ClusterView {
    * Asks the leader to transfer leadership to the named member, or to any voter.
    * @throws {OperatingError}
    */
-  async transfer(name: string | undefined, options: OrderOptions): Promise<void> {
+  async transfer(name: string | undefined, options: AdminRequestOptions): Promise<void> {
     const row = this.members.find((each) => each.name === name);
     if (name !== undefined && row === undefined) {
       throw new OperatingError("internal", "node not found in cluster");
@@ -177,14 +177,14 @@ export class ClusterView {
    * Asks the leader to set the replicated time (T1) to the voters' clocks, even backward.
    * @throws {OperatingError}
    */
-  async setTime(options: OrderOptions): Promise<void> {
+  async setTime(options: AdminRequestOptions): Promise<void> {
     await this.#order({ kind: "set_time" }, options);
   }
 
-  async #order(order: LeaderOperation, options: OrderOptions): Promise<void> {
+  async #order(order: LeaderOperation, options: AdminRequestOptions): Promise<void> {
     const { clock, node, membership } = this.#options;
     for (let attempt = 1;; attempt++) {
-      await node.leaderWaits.untilKnown(Math.min(options.timeoutMs, LEADER_WAIT_MS_MAX));
+      await node.leaderWaiters.untilKnown(Math.min(options.timeoutMs, LEADER_WAIT_MS_MAX));
       const { leader } = membership;
       if (leader === undefined) throw notLeader();
       try {

@@ -39,7 +39,7 @@ Deno.test("ClusterView retries with the next leader an operation that did not re
   const view = new ClusterView({
     node: {
       isLeader: false,
-      leaderWaits: { untilKnown: () => Promise.resolve() },
+      leaderWaiters: { untilKnown: () => Promise.resolve() },
     } as unknown as Node,
     membership: membership as unknown as Membership,
     clock,

@@ -6,7 +6,7 @@
 import type { NodeId } from "../../base/ids.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
 import type { Clock } from "../../os/clock.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 
 /** What the node knows about the leader. */
 export interface Leadership {
@@ -35,7 +35,7 @@ export class LeaderWaiters {
     if (present !== undefined) return present;
     await this.#until(({ isKnown, isStopping }) => isKnown || isStopping, timeoutMs);
     const { isKnown, leaderId } = this.#leadership();
-    return isKnown ? leaderId : NOBODY;
+    return isKnown ? leaderId : NO_NODE;
   }
 
   /** Resolves once a leader other than `leader` is available, or after `timeoutMs`. */
@@ -62,7 +62,7 @@ export class LeaderWaiters {
     readonly onPoll: (nowMs: number) => void;
   }): () => void {
     return this.#add(({ leaderId }) => {
-      if (leaderId !== leader && leaderId !== NOBODY) watch.onOther();
+      if (leaderId !== leader && leaderId !== NO_NODE) watch.onOther();
       else watch.onPoll(this.#clock.monotonicMs());
     });
   }

@@ -1,12 +1,12 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { nodeId } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import { type Leadership, LeaderWaiters } from "./leader_waiters.ts";
 import { settle } from "../testing/fakes.ts";
 
 const FOLLOWING = { leaderId: nodeId(2), isKnown: true, isStopping: false };
-const ALONE = { leaderId: NOBODY, isKnown: false, isStopping: false };
+const ALONE = { leaderId: NO_NODE, isKnown: false, isStopping: false };
 
 Deno.test("LeaderWaiters.whileLeading() reports a new leader, but not the lack of one, until it is stopped (E5)", () => {
   const clock = new FakeClock();
@@ -37,7 +37,7 @@ Deno.test("LeaderWaiters.untilKnown() resolves on an available leader, on timeou
   const late = waits.untilKnown(50);
   const patient = waits.untilKnown(1000);
   clock.advance(50);
-  strictEqual(await late, NOBODY);
+  strictEqual(await late, NO_NODE);
   leadership = FOLLOWING;
   waits.poll();
   strictEqual(await patient, 2);
@@ -46,7 +46,7 @@ Deno.test("LeaderWaiters.untilKnown() resolves on an available leader, on timeou
   const last = waits.untilKnown(1000);
   leadership = { ...ALONE, isStopping: true };
   waits.poll();
-  strictEqual(await last, NOBODY);
+  strictEqual(await last, NO_NODE);
   strictEqual(clock.timerCount, 0);
 });
 

@@ -11,7 +11,7 @@ import type { NodeId } from "../../base/ids.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import { allVoters } from "../../raft/membership/configuration.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import { LEADER_SILENCE_MS_MAX } from "../limits.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
@@ -39,14 +39,14 @@ export class LeaderWatch implements NodeObserver {
   /** Processes that were falsely reported dead, and until when such reports are ignored. */
   readonly #ignoredUntilMs = new Map<string, number>();
   /** The suspected leader that caused the current election. */
-  #suspect: NodeId = NOBODY;
+  #suspect: NodeId = NO_NODE;
   #timer: Timer | undefined;
   #termSeen = 0;
   /** Polls during one undecided election. Each abandoned election gives the next one more time. */
   #polls = 0;
   #pollsMax = 0;
   /** The leader at the last tick, and since when this node has followed it. */
-  #followed: NodeId = NOBODY;
+  #followed: NodeId = NO_NODE;
   #followedSinceMs = 0;
 
   constructor(options: { readonly node: Node; readonly clock: Clock; readonly entropy: Entropy }) {
@@ -78,7 +78,7 @@ export class LeaderWatch implements NodeObserver {
   }
 
   onRoleChanged(): void {
-    if (this.#node.leaderId !== NOBODY) this.#endSuspicion();
+    if (this.#node.leaderId !== NO_NODE) this.#endSuspicion();
   }
 
   /**
@@ -91,7 +91,7 @@ export class LeaderWatch implements NodeObserver {
       this.#followed = leaderId;
       this.#followedSinceMs = nowMs;
     }
-    if (leaderId === NOBODY || isVoter) return;
+    if (leaderId === NO_NODE || isVoter) return;
     const heardMs = Math.max(loop.leaderContactMs ?? 0, this.#followedSinceMs);
     if (nowMs - heardMs > LEADER_SILENCE_MS_MAX) loop.forgetLeader();
   }
@@ -118,7 +118,7 @@ export class LeaderWatch implements NodeObserver {
     this.#timer?.cancel();
     this.#timer = this.#clock.startTimer(delayMs, () => {
       const { loop, leaderId } = this.#node;
-      if (leaderId !== NOBODY || !this.#gone.has(this.#suspect)) return this.#endSuspicion();
+      if (leaderId !== NO_NODE || !this.#gone.has(this.#suspect)) return this.#endSuspicion();
       if (!this.#isUndecided(loop.raft)) loop.campaign();
       this.#campaignIn(EVIDENCE_RETRY_MS + this.#entropy.below(EVIDENCE_RETRY_SPREAD_MS));
     });
@@ -146,6 +146,6 @@ export class LeaderWatch implements NodeObserver {
   #endSuspicion(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
-    this.#suspect = NOBODY;
+    this.#suspect = NO_NODE;
   }
 }

@@ -8,7 +8,7 @@ import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { productionConfig } from "../../raft/config.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import type { Message, VoteRequest } from "../../raft/message.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import { FALSE_EVIDENCE_MS, LeaderWatch } from "./leader_watch.ts";
 import { LEADER_SILENCE_MS_MAX } from "../limits.ts";
 import type { Node } from "../node.ts";
@@ -119,7 +119,7 @@ Deno.test("LeaderWatch campaigns at once when the leader's process exits, and ke
   await tell(watched, "onGone", OTHER, "b3");
   strictEqual(watched.node.leaderId, LEADER, "it is not the one that leads");
   await tell(watched, "onGone", LEADER, "b2");
-  strictEqual(watched.node.leaderId, NOBODY);
+  strictEqual(watched.node.leaderId, NO_NODE);
   strictEqual(watched.node.loop.raft.term, 1, "its term stays");
   await pass(watched, TICK_MS);
   deepStrictEqual(watched.asked().map(({ ballot }) => ballot), ["pre_vote"]);
@@ -150,7 +150,7 @@ Deno.test("LeaderWatch stops campaigning on a message from the leader, and ignor
   await tell(watched, "onGone", LEADER, "b2");
   strictEqual(node.leaderId, LEADER, "not believed again so soon");
   await tell(watched, "onGone", LEADER, "another process");
-  strictEqual(node.leaderId, NOBODY, "of another process it is");
+  strictEqual(node.leaderId, NO_NODE, "of another process it is");
   await tell(watched, "onBack", LEADER, "a third");
   for (let waitedMs = 0; waitedMs <= FALSE_EVIDENCE_MS; waitedMs += 500) {
     await heartbeat(watched, 1);
@@ -160,7 +160,7 @@ Deno.test("LeaderWatch stops campaigning on a message from the leader, and ignor
   await heartbeat(watched, 1);
   strictEqual(node.leaderId, LEADER);
   await tell(watched, "onGone", LEADER, "b2");
-  strictEqual(node.leaderId, NOBODY, "believed again after a while");
+  strictEqual(node.leaderId, NO_NODE, "believed again after a while");
   watch.stop();
 });
 
@@ -226,7 +226,7 @@ Deno.test("LeaderWatch makes a learner forget a silent leader until its next mes
   await pass(watched, LEADER_SILENCE_MS_MAX - 100);
   strictEqual(node.leaderId, LEADER);
   await pass(watched, 200);
-  strictEqual(node.leaderId, NOBODY);
+  strictEqual(node.leaderId, NO_NODE);
   await heartbeat(watched, 1);
   strictEqual(node.leaderId, LEADER);
   strictEqual(watched.asked().length, 0, "it asks for no votes");

@@ -13,7 +13,7 @@
 import { runInBackground } from "../../base/background.ts";
 import { type ErrorCode, notLeader, OperatingError } from "../../base/errors.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
-import { FEATURE_LEVEL, levelRefusal } from "../../command/feature_level.ts";
+import { FEATURE_LEVEL, unsupportedLevelMessage } from "../../command/feature_level.ts";
 import {
   encodeMemberTable,
   isSameIdentity,
@@ -23,7 +23,7 @@ import {
 import type { Clock } from "../../os/clock.ts";
 import type { ConfChange, ConfChangeSingle } from "../../raft/membership/conf_change.ts";
 import { isVoter } from "../../raft/membership/configuration.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import { MEMBERS_MAX } from "../limits.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
@@ -154,7 +154,7 @@ export class Membership implements NodeObserver {
    * @throws {OperatingError} `conflict`.
    */
   assertNotRemoved(caller: NodeId, incarnation: Uint8Array): void {
-    if (caller === NOBODY) return;
+    if (caller === NO_NODE) return;
     const row = this.#find(({ nodeId }) => nodeId === caller);
     if (row !== undefined && isSameIdentity(row.incarnation, incarnation)) return;
     throw new OperatingError("conflict", `${REMOVED_TEXT} as node ${caller}`);
@@ -413,7 +413,7 @@ export class Membership implements NodeObserver {
   #assertLevel(level: number): void {
     const needed = Math.max(this.#options.node.featureLevel, this.#levelAsked);
     if (level >= needed) return;
-    throw new OperatingError("conflict", `Cannot join: ${levelRefusal(needed, level)}`);
+    throw new OperatingError("conflict", `Cannot join: ${unsupportedLevelMessage(needed, level)}`);
   }
 
   /**

@@ -15,7 +15,7 @@ import { FEATURE_LEVEL } from "../../command/feature_level.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import type { ConfChange } from "../../raft/membership/conf_change.ts";
 import { allMembers, votersOnly } from "../../raft/membership/configuration.ts";
-import { changeSimply } from "../../raft/membership/configuration_changer.ts";
+import { applySimpleChange } from "../../raft/membership/configuration_changer.ts";
 import type { ConfState } from "../../raft/types.ts";
 import { Membership, POLL_MS, PREDECESSOR_WAIT_MS } from "./membership.ts";
 import type { Node } from "../node.ts";
@@ -130,7 +130,7 @@ class Leader {
   #propose(change: ConfChange): Promise<LogIndex> {
     const { promise, resolve } = Promise.withResolvers<LogIndex>();
     this.#proposed.push(() => {
-      const outcome = changeSimply(this.configuration, change.changes);
+      const outcome = applySimpleChange(this.configuration, change.changes);
       ok(outcome.kind === "changed");
       this.configuration = outcome.configuration;
       const put = decodeMemberTable(change.context)?.members ?? [];

@@ -8,7 +8,7 @@
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import { ELECTION_TIMEOUT_MS, LEADER_SILENCE_MS_MAX } from "../limits.ts";
 
 export interface MissedEntriesOptions {
@@ -80,7 +80,7 @@ export class MissedEntries {
    */
   poll(nowMs: number): void {
     const { leaderId, leaderContactAgeMs: ageMs = Infinity } = this.#options.node;
-    if (leaderId === NOBODY && ageMs >= ELECTION_TIMEOUT_MS) this.onGap(nowMs - ageMs);
+    if (leaderId === NO_NODE && ageMs >= ELECTION_TIMEOUT_MS) this.onGap(nowMs - ageMs);
   }
 
   /** A late tick means that this node was suspended, and its leader may have been replaced. */

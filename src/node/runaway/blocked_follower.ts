@@ -10,7 +10,7 @@ import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { LogIndex } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import type { EventLoop } from "../event_loop.ts";
 import type { AskEntryStatus } from "../ports.ts";
 
@@ -41,7 +41,7 @@ export class BlockedFollower {
 
   /** Whether no leader has responded for `SILENT_LEADER_MS`, and none is known. */
   get isLeaderless(): boolean {
-    return this.#isLeaderSilent && this.#options.loop().role.leader === NOBODY;
+    return this.#isLeaderSilent && this.#options.loop().role.leader === NO_NODE;
   }
 
   get #isLeaderSilent(): boolean {
@@ -56,7 +56,7 @@ export class BlockedFollower {
       const nextAskMs = nowMs + ASK_INTERVAL_MS;
       this.#wait = { index, answeredMs: nowMs, nextAskMs, isAppliedByLeader: false };
     }
-    if (loop().role.leader === NOBODY || nowMs < this.#wait.nextAskMs) return;
+    if (loop().role.leader === NO_NODE || nowMs < this.#wait.nextAskMs) return;
     if (!isPoison || !(this.#wait.isAppliedByLeader || this.#isLeaderSilent)) {
       return runInBackground(this.#ask(index), onFatal);
     }

@@ -16,7 +16,7 @@ import { OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
 import { allVoters } from "../../raft/membership/configuration.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import type { EventLoop } from "../event_loop.ts";
 import type { AskEntryStatus, CrashRecordsPort, EntryStatus, LogPort } from "../ports.ts";
 
@@ -83,7 +83,7 @@ export class CrashLoopBreaker {
     const inquiry = this.#inquiryFor(index);
     const { statuses } = inquiry;
     inquiry.statuses = undefined;
-    if (loop().raft.state.transferee !== NOBODY) return "wait";
+    if (loop().raft.state.transferee !== NO_NODE) return "wait";
     if (statuses !== undefined) return this.#evaluate(inquiry, statuses);
     if (clock.monotonicMs() >= inquiry.nextPollMs) runInBackground(this.#poll(inquiry), onFatal);
     return "wait";

@@ -3,7 +3,7 @@ import { OperatingError } from "../../base/errors.ts";
 import { logIndex, type NodeId, nodeId, term } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { votersOnly } from "../../raft/membership/configuration.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import { ASK_INTERVAL_MS, BlockedFollower, SILENT_LEADER_MS } from "./blocked_follower.ts";
 import { ABSENT_WAIT_MS, CrashLoopBreaker } from "./crash_loop_breaker.ts";
 import type { EventLoop } from "../event_loop.ts";
@@ -39,7 +39,7 @@ async function run(
   const members = ids.map((id) => ({ id, isActive: states[id - 1] !== "down", isLearner: false }));
   const loop = {
     configuration: votersOnly(ids),
-    raft: { term: 3, state: { transferee: NOBODY }, status: () => ({ members }) },
+    raft: { term: 3, state: { transferee: NO_NODE }, status: () => ({ members }) },
     transferLeadership: (to: NodeId) => note(`transfer to ${to}`),
   };
   const crashes = {

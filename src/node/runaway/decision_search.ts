@@ -11,23 +11,23 @@
 import { runInBackground } from "../../base/background.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
-import { CRASH_REASON, type VerdictCommand } from "../../command/command.ts";
+import { CRASH_REASON, type DecisionCommand } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import type { LogEntry, LogPort } from "../ports.ts";
 
 /** The search for one blocked entry. It may call `onMissing` many times before `onFound`. */
-export class VerdictSearch {
+export class DecisionSearch {
   readonly #options: {
-    readonly parked: { readonly index: LogIndex };
+    readonly blocked: { readonly index: LogIndex };
     readonly log: LogPort;
-    readonly mayObey: (verdict: VerdictCommand) => boolean;
-    readonly onFound: (verdict: VerdictCommand) => void;
+    readonly mayObey: (decision: DecisionCommand) => boolean;
+    readonly onFound: (decision: DecisionCommand) => void;
     readonly onMissing: () => void;
     readonly onFatal: (error: unknown) => void;
   };
   /** The first decision, while this node may not obey it. */
-  #first: VerdictCommand | undefined;
+  #first: DecisionCommand | undefined;
   /** Entries up to this index have been searched. */
   #searched: number;
   #target: number;
@@ -36,18 +36,18 @@ export class VerdictSearch {
 
   constructor(
     options: {
-      readonly parked: { readonly index: LogIndex; readonly timeoutMs: number };
+      readonly blocked: { readonly index: LogIndex; readonly timeoutMs: number };
       readonly log: LogPort;
       /** Whether the decision may be obeyed now. If not, each `advance` asks again. */
-      readonly mayObey: (verdict: VerdictCommand) => boolean;
-      readonly onFound: (verdict: VerdictCommand) => void;
+      readonly mayObey: (decision: DecisionCommand) => boolean;
+      readonly onFound: (decision: DecisionCommand) => void;
       readonly onMissing: () => void;
       readonly onFatal: (error: unknown) => void;
     },
   ) {
     this.#options = options;
-    this.#searched = options.parked.index;
-    this.#target = options.parked.index;
+    this.#searched = options.blocked.index;
+    this.#target = options.blocked.index;
   }
 
   /** Searches the newly committed entries, up to `target`. */
@@ -76,12 +76,12 @@ export class VerdictSearch {
       if (entries.length === 0) break;
       for (const entry of entries) {
         this.#searched = entry.index;
-        const verdict = decisionOn(this.#options.parked.index, entry);
-        if (verdict === undefined) continue;
+        const decision = decisionOn(this.#options.blocked.index, entry);
+        if (decision === undefined) continue;
         if (this.#first !== undefined) {
-          if (verdict.reason === CRASH_REASON) return onFound(verdict);
-        } else if (mayObey(verdict)) return onFound(verdict);
-        else this.#first = verdict;
+          if (decision.reason === CRASH_REASON) return onFound(decision);
+        } else if (mayObey(decision)) return onFound(decision);
+        else this.#first = decision;
       }
     }
     if (this.#first !== undefined && mayObey(this.#first)) return onFound(this.#first);
@@ -91,9 +91,9 @@ export class VerdictSearch {
 }
 
 /** Returns the decision that `entry` makes on the entry at `index`, if any. Cheap if none. */
-function decisionOn(index: LogIndex, { kind, payload }: LogEntry): VerdictCommand | undefined {
-  if (kind === "conf_change") return { kind: "verdict", index, verdict: "run", reason: "" };
-  if (kindByteOf(payload) !== KIND.verdict) return undefined;
+function decisionOn(index: LogIndex, { kind, payload }: LogEntry): DecisionCommand | undefined {
+  if (kind === "conf_change") return { kind: "decision", index, decision: "run", reason: "" };
+  if (kindByteOf(payload) !== KIND.decision) return undefined;
   const command = decodeCommand(payload);
-  return command.kind === "verdict" && command.index === index ? command : undefined;
+  return command.kind === "decision" && command.index === index ? command : undefined;
 }

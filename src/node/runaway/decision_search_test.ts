@@ -3,7 +3,7 @@ import { logIndex } from "../../base/ids.ts";
 import { CRASH_REASON } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { decisionPayload, memoryEntry, MemoryLog, settle } from "../testing/fakes.ts";
-import { VerdictSearch } from "./decision_search.ts";
+import { DecisionSearch } from "./decision_search.ts";
 
 /** A search for the decision on entry 2, in a log that continues with `payloads`. */
 function setUp(
@@ -11,7 +11,7 @@ function setUp(
   mayObey = (): boolean => true,
 ): {
   readonly log: MemoryLog;
-  readonly search: VerdictSearch;
+  readonly search: DecisionSearch;
   readonly events: string[];
 } {
   const log = new MemoryLog();
@@ -19,21 +19,21 @@ function setUp(
     memoryEntry(2 + place, payload === undefined ? {} : { payload })
   );
   const events: string[] = [];
-  const search = new VerdictSearch({
-    parked: { index: logIndex(2), timeoutMs: 0 },
+  const search = new DecisionSearch({
+    blocked: { index: logIndex(2), timeoutMs: 0 },
     log,
     mayObey,
-    onFound: ({ index, verdict }) => events.push(`${verdict} ${index}`),
+    onFound: ({ index, decision }) => events.push(`${decision} ${index}`),
     onMissing: () => events.push("missing"),
     onFatal: (error) => events.push(`fatal ${error}`),
   });
   return { log, search, events };
 }
 
-Deno.test("VerdictSearch takes the first decision in the log, regardless of later ones (A4)", async () => {
+Deno.test("DecisionSearch takes the first decision in the log, regardless of later ones (A4)", async () => {
   const { search, events } = setUp([
     undefined,
-    decisionPayload(2, "void"),
+    decisionPayload(2, "abort"),
     decisionPayload(2, "run"),
   ]);
   search.advance(logIndex(5));
@@ -41,10 +41,10 @@ Deno.test("VerdictSearch takes the first decision in the log, regardless of late
   deepStrictEqual(events, ["void 2"]);
 });
 
-Deno.test("VerdictSearch asks again whether a decision may be obeyed, and takes no later one (A4b)", async () => {
+Deno.test("DecisionSearch asks again whether a decision may be obeyed, and takes no later one (A4b)", async () => {
   let isTime = false;
   const { search, events } = setUp(
-    [decisionPayload(2, "run"), decisionPayload(2, "void")],
+    [decisionPayload(2, "run"), decisionPayload(2, "abort")],
     () => isTime,
   );
   for (const target of [3, 4]) {
@@ -58,15 +58,20 @@ Deno.test("VerdictSearch asks again whether a decision may be obeyed, and takes 
   deepStrictEqual(events.slice(2), ["run 2"]);
 });
 
-Deno.test("VerdictSearch lets the breaker's abort override a run that this node may not obey (A4b)", async () => {
-  const abort = encodeCommand({ kind: "verdict", index: 2, verdict: "void", reason: CRASH_REASON });
+Deno.test("DecisionSearch lets the breaker's abort override a run that this node may not obey (A4b)", async () => {
+  const abort = encodeCommand({
+    kind: "decision",
+    index: 2,
+    decision: "abort",
+    reason: CRASH_REASON,
+  });
   const { search, events } = setUp([decisionPayload(2, "run"), abort], () => false);
   search.advance(logIndex(4));
   await settle();
   deepStrictEqual(events, ["void 2"]);
 });
 
-Deno.test("VerdictSearch treats a membership change as a decision to run (A4)", async () => {
+Deno.test("DecisionSearch treats a membership change as a decision to run (A4)", async () => {
   const { log, search, events } = setUp([undefined, new Uint8Array(3)]);
   log.entries = log.entries.map((entry) =>
     entry.index === 4 ? { ...entry, kind: "conf_change" } : entry
@@ -76,11 +81,11 @@ Deno.test("VerdictSearch treats a membership change as a decision to run (A4)", 
   deepStrictEqual(events, ["run 2"]);
 });
 
-Deno.test("VerdictSearch skips decisions on other entries and empty entries", async () => {
+Deno.test("DecisionSearch skips decisions on other entries and empty entries", async () => {
   const { log, search, events } = setUp([
-    decisionPayload(9, "void"),
+    decisionPayload(9, "abort"),
     new Uint8Array(0),
-    decisionPayload(2, "void"),
+    decisionPayload(2, "abort"),
     decisionPayload(2, "run"),
   ]);
   log.entries = log.entries.map((entry) =>
@@ -91,7 +96,7 @@ Deno.test("VerdictSearch skips decisions on other entries and empty entries", as
   deepStrictEqual(events, ["run 2"]);
 });
 
-Deno.test("VerdictSearch stops at the commit index, and reports a missing decision each time", async () => {
+Deno.test("DecisionSearch stops at the commit index, and reports a missing decision each time", async () => {
   const { search, events } = setUp([undefined, decisionPayload(2, "run")]);
   search.advance(logIndex(3));
   await settle();
@@ -103,7 +108,7 @@ Deno.test("VerdictSearch stops at the commit index, and reports a missing decisi
   deepStrictEqual(events.slice(2), ["run 2"]);
 });
 
-Deno.test("VerdictSearch reads each entry once, and stops reading after it finds a decision", async () => {
+Deno.test("DecisionSearch reads each entry once, and stops reading after it finds a decision", async () => {
   const { log, search, events } = setUp([undefined, undefined, decisionPayload(2, "run")]);
   const ranges: string[] = [];
   const { read } = log;
@@ -121,7 +126,7 @@ Deno.test("VerdictSearch reads each entry once, and stops reading after it finds
   deepStrictEqual([ranges, events], [["3-4", "4-5", "5-6"], ["missing", "run 2"]]);
 });
 
-Deno.test("VerdictSearch propagates a disk error", async () => {
+Deno.test("DecisionSearch propagates a disk error", async () => {
   const { log, search, events } = setUp([undefined]);
   log.read = () => Promise.reject(new Error("gone"));
   search.advance(logIndex(3));
@@ -129,7 +134,7 @@ Deno.test("VerdictSearch propagates a disk error", async () => {
   deepStrictEqual(events, ["fatal Error: gone"]);
 });
 
-Deno.test("VerdictSearch stops where the log has restarted after a snapshot", async () => {
+Deno.test("DecisionSearch stops where the log has restarted after a snapshot", async () => {
   const { log, search, events } = setUp([undefined, decisionPayload(2, "run")]);
   let reads = 0;
   log.read = () => {

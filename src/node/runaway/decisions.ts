@@ -11,7 +11,7 @@ import { OperatingError } from "../../base/errors.ts";
 import type { LogIndex, NodeId } from "../../base/ids.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import type { Clock } from "../../os/clock.ts";
-import type { DecisionSource, Parked } from "../apply/apply_queue.ts";
+import type { BlockedAt, DecisionSource } from "../apply/apply_queue.ts";
 import { BlockedFollower } from "./blocked_follower.ts";
 import { CrashLoopBreaker } from "./crash_loop_breaker.ts";
 import type { EventLoop } from "../event_loop.ts";
@@ -21,7 +21,7 @@ export interface DecisionsOptions {
   /** A function, because the loop is constructed after this object. */
   readonly loop: () => EventLoop;
   readonly log: LogPort;
-  readonly stateMachine: Pick<ApplyPort, "crashes" | "tryParked">;
+  readonly stateMachine: Pick<ApplyPort, "crashes" | "dryRunBlocked">;
   readonly clock: Clock;
   /** The smallest known memory limit among the other members; `Infinity` if there are none. */
   readonly othersMemoryBytes: () => number;
@@ -60,10 +60,10 @@ export class Decisions implements DecisionSource {
   }
 
   /** Called repeatedly while the committed log has no decision that this node may obey. */
-  onMissing(parked: Parked): void {
+  onMissing(blocked: BlockedAt): void {
     const { loop, stateMachine, onFatal } = this.#options;
-    const { index } = parked;
-    const isPoison = !this.mayRun(parked);
+    const { index } = blocked;
+    const isPoison = !this.mayRun(blocked);
     if (loop().role.role !== "leader") {
       this.#follower.onBlocked(index, { isPoison });
       // No leader can be elected while a membership change waits behind this entry.
@@ -84,7 +84,7 @@ export class Decisions implements DecisionSource {
   }
 
   /** Whether this node may obey a decision to run the blocked entry. */
-  mayRun({ index }: Parked): boolean {
+  mayRun({ index }: BlockedAt): boolean {
     return index === this.#retried ||
       this.#options.stateMachine.crashes.poisonState(index) === undefined;
   }
@@ -117,7 +117,7 @@ export class Decisions implements DecisionSource {
   async #confirm(index: LogIndex): Promise<void> {
     try {
       await this.#options.propose(
-        encodeCommand({ kind: "verdict", index, verdict: "run", reason: "" }),
+        encodeCommand({ kind: "decision", index, decision: "run", reason: "" }),
       );
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
@@ -128,15 +128,15 @@ export class Decisions implements DecisionSource {
 
   async #dryRunAndDecide(index: LogIndex): Promise<void> {
     const { stateMachine, propose, othersMemoryBytes } = this.#options;
-    const { ended, reason } = await stateMachine.tryParked(index, {
+    const { finished, reason } = await stateMachine.dryRunBlocked(index, {
       othersMemoryBytes: othersMemoryBytes(),
     });
     // The log had a decision after all, and another entry is now blocked.
     if (this.#deciding !== index) return;
-    const verdict = ended ? "run" : "void";
+    const decision = finished ? "run" : "abort";
     try {
       await propose(
-        encodeCommand({ kind: "verdict", index, verdict, reason: ended ? "" : reason }),
+        encodeCommand({ kind: "decision", index, decision, reason: finished ? "" : reason }),
       );
     } catch (error) {
       // Another leader decides, or the next `onMissing` retries.

@@ -6,7 +6,7 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import { majoritySize } from "../../raft/membership/quorum.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
 /** How long the disk must be full before the node reacts. */
@@ -31,7 +31,7 @@ export class FullDisk implements NodeObserver {
   }
 
   onTick(nowMs: number): void {
-    if (this.#node.hasRoom) {
+    if (this.#node.hasFreeSpace) {
       this.#sinceMs = undefined;
       if (this.#isReported) this.#onChange("has_space");
       this.#isReported = false;
@@ -46,7 +46,7 @@ export class FullDisk implements NodeObserver {
 
   #maybeTransferLeadership(nowMs: number): void {
     const { raft } = this.#node.loop;
-    if (!this.#node.isLeader || raft.state.transferee !== NOBODY) return;
+    if (!this.#node.isLeader || raft.state.transferee !== NO_NODE) return;
     const { id, lastIndex, configuration, members } = raft.status();
     // A member whose disk is also full cannot append, so it lags and is excluded here.
     const able = members.filter((member) =>

@@ -84,13 +84,13 @@ Deno.test("A leader whose disk stays full transfers leadership to the next caugh
   const leader = new Leader([1, 2, 3, 4, 5]);
   leader.behind.add(nodeId(3));
   deepStrictEqual(await leader.pass(5_000), []);
-  leader.stateMachine.hasRoom = false;
+  leader.stateMachine.hasFreeSpace = false;
   deepStrictEqual(await leader.pass(FULL_DISK_GRACE_MS), [], "it may be over in a moment");
   deepStrictEqual(await leader.pass(1_000), [4]);
   // The target did not take over, so this node is still the leader.
   deepStrictEqual(await leader.pass(FULL_DISK_TRANSFER_INTERVAL_MS - 2_000), []);
   deepStrictEqual(await leader.pass(2_000), [4]);
-  leader.stateMachine.hasRoom = true;
+  leader.stateMachine.hasFreeSpace = true;
   deepStrictEqual(await leader.pass(FULL_DISK_TRANSFER_INTERVAL_MS + 1_000), []);
   deepStrictEqual(leader.told, ["full", "has_space"]);
 });
@@ -98,7 +98,7 @@ Deno.test("A leader whose disk stays full transfers leadership to the next caugh
 Deno.test("A leader keeps leadership if the others could not elect a leader without its vote", async () => {
   const leader = new Leader([1, 2]);
   await leader.pass(5_000);
-  leader.stateMachine.hasRoom = false;
+  leader.stateMachine.hasFreeSpace = false;
   deepStrictEqual(await leader.pass(10_000), []);
   deepStrictEqual(leader.told, ["full"]);
 });

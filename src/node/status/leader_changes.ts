@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
 export interface LeaderChange {
@@ -18,7 +18,7 @@ export class LeaderChanges implements NodeObserver {
   readonly #node: Pick<Node, "leaderId">;
   readonly #clock: Clock;
   readonly #onChange: (change: LeaderChange) => void;
-  #leaderId: NodeId = NOBODY;
+  #leaderId: NodeId = NO_NODE;
   /** When `#leaderId` last changed. */
   #sinceMs: number;
 
@@ -37,9 +37,9 @@ export class LeaderChanges implements NodeObserver {
     const { leaderId } = this.#node;
     if (leaderId === this.#leaderId) return;
     const nowMs = this.#clock.monotonicMs();
-    const leaderlessMs = this.#leaderId === NOBODY ? Math.round(nowMs - this.#sinceMs) : 0;
+    const leaderlessMs = this.#leaderId === NO_NODE ? Math.round(nowMs - this.#sinceMs) : 0;
     this.#leaderId = leaderId;
     this.#sinceMs = nowMs;
-    if (leaderId !== NOBODY) this.#onChange({ leaderId, leaderlessMs });
+    if (leaderId !== NO_NODE) this.#onChange({ leaderId, leaderlessMs });
   }
 }

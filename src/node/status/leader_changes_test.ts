@@ -1,12 +1,12 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { nodeId } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import { type LeaderChange, LeaderChanges } from "./leader_changes.ts";
 
 Deno.test("LeaderChanges reports each leader once, with the preceding leaderless time", () => {
   const clock = new FakeClock();
-  const node = { leaderId: NOBODY };
+  const node = { leaderId: NO_NODE };
   const told: LeaderChange[] = [];
   const changes = new LeaderChanges({ node, clock, onChange: (change) => told.push(change) });
   for (const leader of [2, 2, 0, 0, 2, 3]) {

@@ -2,7 +2,7 @@
  * Warns repeatedly while a node has no leader. Such a node accepts no writes, and only its log
  * explains why.
  */
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
 /** The time without a leader before the first warning, and the interval between later ones. */
@@ -30,7 +30,7 @@ export class LeaderlessAlarm implements NodeObserver {
   }
 
   onTick(nowMs: number): void {
-    if (this.#node.leaderId !== NOBODY || this.#isRemoved()) {
+    if (this.#node.leaderId !== NO_NODE || this.#isRemoved()) {
       this.#nextMs = undefined;
       return;
     }

@@ -1,6 +1,6 @@
 import { strictEqual } from "node:assert/strict";
 import { nodeId } from "../../base/ids.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import {
   LEADERLESS_ALARM_MS,
   LEADERLESS_ALARM_REPEAT_MS,
@@ -8,7 +8,7 @@ import {
 } from "./leaderless_alarm.ts";
 
 Deno.test("LeaderlessAlarm warns after a delay, repeats at a longer interval, and resets when there is a leader", () => {
-  const node = { leaderId: NOBODY };
+  const node = { leaderId: NO_NODE };
   let count = 0;
   let isRemoved = false;
   const alarm = new LeaderlessAlarm({ node, isRemoved: () => isRemoved, warn: () => count++ });
@@ -23,7 +23,7 @@ Deno.test("LeaderlessAlarm warns after a delay, repeats at a longer interval, an
   strictEqual(count, 2);
   node.leaderId = nodeId(2);
   alarm.onTick(2 * againMs);
-  node.leaderId = NOBODY;
+  node.leaderId = NO_NODE;
   alarm.onTick(2 * againMs + 1);
   strictEqual(count, 2);
   isRemoved = true;

@@ -16,7 +16,7 @@ export async function nodeMetricsText(
   if (opened === undefined) return gauge("dust_store_open", 0, "Whether the node is open");
   const { node } = opened;
   const { loop, compaction } = node;
-  const log = node.logFacts();
+  const log = node.logStats();
   const stats = await report.stats(opened);
   return [
     gauge("dust_store_open", 1, "Whether the node is open"),

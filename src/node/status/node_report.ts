@@ -6,13 +6,13 @@ import { OperatingError } from "../../base/errors.ts";
 import { extensionNames } from "../../command/extension_list.ts";
 import type { MemberRow } from "../../command/member_table.ts";
 import type { QueryRequest } from "../../command/request.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import type { ClusterView, MemberReport } from "../membership/cluster_view.ts";
 import type { OpenedNode } from "../database.ts";
 import { LEADER_SILENCE_MS_MAX } from "../limits.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { StateMachineStats } from "../ports.ts";
-import { STRANDED_ADVICE } from "../integrity/quarantine_census.ts";
+import { NO_HEALTHY_REPLICA_ADVICE } from "../integrity/quarantine_census.ts";
 import { type MemberStatus, type NodeStatus, storeStatus } from "./store_status.ts";
 
 /** How long a status request waits for fresh stats from a busy writer. */
@@ -187,8 +187,8 @@ export class NodeReport {
 
   /** Why an open node cannot serve, from local knowledge only; undefined if it can. */
   #obstacleOf({ node, cluster }: OpenedNode): ReadinessReport | undefined {
-    if (node.isStranded) return { state: "stranded", error: STRANDED_ADVICE };
-    if (node.leaderId === NOBODY) return { state: "no_leader" };
+    if (node.hasNoHealthyReplica) return { state: "stranded", error: NO_HEALTHY_REPLICA_ADVICE };
+    if (node.leaderId === NO_NODE) return { state: "no_leader" };
     if (!node.isReady || this.#stop.aborted) return { state: "store_not_ready" };
     if ((node.leaderContactAgeMs ?? Infinity) > LEADER_SILENCE_MS_MAX) {
       return { state: "leader_not_contactable", error: "timeout waiting for node to respond" };
@@ -220,7 +220,7 @@ export class NodeReport {
       commitIndex: loop.hardState.commit,
       appliedIndex: loop.applyQueue.appliedIndex,
       appliedTerm: raft.term,
-      ...node.logFacts(),
+      ...node.logStats(),
       snapshotCount: compaction.snapshotCount,
       strongReadTerm: node.strongReadTerm,
       updateTimeMs: node.updateTimeMs,

@@ -20,9 +20,9 @@ import type {
   CrashRecordsPort,
   HardState,
   LogEntry,
-  LogMarker,
   LogPort,
   SnapshotOutcome,
+  SnapshotPoint,
   StateMachinePort,
   UsedExtensions,
 } from "../ports.ts";
@@ -73,7 +73,7 @@ export function makeTestNode(
 export class MemoryLog implements LogPort {
   entries: LogEntry[] = [];
   firstIndex = logIndex(2);
-  marker: LogMarker = {
+  snapshotPoint: SnapshotPoint = {
     index: logIndex(1),
     term: term(1),
     entryChain: chainAt(1),
@@ -116,7 +116,7 @@ export class MemoryLog implements LogPort {
   }
 
   term(index: LogIndex): Term | undefined {
-    return index === this.marker.index ? this.marker.term : this.#at(index)?.term;
+    return index === this.snapshotPoint.index ? this.snapshotPoint.term : this.#at(index)?.term;
   }
 
   append(options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState }): void {
@@ -158,23 +158,23 @@ export class MemoryLog implements LogPort {
     );
   }
 
-  async saveMarker(
-    options: { readonly marker: LogMarker; readonly hardState: HardState },
+  async saveSnapshotRecord(
+    options: { readonly snapshotPoint: SnapshotPoint; readonly hardState: HardState },
   ): Promise<void> {
     assert(!this.#isSyncing, "MemoryLog: snapshot record during a sync (D6)");
-    const { marker, hardState } = options;
-    this.calls.push(`marker ${marker.index}`);
-    if (marker.index > this.lastIndex) {
+    const { snapshotPoint, hardState } = options;
+    this.calls.push(`marker ${snapshotPoint.index}`);
+    if (snapshotPoint.index > this.lastIndex) {
       this.entries = [];
-      this.firstIndex = logIndex(marker.index + 1);
+      this.firstIndex = logIndex(snapshotPoint.index + 1);
     }
     this.#keep(hardState);
-    this.marker = marker;
+    this.snapshotPoint = snapshotPoint;
     await this.sync();
   }
 
   purge(index: LogIndex): Promise<void> {
-    assert(index <= this.marker.index, "MemoryLog: purges past the snapshot");
+    assert(index <= this.snapshotPoint.index, "MemoryLog: purges past the snapshot");
     this.calls.push(`purge ${index}`);
     return Promise.resolve();
   }
@@ -216,7 +216,7 @@ export class MemoryStateMachine {
   crashes = NO_CRASHES;
   extensions = NO_EXTENSIONS;
   isReading = false;
-  hasRoom = true;
+  hasFreeSpace = true;
   /** While set, every batch reports a full disk. */
   isFull = false;
   /** Whether the dry run of a blocked entry finishes. */
@@ -265,11 +265,11 @@ export class MemoryStateMachine {
     await this.#gate?.promise;
     this.#inFlight -= 1;
     let count = 0;
-    let parked: ApplyOutcome["parked"];
+    let blocked: ApplyOutcome["blocked"];
     for (const entry of entries) {
       if (this.isFull || entry.index !== this.applied.index + 1) break;
       if (this.blocking.has(entry.index) && !this.#obeyed.has(entry.index)) {
-        parked = { index: entry.index, timeoutMs: 0 };
+        blocked = { index: entry.index, timeoutMs: 0 };
         break;
       }
       assert(
@@ -288,22 +288,22 @@ export class MemoryStateMachine {
     return {
       appliedIndex: this.applied.index,
       results: entries.slice(0, count).map(({ format }) => format === undefined ? undefined : "[]"),
-      parked,
+      blocked,
       diskFull: this.isFull,
     };
   }
 
-  tryParked(
+  dryRunBlocked(
     _index: LogIndex,
     options?: { readonly othersMemoryBytes: number },
-  ): Promise<{ readonly ended: boolean; readonly reason: string }> {
+  ): Promise<{ readonly finished: boolean; readonly reason: string }> {
     this.dryRunCount += 1;
     this.dryRunMemoryBytes = options?.othersMemoryBytes;
-    return Promise.resolve({ ended: this.finishesDryRun, reason: "too long" });
+    return Promise.resolve({ finished: this.finishesDryRun, reason: "too long" });
   }
 
-  verdict(options: { readonly index: LogIndex; readonly verdict: "run" | "void" }): void {
-    this.decisions.push(`${options.verdict} ${options.index}`);
+  decision(options: { readonly index: LogIndex; readonly decision: "run" | "abort" }): void {
+    this.decisions.push(`${options.decision} ${options.index}`);
     this.#obeyed.add(options.index);
   }
 
@@ -346,9 +346,9 @@ export function memoryEntry(
 }
 
 /** The payload of a decision on the entry at `index`. */
-export function decisionPayload(index: number, verdict: "run" | "void"): Uint8Array {
-  const reason = verdict === "void" ? "too long" : "";
-  return encodeCommand({ kind: "verdict", index: logIndex(index), verdict, reason });
+export function decisionPayload(index: number, decision: "run" | "abort"): Uint8Array {
+  const reason = decision === "abort" ? "too long" : "";
+  return encodeCommand({ kind: "decision", index: logIndex(index), decision, reason });
 }
 
 /** Runs pending microtasks: everything that does not wait for a timer. */

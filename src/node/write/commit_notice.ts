@@ -11,7 +11,7 @@ export const COMMIT_NOTICE_MS = 5;
 
 /** One per node. */
 export class CommitNotice {
-  readonly #raft: Pick<Raft, "hasUntoldCommit" | "tellCommit">;
+  readonly #raft: Pick<Raft, "hasUnsentCommit" | "flushCommit">;
   readonly #clock: Clock;
   readonly #onDue: () => void;
   #timer: Timer | undefined;
@@ -20,7 +20,7 @@ export class CommitNotice {
 
   /** `onDue` is called when the Raft core has messages to send. */
   constructor(
-    raft: Pick<Raft, "hasUntoldCommit" | "tellCommit">,
+    raft: Pick<Raft, "hasUnsentCommit" | "flushCommit">,
     clock: Clock,
     onDue: () => void,
   ) {
@@ -31,7 +31,7 @@ export class CommitNotice {
 
   /** Called at the end of each turn of the event loop. */
   onTurn(): void {
-    if (!this.#raft.hasUntoldCommit) {
+    if (!this.#raft.hasUnsentCommit) {
       this.#sinceMs = undefined;
       return;
     }
@@ -47,7 +47,7 @@ export class CommitNotice {
       const leftMs = this.#sinceMs + COMMIT_NOTICE_MS - this.#clock.monotonicMs();
       // Round up, or a fractional remainder might never elapse.
       if (leftMs > 0) return this.#wait(Math.ceil(leftMs));
-      this.#raft.tellCommit();
+      this.#raft.flushCommit();
       this.#onDue();
     });
   }

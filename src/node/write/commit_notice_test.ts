@@ -28,9 +28,9 @@ class Place {
   readonly clock: FakeClock;
   readonly receivedMs: number[] = [];
   readonly raft = {
-    hasUntoldCommit: false,
-    tellCommit: (): void => {
-      this.raft.hasUntoldCommit = false;
+    hasUnsentCommit: false,
+    flushCommit: (): void => {
+      this.raft.hasUnsentCommit = false;
       this.receivedMs.push(this.clock.monotonicMs());
     },
   };
@@ -42,7 +42,7 @@ class Place {
   }
 
   turn({ isUntold }: { readonly isUntold: boolean }): void {
-    this.raft.hasUntoldCommit = isUntold;
+    this.raft.hasUnsentCommit = isUntold;
     this.notice.onTurn();
   }
 }

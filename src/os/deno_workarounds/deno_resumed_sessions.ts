@@ -27,7 +27,7 @@ export class ResumedSessions {
    * Replaces the trusted CAs.
    * @throws {Error} if they cannot be parsed; the previous CAs then stay in effect.
    */
-  renew(authorities: string): void {
+  updateCertificates(authorities: string): void {
     if (authorities === this.#authorities) return;
     this.#keys = (authorities.match(PEM_CERTIFICATE) ?? [])
       .map((pem) => new X509Certificate(pem).publicKey);
@@ -38,7 +38,7 @@ export class ResumedSessions {
    * Returns whether a client may stay connected. After a CA change, a resumed session is accepted
    * only if a trusted CA signed its certificate directly. Other clients must start a new session.
    */
-  isWelcome(socket: TLSSocket): boolean {
+  isTrusted(socket: TLSSocket): boolean {
     if (this.#keys === undefined || !socket.isSessionReused()) return true;
     const own = socket.getPeerX509Certificate();
     return own !== undefined && this.#keys.some((key) => own.verify(key));

@@ -68,7 +68,7 @@ function spaceByNode(folder: string): FileSystemSpace {
  * Overwrites a file with zeros to reserve `sizeBytes` of disk space.
  * @throws {Error} from the OS; the file may then be partly written.
  */
-export function holdRoom(path: string, sizeBytes: number): void {
+export function reserveSpace(path: string, sizeBytes: number): void {
   using file = Deno.openSync(path, { write: true, create: true, truncate: true, mode: 0o600 });
   const zeros = new Uint8Array(ZEROS_BYTES);
   for (let size = 0; size < sizeBytes; size += file.writeSync(zeros));

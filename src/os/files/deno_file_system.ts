@@ -5,7 +5,7 @@
  */
 import { statfs } from "node:fs/promises";
 import { assert } from "../../base/assert.ts";
-import { FatalError, isNoRoom, messageOf, OperatingError } from "../../base/errors.ts";
+import { FatalError, isOutOfSpace, messageOf, OperatingError } from "../../base/errors.ts";
 import {
   type DirectoryLock,
   type File,
@@ -308,7 +308,7 @@ async function attemptFatal(
 }
 
 function fileError(operation: string, path: string, error: unknown): Error {
-  if (!isNoRoom(error)) return fatalError(operation, path, error);
+  if (!isOutOfSpace(error)) return fatalError(operation, path, error);
   const message = `Cannot ${operation} ${path}: ${messageOf(error)}`;
   return new OperatingError("disk_full", message, { cause: error });
 }

@@ -10,19 +10,19 @@
 const EXCLUSIVE = true;
 
 /** A lock that was acquired. */
-export interface FolderHold {
+export interface FolderLock {
   /** Releases the lock. A second call does nothing. */
   release(): void;
 }
 
 /** The lock, or why it was not acquired: the folder is missing, or is already locked. */
 export type FolderLockOutcome =
-  | { readonly kind: "held"; readonly hold: FolderHold }
+  | { readonly kind: "held"; readonly hold: FolderLock }
   | { readonly kind: "missing" }
   | { readonly kind: "busy" };
 
 /** Tries to lock a folder without blocking. @throws any OS error other than a missing folder. */
-export function tryHoldFolder(path: string): FolderLockOutcome {
+export function tryLockFolder(path: string): FolderLockOutcome {
   const folder = unlessMissing(() => Deno.openSync(path, { read: true }));
   if (folder === undefined) return { kind: "missing" };
   let isKept = false;
@@ -38,7 +38,7 @@ export function tryHoldFolder(path: string): FolderLockOutcome {
   }
 }
 
-class DenoFolderLock implements FolderHold {
+class DenoFolderLock implements FolderLock {
   #folder: Deno.FsFile | undefined;
 
   constructor(folder: Deno.FsFile) {

@@ -1,7 +1,7 @@
 import { ok, strictEqual } from "node:assert/strict";
-import { type FolderHold, type FolderLockOutcome, tryHoldFolder } from "./deno_folder_lock.ts";
+import { type FolderLock, type FolderLockOutcome, tryLockFolder } from "./deno_folder_lock.ts";
 
-function held(outcome: FolderLockOutcome): FolderHold {
+function held(outcome: FolderLockOutcome): FolderLock {
   ok(outcome.kind === "held", outcome.kind);
   return outcome.hold;
 }
@@ -16,34 +16,34 @@ async function withFolder(work: (path: string) => void): Promise<void> {
   }
 }
 
-Deno.test("tryHoldFolder() grants one lock at a time", async () => {
+Deno.test("tryLockFolder() grants one lock at a time", async () => {
   await withFolder((path) => {
-    const alone = held(tryHoldFolder(path));
-    strictEqual(tryHoldFolder(path).kind, "busy");
+    const alone = held(tryLockFolder(path));
+    strictEqual(tryLockFolder(path).kind, "busy");
     alone.release();
-    const next = held(tryHoldFolder(path));
+    const next = held(tryLockFolder(path));
     alone.release();
-    strictEqual(tryHoldFolder(path).kind, "busy", "a second release does nothing");
+    strictEqual(tryLockFolder(path).kind, "busy", "a second release does nothing");
     next.release();
   });
 });
 
-Deno.test("tryHoldFolder() locks the folder currently at the path, not an earlier one", async () => {
+Deno.test("tryLockFolder() locks the folder currently at the path, not an earlier one", async () => {
   await withFolder((path) => {
-    const old = held(tryHoldFolder(path));
+    const old = held(tryLockFolder(path));
     Deno.removeSync(path);
-    strictEqual(tryHoldFolder(path).kind, "missing");
+    strictEqual(tryLockFolder(path).kind, "missing");
     Deno.mkdirSync(path);
-    const relocked = held(tryHoldFolder(path));
+    const relocked = held(tryLockFolder(path));
     old.release();
-    strictEqual(tryHoldFolder(path).kind, "busy");
+    strictEqual(tryLockFolder(path).kind, "busy");
     relocked.release();
   });
 });
 
-Deno.test("tryHoldFolder() does not follow a symbolic link", async () => {
+Deno.test("tryLockFolder() does not follow a symbolic link", async () => {
   await withFolder((path) => {
     Deno.symlinkSync(path, `${path}-link`);
-    strictEqual(tryHoldFolder(`${path}-link`).kind, "missing");
+    strictEqual(tryLockFolder(`${path}-link`).kind, "missing");
   });
 });

@@ -3,7 +3,7 @@
  * process crash, but not a machine restart. Each thread opens the file separately and writes only
  * its own slots.
  */
-import { isNoRoom } from "../../base/errors.ts";
+import { isOutOfSpace } from "../../base/errors.ts";
 import { removeFile } from "./deno_plain_file.ts";
 
 /** Readers never see stale numbers: if the disk is too full for a write, the file is removed. */
@@ -18,7 +18,7 @@ export class NumberFile implements Disposable {
       this.#file = Deno.openSync(path, { read: true, write: true, create, mode: 0o600 });
     } catch (error) {
       const isMissing = !create && error instanceof Deno.errors.NotFound;
-      if (!isMissing && !isNoRoom(error)) throw error;
+      if (!isMissing && !isOutOfSpace(error)) throw error;
     }
   }
 
@@ -38,7 +38,7 @@ export class NumberFile implements Disposable {
       this.#file.seekSync(slot * numbers.BYTES_PER_ELEMENT, Deno.SeekMode.Start);
       if (this.#file.writeSync(bytes) === bytes.length) return;
     } catch (error) {
-      if (!isNoRoom(error)) throw error;
+      if (!isOutOfSpace(error)) throw error;
     }
     this[Symbol.dispose]();
     removeFile(this.#path);

@@ -21,7 +21,7 @@ interface Patch {
 }
 
 /** Keeps all written bytes in memory, so it is suitable only for small repairs. */
-export class UntouchedFileSystem implements FileSystem {
+export class OverlayFileSystem implements FileSystem {
   readonly #base: FileSystem;
   readonly #onRead: (bytes: number) => void;
   readonly #patches = new Map<string, Patch[]>();

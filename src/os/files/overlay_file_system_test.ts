@@ -4,15 +4,15 @@
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { DenoFileSystem } from "./deno_file_system.ts";
-import { UntouchedFileSystem } from "./overlay_file_system.ts";
+import { OverlayFileSystem } from "./overlay_file_system.ts";
 
-Deno.test("UntouchedFileSystem shows writes and removals without changing the underlying files", async () => {
+Deno.test("OverlayFileSystem shows writes and removals without changing the underlying files", async () => {
   const folder = await Deno.makeTempDir();
   try {
     const path = `${folder}/a`;
     await Deno.writeFile(path, new Uint8Array([1, 2, 3, 4]));
     let read = 0;
-    const untouched = new UntouchedFileSystem(new DenoFileSystem(), (bytes) => read += bytes);
+    const untouched = new OverlayFileSystem(new DenoFileSystem(), (bytes) => read += bytes);
     const file = untouched.openSync(path, "write");
     await file.write(new Uint8Array([8, 9]), 1);
     await file.syncData();

@@ -5,7 +5,7 @@
 import { type FileSystem, parentPath } from "./file_system.ts";
 
 /** Suffix of the temporary file. A crash may leave one behind; the next replacement removes it. */
-export const UNFINISHED_SUFFIX = ".new";
+export const TEMPORARY_SUFFIX = ".new";
 
 /**
  * Replaces a file atomically; the new content is durable when the promise resolves. The directory
@@ -25,7 +25,7 @@ export async function replaceFile(
   fileSystem: FileSystem,
   { path, bytes }: { readonly path: string; readonly bytes: Uint8Array },
 ): Promise<void> {
-  const unfinished = path + UNFINISHED_SUFFIX;
+  const unfinished = path + TEMPORARY_SUFFIX;
   if (await fileSystem.exists(unfinished)) fileSystem.removeSync(unfinished);
   const file = fileSystem.createSync(unfinished);
   try {

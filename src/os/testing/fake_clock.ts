@@ -56,7 +56,7 @@ export class FakeClock implements Clock {
   }
 
   /** Simulates a paused process: time passes, but due timers fire only on the next `advance`. */
-  standStill(durationMs: number): void {
+  advanceWithoutTimers(durationMs: number): void {
     this.#nowMs += durationMs;
   }
 

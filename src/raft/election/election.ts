@@ -22,7 +22,7 @@ import { jointVote } from "../membership/quorum.ts";
 import { broadcastAppend } from "../replication/replication.ts";
 import { becomeCandidate, becomeFollower, becomePreCandidate } from "../roles.ts";
 import type { RaftState } from "../state.ts";
-import { NO_INDEX, NO_TERM, NOBODY } from "../types.ts";
+import { NO_INDEX, NO_NODE, NO_TERM } from "../types.ts";
 
 /** Why a node campaigns: an election timeout or the driver's request, or a leadership transfer. */
 export type CampaignCause = "election" | "transfer";
@@ -69,7 +69,7 @@ function requestVotes(
 ): void {
   const { ballot, term, cause } = election;
   const last = state.log.last();
-  const commitFields = commitToTell(state);
+  const commitFields = commitForVote(state);
   for (const to of state.members.voters) {
     if (to === state.id) {
       voteForSelf(state, { ballot, term });
@@ -110,7 +110,7 @@ function voteForSelf(
 }
 
 /** The commit index to put in a vote message; zero unless `commitInVotes` is set. */
-export function commitToTell(
+export function commitForVote(
   state: RaftState,
 ): { readonly commit: LogIndex; readonly commitTerm: Term } {
   if (!state.config.commitInVotes) return { commit: NO_INDEX, commitTerm: NO_TERM };
@@ -136,7 +136,7 @@ export function countVote(
   const result = jointVote(state.members.configuration, (id) => votes.get(id));
   if (result === "lost") {
     // A rejected pre-vote carries the voter's term, not the proposed one, so keep the current term.
-    becomeFollower(state, { term: state.term, leader: NOBODY });
+    becomeFollower(state, { term: state.term, leader: NO_NODE });
   } else if (result === "won") {
     if (ballot === "pre_vote") startElection(state, "election");
     else becomeLeader(state);

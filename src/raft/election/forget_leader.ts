@@ -5,7 +5,7 @@
  * still apply, so a false positive costs at most one election.
  */
 import type { RaftState } from "../state.ts";
-import { NOBODY } from "../types.ts";
+import { NO_NODE } from "../types.ts";
 
 /** @returns whether there was a leader to forget. */
 export function forgetLeader(state: RaftState): boolean {
@@ -14,8 +14,8 @@ export function forgetLeader(state: RaftState): boolean {
     state.trace?.({ kind: "forget_leader_refused" });
     return false;
   }
-  if (state.leader === NOBODY) return false;
+  if (state.leader === NO_NODE) return false;
   state.trace?.({ kind: "leader_forgotten", leader: state.leader, term: state.term });
-  state.setLeader(NOBODY);
+  state.setLeader(NO_NODE);
   return true;
 }

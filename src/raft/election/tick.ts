@@ -8,7 +8,7 @@ import { broadcastHeartbeat } from "../replication/replication.ts";
 import { becomeFollower } from "../roles.ts";
 import { releaseWithheldEntries } from "../replication/snapshot.ts";
 import type { RaftState } from "../state.ts";
-import { NOBODY } from "../types.ts";
+import { NO_NODE } from "../types.ts";
 
 /** A node in quarantine (V2) waits this many election timeouts, so that others campaign first. */
 const AVOID_LEADERSHIP_TIMEOUTS = 3;
@@ -22,7 +22,7 @@ export function tick(state: RaftState): void {
 function tickElection(state: RaftState): void {
   state.electionElapsed++;
   state.reads.tick(state.config.electionTicks);
-  const timeouts = state.isReluctant ? AVOID_LEADERSHIP_TIMEOUTS : 1;
+  const timeouts = state.avoidsLeadership ? AVOID_LEADERSHIP_TIMEOUTS : 1;
   if (state.electionElapsed < timeouts * ticksToCampaign(state) || !isPromotable(state)) return;
   state.electionElapsed = 0;
   campaign(state, "election");
@@ -49,8 +49,8 @@ function tickLeader(state: RaftState): void {
     state.electionElapsed = 0;
     // The transfer timed out: accept proposals again (Raft thesis 3.10), including the automatic
     // proposal to leave a joint configuration.
-    if (state.transferee !== NOBODY) {
-      state.transferee = NOBODY;
+    if (state.transferee !== NO_NODE) {
+      state.transferee = NO_NODE;
       proposeAutoLeave(state);
     }
     releaseWithheldEntries(state);
@@ -70,7 +70,7 @@ function checkQuorum(state: RaftState): void {
   if (own !== undefined) own.isActive = true;
   if (!members.isQuorumActive()) {
     state.trace?.({ kind: "quorum_lost" });
-    becomeFollower(state, { term, leader: NOBODY });
+    becomeFollower(state, { term, leader: NO_NODE });
     return;
   }
   members.markInactive({ except: id });

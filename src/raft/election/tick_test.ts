@@ -35,7 +35,7 @@ Deno.test("tick() of a follower campaigns after the randomized timeout, but not 
 Deno.test("tick() of a node that avoids leadership waits three election timeouts before campaigning (V2)", () => {
   const config = { electionTicks: 10, electionTicksMax: 10 };
   const node = new TestNode({ id: 1, voters: [1, 2, 3], config });
-  node.raft.setReluctant({ isReluctant: true });
+  node.raft.setAvoidsLeadership({ avoidsLeadership: true });
   node.tick(29);
   strictEqual(node.raft.role, "follower");
   node.tick(1);

@@ -9,7 +9,7 @@ import { campaign } from "./election.ts";
 import type { TimeoutNowMessage, TransferLeaderMessage } from "../message.ts";
 import { maybeSendAppend } from "../replication/replication.ts";
 import type { RaftState } from "../state.ts";
-import { NOBODY } from "../types.ts";
+import { NO_NODE } from "../types.ts";
 
 /** The result of a transfer request. `asked`: this node forwarded the request to the leader. */
 export type TransferOutcome = "started" | "asked" | "already_leader" | "no_leader" | "not_a_voter";
@@ -17,7 +17,7 @@ export type TransferOutcome = "started" | "asked" | "already_leader" | "no_leade
 /** Transfers leadership to `to`, aborting any transfer in progress to another node. */
 export function transferLeadership(state: RaftState, to: NodeId): TransferOutcome {
   if (state.role === "leader") return startTransfer(state, to);
-  if (state.role !== "follower" || state.leader === NOBODY) return "no_leader";
+  if (state.role !== "follower" || state.leader === NO_NODE) return "no_leader";
   const { id, leader, term } = state;
   state.send({ kind: "transfer_leader", from: id, to: leader, term, transferee: to });
   return "asked";
@@ -26,7 +26,7 @@ export function transferLeadership(state: RaftState, to: NodeId): TransferOutcom
 /** Handles a transfer request from another member. */
 export function handleTransferLeader(state: RaftState, message: TransferLeaderMessage): void {
   if (state.role === "leader") startTransfer(state, message.transferee);
-  else if (state.role === "follower" && state.leader !== NOBODY) {
+  else if (state.role === "follower" && state.leader !== NO_NODE) {
     state.send({ ...message, to: state.leader });
   }
 }
@@ -42,9 +42,9 @@ function startTransfer(state: RaftState, to: NodeId): TransferOutcome {
     state.trace?.({ kind: "transfer_repeated", to, term });
     return "started";
   }
-  if (state.transferee !== NOBODY) {
+  if (state.transferee !== NO_NODE) {
     state.trace?.({ kind: "transfer_replaced", to: state.transferee, term });
-    state.transferee = NOBODY;
+    state.transferee = NO_NODE;
   }
   if (to === state.id) return "already_leader";
   state.trace?.({ kind: "transfer_started", to, term });

@@ -1,12 +1,12 @@
 /**
  * Handles vote and pre-vote requests and their responses (Raft sections 5.2 and 5.4.1).
  */
-import { commitToTell, countVote } from "./election.ts";
+import { commitForVote, countVote } from "./election.ts";
 import type { VoteRequest, VoteResponse } from "../message.ts";
 import { becomeFollower } from "../roles.ts";
 import type { RaftState } from "../state.ts";
 import type { VoteDecision } from "../trace.ts";
-import { NO_INDEX, NO_TERM, NOBODY } from "../types.ts";
+import { NO_INDEX, NO_NODE, NO_TERM } from "../types.ts";
 
 /**
  * Whether to ignore a higher-term request because the current leader's lease is still valid (Raft
@@ -15,7 +15,7 @@ import { NO_INDEX, NO_TERM, NOBODY } from "../types.ts";
  */
 export function isBlockedByLease(state: RaftState, message: VoteRequest): boolean {
   if (!state.config.checkQuorum || message.isTransfer) return false;
-  if (state.leader === NOBODY || state.leader === message.from) return false;
+  if (state.leader === NO_NODE || state.leader === message.from) return false;
   const leaseTicksLeft = state.config.electionTicks - state.electionElapsed;
   if (leaseTicksLeft <= 0) return false;
   traceVoteDecision(state, message, { kind: "ignored", leaseTicksLeft });
@@ -52,7 +52,7 @@ export function handleVoteRequest(state: RaftState, message: VoteRequest): void 
 /** Allows one vote per term, and none once the term's leader is known, except to repeat a vote. */
 function mayVoteFor(state: RaftState, message: VoteRequest): boolean {
   if (state.vote === message.from) return true;
-  if (state.vote === NOBODY && state.leader === NOBODY) return true;
+  if (state.vote === NO_NODE && state.leader === NO_NODE) return true;
   return message.ballot === "pre_vote" && message.term > state.term;
 }
 
@@ -66,7 +66,7 @@ export function rejectVote(state: RaftState, message: VoteRequest): void {
     to: message.from,
     term: state.term,
     isGranted: false,
-    ...commitToTell(state),
+    ...commitForVote(state),
   });
 }
 
@@ -90,7 +90,7 @@ function maybeCommitByVote(state: RaftState, message: VoteRequest | VoteResponse
   if (!state.log.matches({ index: commit, term: commitTerm })) return;
   state.log.commitTo(commit);
   if (state.role === "follower" || !state.log.hasUnappliedChange()) return;
-  becomeFollower(state, { term: state.term, leader: NOBODY });
+  becomeFollower(state, { term: state.term, leader: NO_NODE });
 }
 
 function traceVoteDecision(state: RaftState, message: VoteRequest, decision: VoteDecision): void {

@@ -19,7 +19,7 @@ export interface EntriesRange {
  * `compacted`: `from` is before the first entry, so the peer needs a snapshot. `unavailable`: the
  * entries are not in memory; the driver fetches them and then calls `raft.entriesFetched()`.
  */
-export type EntriesAnswer = readonly Entry[] | "compacted" | "unavailable";
+export type EntriesResult = readonly Entry[] | "compacted" | "unavailable";
 
 /** Read access to the durable log. No method may throw for a range within the log. */
 export interface LogStorage {
@@ -29,7 +29,7 @@ export interface LogStorage {
   readonly lastIndex: LogIndex;
   /** The term of any index in `[firstIndex - 1, lastIndex]`; undefined outside. */
   term(index: LogIndex): Term | undefined;
-  entries(range: EntriesRange): EntriesAnswer;
+  entries(range: EntriesRange): EntriesResult;
   /**
    * Returns a snapshot at or after `indexMin` to send to a peer, or undefined if there is none yet.
    * The driver then creates one, and the Raft core asks again when the peer next responds.

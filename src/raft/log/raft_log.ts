@@ -15,8 +15,8 @@ import { assert, assertDefined } from "../../base/assert.ts";
 import { FatalError } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type Term } from "../../base/ids.ts";
 import {
-  type EntriesAnswer,
   type EntriesRange,
+  type EntriesResult,
   entrySizeBytes,
   limitEntries,
   type LogStorage,
@@ -137,7 +137,7 @@ export class RaftLog {
   /**
    * Returns entries of the non-empty range `[from, to)`: at least one, then up to `sizeBytesMax`.
    */
-  entries(range: EntriesRange): EntriesAnswer {
+  entries(range: EntriesRange): EntriesResult {
     const { from, to, sizeBytesMax } = range;
     assert(from < to && to <= this.lastIndex + 1, "RaftLog.entries: not within the log");
     if (from < this.firstIndex) return "compacted";

@@ -104,12 +104,12 @@ function impossible(reason: string): ChangeOutcome {
 /** Applies `change` to `current`, dispatching by its transition to one of the functions below. */
 export function changeConfiguration(current: ConfState, change: ConfChange): ChangeOutcome {
   if (isLeaveJoint(change)) return leaveJoint(current);
-  if (!isEnterJoint(change)) return changeSimply(current, change.changes);
+  if (!isEnterJoint(change)) return applySimpleChange(current, change.changes);
   return enterJoint(current, { changes: change.changes, autoLeave: isAutoLeave(change) });
 }
 
 /** Applies changes that affect at most one voter, so that old and new majorities overlap. */
-export function changeSimply(
+export function applySimpleChange(
   current: ConfState,
   changes: readonly ConfChangeSingle[],
 ): ChangeOutcome {

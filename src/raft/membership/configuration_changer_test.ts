@@ -4,8 +4,8 @@ import { type NodeId, nodeId } from "../../base/ids.ts";
 import type { ConfChangeSingle } from "./conf_change.ts";
 import { assertConfiguration, EMPTY_CONFIGURATION, votersOnly } from "./configuration.ts";
 import {
+  applySimpleChange,
   changeConfiguration,
-  changeSimply,
   enterJoint,
   leaveJoint,
 } from "./configuration_changer.ts";
@@ -61,10 +61,10 @@ Deno.test("enterJoint() then leaveJoint() equals applying the changes one by one
   }));
 });
 
-Deno.test("changeSimply() allows exactly the results that differ in at most one voter", () => {
+Deno.test("applySimpleChange() allows exactly the results that differ in at most one voter", () => {
   fc.assert(fc.property(singles, (changes) => {
     const expected = naiveEnd(START, changes);
-    const outcome = changeSimply(START, changes);
+    const outcome = applySimpleChange(START, changes);
     const changed = [1, 2, 3, 4, 5, 6].map(nodeId).filter((id) =>
       START.voters.includes(id) !== expected.voters.includes(id)
     );
@@ -89,7 +89,7 @@ Deno.test("changeConfiguration() keeps an outgoing voter's progress, and resets 
   ok(joint.kind === "changed");
   deepStrictEqual(joint.resetIds, [nodeId(4)]);
   ok(joint.configuration.autoLeave);
-  const again = changeSimply(START, change("r1 v1").changes);
+  const again = applySimpleChange(START, change("r1 v1").changes);
   ok(again.kind === "changed");
   deepStrictEqual(again.resetIds, [nodeId(1)]);
 });

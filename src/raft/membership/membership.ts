@@ -13,7 +13,7 @@ import { finishConfirmedReads } from "../read/read_index.ts";
 import { requestAppend } from "../replication/replication.ts";
 import { becomeFollower } from "../roles.ts";
 import type { RaftState } from "../state.ts";
-import { type ConfState, NOBODY } from "../types.ts";
+import { type ConfState, NO_NODE } from "../types.ts";
 
 /**
  * Applies a committed change. While a snapshot is waiting to be installed, older entries may still
@@ -44,14 +44,14 @@ export function switchConfiguration(
   if (state.role !== "leader") return;
   const mayLead = members.has(state.id) && !members.isLearner(state.id);
   if (!mayLead && state.config.stepDownOnRemoval) {
-    becomeFollower(state, { term: state.term, leader: NOBODY });
+    becomeFollower(state, { term: state.term, leader: NO_NODE });
     return;
   }
   // The quorum may be smaller now, for both commits and reads.
   if (!maybeCommit(state)) probeMembers(state);
   finishConfirmedReads(state);
-  if (state.transferee !== NOBODY && !members.voters.includes(state.transferee)) {
-    state.transferee = NOBODY;
+  if (state.transferee !== NO_NODE && !members.voters.includes(state.transferee)) {
+    state.transferee = NO_NODE;
   }
 }
 

@@ -8,7 +8,7 @@ import type { NodeId } from "../../base/ids.ts";
 export type VoteResult = "won" | "lost" | "pending";
 
 /** The quorum index of an empty voter set. Infinity makes that set neutral in a joint quorum. */
-export const EVERYTHING = Number.POSITIVE_INFINITY;
+export const UNBOUNDED_INDEX = Number.POSITIVE_INFINITY;
 
 /** Votes needed among `voters`. */
 export function majoritySize(voters: readonly NodeId[]): number {
@@ -16,14 +16,14 @@ export function majoritySize(voters: readonly NodeId[]): number {
 }
 
 /**
- * The largest index that a majority of `voters` has reached, or `EVERYTHING` if there are no
+ * The largest index that a majority of `voters` has reached, or `UNBOUNDED_INDEX` if there are no
  * voters. `reached` returns 0 for a voter whose index is unknown.
  */
 export function majorityIndex(
   voters: readonly NodeId[],
   reached: (voter: NodeId) => number,
 ): number {
-  if (voters.length === 0) return EVERYTHING;
+  if (voters.length === 0) return UNBOUNDED_INDEX;
   // Insertion sort, ascending: groups are small and this runs for every acknowledgement.
   const sorted: number[] = [];
   for (const voter of voters) {

@@ -1,7 +1,7 @@
 import { strictEqual } from "node:assert/strict";
 import fc from "fast-check";
 import { type NodeId, nodeId } from "../../base/ids.ts";
-import { EVERYTHING, jointIndex, jointVote, majorityIndex, majorityVote } from "./quorum.ts";
+import { jointIndex, jointVote, majorityIndex, majorityVote, UNBOUNDED_INDEX } from "./quorum.ts";
 
 const ids = fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { maxLength: 7 })
   .map((list) => list.map(nodeId));
@@ -13,7 +13,7 @@ const votes = fc.dictionary(fc.integer({ min: 1, max: 9 }).map(String), fc.boole
 
 /** Reference implementation: the largest index that more than half of the voters have reached. */
 function naiveIndex(voters: readonly NodeId[], reached: (id: NodeId) => number): number {
-  if (voters.length === 0) return EVERYTHING;
+  if (voters.length === 0) return UNBOUNDED_INDEX;
   const candidates = [0, ...voters.map(reached)];
   const agreed = candidates.filter((candidate) =>
     voters.filter((id) => reached(id) >= candidate).length * 2 > voters.length

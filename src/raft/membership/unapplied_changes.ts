@@ -8,7 +8,7 @@
  */
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import { CONF_CHANGE_SCAN_BYTES } from "../limits.ts";
-import type { EntriesAnswer, EntriesRange } from "../log/log_storage.ts";
+import type { EntriesRange, EntriesResult } from "../log/log_storage.ts";
 import type { Entry } from "../types.ts";
 
 export class UnappliedChanges {
@@ -47,7 +47,7 @@ export class UnappliedChanges {
   /**
    * Whether there may be a change at or before `commit`. Also true if entries cannot be read now.
    */
-  mayExistUpTo(commit: LogIndex, read: (range: EntriesRange) => EntriesAnswer): boolean {
+  mayExistUpTo(commit: LogIndex, read: (range: EntriesRange) => EntriesResult): boolean {
     const to = Math.min(this.#unreadTo, commit + 1);
     while (this.#unreadFrom < to) {
       const page = read({

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok } from "node:assert/strict";
-import type { EntriesAnswer, EntriesRange } from "../log/log_storage.ts";
+import type { EntriesRange, EntriesResult } from "../log/log_storage.ts";
 import { at, entry } from "../testing/test_cluster.ts";
 import type { Entry } from "../types.ts";
 import { UnappliedChanges } from "./unapplied_changes.ts";
@@ -8,7 +8,7 @@ function changeAt(index: number): Entry {
   return { ...entry(index, 1), kind: "conf_change" };
 }
 
-function never(): EntriesAnswer {
+function never(): EntriesResult {
   throw new Error("nothing to read");
 }
 
@@ -30,7 +30,7 @@ Deno.test("UnappliedChanges tracks appended, applied and overwritten changes wit
 Deno.test("UnappliedChanges scans the entries stored at startup once, and only up to the commit index", () => {
   const asked: number[] = [];
   let isSlow = false;
-  const read = ({ from, to }: EntriesRange): EntriesAnswer => {
+  const read = ({ from, to }: EntriesRange): EntriesResult => {
     if (isSlow) return "unavailable";
     asked.push(from);
     const end = Math.min(to, from + 2);

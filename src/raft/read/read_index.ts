@@ -14,9 +14,9 @@ import { assert } from "../../base/assert.ts";
 import type { LogIndex } from "../../base/ids.ts";
 import type { ReadIndexRequest, ReadIndexResponse } from "../message.ts";
 import type { ReadRequest } from "./read_queue.ts";
-import { broadcastHeartbeat, tellCommit } from "../replication/replication.ts";
+import { broadcastHeartbeat, flushCommit } from "../replication/replication.ts";
 import type { RaftState } from "../state.ts";
-import { NO_TERM, NOBODY, type ReadContext } from "../types.ts";
+import { NO_NODE, NO_TERM, type ReadContext } from "../types.ts";
 
 /**
  * `taken`: the context is returned in a Ready, either as a read state or as dropped. A follower's
@@ -27,7 +27,7 @@ export type ReadOutcome = "taken" | "no_leader" | "overloaded";
 
 /** Starts a local read. A follower forwards it to the leader. */
 export function readIndex(state: RaftState, context: ReadContext): ReadOutcome {
-  if (state.leader === NOBODY) return "no_leader";
+  if (state.leader === NO_NODE) return "no_leader";
   if (state.reads.isFull) return "overloaded";
   if (state.role === "leader") {
     startRead(state, { kind: "local", context });
@@ -97,7 +97,7 @@ function completeRead(
     return;
   }
   // The follower must apply up to `index` before it reads, so it needs the commit index now.
-  tellCommit(state);
+  flushCommit(state);
   state.send({
     kind: "read_index_response",
     from: state.id,

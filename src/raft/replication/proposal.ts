@@ -18,7 +18,7 @@ import { changeConfiguration } from "../membership/configuration_changer.ts";
 import type { ProposeMessage } from "../message.ts";
 import { broadcastAppend, payloadBytes } from "./replication.ts";
 import type { RaftState } from "../state.ts";
-import { type Entry, NO_TERM, NOBODY, type ProposedEntry } from "../types.ts";
+import { type Entry, NO_NODE, NO_TERM, type ProposedEntry } from "../types.ts";
 
 /** Why a proposal was refused. */
 export type RefusalReason =
@@ -56,7 +56,7 @@ const EMPTY_ENTRY: ProposedEntry = { kind: "normal", size: 0, payload: EMPTY_PAY
 export function propose(state: RaftState, entries: readonly ProposedEntry[]): ProposeOutcome {
   if (state.role !== "leader") return proposeElsewhere(state, entries);
   if (!state.members.has(state.id)) return { kind: "refused", reason: "not_member" };
-  if (state.transferee !== NOBODY) return refuse(state, "transferring");
+  if (state.transferee !== NO_NODE) return refuse(state, "transferring");
   const checked = checkConfChanges(state, entries);
   const index = logIndex(state.log.lastIndex + 1);
   if (!appendEntries(state, checked.entries)) return refuse(state, "uncommitted_limit");
@@ -77,7 +77,7 @@ export function proposeConfChange(state: RaftState, change: ConfChange): Propose
  */
 export function handlePropose(state: RaftState, message: ProposeMessage): ProposeOutcome {
   if (!state.config.forwardProposals) return refuse(state, "not_leader");
-  if (state.role !== "follower" || state.leader === NOBODY) return propose(state, message.entries);
+  if (state.role !== "follower" || state.leader === NO_NODE) return propose(state, message.entries);
   state.send({ ...message, to: state.leader });
   return { kind: "forwarded" };
 }
@@ -108,7 +108,7 @@ function refuse(
 }
 
 function proposeElsewhere(state: RaftState, entries: readonly ProposedEntry[]): ProposeOutcome {
-  if (state.role !== "follower" || state.leader === NOBODY) return refuse(state, "no_leader");
+  if (state.role !== "follower" || state.leader === NO_NODE) return refuse(state, "no_leader");
   if (!state.config.forwardProposals) return refuse(state, "not_leader");
   state.send({ kind: "propose", from: state.id, to: state.leader, term: NO_TERM, entries });
   return { kind: "forwarded" };

@@ -73,7 +73,7 @@ export function sendDueAppends(state: RaftState): void {
 }
 
 /** Stops delaying the commit index: the next Ready sends it to all peers that lack it. */
-export function tellCommit(state: RaftState): void {
+export function flushCommit(state: RaftState): void {
   if (state.unsentCommit === "none") return;
   state.unsentCommit = "due";
   state.areAppendsDue = true;

@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { nodeId, term } from "../../base/ids.ts";
-import type { EntriesAnswer, EntriesRange } from "../log/log_storage.ts";
+import type { EntriesRange, EntriesResult } from "../log/log_storage.ts";
 import { MemoryStorage } from "../testing/memory_storage.ts";
 import type { AppendMessage, Message } from "../message.ts";
 import { at, change, entry, normal, TestCluster, TestNode } from "../testing/test_cluster.ts";
@@ -87,21 +87,21 @@ Deno.test("batched appends merge all entries and the commit index between two Re
   ]);
 });
 
-Deno.test("with batched appends a commit index waits for entries, or for tellCommit()", () => {
+Deno.test("with batched appends a commit index waits for entries, or for flushCommit()", () => {
   const node = leader({ batchAppends: true });
   const told = (messages: readonly Message[]): readonly (readonly number[])[] =>
     appends(messages).map(({ to, entries, commit }) => [to, entries.length, commit]);
   node.raft.propose([normal(1)]);
   node.drain();
   deepStrictEqual(told(accept(node, 2, 2)), []);
-  ok(node.raft.hasUntoldCommit);
+  ok(node.raft.hasUnsentCommit);
   node.raft.propose([normal(1)]);
   deepStrictEqual(told(node.drain()), [[2, 1, 2], [3, 1, 2]]);
-  ok(!node.raft.hasUntoldCommit);
+  ok(!node.raft.hasUnsentCommit);
   deepStrictEqual(told(accept(node, 2, 3)), []);
-  node.raft.tellCommit();
+  node.raft.flushCommit();
   deepStrictEqual(told(node.drain()), [[2, 0, 3], [3, 0, 3]]);
-  node.raft.tellCommit();
+  node.raft.flushCommit();
   deepStrictEqual(told(accept(node, 3, 3)), []);
 });
 
@@ -214,7 +214,7 @@ Deno.test("reportUnreachable() goes back to probing from what is known to match"
 class SlowStorage extends MemoryStorage {
   isSlow = false;
   asked = 0;
-  override entries(range: EntriesRange): EntriesAnswer {
+  override entries(range: EntriesRange): EntriesResult {
     if (!this.isSlow) return super.entries(range);
     this.asked++;
     return "unavailable";

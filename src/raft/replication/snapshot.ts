@@ -11,7 +11,7 @@ import type { SnapshotMessage, SnapshotRequest } from "../message.ts";
 import { maybeSendAppend, memberProgressText, requestAppend } from "./replication.ts";
 import { becomeFollower } from "../roles.ts";
 import type { RaftState } from "../state.ts";
-import { NO_INDEX, NOBODY, type SnapshotMetadata } from "../types.ts";
+import { NO_INDEX, NO_NODE, type SnapshotMetadata } from "../types.ts";
 
 /** The caller has verified that the sender is the leader of the current term. */
 export function handleSnapshot(state: RaftState, message: SnapshotMessage): void {
@@ -37,7 +37,7 @@ function maybeRestore(state: RaftState, snapshot: SnapshotMetadata): boolean {
   if (snapshot.index < log.commit || (snapshot.index === log.commit && !isRequested)) return false;
   if (state.role !== "follower") {
     // Defensive: only followers should get here. Moving to a new term makes any error harmless.
-    becomeFollower(state, { term: toTerm(state.term + 1), leader: NOBODY });
+    becomeFollower(state, { term: toTerm(state.term + 1), leader: NO_NODE });
     return false;
   }
   if (!allMembers(snapshot.configuration).includes(state.id)) {
@@ -82,7 +82,7 @@ export function reportSnapshot(
 
 /** Requests a snapshot to rebuild this follower. @returns false if no leader is known. */
 export function requestSnapshot(state: RaftState): boolean {
-  if (state.role !== "follower" || state.leader === NOBODY) return false;
+  if (state.role !== "follower" || state.leader === NO_NODE) return false;
   if (state.log.unstable.snapshot !== undefined) return true;
   state.wantsSnapshot = true;
   sendSnapshotRequest(state);
@@ -94,7 +94,7 @@ export function requestSnapshot(state: RaftState): boolean {
  * be lost.
  */
 export function sendSnapshotRequest(state: RaftState): void {
-  if (!state.wantsSnapshot || state.leader === NOBODY) return;
+  if (!state.wantsSnapshot || state.leader === NO_NODE) return;
   state.send({
     kind: "snapshot_request",
     from: state.id,

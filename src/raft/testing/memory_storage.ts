@@ -5,8 +5,8 @@
 import { assert } from "../../base/assert.ts";
 import { type LogIndex, logIndex, type Term } from "../../base/ids.ts";
 import {
-  type EntriesAnswer,
   type EntriesRange,
+  type EntriesResult,
   limitEntries,
   type LogStorage,
 } from "../log/log_storage.ts";
@@ -41,7 +41,7 @@ export class MemoryStorage implements LogStorage {
     return this.#entries[index - this.#dummy.index - 1]?.term;
   }
 
-  entries(range: EntriesRange): EntriesAnswer {
+  entries(range: EntriesRange): EntriesResult {
     const { from, to, sizeBytesMax } = range;
     if (from < this.firstIndex) return "compacted";
     assert(from < to && to <= this.lastIndex + 1, "MemoryStorage.entries: not within the log");

@@ -25,10 +25,10 @@ import { encodeConfiguration, votersOnly } from "../../raft/membership/configura
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../../state_machine/determinism/replicated_limits.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import type {
-  IdentifyAnswer,
-  PledgeAnswer,
-  PledgedMember,
-  PledgeRequest,
+  BootstrapPromiseRequest,
+  BootstrapPromiseResponse,
+  IdentifyResponse,
+  InitialMember,
 } from "../../transport/rpc/peer_calls.ts";
 import type { Initialization } from "../data_directory/data_directory.ts";
 import type { Discovery } from "../../discovery/discovery.ts";
@@ -137,7 +137,7 @@ export class ClusterBootstrap {
   }
 
   /** Why the responding nodes cannot bootstrap a cluster yet. */
-  #obstacleOf(others: readonly IdentifyAnswer[]): string {
+  #obstacleOf(others: readonly IdentifyResponse[]): string {
     const names = others.map(({ identity }) => identity.name);
     const all = [this.#options.port.identity.name, ...names];
     const twice = all.find((name, place) => all.indexOf(name) < place);
@@ -157,7 +157,9 @@ export class ClusterBootstrap {
   }
 
   /** Handles another node's request for a bootstrap promise. */
-  async promise({ clusterId, members }: PledgeRequest): Promise<PledgeAnswer["outcome"]> {
+  async promise(
+    { clusterId, members }: BootstrapPromiseRequest,
+  ): Promise<BootstrapPromiseResponse["outcome"]> {
     const { incarnation } = this.#options.port.identity;
     const [proposer] = members;
     if (!members.some((each) => isSameIdentity(each.incarnation, incarnation))) {
@@ -186,9 +188,9 @@ export class ClusterBootstrap {
   }
 
   /** All other nodes that respond, sorted by name. */
-  async #poll(addresses: readonly string[]): Promise<readonly IdentifyAnswer[]> {
+  async #poll(addresses: readonly string[]): Promise<readonly IdentifyResponse[]> {
     const { port } = this.#options;
-    const found = new Map<string, IdentifyAnswer>();
+    const found = new Map<string, IdentifyResponse>();
     const unanswered: string[] = [];
     const ask = async (address: string): Promise<void> => {
       try {
@@ -215,7 +217,7 @@ export class ClusterBootstrap {
    * Picks a node that has data, rotating on each call. Nodes that know a leader are preferred: one
    * that was removed or cannot reach the leader admits no one. @returns undefined if none has data.
    */
-  #memberToAsk(others: readonly IdentifyAnswer[]): IdentifyAnswer | undefined {
+  #memberToAsk(others: readonly IdentifyResponse[]): IdentifyResponse | undefined {
     const members = others.filter(({ hasData }) => hasData);
     const led = members.filter(({ leader }) => leader !== undefined);
     const able = led.length > 0 ? led : members;
@@ -226,7 +228,7 @@ export class ClusterBootstrap {
    * @returns undefined if joining is not possible yet.
    * @throws {FatalError} if this node has promised to another cluster, or is rejected for good.
    */
-  async #join({ identity }: IdentifyAnswer): Promise<Initialization | undefined> {
+  async #join({ identity }: IdentifyResponse): Promise<Initialization | undefined> {
     const { config, port, clock, logger } = this.#options;
     const { clusterId, raftAddress, name } = identity;
     // Promise before asking: no other proposer may count on a node that might be a member already.
@@ -283,7 +285,7 @@ export class ClusterBootstrap {
    * Proposes a cluster if enough nodes are up and this one is first.
    * @returns undefined otherwise.
    */
-  async #propose(others: readonly IdentifyAnswer[]): Promise<Initialization | undefined> {
+  async #propose(others: readonly IdentifyResponse[]): Promise<Initialization | undefined> {
     const { config, port, entropy } = this.#options;
     if (!this.#areEnough(others.length + 1)) return undefined;
     const known = this.#promise?.isOwn === true ? this.#promise.clusterId : undefined;
@@ -321,7 +323,7 @@ export class ClusterBootstrap {
   /** @returns undefined if a member has promised elsewhere or is unreachable. */
   async #begin({ clusterId, members, own }: {
     readonly clusterId: Uint8Array;
-    readonly members: readonly PledgedMember[];
+    readonly members: readonly InitialMember[];
     readonly own: number;
   }): Promise<Initialization | undefined> {
     const { config, logger, port: { credentials } } = this.#options;
@@ -339,7 +341,7 @@ export class ClusterBootstrap {
    * Asks every member for its promise. If one refuses, releases all that may have given theirs.
    * @returns the reason for failure; undefined on success.
    */
-  async #collect(request: PledgeRequest): Promise<string | undefined> {
+  async #collect(request: BootstrapPromiseRequest): Promise<string | undefined> {
     const { port } = this.#options;
     const options = { timeoutMs: CALL_TIMEOUT_MS };
     const members = request.members.slice(1);
@@ -471,7 +473,7 @@ function promisePath(dataDirectory: string): string {
 /** The proposer's initial state for the cluster that all members have promised to. */
 function proposerInitialization({ clusterId, members, own, config }: {
   readonly clusterId: Uint8Array;
-  readonly members: readonly PledgedMember[];
+  readonly members: readonly InitialMember[];
   readonly own: number;
   readonly config: Config;
 }): Initialization {

@@ -10,11 +10,15 @@ import type { MemberRow } from "../../command/member_table.ts";
 import { parseConfig } from "../../config/config.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { Logger } from "../../telemetry/logger.ts";
-import type { PeerRequest, PledgeAnswer, PledgeRequest } from "../../transport/rpc/peer_calls.ts";
+import type {
+  BootstrapPromiseRequest,
+  BootstrapPromiseResponse,
+  PeerRequest,
+} from "../../transport/rpc/peer_calls.ts";
 import type { LocalIdentity } from "../../transport/peer_identity.ts";
 import type { PeerNetwork } from "../../transport/peer_network.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
-import { NOBODY } from "../../raft/types.ts";
+import { NO_NODE } from "../../raft/types.ts";
 import { SimFileSystem } from "../../../tests/sim/sim_file_system.ts";
 import { fixedAddresses } from "../../discovery/discovery.ts";
 import { ClusterBootstrap, type ClusterBootstrapOptions } from "./cluster_bootstrap.ts";
@@ -35,7 +39,7 @@ function bytes(fill: number): Uint8Array {
 function identity(name: string, clusterId?: Uint8Array): LocalIdentity {
   return {
     clusterId,
-    nodeId: NOBODY,
+    nodeId: NO_NODE,
     incarnation: bytes(name.charCodeAt(0)),
     bootNonce: new Uint8Array(8),
     name,
@@ -48,7 +52,7 @@ function identity(name: string, clusterId?: Uint8Array): LocalIdentity {
   };
 }
 
-function proposal(clusterId: Uint8Array, proposer: string): PledgeRequest {
+function proposal(clusterId: Uint8Array, proposer: string): BootstrapPromiseRequest {
   const names = [...new Set([proposer, "b", "c"])];
   return { kind: "pledge", clusterId, members: names.map((name) => identity(name)) };
 }
@@ -116,7 +120,7 @@ async function restarted(disk: SimFileSystem): Promise<ClusterBootstrap> {
   return bootstrap;
 }
 
-function taken(clusterId: Uint8Array): PledgeAnswer["outcome"] {
+function taken(clusterId: Uint8Array): BootstrapPromiseResponse["outcome"] {
   return { kind: "taken", clusterId };
 }
 
@@ -299,7 +303,7 @@ Deno.test("ClusterBootstrap.form() starts alone only if no address is silent, si
  * starts. @returns the resulting members and the nodes that were released.
  */
 async function overtaken(
-  a: PledgeAnswer["outcome"],
+  a: BootstrapPromiseResponse["outcome"],
 ): Promise<{ readonly members: readonly string[]; readonly released: readonly string[] }> {
   const clock = new FakeClock();
   const up = new Set(["c", "d"]);

@@ -10,7 +10,7 @@ import { decodeGenesis } from "../../command/genesis.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Logger } from "../../telemetry/logger.ts";
-import type { JoinAnswer, JoinRequest } from "../../transport/rpc/peer_calls.ts";
+import type { JoinRequest, JoinResponse } from "../../transport/rpc/peer_calls.ts";
 import type { Initialization } from "../data_directory/data_directory.ts";
 import type { Discovery } from "../../discovery/discovery.ts";
 import type { PeerPort } from "../peer_port.ts";
@@ -75,7 +75,7 @@ export async function joinCluster(options: JoinOptions): Promise<Initialization>
  * @returns the response, or the last error, which is logged.
  * @throws {FatalError}
  */
-async function askAll(options: JoinOptions, round: number): Promise<JoinAnswer | string> {
+async function askAll(options: JoinOptions, round: number): Promise<JoinResponse | string> {
   const { others, logger } = options;
   let last = "no node responded";
   try {
@@ -98,7 +98,7 @@ async function askAll(options: JoinOptions, round: number): Promise<JoinAnswer |
 async function ask(
   { config, port, clock, stop }: JoinOptions,
   address: string,
-): Promise<JoinAnswer | string> {
+): Promise<JoinResponse | string> {
   const request = joinRequest(port, config);
   const timeoutMs = config.cluster.connectTimeoutMs;
   const untilMs = clock.monotonicMs() + RETRY_MS_MAX;
@@ -130,7 +130,7 @@ export function assertNoHttp(address: string, { message }: OperatingError): void
 
 /** Decodes a new member's initial state from the join response. @throws {FatalError} (1) */
 export function initializationFrom(
-  { clusterId, nodeId, genesis: bytes }: JoinAnswer,
+  { clusterId, nodeId, genesis: bytes }: JoinResponse,
 ): Initialization {
   const genesis = decodeGenesis(bytes);
   if (genesis === undefined) {

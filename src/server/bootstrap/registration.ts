@@ -9,7 +9,7 @@
  * leader keeps the key up to date. No node overwrites the key of another cluster.
  */
 import { OperatingError } from "../../base/errors.ts";
-import type { FactTree } from "../../telemetry/status_tree.ts";
+import type { StatusTree } from "../../telemetry/status_tree.ts";
 import type { Membership } from "../../node/membership/membership.ts";
 import type { Node } from "../../node/node.ts";
 import type { NodeIdentity } from "../../node/status/node_report.ts";
@@ -65,7 +65,7 @@ export interface RegisteredMember {
 
 /** One per process. Lookups reject with `not_ready` while the store is unavailable. */
 export class Registration implements Discovery {
-  readonly isGiven = true;
+  readonly isConfigured = true;
   readonly #options: RegistrationOptions;
   #addresses: readonly string[] = [];
   #lastError = "";
@@ -140,7 +140,7 @@ export class Registration implements Discovery {
     }
   }
 
-  facts(): FactTree {
+  status(): StatusTree {
     const { mode, key } = this.#options;
     const last = { last_addresses: this.#addresses, last_error: this.#lastError };
     return { mode, key: key.place, ...last };

@@ -199,7 +199,7 @@ Deno.test("Registration.findMember() rejects an address that now belongs to anot
   });
   place.up.set("a:1", ONE);
   deepStrictEqual(await registration.findMember(port), ["a:1"]);
-  deepStrictEqual(registration.facts(), {
+  deepStrictEqual(registration.status(), {
     mode: "etcd-kv",
     key: "/k/leader in memory",
     last_addresses: ["a:1"],

@@ -21,8 +21,8 @@ import { INCARNATION_BYTES, type MemberRow } from "../../command/member_table.ts
 import { LogDamageError } from "../../log/damage.ts";
 import { type LogOptions, SegmentedLog } from "../../log/segmented_log.ts";
 import { HealthFile } from "../../node/integrity/health_file.ts";
-import type { LogMarker } from "../../node/ports.ts";
-import { assertOwnHistory, isOwnHistory } from "../../node/log/history_check.ts";
+import type { SnapshotPoint } from "../../node/ports.ts";
+import { assertMatchesLog, matchesLog } from "../../node/log/history_check.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import {
@@ -58,7 +58,7 @@ export interface OpenDataOptions {
   /** Called for an empty directory, to obtain this node's cluster and its initial state. */
   readonly initialization: (incarnation: Uint8Array) => Promise<Initialization>;
   /** May restore a backup into a cluster that this node creates. Undefined if that failed. */
-  readonly restore: (marker: LogMarker) => Promise<LogMarker | undefined>;
+  readonly restore: (snapshotPoint: SnapshotPoint) => Promise<SnapshotPoint | undefined>;
   /** Whether a removed member may archive its data and rejoin as a new member (M4). */
   readonly mayRejoin: boolean;
   /** Whether a corrupt database may put this node in quarantine (V2) at its next start. */
@@ -144,8 +144,8 @@ async function openLocked(
  * @throws {FatalError}
  */
 export async function markRemoved(fileSystem: FileSystem, path: string): Promise<void> {
-  const mark = joinPath(path, REMOVED_FILE);
-  if (!(await fileSystem.exists(mark))) fileSystem.createSync(mark).close();
+  const record = joinPath(path, REMOVED_FILE);
+  if (!(await fileSystem.exists(record))) fileSystem.createSync(record).close();
   // Sync even if the file exists: the process may have crashed before it was durable.
   await fileSystem.syncDirectory(path);
 }
@@ -212,8 +212,8 @@ function foreign(path: string, name: string): FatalError {
  * whose log was lost. Starting over is right for the first and would erase the second.
  */
 async function beginInitialization(fileSystem: FileSystem, path: string): Promise<void> {
-  const mark = joinPath(path, INITIALIZING_FILE);
-  if (await fileSystem.exists(mark)) return;
+  const record = joinPath(path, INITIALIZING_FILE);
+  if (await fileSystem.exists(record)) return;
   if (await fileSystem.exists(joinPath(path, "state"))) {
     throw new FatalError(
       65,
@@ -221,15 +221,15 @@ async function beginInitialization(fileSystem: FileSystem, path: string): Promis
         "restore log/, or run dust check for other options",
     );
   }
-  fileSystem.createSync(mark).close();
+  fileSystem.createSync(record).close();
   await fileSystem.syncDirectory(path);
 }
 
 /** After this, a missing log means data loss. */
 async function endInitialization(fileSystem: FileSystem, path: string): Promise<void> {
-  const mark = joinPath(path, INITIALIZING_FILE);
-  if (!(await fileSystem.exists(mark))) return;
-  await fileSystem.remove(mark);
+  const record = joinPath(path, INITIALIZING_FILE);
+  if (!(await fileSystem.exists(record))) return;
+  await fileSystem.remove(record);
   await fileSystem.syncDirectory(path);
 }
 
@@ -254,7 +254,7 @@ async function createLog(
   const { path } = options;
   const incarnation = await storedIncarnation(options);
   const { clusterId, nodeId, genesis, isAlone } = await options.initialization(incarnation);
-  const begin = (): Promise<LogMarker> =>
+  const begin = (): Promise<SnapshotPoint> =>
     createInitialState({
       dataDirectory: path,
       sqliteLibrary: options.sqliteLibrary,
@@ -265,10 +265,10 @@ async function createLog(
     });
   const empty = await begin();
   // A failed restore may have left partial data, so the database is created again.
-  const marker = isAlone ? await options.restore(empty) ?? await begin() : empty;
+  const snapshotPoint = isAlone ? await options.restore(empty) ?? await begin() : empty;
   options.logger.info("Initializing a new data directory", { path });
   const identity = { clusterId, nodeId, incarnation };
-  return await SegmentedLog.create({ ...logOptions, identity, marker });
+  return await SegmentedLog.create({ ...logOptions, identity, snapshotPoint });
 }
 
 /**
@@ -277,13 +277,13 @@ async function createLog(
  */
 async function storedIncarnation(options: OpenDataOptions): Promise<Uint8Array> {
   const { fileSystem, path, entropy } = options;
-  using mark = opened(fileSystem, joinPath(path, INITIALIZING_FILE));
+  using record = opened(fileSystem, joinPath(path, INITIALIZING_FILE));
   const known = new Uint8Array(INCARNATION_BYTES);
-  const isWhole = mark.file.readSync(known, 0) === known.length;
+  const isWhole = record.file.readSync(known, 0) === known.length;
   if (isWhole && known.some((byte) => byte !== 0)) return known;
   const incarnation = entropy.bytes(INCARNATION_BYTES);
-  mark.file.writeSync(incarnation, 0);
-  await mark.file.sync();
+  record.file.writeSync(incarnation, 0);
+  await record.file.sync();
   return incarnation;
 }
 
@@ -336,7 +336,7 @@ function quarantineThenCrash(
 
 /** Durably sets quarantine (V2): the next start serves no reads until the leader re-seeds it. */
 async function quarantine(health: HealthFile): Promise<void> {
-  await health.save({ ...health.mark, quarantine: { index: 0, verdictIndex: 0 } });
+  await health.save({ ...health.record, quarantine: { index: 0, verdictIndex: 0 } });
 }
 
 /**
@@ -375,7 +375,7 @@ async function openState(
   { log, health }: Pick<OpenedData, "log" | "health">,
 ): Promise<StateMachine> {
   const logger = options.logger.forComponent("state");
-  const { generation } = log.marker;
+  const { generation } = log.snapshotPoint;
   const file = generationPath({ dataDirectory: options.path, generation });
   await rewriteWal(options.fileSystem, file);
   const stateMachine = await openStateMachine({
@@ -391,11 +391,11 @@ async function openState(
     generation,
     lastIndex: log.lastIndex,
     abortIndex: options.abortIndex,
-    verifyHistory: (state, folder) => isOwnHistory(state, log, folder),
+    verifyHistory: (state, folder) => matchesLog(state, log, folder),
     onDamagedCopy: (copy) => onDamagedCopy(copy, { log, health, logger, mode: options.mode }),
     writer: options.writer,
     onFatal: options.onFatal,
   });
-  await assertOwnHistory(stateMachine.applied, log);
+  await assertMatchesLog(stateMachine.applied, log);
   return stateMachine;
 }

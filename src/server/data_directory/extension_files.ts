@@ -17,9 +17,9 @@ import { replaceFile } from "../../os/files/small_file.ts";
 import type { Library } from "../../sqlite/library.ts";
 import {
   extensionPath,
-  isThere,
+  isIntactFile,
+  loadExtensionList,
   loadExtensions,
-  loadListed,
 } from "../../state_machine/extensions/extensions.ts";
 
 /** The limit on the total unpacked size of an archive; far above any real set of extensions. */
@@ -69,7 +69,7 @@ export async function installExtensions(
       throw refusal(name, `at most ${EXTENSIONS_MAX} extensions are allowed`);
     }
     const path = extensionPath(dataDirectory, { name, sha256 });
-    if (!isThere(path, sha256)) {
+    if (!isIntactFile(path, sha256)) {
       await fileSystem.makeDirectory(parentPath(path));
       await replaceFile(fileSystem, { path, bytes });
     }
@@ -77,7 +77,7 @@ export async function installExtensions(
     await Deno.utime(parentPath(path), new Date(), new Date());
   }
   const list = formatExtensions([...extensions.values()]);
-  loadListed(library, { dataDirectory, list });
+  loadExtensionList(library, { dataDirectory, list });
   // Unload them again: the replicated database determines which extensions are in use.
   loadExtensions(library, []);
   return list;

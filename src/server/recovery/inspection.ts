@@ -13,10 +13,10 @@ import { encodeMemberTable } from "../../command/member_table.ts";
 import { LogDamageError } from "../../log/damage.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
 import { HEALTH_NAMES, HealthFile } from "../../node/integrity/health_file.ts";
-import { isOwnHistory } from "../../node/log/history_check.ts";
+import { matchesLog } from "../../node/log/history_check.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { type FileSystem, joinPath } from "../../os/files/file_system.ts";
-import { UntouchedFileSystem } from "../../os/files/overlay_file_system.ts";
+import { OverlayFileSystem } from "../../os/files/overlay_file_system.ts";
 import type { Library } from "../../sqlite/library.ts";
 import {
   findRamState,
@@ -27,7 +27,7 @@ import {
 import { PROGRESS_FILE_NAME } from "../../state_machine/runaway/progress_file.ts";
 import { adviceFor } from "./inspection_advice.ts";
 import {
-  type NodeReport,
+  type InspectionReport,
   type PartReport,
   type PartStatus,
   REPORT_FORMAT,
@@ -45,7 +45,7 @@ export interface InspectionOptions {
   /** Called frequently with a short progress message. */
   readonly onProgress: (text: string) => void;
   /** Called before a long step that reports no progress. */
-  readonly onLong: (text: string) => void;
+  readonly onLongStep: (text: string) => void;
 }
 
 /**
@@ -65,7 +65,7 @@ export class InspectionError extends Error {
  * @throws {InspectionError}
  * @throws {FatalError} (74) on an I/O error, or if there is no space for a copy.
  */
-export async function inspect(options: InspectionOptions): Promise<NodeReport> {
+export async function inspect(options: InspectionOptions): Promise<InspectionReport> {
   await assertDataDirectory(options.directory);
   using _lock = await holdLock(options.directory);
   await assertNoUnfinishedRecovery(options.directory);
@@ -126,13 +126,13 @@ class Inspection {
   constructor(options: InspectionOptions) {
     this.#options = options;
     let bytes = 0;
-    this.#fileSystem = new UntouchedFileSystem(new DenoFileSystem(), (count) => {
+    this.#fileSystem = new OverlayFileSystem(new DenoFileSystem(), (count) => {
       bytes += count;
       options.onProgress(`log: ${sizeText(bytes)} read`);
     });
   }
 
-  async run(): Promise<NodeReport> {
+  async run(): Promise<InspectionReport> {
     const { directory } = this.#options;
     const log = await this.#openLog();
     try {
@@ -143,7 +143,7 @@ class Inspection {
       // Checked after `isDamaged` is computed: a typo in peers.json must not lead the operator to
       // discard what may be the last copy of the data.
       await this.#inspectPeersFile();
-      const report: Omit<NodeReport, "advice"> = {
+      const report: Omit<InspectionReport, "advice"> = {
         format: REPORT_FORMAT,
         directory,
         verdict: this.#isAmnesic ? "amnesic" : isDamaged ? "damaged" : "whole",
@@ -174,7 +174,7 @@ class Inspection {
       return undefined;
     }
     try {
-      const log = await SegmentedLog.look({ fileSystem: this.#fileSystem, directory });
+      const log = await SegmentedLog.openReadOnly({ fileSystem: this.#fileSystem, directory });
       this.#add("ok", "log", logText(log));
       for (const finding of log.findings) {
         if (finding.kind !== "torn_tail_cleared") continue;
@@ -195,11 +195,11 @@ class Inspection {
   }
 
   async #inspectDatabase(log: SegmentedLog | undefined): Promise<ReportedState | null> {
-    const { directory: dataDirectory, library, onLong, onProgress } = this.#options;
+    const { directory: dataDirectory, library, onLongStep, onProgress } = this.#options;
     const { generations, others } = listStates(dataDirectory);
-    const generation = log?.marker.generation ?? generations.at(-1);
+    const generation = log?.snapshotPoint.generation ?? generations.at(-1);
     if (generation === undefined) return null;
-    const found = inspectState(library, { dataDirectory, generation, onLong, onProgress });
+    const found = inspectState(library, { dataDirectory, generation, onLongStep, onProgress });
     for (const { file, offset, reason } of found.damages) {
       this.#add("damaged", "state", reason, { file, offset: offset ?? null });
     }
@@ -238,8 +238,8 @@ class Inspection {
     if (identity.clusterId.toHex() !== log.identity.clusterId.toHex()) {
       return "the database and the log belong to different clusters";
     }
-    if (record.appliedIndex < log.marker.index) {
-      return `the database has applied entry ${record.appliedIndex}, but the log's snapshot record is at ${log.marker.index}`;
+    if (record.appliedIndex < log.snapshotPoint.index) {
+      return `the database has applied entry ${record.appliedIndex}, but the log's snapshot record is at ${log.snapshotPoint.index}`;
     }
     const applied = {
       index: logIndex(record.appliedIndex),
@@ -249,7 +249,7 @@ class Inspection {
       members: encodeMemberTable(identity.members),
     };
     try {
-      if (await isOwnHistory(applied, log)) return undefined;
+      if (await matchesLog(applied, log)) return undefined;
       return `entry ${record.appliedIndex} differs from the one in the log: the database and the log have different histories`;
     } catch (error) {
       if (error instanceof LogDamageError || !(error instanceof FatalError)) throw error;
@@ -260,7 +260,7 @@ class Inspection {
 
   async #inspectQuarantine(): Promise<boolean> {
     const directory = joinPath(this.#options.directory, "state");
-    const { mark } = await HealthFile.open({ fileSystem: this.#fileSystem, directory });
+    const { record: mark } = await HealthFile.open({ fileSystem: this.#fileSystem, directory });
     const isQuarantined = mark.quarantine !== undefined;
     if (isQuarantined) {
       this.#add(
@@ -368,7 +368,7 @@ function reportedLog(log: SegmentedLog): ReportedLog {
     lastIndex: log.lastIndex,
     firstIndex: log.firstIndex,
     commitIndex: hardState.commit,
-    generation: log.marker.generation,
+    generation: log.snapshotPoint.generation,
   };
 }
 

@@ -3,10 +3,10 @@
  * write, so a damaged member is replaced, never repaired. A single node has the only copy, so the
  * advice never removes anything before the data is safe.
  */
-import type { NodeReport } from "./inspection_report.ts";
+import type { InspectionReport } from "./inspection_report.ts";
 
 /** The steps to take, in order. Empty if the node is intact. */
-export function adviceFor(report: Omit<NodeReport, "advice">): readonly string[] {
+export function adviceFor(report: Omit<InspectionReport, "advice">): readonly string[] {
   if (report.verdict === "whole") return [];
   const { directory, state } = report;
   const keep = `Move ${directory} aside, and delete it once the node is healthy again.`;

@@ -48,7 +48,7 @@ export interface ReportedState {
   readonly voters: readonly (readonly number[])[];
 }
 
-export interface NodeReport {
+export interface InspectionReport {
   readonly format: typeof REPORT_FORMAT;
   readonly directory: string;
   /** `amnesic`: durable data is missing (lost log, D5), so this identity must never vote again. */
@@ -69,17 +69,19 @@ export interface NodeReport {
 export const REPORT_FORMAT = 1;
 
 /** The node's name, if its data reveals it. */
-export function nameOf({ log, state }: Pick<NodeReport, "log" | "state">): string | undefined {
+export function nameOf(
+  { log, state }: Pick<InspectionReport, "log" | "state">,
+): string | undefined {
   return state?.members.find(({ nodeId }) => nodeId === log?.nodeId)?.name;
 }
 
 /** How messages refer to the node: by name, or else by directory. */
-export function titleOf(report: NodeReport): string {
+export function titleOf(report: InspectionReport): string {
   return nameOf(report) ?? report.directory;
 }
 
 /** @returns undefined if `text` is not a JSON report of this format. */
-export function parseReport(text: string): NodeReport | undefined {
+export function parseReport(text: string): InspectionReport | undefined {
   let value: unknown;
   try {
     value = JSON.parse(text);
@@ -93,7 +95,7 @@ export function parseReport(text: string): NodeReport | undefined {
     Array.isArray(parts) && (log === null || hasNumbers(log)) &&
     (state === null ||
       isObject(state) && Array.isArray(state["members"]) && Array.isArray(state["voters"]));
-  return isReport ? value as unknown as NodeReport : undefined;
+  return isReport ? value as unknown as InspectionReport : undefined;
 }
 
 function hasNumbers(log: unknown): boolean {
@@ -107,7 +109,7 @@ function isObject(value: unknown): value is Record<string, unknown> {
 }
 
 /** The human-readable report: one line per part, followed by the advice. */
-export function reportText(report: NodeReport): string {
+export function reportText(report: InspectionReport): string {
   const lines = report.parts.map(({ part, status, text, file, offset }) => {
     const place = file === null ? "" : `${file}${offset === null ? "" : ` at offset ${offset}`}: `;
     return `${status.padEnd(8)} ${part.padEnd(9)} ${place}${text}`;

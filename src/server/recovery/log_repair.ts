@@ -16,14 +16,14 @@ import { logIndex, nodeId } from "../../base/ids.ts";
 import { type LogPrefix, readLogPrefix } from "../../log/log_prefix.ts";
 import type { LogIdentity } from "../../log/format/record.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
-import type { LogMarker } from "../../node/ports.ts";
-import { isOwnHistory } from "../../node/log/history_check.ts";
+import type { SnapshotPoint } from "../../node/ports.ts";
+import { matchesLog } from "../../node/log/history_check.ts";
 import type { Clock } from "../../os/clock.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 import { replaceSmallFile } from "../../os/files/small_file.ts";
 import type { Library } from "../../sqlite/library.ts";
-import { loadListed } from "../../state_machine/extensions/extensions.ts";
+import { loadExtensionList } from "../../state_machine/extensions/extensions.ts";
 import { findMemoryState, rescueMemoryState } from "../../state_machine/storage/memory_rescue.ts";
 import {
   inspectState,
@@ -52,7 +52,7 @@ export interface LogRepairOptions {
   /** The value of `--accept-data-loss`; empty if not given. */
   readonly accepted: string;
   /** Called before a long step. */
-  readonly onLong: (text: string) => void;
+  readonly onLongStep: (text: string) => void;
 }
 
 /** The result, with a message for the operator. */
@@ -112,7 +112,7 @@ interface Kept {
   readonly state: StateInspection;
   /** The path of the in-memory database, if it is ahead of both the log prefix and `state`. */
   readonly memory: string | undefined;
-  readonly marker: LogMarker;
+  readonly snapshotPoint: SnapshotPoint;
   readonly identity: LogIdentity;
   readonly self: ListedPeer;
   /** Whether the log prefix reaches the database's applied index and matches it. */
@@ -125,12 +125,12 @@ interface Kept {
  * @throws {FatalError} if the database is unreadable.
  */
 async function inspectDatabase(
-  { directory: dataDirectory, library, ramDirectory, onLong }: LogRepairOptions,
+  { directory: dataDirectory, library, ramDirectory, onLongStep }: LogRepairOptions,
   { log }: LogPrefix,
 ): Promise<Kept | undefined> {
   const generation = listStates(dataDirectory).generations.at(-1) ?? 0;
   const onProgress = (): void => undefined;
-  const state = inspectState(library, { dataDirectory, generation, onLong, onProgress });
+  const state = inspectState(library, { dataDirectory, generation, onLongStep, onProgress });
   if (state.state === undefined || state.damages.length > 0) {
     const reason = state.damages[0]?.reason ?? "it has no state record";
     throw new FatalError(
@@ -141,7 +141,7 @@ async function inspectDatabase(
   const { record, identity } = state.state;
   const applied = appliedState(state.state);
   const isInLog = log !== undefined && applied.index <= log.lastIndex &&
-    await isOwnHistory(applied, log);
+    await matchesLog(applied, log);
   const place = { identity, appliedIndex: record.appliedIndex };
   const { members } = await membersByLog(isInLog ? log : undefined, place);
   const row = identity.members.members.find((each) => each.nodeId === members[0]?.nodeId);
@@ -154,13 +154,13 @@ async function inspectDatabase(
   const memory = findMemoryState(library, { ramDirectory, dataDirectory, clusterId, incarnation });
   if (memory !== undefined && memory.record.appliedIndex > keptIndex) {
     // Its indexes may depend on these extensions; without them it would appear corrupt.
-    loadListed(library, { dataDirectory, list: memory.record.extensions });
-    const marker = { ...appliedState(memory), generation: RESCUED_GENERATION };
-    const more = { marker, isInLog: false, keptIndex: marker.index };
+    loadExtensionList(library, { dataDirectory, list: memory.record.extensions });
+    const snapshotPoint = { ...appliedState(memory), generation: RESCUED_GENERATION };
+    const more = { snapshotPoint, isInLog: false, keptIndex: snapshotPoint.index };
     return { state, memory: memory.path, identity: owner, self, ...more };
   }
-  const marker = { ...applied, generation };
-  return { state, memory: undefined, marker, identity: owner, self, isInLog, keptIndex };
+  const snapshotPoint = { ...applied, generation };
+  return { state, memory: undefined, snapshotPoint, identity: owner, self, isInLog, keptIndex };
 }
 
 /** Builds the new log next to the old one, then switches to it. */
@@ -169,7 +169,7 @@ async function replaceLog(
   { prefix, found }: { readonly prefix: LogPrefix; readonly found: Kept },
 ): Promise<void> {
   const fileSystem = new DenoFileSystem();
-  const { marker, identity, isInLog, state, memory } = found;
+  const { snapshotPoint, identity, isInLog, state, memory } = found;
   // From now on the database may be the only copy of some entries, so make it durable.
   await rewriteWal(fileSystem, state.path);
   if (state.hasWal) syncState(library, state.path);
@@ -178,20 +178,23 @@ async function replaceLog(
   const directory = joinPath(folder, "log");
   await fileSystem.makeDirectory(directory);
   if (memory !== undefined) {
-    rescueMemoryState(library, memory, { dataDirectory: folder, generation: marker.generation });
+    rescueMemoryState(library, memory, {
+      dataDirectory: folder,
+      generation: snapshotPoint.generation,
+    });
   }
   if (isInLog) {
     await prefix.copyTo(directory);
     const log = await SegmentedLog.open({ fileSystem, directory });
     // The record of a later snapshot was lost with the damaged part.
-    if (log.marker.generation !== marker.generation) {
+    if (log.snapshotPoint.generation !== snapshotPoint.generation) {
       const { hardState } = log;
-      const commit = logIndex(Math.max(hardState.commit, marker.index));
-      await log.saveMarker({ marker, hardState: { ...hardState, commit } });
+      const commit = logIndex(Math.max(hardState.commit, snapshotPoint.index));
+      await log.saveSnapshotRecord({ snapshotPoint, hardState: { ...hardState, commit } });
     }
     await log.close();
   } else {
-    const log = await SegmentedLog.create({ fileSystem, directory, identity, marker });
+    const log = await SegmentedLog.create({ fileSystem, directory, identity, snapshotPoint });
     await log.close();
   }
   const list = { path: joinPath(folder, PEERS_NAME), text: JSON.stringify([found.self]) };

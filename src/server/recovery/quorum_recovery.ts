@@ -18,9 +18,9 @@ import { logIndex, nodeId } from "../../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
 import { INCARNATION_BYTES } from "../../command/member_table.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
-import type { VerdictCommand } from "../../command/command.ts";
-import type { Parked } from "../../node/apply/apply_queue.ts";
-import { VerdictSearch } from "../../node/runaway/decision_search.ts";
+import type { DecisionCommand } from "../../command/command.ts";
+import type { BlockedAt } from "../../node/apply/apply_queue.ts";
+import { DecisionSearch } from "../../node/runaway/decision_search.ts";
 import type { ApplyEntry } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
@@ -29,7 +29,7 @@ import { readSmallFile, replaceSmallFile } from "../../os/files/small_file.ts";
 import { decodeGenesis } from "../../command/genesis.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import { isExtensionsEntry } from "../../state_machine/extensions/extensions.ts";
-import { refoundState } from "../../state_machine/storage/recovered_state.ts";
+import { createRecoveredState } from "../../state_machine/storage/recovered_state.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import type { OpenedData } from "../data_directory/data_directory.ts";
 import type { PeerPort } from "../peer_port.ts";
@@ -116,7 +116,7 @@ export class RecoveryRound {
   }
 
   /** Records a peer's log position. @throws {OperatingError} `bad_request` if it is not listed. */
-  hear(bytes: Uint8Array): void {
+  onReport(bytes: Uint8Array): void {
     const end = parseEnd(new TextDecoder().decode(bytes));
     if (!this.#others.some(({ id }) => id === end?.name) || end === undefined) {
       throw new OperatingError(
@@ -263,7 +263,7 @@ export async function createRecoveredCluster(
   const folder = joinPath(path, "recovery");
   await removeFolder(folder);
   await fileSystem.makeDirectory(folder);
-  await refoundState({
+  await createRecoveredState({
     from: exported.path,
     dataDirectory: folder,
     sqliteLibrary: options.sqliteLibrary,
@@ -275,7 +275,7 @@ export async function createRecoveredCluster(
     fileSystem,
     directory: joinPath(folder, "log"),
     identity: { clusterId, nodeId: id, incarnation },
-    marker: { index, term, entryChain, configuration, generation: 1 },
+    snapshotPoint: { index, term, entryChain, configuration, generation: 1 },
   });
   await made.close();
   await stateMachine.close();
@@ -392,9 +392,9 @@ async function applyAll({ log, stateMachine }: OpenedData): Promise<void> {
         return { ...entry, format: undefined, configuration: undefined };
       },
     );
-    const { parked, diskFull, mustDrain, appliedIndex } = await stateMachine.apply(batch);
+    const { blocked, diskFull, mustDrain, appliedIndex } = await stateMachine.apply(batch);
     if (diskFull) throw new FatalError(74, "Cannot recover: the disk is full");
-    if (parked !== undefined) stateMachine.verdict(await decide(parked, { log, stateMachine }));
+    if (blocked !== undefined) stateMachine.decision(await decide(blocked, { log, stateMachine }));
     else assert(appliedIndex >= from || mustDrain === true, "applyAll: nothing was applied");
   }
 }
@@ -404,19 +404,21 @@ async function applyAll({ log, stateMachine }: OpenedData): Promise<void> {
  * have seen its outcome. Without one, this node decides by a dry run.
  */
 async function decide(
-  parked: Parked,
+  blocked: BlockedAt,
   { log, stateMachine }: Pick<OpenedData, "log" | "stateMachine">,
-): Promise<Parameters<OpenedData["stateMachine"]["verdict"]>[0]> {
-  const { index } = parked;
-  const logged = await new Promise<VerdictCommand | undefined>((onFound, onFatal) => {
-    const mayObey = ({ verdict }: VerdictCommand): boolean =>
-      verdict === "void" || !stateMachine.crashes.mayAbort(index);
+): Promise<Parameters<OpenedData["stateMachine"]["decision"]>[0]> {
+  const { index } = blocked;
+  const logged = await new Promise<DecisionCommand | undefined>((onFound, onFatal) => {
+    const mayObey = ({ decision }: DecisionCommand): boolean =>
+      decision === "abort" || !stateMachine.crashes.mayAbort(index);
     const onMissing = (): void => onFound(undefined);
-    new VerdictSearch({ parked, log, mayObey, onFound, onMissing, onFatal }).advance(log.lastIndex);
+    new DecisionSearch({ blocked, log, mayObey, onFound, onMissing, onFatal }).advance(
+      log.lastIndex,
+    );
   });
   if (logged !== undefined) return { ...logged, index };
-  const { ended, reason } = await stateMachine.tryParked(index);
-  return { index, verdict: ended ? "run" : "void", reason };
+  const { finished, reason } = await stateMachine.dryRunBlocked(index);
+  return { index, decision: finished ? "run" : "abort", reason };
 }
 
 /** Removes a directory recursively. A missing directory is not an error. */

@@ -61,7 +61,7 @@ Deno.test("RecoveryRound.settle() responds to its peers before it resolves, so t
       { genesis }: { readonly genesis: Uint8Array },
     ): Promise<void> => {
       const place = PEERS.findIndex((peer) => peer.address === address);
-      if (!settled.includes(PEERS[place]?.id ?? "")) rounds[place]?.hear(genesis);
+      if (!settled.includes(PEERS[place]?.id ?? "")) rounds[place]?.onReport(genesis);
       await clock.sleep(answerMs);
       // A node that has settled closes its port.
       if (!settled.includes(PEERS[place]?.id ?? "")) return;
@@ -93,9 +93,9 @@ Deno.test("RecoveryRound.hear() rejects malformed log positions and unlisted nod
       '{"name":"c","term":1,"index":1}',
     ]
   ) {
-    throws(() => round.hear(new TextEncoder().encode(text)), { code: "bad_request" }, text);
+    throws(() => round.onReport(new TextEncoder().encode(text)), { code: "bad_request" }, text);
   }
-  round.hear(new TextEncoder().encode('{"name":"b","term":1,"index":1}'));
+  round.onReport(new TextEncoder().encode('{"name":"b","term":1,"index":1}'));
 });
 
 Deno.test("deleteWinner() survives a power failure, or the next recovery would defer to the old winner", async () => {

@@ -2,7 +2,7 @@
  * The text that `dust recover` prints: a table of the surviving nodes and the recovery options.
  */
 import { adviceFor } from "./inspection_advice.ts";
-import { nameOf, type NodeReport, titleOf } from "./inspection_report.ts";
+import { type InspectionReport, nameOf, titleOf } from "./inspection_report.ts";
 import {
   conditionOf,
   isUsable,
@@ -13,7 +13,7 @@ import {
   trustConfirmationPhrase,
 } from "./recovery_plan.ts";
 
-export function overview(reports: readonly NodeReport[]): string {
+export function overview(reports: readonly InspectionReport[]): string {
   const rows = [
     [
       "node",
@@ -61,7 +61,7 @@ export function overview(reports: readonly NodeReport[]): string {
 
 /** Explains why a node cannot take part, and what to do with it if others can recover. */
 function unusableNodeLines(
-  report: NodeReport,
+  report: InspectionReport,
   { hasOthers }: { readonly hasOthers: boolean },
 ): readonly string[] {
   const title = titleOf(report);
@@ -85,7 +85,10 @@ function unusableNodeLines(
   ];
 }
 
-function trustLines(reports: readonly NodeReport[], report: NodeReport): readonly string[] {
+function trustLines(
+  reports: readonly InspectionReport[],
+  report: InspectionReport,
+): readonly string[] {
   const phrase = trustConfirmationPhrase(reports, report);
   return [
     `To keep the database of ${titleOf(report)} as it is and re-seed the other nodes from it:`,

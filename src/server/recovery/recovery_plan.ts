@@ -7,7 +7,7 @@
  * have had more, and there is no way to know. A node that is damaged or has lost its log (amnesia,
  * D5) counts as missing, because nothing can be read from it.
  */
-import { nameOf, type NodeReport, titleOf } from "./inspection_report.ts";
+import { type InspectionReport, nameOf, titleOf } from "./inspection_report.ts";
 
 /** An entry of raft/peers.json. */
 export interface PeerEntry {
@@ -17,11 +17,11 @@ export interface PeerEntry {
 
 export type RecoveryPlan =
   /** A majority survives: starting the nodes is enough. */
-  | { readonly kind: "not_needed"; readonly newest: NodeReport }
+  | { readonly kind: "not_needed"; readonly newest: InspectionReport }
   /** `missing` are the unreadable voters; `isLossy` if they may have had writes no survivor has. */
   | {
     readonly kind: "possible";
-    readonly newest: NodeReport;
+    readonly newest: InspectionReport;
     readonly missing: readonly string[];
     readonly isLossy: boolean;
   }
@@ -33,7 +33,7 @@ export type PeersOutcome =
   | { readonly kind: "refused"; readonly reason: string };
 
 /** The usable node with the most up-to-date log, in the order that the nodes use at startup. */
-export function newestOf(reports: readonly NodeReport[]): NodeReport | undefined {
+export function newestOf(reports: readonly InspectionReport[]): InspectionReport | undefined {
   return reports.filter(isUsable).sort((left, right) =>
     lastTerm(right) - lastTerm(left) || lastIndex(right) - lastIndex(left) ||
     (titleOf(left) < titleOf(right) ? -1 : 1)
@@ -41,7 +41,7 @@ export function newestOf(reports: readonly NodeReport[]): NodeReport | undefined
 }
 
 /** Takes one report per surviving node. */
-export function planRecovery(reports: readonly NodeReport[]): RecoveryPlan {
+export function planRecovery(reports: readonly InspectionReport[]): RecoveryPlan {
   const clusters = new Set(reports.flatMap(({ log }) => log === null ? [] : [log.cluster]));
   if (clusters.size > 1) {
     return { kind: "impossible", reason: "the directories belong to different clusters" };
@@ -94,7 +94,7 @@ export function lossConfirmationPhrase(
  * `lossConfirmationPhrase`'s phrase.
  */
 export function peersFor(
-  reports: readonly NodeReport[],
+  reports: readonly InspectionReport[],
   request: { readonly listed: readonly string[]; readonly accepted: string },
 ): PeersOutcome {
   const plan = planRecovery(reports);
@@ -144,7 +144,7 @@ export function peersFor(
  * @returns the reason to refuse; undefined if the request is valid.
  */
 export function reasonAgainstTrust(
-  reports: readonly NodeReport[],
+  reports: readonly InspectionReport[],
   { name, accepted }: { readonly name: string; readonly accepted: string },
 ): string | undefined {
   const report = reports.find((each) => nameOf(each) === name);
@@ -167,7 +167,7 @@ export function reasonAgainstTrust(
 }
 
 /** The candidates for `--trust`, newest first. Empty if any node has a healthy database. */
-export function trustCandidates(reports: readonly NodeReport[]): readonly NodeReport[] {
+export function trustCandidates(reports: readonly InspectionReport[]): readonly InspectionReport[] {
   if (reports.some(isUsable)) return [];
   return reports.filter(isLegible).sort((left, right) =>
     lastTerm(right) - lastTerm(left) || lastIndex(right) - lastIndex(left)
@@ -176,8 +176,8 @@ export function trustCandidates(reports: readonly NodeReport[]): readonly NodeRe
 
 /** The phrase that `--accept-data-loss` must match to trust the node of `report`. */
 export function trustConfirmationPhrase(
-  reports: readonly NodeReport[],
-  report: NodeReport,
+  reports: readonly InspectionReport[],
+  report: InspectionReport,
 ): string {
   const names = new Set(reports.map(nameOf));
   const unseen = report.state?.members.filter((member) =>
@@ -189,23 +189,23 @@ export function trustConfirmationPhrase(
   return `go on with what ${titleOf(report)} holds, right or wrong${without}`;
 }
 
-function isLegible(report: NodeReport): boolean {
+function isLegible(report: InspectionReport): boolean {
   return report.isLegible && !report.isRemoved && report.verdict !== "amnesic";
 }
 
 /** Whether a new cluster can be created from the node: it can vote and is not quarantined. */
-export function isUsable(report: NodeReport): boolean {
+export function isUsable(report: InspectionReport): boolean {
   return isVoting(report) && !report.isQuarantined;
 }
 
 /** Whether the node can vote once started: its data is intact and it was not removed. */
-function isVoting(report: NodeReport): boolean {
+function isVoting(report: InspectionReport): boolean {
   return report.verdict === "whole" && report.log !== null && report.state !== null &&
     !report.isRemoved;
 }
 
 /** The node's condition in one word. */
-export function conditionOf(report: NodeReport): string {
+export function conditionOf(report: InspectionReport): string {
   if (report.verdict !== "whole") return report.verdict;
   return report.isRemoved ? "removed" : report.isQuarantined ? "quarantined" : "whole";
 }
@@ -214,17 +214,17 @@ function majorityOf(half: readonly number[]): number {
   return Math.floor(half.length / 2) + 1;
 }
 
-function peerOf(text: string, newest: NodeReport): PeerEntry | undefined {
+function peerOf(text: string, newest: InspectionReport): PeerEntry | undefined {
   const at = text.indexOf("=");
   if (at > 0) return { id: text.slice(0, at), address: text.slice(at + 1) };
   const member = newest.state?.members.find(({ address }) => address === text);
   return member === undefined ? undefined : { id: member.name, address: text };
 }
 
-function lastTerm({ log }: NodeReport): number {
+function lastTerm({ log }: InspectionReport): number {
   return log?.lastTerm ?? 0;
 }
 
-function lastIndex({ log }: NodeReport): number {
+function lastIndex({ log }: InspectionReport): number {
   return log?.lastIndex ?? 0;
 }

@@ -2,7 +2,7 @@
  * Which log is newest, what a recovery would lose, and which requests are refused.
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { nameOf, type NodeReport, parseReport, REPORT_FORMAT } from "./inspection_report.ts";
+import { type InspectionReport, nameOf, parseReport, REPORT_FORMAT } from "./inspection_report.ts";
 import {
   lossConfirmationPhrase,
   newestOf,
@@ -22,12 +22,12 @@ function report(
     readonly last: number;
     readonly lastTerm?: number;
     readonly commit?: number;
-    readonly verdict?: NodeReport["verdict"];
+    readonly verdict?: InspectionReport["verdict"];
     readonly isQuarantined?: boolean;
     readonly isLegible?: boolean;
     readonly voters?: readonly (readonly number[])[];
   },
-): NodeReport {
+): InspectionReport {
   const ids = NAMES.slice(0, facts.of).map((_, at) => at + 1);
   const voters = facts.voters ?? [ids];
   const members = ids.map((nodeId) => ({
@@ -77,7 +77,7 @@ Deno.test("planRecovery() needs no recovery while a majority survives", () => {
 });
 
 Deno.test("planRecovery() reports a loss exactly when a majority of either voter set is missing", () => {
-  const lossy = (reports: readonly NodeReport[]): string => {
+  const lossy = (reports: readonly InspectionReport[]): string => {
     const plan = planRecovery(reports);
     if (plan.kind !== "possible") return plan.kind;
     return plan.isLossy ? "loss" : "none";
@@ -152,7 +152,7 @@ Deno.test("reasonAgainstTrust() allows a wrong database only if none is healthy 
   const wrong = { of: 3, last: 9, isQuarantined: true };
   const [a, b] = [report("a", wrong), report("b", { ...wrong, last: 10 })];
   const phrase = "go on with what a holds, right or wrong";
-  const trust = (reports: readonly NodeReport[], accepted = "", name = "a"): string =>
+  const trust = (reports: readonly InspectionReport[], accepted = "", name = "a"): string =>
     reasonAgainstTrust(reports, { name, accepted }) ?? "trusted";
   const all = [a, b, report("c", { of: 3, last: 9, verdict: "damaged" })];
   match(trust(all), new RegExp(`--accept-data-loss="${phrase}"`));

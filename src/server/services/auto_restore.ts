@@ -4,16 +4,16 @@
  * write in the meantime. After a crash the restore starts over.
  */
 import { backupName, parseRestoreSettings, type RestoreSettings } from "../../backup/settings.ts";
-import { type BackupStorage, NotFoundError, UnansweredError } from "../../backup/storage.ts";
-import { databaseIn } from "../../backup/unpacking.ts";
+import { type BackupStorage, NotFoundError, TransientStorageError } from "../../backup/storage.ts";
+import { extractDatabase } from "../../backup/unpacking.ts";
 import { AssertionError } from "../../base/assert.ts";
 import { formatDuration } from "../../base/duration.ts";
 import { FatalError, isCode } from "../../base/errors.ts";
-import type { LogMarker } from "../../node/ports.ts";
+import type { SnapshotPoint } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { type FillOptions, fillState } from "../../state_machine/backup/restore_state.ts";
 import {
-  makeIncoming,
+  makeIncomingFolder,
   removeTransfers,
   removeUnused,
 } from "../../state_machine/storage/state_folders.ts";
@@ -47,23 +47,23 @@ export interface RestoreOptions extends Omit<FillOptions, "from"> {
 export async function restoreBackup(
   path: string,
   { nodeId, clock, logger, ...target }: RestoreOptions,
-): Promise<LogMarker | undefined> {
+): Promise<SnapshotPoint | undefined> {
   const text = await readSettings(path, "-auto-restore");
   const settings = parseRestoreSettings(text, Deno.env.toObject());
   // Nothing else needs the disk yet, so no space is reserved.
-  const tools = { nodeId, clock, assertRoom: () => undefined };
+  const tools = { nodeId, clock, assertFreeSpace: () => undefined };
   const storage = await storageFor(settings.storage, tools);
   const { place } = storage;
   // A download left by a crash would take up the space that this one needs.
   removeTransfers(target.dataDirectory);
-  const folder = makeIncoming(target.dataDirectory);
+  const folder = makeIncomingFolder(target.dataDirectory);
   logger.warn("Restoring a backup; no requests are served until it is complete", { place });
   try {
     const here = await storageFor({ type: "file", folder, name: FETCHED_NAME }, tools);
     const bytes = await fetchBackup({ settings, storage, here }, { clock, logger });
-    const marker = await fillState({ ...target, from: here.place });
+    const snapshotPoint = await fillState({ ...target, from: here.place });
     logger.warn("Cluster initialized from a backup", { place, bytes });
-    return marker;
+    return snapshotPoint;
   } catch (error) {
     if (!(error instanceof Error) || error instanceof AssertionError) throw error;
     const reason = error.message;
@@ -94,12 +94,12 @@ async function fetchBackup({ settings, storage, here }: {
     try {
       if (reason !== "") await clock.sleep(RETRY_MS, signal);
       const content = await storage.read({ name: backupName(settings.storage), signal });
-      return await here.save(databaseIn(content), { name: FETCHED_NAME, signal });
+      return await here.save(extractDatabase(content), { name: FETCHED_NAME, signal });
     } catch (error) {
       if (signal.aborted) throw timeoutError(settings, reason);
       if (!(error instanceof Error) || error instanceof AssertionError) throw error;
       if (error instanceof NotFoundError || isCode(error, "disk_full")) throw error;
-      if (!(error instanceof UnansweredError)) attemptsLeft -= 1;
+      if (!(error instanceof TransientStorageError)) attemptsLeft -= 1;
       if (attemptsLeft === 0) throw error;
       reason = error.message;
       logger.warn("Cannot download the backup; retrying", { place: storage.place, reason });

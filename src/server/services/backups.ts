@@ -2,13 +2,13 @@
  * Builds the automatic backup service from the `-auto-backup` file.
  */
 import { AutoBackup } from "../../backup/auto_backup.ts";
-import { FolderStorage, type FolderTools } from "../../backup/folder_storage.ts";
+import { FolderStorage, type FolderStorageOptions } from "../../backup/folder_storage.ts";
 import { parseBackupSettings, type StorageSettings } from "../../backup/settings.ts";
 import type { BackupStorage } from "../../backup/storage.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../os/clock.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
-import { assertBackupRoom } from "../../state_machine/backup/backup_space.ts";
+import { assertBackupSpace } from "../../state_machine/backup/backup_space.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { readSettings } from "../../os/deno_settings_file.ts";
 
@@ -23,15 +23,19 @@ export async function openAutoBackup(
   const text = await readSettings(path, "-auto-backup");
   const settings = parseBackupSettings(text, Deno.env.toObject());
   // The backup directory may be on the disk whose free space the log and the database need.
-  const assertRoom = (sizeBytes: number): void => assertBackupRoom(dataDirectory, sizeBytes);
-  const storage = await storageFor(settings.storage, { nodeId, assertRoom, clock: tools.clock });
+  const assertFreeSpace = (sizeBytes: number): void => assertBackupSpace(dataDirectory, sizeBytes);
+  const storage = await storageFor(settings.storage, {
+    nodeId,
+    assertFreeSpace,
+    clock: tools.clock,
+  });
   return new AutoBackup({ ...tools, settings, storage });
 }
 
 /** Creates the storage client without opening any file or connection. */
 export async function storageFor(
   settings: StorageSettings,
-  tools: Pick<FolderTools, "nodeId" | "assertRoom"> & { readonly clock: Clock },
+  tools: Pick<FolderStorageOptions, "nodeId" | "assertFreeSpace"> & { readonly clock: Clock },
 ): Promise<BackupStorage> {
   if (settings.type === "file") {
     return new FolderStorage(settings, { ...tools, fileSystem: new DenoFileSystem() });

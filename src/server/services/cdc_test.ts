@@ -53,13 +53,13 @@ class Setup implements AsyncDisposable {
     const stop = new AbortController();
     await feed.run({
       appliedIndex: () => {
-        if (feed.facts().delivered_index === 1) stop.abort();
+        if (feed.status().delivered_index === 1) stop.abort();
         return 1;
       },
-      keep: () => Promise.resolve(),
+      retainAfter: () => Promise.resolve(),
       read: () => Promise.resolve({ payload: "{}", index: 1 }),
     }, stop.signal);
-    return feed.facts().last_error;
+    return feed.status().last_error;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -3,9 +3,9 @@
  * leader. Reads are local; writes are replicated like a client's.
  */
 import { OperatingError } from "../../base/errors.ts";
-import type { Answer, ExecuteRequest, QueryRequest } from "../../command/request.ts";
+import type { DatabaseResponse, ExecuteRequest, QueryRequest } from "../../command/request.ts";
 import type { Database } from "../../node/database.ts";
-import type { UpkeepSource } from "../../maintenance/scheduler.ts";
+import type { MaintenanceSource } from "../../maintenance/scheduler.ts";
 
 /** Cannot collide with a client's request: their ids start at 1. */
 const REQUEST_ID = 0;
@@ -30,7 +30,7 @@ interface Result {
   readonly error?: string;
 }
 
-export class MaintainedDatabase implements UpkeepSource {
+export class MaintainedDatabase implements MaintenanceSource {
   readonly #database: Database;
 
   constructor(database: Database) {
@@ -49,7 +49,7 @@ export class MaintainedDatabase implements UpkeepSource {
   async read(
     statements: readonly string[],
     { timeoutMs }: { readonly timeoutMs: number },
-  ): ReturnType<UpkeepSource["read"]> {
+  ): ReturnType<MaintenanceSource["read"]> {
     const results = await resultsOf(
       this.#database.query({ ...READ, timeoutMs, body: bodyOf(statements) }),
     );
@@ -71,7 +71,7 @@ function bodyOf(statements: readonly string[]): QueryRequest["body"] {
   return { kind: "json", text: JSON.stringify(statements) };
 }
 
-async function resultsOf(answer: Promise<Answer>): Promise<readonly Result[]> {
+async function resultsOf(answer: Promise<DatabaseResponse>): Promise<readonly Result[]> {
   const { results } = await answer;
   return JSON.parse(await new Response(results).text());
 }

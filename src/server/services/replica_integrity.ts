@@ -5,7 +5,7 @@
 import { FatalError, notLeader, OperatingError } from "../../base/errors.ts";
 import { logIndex, type NodeId } from "../../base/ids.ts";
 import type { MemberRow } from "../../command/member_table.ts";
-import type { FactTree } from "../../telemetry/status_tree.ts";
+import type { StatusTree } from "../../telemetry/status_tree.ts";
 import type { HealthFile } from "../../node/integrity/health_file.ts";
 import type { Node } from "../../node/node.ts";
 import { replicaMetricsText } from "../../node/status/node_metrics.ts";
@@ -13,7 +13,7 @@ import type { Peers } from "../../node/peers.ts";
 import type { LogPort, StateDigest, StateMachinePort } from "../../node/ports.ts";
 import { Quarantine, type QuarantineChange } from "../../node/integrity/quarantine.ts";
 import type { ReplicaHealth } from "../../node/integrity/replica_health.ts";
-import { STRANDED_ADVICE } from "../../node/integrity/quarantine_census.ts";
+import { NO_HEALTHY_REPLICA_ADVICE } from "../../node/integrity/quarantine_census.ts";
 import { type ReplicaAlarm, ReplicaWatch } from "../../node/integrity/replica_watch.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Logger } from "../../telemetry/logger.ts";
@@ -76,8 +76,9 @@ export class ReplicaIntegrity {
     const { node, stateMachine, health, clock, onFatal } = options;
     this.quarantine = new Quarantine({
       ...options,
-      askWhetherOut: (member) => this.#isOut(member),
-      askForState: (leader, indexMin) => this.#call(leader, { kind: "send_state", indexMin }),
+      isMemberQuarantined: (member) => this.#isOut(member),
+      requestDatabaseCopy: (leader, indexMin) =>
+        this.#call(leader, { kind: "send_state", indexMin }),
       onChanged: (change) => this.#logQuarantineChange(change),
     });
     this.watch = new ReplicaWatch({
@@ -104,9 +105,12 @@ export class ReplicaIntegrity {
   }
 
   /** Handles a member's digest report. @throws {OperatingError} `not_leader`. */
-  hear(from: NodeId, { index, resultChain, content }: ReportDigestRequest): void {
+  onReport(from: NodeId, { index, resultChain, content }: ReportDigestRequest): void {
     if (!this.#options.node.isLeader) throw notLeader();
-    this.watch.hear(from, { index: logIndex(index), resultChain, content } satisfies StateDigest);
+    this.watch.onReport(
+      from,
+      { index: logIndex(index), resultChain, content } satisfies StateDigest,
+    );
   }
 
   /**
@@ -124,7 +128,7 @@ export class ReplicaIntegrity {
   }
 
   /** For /status. */
-  facts(): FactTree {
+  status(): StatusTree {
     const { health } = this.#options;
     const { last, alarmCount } = this.watch;
     const isQuarantined = health.isQuarantined;
@@ -139,7 +143,7 @@ export class ReplicaIntegrity {
       ...(isQuarantined
         ? { renewal: this.quarantine.step, renewal_error: this.quarantine.lastError ?? "" }
         : {}),
-      ...(health.isStranded ? { advice: STRANDED_ADVICE } : {}),
+      ...(health.hasNoHealthyReplica ? { advice: NO_HEALTHY_REPLICA_ADVICE } : {}),
     };
   }
 
@@ -157,7 +161,7 @@ export class ReplicaIntegrity {
   }
 
   get #markIndex(): number {
-    return this.#options.health.mark.quarantine?.index ?? 0;
+    return this.#options.health.record.quarantine?.index ?? 0;
   }
 
   async #call(
@@ -191,12 +195,12 @@ export class ReplicaIntegrity {
 
   #logQuarantineChange(change: QuarantineChange): void {
     const { logger } = this.#options;
-    const facts = { index: String(change.index) };
+    const status = { index: String(change.index) };
     if (change.kind === "left") {
-      logger.warn("This node's database was re-seeded from a snapshot", facts);
-    } else if (change.kind === "given_up") logger.error(GIVEN_UP, facts);
-    else if (change.kind === "stranded") logger.error(STRANDED_ADVICE, facts);
-    else logger.error(QUARANTINED, facts);
+      logger.warn("This node's database was re-seeded from a snapshot", status);
+    } else if (change.kind === "given_up") logger.error(GIVEN_UP, status);
+    else if (change.kind === "stranded") logger.error(NO_HEALTHY_REPLICA_ADVICE, status);
+    else logger.error(QUARANTINED, status);
   }
 
   #logAlarm(alarm: ReplicaAlarm): void {

@@ -77,7 +77,7 @@ export const SQLITE_OPTIONS: readonly string[] = [
 ];
 
 /** The build id that a library must report to count as the pinned one. */
-export function recipeHash(): string {
+export function declaredBuildId(): string {
   return BUILD.id;
 }
 

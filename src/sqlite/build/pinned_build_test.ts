@@ -7,7 +7,7 @@ import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/str
 import { ClockVfs } from "../hooks/clock_vfs.ts";
 import { Connection } from "../connection.ts";
 import { SqliteError } from "../errors.ts";
-import { recipeHash } from "./pinned_build.ts";
+import { declaredBuildId } from "./pinned_build.ts";
 import { setProgressHandler } from "../hooks/progress_handler.ts";
 import { hasDeferredForeignKeys } from "../settings.ts";
 import { openMemory, testLibrary, testLibraryLocation } from "../testing/fixtures.ts";
@@ -164,7 +164,7 @@ testPinned(
   () => {
     const library = testLibrary();
     ok(library.isPinned);
-    strictEqual(library.buildId, recipeHash());
+    strictEqual(library.buildId, declaredBuildId());
     strictEqual(library.versionNumber, 3_053_002);
     const options = new Set(library.compileOptions);
     for (

@@ -5,7 +5,7 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock } from "../../os/clock.ts";
-import { BACKUP_GIVES_WAY_MS } from "../limits.ts";
+import { BACKUP_IDLE_EVICTION_MS } from "../limits.ts";
 
 export class BackupDownloads {
   readonly #clock: Clock;
@@ -49,11 +49,11 @@ export class BackupDownloads {
     }, { highWaterMark: 0 });
   }
 
-  /** Cancels the longest-waiting download, if it has waited at least BACKUP_GIVES_WAY_MS. */
+  /** Cancels the longest-waiting download, if it has waited at least BACKUP_IDLE_EVICTION_MS. */
   async cancelStalled(): Promise<void> {
     const [longest] = this.#waitingSinceMs;
     if (longest === undefined) return;
     const [end, sinceMs] = longest;
-    if (this.#clock.monotonicMs() - sinceMs >= BACKUP_GIVES_WAY_MS) await end();
+    if (this.#clock.monotonicMs() - sinceMs >= BACKUP_IDLE_EVICTION_MS) await end();
   }
 }

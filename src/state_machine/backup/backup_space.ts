@@ -4,10 +4,10 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import { spaceOf } from "../../os/files/deno_disk_space.ts";
-import { BACKUP_LEAVES_BYTES, BACKUP_LEAVES_SHARE } from "../limits.ts";
+import { BACKUP_RESERVE_BYTES, BACKUP_RESERVE_SHARE } from "../limits.ts";
 
 /** @throws {OperatingError} `disk_full` */
-export function assertBackupRoom(folder: string, neededBytes: number): void {
+export function assertBackupSpace(folder: string, neededBytes: number): void {
   if (neededBytes <= availableBackupBytes(folder)) return;
   const { freeBytes } = spaceOf(folder);
   throw new OperatingError(
@@ -21,5 +21,5 @@ export function availableBackupBytes(folder: string): number {
   const { freeBytes, totalBytes } = spaceOf(folder);
   // Some file systems do not report their size.
   if (totalBytes === 0) return Infinity;
-  return freeBytes - Math.min(BACKUP_LEAVES_BYTES, totalBytes * BACKUP_LEAVES_SHARE);
+  return freeBytes - Math.min(BACKUP_RESERVE_BYTES, totalBytes * BACKUP_RESERVE_SHARE);
 }

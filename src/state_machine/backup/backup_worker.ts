@@ -13,10 +13,10 @@ import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { type FailedReply, failedReply } from "../thread_call.ts";
-import { assertBackupRoom } from "./backup_space.ts";
+import { assertBackupSpace } from "./backup_space.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
 import { fileStream } from "./file_stream.ts";
-import { BACKUP_LOOK_BYTES, BACKUP_PIECE_BYTES } from "../limits.ts";
+import { BACKUP_CHUNK_BYTES, BACKUP_SPACE_CHECK_BYTES } from "../limits.ts";
 import { dumpDatabase } from "./sql_dump.ts";
 import { removeSystemTables } from "./user_copy.ts";
 
@@ -92,13 +92,13 @@ class BackupFile implements Disposable {
   writeText(text: string): void {
     this.#text.push(text);
     this.#textLength += text.length;
-    if (this.#textLength >= BACKUP_PIECE_BYTES) this.#flush();
+    if (this.#textLength >= BACKUP_CHUNK_BYTES) this.#flush();
   }
 
   write(bytes: Uint8Array): void {
     this.#uncheckedBytes += bytes.length;
-    if (this.#uncheckedBytes >= BACKUP_LOOK_BYTES) {
-      assertBackupRoom(parentPath(this.#path), this.#uncheckedBytes);
+    if (this.#uncheckedBytes >= BACKUP_SPACE_CHECK_BYTES) {
+      assertBackupSpace(parentPath(this.#path), this.#uncheckedBytes);
       this.#uncheckedBytes = 0;
     }
     for (let at = 0; at < bytes.length;) at += writeSync(this.#file, bytes, at);

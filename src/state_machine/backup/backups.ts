@@ -12,9 +12,9 @@ import type { Clock } from "../../os/clock.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import { joinPath } from "../../os/files/file_system.ts";
-import { askThread, type FailedReply } from "../thread_call.ts";
+import { callThread, type FailedReply } from "../thread_call.ts";
 import { BackupDownloads } from "./backup_downloads.ts";
-import { assertBackupRoom } from "./backup_space.ts";
+import { assertBackupSpace } from "./backup_space.ts";
 import type { BackupJob, BackupReply } from "./backup_worker.ts";
 import type { CopiedState } from "../storage/copy_thread.ts";
 import { fileStream } from "./file_stream.ts";
@@ -58,7 +58,7 @@ export class Backups {
     try {
       const copyBytes = fileBytes(live.path) + fileBytes(`${live.path}-wal`);
       const isPlain = request.format !== "sql" && !request.vacuum && !request.compress;
-      assertBackupRoom(folder, copyBytes * (isPlain ? 1 : FILES_AT_ONCE));
+      assertBackupSpace(folder, copyBytes * (isPlain ? 1 : FILES_AT_ONCE));
       const path = joinPath(folder, FILE_NAME);
       const { index } = await this.#copy(path);
       const job: BackupJob = { library: live.location, path, request };
@@ -86,7 +86,7 @@ export class Backups {
   ): Promise<Uint8Array<ArrayBuffer>> {
     const { folder, end } = this.#begin("load", live);
     try {
-      assertBackupRoom(folder, content.length);
+      assertBackupSpace(folder, content.length);
       const job: LoadJob = {
         library: live.location,
         path: joinPath(folder, FILE_NAME),
@@ -123,6 +123,6 @@ export class Backups {
     job: BackupJob | LoadJob,
     transfer: Transferable[] = [],
   ): Promise<Exclude<Reply, FailedReply>> {
-    return this.#files.lend(() => askThread<Reply>(url, job, transfer), (thread) => thread);
+    return this.#files.lend(() => callThread<Reply>(url, job, transfer), (thread) => thread);
   }
 }

@@ -7,7 +7,7 @@ import type { BackupRequest } from "../../command/request.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
-import { BACKUP_GIVES_WAY_MS, BACKUPS_AT_ONCE_MAX } from "../limits.ts";
+import { BACKUP_IDLE_EVICTION_MS, BACKUPS_AT_ONCE_MAX } from "../limits.ts";
 import type { StateMachine } from "../state_machine.ts";
 import { generationPath } from "../storage/state_folders.ts";
 import { entry, openNode } from "../testing/fixtures.ts";
@@ -152,7 +152,7 @@ Deno.test("The longest-stalled backup is canceled for a new one and does not loo
   }
   const [reading, stalled, ...others] = readers;
   ok(reading !== undefined && stalled !== undefined);
-  clock.monotonicMs = () => performance.now() + BACKUP_GIVES_WAY_MS;
+  clock.monotonicMs = () => performance.now() + BACKUP_IDLE_EVICTION_MS;
   await reading.read();
   deepStrictEqual(readBackupContent(folder, await bytesOf(machine, {})), []);
   await rejects(stalled.read(), { code: "overloaded" });

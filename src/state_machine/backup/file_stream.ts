@@ -5,7 +5,7 @@
  */
 import type { File } from "../../os/files/file_system.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
-import { BACKUP_PIECE_BYTES } from "../limits.ts";
+import { BACKUP_CHUNK_BYTES } from "../limits.ts";
 
 /**
  * @throws {FatalError} if the file cannot be opened. A disk failure during a read errors the stream
@@ -34,7 +34,7 @@ class FileSource {
   }
 
   async pull(controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>): Promise<void> {
-    const piece = new Uint8Array(BACKUP_PIECE_BYTES);
+    const piece = new Uint8Array(BACKUP_CHUNK_BYTES);
     try {
       this.#reading = this.#file.read(piece, this.#at);
       const sizeBytes = await this.#reading;

@@ -14,7 +14,7 @@ import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
-import { fenceMemory } from "../../sqlite/memory_fence.ts";
+import { setMemoryLimit } from "../../sqlite/memory_fence.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { setLimits, setSwitches } from "../../sqlite/settings.ts";
 import { type FailedReply, failedReply } from "../thread_call.ts";
@@ -55,7 +55,9 @@ const REFUSED: ReadonlySet<number> = new Set([Action.ATTACH, Action.DETACH]);
 
 function runJob({ library: location, path, kind, content }: LoadJob): Uint8Array<ArrayBuffer> {
   const library = openLibrary(location);
-  fenceMemory(library, LOAD_MEMORY_BYTES, { stackBytes: ENTRY_STACK_BYTES * ENTRY_STACK_FACTOR });
+  setMemoryLimit(library, LOAD_MEMORY_BYTES, {
+    stackBytes: ENTRY_STACK_BYTES * ENTRY_STACK_FACTOR,
+  });
   if (kind === "dump") runDump(library, path, content);
   else {
     for (const at of VERSION_BYTES) content[at] = ROLLBACK;

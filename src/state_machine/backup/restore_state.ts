@@ -4,10 +4,10 @@
  * client ever sees partial data.
  */
 import { logIndex, term } from "../../base/ids.ts";
-import type { LogMarker } from "../../node/ports.ts";
+import type { SnapshotPoint } from "../../node/ports.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
-import { askThread } from "../thread_call.ts";
-import { loadListed } from "../extensions/extensions.ts";
+import { callThread } from "../thread_call.ts";
+import { loadExtensionList } from "../extensions/extensions.ts";
 import type { FillJob, FillReply } from "./restore_worker.ts";
 
 export interface FillOptions {
@@ -15,7 +15,7 @@ export interface FillOptions {
   /** The operator's choice of libsqlite3, if any. */
   readonly sqliteLibrary: string | undefined;
   /** The snapshot record that `createInitialState` returned. */
-  readonly marker: LogMarker;
+  readonly snapshotPoint: SnapshotPoint;
   /** Path of the database file to restore, which is untrusted. */
   readonly from: string;
   /**
@@ -31,16 +31,16 @@ export interface FillOptions {
  * the state.
  */
 export async function fillState(
-  { dataDirectory, sqliteLibrary, marker, from, extensions }: FillOptions,
-): Promise<LogMarker> {
+  { dataDirectory, sqliteLibrary, snapshotPoint, from, extensions }: FillOptions,
+): Promise<SnapshotPoint> {
   const { library: opened, location: library } = findLibrary({ path: sqliteLibrary });
-  loadListed(opened, { dataDirectory, list: extensions });
-  const { generation } = marker;
+  loadExtensionList(opened, { dataDirectory, list: extensions });
+  const { generation } = snapshotPoint;
   const job: FillJob = { library, from, extensions, dataDirectory, generation };
   const url = new URL("./restore_worker.ts", import.meta.url);
-  const filled = await askThread<FillReply>(url, job);
+  const filled = await callThread<FillReply>(url, job);
   return {
-    ...marker,
+    ...snapshotPoint,
     index: logIndex(filled.index),
     term: term(filled.term),
     entryChain: filled.entryChain,

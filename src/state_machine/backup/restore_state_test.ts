@@ -20,14 +20,14 @@ const GENESIS = {
 
 async function filled(folder: TemporaryFolder, from: string): ReturnType<typeof fillState> {
   const place = { dataDirectory: folder.file("data"), sqliteLibrary: undefined };
-  const marker = await createInitialState({
+  const snapshotPoint = await createInitialState({
     ...place,
     identity: { clusterId: CLUSTER_ID },
     index: logIndex(1),
     term: term(1),
     genesis: GENESIS,
   });
-  return await fillState({ ...place, marker, from, extensions: "" });
+  return await fillState({ ...place, snapshotPoint, from, extensions: "" });
 }
 
 Deno.test("fillState() applies a whole database after the genesis, in as many parts as needed", async () => {
@@ -46,8 +46,8 @@ Deno.test("fillState() applies a whole database after the genesis, in as many pa
       CREATE TRIGGER tr AFTER INSERT ON parent BEGIN DELETE FROM child; END;
       CREATE VIEW v AS SELECT sin(p) FROM child`);
   }
-  const marker = await filled(folder, from);
-  ok(marker.index > 2);
+  const snapshotPoint = await filled(folder, from);
+  ok(snapshotPoint.index > 2);
   const place = { dataDirectory: folder.file("data"), generation: 1 };
   strictEqual(findCopyDamage(place), undefined);
   const all = { tables: [], isReplacing: true };
@@ -55,7 +55,7 @@ Deno.test("fillState() applies a whole database after the genesis, in as many pa
   using state = Connection.open(testLibrary(), { path: generationPath(place), mode: "immutable" });
   deepStrictEqual([...dumpDatabase(state, all)], [...dumpDatabase(made, all)]);
   const facts = "SELECT applied_index, last_write_index, foreign_keys FROM sqlite_dust_state";
-  deepStrictEqual(state.query(facts), [[marker.index, marker.index, 1]]);
+  deepStrictEqual(state.query(facts), [[snapshotPoint.index, snapshotPoint.index, 1]]);
   match(String(state.query("PRAGMA journal_mode")), /delete/);
 });
 

@@ -140,7 +140,7 @@ function apply(writer: Writer, sql: Uint8Array<ArrayBuffer>): void {
   const { appliedIndex, appliedTerm } = writer.record;
   const index = logIndex(appliedIndex + 1);
   // No other node runs this entry, so the replicated limit on runaway writes (A4) is not needed.
-  writer.setVerdict({ index, verdict: "run", reason: "" });
+  writer.setDecision({ index, decision: "run", reason: "" });
   const entry = {
     index,
     term: term(appliedTerm),

@@ -1,5 +1,5 @@
 import { doesNotThrow, match, strictEqual, throws } from "node:assert/strict";
-import { fenceMemory } from "../../sqlite/memory_fence.ts";
+import { setMemoryLimit } from "../../sqlite/memory_fence.ts";
 import { hasRowDigest } from "../../sqlite/row_digest.ts";
 import { openMemory, TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
@@ -27,14 +27,14 @@ Deno.test({
     }
     const path = folder.file("copy");
     made.query("VACUUM INTO ?", path);
-    fenceMemory(made.library, Infinity, { stackBytes: 256 * 1024 });
+    setMemoryLimit(made.library, Infinity, { stackBytes: 256 * 1024 });
     try {
       throws(() => made.query("SELECT * FROM v2000"), /out of memory/);
       doesNotThrow(() => [...digestState(made, { sliceBytes: 1 })]);
       match([...dumpDatabase(made, { tables: [], isReplacing: true })].join(""), /VALUES\(1,1\);/);
       doesNotThrow(() => checkDatabase(made.library, { path, origin: "foreign" }));
     } finally {
-      fenceMemory(made.library, Infinity);
+      setMemoryLimit(made.library, Infinity);
     }
   },
 });

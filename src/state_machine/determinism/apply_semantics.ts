@@ -8,7 +8,7 @@
  */
 import { createHash } from "node:crypto";
 import { APPLY_VERSION, ELAPSED_MS_MAX } from "../../command/command_format.ts";
-import { FROZEN_NAMES } from "./deterministic_functions.ts";
+import { OVERRIDDEN_FUNCTIONS } from "./deterministic_functions.ts";
 import * as limits from "./replicated_limits.ts";
 import {
   ACTION_RULES,
@@ -35,11 +35,11 @@ export const APPLY_SEMANTICS: Readonly<Record<string, unknown>> = {
   actions: ACTION_RULES,
   allowedModules: [...ALLOWED_MODULES].sort(),
   localModules: [...LOCAL_MODULES].sort(),
-  replaced: [...FROZEN_NAMES].sort(),
+  replaced: [...OVERRIDDEN_FUNCTIONS].sort(),
 };
 
 /** Returns 12 hexadecimal digits. The order of object properties does not affect them. */
-export function meaningDigest(
+export function applySemanticsDigest(
   meaning: Readonly<Record<string, unknown>> = APPLY_SEMANTICS,
 ): string {
   const text = JSON.stringify(meaning, (_, value: unknown) => sortedByName(value));

@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, notStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { APPLY_SEMANTICS, meaningDigest } from "./apply_semantics.ts";
+import { APPLY_SEMANTICS, applySemanticsDigest } from "./apply_semantics.ts";
 import * as limits from "./replicated_limits.ts";
 import { FUNCTION_RULES, PRAGMA_RULES } from "../sql/sql_policy.ts";
 
@@ -15,13 +15,13 @@ function* changed(value: unknown, path: string): Generator<readonly [string, unk
   else yield [path, typeof value === "number" ? value + 1 : `${value}x`];
 }
 
-Deno.test("meaningDigest() changes with any limit or policy rule (Q16, S30)", () => {
-  const ours = meaningDigest();
+Deno.test("applySemanticsDigest() changes with any limit or policy rule (Q16, S30)", () => {
+  const ours = applySemanticsDigest();
   match(ours, /^[0-9a-f]{12}$/);
   const paths: string[] = [];
   for (const [path, meaning] of changed(APPLY_SEMANTICS, "")) {
     paths.push(path);
-    notStrictEqual(meaningDigest(meaning as typeof APPLY_SEMANTICS), ours, path);
+    notStrictEqual(applySemanticsDigest(meaning as typeof APPLY_SEMANTICS), ours, path);
   }
   ok(paths.length > 300, `Only ${paths.length} leaves`);
   ok(paths.includes(".limits.SQL_LIMITS.expressionDepth"));
@@ -34,9 +34,9 @@ Deno.test("MEANING covers every replicated limit and the whole policy", () => {
   }
 });
 
-Deno.test("meaningDigest() does not depend on the order of properties", () => {
+Deno.test("applySemanticsDigest() does not depend on the order of properties", () => {
   strictEqual(
-    meaningDigest({ a: 1, b: { c: 2, d: 3 } }),
-    meaningDigest({ b: { d: 3, c: 2 }, a: 1 }),
+    applySemanticsDigest({ a: 1, b: { c: 2, d: 3 } }),
+    applySemanticsDigest({ b: { d: 3, c: 2 }, a: 1 }),
   );
 });

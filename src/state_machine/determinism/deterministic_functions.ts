@@ -58,7 +58,7 @@ const REFUSED_ARGUMENT_COUNTS: Readonly<Record<string, readonly number[]>> = {
 };
 
 /** Names of all overridden functions, for the build fingerprint (Q16). */
-export const FROZEN_NAMES: readonly string[] = [
+export const OVERRIDDEN_FUNCTIONS: readonly string[] = [
   ...Object.keys(MATHEMATICS),
   ..."atan2 pow power log/2 random randomblob total_changes".split(
     " ",
@@ -66,7 +66,7 @@ export const FROZEN_NAMES: readonly string[] = [
 ];
 
 /** Installs the overrides that every connection needs, readers included. */
-export function freezeArithmetic(connection: Connection): void {
+export function installDeterministicMath(connection: Connection): void {
   const define = definer(connection, { deterministic: true });
   for (const [name, compute] of Object.entries(MATHEMATICS)) {
     define(name, 1, (args) => real(number(args, 0), compute));
@@ -79,7 +79,7 @@ export function freezeArithmetic(connection: Connection): void {
 }
 
 /** Installs the additional overrides that only the writer needs. */
-export function freezeChance(
+export function installWriterFunctions(
   connection: Connection,
   options: {
     readonly random: RandomSource;

@@ -7,15 +7,19 @@ import type { Connection } from "../../sqlite/connection.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { openMemory } from "../../sqlite/testing/fixtures.ts";
 import type { BindValue, ReadValue } from "../../sqlite/values.ts";
-import { freezeArithmetic, freezeChance, FROZEN_NAMES } from "./deterministic_functions.ts";
+import {
+  installDeterministicMath,
+  installWriterFunctions,
+  OVERRIDDEN_FUNCTIONS,
+} from "./deterministic_functions.ts";
 import { RandomSource } from "./random_source.ts";
 import { FUNCTION_RULES } from "../sql/sql_policy.ts";
 
 function frozen(random = new RandomSource()): Connection {
   const connection = openMemory();
   setSwitches(connection, { trustedSchema: false });
-  freezeArithmetic(connection);
-  freezeChance(connection, { random, totalChanges: () => 42 });
+  installDeterministicMath(connection);
+  installWriterFunctions(connection, { random, totalChanges: () => 42 });
   return connection;
 }
 
@@ -39,7 +43,7 @@ function assertClose([left, right]: readonly [ReadValue, ReadValue], message: st
 
 const UNARY = "acos acosh asin asinh atan atanh cos cosh exp ln log log10 log2 sin sinh tan tanh";
 
-Deno.test("freezeArithmetic() matches SQLite's math functions except in the last bits", () => {
+Deno.test("installDeterministicMath() matches SQLite's math functions except in the last bits", () => {
   const arguments_ = [0, 0.5, 1, -1, 2, -2.5, 10, 100.25, 1e-9, 1e300, -1e300, 700];
   for (const name of UNARY.split(" ")) {
     for (const x of arguments_) {
@@ -71,7 +75,7 @@ Deno.test("Math functions reject a long non-numeric text quickly, since they can
   ]);
 });
 
-Deno.test("freezeArithmetic() returns V8's values on any CPU", () => {
+Deno.test("installDeterministicMath() returns V8's values on any CPU", () => {
   using connection = frozen();
   const [[sine, power] = []] = connection.query("SELECT sin(0.7), pow(1.1, 3.3)");
   deepStrictEqual([sine, power], [Math.sin(0.7), Math.pow(1.1, 3.3)]);
@@ -144,12 +148,12 @@ Deno.test("Functions that reveal node-local details raise an error, even in a DE
   strictEqual(connection.query("SELECT total_changes()")[0]?.[0], 42);
 });
 
-Deno.test("FROZEN_NAMES covers every function that the policy makes deterministic, except date and time", () => {
+Deno.test("OVERRIDDEN_FUNCTIONS covers every function that the policy makes deterministic, except date and time", () => {
   const clock = /^(?:current_|date|datetime|julianday|strftime|time|timediff|unixepoch)/;
   // Connection counters that are reset and not overridden (entry isolation, Q6).
   const reset = ["changes", "last_insert_rowid"];
   const missing = [...FUNCTION_RULES]
     .filter(([name, rule]) => rule === "freeze" && !clock.test(name) && !reset.includes(name))
-    .filter(([name]) => !FROZEN_NAMES.includes(name));
+    .filter(([name]) => !OVERRIDDEN_FUNCTIONS.includes(name));
   deepStrictEqual(missing, []);
 });

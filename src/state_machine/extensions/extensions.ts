@@ -21,14 +21,14 @@ import { joinPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
-import { askThread } from "../thread_call.ts";
+import { callThread } from "../thread_call.ts";
 import type { ExtensionJob, ExtensionReply } from "./extension_worker.ts";
 import { isDiskFull } from "../disk_full.ts";
 import { NO_RUN, ProgressWriter } from "../runaway/progress_file.ts";
 import { readState, type StateRecord } from "../system_tables/state_record.ts";
 
 /** The extensions in use, with the outcome of a pending change if there was one. */
-export interface SettledExtensions extends UsedExtensions {
+export interface LoadedExtensions extends UsedExtensions {
   /**
    * True while a pending change lacks the disk space to rebuild indexes. No entry may be applied
    * until it completes.
@@ -79,18 +79,18 @@ export async function loadExtensionsOf(
     readonly record?: StateRecord | undefined;
     readonly crashes: CrashRecordsPort;
   },
-): Promise<SettledExtensions> {
+): Promise<LoadedExtensions> {
   const { path, dataDirectory } = state;
   let record = state.record ?? readRecord(library, path);
   let refusal: string | undefined;
   if (record.nextExtensions !== null) {
-    loadListed(library, { dataDirectory, list: record.nextExtensions });
+    loadExtensionList(library, { dataDirectory, list: record.nextExtensions });
     const isPoison = state.crashes.poisonState(logIndex(record.appliedIndex)) !== undefined;
     refusal = await applyChange({ ...state, isPoison }, record.appliedIndex);
     record = readRecord(library, path);
   }
   const { extensions: list, extensionsReplacedAt: replacedAt } = record;
-  loadListed(library, { dataDirectory, list });
+  loadExtensionList(library, { dataDirectory, list });
   return { list, refusal, replacedAt, isStalled: record.nextExtensions !== null };
 }
 
@@ -116,7 +116,7 @@ async function applyChange(
   progress.note(index, { first: index, last: index, isLarge: true });
   try {
     const job: ExtensionJob = { library, path, dataDirectory, isPoison };
-    return (await askThread<ExtensionReply>(url, job)).refusal;
+    return (await callThread<ExtensionReply>(url, job)).refusal;
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
     if (isDiskFull(error)) return "there is not yet enough disk space to rebuild the indexes";
@@ -128,7 +128,7 @@ async function applyChange(
 }
 
 /** Calls `loadExtensions` with the data directory's copies of the extensions in `list`. */
-export function loadListed(
+export function loadExtensionList(
   library: Library,
   { dataDirectory, list }: { readonly dataDirectory: string; readonly list: string },
 ): void {
@@ -144,14 +144,14 @@ export function loadListed(
  * Whether the file exists and has the expected hash. A modified extension could crash the process
  * or compute different results.
  */
-export function isThere(path: string, sha256: string): boolean {
+export function isIntactFile(path: string, sha256: string): boolean {
   return existsSync(path) &&
     createHash("sha256").update(readFileSync(path)).digest("hex") === sha256;
 }
 
 function assertInstalled(dataDirectory: string, extension: Extension): void {
   const { name, sha256 } = extension;
-  if (isThere(extensionPath(dataDirectory, extension), sha256)) return;
+  if (isIntactFile(extensionPath(dataDirectory, extension), sha256)) return;
   throw new FatalError(
     1,
     `Cannot continue: the database uses the SQLite extension ${name} with the SHA-256 ${sha256}, which this node lacks; ` +

@@ -14,12 +14,15 @@ import { Connection } from "../../sqlite/connection.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
-import { keepModuleOfFts5, setLimits, setSwitches } from "../../sqlite/settings.ts";
-import { freezeArithmetic, freezeChance } from "../determinism/deterministic_functions.ts";
+import { dropModulesExceptFts5, setLimits, setSwitches } from "../../sqlite/settings.ts";
+import {
+  installDeterministicMath,
+  installWriterFunctions,
+} from "../determinism/deterministic_functions.ts";
 import { PROGRESS_STEPS } from "../limits.ts";
 import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { RandomSource } from "../determinism/random_source.ts";
-import { OWN_PREFIX } from "../sql/sql_authorizer.ts";
+import { SYSTEM_TABLE_PREFIX } from "../sql/sql_authorizer.ts";
 import { SqlSession } from "../sql/sql_session.ts";
 
 /** The source of a file, which determines the checks that it needs. */
@@ -135,8 +138,8 @@ export function checkStateFile(connection: Connection): StateFindings {
   const notes: string[] = [];
   const keys = problemWithKeys(connection);
   if (keys !== undefined) notes.push(keys);
-  const objects = schemaOf(connection).filter(({ name }) => !name.startsWith(OWN_PREFIX));
-  const offender = objects.find(({ sql }) => sql.toLowerCase().includes(OWN_PREFIX));
+  const objects = schemaOf(connection).filter(({ name }) => !name.startsWith(SYSTEM_TABLE_PREFIX));
+  const offender = objects.find(({ sql }) => sql.toLowerCase().includes(SYSTEM_TABLE_PREFIX));
   if (offender !== undefined) return { damage: `${offender.name} names a reserved table`, notes };
   setLimits(connection, { ...SQL_LIMITS, attachedCount: 0 });
   setSwitches(connection, { defensive: true, trustedSchema: false, loadExtension: false });
@@ -180,13 +183,13 @@ function problemWithProbes(session: SqlSession, object: SchemaObject): string | 
  * columns are irrelevant to the integrity of the file.
  */
 export function configureForChecks(connection: Connection): void {
-  keepModuleOfFts5(connection);
+  dropModulesExceptFts5(connection);
   connection.exec(
     "PRAGMA temp_store=MEMORY; PRAGMA query_only=ON; PRAGMA ignore_check_constraints=ON",
   );
   setLimits(connection, SQL_LIMITS);
-  freezeArithmetic(connection);
-  freezeChance(connection, { random: new RandomSource(), totalChanges: () => 0 });
+  installDeterministicMath(connection);
+  installWriterFunctions(connection, { random: new RandomSource(), totalChanges: () => 0 });
 }
 
 /**
@@ -317,10 +320,10 @@ function schemaOf(connection: Connection): readonly SchemaObject[] {
 }
 
 function checkName({ type, name, sql }: SchemaObject): void {
-  if (name.toLowerCase().startsWith(OWN_PREFIX)) {
+  if (name.toLowerCase().startsWith(SYSTEM_TABLE_PREFIX)) {
     throw refusal(`its ${type} ${name} has a name that is reserved`);
   }
-  if (sql.toLowerCase().includes(OWN_PREFIX)) {
+  if (sql.toLowerCase().includes(SYSTEM_TABLE_PREFIX)) {
     throw refusal(`its ${type} ${name} names a table that is reserved`);
   }
 }
@@ -328,8 +331,8 @@ function checkName({ type, name, sql }: SchemaObject): void {
 /** Checks that the authorizer would let a client create this virtual table in an empty database. */
 function checkModule(empty: SqlSession, { name, sql }: SchemaObject): void {
   try {
-    const { statement, isKept } = empty.compile(sql);
-    if (statement !== undefined && !isKept) statement.finalize();
+    const { statement, isCached } = empty.compile(sql);
+    if (statement !== undefined && !isCached) statement.finalize();
   } catch (error) {
     if (!(error instanceof SqliteError) || error.class !== "result") throw error;
     throw refusal(`its table ${name} uses a module that is not allowed: ${error.message}`);
@@ -373,9 +376,9 @@ function checkProbe(
   { object, probe }: { readonly object: SchemaObject; readonly probe: string },
 ): void {
   try {
-    const { statement, isKept } = session.compile(probe);
+    const { statement, isCached } = session.compile(probe);
     assert(statement !== undefined, "checkDatabase: a probe without a statement");
-    if (!isKept) statement.finalize();
+    if (!isCached) statement.finalize();
   } catch (error) {
     if (!(error instanceof SqliteError) || error.class !== "result") throw error;
     const isForbidden = (error.extendedCode & 0xff) === ResultCode.AUTH ||

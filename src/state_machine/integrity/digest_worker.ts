@@ -19,7 +19,7 @@ import { cellOf, type DigestReply, type DigestRequest, STOPPED } from "./digest_
 import { fatalReply } from "../fatal_reply.ts";
 import {
   BUSY_TIMEOUT_MS,
-  DIGEST_REST_FACTOR,
+  DIGEST_PAUSE_FACTOR,
   DIGEST_SLICE_BYTES,
   READER_CACHE_KIB,
   WAL_CHECKPOINT_PAGES,
@@ -145,7 +145,7 @@ function computeDigest(
     const slice = slices.next();
     if (slice.done === true) return { resultChain: String(resultChain), content: slice.value };
     if (shouldCancel()) break;
-    const pauseMs = (performance.now() - startMs) * DIGEST_REST_FACTOR;
+    const pauseMs = (performance.now() - startMs) * DIGEST_PAUSE_FACTOR;
     Atomics.wait(wanted, 0, cellOf(index), pauseMs);
   }
   slices.return("");

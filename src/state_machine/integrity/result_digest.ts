@@ -27,7 +27,7 @@ export class ResultDigest {
   #at = 0;
   #chain: EntryChain = { high: 0, low: 0 };
   #index = 0;
-  /** The chain and index of the enclosing entry, saved by `beginOwn`. */
+  /** The chain and index of the enclosing entry, saved by `beginNested`. */
   #outer: { readonly chain: EntryChain; readonly index: number } = { chain: NOTHING, index: 0 };
 
   /** Begins an entry. */
@@ -50,13 +50,13 @@ export class ResultDigest {
    * Starts a nested digest, `own`, that is independent of the entry's position in the log. Nothing
    * may have been added to the entry yet.
    */
-  beginOwn(): void {
-    assert(this.#at === 0, "ResultDigest.beginOwn: something was added");
+  beginNested(): void {
+    assert(this.#at === 0, "ResultDigest.beginNested: something was added");
     this.#outer = { chain: this.#chain, index: this.#index };
     this.open(NOTHING, 0);
   }
 
-  /** The digest of what was added since `beginOwn`. */
+  /** The digest of what was added since `beginNested`. */
   get own(): EntryChain {
     return this.close();
   }
@@ -65,7 +65,7 @@ export class ResultDigest {
    * Ends the nested digest and adds it to the enclosing entry as a single item.
    * @returns the nested digest.
    */
-  endOwn(): EntryChain {
+  endNested(): EntryChain {
     const { own } = this;
     const { chain, index } = this.#outer;
     this.open(chain, index);
@@ -92,7 +92,7 @@ export class ResultDigest {
   }
 
   /** Adds an entry that a decision in the log aborted. */
-  voided(reason: string): void {
+  aborted(reason: string): void {
     this.#text(KIND.void, UTF8.encode(reason));
   }
 

@@ -6,7 +6,7 @@
  * soon as the writer waits for readers because of the WAL size limit (D3). Otherwise a slice that
  * took one second of disk time would block the writer for nine.
  */
-import { SCAN_REST_FACTOR, SCAN_SLICE_MS, WAL_GATE_RETRY_MS } from "../limits.ts";
+import { SCAN_PAUSE_FACTOR, SCAN_SLICE_MS, WAL_GATE_RETRY_MS } from "../limits.ts";
 import type { ReadGate } from "../reader/read_gate.ts";
 
 export interface ScanThrottleOptions {
@@ -41,7 +41,7 @@ export class ScanThrottle {
     const { gate, nowMs, waitMs } = this.#options;
     const tookMs = nowMs() - this.#sinceMs;
     if (!this.isUnthrottled && tookMs >= SCAN_SLICE_MS) {
-      const endMs = nowMs() + tookMs * SCAN_REST_FACTOR;
+      const endMs = nowMs() + tookMs * SCAN_PAUSE_FACTOR;
       for (let leftMs = endMs - nowMs(); leftMs > 0; leftMs = endMs - nowMs()) {
         if (gate.isClosed || this.isStopped) break;
         waitMs(Math.min(leftMs, WAL_GATE_RETRY_MS));

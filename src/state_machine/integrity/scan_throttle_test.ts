@@ -2,7 +2,7 @@
  * Tests that a scan runs for a tenth of the time and yields to the writer.
  */
 import { ok, strictEqual } from "node:assert/strict";
-import { SCAN_REST_FACTOR, SCAN_SLICE_MS, WAL_GATE_RETRY_MS } from "../limits.ts";
+import { SCAN_PAUSE_FACTOR, SCAN_SLICE_MS, WAL_GATE_RETRY_MS } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
 import { ScanThrottle } from "./scan_throttle.ts";
 
@@ -34,11 +34,11 @@ Deno.test("ScanThrottle pauses after a slice for a multiple of the slice's durat
   strictEqual(time.nowMs, SCAN_SLICE_MS - 1);
   time.nowMs = 1000;
   ok(throttle.shouldContinue());
-  strictEqual(time.nowMs, 1000 + 1000 * SCAN_REST_FACTOR);
+  strictEqual(time.nowMs, 1000 + 1000 * SCAN_PAUSE_FACTOR);
   throttle.isUnthrottled = true;
   time.nowMs += 1000;
   ok(throttle.shouldContinue());
-  strictEqual(time.nowMs, 2000 + 1000 * SCAN_REST_FACTOR);
+  strictEqual(time.nowMs, 2000 + 1000 * SCAN_PAUSE_FACTOR);
 });
 
 Deno.test("ScanThrottle ends a pause early when reads are waiting for a WAL checkpoint (D3)", () => {

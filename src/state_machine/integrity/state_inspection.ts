@@ -34,9 +34,9 @@ import { checkpoint } from "../../sqlite/wal.ts";
 import { readWalFile } from "../../sqlite/wal_file.ts";
 import { findCopyDamage } from "../storage/copy_checksum.ts";
 import { checkStateFile } from "./database_check.ts";
-import { loadListed } from "../extensions/extensions.ts";
+import { loadExtensionList } from "../extensions/extensions.ts";
 import { ramFolder } from "../storage/ram_folders.ts";
-import { problemsWithRetries } from "../system_tables/dedup_check.ts";
+import { checkDedupTables } from "../system_tables/dedup_check.ts";
 import { generationPath, inspectFolder, livePath } from "../storage/state_folders.ts";
 import { readState, type StateIdentity, type StateRecord } from "../system_tables/state_record.ts";
 
@@ -115,7 +115,7 @@ export function inspectState(
     readonly dataDirectory: string;
     readonly generation: number;
     /** Called before the inspection of a large file begins. */
-    readonly onLong: (text: string) => void;
+    readonly onLongStep: (text: string) => void;
     /** Called frequently while the inspection runs. */
     readonly onProgress: (text: string) => void;
   },
@@ -129,7 +129,7 @@ export function inspectState(
   }
   const walBytes = sizeOf(`${path}-wal`) ?? 0;
   if (sizeBytes + walBytes >= LONG_BYTES) {
-    place.onLong(`state: ${Math.round((sizeBytes + walBytes) / 1e6)} MB to check`);
+    place.onLongStep(`state: ${Math.round((sizeBytes + walBytes) / 1e6)} MB to check`);
   }
   const base = { path, sizeBytes, hasWal: walBytes > 0 };
   const reportProgress = (): boolean => {
@@ -198,7 +198,7 @@ function inspectWal(
 ): Pick<StateInspection, "damages" | "notes"> {
   const file = openSync(path, "r");
   try {
-    const { endOffset, strandedFrames } = readWalFile((into, position) =>
+    const { endOffset, framesAfterGap } = readWalFile((into, position) =>
       readSync(file, into, 0, into.length, position)
     );
     const found = (reason: string): readonly StateDamage[] => [{
@@ -207,7 +207,7 @@ function inspectWal(
       reason,
     }];
     if (endOffset === 0) return { damages: found("it has no valid head"), notes: [] };
-    if (strandedFrames === 0) return { damages: [], notes: [] };
+    if (framesAfterGap === 0) return { damages: [], notes: [] };
     if (isFileAhead()) {
       const reason = "a frame is not whole, and the database has what is behind it";
       return { damages: found(reason), notes: [] };
@@ -273,7 +273,7 @@ function checkFile(
     logIndex(found.record.appliedIndex);
     term(found.record.appliedTerm);
     state = found;
-    for (const problem of problemsWithRetries(connection)) damaged(problem);
+    for (const problem of checkDedupTables(connection)) damaged(problem);
     const { appliedIndex, lastWriteIndex } = state.record;
     if (lastWriteIndex > appliedIndex) damaged("its last write is behind what is applied");
     const content = checkStateFile(connection);
@@ -292,7 +292,7 @@ function loadExtensions(
   file: { readonly path: string; readonly mode: "immutable" | "readonly" },
 ): void {
   using connection = Connection.open(library, file);
-  loadListed(library, { dataDirectory, list: readState(connection).record.extensions });
+  loadExtensionList(library, { dataDirectory, list: readState(connection).record.extensions });
 }
 
 /** The message of an error that means the content is unusable. Other errors are rethrown. */

@@ -22,7 +22,7 @@ Deno.test("inspectState() reports progress during SQLite's check and during the 
   const { damages } = inspectState(testLibrary(), {
     dataDirectory: join(folder.path, "data"),
     generation,
-    onLong: (text) => reports.push(text),
+    onLongStep: (text) => reports.push(text),
     onProgress: (text) => reports.push(text),
   });
   deepStrictEqual(damages, []);
@@ -54,7 +54,7 @@ Deno.test("inspectState() accepts WAL frames torn by a power failure, unless a c
     wal.seekSync(Math.floor(wal.statSync().size / 2), Deno.SeekMode.Start);
     wal.writeSync(new Uint8Array(4096));
     const nothing = (): void => undefined;
-    const options = { dataDirectory, generation: 1, onLong: nothing, onProgress: nothing };
+    const options = { dataDirectory, generation: 1, onLongStep: nothing, onProgress: nothing };
     const { damages, notes, state } = inspectState(testLibrary(), options);
     ok((state?.record.appliedIndex ?? 0) < 11);
     strictEqual(damages.length, isCheckpointed ? 1 : 0, JSON.stringify(damages));

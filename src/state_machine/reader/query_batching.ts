@@ -6,7 +6,7 @@
  * another batch only when enough queries are waiting. Once queries take as long as a message, each
  * goes to any thread with capacity.
  */
-import { QUERIES_TOGETHER_MIN, QUICK_QUERY_MS } from "../limits.ts";
+import { QUICK_QUERY_BATCH_MIN, QUICK_QUERY_MS } from "../limits.ts";
 
 /** Weight of the latest batch in the moving average. */
 const BATCH_WEIGHT = 1 / 8;
@@ -23,6 +23,6 @@ export class QueryBatchSizer {
 
   /** The minimum batch size that is worth a message, provided that many queries are waiting. */
   get batchSizeMin(): number {
-    return this.#meanMs <= QUICK_QUERY_MS ? QUERIES_TOGETHER_MIN : 1;
+    return this.#meanMs <= QUICK_QUERY_MS ? QUICK_QUERY_BATCH_MIN : 1;
   }
 }

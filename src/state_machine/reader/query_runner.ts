@@ -16,11 +16,11 @@ import {
   WRITE_REFUSED,
 } from "../../command/request.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
-import { fenceMemory, hasMetFence } from "../../sqlite/memory_fence.ts";
+import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_fence.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
-import { ChangeReader } from "../system_tables/cdc_reader.ts";
+import { CdcReader } from "../system_tables/cdc_reader.ts";
 import { sqliteFailed } from "../fatal_reply.ts";
 import { hranaDescription } from "../results/hrana_result.ts";
 import type { JsonWriter } from "../results/json_writer.ts";
@@ -36,7 +36,7 @@ import {
   writeRows,
 } from "../results/result_encoder.ts";
 import { DML_KEYWORDS } from "../sql/sql_keyword.ts";
-import type { OwnStatement, SqlSession, StatementFacts } from "../sql/sql_session.ts";
+import type { InternalStatement, SqlSession, StatementInfo } from "../sql/sql_session.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";
 
 const COMMA = 0x2c;
@@ -89,14 +89,14 @@ export class QueryRunner {
   readonly #session: SqlSession;
   readonly #json: JsonWriter;
   readonly #host: QueryHost;
-  readonly #begin: OwnStatement;
-  readonly #commit: OwnStatement;
-  readonly #applied: OwnStatement;
-  readonly #foreignKeys: OwnStatement;
+  readonly #begin: InternalStatement;
+  readonly #commit: InternalStatement;
+  readonly #applied: InternalStatement;
+  readonly #foreignKeys: InternalStatement;
   #stateIndex = 0;
   #isSharing = false;
   /** Created lazily, because few nodes deliver change events. */
-  #changes: ChangeReader | undefined;
+  #changes: CdcReader | undefined;
 
   constructor(session: SqlSession, json: JsonWriter, host: QueryHost) {
     this.#session = session;
@@ -128,7 +128,7 @@ export class QueryRunner {
   #isReadString(sql: string): boolean {
     for (;;) {
       try {
-        return this.#everyStatement(sql, (statement, facts) => isReading(statement, facts));
+        return this.#everyStatement(sql, (statement, info) => isReading(statement, info));
       } catch (error) {
         if (error instanceof StatementError) return false;
         if (!(error instanceof SqliteError)) throw error;
@@ -193,7 +193,7 @@ export class QueryRunner {
     for (;;) {
       this.#json.clear();
       try {
-        this.#changes ??= new ChangeReader(this.#session);
+        this.#changes ??= new CdcReader(this.#session);
         this.#stateIndex = this.#changes.write(this.#json, request, isWanted);
         return;
       } catch (error) {
@@ -227,16 +227,16 @@ export class QueryRunner {
    */
   #withMemoryLimit<T>(work: () => T): T {
     const { library } = this.#session.connection;
-    fenceMemory(library, this.#host.memoryBytes, {
+    setMemoryLimit(library, this.#host.memoryBytes, {
       stackBytes: ENTRY_STACK_BYTES * ENTRY_STACK_FACTOR,
     });
     try {
       const result = work();
       // SQLite does not always report NOMEM: a full-text check reports a malformed index instead.
-      if (hasMetFence(library)) this.#host.onMemoryLimit?.();
+      if (hasHitMemoryLimit(library)) this.#host.onMemoryLimit?.();
       return result;
     } finally {
-      fenceMemory(library, Infinity);
+      setMemoryLimit(library, Infinity);
     }
   }
 
@@ -279,18 +279,18 @@ export class QueryRunner {
 
   #result(request: RequestStatement, format: ResultFormat): void {
     const { sql, positional, named } = request;
-    const { statement, tail, isKept } = this.#session.compile(sql);
+    const { statement, tail, isCached } = this.#session.compile(sql);
     if (statement === undefined) return this.#json.raw(emptyResult(format));
     try {
       if ((format & FORMAT.description) !== 0) return this.#json.raw(hranaDescription(statement));
-      const facts = this.#session.facts(statement);
+      const info = this.#session.info(statement);
       const values = positional.length === 0 && named.length === 0
         ? NO_VALUES
         : { positional, named, taken: 0 };
-      if (facts.isWhole) this.#one(statement, facts, { values, format });
+      if (info.isOnlyStatement) this.#one(statement, info, { values, format });
       else this.#last(sql, { statement, tail, values, format });
     } finally {
-      if (isKept) statement.reset();
+      if (isCached) statement.reset();
       else statement.finalize();
     }
   }
@@ -314,13 +314,13 @@ export class QueryRunner {
         const { statement, tail } = this.#session.compileNext(script, from);
         from = tail;
         if (statement === undefined) break;
-        assertReading(last, this.#session.facts(last));
+        assertReading(last, this.#session.info(last));
         // Each statement consumes its parameters, whether or not it runs.
-        bindValues(last, this.#session.facts(last), values);
+        bindValues(last, this.#session.info(last), values);
         if (last !== first.statement) last.finalize();
         last = statement;
       }
-      this.#one(last, this.#session.facts(last), { values, format });
+      this.#one(last, this.#session.info(last), { values, format });
     } finally {
       if (last !== first.statement) last.finalize();
     }
@@ -328,14 +328,14 @@ export class QueryRunner {
 
   #one(
     statement: Statement,
-    facts: StatementFacts,
+    info: StatementInfo,
     run: { readonly values: ValueList; readonly format: ResultFormat },
   ): void {
-    assertReading(statement, facts);
-    bindValues(statement, facts, run.values);
+    assertReading(statement, info);
+    bindValues(statement, info, run.values);
     // Transaction control has no effect on pooled reads (section 6.5).
-    if (facts.control !== undefined) return this.#json.raw(emptyResult(run.format));
-    if (facts.pragma?.name === "foreign_keys") this.#showForeignKeys();
+    if (info.control !== undefined) return this.#json.raw(emptyResult(run.format));
+    if (info.pragma?.name === "foreign_keys") this.#showForeignKeys();
     const { nowMs } = this.#host;
     const startedMs = (run.format & FORMAT.timings) === 0 ? 0 : nowMs();
     const onChunk = (): void => this.#host.onChunk();
@@ -355,23 +355,23 @@ export class QueryRunner {
   }
 
   /** Runs an internal query. It may need recompiling, which reloads the whole schema. */
-  #numberOf(statement: OwnStatement): number {
+  #numberOf(statement: InternalStatement): number {
     return uninterrupted(() => statement.number(), () => this.#host.onInternalInterrupted?.());
   }
 
   #everyStatement(
     sql: string,
-    holds: (statement: Statement, facts: StatementFacts) => boolean,
+    holds: (statement: Statement, info: StatementInfo) => boolean,
   ): boolean {
     if (sql === "") return true;
-    const { statement, tail, isKept } = this.#session.compile(sql);
+    const { statement, tail, isCached } = this.#session.compile(sql);
     if (statement === undefined) return true;
     try {
-      const facts = this.#session.facts(statement);
-      if (!holds(statement, facts)) return false;
-      if (facts.isWhole) return true;
+      const info = this.#session.info(statement);
+      if (!holds(statement, info)) return false;
+      if (info.isOnlyStatement) return true;
     } finally {
-      if (!isKept) statement.finalize();
+      if (!isCached) statement.finalize();
     }
     const script = new SqlText(sql);
     for (let from = tail; from < script.sizeBytes;) {
@@ -380,7 +380,7 @@ export class QueryRunner {
       from = next.tail;
       if (next.statement === undefined) break;
       using compiled = next.statement;
-      if (!holds(compiled, this.#session.facts(compiled))) return false;
+      if (!holds(compiled, this.#session.info(compiled))) return false;
     }
     return true;
   }
@@ -422,9 +422,9 @@ function uninterrupted<T>(work: () => T, onInterrupted?: () => void): T {
 }
 
 /** EXPLAIN of a write is a read. So is a pragma without a value, whatever SQLite reports for it. */
-function isReading(statement: Statement, facts: StatementFacts): boolean {
+function isReading(statement: Statement, info: StatementInfo): boolean {
   if (statement.explain !== 0) return true;
-  const { pragma } = facts;
+  const { pragma } = info;
   if (pragma === undefined) return statement.isReadonly;
   if (pragma.value === undefined) return true;
   // `foreign_keys` is a replicated setting, so setting it must go through the log.
@@ -435,8 +435,8 @@ function isReading(statement: Statement, facts: StatementFacts): boolean {
  * Refuses a write. Pragmas are left to SQLite, which refuses those that write.
  * @throws {StatementError}
  */
-function assertReading(statement: Statement, facts: StatementFacts): void {
-  if (statement.isReadonly || statement.explain !== 0 || facts.pragma !== undefined) return;
+function assertReading(statement: Statement, info: StatementInfo): void {
+  if (statement.isReadonly || statement.explain !== 0 || info.pragma !== undefined) return;
   throw new StatementError(WRITE_REFUSED);
 }
 

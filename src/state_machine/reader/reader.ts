@@ -7,7 +7,7 @@ import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type ProgressHandler, setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { setLimits, setSwitches } from "../../sqlite/settings.ts";
-import { freezeArithmetic } from "../determinism/deterministic_functions.ts";
+import { installDeterministicMath } from "../determinism/deterministic_functions.ts";
 import { BUSY_TIMEOUT_MS, READER_CACHE_KIB, SHORT_READ_STEPS } from "../limits.ts";
 import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { SqlSession } from "../sql/sql_session.ts";
@@ -58,6 +58,6 @@ function setUp(connection: Connection, options: ReaderOptions): SqlSession {
     loadExtension: false,
     fts3Tokenizer: false,
   });
-  freezeArithmetic(connection);
+  installDeterministicMath(connection);
   return new SqlSession(connection, { isWriter: false });
 }

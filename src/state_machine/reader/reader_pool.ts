@@ -26,7 +26,7 @@ import {
   QUERY_BATCH_COUNT_MAX,
   QUERY_WAIT_MS_MAX,
   READER_BATCHES_IN_FLIGHT_MAX,
-  READER_HELD_UP_MS,
+  READER_BLOCKED_MS,
   READER_IDLE_MS_MAX,
   READERS_EXTRA_MAX,
   READS_FINISH_MS_MAX,
@@ -458,7 +458,7 @@ export class ReaderPool {
 
   #startTimer(): void {
     if (this.#timer !== undefined || this.#isClosed) return;
-    this.#timer = this.#options.clock.startTimer(READER_HELD_UP_MS, () => {
+    this.#timer = this.#options.clock.startTimer(READER_BLOCKED_MS, () => {
       this.#timer = undefined;
       this.#poll();
     });
@@ -472,7 +472,7 @@ export class ReaderPool {
     const nowMs = this.#options.clock.monotonicMs();
     for (const thread of this.#threads) {
       this.#stopOn(thread);
-      thread.poll(READER_HELD_UP_MS);
+      thread.poll(READER_BLOCKED_MS);
       if (thread.blockedMs > 0) this.#requeueBlocked(thread);
       const count = this.#waiting.length;
       const shareMs = Math.min(EXPRESS_MS_MAX, EXPRESS_ALL_MS_MAX / count);

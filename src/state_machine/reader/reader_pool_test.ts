@@ -16,14 +16,14 @@ import {
 import {
   QUERY_WAIT_MS_MAX,
   READ_GATE_MS_MAX,
-  READER_HELD_UP_MS,
+  READER_BLOCKED_MS,
   READERS_EXTRA_MAX,
   STREAM_QUEUED_BYTES_MAX,
   STREAM_YIELD_MS,
 } from "../limits.ts";
 import { ReadGate } from "./read_gate.ts";
 import { ReaderPool } from "./reader_pool.ts";
-import { createTestState, TestWriter, wantedChanges } from "../testing/fixtures.ts";
+import { createTestState, keepChangesEntry, TestWriter } from "../testing/fixtures.ts";
 
 const THREADS = 1 + READERS_EXTRA_MAX;
 const LARGE_ROWS = 40;
@@ -107,14 +107,14 @@ class TestPool implements AsyncDisposable {
   async untilBlocked(pollClock: FakeClock, count: number): Promise<void> {
     while (this.pool.readers < count || this.#files.size === 0) await this.clock.sleep(5);
     for (let poll = 0; poll < 20; poll++) {
-      pollClock.advance(READER_HELD_UP_MS);
+      pollClock.advance(READER_BLOCKED_MS);
       await this.clock.sleep(5);
     }
   }
 
   /** Makes the pool poll its threads automatically from now on. */
   keepPolling(pollClock: FakeClock): void {
-    this.#ticker = setInterval(() => pollClock.advance(READER_HELD_UP_MS), 5);
+    this.#ticker = setInterval(() => pollClock.advance(READER_BLOCKED_MS), 5);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -189,7 +189,7 @@ Deno.test("ReaderPool.query() waits while too many result bytes are buffered, un
   await test.clock.sleep(50);
   ok(!isAnswered);
   pollClock.advance(STREAM_YIELD_MS);
-  pollClock.advance(READER_HELD_UP_MS);
+  pollClock.advance(READER_BLOCKED_MS);
   await last;
   await rejects(new Response(bufferedStreams[0]).bytes(), /other queries are waiting/);
   ok((await new Response(bufferedStreams[1]).bytes()).length > rowBytes);
@@ -219,7 +219,7 @@ Deno.test("ReaderPool.query() returns a preempted query's result from its second
   const long = test.query(THREADS, LONG_STEP);
   const short = test.query(THREADS + 1, "SELECT 1");
   await test.untilBlocked(pollClock, THREADS);
-  for (let poll = 0; poll < 4; poll++) pollClock.advance(READER_HELD_UP_MS);
+  for (let poll = 0; poll < 4; poll++) pollClock.advance(READER_BLOCKED_MS);
   // The query was preempted but is still in its uninterruptible step.
   test.pool.cancel(1);
   test.keepPolling(pollClock);
@@ -250,7 +250,7 @@ Deno.test("ReaderPool.query() rejects a long query when all threads stay occupie
   const refused = rejects(test.query(THREADS, LARGE), { code: "overloaded" });
   await test.untilBlocked(pollClock, THREADS);
   pollClock.advance(QUERY_WAIT_MS_MAX);
-  pollClock.advance(READER_HELD_UP_MS);
+  pollClock.advance(READER_BLOCKED_MS);
   await refused;
   test.keepPolling(pollClock);
 });
@@ -259,7 +259,7 @@ Deno.test("ReaderPool.changes() does not block later queries while it reads an e
   await using test = new TestPool();
   {
     using writer = TestWriter.reopen(test.path);
-    writer.apply([wantedChanges(writer.nextIndex)]);
+    writer.apply([keepChangesEntry(writer.nextIndex)]);
     writer.run(["CREATE TABLE t(a, b, c)"]);
     writer.run([`WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c WHERE x<190000)
       INSERT INTO t SELECT x, 'abc', x*0.5 FROM c`]);

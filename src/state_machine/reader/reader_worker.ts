@@ -21,7 +21,7 @@ import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import { memoryBytesMax } from "../../os/deno_memory.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
-import { shareMemory } from "../../sqlite/memory_fence.ts";
+import { shareMemoryBudget } from "../../sqlite/memory_fence.ts";
 import { fatalReply, sqliteFailed } from "../fatal_reply.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import {
@@ -184,7 +184,7 @@ function handleOpen(request: ReaderRequest & { readonly kind: "open" }): void {
   const runner = new QueryRunner(session, json, host);
   const cells = new Int32Array(request.cells);
   const allBytes = memoryBytesMax();
-  shareMemory(session.connection.library, allBytes * QUERIES_MEMORY_SHARE);
+  shareMemoryBudget(session.connection.library, allBytes * QUERIES_MEMORY_SHARE);
   const memoryBytes = Math.max(allBytes * QUERY_MEMORY_SHARE, QUERY_MEMORY_BYTES_MIN);
   opened = { session, runner, cells, gate: new ReadGate(request.gate), memoryBytes };
   reply({ kind: "opened", address: session.connection.address });
@@ -298,7 +298,7 @@ function fail(error: unknown): void {
   if (error instanceof QueryStopped) {
     return reply({ kind: "failed", ticket, code: "canceled", message: error.message });
   }
-  if (error instanceof SqliteError && error.isDamage) throw sqliteFailed("read", error);
+  if (error instanceof SqliteError && error.isCorruption) throw sqliteFailed("read", error);
   if (!(error instanceof OperatingError)) throw error;
   const { message } = error;
   const code: ErrorCode = error.code;

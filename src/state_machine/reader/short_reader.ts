@@ -15,12 +15,12 @@ import { SqliteError } from "../../sqlite/errors.ts";
 import { sqliteFailed } from "../fatal_reply.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import {
-  LONG_READS_KNOWN_MAX,
-  LONG_READS_KNOWN_MS,
-  SHORT_READ_LOOKS,
+  LONG_READS_CACHED_MAX,
+  LONG_READS_CACHED_MS,
+  SHORT_READ_EXEMPT_CHECKS,
   SHORT_READ_MEMORY_BYTES,
   SHORT_READ_MS_MAX,
-  SHORT_READ_SCHEMA_LOOKS,
+  SHORT_READ_SCHEMA_EXEMPT_CHECKS,
   SHORT_READ_SCHEMA_MS_MAX,
   SHORT_READS_MS_EACH,
   SHORT_READS_MS_MAX,
@@ -90,7 +90,7 @@ export class ShortReader {
     const startMs = this.#clock.monotonicMs();
     if (startMs < this.#disabledUntilMs) return [];
     this.#untilMs = startMs + SHORT_READ_SCHEMA_MS_MAX;
-    this.#freePolls = SHORT_READ_SCHEMA_LOOKS;
+    this.#freePolls = SHORT_READ_SCHEMA_EXEMPT_CHECKS;
     try {
       const { runner } = this.#opened ??= this.#open();
       return runner.shareSnapshot(() => {
@@ -103,7 +103,7 @@ export class ShortReader {
       // Leave any other SQLite error to the reader threads, which handle it.
       if (!(error instanceof QueryStopped || error instanceof SqliteError)) throw error;
       throwDamage(error);
-      this.#disabledUntilMs = startMs + LONG_READS_KNOWN_MS;
+      this.#disabledUntilMs = startMs + LONG_READS_CACHED_MS;
       return [];
     }
   }
@@ -168,7 +168,7 @@ export class ShortReader {
     const statements = parseStatements(body);
     if (this.#isLong(statements, nowMs)) return undefined;
     this.#untilMs = nowMs + SHORT_READ_MS_MAX;
-    this.#freePolls = SHORT_READ_LOOKS;
+    this.#freePolls = SHORT_READ_EXEMPT_CHECKS;
     this.#wasInterrupted = false;
     let isWrite = false;
     try {
@@ -180,7 +180,7 @@ export class ShortReader {
       this.#wasInterrupted = true;
     }
     if (this.#wasInterrupted) {
-      this.#remember(statements, nowMs + LONG_READS_KNOWN_MS);
+      this.#remember(statements, nowMs + LONG_READS_CACHED_MS);
       return undefined;
     }
     if (isWrite) {
@@ -198,7 +198,7 @@ export class ShortReader {
   }
 
   #remember(statements: readonly Statement[], untilMs: number): void {
-    if (this.#long.size >= LONG_READS_KNOWN_MAX) this.#long.clear();
+    if (this.#long.size >= LONG_READS_CACHED_MAX) this.#long.clear();
     for (const { sql } of statements) {
       this.#long.set(sql, untilMs);
       // If it was compiled after the deadline, the cached statement may give a wrong result.
@@ -217,5 +217,5 @@ function turnMsOf(count: number): number {
  * @throws {FatalError} if `error` reports corruption.
  */
 function throwDamage(error: unknown): void {
-  if (error instanceof SqliteError && error.isDamage) throw sqliteFailed("read", error);
+  if (error instanceof SqliteError && error.isCorruption) throw sqliteFailed("read", error);
 }

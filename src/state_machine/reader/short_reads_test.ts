@@ -17,7 +17,7 @@ import {
   testLibraryLocation,
 } from "../../sqlite/testing/fixtures.ts";
 import {
-  LONG_READS_KNOWN_MS,
+  LONG_READS_CACHED_MS,
   SHORT_READ_CHARACTERS_MAX,
   SHORT_READ_MEMORY_BYTES,
 } from "../limits.ts";
@@ -148,7 +148,7 @@ Deno.test("ShortReads.query() passes slow reads to the pool, and remembers them 
   ok(await looksOf(ENDLESS) > 50);
   ok(await looksOf(ENDLESS) < 5);
   strictEqual(await bench.value("SELECT a FROM t"), 1);
-  bench.clock.advance(LONG_READS_KNOWN_MS);
+  bench.clock.advance(LONG_READS_CACHED_MS);
   ok(await looksOf(ENDLESS) > 50);
 });
 
@@ -195,7 +195,7 @@ Deno.test("ShortReads.query() never returns a result that was affected by the de
   bench.writer.run([`CREATE VIEW v AS ${SLOW_TO_COMPILE}`]);
   strictEqual(await bench.query("PRAGMA table_list"), ELSEWHERE);
   bench.writer.run(["DROP VIEW v"]);
-  bench.clock.advance(LONG_READS_KNOWN_MS);
+  bench.clock.advance(LONG_READS_CACHED_MS);
   strictEqual((await bench.query("PRAGMA table_list")).kind, "answer");
 });
 
@@ -233,7 +233,7 @@ Deno.test("ShortReads.query() uses the pool for a while if the schema is slow to
     strictEqual(await bench.query("SELECT a FROM t"), ELSEWHERE);
     bench.clock.lookMs = 0.01;
     strictEqual(await bench.query("SELECT a FROM t"), ELSEWHERE);
-    bench.clock.advance(LONG_READS_KNOWN_MS);
+    bench.clock.advance(LONG_READS_CACHED_MS);
     strictEqual(await bench.value("SELECT a FROM t"), 1);
     bench.writer.run([`CREATE TABLE ${name}(a)`]);
   }

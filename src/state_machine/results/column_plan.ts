@@ -9,10 +9,10 @@
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import { type Statement, StatementStatus } from "../../sqlite/statement.ts";
 import { ValueType } from "../../sqlite/values.ts";
-import { OWN_PREFIX } from "../sql/sql_authorizer.ts";
+import { SYSTEM_TABLE_PREFIX } from "../sql/sql_authorizer.ts";
 import { jsonString } from "./json_writer.ts";
 import { COLUMN_NAMES_LENGTH_MAX } from "../determinism/replicated_limits.ts";
-import { UnshowableValueError } from "../sql/statement_error.ts";
+import { UnencodableValueError } from "../sql/statement_error.ts";
 
 /** Special encodings that a column's declared type selects for its values. */
 export const ColumnKind = { plain: 0, boolean: 1, time: 2 } as const;
@@ -24,7 +24,7 @@ const TEXT_TYPES =
 const SCHEMA_READERS = /sqlite_(?:master|schema)|table_list/i;
 const SCHEMA_TABLES = /^(?:sqlite_(?:master|schema)|pragma_table_list)$/;
 const NAME_COLUMNS = new Set(["name", "tbl_name", "sql"]);
-const SYSTEM_OBJECT = new RegExp(`^(?:CREATE TABLE )?${OWN_PREFIX}`);
+const SYSTEM_OBJECT = new RegExp(`^(?:CREATE TABLE )?${SYSTEM_TABLE_PREFIX}`);
 const NO_COLUMNS: readonly number[] = [];
 
 const UTF8 = new TextEncoder();
@@ -176,7 +176,7 @@ function compareBytes(left: Uint8Array, right: Uint8Array): number {
 
 /**
  * Encodes the result header. Undeclared types come from the current row, if there is one.
- * @throws {UnshowableValueError} if the header would be too long.
+ * @throws {UnencodableValueError} if the header would be too long.
  */
 export function headBytes(
   plan: ColumnPlan,
@@ -185,7 +185,7 @@ export function headBytes(
 ): Uint8Array {
   if (plan.head !== undefined) return plan.head;
   if (!plan.isEncodable) {
-    throw new UnshowableValueError(
+    throw new UnencodableValueError(
       `result is too large: its columns' names may have ${COLUMN_NAMES_LENGTH_MAX} characters`,
     );
   }

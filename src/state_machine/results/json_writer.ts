@@ -10,7 +10,7 @@
 import { Buffer } from "node:buffer";
 import type { Statement } from "../../sqlite/statement.ts";
 import { JSON_BYTES_MAX } from "../determinism/replicated_limits.ts";
-import { UnshowableValueError } from "../sql/statement_error.ts";
+import { UnencodableValueError } from "../sql/statement_error.ts";
 
 const INITIAL_SIZE_BYTES = 64 * 1024;
 /** A buffer that a large result has grown beyond this size is released afterwards. */
@@ -312,7 +312,7 @@ export class JsonWriter {
   #reserve(size: number): void {
     if (this.#at + size <= this.#bytes.length) return;
     if (this.#at + size > JSON_BYTES_MAX) {
-      throw new UnshowableValueError(
+      throw new UnencodableValueError(
         `result is too large: a write may have ${JSON_BYTES_MAX} bytes of JSON`,
       );
     }

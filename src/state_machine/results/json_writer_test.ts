@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { openMemory } from "../../sqlite/testing/fixtures.ts";
 import { jsonString, JsonWriter } from "./json_writer.ts";
 import { JSON_BYTES_MAX } from "../determinism/replicated_limits.ts";
-import { UnshowableValueError } from "../sql/statement_error.ts";
+import { UnencodableValueError } from "../sql/statement_error.ts";
 
 function written(write: (writer: JsonWriter) => void): string {
   const writer = new JsonWriter();
@@ -129,6 +129,6 @@ Deno.test("JsonWriter writes long blobs in chunks", () => {
 Deno.test("JsonWriter refuses a document that is too large for a JavaScript string", () => {
   const writer = new JsonWriter();
   writer.raw("[");
-  throws(() => writer.rawBytes(new Uint8Array(JSON_BYTES_MAX)), UnshowableValueError);
+  throws(() => writer.rawBytes(new Uint8Array(JSON_BYTES_MAX)), UnencodableValueError);
   strictEqual(writer.text(), "[");
 });

@@ -30,7 +30,7 @@ import {
 import { jsonString, type JsonWriter } from "./json_writer.ts";
 import { STREAM_CHUNK_BYTES } from "../limits.ts";
 import { ERROR_LENGTH_MAX } from "../determinism/replicated_limits.ts";
-import { UnshowableValueError } from "../sql/statement_error.ts";
+import { UnencodableValueError } from "../sql/statement_error.ts";
 import { integerAsTime, textAsTime } from "./wire_time.ts";
 
 const COMMA = 0x2c;
@@ -117,7 +117,7 @@ export interface RowSink {
 /**
  * Runs a statement to completion and writes its rows as one result.
  * @throws {SqliteError} like `Statement.step`.
- * @throws {UnshowableValueError} for a value that cannot be encoded.
+ * @throws {UnencodableValueError} for a value that cannot be encoded.
  */
 export function writeRows(
   writer: JsonWriter,
@@ -276,5 +276,5 @@ function writeInteger(writer: JsonWriter, statement: Statement, column: PlannedC
 function timeOf(statement: Statement, column: number): string {
   const time = integerAsTime(statement.columnReal(column));
   if (time !== undefined) return time;
-  throw new UnshowableValueError("Time.MarshalText: year outside of range [0,9999]");
+  throw new UnencodableValueError("Time.MarshalText: year outside of range [0,9999]");
 }

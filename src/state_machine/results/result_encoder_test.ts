@@ -14,7 +14,7 @@ import {
   executeResult,
   writeRows,
 } from "./result_encoder.ts";
-import { UnshowableValueError } from "../sql/statement_error.ts";
+import { UnencodableValueError } from "../sql/statement_error.ts";
 
 function rows(connection: Connection, sql: string, format = 0): string {
   using statement = connection.prepare(sql);
@@ -149,7 +149,7 @@ Deno.test("writeRows() refuses a year outside 0 to 9999 in a time column", () =>
   throws(
     () => rows(connection, "SELECT d FROM t"),
     (error) =>
-      error instanceof UnshowableValueError &&
+      error instanceof UnencodableValueError &&
       error.message === "Time.MarshalText: year outside of range [0,9999]",
   );
 });
@@ -160,7 +160,7 @@ Deno.test("writeRows() discards a row that cannot be encoded, so that its error 
   for (const format of [0, FORMAT.associative]) {
     using statement = connection.prepare("SELECT a, d FROM t");
     const writer = new JsonWriter();
-    throws(() => writeRows(writer, statement, { format, sink: {} }), UnshowableValueError);
+    throws(() => writeRows(writer, statement, { format, sink: {} }), UnencodableValueError);
     endWithError(writer, "why", { format, code: undefined });
     strictEqual(JSON.parse(writer.text()).error, "why");
   }
@@ -191,7 +191,7 @@ Deno.test("writeRows() sends no part of a large row that cannot be encoded compl
   const onChunk = (): void => fail();
   throws(
     () => writeRows(writer, statement, { format: 0, sink: { onChunk } }),
-    UnshowableValueError,
+    UnencodableValueError,
   );
 });
 

@@ -11,7 +11,7 @@ import type { WriterThread } from "../writer/writer_thread.ts";
 /** One per state machine. At most one of the entry and the decision is set. */
 export class BlockedEntry {
   #entry: ApplyEntry | undefined;
-  #verdict: Decision | undefined;
+  #decision: Decision | undefined;
   #timeoutMs = 0;
 
   /** Undefined if no entry waits for a decision. */
@@ -24,32 +24,32 @@ export class BlockedEntry {
     return this.#timeoutMs;
   }
 
-  onApplied(entries: readonly ApplyEntry[], { appliedIndex, parked }: ApplyOutcome): void {
-    if (parked === undefined) {
-      if (this.#verdict !== undefined && this.#verdict.index <= appliedIndex) this.clear();
+  onApplied(entries: readonly ApplyEntry[], { appliedIndex, blocked }: ApplyOutcome): void {
+    if (blocked === undefined) {
+      if (this.#decision !== undefined && this.#decision.index <= appliedIndex) this.clear();
       return;
     }
     // A batch that was sent after the blocked entry reports it too, but does not contain it.
-    this.#entry = entries.find(({ index }) => index === parked.index) ?? this.#entry;
-    this.#verdict = undefined;
-    this.#timeoutMs = parked.timeoutMs;
+    this.#entry = entries.find(({ index }) => index === blocked.index) ?? this.#entry;
+    this.#decision = undefined;
+    this.#timeoutMs = blocked.timeoutMs;
   }
 
-  onDecision(verdict: Decision): void {
+  onDecision(decision: Decision): void {
     this.#entry = undefined;
-    this.#verdict = verdict;
+    this.#decision = decision;
   }
 
   clear(): void {
     this.#entry = undefined;
-    this.#verdict = undefined;
+    this.#decision = undefined;
   }
 
   /** Sends the decision, or else the blocked entry, to a writer that has no batch in flight. */
-  tell(writer: WriterThread): void {
-    if (this.#verdict !== undefined) writer.tell({ kind: "verdict", verdict: this.#verdict });
+  notify(writer: WriterThread): void {
+    if (this.#decision !== undefined) writer.notify({ kind: "decision", decision: this.#decision });
     if (this.#entry === undefined) return;
-    const parked = { index: this.#entry.index, timeoutMs: this.#timeoutMs };
-    writer.tell({ kind: "park", batch: packBatch([this.#entry]), parked });
+    const blocked = { index: this.#entry.index, timeoutMs: this.#timeoutMs };
+    writer.notify({ kind: "block", batch: packBatch([this.#entry]), blocked });
   }
 }

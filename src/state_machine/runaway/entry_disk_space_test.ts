@@ -2,7 +2,7 @@ import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { removeAuthorizer } from "../../sqlite/hooks/authorizer.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { ENTRY_WRITE_BYTES } from "../determinism/replicated_limits.ts";
-import { createTestState, entry, TestWriter, tryAlone } from "../testing/fixtures.ts";
+import { createTestState, dryRunEntry, entry, TestWriter } from "../testing/fixtures.ts";
 import { Writer } from "../writer/writer.ts";
 
 const ROW_BYTES = 1_000_000;
@@ -19,13 +19,13 @@ Deno.test("An entry too large for any disk is aborted instead of waiting for spa
     `INSERT INTO t WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT ${rows})
       SELECT zeroblob(${ROW_BYTES}) FROM c`;
   const rows = Math.floor(1.25 * ENTRY_WRITE_BYTES / ROW_BYTES);
-  for (const [count, outcome] of [[rows, "ended"], [1000 * rows, "full"]] as const) {
+  for (const [count, outcome] of [[rows, "finished"], [1000 * rows, "full"]] as const) {
     const item = entry(writer.nextIndex, [insert(count)]);
-    const { parked, isDiskFull } = writer.apply([item]);
-    deepStrictEqual([parked?.index, isDiskFull], [item.index, false]);
+    const { blocked, isDiskFull } = writer.apply([item]);
+    deepStrictEqual([blocked?.index, isDiskFull], [item.index, false]);
     strictEqual(writer.try(item), outcome);
-    const verdict = outcome === "ended" ? "run" : "void";
-    writer.writer.setVerdict({ index: item.index, verdict, reason: outcome });
+    const decision = outcome === "finished" ? "run" : "abort";
+    writer.writer.setDecision({ index: item.index, decision, reason: outcome });
     strictEqual(writer.apply([item]).answers.length, 1);
   }
   strictEqual(connection.query("SELECT count(*) FROM t")[0]?.[0], rows);
@@ -45,8 +45,8 @@ Deno.test("A dry run stops before it uses all free space, on disk or in memory (
     `INSERT INTO t WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT 180)
       SELECT zeroblob(${ROW_BYTES}) FROM c`,
   ]);
-  const attempt = (): string => tryAlone(writer, item);
+  const attempt = (): string => dryRunEntry(writer, item);
   strictEqual(attempt(), "full");
   freeBytes = 300 * ROW_BYTES;
-  strictEqual(attempt(), "ended");
+  strictEqual(attempt(), "finished");
 });

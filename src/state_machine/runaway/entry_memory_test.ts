@@ -5,10 +5,10 @@ import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import {
   applyAll,
   createTestState,
+  dryRunEntry,
   entry,
   nestedQuery,
   TestWriter,
-  tryAlone,
 } from "../testing/fixtures.ts";
 import { Writer } from "../writer/writer.ts";
 
@@ -33,17 +33,21 @@ Deno.test("An entry that uses too much memory needs a decision, and is aborted o
   strictEqual(answers[1], `[${done}]`);
   const outcomes = [40, 100].map((rows, at) => {
     const item = sort(first + 2 + at, rows);
-    const parked = applyAll(writer, [item]).parked?.index;
-    strictEqual(parked, item.index);
-    const outcome = tryAlone(writer, item);
-    const verdict = outcome === "ended" ? "run" : "void";
-    writer.setVerdict({ index: item.index, verdict, reason: "too much" });
+    const blocked = applyAll(writer, [item]).blocked?.index;
+    strictEqual(blocked, item.index);
+    const outcome = dryRunEntry(writer, item);
+    const decision = outcome === "finished" ? "run" : "abort";
+    writer.setDecision({ index: item.index, decision, reason: "too much" });
     return [outcome, applyAll(writer, [item]).answers[0]];
   });
   const more = done.replace('id":1', 'id":3').replace('id":2', 'id":4');
-  deepStrictEqual(outcomes, [["ended", `[${more}]`], ["oversized", '[{"error":"too much"}]']]);
+  deepStrictEqual(outcomes, [["finished", `[${more}]`], ["oversized", '[{"error":"too much"}]']]);
   deepStrictEqual(writer.connection.query("SELECT a FROM t"), [[5], [-1], [40], [-1]]);
-  strictEqual(tryAlone(writer, sort(first + 4, 100), 256 * 1024 * 1024), "ended", "all have more");
+  strictEqual(
+    dryRunEntry(writer, sort(first + 4, 100), 256 * 1024 * 1024),
+    "finished",
+    "all have more",
+  );
 });
 
 Deno.test("A writer with a sort directory does not use memory for large sorts", () => {
@@ -59,8 +63,8 @@ Deno.test("A writer with a sort directory does not use memory for large sorts", 
       ...(isInFolder ? { sortFolder: folder.path } : {}),
       entryMemoryBytes: 32 * 1024 * 1024,
     });
-    const { parked } = applyAll(writer, [entry(writer.record.appliedIndex + 1, [sort])]);
-    strictEqual(parked === undefined, isInFolder);
+    const { blocked } = applyAll(writer, [entry(writer.record.appliedIndex + 1, [sort])]);
+    strictEqual(blocked === undefined, isInFolder);
   }
 });
 
@@ -82,15 +86,15 @@ Deno.test("An entry that nests too deeply for the stack needs a decision instead
     "INSERT INTO t0 VALUES(1)",
   ].map((sql) => {
     const item = entry(test.nextIndex, [sql]);
-    strictEqual(test.apply([item]).parked?.index, item.index, sql.slice(0, 50));
+    strictEqual(test.apply([item]).blocked?.index, item.index, sql.slice(0, 50));
     const outcome = test.try(item);
-    const verdict = outcome === "ended" ? "run" : "void";
-    test.writer.setVerdict({ index: item.index, verdict, reason: "too deep" });
+    const decision = outcome === "finished" ? "run" : "abort";
+    test.writer.setDecision({ index: item.index, decision, reason: "too deep" });
     return [outcome, test.apply([item]).answers[0]];
   });
   const refused = ["oversized", '[{"error":"too deep"}]'];
   const done = (rows: number): string => `[{"last_insert_id":${rows},"rows_affected":${rows}}]`;
-  deepStrictEqual(outcomes, [["ended", done(3)], refused, ["ended", done(1)], refused]);
+  deepStrictEqual(outcomes, [["finished", done(3)], refused, ["finished", done(1)], refused]);
 });
 
 Deno.test("A statement whose program exceeds SQLite's limit is aborted without crashing the leader (A4)", () => {
@@ -113,6 +117,6 @@ Deno.test("A value too large for SQLite even to try to allocate is aborted witho
   const item = entry(test.nextIndex, [
     `DELETE FROM f WHERE f MATCH '${"a ".repeat(1000)}' AND matchinfo(f, '${"x".repeat(100)}')`,
   ]);
-  strictEqual(test.apply([item]).parked?.index, item.index);
+  strictEqual(test.apply([item]).blocked?.index, item.index);
   strictEqual(test.try(item), "oversized");
 });

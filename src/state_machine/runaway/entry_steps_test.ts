@@ -17,7 +17,7 @@ Deno.test("Long error messages count toward the limit, since a megabyte takes si
   ]);
   const statements = Array(TIMEOUT_STEPS_MIN / 10_000).fill("INSERT INTO t VALUES(1)");
   const long = entry(writer.nextIndex, statements, { timeoutMs: 1 });
-  ok(writer.apply([long]).parked !== undefined);
+  ok(writer.apply([long]).blocked !== undefined);
 });
 
 Deno.test("Unused parameters count toward the limit, since each one's name is looked up (A4)", () => {
@@ -26,7 +26,7 @@ Deno.test("Unused parameters count toward the limit, since each one's name is lo
   const named = Array.from({ length: 1000 }, (_, at) => ({ name: `a${at}`, value: 1 }));
   const sql = "SELECT ?1000;".repeat(TIMEOUT_STEPS_MIN / 1000 / PARAMETER_STEPS + 1);
   const long = entry(writer.nextIndex, [{ sql, named }], { timeoutMs: 1 });
-  ok(writer.apply([long]).parked !== undefined);
+  ok(writer.apply([long]).blocked !== undefined);
 });
 
 Deno.test("ROLLBACK TO undoes only the changes since the previous one, so repeating it is cheap", () => {

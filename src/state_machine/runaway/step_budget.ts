@@ -9,9 +9,9 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { Connection } from "../../sqlite/connection.ts";
-import { growthOf, readCounter } from "../../sqlite/settings.ts";
+import { counterIncrease, readCounter } from "../../sqlite/settings.ts";
 import type { Library } from "../../sqlite/library.ts";
-import { fenceMemory, hasMetFence } from "../../sqlite/memory_fence.ts";
+import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_fence.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { type Statement, StatementStatus } from "../../sqlite/statement.ts";
 import type { WriterHeartbeat } from "./watchdog.ts";
@@ -107,7 +107,7 @@ export class StepBudget {
       throw new Interruption({ kind: "exhausted" });
     }
     this.#watch?.enter(index);
-    fenceMemory(this.#library, this.#memoryLimitOf(mode), { stackBytes: STACK_BYTES[mode] });
+    setMemoryLimit(this.#library, this.#memoryLimitOf(mode), { stackBytes: STACK_BYTES[mode] });
     this.#pagesBefore = readCounter(this.#connection, "cacheWriteCount");
     this.#writeLimitBytes = this.#writeLimitOf(mode);
     const byTimeout = timeoutMs === 0
@@ -129,7 +129,7 @@ export class StepBudget {
   /** Ends the entry, complete or not. Internal statements between entries have no limits. */
   leave(): void {
     this.#watch?.enter(0);
-    fenceMemory(this.#library, Infinity);
+    setMemoryLimit(this.#library, Infinity);
     this.#limit = Infinity;
     this.#writeLimitBytes = Infinity;
     this.#deadlineMs = Infinity;
@@ -181,7 +181,7 @@ export class StepBudget {
    * outcome must not become a result, whether or not SQLite reported an error.
    */
   get isOversized(): boolean {
-    return hasMetFence(this.#library);
+    return hasHitMemoryLimit(this.#library);
   }
 
   /** Whether the entry has written enough to need a decision or, in a dry run, to fill the disk. */
@@ -200,7 +200,7 @@ export class StepBudget {
 
   get #writtenBytes(): number {
     const now = readCounter(this.#connection, "cacheWriteCount");
-    return growthOf({ before: this.#pagesBefore, now }) * PAGE_BYTES;
+    return counterIncrease({ before: this.#pagesBefore, now }) * PAGE_BYTES;
   }
 
   #isLate(): boolean {

@@ -73,8 +73,8 @@ for (const [name, sql] of Object.entries(KEPT)) {
     fn: () => {
       using folder = new TemporaryFolder();
       const path = folder.file("db.sqlite");
-      const parked = (writer: TestWriter): unknown =>
-        writer.apply([entry(writer.nextIndex, [sql], { timeoutMs: 1 })]).parked?.index;
+      const blocked = (writer: TestWriter): unknown =>
+        writer.apply([entry(writer.nextIndex, [sql], { timeoutMs: 1 })]).blocked?.index;
       let expected: unknown;
       {
         using old = new TestWriter(path);
@@ -85,10 +85,10 @@ for (const [name, sql] of Object.entries(KEPT)) {
         old.run(["CREATE VIRTUAL TABLE g USING fts4(content='v8')"]);
         old.run([sql]);
         expected = old.nextIndex;
-        deepStrictEqual(parked(old), expected);
+        deepStrictEqual(blocked(old), expected);
       }
       using restarted = TestWriter.reopen(path);
-      deepStrictEqual(parked(restarted), expected);
+      deepStrictEqual(blocked(restarted), expected);
     },
   });
 }

@@ -109,18 +109,21 @@ Deno.test("A poison entry waits for its decision without running, and returns th
   const machine = await start(place);
   const inserts = [3, 4, 5, 6].map((index) => entry(index, [`INSERT INTO t VALUES(${index})`]));
   const entries = [entry(2, ["CREATE TABLE t(a)"]), ...inserts];
-  const parked = await machine.apply(entries);
-  deepStrictEqual([parked.appliedIndex, parked.parked?.index], [3, 4]);
-  deepStrictEqual(await machine.tryParked(logIndex(4)), { ended: false, reason: CRASH_REASON });
-  machine.verdict({ index: logIndex(4), verdict: "void", reason: CRASH_REASON });
+  const blocked = await machine.apply(entries);
+  deepStrictEqual([blocked.appliedIndex, blocked.blocked?.index], [3, 4]);
+  deepStrictEqual(await machine.dryRunBlocked(logIndex(4)), {
+    finished: false,
+    reason: CRASH_REASON,
+  });
+  machine.decision({ index: logIndex(4), decision: "abort", reason: CRASH_REASON });
   const after = await machine.apply(entries.slice(2));
   deepStrictEqual(after.results, [
     `[{"error":"${CRASH_REASON}"}]`,
     '[{"last_insert_id":2,"rows_affected":1}]',
   ]);
   // One that may have been acknowledged gets a dry run instead.
-  strictEqual(after.parked?.index, 6);
-  deepStrictEqual(await machine.tryParked(logIndex(6)), { ended: true, reason: "" });
+  strictEqual(after.blocked?.index, 6);
+  deepStrictEqual(await machine.dryRunBlocked(logIndex(6)), { finished: true, reason: "" });
   await machine.close();
   deepStrictEqual(place.failures, []);
 });

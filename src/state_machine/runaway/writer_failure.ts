@@ -2,7 +2,7 @@
  * Decides whether a fatal error in the writer was caused by the running entries or by the machine
  * (crash-loop breaker, A4b). Only the first kind counts toward aborting an entry.
  */
-import { FatalError, isDiskFailure, isNoRoom } from "../../base/errors.ts";
+import { FatalError, isDiskFailure, isOutOfSpace } from "../../base/errors.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { type FatalReply, fatalReply } from "../fatal_reply.ts";
@@ -49,7 +49,7 @@ function isMachineFault(error: unknown): boolean {
   if (error instanceof FatalError) {
     return !(error.cause instanceof SqliteError) || isMachineFault(error.cause);
   }
-  return isDiskFailure(error) || isNoRoom(error);
+  return isDiskFailure(error) || isOutOfSpace(error);
 }
 
 function isSound({ writer, nowMs }: FailedWriter): boolean {

@@ -11,7 +11,7 @@ import { TAG } from "../../command/command_format.ts";
 import type { CommandReader } from "../../command/command_reader.ts";
 import { type NamedValue, Real, type Value } from "../../command/value.ts";
 import type { Statement } from "../../sqlite/statement.ts";
-import type { StatementFacts } from "./sql_session.ts";
+import type { StatementInfo } from "./sql_session.ts";
 import { StatementError } from "./statement_error.ts";
 
 const LETTER = /^\p{L}/u;
@@ -39,11 +39,11 @@ interface Names {
 }
 
 /** Binds the next values of a list. @throws {StatementError} when there are too few. */
-export function bindValues(statement: Statement, facts: StatementFacts, values: ValueList): void {
+export function bindValues(statement: Statement, info: StatementInfo, values: ValueList): void {
   const { positional, named } = values;
   const wanted = statement.parameterCount;
   assertEnough(wanted, positional.length - values.taken + named.length);
-  const filled = named.length === 0 ? undefined : bindNamed(statement, facts, values);
+  const filled = named.length === 0 ? undefined : bindNamed(statement, info, values);
   for (let index = 1; index <= wanted && values.taken < positional.length; index++) {
     if (filled?.has(index)) continue;
     statement.bindValue(index, positional[values.taken++] as Value);
@@ -53,14 +53,14 @@ export function bindValues(statement: Statement, facts: StatementFacts, values: 
 /** Returns the numbers of the parameters that were bound. */
 function bindNamed(
   statement: Statement,
-  facts: StatementFacts,
+  info: StatementInfo,
   values: ValueList,
 ): ReadonlySet<number> {
   const names = (values.names ??= namesOf(values.named));
-  for (const name of names.nonAlphabetic) numbersOf(statement, facts, name);
-  facts.parameters ??= parametersByName(statement);
+  for (const name of names.nonAlphabetic) numbersOf(statement, info, name);
+  info.parameters ??= parametersByName(statement);
   const filled = new Set<number>();
-  for (const [name, numbers] of facts.parameters) {
+  for (const [name, numbers] of info.parameters) {
     const value = names.values.get(name);
     if (value === undefined) continue;
     for (const index of numbers) {
@@ -81,7 +81,7 @@ function namesOf(named: readonly NamedValue[]): Names {
 /** Binds the values at the reader's position to the only statement of their string. */
 export function bindFromCommand(
   statement: Statement,
-  facts: StatementFacts,
+  info: StatementInfo,
   reader: CommandReader,
 ): void {
   const wanted = statement.parameterCount;
@@ -89,7 +89,7 @@ export function bindFromCommand(
   if (wanted === 0 && given === 0) return;
   // Named values determine where the positional ones go, but are encoded after them.
   if (reader.positionalCount > 0 && reader.namedCount > 0) {
-    return bindValues(statement, facts, readValues(reader));
+    return bindValues(statement, info, readValues(reader));
   }
   assertEnough(wanted, given);
   for (let index = 1; reader.nextPositional(); index++) {
@@ -97,7 +97,7 @@ export function bindFromCommand(
   }
   while (reader.nextNamed()) {
     const name = UTF8.decode(reader.bytes.subarray(reader.nameFrom, reader.nameTo));
-    for (const index of numbersOf(statement, facts, name)) bindCurrent(statement, index, reader);
+    for (const index of numbersOf(statement, info, name)) bindCurrent(statement, index, reader);
   }
 }
 
@@ -118,9 +118,9 @@ function assertEnough(wanted: number, given: number): void {
   throw new StatementError(`not enough args to execute query: want ${wanted} got ${given}`);
 }
 
-function numbersOf(statement: Statement, facts: StatementFacts, name: string): readonly number[] {
-  facts.parameters ??= parametersByName(statement);
-  const known = facts.parameters.get(name);
+function numbersOf(statement: Statement, info: StatementInfo, name: string): readonly number[] {
+  info.parameters ??= parametersByName(statement);
+  const known = info.parameters.get(name);
   if (known !== undefined) return known;
   if (!LETTER.test(name)) {
     throw new StatementError(`name ${JSON.stringify(name)} does not begin with a letter`);

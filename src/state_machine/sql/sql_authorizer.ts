@@ -28,7 +28,7 @@ import {
 } from "./sql_policy.ts";
 
 /** The name prefix of Dust's system tables, in lower case. */
-export const OWN_PREFIX = "sqlite_dust";
+export const SYSTEM_TABLE_PREFIX = "sqlite_dust";
 
 const STATISTICS_PREFIX = "sqlite_stat";
 /** Matches the internal savepoints of writer/savepoints.ts. */
@@ -117,7 +117,7 @@ export class SqlAuthorizer {
 
   #read(table: string, column: string): Authorization {
     const name = table.toLowerCase();
-    if (name.startsWith(OWN_PREFIX)) return "deny";
+    if (name.startsWith(SYSTEM_TABLE_PREFIX)) return "deny";
     if (this.#isWriter && column.toLowerCase() === "rootpage" && SCHEMA_TABLES.has(name)) {
       return STORING_KEYWORDS.has(this.keyword()) ? "deny" : "allow";
     }
@@ -141,7 +141,7 @@ export class SqlAuthorizer {
 
   #change(request: AuthorizationRequest): Authorization {
     const name = (request.first ?? "").toLowerCase();
-    if (name.startsWith(OWN_PREFIX)) return "deny";
+    if (name.startsWith(SYSTEM_TABLE_PREFIX)) return "deny";
     if (!name.startsWith(STATISTICS_PREFIX)) return "allow";
     // Dumps write statistics and the planner uses them, so treat this as a schema change (planner
     // statistics, A6; schema reload, Q5). Deny it in triggers, which could also fire from
@@ -213,5 +213,5 @@ export class SqlAuthorizer {
 }
 
 function isOwn(name: string): boolean {
-  return name.toLowerCase().startsWith(OWN_PREFIX);
+  return name.toLowerCase().startsWith(SYSTEM_TABLE_PREFIX);
 }

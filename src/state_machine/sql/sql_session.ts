@@ -16,12 +16,12 @@ import type { Statement } from "../../sqlite/statement.ts";
 import type { BindValue, ReadValue } from "../../sqlite/values.ts";
 import { StatementCache } from "../../sqlite/statement_cache.ts";
 import { STATEMENTS_CACHED_MAX } from "../limits.ts";
-import { type Control, OWN_PREFIX, type Pragma, SqlAuthorizer } from "./sql_authorizer.ts";
+import { type Control, type Pragma, SqlAuthorizer, SYSTEM_TABLE_PREFIX } from "./sql_authorizer.ts";
 import { DML_KEYWORDS, firstKeyword, firstKeywordOf, isBlank } from "./sql_keyword.ts";
 import { StatementError } from "./statement_error.ts";
 
 /** Properties of a statement that are known once it is compiled. */
-export interface StatementFacts {
+export interface StatementInfo {
   /** The first keyword, in upper case. */
   readonly keyword: string;
   /** INSERT, UPDATE, DELETE or REPLACE, possibly after WITH: a statement that sets `changes()`. */
@@ -31,7 +31,7 @@ export interface StatementFacts {
   readonly control: Control | undefined;
   readonly pragma: Pragma | undefined;
   /** No other statement follows in the string. */
-  readonly isWhole: boolean;
+  readonly isOnlyStatement: boolean;
   /** Parameter numbers by name, without the prefix. Built when named values are first bound. */
   parameters: ReadonlyMap<string, readonly number[]> | undefined;
 }
@@ -52,13 +52,13 @@ const HARMLESS = new Set([
 ]);
 
 /** The properties of every live statement. */
-const infoOf = new WeakMap<Statement, StatementFacts>();
+const infoOf = new WeakMap<Statement, StatementInfo>();
 
 /**
  * A reusable internal statement. Every run bypasses the authorizer, because SQLite may recompile
  * the statement, and so consult the authorizer, on any run.
  */
-export class OwnStatement {
+export class InternalStatement {
   readonly #statement: Statement;
   readonly #authorizer: SqlAuthorizer;
 
@@ -82,7 +82,7 @@ export class OwnStatement {
   number(): number {
     this.#authorizer.isTrusted = true;
     try {
-      assert(this.#statement.step(), "OwnStatement: no row");
+      assert(this.#statement.step(), "InternalStatement: no row");
       return this.#statement.columnReal(0);
     } finally {
       this.#statement.reset();
@@ -126,8 +126,8 @@ export class SqlSession {
   }
 
   /** Prepares an internal statement for reuse. */
-  own(sql: string): OwnStatement {
-    return new OwnStatement(this.trusted(() => this.connection.prepare(sql)), this.authorizer);
+  own(sql: string): InternalStatement {
+    return new InternalStatement(this.trusted(() => this.connection.prepare(sql)), this.authorizer);
   }
 
   /** Runs `work` with the authorizer bypassed, for internal statements. */
@@ -161,10 +161,10 @@ export class SqlSession {
   }
 
   /** Returns the properties of a statement that this session compiled. */
-  facts(statement: Statement): StatementFacts {
-    const facts = infoOf.get(statement);
-    if (facts === undefined) throw new TypeError("SqlSession.facts: not one of its statements");
-    return facts;
+  info(statement: Statement): StatementInfo {
+    const info = infoOf.get(statement);
+    if (info === undefined) throw new TypeError("SqlSession.facts: not one of its statements");
+    return info;
   }
 
   /** Compiles the first statement of a string. @throws {SqliteError} @throws {StatementError} */
@@ -173,21 +173,21 @@ export class SqlSession {
   ): {
     readonly statement: Statement | undefined;
     readonly tail: number;
-    readonly isKept: boolean;
+    readonly isCached: boolean;
   } {
     const prepared = this.#guarded(() => firstKeyword(sql), () => this.cache.prepare(sql));
     const { statement, tail } = prepared;
     if (statement === undefined) return prepared;
-    const facts = infoOf.get(statement) ??
+    const info = infoOf.get(statement) ??
       this.#learn(statement, isRestEmpty(sql, tail));
-    if (facts.touchesSchema) this.schemaTouched = true;
+    if (info.touchesSchema) this.schemaTouched = true;
     else if (statement.explain === 0) return prepared;
-    if (!prepared.isKept) return prepared;
+    if (!prepared.isCached) return prepared;
     // Do not cache these. Whether DROP ... IF EXISTS writes is determined at compile time and is
     // stale on the next run, so the result would depend on the cache. EXPLAIN does not notice a
     // schema change either, and would read table names from memory that SQLite has freed.
     this.cache.release(sql);
-    return { statement, tail, isKept: false };
+    return { statement, tail, isCached: false };
   }
 
   /** Checks that the first statement compiles now, bypassing the cache. @throws like `compile` */
@@ -206,8 +206,8 @@ export class SqlSession {
       () => this.connection.prepareNext(text, from),
     );
     if (prepared.statement === undefined) return prepared;
-    const facts = this.#learn(prepared.statement, prepared.tail >= text.sizeBytes);
-    if (facts.touchesSchema) this.schemaTouched = true;
+    const info = this.#learn(prepared.statement, prepared.tail >= text.sizeBytes);
+    if (info.touchesSchema) this.schemaTouched = true;
     return prepared;
   }
 
@@ -233,26 +233,26 @@ export class SqlSession {
     }
   }
 
-  #learn(statement: Statement, isWhole: boolean): StatementFacts {
+  #learn(statement: Statement, isOnlyStatement: boolean): StatementInfo {
     const { sql } = statement;
     const keyword = firstKeyword(sql);
     const { control, pragma, touchesStatistics } = this.authorizer;
     const touchesSchema = touchesStatistics || !HARMLESS.has(keyword);
-    const facts: StatementFacts = {
+    const info: StatementInfo = {
       keyword,
       isDml: DML_KEYWORDS.has(keyword) && !statement.isReadonly,
       touchesSchema,
       control,
       pragma: keyword === "PRAGMA" ? pragma : undefined,
-      isWhole,
+      isOnlyStatement,
       parameters: undefined,
     };
     // System table protection (Q7): SQL stored in the schema must not even mention a system table.
-    if (touchesSchema && sql.toLowerCase().includes(OWN_PREFIX)) {
+    if (touchesSchema && sql.toLowerCase().includes(SYSTEM_TABLE_PREFIX)) {
       throw new StatementError("not authorized");
     }
-    infoOf.set(statement, facts);
-    return facts;
+    infoOf.set(statement, info);
+    return info;
   }
 }
 

@@ -21,7 +21,7 @@ export class StatementError extends Error {
 }
 
 /** The statement succeeded, but a value cannot be represented in the response. */
-export class UnshowableValueError extends StatementError {}
+export class UnencodableValueError extends StatementError {}
 
 /**
  * Returns the extended result code of a statement's error, or undefined if it has none. The code

@@ -150,13 +150,13 @@ function failure(request: CopyRequest, error: unknown): CopyReply {
   return {
     kind: "failed",
     message,
-    isStateDamaged: request.to === "generation" && isDamage(error),
+    isStateDamaged: request.to === "generation" && isCorruption(error),
   };
 }
 
 /** Whether SQLite or `checkDatabase` reported corruption. */
-function isDamage(error: unknown): boolean {
-  return error instanceof SqliteError ? error.isDamage : error instanceof OperatingError;
+function isCorruption(error: unknown): boolean {
+  return error instanceof SqliteError ? error.isCorruption : error instanceof OperatingError;
 }
 
 self.onmessage = (event: MessageEvent<CopyRequest>) => {

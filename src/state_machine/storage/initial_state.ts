@@ -8,7 +8,7 @@ import { entryChainText } from "../../base/entry_chain.ts";
 import { FatalError } from "../../base/errors.ts";
 import type { LogIndex, Term } from "../../base/ids.ts";
 import { encodeGenesis, type Genesis } from "../../command/genesis.ts";
-import type { LogMarker } from "../../node/ports.ts";
+import type { SnapshotPoint } from "../../node/ports.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
 import { createStateFile } from "./state_file.ts";
@@ -36,7 +36,7 @@ export interface InitialStateOptions {
  * @throws {SqliteError} if the disk is full.
  * @throws {FatalError} on other disk errors.
  */
-export function createInitialState(options: InitialStateOptions): Promise<LogMarker> {
+export function createInitialState(options: InitialStateOptions): Promise<SnapshotPoint> {
   const { dataDirectory, identity, genesis, index, term } = options;
   const { configuration, members, foreignKeys, softLimitSteps } = genesis;
   const place = { dataDirectory, generation: FIRST_GENERATION };

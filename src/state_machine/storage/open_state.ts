@@ -13,7 +13,7 @@ import { assertLevelIsKnown } from "../../command/feature_level.ts";
 import type { AppliedState } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { freeBytesOf } from "../../os/files/deno_disk_space.ts";
-import type { FolderHold } from "../../os/files/deno_folder_lock.ts";
+import type { FolderLock } from "../../os/files/deno_folder_lock.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
@@ -183,12 +183,12 @@ interface RamParts {
 /** The folder of a live file. `hold` is its lock if the folder is in memory. */
 interface LiveFolder {
   readonly path: string;
-  readonly hold: FolderHold | undefined;
+  readonly hold: FolderLock | undefined;
 }
 
 type LivePlace = Pick<
   LiveState,
-  "path" | "isRam" | "hold" | "durableIndex" | "renew" | "leaveMemory"
+  "path" | "isRam" | "hold" | "durableIndex" | "reseed" | "spillToDisk"
 >;
 
 async function openRam(options: OpenOptions, parts: RamParts): Promise<LivePlace> {
@@ -216,12 +216,12 @@ async function spillAfterOutOfMemory(
   place: LivePlace,
   { library, crashes: { outOfMemoryIndex } }: RamParts,
 ): Promise<LivePlace> {
-  const { leaveMemory, hold, path } = place;
-  if (outOfMemoryIndex === 0 || leaveMemory === undefined) return place;
+  const { spillToDisk, hold, path } = place;
+  if (outOfMemoryIndex === 0 || spillToDisk === undefined) return place;
   // That entry has already been applied.
   if (outOfMemoryIndex <= (tryPeek(library, path)?.index ?? 0)) return place;
   try {
-    const other = await leaveMemory();
+    const other = await spillToDisk();
     await emptyRamFolder(dirname(path));
     hold?.release();
     return { ...place, ...other };
@@ -278,7 +278,7 @@ function placeIn(
     placeIn(fallBack(options, `${folder.path} has too little free space`), options, parts);
   const copyFrom = (from: string) => (to: string): Promise<unknown> =>
     copyOnThread({ library, from, to: "file", path: to, isDurable: false });
-  const renew = async (generation: number): Promise<LivePlace> => {
+  const reseed = async (generation: number): Promise<LivePlace> => {
     const from = generationPath({ dataDirectory: options.dataDirectory, generation });
     const copy = copyFrom(from);
     try {
@@ -296,7 +296,7 @@ function placeIn(
       return other;
     }
   };
-  const leaveMemory = async (): Promise<LivePlace> => {
+  const spillToDisk = async (): Promise<LivePlace> => {
     const to = { path: fallbackFolder(options.dataDirectory), hold: undefined };
     await buildIn(to, options, copyFrom(path));
     return onDisk();
@@ -307,8 +307,8 @@ function placeIn(
     isRam,
     hold,
     durableIndex,
-    renew,
-    leaveMemory: isRam ? leaveMemory : undefined,
+    reseed,
+    spillToDisk: isRam ? spillToDisk : undefined,
   };
   return place;
 }
@@ -434,7 +434,7 @@ function peek(library: Library, path: string): ReturnType<typeof readState> {
   } catch (error) {
     if (!(error instanceof SqliteError)) throw error;
     // A file that cannot be read at all may be intact: the cause may be the disk or permissions.
-    if (!error.isDamage && error.class !== "result") {
+    if (!error.isCorruption && error.class !== "result") {
       throw new FatalError(74, `Cannot open state ${path}: ${error.message}`, { cause: error });
     }
     const what = "it is corrupt or not a Dust state file";

@@ -15,7 +15,7 @@ import { Logger } from "../../telemetry/logger.ts";
 import { lockRamFolder } from "./ram_folders.ts";
 import { NO_RUN, ProgressFile, ProgressWriter } from "../runaway/progress_file.ts";
 import { openStateMachine } from "./open_state.ts";
-import { refoundState } from "./recovered_state.ts";
+import { createRecoveredState } from "./recovered_state.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../determinism/replicated_limits.ts";
 import type { StateMachine } from "../state_machine.ts";
 import {
@@ -33,7 +33,7 @@ interface Opening {
   readonly generation?: number;
   readonly incarnation?: Uint8Array;
   readonly clusterId?: Uint8Array;
-  readonly isOwnHistory?: boolean;
+  readonly matchesLog?: boolean;
   readonly ramDirectory?: string;
 }
 
@@ -56,10 +56,10 @@ class Place implements Disposable {
   }
 
   async create(): Promise<void> {
-    const marker = await makeInitialState(this.dataDirectory);
-    strictEqual(marker.generation, 1);
-    strictEqual(marker.index, 1);
-    match(marker.entryChain, /^[0-9a-f]{16}$/);
+    const snapshotPoint = await makeInitialState(this.dataDirectory);
+    strictEqual(snapshotPoint.generation, 1);
+    strictEqual(snapshotPoint.index, 1);
+    match(snapshotPoint.entryChain, /^[0-9a-f]{16}$/);
   }
 
   open(options: Opening = {}): Promise<StateMachine> {
@@ -87,7 +87,7 @@ class Place implements Disposable {
       generation: options.generation ?? 1,
       lastIndex: 1,
       abortIndex: 0,
-      verifyHistory: () => Promise.resolve(options.isOwnHistory ?? true),
+      verifyHistory: () => Promise.resolve(options.matchesLog ?? true),
       onDamagedCopy: ({ path, damage }) => {
         this.damages.push(`${path}: ${damage}`);
         return this.refusesDamage
@@ -176,7 +176,7 @@ Deno.test("RAM mode rebuilds a file of another log, incarnation or user from the
   await place.create();
   const grow = (): Promise<number> => place.use({}, applySome(2));
   strictEqual(await grow(), 3);
-  strictEqual(await place.use({ isOwnHistory: false }), 1);
+  strictEqual(await place.use({ matchesLog: false }), 1);
   ok(place.logged(/not usable/));
   strictEqual(await grow(), 3);
   strictEqual(await place.use({ incarnation: CLUSTER_ID }), 1);
@@ -274,8 +274,8 @@ Deno.test("RAM mode frees memory for the large write that crashed the previous p
   await place.use({}, async (machine) => {
     using file = new ProgressFile(place.dataDirectory, { create: false });
     const heavy = entry(2, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(zeroblob(60000000))"]);
-    strictEqual((await machine.apply([heavy])).parked?.index, 2);
-    machine.verdict({ index: heavy.index, verdict: "run", reason: "" });
+    strictEqual((await machine.apply([heavy])).blocked?.index, 2);
+    machine.decision({ index: heavy.index, decision: "run", reason: "" });
     const applied = machine.apply([heavy]);
     const watch = setInterval(() => wasNoted ||= file.read()?.running.isLarge === true, 1);
     strictEqual((await applied).appliedIndex, 2);
@@ -306,10 +306,14 @@ Deno.test("RAM mode snapshots into a new generation, which the next startup uses
   await place.create();
   await place.use({}, async (machine) => {
     await applySome(4)(machine);
-    const marker = await machine.snapshot();
-    deepStrictEqual([marker.index, marker.generation, machine.durableIndex], [5, 2, 5]);
-    strictEqual(marker.entryChain, machine.applied.entryChain);
-    deepStrictEqual(marker.configuration, CONFIGURATION);
+    const snapshotPoint = await machine.snapshot();
+    deepStrictEqual([snapshotPoint.index, snapshotPoint.generation, machine.durableIndex], [
+      5,
+      2,
+      5,
+    ]);
+    strictEqual(snapshotPoint.entryChain, machine.applied.entryChain);
+    deepStrictEqual(snapshotPoint.configuration, CONFIGURATION);
     deepStrictEqual(place.generations, ["1", "2"]);
     await applySome(1)(machine);
     Deno.mkdirSync(join(place.dataDirectory, "state", "10"));
@@ -458,7 +462,7 @@ Deno.test("RAM mode reports corruption of the state that a recovered cluster sta
   using old = new Place();
   using place = new Place();
   const from = await copied(old);
-  await refoundState({
+  await createRecoveredState({
     from,
     dataDirectory: place.dataDirectory,
     sqliteLibrary: undefined,

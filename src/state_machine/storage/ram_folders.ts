@@ -21,9 +21,9 @@ import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { lstat, readdir, readFile, rm, rmdir } from "node:fs/promises";
 import type { Clock } from "../../os/clock.ts";
-import { type FolderHold, tryHoldFolder } from "../../os/files/deno_folder_lock.ts";
+import { type FolderLock, tryLockFolder } from "../../os/files/deno_folder_lock.ts";
 import { joinPath } from "../../os/files/file_system.ts";
-import { HOLD_ATTEMPTS_MAX, HOLD_PAUSE_MS, SWEEP_FOLDERS_MAX, SWEEP_MS_MAX } from "../limits.ts";
+import { LOCK_ATTEMPTS_MAX, LOCK_PAUSE_MS, SWEEP_FOLDERS_MAX, SWEEP_MS_MAX } from "../limits.ts";
 import { IDENTITY_NAME, inspectFolder } from "./state_folders.ts";
 
 const NAME_PATTERN = /^dust-[0-9a-f]{16}$/;
@@ -72,12 +72,12 @@ export function identityText(owner: string): string | undefined {
 export async function lockRamFolder(
   folder: string,
   clock: Clock,
-): Promise<FolderHold | undefined> {
-  for (let attempt = 0; attempt < HOLD_ATTEMPTS_MAX; attempt++) {
+): Promise<FolderLock | undefined> {
+  for (let attempt = 0; attempt < LOCK_ATTEMPTS_MAX; attempt++) {
     mkdirSync(folder, { recursive: true, mode: PRIVATE_MODE });
-    const outcome = tryHoldFolder(folder);
+    const outcome = tryLockFolder(folder);
     if (outcome.kind === "held") return outcome.hold;
-    if (outcome.kind === "busy") await clock.sleep(HOLD_PAUSE_MS);
+    if (outcome.kind === "busy") await clock.sleep(LOCK_PAUSE_MS);
   }
   return undefined;
 }
@@ -131,7 +131,7 @@ async function hasState(dataDirectory: string): Promise<boolean> {
 }
 
 async function maybeRemove(folder: string): Promise<boolean> {
-  const outcome = tryHoldFolder(folder);
+  const outcome = tryLockFolder(folder);
   if (outcome.kind !== "held") return false;
   try {
     await emptyRamFolder(folder);

@@ -5,7 +5,7 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { join } from "node:path";
 import { DenoClock } from "../../os/deno_clock.ts";
-import { tryHoldFolder } from "../../os/files/deno_folder_lock.ts";
+import { tryLockFolder } from "../../os/files/deno_folder_lock.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import {
@@ -130,14 +130,14 @@ Deno.test("prepareRamFolder() keeps the locked folder and records its owner", as
 Deno.test("lockRamFolder() waits while a folder is being removed, then recreates it", async () => {
   using place = new Place();
   const folder = await place.add("a");
-  const removing = tryHoldFolder(folder);
+  const removing = tryLockFolder(folder);
   ok(removing.kind === "held");
   const waiting = lockRamFolder(folder, place.clock);
   Deno.removeSync(folder, { recursive: true });
   removing.hold.release();
   const hold = await waiting;
   ok(hold !== undefined);
-  strictEqual(tryHoldFolder(folder).kind, "busy");
+  strictEqual(tryLockFolder(folder).kind, "busy");
   hold.release();
   const { mode } = Deno.statSync(folder);
   strictEqual((mode ?? 0) & 0o777, 0o700);

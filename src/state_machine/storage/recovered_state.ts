@@ -28,7 +28,7 @@ export interface RecoveredStateOptions {
  * @throws {SqliteError}
  * @throws {FatalError}
  */
-export async function refoundState(options: RecoveredStateOptions): Promise<void> {
+export async function createRecoveredState(options: RecoveredStateOptions): Promise<void> {
   const { from, dataDirectory, clusterId, genesis } = options;
   const place = { dataDirectory, generation: 1 };
   const { library } = findLibrary({ path: options.sqliteLibrary });

@@ -55,7 +55,7 @@ export class Spill {
    */
   request(live: LiveState, memory: "low" | "full"): boolean {
     if (this.#isDue) return true;
-    if (live.leaveMemory === undefined || this.#clock.monotonicMs() < this.#retryAtMs) return false;
+    if (live.spillToDisk === undefined || this.#clock.monotonicMs() < this.#retryAtMs) return false;
     const need = { sizeBytes: liveFileBytes(live.path), keepsReserve: memory === "low" };
     this.#isDue = canHold(live.dataDirectory, need);
     return this.#isDue;
@@ -79,7 +79,7 @@ export class Spill {
    */
   async copy(live: LiveState): Promise<Partial<LiveState> | undefined> {
     try {
-      return await live.leaveMemory?.();
+      return await live.spillToDisk?.();
     } catch (error) {
       if (!isCode(error, "disk_full")) throw error;
       this.#retryAtMs = this.#clock.monotonicMs() + NO_SPACE_RETRY_MS;

@@ -19,7 +19,7 @@ import { BUSY_TIMEOUT_MS } from "../limits.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../determinism/replicated_limits.ts";
 import {
   createState,
-  type FirstIdentity,
+  type InitialIdentity,
   readState,
   type StateIdentity,
   type StateRecord,
@@ -36,7 +36,7 @@ export function createStateFile(
   library: Library,
   options: {
     readonly path: string;
-    readonly identity: FirstIdentity;
+    readonly identity: InitialIdentity;
     readonly foreignKeys: boolean;
     /** Defaults to SOFT_LIMIT_STEPS_DEFAULT. */
     readonly softLimitSteps?: number;
@@ -67,7 +67,7 @@ export function createStateFile(
   return record;
 }
 
-function genesisChain(identity: FirstIdentity): EntryChain {
+function genesisChain(identity: InitialIdentity): EntryChain {
   return nextEntryChain(startEntryChain(identity.clusterId), {
     index: GENESIS,
     term: GENESIS,

@@ -118,7 +118,7 @@ export function makeBackupFolder(dataDirectory: string, number: number): string 
 }
 
 /** Returns the folder for incomplete incoming files, creating it if necessary. */
-export function makeIncoming(dataDirectory: string): string {
+export function makeIncomingFolder(dataDirectory: string): string {
   const folder = joinPath(stateFolder(dataDirectory), INCOMING_NAME);
   makeFolder(folder);
   return folder;

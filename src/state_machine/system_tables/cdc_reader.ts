@@ -12,7 +12,7 @@ import { CHANGE_KIND } from "./cdc_store.ts";
 import type { JsonWriter } from "../results/json_writer.ts";
 import { CHANGES_READ_BYTES } from "../limits.ts";
 import { CHANGES_BYTES_MAX, ENTRY_CHANGES_BYTES_MAX } from "../determinism/replicated_limits.ts";
-import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
+import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 
 const COMMA = 0x2c;
 const COLON = 0x3a;
@@ -25,8 +25,8 @@ const DROPPED = "changes up to this index are missing: they were not delivered i
   `${CHANGES_BYTES_MAX / MIB} MiB were waiting`;
 
 /** One per reader. */
-export class ChangeReader {
-  readonly #kept: OwnStatement;
+export class CdcReader {
+  readonly #kept: InternalStatement;
 
   constructor(session: SqlSession) {
     this.#kept = session.own(`SELECT raft_index, kind, time_ms, content FROM sqlite_dust_change

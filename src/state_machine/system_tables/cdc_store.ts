@@ -20,7 +20,7 @@ import {
   CHANGES_OVERHEAD_BYTES,
   ENTRY_CHANGES_BYTES_MAX,
 } from "../determinism/replicated_limits.ts";
-import type { OwnStatement } from "../sql/sql_session.ts";
+import type { InternalStatement } from "../sql/sql_session.ts";
 import type { WriterContext } from "../writer/writer_context.ts";
 
 /** Row kinds. These values are stored on disk and must not change. */
@@ -38,11 +38,11 @@ const NOTHING = new Uint8Array(0);
 export class CdcStore {
   readonly #context: WriterContext;
   readonly #capture: ChangeCapture;
-  readonly #add: OwnStatement;
-  readonly #ends: OwnStatement;
-  readonly #first: OwnStatement;
-  readonly #firstKept: OwnStatement;
-  readonly #drop: OwnStatement;
+  readonly #add: InternalStatement;
+  readonly #ends: InternalStatement;
+  readonly #first: InternalStatement;
+  readonly #firstKept: InternalStatement;
+  readonly #drop: InternalStatement;
 
   constructor(context: WriterContext) {
     this.#context = context;
@@ -71,8 +71,8 @@ export class CdcStore {
    */
   keep(deliveredIndex: number): void {
     const { record } = this.#context;
-    const wasEnded = record.changesUntilMs === 0 && this.#firstIndex() !== undefined;
-    if (wasEnded) this.#forget(record.appliedIndex + 1);
+    const wasFinished = record.changesUntilMs === 0 && this.#firstIndex() !== undefined;
+    if (wasFinished) this.#forget(record.appliedIndex + 1);
     else this.#drop.run(deliveredIndex);
     record.changesUntilMs = record.logClockMs + CHANGES_KEPT_MS;
     this.#switch();

@@ -10,7 +10,7 @@ import { setSwitches } from "../../sqlite/settings.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import type { ReadValue } from "../../sqlite/values.ts";
 import { CHANGE_KIND } from "./cdc_store.ts";
-import { ChangeReader } from "./cdc_reader.ts";
+import { CdcReader } from "./cdc_reader.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import { openReader } from "../reader/reader.ts";
 import {
@@ -22,9 +22,9 @@ import {
 import {
   type EntrySettings,
   EPOCH_MS,
+  keepChangesEntry,
   type ShortStatement,
   TestWriter,
-  wantedChanges,
 } from "../testing/fixtures.ts";
 
 /** A writer with CDC capture on. */
@@ -40,7 +40,7 @@ class Setup implements Disposable {
 
   /** Acts as a leader that has delivered all events so far. */
   keep(deliveredIndex = this.writer.nextIndex): void {
-    this.writer.apply([wantedChanges(this.writer.nextIndex, deliveredIndex)]);
+    this.writer.apply([keepChangesEntry(this.writer.nextIndex, deliveredIndex)]);
   }
 
   /** An entry's events in short form, preceded by its result if that contains an error. */
@@ -63,7 +63,7 @@ class Setup implements Disposable {
     using _connection = session.connection;
     const json = new JsonWriter();
     const whole = { afterIndex: 0, countMax: 100, tableFilter: "", rowIdsOnly: false, ...request };
-    new ChangeReader(session).write(json, whole, tableFilter(whole.tableFilter));
+    new CdcReader(session).write(json, whole, tableFilter(whole.tableFilter));
     return json.text();
   }
 

@@ -40,7 +40,7 @@ const CHECKS: readonly (readonly [string, string])[] = [
 ];
 
 /** Returns one line per violated invariant. @throws {SqliteError} if the tables cannot be read. */
-export function problemsWithRetries(connection: Connection): readonly string[] {
+export function checkDedupTables(connection: Connection): readonly string[] {
   const problems: string[] = [];
   for (const [what, sql] of CHECKS) {
     const [[count] = []] = connection.query(sql);

@@ -4,7 +4,7 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
-import { problemsWithRetries } from "./dedup_check.ts";
+import { checkDedupTables } from "./dedup_check.ts";
 import { createState } from "./state_record.ts";
 
 const CHAIN = { high: 1, low: 2 };
@@ -44,7 +44,7 @@ function makeState(): Connection {
   return connection;
 }
 
-Deno.test("problemsWithRetries() accepts consistent tables and finds each kind of corruption", () => {
+Deno.test("checkDedupTables() accepts consistent tables and finds each kind of corruption", () => {
   const changes: readonly (readonly [string, RegExp])[] = [
     ["DELETE FROM sqlite_dust_key_age WHERE number=4", /^1 idempotency keys missing from/],
     ["UPDATE sqlite_dust_key SET key='x' WHERE key='k5'", /^1 expiry rows without/],
@@ -55,9 +55,9 @@ Deno.test("problemsWithRetries() accepts consistent tables and finds each kind o
   ];
   for (const [sql, pattern] of changes) {
     using connection = makeState();
-    deepStrictEqual(problemsWithRetries(connection), []);
+    deepStrictEqual(checkDedupTables(connection), []);
     connection.exec(sql);
-    const problems = problemsWithRetries(connection);
+    const problems = checkDedupTables(connection);
     strictEqual(problems.length, 1, problems.join());
     match(problems[0] ?? "", pattern);
   }

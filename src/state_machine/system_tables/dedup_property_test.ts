@@ -9,7 +9,7 @@ import fc from "fast-check";
 import { entryChainText } from "../../base/entry_chain.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { ELAPSED_MS_MAX } from "../../command/command_format.ts";
-import type { RetryName } from "../../command/deduplication.ts";
+import type { DedupId } from "../../command/deduplication.ts";
 import type { ApplyEntry, EntryResult } from "../../node/ports.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { KEY_AGE_MS_MAX } from "../determinism/replicated_limits.ts";
@@ -110,7 +110,7 @@ function logOf(draws: readonly (readonly [Draw, number])[]): readonly Logged[] {
   const boots: Boot[][] = Array.from({ length: NODES }, () => [{ nonce: 0n, seenIndex: 0 }]);
   for (const [each, elapsedMs] of draws) {
     const index = FIRST_INDEX + log.length;
-    const insert = (name: string, variant: number, retry?: RetryName): Logged => ({
+    const insert = (name: string, variant: number, retry?: DedupId): Logged => ({
       item: entry(index, [["INSERT INTO t VALUES(?, ?) RETURNING random()", name, variant]], {
         elapsedMs,
         ...(retry === undefined ? {} : { retry }),

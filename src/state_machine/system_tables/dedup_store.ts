@@ -29,7 +29,7 @@ import {
   SESSION_OUTSTANDING_MAX,
   SESSIONS_MAX,
 } from "../determinism/replicated_limits.ts";
-import type { OwnStatement } from "../sql/sql_session.ts";
+import type { InternalStatement } from "../sql/sql_session.ts";
 import type { WriterContext } from "../writer/writer_context.ts";
 
 /** Kinds of stored result. These values are stored on disk and must not change. */
@@ -89,7 +89,7 @@ export class DedupStore {
   }
 
   /** Whether the reader's current command has an idempotency key or a session. */
-  isNamed(reader: CommandReader): boolean {
+  isDeduplicated(reader: CommandReader): boolean {
     return (reader.flags & NAMED) !== 0;
   }
 
@@ -288,25 +288,25 @@ interface StoredResult {
 
 /** All statements, prepared once. */
 class Statements {
-  readonly key: OwnStatement;
-  readonly keyEnds: OwnStatement;
-  readonly oldestKeys: OwnStatement;
-  readonly addKey: OwnStatement;
-  readonly addKeyAge: OwnStatement;
-  readonly dropKey: OwnStatement;
-  readonly dropKeyAge: OwnStatement;
-  readonly session: OwnStatement;
-  readonly sessionCount: OwnStatement;
-  readonly idlestSession: OwnStatement;
-  readonly addSession: OwnStatement;
-  readonly raiseLowest: OwnStatement;
-  readonly dropSession: OwnStatement;
-  readonly answer: OwnStatement;
-  readonly addAnswer: OwnStatement;
-  readonly dropAnswers: OwnStatement;
+  readonly key: InternalStatement;
+  readonly keyEnds: InternalStatement;
+  readonly oldestKeys: InternalStatement;
+  readonly addKey: InternalStatement;
+  readonly addKeyAge: InternalStatement;
+  readonly dropKey: InternalStatement;
+  readonly dropKeyAge: InternalStatement;
+  readonly session: InternalStatement;
+  readonly sessionCount: InternalStatement;
+  readonly idlestSession: InternalStatement;
+  readonly addSession: InternalStatement;
+  readonly raiseLowest: InternalStatement;
+  readonly dropSession: InternalStatement;
+  readonly answer: InternalStatement;
+  readonly addAnswer: InternalStatement;
+  readonly dropAnswers: InternalStatement;
 
   constructor({ session }: WriterContext) {
-    const own = (sql: string): OwnStatement => session.own(sql);
+    const own = (sql: string): InternalStatement => session.own(sql);
     this.key = own(`SELECT request, raft_index, outcome, answer FROM sqlite_dust_key
       WHERE user=? AND key=?`);
     this.keyEnds = own(`SELECT a.number, a.clock_ms, a.total_bytes - a.size_bytes, b.number,
@@ -351,7 +351,7 @@ function nonceText(reader: CommandReader): string {
  * cryptographic.
  */
 function requestHash(reader: CommandReader): string {
-  const start = { high: reader.flags & REQUEST_FLAGS, low: reader.retryFormat };
+  const start = { high: reader.flags & REQUEST_FLAGS, low: reader.dedupFormat };
   return entryChainText(nextEntryChain(start, {
     index: reader.lastWriteIndexMax ?? 0,
     term: reader.statementCount,

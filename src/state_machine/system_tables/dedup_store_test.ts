@@ -1,7 +1,7 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { FORMAT } from "../../command/request.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
-import type { RetryName } from "../../command/deduplication.ts";
+import type { DedupId } from "../../command/deduplication.ts";
 import { logIndex, term } from "../../base/ids.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
@@ -21,7 +21,7 @@ const ENTRY_ELAPSED_MS = 10_000;
 const INSERT: readonly ShortStatement[] = ["INSERT INTO t(v) VALUES('a')"];
 
 function keyed(key: string, more: { readonly user?: string; readonly format?: number } = {}): {
-  readonly retry: RetryName;
+  readonly retry: DedupId;
 } {
   return { retry: { kind: "key", user: more.user ?? "", key, format: more.format ?? 0 } };
 }
@@ -29,7 +29,7 @@ function keyed(key: string, more: { readonly user?: string; readonly format?: nu
 function session(
   sequence: number,
   more: { readonly lowest?: number; readonly bootNonce?: bigint } = {},
-): { readonly retry: RetryName } {
+): { readonly retry: DedupId } {
   const { lowest: lowestOutstanding = 0, bootNonce = 7n } = more;
   return {
     retry: { kind: "session", nodeId: 3, bootNonce, sequence, lowestOutstanding, format: 0 },

@@ -7,7 +7,7 @@ import { assert } from "../../base/assert.ts";
 import { decodeMemberTable, type MemberRow } from "../../command/member_table.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import type { ReadValue } from "../../sqlite/values.ts";
-import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
+import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 
 /** Run by `createState`. */
 export const MEMBER_TABLE = `CREATE TABLE sqlite_dust_member(node_id INTEGER PRIMARY KEY,
@@ -28,10 +28,10 @@ export function readMembers(connection: Connection): readonly MemberRow[] {
 
 /** Replaces the table within a batch's transaction; its statements are prepared once. */
 export class MemberWriter {
-  readonly #ids: OwnStatement;
-  readonly #clear: OwnStatement;
-  readonly #insert: OwnStatement;
-  readonly #count: OwnStatement;
+  readonly #ids: InternalStatement;
+  readonly #clear: InternalStatement;
+  readonly #insert: InternalStatement;
+  readonly #count: InternalStatement;
 
   constructor(session: SqlSession) {
     this.#ids = session.own("SELECT node_id FROM sqlite_dust_member ORDER BY node_id");

@@ -16,7 +16,7 @@ import type { Connection } from "../../sqlite/connection.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { createMembers, MEMBER_TABLE, MemberWriter, readMembers } from "./member_record.ts";
 import { CDC_TABLE, DEDUP_TABLES } from "./table_schemas.ts";
-import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
+import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 
 const FORMAT_VERSION = 5;
 const NOTHING = new Uint8Array(0);
@@ -81,7 +81,7 @@ export interface StateIdentity {
 }
 
 /** The `StateIdentity` of a new database. Without members, no node can join it. */
-export type FirstIdentity =
+export type InitialIdentity =
   & Pick<StateIdentity, "clusterId" | "configuration">
   & Partial<Pick<StateIdentity, "genesis" | "members">>;
 
@@ -101,7 +101,7 @@ export function appliedState(
 /** Creates the system tables in a new database. Call before enabling defensive mode. */
 export function createState(
   connection: Connection,
-  state: { readonly record: StateRecord; readonly identity: FirstIdentity },
+  state: { readonly record: StateRecord; readonly identity: InitialIdentity },
 ): void {
   const { record, identity } = state;
   // The placeholder reserves page 2 and then frees it, so that the first user table gets it, as
@@ -192,8 +192,8 @@ export function readState(
 
 /** Writes the row within a batch's transaction; its statements are prepared once. */
 export class StateWriter {
-  readonly #update: OwnStatement;
-  readonly #configure: OwnStatement;
+  readonly #update: InternalStatement;
+  readonly #configure: InternalStatement;
   readonly #members: MemberWriter;
 
   constructor(session: SqlSession) {

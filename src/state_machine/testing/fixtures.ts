@@ -8,7 +8,7 @@ import { logIndex, term } from "../../base/ids.ts";
 import { CommandEncoder, encodeCommand } from "../../command/command_encoder.ts";
 import { NO_MEMBERS } from "../../command/member_table.ts";
 import type { Replay, Statement } from "../../command/command.ts";
-import type { RetryName } from "../../command/deduplication.ts";
+import type { DedupId } from "../../command/deduplication.ts";
 import type { NamedValue, Value } from "../../command/value.ts";
 import type { ApplyEntry } from "../../node/ports.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -26,7 +26,7 @@ import type { BatchOutcome } from "../writer/batch_runner.ts";
 import { createStateFile } from "../storage/state_file.ts";
 import type { LiveState } from "../live_state.ts";
 import type { StateMachine } from "../state_machine.ts";
-import type { TrialOutcome } from "../writer/vacuum.ts";
+import type { DryRunOutcome } from "../writer/vacuum.ts";
 import { Writer, type WriterOptions } from "../writer/writer.ts";
 
 /** Shorthand for a statement: SQL alone, or with positional or named values. */
@@ -47,7 +47,7 @@ export interface EntrySettings {
   readonly seed?: bigint;
   readonly lastWriteIndexMax?: number;
   readonly replay?: Replay;
-  readonly retry?: RetryName;
+  readonly retry?: DedupId;
 }
 
 export const CLUSTER_ID: Uint8Array<ArrayBuffer> = Uint8Array.from(
@@ -124,7 +124,7 @@ export function createTestState(
 /**
  * A leader's entry that enables change capture and marks events up to `deliveredIndex` delivered.
  */
-export function wantedChanges(index: number, deliveredIndex = 0): ApplyEntry {
+export function keepChangesEntry(index: number, deliveredIndex = 0): ApplyEntry {
   const payload = encodeCommand({ kind: "keep_changes", deliveredIndex });
   return { ...entry(index, []), index: logIndex(index), payload };
 }
@@ -150,7 +150,7 @@ export function applyAll(writer: Writer, entries: readonly ApplyEntry[]): BatchO
 }
 
 /** Dry-runs an entry, by default with the standard memory limit of a dry run. */
-export function tryAlone(writer: Writer, item: ApplyEntry, memoryBytes = 0): TrialOutcome {
+export function dryRunEntry(writer: Writer, item: ApplyEntry, memoryBytes = 0): DryRunOutcome {
   return writer.try(new ApplyBatch(packBatch([item])), 0, { memoryBytes });
 }
 
@@ -186,8 +186,8 @@ export class TestWriter implements Disposable {
   }
 
   /** Dry-runs one entry as if it were blocked on a decision. */
-  try(item: ApplyEntry): TrialOutcome {
-    return tryAlone(this.writer, item);
+  try(item: ApplyEntry): DryRunOutcome {
+    return dryRunEntry(this.writer, item);
   }
 
   /**

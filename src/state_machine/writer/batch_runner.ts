@@ -14,7 +14,7 @@ import { ELAPSED_MS_MAX, KIND } from "../../command/command_format.ts";
 import { assertLevelIsKnown } from "../../command/feature_level.ts";
 import { decodeText } from "../../command/command_decoder.ts";
 import { CommandReader } from "../../command/command_reader.ts";
-import { NO_RESULTS_ROOM, ResultsRoom } from "../../command/results_budget.ts";
+import { RESULTS_DROPPED_MESSAGE, ResultsBudget } from "../../command/results_budget.ts";
 import type { EntryResult } from "../../node/ports.ts";
 import type { ApplyBatch } from "./apply_batch.ts";
 import type { CdcStore } from "../system_tables/cdc_store.ts";
@@ -27,12 +27,12 @@ import {
 } from "./client_write.ts";
 import type { EntryRunner } from "./entry_runner.ts";
 import type { InterruptionCause } from "./interruption.ts";
-import type { OwnStatement } from "../sql/sql_session.ts";
+import type { InternalStatement } from "../sql/sql_session.ts";
 import type { DedupStore } from "../system_tables/dedup_store.ts";
 import type { StateRecord, StateWriter } from "../system_tables/state_record.ts";
 import { causeOf } from "./statement_runner.ts";
 import type { RunMode } from "../runaway/step_budget.ts";
-import type { DryRunOptions, TrialOutcome, Vacuum } from "./vacuum.ts";
+import type { DryRunOptions, DryRunOutcome, Vacuum } from "./vacuum.ts";
 import type { WriterContext } from "./writer_context.ts";
 
 /** An entry that has exceeded a limit and is blocked on a run/abort decision. */
@@ -44,7 +44,7 @@ export interface BlockedEntryInfo {
 export interface BatchOutcome {
   /** One per applied entry; undefined where no client waits. */
   readonly answers: readonly (EntryResult | undefined)[];
-  readonly parked: BlockedEntryInfo | undefined;
+  readonly blocked: BlockedEntryInfo | undefined;
   readonly isDiskFull: boolean;
 }
 
@@ -54,7 +54,7 @@ export interface BatchHost extends WriteHost {
   pause(): void;
 }
 
-const RESULTS_TOO_LARGE: EntryResult = { error: NO_RESULTS_ROOM, code: "conflict" };
+const RESULTS_TOO_LARGE: EntryResult = { error: RESULTS_DROPPED_MESSAGE, code: "conflict" };
 
 /** One per writer. */
 export class BatchRunner {
@@ -65,10 +65,10 @@ export class BatchRunner {
   readonly #host: BatchHost;
   readonly #vacuum: Vacuum;
   readonly #stateWriter: StateWriter;
-  readonly #begin: OwnStatement;
-  readonly #commit: OwnStatement;
-  readonly #rollback: OwnStatement;
-  readonly #noOperation: OwnStatement;
+  readonly #begin: InternalStatement;
+  readonly #commit: InternalStatement;
+  readonly #rollback: InternalStatement;
+  readonly #noOperation: InternalStatement;
   readonly #reader = new CommandReader();
   readonly #write: ClientWrite;
   /** The record as it was last committed. */
@@ -125,8 +125,8 @@ export class BatchRunner {
   }
 
   /** Records a decision: the entry will run without limits, or not at all. */
-  setVerdict(verdict: Decision): void {
-    this.#write.setVerdict(verdict);
+  setDecision(decision: Decision): void {
+    this.#write.setDecision(decision);
   }
 
   /** Applies all entries of a batch, or a prefix. @throws {FatalError} when the node must stop. */
@@ -137,7 +137,7 @@ export class BatchRunner {
     let target = batch.count;
     const outcome = (stop: Partial<BatchOutcome> = {}): BatchOutcome => ({
       answers: answers.slice(0, committed),
-      parked: undefined,
+      blocked: undefined,
       isDiskFull: false,
       ...stop,
     });
@@ -162,12 +162,12 @@ export class BatchRunner {
       switch (cause.kind) {
         case "exhausted":
         case "oversized":
-          return outcome({ parked: this.#parked(batch, at) });
+          return outcome({ blocked: this.#blocked(batch, at) });
         case "outside":
           if (
             this.#write.decisionOn(batch.index(at)) === undefined && this.#vacuum.needsDecision()
           ) {
-            return outcome({ parked: this.#parked(batch, at) });
+            return outcome({ blocked: this.#blocked(batch, at) });
           }
           if (!this.#runVacuum(batch, at, answers)) return outcome({ isDiskFull: true });
           committed = at + 1;
@@ -184,7 +184,7 @@ export class BatchRunner {
   }
 
   /** Dry-runs the next entry up to the hard limit and rolls it back. */
-  try(batch: ApplyBatch, at: number, { memoryBytes }: DryRunOptions): TrialOutcome {
+  try(batch: ApplyBatch, at: number, { memoryBytes }: DryRunOptions): DryRunOutcome {
     this.#context.budget.dryRunMemoryBytes = memoryBytes;
     for (;;) {
       let cause: InterruptionCause | undefined;
@@ -195,10 +195,10 @@ export class BatchRunner {
         cause = causeOf(error);
       }
       this.#undo();
-      if (cause === undefined) return "ended";
+      if (cause === undefined) return "finished";
       switch (cause.kind) {
         case "outside":
-          return this.#vacuum.judge({ memoryBytes });
+          return this.#vacuum.evaluate({ memoryBytes });
         case "exhausted":
           return "endless";
         case "oversized":
@@ -267,9 +267,9 @@ export class BatchRunner {
     },
   ): { readonly at: number; readonly cause: InterruptionCause } | undefined {
     let at = run.from;
-    const room = new ResultsRoom();
+    const budget = new ResultsBudget();
     const shown = (answer: EntryResult | undefined): EntryResult | undefined =>
-      typeof answer !== "string" || room.take(answer.length) ? answer : RESULTS_TOO_LARGE;
+      typeof answer !== "string" || budget.take(answer.length) ? answer : RESULTS_TOO_LARGE;
     for (const answer of run.answers.slice(0, at)) shown(answer);
     try {
       this.#start();
@@ -422,7 +422,7 @@ export class BatchRunner {
     digest.open(record.resultChain, index);
     const answer = this.#entries.vacuumResult(failure, this.#write.formatOf(batch.format(at)));
     record.resultChain = digest.close();
-    if (this.#dedup.isNamed(reader)) {
+    if (this.#dedup.isDeduplicated(reader)) {
       this.#dedup.find(reader);
       this.#dedup.remember(reader, { index, answer });
     }
@@ -434,7 +434,7 @@ export class BatchRunner {
     return batch.format(at) === undefined ? undefined : answer;
   }
 
-  #parked(batch: ApplyBatch, at: number): BlockedEntryInfo {
+  #blocked(batch: ApplyBatch, at: number): BlockedEntryInfo {
     return { index: batch.index(at), timeoutMs: this.#open(batch, at).timeoutMs };
   }
 }

@@ -17,7 +17,7 @@ import type { EntryRunner } from "./entry_runner.ts";
 import { Interruption, type KnownFailure, WHOLE_ENTRY } from "./interruption.ts";
 import { errorResult } from "../results/result_encoder.ts";
 import type { DedupStore } from "../system_tables/dedup_store.ts";
-import type { OwnStatement } from "../sql/sql_session.ts";
+import type { InternalStatement } from "../sql/sql_session.ts";
 import { codeOf } from "../sql/statement_error.ts";
 import { isOutOfMemory } from "./statement_runner.ts";
 import type { RunMode } from "../runaway/step_budget.ts";
@@ -26,7 +26,7 @@ import type { WriterContext } from "./writer_context.ts";
 /** The run/abort decision in the log for an entry that exceeded a limit. */
 export interface Decision {
   readonly index: number;
-  readonly verdict: "run" | "void";
+  readonly decision: "run" | "abort";
   readonly reason: string;
 }
 
@@ -58,8 +58,8 @@ export class ClientWrite {
   readonly #changes: CdcStore;
   readonly #host: WriteHost;
   readonly #reader: CommandReader;
-  readonly #resetChanges: OwnStatement;
-  #verdict: Decision | undefined;
+  readonly #resetChanges: InternalStatement;
+  #decision: Decision | undefined;
   /** Failures that earlier attempts found in the entry at `#knownIndex`. */
   #failures: KnownFailure[] = [];
   #knownIndex = 0;
@@ -83,12 +83,12 @@ export class ClientWrite {
   }
 
   /** Records a decision: the entry will run without limits, or not at all. */
-  setVerdict(verdict: Decision): void {
-    this.#verdict = verdict;
+  setDecision(decision: Decision): void {
+    this.#decision = decision;
   }
 
   decisionOn(index: number): Decision | undefined {
-    return this.#verdict?.index === index ? this.#verdict : undefined;
+    return this.#decision?.index === index ? this.#decision : undefined;
   }
 
   /** Records a failure for the entry's next attempt. */
@@ -113,9 +113,9 @@ export class ClientWrite {
     const { index } = entry;
     this.begin();
     digest.open(record.resultChain, index);
-    const isNamed = this.#dedup.isNamed(reader);
-    context.isNamed = isNamed || reader.replay !== undefined;
-    const known = isNamed ? this.#dedup.find(reader) : undefined;
+    const isDeduplicated = this.#dedup.isDeduplicated(reader);
+    context.isDeduplicated = isDeduplicated || reader.replay !== undefined;
+    const known = isDeduplicated ? this.#dedup.find(reader) : undefined;
     if (known !== undefined) {
       digest.notRun(JSON.stringify(known));
       record.resultChain = digest.close();
@@ -123,7 +123,7 @@ export class ClientWrite {
     }
     const answer = this.#complete(entry);
     record.resultChain = digest.close();
-    if (isNamed) this.#dedup.remember(reader, { index, answer });
+    if (isDeduplicated) this.#dedup.remember(reader, { index, answer });
     return answer;
   }
 
@@ -158,16 +158,16 @@ export class ClientWrite {
     const context = this.#context;
     const { digest } = context;
     const { index, mode } = entry;
-    const verdict = this.decisionOn(index);
-    const reason = verdict?.verdict === "void" ? verdict.reason : this.#wholeFailure(index);
+    const decision = this.decisionOn(index);
+    const reason = decision?.decision === "abort" ? decision.reason : this.#wholeFailure(index);
     if (reason !== undefined) {
-      digest.voided(reason);
+      digest.aborted(reason);
       // The error cannot be attributed to one statement, so the result is a single error.
       return `[${errorResult(reason, this.formatOf(entry.format) ?? 0, { isQuery: false })}]`;
     }
     context.budget.open({
       index,
-      mode: verdict === undefined ? mode : "unlimited",
+      mode: decision === undefined ? mode : "unlimited",
       softLimitSteps: context.record.softLimitSteps,
       timeoutMs: this.#reader.timeoutMs,
     });
@@ -182,7 +182,7 @@ export class ClientWrite {
       // SQLite also reports NOMEM for its own internal limits. If only this node is short of
       // memory, the decision will be to run the entry.
       const isOversized = context.budget.isOversized ||
-        (verdict === undefined && isOutOfMemory(error));
+        (decision === undefined && isOutOfMemory(error));
       if (isOversized) throw new Interruption({ kind: "oversized" });
       // This also applies if the disk is full: replicas with space wait for the same decision.
       throw context.budget.isOverWriteLimit ? new Interruption(bulky) : error;
@@ -206,7 +206,7 @@ export class ClientWrite {
    */
   formatOf(wanted: ResultFormat | undefined): ResultFormat | undefined {
     const reader = this.#reader;
-    return this.#dedup.isNamed(reader) ? reader.retryFormat & ~FORMAT.timings : wanted;
+    return this.#dedup.isDeduplicated(reader) ? reader.dedupFormat & ~FORMAT.timings : wanted;
   }
 
   /** Resets the connection so that nothing leaks from earlier entries (entry isolation, Q6). */

@@ -12,7 +12,7 @@ import { type EntryChain, isSameEntryChain } from "../../base/entry_chain.ts";
 import type { Replay } from "../../command/command.ts";
 import { FLAG } from "../../command/command_format.ts";
 import { CommandReader } from "../../command/command_reader.ts";
-import { CHANGED_MESSAGE, FORMAT, type ResultFormat } from "../../command/request.ts";
+import { FORMAT, type ResultFormat, TRANSACTION_CONFLICT_MESSAGE } from "../../command/request.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
@@ -31,7 +31,7 @@ import {
 import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
 import { isVacuumInto } from "../sql/sql_keyword.ts";
 import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
-import type { StatementFacts } from "../sql/sql_session.ts";
+import type { StatementInfo } from "../sql/sql_session.ts";
 import type { EntryResult } from "../../node/ports.ts";
 import { resultMessage, type StatementRunner } from "./statement_runner.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";
@@ -105,10 +105,10 @@ export class EntryRunner {
   ): Speculated | undefined {
     const { answeredCount } = before;
     this.#begin(command, options);
-    this.#context.isNamed = true;
+    this.#context.isDeduplicated = true;
     const { digest } = this.#context;
     digest.open({ high: 0, low: 0 }, 0);
-    digest.beginOwn();
+    digest.beginNested();
     for (let count = 0; command.nextStatement(); count++) {
       const isChanged = count === answeredCount && count > 0 &&
         !isSameEntryChain(digest.own, before.digest);
@@ -167,9 +167,9 @@ export class EntryRunner {
   #replay({ digest: expected }: Replay): EntryResult {
     const { digest, savepoints, session } = this.#context;
     savepoints.open("entry");
-    digest.beginOwn();
+    digest.beginNested();
     while (this.#command.nextStatement()) this.#runString();
-    const isSame = isSameEntryChain(digest.endOwn(), expected);
+    const isSame = isSameEntryChain(digest.endNested(), expected);
     const isViolated = isSame && hasDeferredForeignKeys(session.connection);
     if (isSame && !isViolated) {
       if (this.#user.isOpen) this.#user.run({ verb: "commit", name: "" });
@@ -179,7 +179,7 @@ export class EntryRunner {
     savepoints.rollback("entry");
     return isViolated
       ? { error: FOREIGN_KEY_MESSAGE }
-      : { error: CHANGED_MESSAGE, code: "conflict" };
+      : { error: TRANSACTION_CONFLICT_MESSAGE, code: "conflict" };
   }
 
   /**
@@ -234,29 +234,29 @@ export class EntryRunner {
     const number = this.#statementCount++;
     let isQuery = false;
     try {
-      const { statement, tail, isKept } = session.compile(sql);
+      const { statement, tail, isCached } = session.compile(sql);
       if (statement === undefined) return { text: this.#empty(), error: undefined };
       try {
-        const facts = session.facts(statement);
-        isQuery = this.#isQuery(statement, facts);
-        const kept = isKept ? sql : undefined;
-        const bind = (): void => bindFromCommand(statement, facts, this.#command);
-        const text = facts.isWhole
-          ? this.#runStatement(statement, facts, { number, kept, bind })
+        const info = session.info(statement);
+        isQuery = this.#isQuery(statement, info);
+        const kept = isCached ? sql : undefined;
+        const bind = (): void => bindFromCommand(statement, info, this.#command);
+        const text = info.isOnlyStatement
+          ? this.#runStatement(statement, info, { number, kept, bind })
           : this.#keepingForeignKeys(() => this.#runScript(sql, { statement, tail, number, kept }));
         return { text, error: undefined };
       } finally {
-        if (!isKept) statement.finalize();
+        if (!isCached) statement.finalize();
       }
     } catch (error) {
       const message = resultMessage(error);
       if (endsTransaction(error)) this.#user.rollback();
-      const { budget, digest, isNamed } = this.#context;
+      const { budget, digest, isDeduplicated } = this.#context;
       // RAISE and long column names can produce messages of several megabytes.
       budget.spend(FAILURE_STEPS + Math.floor(message.length / 8));
       digest.error(message);
       // If a statement no longer compiles, only a cached copy shows whether it was a query.
-      const options = { isQuery: isQuery && !isNamed, code: codeOf(error) };
+      const options = { isQuery: isQuery && !isDeduplicated, code: codeOf(error) };
       const text = errorResult(message, this.#format, options);
       return { text, error: message };
     }
@@ -289,9 +289,9 @@ export class EntryRunner {
       statement: Statement,
       options: { readonly number: number; readonly kept: string | undefined },
     ): string => {
-      const facts = session.facts(statement);
-      const bind = (): void => bindValues(statement, facts, values);
-      return this.#runStatement(statement, facts, { ...options, bind });
+      const info = session.info(statement);
+      const bind = (): void => bindValues(statement, info, values);
+      return this.#runStatement(statement, info, { ...options, bind });
     };
     let text = run(first.statement, first);
     const script = new SqlText(sql);
@@ -311,8 +311,8 @@ export class EntryRunner {
    * Whether a statement's result has rows. DML with RETURNING always does; a read does if the
    * request asked for rows (wire contract, sections 5.2, 6.6, 6.7).
    */
-  #isQuery(statement: Statement, facts: StatementFacts): boolean {
-    if (facts.isDml && statement.explain === 0) return statement.columnCount > 0;
+  #isQuery(statement: Statement, info: StatementInfo): boolean {
+    if (info.isDml && statement.explain === 0) return statement.columnCount > 0;
     if (!this.#isRows) return false;
     return statement.columnCount > 0 || statement.isReadonly;
   }
@@ -320,7 +320,7 @@ export class EntryRunner {
   /** Binds and runs one statement, and encodes its result. @throws the statement's error. */
   #runStatement(
     statement: Statement,
-    facts: StatementFacts,
+    info: StatementInfo,
     options: {
       readonly number: number;
       /** Its key in the statement cache, if it is cached. */
@@ -329,10 +329,10 @@ export class EntryRunner {
     },
   ): string {
     const { number, kept, bind } = options;
-    const isQuery = this.#isQuery(statement, facts);
+    const isQuery = this.#isQuery(statement, info);
     try {
       bind();
-      if (this.#context.isNamed && isQuery && statement.explain !== 0) {
+      if (this.#context.isDeduplicated && isQuery && statement.explain !== 0) {
         throw new StatementError("cannot EXPLAIN in a write that is answered once and for all");
       }
     } catch (error) {
@@ -345,32 +345,32 @@ export class EntryRunner {
     if (known !== undefined) {
       // Such a failure rolls back only the client's own transaction, if there is one.
       this.#user.rollback();
-      throw this.#runner.repeatFailure(known, facts);
+      throw this.#runner.repeatFailure(known, info);
     }
     const isReplay = this.#command.replay !== undefined;
-    const isLoose = !this.#isTransaction && !isReplay && !this.#user.isOpen;
+    const isAutocommitted = !this.#isTransaction && !isReplay && !this.#user.isOpen;
     // The first transaction could not be rolled back or committed separately from the second.
     const isSecond = isReplay && number > 0 && !this.#user.isOpen &&
-      ["begin", "savepoint"].includes(facts.control?.verb ?? "");
+      ["begin", "savepoint"].includes(info.control?.verb ?? "");
     if (isSecond) {
       throw new StatementError("cannot begin a transaction in the string that ends another one");
     }
     const { budget, session } = this.#context;
-    const isUndoing = facts.keyword === "ROLLBACK" && session.schemaTouched;
-    if (facts.touchesSchema || isUndoing) budget.spend(SCHEMA_STEPS);
-    if (this.#maybeEmulate(facts, { isLoose })) {
-      return this.#isRows ? this.#empty() : this.#counters(facts, undefined);
+    const isUndoing = info.keyword === "ROLLBACK" && session.schemaTouched;
+    if (info.touchesSchema || isUndoing) budget.spend(SCHEMA_STEPS);
+    if (this.#maybeEmulate(info, { isAutocommitted })) {
+      return this.#isRows ? this.#empty() : this.#counters(info, undefined);
     }
-    if (facts.keyword === "VACUUM") {
+    if (info.keyword === "VACUUM") {
       // The file name can be a query, which would run without limits outside the transaction. An
       // endless one would hang every node.
       if (isVacuumInto(statement.sql)) throw new StatementError("cannot VACUUM INTO a file");
       // VACUUM must be the only statement, both in its string and in the request.
-      this.#refuseVacuum({ isLoose, isOnly: facts.isWhole && number === 0 });
+      this.#refuseVacuum({ isAutocommitted, isOnly: info.isOnlyStatement && number === 0 });
     }
     const { format } = this.#options;
-    const outcome = this.#runner.run(statement, facts, { format, number, isLoose, isQuery });
-    return outcome.rows ?? this.#counters(facts, outcome.seconds);
+    const outcome = this.#runner.run(statement, info, { format, number, isAutocommitted, isQuery });
+    return outcome.rows ?? this.#counters(info, outcome.seconds);
   }
 
   /**
@@ -378,8 +378,8 @@ export class EntryRunner {
    * @returns false for all other statements.
    */
   #maybeEmulate(
-    { control, pragma }: StatementFacts,
-    { isLoose }: { readonly isLoose: boolean },
+    { control, pragma }: StatementInfo,
+    { isAutocommitted }: { readonly isAutocommitted: boolean },
   ): boolean {
     if (control !== undefined) {
       this.#user.run(control);
@@ -387,7 +387,7 @@ export class EntryRunner {
     }
     if (pragma?.name === "foreign_keys" && pragma.value !== undefined) {
       // As in SQLite, this has no effect inside a transaction.
-      if (isLoose) this.#context.setForeignKeys({ isOn: isTrue(pragma.value) });
+      if (isAutocommitted) this.#context.setForeignKeys({ isOn: isTrue(pragma.value) });
       return true;
     }
     if (pragma?.name === "analysis_limit" && /^\d{1,9}$/.test(pragma.value ?? "")) {
@@ -396,12 +396,14 @@ export class EntryRunner {
       return true;
     }
     if (pragma?.name !== EMPTYING_PRAGMA) return false;
-    if (isLoose) throw new StatementError("cannot empty the database outside of a transaction");
+    if (isAutocommitted) {
+      throw new StatementError("cannot empty the database outside of a transaction");
+    }
     emptyDatabase(this.#context.session);
     return true;
   }
 
-  #counters({ isDml }: Pick<StatementFacts, "isDml">, seconds: number | undefined): string {
+  #counters({ isDml }: Pick<StatementInfo, "isDml">, seconds: number | undefined): string {
     const { record, digest, session } = this.#context;
     const { changes: rowsAffected, lastInsertRowid: lastInsertId } = session.connection;
     const changes = isDml ? { rowsAffected, lastInsertId } : NO_CHANGES;
@@ -418,11 +420,11 @@ export class EntryRunner {
   }
 
   /** @throws {Interruption} if the VACUUM is alone in its entry, as it must be. */
-  #refuseVacuum(options: { readonly isLoose: boolean; readonly isOnly: boolean }): never {
-    const isAlone = options.isLoose && options.isOnly && this.#command.statementCount === 1;
+  #refuseVacuum(options: { readonly isAutocommitted: boolean; readonly isOnly: boolean }): never {
+    const isAlone = options.isAutocommitted && options.isOnly && this.#command.statementCount === 1;
     if (isAlone) throw new Interruption({ kind: "outside" });
     throw new StatementError(
-      options.isLoose
+      options.isAutocommitted
         ? "cannot VACUUM beside other statements: it must be alone in its request"
         : "cannot VACUUM from within a transaction",
     );

@@ -8,7 +8,7 @@ import { FatalError } from "../../base/errors.ts";
 import {
   fileBytes,
   type FileSystemSpace,
-  holdRoom,
+  reserveSpace,
   spaceOf,
 } from "../../os/files/deno_disk_space.ts";
 import { memoryBytesMax } from "../../os/deno_memory.ts";
@@ -54,7 +54,7 @@ export class FreeSpaceGuard {
   readonly #stateBytesMax: number;
   #hasBallast: boolean;
   #checkedAtMs = -Infinity;
-  #hasRoom = true;
+  #hasFreeSpace = true;
   #isScarce = false;
 
   constructor(options: {
@@ -83,9 +83,9 @@ export class FreeSpaceGuard {
   }
 
   /** Whether to accept new writes. Cheap: the result is cached briefly unless space is scarce. */
-  hasRoom(): boolean {
+  hasFreeSpace(): boolean {
     const now = this.#nowMs();
-    if (now - this.#checkedAtMs < CHECK_INTERVAL_MS && !this.#isScarce) return this.#hasRoom;
+    if (now - this.#checkedAtMs < CHECK_INTERVAL_MS && !this.#isScarce) return this.#hasFreeSpace;
     this.#checkedAtMs = now;
     const { freeBytes: free, totalBytes } = this.#available();
     // In memory even a DELETE needs space; on disk the log has its own reserve.
@@ -93,9 +93,9 @@ export class FreeSpaceGuard {
       ? FREE_BYTES_MIN
       : Math.min(FREE_BYTES_MIN, totalBytes * FREE_SHARE_MIN);
     this.#isScarce = free < Math.max(SCARCE_FACTOR * freeMin, SCARCE_BYTES);
-    this.#hasRoom = free >= freeMin + (this.#isRam ? 0 : this.#walBytes());
+    this.#hasFreeSpace = free >= freeMin + (this.#isRam ? 0 : this.#walBytes());
     if (free >= FREE_BYTES_MIN + BALLAST_BYTES) this.#createBallast();
-    return this.#hasRoom;
+    return this.#hasFreeSpace;
   }
 
   /** How much the live file and its WAL may still grow. Not cached. */
@@ -131,7 +131,7 @@ export class FreeSpaceGuard {
   #createBallast(): void {
     if (this.#hasBallast) return;
     try {
-      holdRoom(this.#path, BALLAST_BYTES);
+      reserveSpace(this.#path, BALLAST_BYTES);
       this.#hasBallast = true;
     } catch (error) {
       if (!isDiskFull(error)) throw error;

@@ -50,7 +50,7 @@ class Kept implements Disposable {
   /** Whether there is enough space, bypassing the cached result. */
   look(): boolean {
     this.nowMs += 1000;
-    return this.guard.hasRoom();
+    return this.guard.hasFreeSpace();
   }
 
   get files(): (readonly [string, number])[] {
@@ -70,12 +70,12 @@ Deno.test("FreeSpaceGuard rejects writes below its threshold and accepts them ag
   kept.free = 100 * FREE_BYTES_MIN;
   ok(kept.look());
   kept.free = FREE_BYTES_MIN - 1;
-  ok(kept.guard.hasRoom(), "it does not look at each call");
+  ok(kept.guard.hasFreeSpace(), "it does not look at each call");
   ok(!kept.look());
   kept.free = FREE_BYTES_MIN;
-  ok(kept.guard.hasRoom(), "it does when room is scarce");
+  ok(kept.guard.hasFreeSpace(), "it does when room is scarce");
   kept.free = FREE_BYTES_MIN - 1;
-  ok(!kept.guard.hasRoom());
+  ok(!kept.guard.hasFreeSpace());
   kept.free = FREE_BYTES_MIN;
   ok(kept.look());
 });
@@ -95,7 +95,7 @@ Deno.test("FreeSpaceGuard checks on every call when writes could use up the spac
   kept.free = 31 * 1024 * 1024;
   ok(kept.look());
   kept.free = 1024 * 1024;
-  ok(!kept.guard.hasRoom());
+  ok(!kept.guard.hasFreeSpace());
 });
 
 Deno.test("FreeSpaceGuard reserves disk space for a checkpoint", () => {
@@ -185,11 +185,11 @@ Deno.test("FreeSpaceGuard reports a removed directory, and that an in-memory dat
   const inMemory = new FreeSpaceGuard({ ...options, isRam: true });
   const onDisk = new FreeSpaceGuard({ ...options, isRam: false });
   Deno.removeSync(directory);
-  throws(() => inMemory.hasRoom(), {
+  throws(() => inMemory.hasFreeSpace(), {
     exitStatus: 74,
     message: /was removed.*RemoveIPC.*rebuild it$/,
   });
-  throws(() => onDisk.hasRoom(), {
+  throws(() => onDisk.hasFreeSpace(), {
     exitStatus: 74,
     message: `Database directory ${directory} was removed`,
   });

@@ -12,7 +12,7 @@ import { ResultCode } from "../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
 import { SAVEPOINTS_OPEN_MAX } from "../determinism/replicated_limits.ts";
 import type { Control } from "../sql/sql_authorizer.ts";
-import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
+import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 import { StatementError } from "../sql/statement_error.ts";
 
 /** SQLite's message for a foreign key violation (code 787). */
@@ -21,7 +21,7 @@ export const FOREIGN_KEY_MESSAGE = "FOREIGN KEY constraint failed";
 /** Internal savepoints around a client's statements. Their SQL is prepared on first use. */
 export class Savepoints {
   readonly #session: SqlSession;
-  readonly #statements = new Map<string, OwnStatement>();
+  readonly #statements = new Map<string, InternalStatement>();
 
   constructor(session: SqlSession) {
     this.#session = session;

@@ -6,9 +6,9 @@ import {
   contentOf,
   entry,
   type EntrySettings,
+  keepChangesEntry,
   type ShortStatement,
   TestWriter,
-  wantedChanges,
 } from "../testing/fixtures.ts";
 
 const BEGUN = { nowMs: Date.UTC(2025, 5, 1), seed: [1, 2] as const };
@@ -118,9 +118,9 @@ Deno.test("Failed statements leave a transaction open, OR ROLLBACK ends it, and 
   strictEqual(failed.commit(), "[]");
   strictEqual(writer.rows("SELECT a, b FROM t ORDER BY a"), '[[1,"taken"],[2,"free"]]');
 
-  const ended = new Transaction(writer);
-  ended.run("INSERT INTO t(a,b) VALUES(3,'gone')");
-  match(ended.run("INSERT OR ROLLBACK INTO t(b) VALUES('taken')"), /^ended \[\{"error":"UNIQUE/);
+  const finished = new Transaction(writer);
+  finished.run("INSERT INTO t(a,b) VALUES(3,'gone')");
+  match(finished.run("INSERT OR ROLLBACK INTO t(b) VALUES('taken')"), /^ended \[\{"error":"UNIQUE/);
 
   const orphan = new Transaction(writer);
   match(orphan.run("INSERT INTO child VALUES(99)"), /"rows_affected":1/);
@@ -182,7 +182,7 @@ Deno.test("Results in Hrana format have types, and only their own statement's co
 Deno.test("A transaction whose change events ran out of memory does not affect the next one", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("a"), { entryMemoryBytes: 12 * 1024 * 1024 });
-  writer.apply([wantedChanges(writer.nextIndex)]);
+  writer.apply([keepChangesEntry(writer.nextIndex)]);
   writer.run(["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   const large = new Transaction(writer).run("INSERT INTO t VALUES(zeroblob(5000000))");
   match(large, /^it needs too much memory/);

@@ -14,8 +14,8 @@ import { ENTRY_RESULT_BYTES_MAX } from "../determinism/replicated_limits.ts";
 import { errorResult, type RowSink, writeRows } from "../results/result_encoder.ts";
 import { foreignKeyViolation } from "./savepoints.ts";
 import type { Pragma } from "../sql/sql_authorizer.ts";
-import type { StatementFacts } from "../sql/sql_session.ts";
-import { codeOf, StatementError, UnshowableValueError } from "../sql/statement_error.ts";
+import type { StatementInfo } from "../sql/sql_session.ts";
+import { codeOf, StatementError, UnencodableValueError } from "../sql/statement_error.ts";
 import type { WriterContext } from "./writer_context.ts";
 
 export interface StatementOptions {
@@ -24,7 +24,7 @@ export interface StatementOptions {
   /** The statement's position in the entry, from 0. */
   readonly number: number;
   /** True outside a client's transaction, where the statement commits by itself. */
-  readonly isLoose: boolean;
+  readonly isAutocommitted: boolean;
   /** Whether its result has rows. */
   readonly isQuery: boolean;
 }
@@ -50,22 +50,22 @@ export class StatementRunner {
    * @throws {Interruption} when the batch must restart.
    * @throws {FatalError} when the node must stop.
    */
-  run(statement: Statement, facts: StatementFacts, options: StatementOptions): StatementOutcome {
+  run(statement: Statement, info: StatementInfo, options: StatementOptions): StatementOutcome {
     const context = this.#context;
     const isGuarded = this.#isGuarded(statement, options);
     const startedMs = this.#hasTimings(options) ? context.nowMs() : 0;
-    if (facts.pragma !== undefined) this.#notePragma(facts.pragma);
+    if (info.pragma !== undefined) this.#notePragma(info.pragma);
     if (isGuarded) context.savepoints.open("statement");
     let rows: string | undefined;
     try {
-      if (options.isQuery) rows = this.#rows(statement, { options, startedMs, isDml: facts.isDml });
+      if (options.isQuery) rows = this.#rows(statement, { options, startedMs, isDml: info.isDml });
       else this.#drain(statement);
     } catch (error) {
-      this.#fail(statement, facts, { error, options, isGuarded });
+      this.#fail(statement, info, { error, options, isGuarded });
     }
     statement.reset();
     context.budget.close(statement);
-    this.#remember(facts);
+    this.#remember(info);
     if (context.budget.isExhausted) throw new Interruption({ kind: "exhausted" });
     if (context.budget.isOversized) throw new Interruption({ kind: "oversized" });
     if (isGuarded) this.#closeGuard(options);
@@ -83,26 +83,26 @@ export class StatementRunner {
    * Reproduces, without running it, the failure of a statement that rolled back the transaction
    * (A4c) in an earlier attempt.
    */
-  repeatFailure(known: KnownFailure, facts: StatementFacts): StatementError {
+  repeatFailure(known: KnownFailure, info: StatementInfo): StatementError {
     const { record, session } = this.#context;
     this.#context.hasWritten = true;
     session.connection.setLastInsertRowid(known.lastInsertRowid);
     if (known.lastInsertRowid !== 0) record.lastInsertId = known.lastInsertRowid;
-    if (facts.isDml) record.rowsAffected = known.changes;
+    if (info.isDml) record.rowsAffected = known.changes;
     return new StatementError(known.message, { code: known.code });
   }
 
   /** A savepoint is needed where a statement that ran may have to be undone. */
   #isGuarded(statement: Statement, options: StatementOptions): boolean {
     if (statement.isReadonly) return false;
-    return options.isQuery || (options.isLoose && this.#context.record.foreignKeys);
+    return options.isQuery || (options.isAutocommitted && this.#context.record.foreignKeys);
   }
 
   #closeGuard(options: StatementOptions): void {
     const { savepoints, session } = this.#context;
     // RELEASE does not check deferred foreign keys, and a failure at the batch's COMMIT would roll
     // back unrelated entries (batch independence, A1).
-    if (options.isLoose && hasDeferredForeignKeys(session.connection)) {
+    if (options.isAutocommitted && hasDeferredForeignKeys(session.connection)) {
       savepoints.rollback("statement");
       throw foreignKeyViolation();
     }
@@ -157,7 +157,7 @@ export class StatementRunner {
       text = json.text();
     } catch (error) {
       // An encoding failure must not affect the database: the statement still succeeds.
-      if (!(error instanceof UnshowableValueError)) throw error;
+      if (!(error instanceof UnencodableValueError)) throw error;
       // Stepping a statement that has already finished would run it again.
       while (statement.isBusy && statement.step()) onRow();
       text = errorResult(error.message, format, { isQuery: true });
@@ -179,7 +179,7 @@ export class StatementRunner {
 
   #fail(
     statement: Statement,
-    facts: StatementFacts,
+    info: StatementInfo,
     failure: {
       readonly error: unknown;
       readonly options: StatementOptions;
@@ -191,7 +191,7 @@ export class StatementRunner {
     statement.reset();
     budget.close(statement);
     const message = resultMessage(error);
-    if (hasSurelyRun(error)) this.#remember(facts);
+    if (hasSurelyRun(error)) this.#remember(info);
     const { connection } = session;
     if (connection.isAutocommit) {
       throw new Interruption({
@@ -219,8 +219,8 @@ export class StatementRunner {
    * Saves the counters that are reported for statements that set neither (wire contract, section
    * 5.2).
    */
-  #remember(facts: StatementFacts): void {
-    if (!facts.isDml) return;
+  #remember(info: StatementInfo): void {
+    if (!info.isDml) return;
     const { record, session } = this.#context;
     const { connection } = session;
     const rowid = connection.lastInsertRowid;

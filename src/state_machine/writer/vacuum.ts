@@ -10,14 +10,14 @@
 import { assert } from "../../base/assert.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { VACUUM_BYTES, VACUUM_FACTOR } from "../determinism/replicated_limits.ts";
-import type { OwnStatement, SqlSession } from "../sql/sql_session.ts";
+import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 
 /**
  * The outcome of a dry run: the entry completed, or it ran out of time or steps, memory, or disk
  * space. `full_early` means that the disk filled so early that another replica may have applied the
  * entry without a decision, so it must not be aborted.
  */
-export type TrialOutcome = "ended" | "endless" | "oversized" | "full" | "full_early";
+export type DryRunOutcome = "finished" | "endless" | "oversized" | "full" | "full_early";
 
 export interface DryRunOptions {
   /**
@@ -36,8 +36,8 @@ const VACUUM_MEMORY_FACTOR = 1.5;
 /** One per writer. */
 export class Vacuum {
   readonly #session: SqlSession;
-  readonly #pageCount: OwnStatement;
-  readonly #pageSize: OwnStatement;
+  readonly #pageCount: InternalStatement;
+  readonly #pageSize: InternalStatement;
   readonly #freeBytes: () => number;
 
   constructor(session: SqlSession, options: {
@@ -63,11 +63,11 @@ export class Vacuum {
    * The leader's substitute for a dry run. It never aborts the VACUUM of a small database, which
    * other replicas may have run without a decision.
    */
-  judge({ memoryBytes }: DryRunOptions): TrialOutcome {
+  evaluate({ memoryBytes }: DryRunOptions): DryRunOutcome {
     const sizeBytes = this.#sizeBytes();
-    if (sizeBytes <= VACUUM_BYTES * VACUUM_FACTOR) return "ended";
+    if (sizeBytes <= VACUUM_BYTES * VACUUM_FACTOR) return "finished";
     if (sizeBytes > VACUUM_MEMORY_FACTOR * memoryBytes) return "oversized";
-    return sizeBytes + VACUUM_BYTES > this.#freeBytes() ? "full" : "ended";
+    return sizeBytes + VACUUM_BYTES > this.#freeBytes() ? "full" : "finished";
   }
 
   /**

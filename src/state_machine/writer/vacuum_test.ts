@@ -5,7 +5,7 @@ import { scanTable } from "../integrity/database_check.ts";
 import { VACUUM_BYTES, VACUUM_FACTOR } from "../determinism/replicated_limits.ts";
 import { digestState } from "../integrity/state_digest.ts";
 import { copyState } from "../storage/state_file.ts";
-import { applyAll, createTestState, entry, TestWriter, tryAlone } from "../testing/fixtures.ts";
+import { applyAll, createTestState, dryRunEntry, entry, TestWriter } from "../testing/fixtures.ts";
 import { Writer } from "./writer.ts";
 
 Deno.test("VACUUM of a large database needs a decision, and runs on no replica if the disk is too small (A3, A4)", () => {
@@ -21,11 +21,11 @@ Deno.test("VACUUM of a large database needs a decision, and runs on no replica i
   });
   const run = (sql: string): unknown => {
     const item = entry(writer.record.appliedIndex + 1, [sql]);
-    const { answers, parked } = applyAll(writer, [item]);
-    if (parked === undefined) return answers[0];
-    const outcome = tryAlone(writer, item, memoryBytes);
-    const verdict = outcome === "ended" ? "run" : "void";
-    writer.setVerdict({ index: item.index, verdict, reason: outcome });
+    const { answers, blocked } = applyAll(writer, [item]);
+    if (blocked === undefined) return answers[0];
+    const outcome = dryRunEntry(writer, item, memoryBytes);
+    const decision = outcome === "finished" ? "run" : "abort";
+    writer.setDecision({ index: item.index, decision, reason: outcome });
     return [outcome, applyAll(writer, [item]).answers[0]];
   };
   const counters = '[{"last_insert_id":2,"rows_affected":1}]';
@@ -34,7 +34,7 @@ Deno.test("VACUUM of a large database needs a decision, and runs on no replica i
   run("INSERT INTO t VALUES(0)");
   strictEqual(run("VACUUM"), counters);
   run(`UPDATE t SET a=zeroblob(${VACUUM_BYTES * VACUUM_FACTOR - 1}) WHERE rowid=2`);
-  deepStrictEqual(run("VACUUM"), ["ended", counters]);
+  deepStrictEqual(run("VACUUM"), ["finished", counters]);
   // A quarter of the smallest member's memory.
   memoryBytes = VACUUM_BYTES / 2;
   deepStrictEqual(run("VACUUM"), ["oversized", '[{"error":"oversized"}]']);

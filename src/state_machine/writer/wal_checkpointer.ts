@@ -16,7 +16,7 @@
  */
 import type { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
-import { growthOf, readCounter } from "../../sqlite/settings.ts";
+import { counterIncrease, readCounter } from "../../sqlite/settings.ts";
 import { checkpoint, type CheckpointMode } from "../../sqlite/wal.ts";
 import {
   BUSY_TIMEOUT_MS,
@@ -83,7 +83,7 @@ export class WalCheckpointer {
     // The file size is a poor measure: after a full checkpoint the WAL is reused from its start.
     const pages = readCounter(connection, "cacheWriteCount");
     const mustFreeSpace = options.isLowOnSpace && walBytes() > 0;
-    const written = growthOf({ before: this.#pagesBefore, now: pages });
+    const written = counterIncrease({ before: this.#pagesBefore, now: pages });
     if (written < WAL_CHECKPOINT_PAGES && !mustFreeSpace) return;
     if (tryCheckpoint(connection, "passive") === "full") {
       this.#options.onFull();

@@ -23,7 +23,10 @@ import type { Decision } from "./client_write.ts";
 import type { WriterHeartbeat } from "../runaway/watchdog.ts";
 import { CdcStore } from "../system_tables/cdc_store.ts";
 import { EntryRunner } from "./entry_runner.ts";
-import { freezeArithmetic, freezeChance } from "../determinism/deterministic_functions.ts";
+import {
+  installDeterministicMath,
+  installWriterFunctions,
+} from "../determinism/deterministic_functions.ts";
 import {
   BUSY_PAUSE_MS,
   BUSY_TIMEOUT_MS,
@@ -40,7 +43,7 @@ import { SqlSession } from "../sql/sql_session.ts";
 import { readState, type StateRecord, StateWriter } from "../system_tables/state_record.ts";
 import { StatementRunner } from "./statement_runner.ts";
 import { StepBudget } from "../runaway/step_budget.ts";
-import { type DryRunOptions, type TrialOutcome, Vacuum } from "./vacuum.ts";
+import { type DryRunOptions, type DryRunOutcome, Vacuum } from "./vacuum.ts";
 import { WriterContext } from "./writer_context.ts";
 
 /** SQLite's `synchronous` setting. `off` is for files that need not survive a power cut. */
@@ -108,8 +111,8 @@ export class Writer implements Disposable {
     // Extensions rarely mark their functions and tables as innocuous, which triggers would require.
     const trustedSchema = record.extensions !== NO_EXTENSIONS;
     setSwitches(this.connection, { foreignKeys: record.foreignKeys, trustedSchema });
-    freezeArithmetic(this.connection);
-    freezeChance(this.connection, {
+    installDeterministicMath(this.connection);
+    installWriterFunctions(this.connection, {
       random: this.#random,
       totalChanges: () => this.connection.totalChanges - this.#context.totalChangesBefore,
     });
@@ -162,7 +165,7 @@ export class Writer implements Disposable {
   }
 
   /** @see BatchRunner.try */
-  try(batch: ApplyBatch, at: number, options: DryRunOptions): TrialOutcome {
+  try(batch: ApplyBatch, at: number, options: DryRunOptions): DryRunOutcome {
     return this.#batches.try(batch, at, options);
   }
 
@@ -171,9 +174,9 @@ export class Writer implements Disposable {
     return this.#speculator.run(request);
   }
 
-  /** @see BatchRunner.setVerdict */
-  setVerdict(verdict: Decision): void {
-    this.#batches.setVerdict(verdict);
+  /** @see BatchRunner.setDecision */
+  setDecision(decision: Decision): void {
+    this.#batches.setDecision(decision);
   }
 
   /**

@@ -33,7 +33,7 @@ export class WriterContext {
    * Whether the current entry's result becomes part of the replicated database. If so, it must not
    * depend on the connection's history.
    */
-  isNamed = false;
+  isDeduplicated = false;
   /**
    * Whether foreign keys were deferred. That must end with the current transaction or entry (entry
    * isolation, Q6).

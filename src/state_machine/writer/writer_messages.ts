@@ -11,7 +11,7 @@ import type { BlockedEntryInfo } from "./batch_runner.ts";
 import type { Decision } from "./client_write.ts";
 import type { WriterFailure } from "../runaway/writer_failure.ts";
 import type { SpeculationRequest } from "./speculator.ts";
-import type { TrialOutcome } from "./vacuum.ts";
+import type { DryRunOutcome } from "./vacuum.ts";
 import type { Synchronous } from "./writer.ts";
 
 /** To the writer. */
@@ -45,8 +45,8 @@ export type WriterRequest =
   }
   | { readonly kind: "speculate"; readonly id: number; readonly request: SpeculationRequest }
   /** Gives a new writer the entry that was blocked in its predecessor, as a packed batch of one. */
-  | { readonly kind: "park"; readonly batch: ArrayBuffer; readonly parked: BlockedEntryInfo }
-  | { readonly kind: "verdict"; readonly verdict: Decision }
+  | { readonly kind: "block"; readonly batch: ArrayBuffer; readonly blocked: BlockedEntryInfo }
+  | { readonly kind: "decision"; readonly decision: Decision }
   | { readonly kind: "sync"; readonly id: number }
   | { readonly kind: "stats"; readonly id: number }
   | { readonly kind: "close"; readonly id: number };
@@ -74,12 +74,12 @@ export type WriterReply =
     readonly id: number;
     readonly state: WriterState;
     readonly answers: PackedResults;
-    readonly parked: BlockedEntryInfo | undefined;
+    readonly blocked: BlockedEntryInfo | undefined;
     readonly isDiskFull: boolean;
     /** False when free space is low (error classes, A3). */
-    readonly hasRoom: boolean;
+    readonly hasFreeSpace: boolean;
   }
-  | { readonly kind: "tried"; readonly id: number; readonly outcome: TrialOutcome }
+  | { readonly kind: "tried"; readonly id: number; readonly outcome: DryRunOutcome }
   | { readonly kind: "speculated"; readonly id: number; readonly outcome: SpeculationOutcome }
   /** The durable index; undefined when the disk is full. */
   | { readonly kind: "synced"; readonly id: number; readonly index: number | undefined }
@@ -101,7 +101,7 @@ export interface WriterStats {
   readonly resultChain: string;
   readonly lastTimeMs: number;
   /** As in `AppliedReply`. */
-  readonly hasRoom: boolean;
+  readonly hasFreeSpace: boolean;
 }
 
 /** Results as one string with a length per entry. Unusual or large results are sent separately. */
@@ -162,11 +162,11 @@ type PlainHead = readonly [
 
 /** Encodes a batch's reply for the mailbox. Undefined if it has any rarely used field set. */
 export function writePlainReply(reply: AppliedReply): string | undefined {
-  const { state, answers, parked, isDiskFull, hasRoom } = reply;
+  const { state, answers, blocked, isDiskFull, hasFreeSpace } = reply;
   const { index, term, entryChain, timeMs, configuration, members, featureLevel } = state;
   const isPlain = configuration === undefined && members === undefined &&
-    featureLevel === undefined && hasRoom &&
-    answers.others.length === 0 && parked === undefined && !isDiskFull;
+    featureLevel === undefined && hasFreeSpace &&
+    answers.others.length === 0 && blocked === undefined && !isDiskFull;
   if (!isPlain) return undefined;
   const { text, lengths } = answers;
   const head: PlainHead = [index, term, entryChain, timeMs, [...lengths]];
@@ -185,8 +185,8 @@ export function readPlainReply(id: number, plain: string): AppliedReply {
     id,
     state: { index, term, entryChain, timeMs, ...UNCHANGED_FIELDS },
     answers: { text, lengths: Int32Array.from(lengths), others: NO_OTHERS },
-    parked: undefined,
+    blocked: undefined,
     isDiskFull: false,
-    hasRoom: true,
+    hasFreeSpace: true,
   };
 }

@@ -268,12 +268,12 @@ Deno.test("Statistics that were rolled back leave no trace in later plans (Q5)",
 Deno.test("Statistics of an aborted entry leave no trace in later plans (Q5, A4)", () => {
   const park = (writer: TestWriter): void => {
     const index = writer.nextIndex;
-    const parked = entry(index, ["ANALYZE", ENDLESS.replace("INTO t", "INTO t(a)")], {
+    const blocked = entry(index, ["ANALYZE", ENDLESS.replace("INTO t", "INTO t(a)")], {
       timeoutMs: 100,
     });
-    ok(writer.apply([parked]).parked !== undefined);
-    writer.writer.setVerdict({ index, verdict: "void", reason: "execute timeout" });
-    writer.apply([parked]);
+    ok(writer.apply([blocked]).blocked !== undefined);
+    writer.writer.setDecision({ index, decision: "abort", reason: "execute timeout" });
+    writer.apply([blocked]);
   };
   strictEqual(chooseRow(park, { isRestarted: false }), chooseRow(park, { isRestarted: true }));
 });
@@ -417,7 +417,7 @@ Deno.test("An entry past its limit blocks after a committed prefix and leaves no
       entry(first + 1, [insert, ENDLESS], { timeoutMs: 10 }),
       entry(first + 2, [insert]),
     ]);
-    deepStrictEqual(outcome.parked, { index: first + 1, timeoutMs: 10 });
+    deepStrictEqual(outcome.blocked, { index: first + 1, timeoutMs: 10 });
     strictEqual(outcome.answers.length, 1);
     strictEqual(writer.writer.record.appliedIndex, first);
     strictEqual(writer.writer.connection.query("SELECT count(*) FROM t")[0]?.[0], 1);
@@ -429,7 +429,7 @@ Deno.test("Many small statements use up the limit together (A4)", () => {
     writer.run(["CREATE TABLE t(a)"]);
     const inserts = Array.from({ length: TIMEOUT_STEPS_MIN / 1_000 }, () => SMALL);
     const outcome = writer.apply([entry(writer.nextIndex, inserts, { timeoutMs: 1 })]);
-    ok(outcome.parked !== undefined);
+    ok(outcome.blocked !== undefined);
     strictEqual(writer.writer.connection.query("SELECT count(*) FROM t")[0]?.[0], 0);
   });
 });
@@ -440,7 +440,7 @@ for (const sql of ["BEGIN; CREATE TABLE u(a); ROLLBACK", "SELECT nope FROM t", "
       writer.run(["CREATE TABLE t(a)"]);
       const statements = Array(TIMEOUT_STEPS_MIN / FAILURE_STEPS + 1).fill(sql);
       const long = entry(writer.nextIndex, statements, { timeoutMs: 1 });
-      ok(writer.apply([long]).parked !== undefined);
+      ok(writer.apply([long]).blocked !== undefined);
     });
   });
 }
@@ -450,12 +450,12 @@ Deno.test("A decision is obeyed: the entry runs to completion or has no effect (
     writer.run(["CREATE TABLE t(a)"]);
     const index = writer.nextIndex;
     const long = entry(index, [LONG], { timeoutMs: 1 });
-    ok(writer.apply([long]).parked !== undefined);
-    writer.writer.setVerdict({ index, verdict: "run", reason: "" });
+    ok(writer.apply([long]).blocked !== undefined);
+    writer.writer.setDecision({ index, decision: "run", reason: "" });
     strictEqual(writer.apply([long]).answers[0], '[{"last_insert_id":1,"rows_affected":1}]');
     const endless = entry(index + 1, ["INSERT INTO t VALUES(5)", ENDLESS], { timeoutMs: 1 });
-    ok(writer.apply([endless]).parked !== undefined);
-    writer.writer.setVerdict({ index: index + 1, verdict: "void", reason: "execute timeout" });
+    ok(writer.apply([endless]).blocked !== undefined);
+    writer.writer.setDecision({ index: index + 1, decision: "abort", reason: "execute timeout" });
     strictEqual(writer.apply([endless]).answers[0], '[{"error":"execute timeout"}]');
     strictEqual(writer.rows("SELECT group_concat(a) AS a FROM t"), '[["100000"]]');
     match(contentOf(path), /t: number 1\|number 100000/);
@@ -468,12 +468,12 @@ Deno.test("try() distinguishes a finite entry from an endless one, and leaves no
     const index = writer.nextIndex;
     const attempt = (sql: string, timeoutMs: number): string =>
       writer.try(entry(index, [sql], { timeoutMs }));
-    strictEqual(attempt(LONG, 5000), "ended");
+    strictEqual(attempt(LONG, 5000), "finished");
     strictEqual(attempt(ENDLESS, 50), "endless");
     // Its timeout has long passed, but a replica that counts fewer steps needed no decision.
-    strictEqual(attempt(LONG, 1), "ended");
-    strictEqual(attempt("INSERT OR ROLLBACK INTO t(rowid) VALUES(1), (1)", 50), "ended");
-    strictEqual(attempt("VACUUM", 50), "ended");
+    strictEqual(attempt(LONG, 1), "finished");
+    strictEqual(attempt("INSERT OR ROLLBACK INTO t(rowid) VALUES(1), (1)", 50), "finished");
+    strictEqual(attempt("VACUUM", 50), "finished");
     strictEqual(writer.nextIndex, index);
     strictEqual(writer.writer.connection.query("SELECT count(*) FROM t")[0]?.[0], 0);
   });
@@ -506,8 +506,8 @@ Deno.test("A full disk is not a result: nothing is applied, and the same entries
         const { connection } = writer.writer;
         removeAuthorizer(connection);
         connection.exec("PRAGMA max_page_count=20");
-        const { answers, isDiskFull, parked } = writer.apply(batch);
-        deepStrictEqual([answers, isDiskFull, parked], [[], true, undefined]);
+        const { answers, isDiskFull, blocked } = writer.apply(batch);
+        deepStrictEqual([answers, isDiskFull, blocked], [[], true, undefined]);
         strictEqual(connection.query("SELECT count(*) FROM t")[0]?.[0], 0);
         connection.exec("PRAGMA max_page_count=100000");
       }

@@ -19,7 +19,7 @@ import {
 } from "./writer_messages.ts";
 
 /** Replies that belong to a request. */
-type Answer = WriterReply & { readonly id: number };
+type Reply = WriterReply & { readonly id: number };
 
 /**
  * Starts the worker, which takes about 100 ms. Startup calls this early, does other work meanwhile,
@@ -35,7 +35,7 @@ export function startWriterWorker(): Worker {
 export class WriterThread {
   readonly #worker: Worker;
   readonly #watchdog: Watchdog;
-  readonly #waiting = new InFlightMap<(reply: Answer) => void>();
+  readonly #waiting = new InFlightMap<(reply: Reply) => void>();
   readonly #mailbox: WriterMailbox;
   readonly #onFatal: (error: unknown) => void;
   /** Pending while a batch sent through the mailbox awaits its reply. */
@@ -69,11 +69,11 @@ export class WriterThread {
   }
 
   /** Sends a request. `kind` is the expected kind of reply. */
-  ask<K extends Answer["kind"]>(
+  ask<K extends Reply["kind"]>(
     kind: K,
     request: (id: number) => WriterRequest,
     transfer: Transferable[] = [],
-  ): Promise<Extract<Answer, { readonly kind: K }>> {
+  ): Promise<Extract<Reply, { readonly kind: K }>> {
     const { id, reply } = this.#expect(kind);
     this.#post(request(id), transfer);
     return reply;
@@ -91,15 +91,15 @@ export class WriterThread {
       if (plain !== "") this.#settle(readPlainReply(id, plain));
     });
     this.#given = settled;
-    const ended = settled.then(() => {
+    const finished = settled.then(() => {
       if (this.#given === settled) this.#given = undefined;
     });
-    runInBackground(ended, this.#onFatal);
+    runInBackground(finished, this.#onFatal);
     return reply;
   }
 
   /** Sends a message that has no reply. */
-  tell(request: WriterRequest): void {
+  notify(request: WriterRequest): void {
     this.#post(request, []);
   }
 
@@ -109,14 +109,14 @@ export class WriterThread {
     this.#worker.terminate();
   }
 
-  #expect<K extends Answer["kind"]>(
+  #expect<K extends Reply["kind"]>(
     kind: K,
-  ): { readonly id: number; readonly reply: Promise<Extract<Answer, { readonly kind: K }>> } {
+  ): { readonly id: number; readonly reply: Promise<Extract<Reply, { readonly kind: K }>> } {
     const id = this.#nextId++;
-    const { promise, resolve } = Promise.withResolvers<Extract<Answer, { readonly kind: K }>>();
+    const { promise, resolve } = Promise.withResolvers<Extract<Reply, { readonly kind: K }>>();
     this.#waiting.set(id, (reply) => {
       assert(reply.kind === kind, "WriterThread: unexpected kind of reply");
-      resolve(reply as Extract<Answer, { readonly kind: K }>);
+      resolve(reply as Extract<Reply, { readonly kind: K }>);
     });
     return { id, reply: promise };
   }
@@ -130,12 +130,12 @@ export class WriterThread {
    * A message can arrive before an earlier mailbox reply is noticed. Settling it first would move
    * the applied state backward.
    */
-  #settleInOrder(reply: Answer): void {
+  #settleInOrder(reply: Reply): void {
     if (this.#given === undefined) return this.#settle(reply);
     runInBackground(this.#given.then(() => this.#settle(reply)), this.#onFatal);
   }
 
-  #settle(reply: Answer): void {
+  #settle(reply: Reply): void {
     const settle = this.#waiting.get(reply.id);
     assert(settle !== undefined, "WriterThread: reply without a request");
     this.#waiting.delete(reply.id);

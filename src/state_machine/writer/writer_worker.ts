@@ -62,10 +62,10 @@ let opened: Opened | undefined;
 /** Why apply has stopped, if it has: an entry awaits a decision, or the disk is full. */
 let stop:
   | {
-    readonly kind: "parked";
+    readonly kind: "blocked";
     readonly batch: ApplyBatch;
     readonly at: number;
-    readonly parked: BlockedEntryInfo;
+    readonly blocked: BlockedEntryInfo;
   }
   | { readonly kind: "full" }
   | undefined;
@@ -96,23 +96,23 @@ function handle(request: WriterRequest): void {
       return handleDryRun(request);
     case "speculate":
       return handleSpeculation(request.id, request.request);
-    case "park":
+    case "block":
       stop = {
-        kind: "parked",
+        kind: "blocked",
         batch: new ApplyBatch(request.batch),
         at: 0,
-        parked: request.parked,
+        blocked: request.blocked,
       };
       return;
-    case "verdict":
+    case "decision":
       stop = undefined;
-      isHighMemory = request.verdict.verdict === "run";
-      return require().writer.setVerdict(request.verdict);
+      isHighMemory = request.decision.decision === "run";
+      return require().writer.setDecision(request.decision);
     case "sync":
       return reply({ kind: "synced", id: request.id, index: require().writer.sync() });
     case "stats":
       // Checkpoint here, because no batch arrives while writes are rejected for lack of space.
-      if (!require().spaceGuard.hasRoom()) maintain();
+      if (!require().spaceGuard.hasFreeSpace()) maintain();
       return reply({ kind: "stats", id: request.id, stats: stats() });
     case "close":
       require().writer[Symbol.dispose]();
@@ -193,8 +193,8 @@ function handleApply(id: number, batch: ApplyBatch): AppliedReply {
   smallBatches = isSmall ? smallBatches + 1 : 0;
   // The batch was sent before the main thread knew that apply had stopped. Return it unapplied.
   if (stop !== undefined && !isRetry(batch, writer)) {
-    const parked = stop.kind === "parked" ? stop.parked : undefined;
-    return appliedReply(id, { answers: [], parked, isDiskFull: stop.kind === "full" });
+    const blocked = stop.kind === "blocked" ? stop.blocked : undefined;
+    return appliedReply(id, { answers: [], blocked, isDiskFull: stop.kind === "full" });
   }
   assert(batch.index(0) === writer.record.appliedIndex + 1, "writer_worker: batch is out of order");
   stop = undefined;
@@ -208,13 +208,13 @@ function handleApply(id: number, batch: ApplyBatch): AppliedReply {
   progress.note(writer.record.appliedIndex, running);
   const outcome = writer.apply(batch);
   // An interrupted entry may still crash the checkpoint that follows, so it counts as running.
-  progress.note(writer.record.appliedIndex, outcome.parked === undefined ? NO_RUN : running);
+  progress.note(writer.record.appliedIndex, outcome.blocked === undefined ? NO_RUN : running);
   isHighMemory = false;
   if (outcome.isDiskFull) {
     spaceGuard.releaseBallast();
     stop = { kind: "full" };
-  } else if (outcome.parked !== undefined) {
-    stop = { kind: "parked", batch, at: outcome.answers.length, parked: outcome.parked };
+  } else if (outcome.blocked !== undefined) {
+    stop = { kind: "blocked", batch, at: outcome.answers.length, blocked: outcome.blocked };
   }
   return appliedReply(id, outcome);
 }
@@ -228,7 +228,7 @@ function handleDryRun(
   { id, index, othersMemoryBytes }: WriterRequest & { readonly kind: "try" },
 ): void {
   assert(
-    stop?.kind === "parked" && stop.parked.index === index,
+    stop?.kind === "blocked" && stop.blocked.index === index,
     "writer_worker: entry not blocked",
   );
   const { writer, progress, path, isRam } = require();
@@ -255,26 +255,26 @@ function postApplied(applied: AppliedReply): void {
 function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
   const { writer, spaceGuard } = require();
   const answers = packResults(outcome.answers);
-  const { parked, isDiskFull } = outcome;
+  const { blocked, isDiskFull } = outcome;
   return {
     kind: "applied",
     id,
     state: state(writer),
     answers,
-    parked,
+    blocked,
     isDiskFull,
-    hasRoom: spaceGuard.hasRoom(),
+    hasFreeSpace: spaceGuard.hasFreeSpace(),
   };
 }
 
 /** Maintains the WAL and the ballast. While reads block truncation, retries on a timer. */
 function maintain(): void {
   const { writer, checkpointer, spaceGuard, progress } = require();
-  const isLowOnSpace = !spaceGuard.hasRoom();
+  const isLowOnSpace = !spaceGuard.hasFreeSpace();
   checkpointer.maintain({ isLowOnSpace });
   progress.note(writer.record.appliedIndex, NO_RUN);
   // Recreate the ballast immediately, before the next write uses the freed space.
-  if (isLowOnSpace) spaceGuard.hasRoom();
+  if (isLowOnSpace) spaceGuard.hasFreeSpace();
   if (!checkpointer.isWaiting || isCheckpointScheduled) return;
   isCheckpointScheduled = true;
   setTimeout(() => {
@@ -316,7 +316,7 @@ function stats(): WriterStats {
     foreignKeys,
     resultChain: entryChainText(resultChain),
     lastTimeMs,
-    hasRoom: spaceGuard.hasRoom(),
+    hasFreeSpace: spaceGuard.hasFreeSpace(),
   };
 }
 

@@ -60,7 +60,7 @@ type State =
   | { readonly kind: "closed" };
 
 /** An outbound stream that reconnects until it is closed. */
-export class OutboundLane {
+export class OutboundStream {
   readonly #options: OutboundStreamOptions;
   readonly #queue: OutboundQueue;
   #state: State = { kind: "closed" };

@@ -16,7 +16,7 @@ import {
   REDIAL_MS_MIN,
   WINDOW_BYTES,
 } from "../limits.ts";
-import { OutboundLane } from "./outbound_stream.ts";
+import { OutboundStream } from "./outbound_stream.ts";
 import { emptyPacket } from "./outbound_queue.ts";
 import { identityOf } from "../testing/fixtures.ts";
 
@@ -32,7 +32,7 @@ interface Attempt {
 
 /** Opens an outbound stream whose peer is simulated by the test. */
 function openStream(): {
-  readonly outbound: OutboundLane;
+  readonly outbound: OutboundStream;
   readonly clock: FakeClock;
   readonly attempts: Attempt[];
   readonly ends: StreamEnd[];
@@ -44,7 +44,7 @@ function openStream(): {
   const attempts: Attempt[] = [];
   const ends: StreamEnd[] = [];
   let dropped = 0;
-  const outbound = new OutboundLane({
+  const outbound = new OutboundStream({
     clock,
     entropy: { bytes: (count) => new Uint8Array(count), below: (limit) => limit - 1 },
     queueBytesMax: BULK_QUEUE_BYTES_MAX,
@@ -112,7 +112,7 @@ function append(size: number): Message {
 /** Lets pending microtasks run. */
 const turn = (): Promise<void> => Promise.resolve();
 
-Deno.test("OutboundLane accepts no message before the handshake completes", () => {
+Deno.test("OutboundStream accepts no message before the handshake completes", () => {
   const { outbound, greet } = openStream();
   ok(!outbound.send(append(1)));
   greet();
@@ -120,7 +120,7 @@ Deno.test("OutboundLane accepts no message before the handshake completes", () =
   outbound.close();
 });
 
-Deno.test("OutboundLane redials with a backoff that doubles up to REDIAL_MS_MAX", () => {
+Deno.test("OutboundStream redials with a backoff that doubles up to REDIAL_MS_MAX", () => {
   const { outbound, clock, attempts, last } = openStream();
   const pausesMs: number[] = [];
   for (let count = 0; count < 7; count++) {
@@ -138,7 +138,7 @@ Deno.test("OutboundLane redials with a backoff that doubles up to REDIAL_MS_MAX"
   strictEqual(clock.timerCount, 0);
 });
 
-Deno.test("OutboundLane times out an unanswered handshake", () => {
+Deno.test("OutboundStream times out an unanswered handshake", () => {
   const { outbound, clock, ends } = openStream();
   clock.advance(HANDSHAKE_TIMEOUT_MS - 1);
   strictEqual(ends.length, 0);
@@ -147,7 +147,7 @@ Deno.test("OutboundLane times out an unanswered handshake", () => {
   outbound.close();
 });
 
-Deno.test("OutboundLane closes a silent half-open connection, and keeps one that responds", () => {
+Deno.test("OutboundStream closes a silent half-open connection, and keeps one that responds", () => {
   const { outbound, clock, ends, last, greet } = openStream();
   greet();
   const beats = Math.ceil(CONTROL_SILENCE_MS_MAX / PING_INTERVAL_MS) + 1;
@@ -168,7 +168,7 @@ Deno.test("OutboundLane closes a silent half-open connection, and keeps one that
   outbound.close();
 });
 
-Deno.test("OutboundLane.resetIdleTimer(): silence during a pause of this node is not blamed on the peer", () => {
+Deno.test("OutboundStream.resetIdleTimer(): silence during a pause of this node is not blamed on the peer", () => {
   const { outbound, clock, ends, greet } = openStream();
   greet();
   clock.advance(60_000);
@@ -179,7 +179,7 @@ Deno.test("OutboundLane.resetIdleTimer(): silence during a pause of this node is
   outbound.close();
 });
 
-Deno.test("OutboundLane keeps at most one window in flight on a stalled connection", async () => {
+Deno.test("OutboundStream keeps at most one window in flight on a stalled connection", async () => {
   const { outbound, last, greet } = openStream();
   greet();
   const size = DETACH_BYTES - 1000;
@@ -200,7 +200,7 @@ Deno.test("OutboundLane keeps at most one window in flight on a stalled connecti
   outbound.close();
 });
 
-Deno.test("OutboundLane drops the queue of a broken stream, and reports the count", async () => {
+Deno.test("OutboundStream drops the queue of a broken stream, and reports the count", async () => {
   const { outbound, clock, last, greet, dropped } = openStream();
   greet();
   for (let sent = 0; sent < 3; sent++) ok(outbound.send(append(1)));
@@ -214,7 +214,7 @@ Deno.test("OutboundLane drops the queue of a broken stream, and reports the coun
   outbound.close();
 });
 
-Deno.test("OutboundLane closes a stream that delivers corrupt bytes", () => {
+Deno.test("OutboundStream closes a stream that delivers corrupt bytes", () => {
   const { outbound, ends, last, greet } = openStream();
   greet();
   last().events.onBytes(new Uint8Array([1, 2, 3]));

@@ -6,7 +6,7 @@
 import { type ErrorCode, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { LABEL_BYTES_MAX } from "../../command/member_table.ts";
-import type { Answer } from "../../command/request.ts";
+import type { DatabaseResponse } from "../../command/request.ts";
 import {
   bytes,
   count,
@@ -23,7 +23,7 @@ import {
   writeDocument,
 } from "./json_document.ts";
 import { WireError } from "../raft_stream/message_codec.ts";
-import type { ForwardAnswer, ForwardedWork, PeerAnswers, PeerRequest } from "./peer_calls.ts";
+import type { ForwardedWork, ForwardResponse, PeerRequest, PeerResponses } from "./peer_calls.ts";
 
 const NO_BYTES = new Uint8Array(0);
 const UTF8 = new TextEncoder();
@@ -37,7 +37,7 @@ const label: Reader<string> = (value) => {
   }
   return found;
 };
-const identity: Reader<PeerAnswers["identify"]["identity"]> = object({
+const identity: Reader<PeerResponses["identify"]["identity"]> = object({
   clusterId: optional(identifier),
   nodeId: node,
   incarnation: identifier,
@@ -145,7 +145,7 @@ const REQUESTS: {
 
 const done = object({ kind: oneOf("done") });
 
-const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerAnswers[Kind]> } = {
+const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerResponses[Kind]> } = {
   identify: object({
     kind: oneOf("identify"),
     identity,
@@ -157,7 +157,7 @@ const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerAnswers[Ki
   remove: done,
   pledge: object({
     kind: oneOf("pledge"),
-    outcome: tagged<PeerAnswers["pledge"]["outcome"]>({
+    outcome: tagged<PeerResponses["pledge"]["outcome"]>({
       pledged: object({ kind: oneOf("pledged") }),
       taken: object({ kind: oneOf("taken"), clusterId: identifier }),
       member: object({ kind: oneOf("member"), clusterId: identifier }),
@@ -176,9 +176,9 @@ const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerAnswers[Ki
     ledTerms: list(count),
   }),
   // The results are sent separately.
-  forward: object<ForwardAnswer>({
+  forward: object<ForwardResponse>({
     kind: oneOf("forward"),
-    answer: object<Answer>({
+    answer: object<DatabaseResponse>({
       results: () => "",
       raftIndex: count,
       stateIndex: optional(count),
@@ -227,8 +227,8 @@ const KINDS = [
 
 /** Splits a response into its document and its body. */
 export function encodeResponse(
-  answer: PeerAnswers[PeerRequest["kind"]],
-): { readonly document: string; readonly body: Answer["results"] } {
+  answer: PeerResponses[PeerRequest["kind"]],
+): { readonly document: string; readonly body: DatabaseResponse["results"] } {
   if (answer.kind !== "forward") return { document: writeDocument(answer), body: "" };
   const { results, ...rest } = answer.answer;
   return { document: writeDocument({ kind: "forward", answer: rest }), body: results };
@@ -237,9 +237,9 @@ export function encodeResponse(
 /** Decodes the response to a request of `kind`. @throws {WireError} */
 export function decodeResponse<Kind extends PeerRequest["kind"]>(
   kind: Kind,
-  { document, body }: { readonly document: string; readonly body: Answer["results"] },
-): PeerAnswers[Kind] {
-  const answer = readDocument<PeerAnswers[Kind]>(document, RESPONSES[kind]);
+  { document, body }: { readonly document: string; readonly body: DatabaseResponse["results"] },
+): PeerResponses[Kind] {
+  const answer = readDocument<PeerResponses[Kind]>(document, RESPONSES[kind]);
   if (answer.kind !== "forward") return answer;
   return { ...answer, answer: { ...answer.answer, results: body } };
 }

@@ -16,7 +16,7 @@ import {
   STREAMED_CALL_MS_MAX,
 } from "../limits.ts";
 import { OutboundCall } from "./outbound_call.ts";
-import type { PeerAnswers, PeerRequest } from "./peer_calls.ts";
+import type { PeerRequest, PeerResponses } from "./peer_calls.ts";
 import type { LocalIdentity } from "../peer_identity.ts";
 import type { PeerServices } from "../peer_services.ts";
 import type { PeerTls } from "../tls/peer_tls.ts";
@@ -49,7 +49,7 @@ export class PeerCalls {
     address: string,
     request: Extract<PeerRequest, { readonly kind: Kind }>,
     { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal?: AbortSignal },
-  ): Promise<PeerAnswers[Kind]> {
+  ): Promise<PeerResponses[Kind]> {
     if (this.#isClosed) {
       throw new OperatingError("not_ready", "Cannot call other nodes: this node is shutting down");
     }

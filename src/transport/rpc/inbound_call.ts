@@ -14,7 +14,7 @@ import { callRefusalOf, identityOf } from "../handshake.ts";
 import { CALL_BODY_BYTES_MAX, CALL_SILENCE_MS_MAX, RESPONSE_STALL_MS_MAX } from "../limits.ts";
 import { WireError } from "../raft_stream/message_codec.ts";
 import { emptyHead, PartWriter } from "./part_writer.ts";
-import type { PeerAnswers, PeerRequest } from "./peer_calls.ts";
+import type { PeerRequest, PeerResponses } from "./peer_calls.ts";
 import type { LocalIdentity } from "../peer_identity.ts";
 import type { CallContext, PeerServices } from "../peer_services.ts";
 
@@ -138,7 +138,7 @@ export class InboundCall {
   #ask<Kind extends PeerRequest["kind"]>(
     request: Extract<PeerRequest, { readonly kind: Kind }>,
     context: CallContext,
-  ): Promise<PeerAnswers[Kind]> {
+  ): Promise<PeerResponses[Kind]> {
     return this.#options.services.answer<Kind>(request, context);
   }
 

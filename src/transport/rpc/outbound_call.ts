@@ -16,7 +16,7 @@ import { callRefusalOf } from "../handshake.ts";
 import { PIECE_BYTES } from "../limits.ts";
 import { WireError } from "../raft_stream/message_codec.ts";
 import { emptyHead, PartWriter } from "./part_writer.ts";
-import type { PeerAnswers, PeerRequest } from "./peer_calls.ts";
+import type { PeerRequest, PeerResponses } from "./peer_calls.ts";
 import type { LocalIdentity } from "../peer_identity.ts";
 
 const UTF8 = new TextDecoder();
@@ -39,7 +39,7 @@ export class OutboundCall<Kind extends PeerRequest["kind"]> {
   readonly #options: OutboundCallOptions<Kind>;
   readonly #stream: ByteStream;
   readonly #writer: PartWriter;
-  readonly #answer = Promise.withResolvers<PeerAnswers[Kind]>();
+  readonly #answer = Promise.withResolvers<PeerResponses[Kind]>();
   #hasResponse = false;
   #isOver = false;
   /** Runs while waiting for the next part of the response. */
@@ -65,7 +65,7 @@ export class OutboundCall<Kind extends PeerRequest["kind"]> {
    * @throws {OperatingError} `not_ready`, `outcome_unknown`, `canceled`, `conflict`, or the peer's
    * own error.
    */
-  get answer(): Promise<PeerAnswers[Kind]> {
+  get answer(): Promise<PeerResponses[Kind]> {
     return this.#answer.promise;
   }
 

@@ -4,7 +4,12 @@
  * yet. call_codec.ts encodes them, and server/peer_handlers.ts handles them.
  */
 import type { NodeId } from "../../base/ids.ts";
-import type { Answer, ForwardedQuery, RequestBody, ResultFormat } from "../../command/request.ts";
+import type {
+  DatabaseResponse,
+  ForwardedQuery,
+  RequestBody,
+  ResultFormat,
+} from "../../command/request.ts";
 import type { EntryStatus } from "../../node/ports.ts";
 import type { RemoteIdentity } from "../peer_identity.ts";
 
@@ -14,7 +19,7 @@ export interface IdentifyRequest {
 }
 
 /** @see IdentifyRequest */
-export interface IdentifyAnswer {
+export interface IdentifyResponse {
   readonly kind: "identify";
   readonly identity: RemoteIdentity;
   /** The leader's address, or undefined while no leader is known. */
@@ -50,7 +55,7 @@ export interface JoinRequest {
 }
 
 /** @see JoinRequest */
-export interface JoinAnswer {
+export interface JoinResponse {
   readonly kind: "join";
   /** 16 bytes. */
   readonly clusterId: Uint8Array;
@@ -69,18 +74,18 @@ export interface RemoveRequest {
 }
 
 /** Bootstrap (M2): the proposer asks each initial member to promise to join its cluster. */
-export interface PledgeRequest {
+export interface BootstrapPromiseRequest {
   readonly kind: "pledge";
   /** 16 bytes, chosen by the proposer. */
   readonly clusterId: Uint8Array;
   /** All initial members, including the proposer, sorted by name. */
-  readonly members: readonly PledgedMember[];
+  readonly members: readonly InitialMember[];
   /** As in JoinRequest. The node that makes the promise checks it. */
   readonly credentials?: string | undefined;
 }
 
 /** An initial member of a proposed cluster. */
-export interface PledgedMember {
+export interface InitialMember {
   readonly name: string;
   /** 16 bytes. */
   readonly incarnation: Uint8Array;
@@ -89,7 +94,7 @@ export interface PledgedMember {
 }
 
 /** `pledged`: the promise is durable, and the node makes no other until the proposer aborts. */
-export interface PledgeAnswer {
+export interface BootstrapPromiseResponse {
   readonly kind: "pledge";
   readonly outcome:
     | { readonly kind: "pledged" }
@@ -208,10 +213,10 @@ export interface ForwardRequest {
 }
 
 /** @see ForwardRequest */
-export interface ForwardAnswer {
+export interface ForwardResponse {
   readonly kind: "forward";
   /** A large result is a stream, which the caller must read to the end or cancel. */
-  readonly answer: Answer;
+  readonly answer: DatabaseResponse;
 }
 
 /** All RPC requests. */
@@ -219,7 +224,7 @@ export type PeerRequest =
   | IdentifyRequest
   | JoinRequest
   | RemoveRequest
-  | PledgeRequest
+  | BootstrapPromiseRequest
   | AbortBootstrapPromiseRequest
   | BootstrapRequest
   | TransferLeaderRequest
@@ -231,11 +236,11 @@ export type PeerRequest =
   | ForwardRequest;
 
 /** Maps each request kind to its response type. */
-export interface PeerAnswers {
-  readonly identify: IdentifyAnswer;
-  readonly join: JoinAnswer;
+export interface PeerResponses {
+  readonly identify: IdentifyResponse;
+  readonly join: JoinResponse;
   readonly remove: DoneResponse;
-  readonly pledge: PledgeAnswer;
+  readonly pledge: BootstrapPromiseResponse;
   readonly abort_pledge: DoneResponse;
   readonly form: DoneResponse;
   readonly transfer_leader: DoneResponse;
@@ -244,5 +249,5 @@ export interface PeerAnswers {
   readonly report_digest: DoneResponse;
   readonly send_state: DoneResponse;
   readonly entry_status: EntryStatusResponse;
-  readonly forward: ForwardAnswer;
+  readonly forward: ForwardResponse;
 }

@@ -3,7 +3,7 @@ import { type ErrorCode, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { decodeResponse, encodeResponse } from "./call_codec.ts";
-import type { ForwardRequest, PeerAnswers, PeerRequest } from "./peer_calls.ts";
+import type { ForwardRequest, PeerRequest, PeerResponses } from "./peer_calls.ts";
 import { CALL_BODY_BYTES_MAX, PIECE_BYTES } from "../limits.ts";
 import type { CallContext, PeerServices } from "../peer_services.ts";
 import { identityOf, idOf, TestNetworks, type TestNode, until } from "../testing/fixtures.ts";
@@ -17,7 +17,7 @@ function answering(
   respond: (
     request: PeerRequest,
     context: CallContext,
-  ) => Promise<PeerAnswers[PeerRequest["kind"]]>,
+  ) => Promise<PeerResponses[PeerRequest["kind"]]>,
 ): Pick<PeerServices, "answer"> {
   // The responses match their requests, which the type of a plain function cannot express.
   return { answer: respond as PeerServices["answer"] };
@@ -42,7 +42,7 @@ function forward(body: Uint8Array): ForwardRequest {
   };
 }
 
-const REQUESTS: readonly (readonly [PeerRequest, PeerAnswers[PeerRequest["kind"]]])[] = [
+const REQUESTS: readonly (readonly [PeerRequest, PeerResponses[PeerRequest["kind"]]])[] = [
   [
     {
       kind: "join",
@@ -132,7 +132,7 @@ Deno.test("PeerNetwork.call() passes the caller's identity, and returns the peer
       error.message === "Leader is elsewhere",
   );
   deepStrictEqual(callers, ["n1"]);
-  deepStrictEqual(two.told.events, []);
+  deepStrictEqual(two.recorded.events, []);
 });
 
 Deno.test("PeerNetwork.call() that hits a bug gets a response, and the peer reports the bug", async () => {
@@ -142,7 +142,7 @@ Deno.test("PeerNetwork.call() that hits a bug gets a response, and the peer repo
     one.network.call(two.peer.address, { kind: "identify" }, WAIT),
     hasCode("internal"),
   );
-  deepStrictEqual(two.told.events, ["bug TypeError: x is undefined"]);
+  deepStrictEqual(two.recorded.events, ["bug TypeError: x is undefined"]);
 });
 
 function hasCode(code: ErrorCode): (error: unknown) => boolean {

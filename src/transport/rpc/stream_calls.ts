@@ -23,7 +23,7 @@ import type { Head, SmallCall } from "../generated/dust.ts";
 import { PIECE_BYTES, STREAM_CALLS_MAX } from "../limits.ts";
 import { WireError } from "../raft_stream/message_codec.ts";
 import { emptyHead } from "./part_writer.ts";
-import type { ForwardAnswer, ForwardRequest } from "./peer_calls.ts";
+import type { ForwardRequest, ForwardResponse } from "./peer_calls.ts";
 import type { RemoteIdentity } from "../peer_identity.ts";
 import type { PeerServices } from "../peer_services.ts";
 
@@ -46,7 +46,7 @@ interface Reply {
 }
 
 interface PendingRequest {
-  readonly resolve: (answer: ForwardAnswer) => void;
+  readonly resolve: (answer: ForwardResponse) => void;
   readonly reject: (error: unknown) => void;
   readonly timer: Timer;
   head: Head | undefined;
@@ -88,14 +88,14 @@ export class StreamCalls {
   ask(
     request: ForwardRequest,
     { timeoutMs }: { readonly timeoutMs: number },
-  ): Promise<ForwardAnswer> | undefined {
+  ): Promise<ForwardResponse> | undefined {
     if (this.#pending.size >= STREAM_CALLS_MAX) return undefined;
     const { document, body } = encodeRequest(request);
     const head = { ...emptyHead(), kind: request.kind, document, bodyBytes: body.length };
     const number = this.#lastNumber + 1;
     if (!this.#send({ number, isAnswer: false, head, body, isLast: true })) return undefined;
     this.#lastNumber = number;
-    const { promise, resolve, reject } = Promise.withResolvers<ForwardAnswer>();
+    const { promise, resolve, reject } = Promise.withResolvers<ForwardResponse>();
     const timer = this.#clock.startTimer(timeoutMs, () => {
       this.#pending.delete(number);
       reject(lost("timeout waiting for node to respond"));

@@ -29,7 +29,7 @@ export interface SnapshotFileOptions {
    * Called by `abort` with the partial file, if it is kept. The caller owns the file until the next
    * transfer.
    */
-  readonly onCut?: (path: string) => void;
+  readonly onInterrupted?: (path: string) => void;
 }
 
 /**
@@ -125,9 +125,9 @@ class SnapshotFile implements SnapshotSink {
   }
 
   async abort(): Promise<void> {
-    const { file, fileSystem, onCut } = this.#open;
+    const { file, fileSystem, onInterrupted } = this.#open;
     file.close();
-    if (this.#hasSpace) onCut?.(file.path);
+    if (this.#hasSpace) onInterrupted?.(file.path);
     else await fileSystem.remove(file.path);
   }
 }

@@ -93,7 +93,7 @@ export class SnapshotSender {
   }
 
   /** Whether the receiver accepted the offer. */
-  get wasTaken(): boolean {
+  get wasAccepted(): boolean {
     return this.#received !== undefined;
   }
 

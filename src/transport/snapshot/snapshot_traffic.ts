@@ -122,7 +122,7 @@ export class SnapshotTraffic {
     this.#drop(id, text);
     const { services } = this.#options;
     // Deferred, so that the report does not reenter the Raft core.
-    queueMicrotask(() => services.onSnapshotReport(id, "failed", { wasTaken: false }));
+    queueMicrotask(() => services.onSnapshotReport(id, "failed", { wasAccepted: false }));
   }
 
   /** Cancels the transfer to a member without reporting it. */
@@ -172,7 +172,9 @@ export class SnapshotTraffic {
     const { clock, services } = this.#options;
     const report = (): void => {
       this.#sending.delete(to);
-      services.onSnapshotReport(to, outcome, { wasTaken: transfer.sender?.wasTaken === true });
+      services.onSnapshotReport(to, outcome, {
+        wasAccepted: transfer.sender?.wasAccepted === true,
+      });
     };
     const pauseMs = this.#pausesMs.get(to);
     if (outcome === "finished") this.#pausesMs.delete(to);

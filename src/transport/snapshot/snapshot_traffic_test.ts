@@ -67,12 +67,12 @@ function receiving(folder: Folder, offers: SnapshotOffer[]): Partial<PeerService
   };
 }
 
-function indexes({ told }: TestNode): LogIndex[] {
-  return told.messages.flatMap((each) => each.kind === "snapshot" ? [each.snapshot.index] : []);
+function indexes({ recorded }: TestNode): LogIndex[] {
+  return recorded.messages.flatMap((each) => each.kind === "snapshot" ? [each.snapshot.index] : []);
 }
 
-function reports({ told }: TestNode): string[] {
-  return told.events.filter((text) => text.startsWith("snapshot"));
+function reports({ recorded }: TestNode): string[] {
+  return recorded.events.filter((text) => text.startsWith("snapshot"));
 }
 
 Deno.test("PeerNetwork.sendSnapshot() delivers content, note and message, and reports once", async () => {
@@ -87,7 +87,7 @@ Deno.test("PeerNetwork.sendSnapshot() delivers content, note and message, and re
   one.network.sendSnapshot(snapshot({}), content);
   await until(() => reports(one).length > 0, "a report");
   deepStrictEqual(reports(one), ["snapshot 2 finished"]);
-  deepStrictEqual(two.told.messages, [snapshot({})]);
+  deepStrictEqual(two.recorded.messages, [snapshot({})]);
   strictEqual(new TextDecoder().decode(offers[0]?.note), content.entryChain);
   const [name] = [...Deno.readDirSync(folder.path)].map((each) => each.name)
     .filter((each) => each.startsWith("snapshot-5-1-"));
@@ -125,7 +125,9 @@ Deno.test("PeerNetwork reports why it refuses a snapshot, which explains why the
   await Promise.all([one, two].map(untilConnected));
   one.network.sendSnapshot(snapshot({}), folder.content(10));
   await until(() => reports(one).length === 1, "a report");
-  deepStrictEqual(two.told.events, ["refused snapshot of 1: Not enough disk space for a snapshot"]);
+  deepStrictEqual(two.recorded.events, [
+    "refused snapshot of 1: Not enough disk space for a snapshot",
+  ]);
 });
 
 Deno.test("PeerNetwork.sendSnapshot() delays repeated failure reports, so that the Raft core backs off", async () => {
@@ -165,7 +167,7 @@ Deno.test("PeerNetwork accepts no snapshot from another cluster or from a non-me
     await until(() => reports(node).length === 1, "a report");
     deepStrictEqual(reports(node), ["snapshot 2 failed"]);
   }
-  deepStrictEqual([offers, two.told.messages], [[], []]);
+  deepStrictEqual([offers, two.recorded.messages], [[], []]);
 });
 
 /** Returns a sink that blocks until `go` is called. */

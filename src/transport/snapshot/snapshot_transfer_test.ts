@@ -83,7 +83,7 @@ class Case implements AsyncDisposable {
       directory: `${this.root}/in`,
       offer,
       onComplete: (path) => this.completed.push(path),
-      onCut: (path) => this.cut.push(path),
+      onInterrupted: (path) => this.cut.push(path),
     });
     this.resumed.push(sink.resumeOffset);
     return sink;

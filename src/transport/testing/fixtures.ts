@@ -22,7 +22,7 @@ export interface Recorded {
 /** A network, its recorded events and its address. */
 export interface TestNode {
   readonly network: PeerNetwork;
-  readonly told: Recorded;
+  readonly recorded: Recorded;
   readonly peer: Peer;
 }
 
@@ -51,12 +51,12 @@ export function identityOf(id: number, changes: Partial<LocalIdentity> = {}): Lo
 
 /** Returns services that record every callback. `changes` overrides individual callbacks. */
 export function recordingServices(
-  told: Recorded,
+  recorded: Recorded,
   changes: Partial<PeerServices> = {},
 ): PeerServices {
-  const note = (text: string): void => void told.events.push(text);
+  const note = (text: string): void => void recorded.events.push(text);
   return {
-    receive: (message) => void told.messages.push(message),
+    receive: (message) => void recorded.messages.push(message),
     onUnreachable: (id: NodeId) => note(`unreachable ${id}`),
     onSnapshotReport: (id, outcome) => note(`snapshot ${id} ${outcome}`),
     onLeaderGone: (id, nonce) => note(`gone ${id} ${nonce}`),
@@ -80,7 +80,7 @@ export class TestNetworks {
     identity: LocalIdentity,
     changes: Partial<PeerNetworkOptions> & { readonly answers?: Partial<PeerServices> } = {},
   ): Promise<TestNode> {
-    const told: Recorded = { messages: [], events: [] };
+    const recorded: Recorded = { messages: [], events: [] };
     const { answers, ...options } = changes;
     const network = new PeerNetwork({
       identity,
@@ -95,7 +95,7 @@ export class TestNetworks {
         sink: () => undefined,
         wallClockMs: () => 0,
       }),
-      services: recordingServices(told, answers),
+      services: recordingServices(recorded, answers),
       ...options,
     });
     this.#nodes.push(network);
@@ -105,7 +105,7 @@ export class TestNetworks {
       incarnation: identity.incarnation,
       address: `127.0.0.1:${port}`,
     };
-    return { network, told, peer };
+    return { network, recorded, peer };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

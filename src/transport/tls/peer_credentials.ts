@@ -64,10 +64,10 @@ export function serverCredentials(
 export function checkResumedSessions(listeners: readonly Server[], tls: PeerTls): void {
   if (!tls.settings.verifiesClients) return;
   const sessions = new ResumedSessions(tls.material.ca?.toString() ?? "");
-  tls.onChange(({ ca }) => sessions.renew(ca?.toString() ?? ""));
+  tls.onChange(({ ca }) => sessions.updateCertificates(ca?.toString() ?? ""));
   for (const listener of listeners) {
     listener.on("secureConnection", (socket: TLSSocket) => {
-      if (!sessions.isWelcome(socket)) socket.destroy();
+      if (!sessions.isTrusted(socket)) socket.destroy();
     });
   }
 }

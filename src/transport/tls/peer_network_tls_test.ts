@@ -66,8 +66,8 @@ Deno.test("networks with mutual TLS exchange messages and calls", async () => {
   introduce(one, two);
   await Promise.all([one, two].map(untilConnected));
   one.network.send(heartbeat(1, 2));
-  await until(() => two.told.messages.length === 1, "the heartbeat");
-  deepStrictEqual(two.told.messages, [heartbeat(1, 2)]);
+  await until(() => two.recorded.messages.length === 1, "the heartbeat");
+  deepStrictEqual(two.recorded.messages, [heartbeat(1, 2)]);
   const asked = { kind: "transfer_leader", to: undefined, credentials: undefined } as const;
   const answer = await one.network.call(two.peer.address, asked, { timeoutMs: 5000 });
   strictEqual(answer.kind, "done");
@@ -90,7 +90,7 @@ Deno.test("a TLS network refuses a plaintext peer, and a peer with a different c
     await rejects(network.call(one.peer.address, asked, { timeoutMs: 5000 }), OperatingError);
     ok(!network.peers()[0]?.control.isConnected);
   }
-  deepStrictEqual(one.told.messages, []);
+  deepStrictEqual(one.recorded.messages, []);
 });
 
 Deno.test("the connection error mentions certificates for an unknown CA, but not for a closed port", async () => {
@@ -122,7 +122,7 @@ Deno.test("open streams survive a certificate renewal, and new streams use the n
   ok(await left.reload(Date.now()));
   ok(await right.reload(Date.now()));
   one.network.send(heartbeat(1, 2));
-  await until(() => two.told.messages.length === 1, "the heartbeat");
+  await until(() => two.recorded.messages.length === 1, "the heartbeat");
   strictEqual(one.network.peers()[0]?.control.connects, 1);
   const three = await networks.open(identityOf(3), { tls: left });
   introduce(one, two, three);

@@ -450,11 +450,11 @@ Deno.test("PeerTls.startReloading() reloads periodically, logs the result, and s
   const tls = await PeerTls.load({ ...files.settings, ...PLAIN_SETTINGS });
   const clock = new FakeClock();
   const lines: string[] = [];
-  let told = Promise.withResolvers<void>();
+  let recorded = Promise.withResolvers<void>();
   const sink = (line: string): void => {
     lines.push(line);
-    told.resolve();
-    told = Promise.withResolvers();
+    recorded.resolve();
+    recorded = Promise.withResolvers();
   };
   const logger = new Logger({
     level: "INFO",
@@ -466,14 +466,14 @@ Deno.test("PeerTls.startReloading() reloads periodically, logs the result, and s
   const bugs: unknown[] = [];
   tls.startReloading({ clock, logger, onBug: (error) => bugs.push(error) });
   await files.write(CERTIFICATES.renewed);
-  let next = told.promise;
+  let next = recorded.promise;
   clock.advance(TLS_RELOAD_INTERVAL_MS);
   await next;
   strictEqual(tls.material.certificate.toString(), CERTIFICATES.renewed.certificate);
   await Deno.writeTextFile(files.settings.keyPath, CERTIFICATES.good.key);
   // The next reload is scheduled only after this one has finished.
   while (clock.timerCount === 0) await Promise.resolve();
-  next = told.promise;
+  next = recorded.promise;
   clock.advance(TLS_RELOAD_INTERVAL_MS);
   await next;
   match(lines[0] ?? "", /INFO .* Reloaded the certificates/);

@@ -1,7 +1,7 @@
 /**
  * Loads the PEM files that the settings for etcd, Consul or a CDC endpoint name.
  */
-import { loadAuthorities, loadMaterial } from "./tls_files.ts";
+import { loadCaCertificates, loadMaterial } from "./tls_files.ts";
 
 /** A path is undefined if it is not configured. A certificate requires its key. */
 export interface PemPaths {
@@ -21,7 +21,7 @@ export interface Pem {
 
 /** @throws {FatalError} (1) naming the file that is unreadable or invalid. */
 export async function loadPem({ caPath, certificatePath, keyPath }: PemPaths): Promise<Pem> {
-  const ca = caPath === undefined ? {} : { ca: `${await loadAuthorities(caPath)}` };
+  const ca = caPath === undefined ? {} : { ca: `${await loadCaCertificates(caPath)}` };
   if (certificatePath === undefined || keyPath === undefined) return ca;
   const own = await loadMaterial({ certificatePath, keyPath, caPath: undefined });
   return { ...ca, cert: `${own.certificate}`, key: `${own.key}` };

@@ -178,7 +178,7 @@ export function loadMaterial(paths: TlsPaths): Promise<TlsMaterial> {
 }
 
 /** Loads a PEM file of CA certificates. @throws {FatalError} (1) if it cannot be used. */
-export function loadAuthorities(path: string): Promise<Buffer> {
+export function loadCaCertificates(path: string): Promise<Buffer> {
   return orFatal(readAuthorities(path));
 }
 

@@ -77,8 +77,8 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("ready_before_own_term", "a leader serves once an entry of its term is applied (rule E4)", {
     in: "src/node/node.ts",
-    find: "this.leaderId !== NOBODY && this.#loop.isOfOwnTerm(appliedIndex) &&",
-    replace: "this.leaderId !== NOBODY && appliedIndex >= 0 &&",
+    find: "this.leaderId !== NO_NODE && this.#loop.isOfOwnTerm(appliedIndex) &&",
+    replace: "this.leaderId !== NO_NODE && appliedIndex >= 0 &&",
   }),
   bug("tail_keeps_replaced_entries", "replaced entries are never applied (figure 7)", {
     in: "src/node/log/entry_tail.ts",
@@ -93,16 +93,18 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("purged_before_the_marker", "state, marker, purge: in this order", {
     in: "src/node/log/compaction.ts",
-    find: "    if (!this.#isTrusted() || !(await this.#saveMarker(marker))) return false;\n",
+    find:
+      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(marker))) return false;\n",
     replace: "    await this.#stateMachine.releaseGenerations(marker.generation);\n" +
-      "    if (!this.#isTrusted() || !(await this.#saveMarker(marker))) return false;\n",
+      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(marker))) return false;\n",
   }),
   bug("log_purged_before_the_marker", "state, marker, purge: in this order", {
     in: "src/node/log/compaction.ts",
-    find: "    if (!this.#isTrusted() || !(await this.#saveMarker(marker))) return false;\n" +
+    find:
+      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(marker))) return false;\n" +
       "    const heldIndex",
     replace: "    await this.#log.purge(marker.index);\n" +
-      "    if (!this.#isTrusted() || !(await this.#saveMarker(marker))) return false;\n    const heldIndex",
+      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(marker))) return false;\n    const heldIndex",
   }),
   bug("install_forgets_the_vote", "the marker carries the vote record (rule S2)", {
     in: "src/node/event_loop.ts",
@@ -158,10 +160,10 @@ export const NODE_BUGS: readonly PlantedBug[] = [
       },
       {
         path: "src/node/apply/apply_queue.ts",
-        find: "  #obey(verdict: VerdictCommand): void {",
-        replace: "  obeyTrial(verdict: VerdictCommand): void {\n    this.#found = verdict;\n" +
+        find: "  #obey(verdict: DecisionCommand): void {",
+        replace: "  obeyTrial(verdict: DecisionCommand): void {\n    this.#found = verdict;\n" +
           "    this.#resendOnceBack();\n    this.#pump();\n  }\n\n" +
-          "  #obey(verdict: VerdictCommand): void {",
+          "  #obey(verdict: DecisionCommand): void {",
       },
     ],
   },

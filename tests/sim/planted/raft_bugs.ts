@@ -36,8 +36,8 @@ export const ELECTION_BUGS: readonly PlantedBug[] = [
   }),
   bug("two_votes_in_a_term", "one vote in a term (5.2)", {
     in: "src/raft/election/vote.ts",
-    find: "if (state.vote === NOBODY && state.leader === NOBODY) return true;",
-    replace: "if (state.leader === NOBODY) return true;",
+    find: "if (state.vote === NO_NODE && state.leader === NO_NODE) return true;",
+    replace: "if (state.leader === NO_NODE) return true;",
   }),
   bug("vote_forgotten_within_the_term", "one vote in a term (5.2)", {
     in: "src/raft/state.ts",
@@ -46,8 +46,8 @@ export const ELECTION_BUGS: readonly PlantedBug[] = [
   }),
   bug("forget_leader_forgets_the_vote", "evidence of a dead leader touches no vote (rule E2)", {
     in: "src/raft/election/forget_leader.ts",
-    find: "  state.setLeader(NOBODY);\n",
-    replace: "  state.setLeader(NOBODY);\n  state.vote = NOBODY;\n",
+    find: "  state.setLeader(NO_NODE);\n",
+    replace: "  state.setLeader(NO_NODE);\n  state.vote = NO_NODE;\n",
   }),
   bug(
     "vote_requests_before_durable",

@@ -38,7 +38,7 @@ export const SQL_BUGS: readonly PlantedBug[] = [
   }),
   bug("passed_on_without_a_name", "a write that is sent again happens once (rule X1)", {
     in: "src/node/forwarding/forwarding.ts",
-    find: "payload: () => attachRetryName(payload, named.name(format)),",
+    find: "payload: () => attachDedupId(payload, named.name(format)),",
     replace: "payload: () => payload.slice(named.name(format) === undefined ? 1 : 0),",
   }),
   bug("answers_forgotten_too_early", "the state keeps what somebody may ask again (rule X1)", {
