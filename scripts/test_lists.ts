@@ -60,7 +60,7 @@ export const TEST_LISTS: TestLists = {
     "src/state_machine/backup/backups_test.ts",
     "src/command/parsing/statement_parser_test.ts",
     "src/state_machine/writer/batch_boundaries_test.ts",
-    "src/sqlite/build/step_source_test.ts",
+    "src/sqlite/build/step_counting_test.ts",
     "src/sqlite/build/pinned_build_test.ts",
     "src/log/large_entry_test.ts",
     "src/state_machine/backup/restore_state_test.ts",

@@ -22,7 +22,7 @@ import { propose, proposeConfChange, type ProposeOutcome } from "./replication/p
 import { RaftLog } from "./log/raft_log.ts";
 import { readIndex, type ReadOutcome } from "./read/read_index.ts";
 import type { AppendAcknowledgement, Ready, StorageAppend, StorageApply } from "./ready.ts";
-import { ReadyBuilder } from "./ready_maker.ts";
+import { ReadyBuilder } from "./ready_builder.ts";
 import { entriesFetched, flushCommit } from "./replication/replication.ts";
 import { becomeFollower } from "./roles.ts";
 import { reportSnapshot, requestSnapshot, type SnapshotReport } from "./replication/snapshot.ts";

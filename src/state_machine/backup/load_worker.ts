@@ -14,7 +14,7 @@ import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
-import { setMemoryLimit } from "../../sqlite/memory_fence.ts";
+import { setMemoryLimit } from "../../sqlite/memory_limit.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { setLimits, setSwitches } from "../../sqlite/settings.ts";
 import { type FailedReply, failedReply } from "../thread_call.ts";

@@ -1,5 +1,5 @@
 import { doesNotThrow, match, strictEqual, throws } from "node:assert/strict";
-import { setMemoryLimit } from "../../sqlite/memory_fence.ts";
+import { setMemoryLimit } from "../../sqlite/memory_limit.ts";
 import { hasRowDigest } from "../../sqlite/row_digest.ts";
 import { openMemory, TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { checkDatabase } from "../integrity/database_check.ts";

@@ -16,7 +16,7 @@ import {
   WRITE_REFUSED,
 } from "../../command/request.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
-import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_fence.ts";
+import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_limit.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";

@@ -21,7 +21,7 @@ import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import { memoryBytesMax } from "../../os/deno_memory.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
-import { shareMemoryBudget } from "../../sqlite/memory_fence.ts";
+import { shareMemoryBudget } from "../../sqlite/memory_limit.ts";
 import { fatalReply, sqliteFailed } from "../fatal_reply.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import {

@@ -11,7 +11,7 @@ import { assert } from "../../base/assert.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { counterIncrease, readCounter } from "../../sqlite/settings.ts";
 import type { Library } from "../../sqlite/library.ts";
-import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_fence.ts";
+import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_limit.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { type Statement, StatementStatus } from "../../sqlite/statement.ts";
 import type { WriterHeartbeat } from "./watchdog.ts";

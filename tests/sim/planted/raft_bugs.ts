@@ -9,12 +9,12 @@ import { bug, type PlantedBug } from "./planted_bug.ts";
 /** Elections, votes, terms. */
 export const ELECTION_BUGS: readonly PlantedBug[] = [
   bug("vote_not_persisted", "a vote is durable before it is given (figure 2)", {
-    in: "src/raft/ready_maker.ts",
+    in: "src/raft/ready_builder.ts",
     find: "if (hardState.term !== term || hardState.vote !== vote) return true;",
     replace: "if (hardState.term !== term) return true;",
   }),
   bug("term_not_persisted", "term and vote survive a crash (figure 2)", {
-    in: "src/raft/ready_maker.ts",
+    in: "src/raft/ready_builder.ts",
     find: "if (hardState.term !== term || hardState.vote !== vote) return true;",
     replace: "if (term < 0 || vote < 0) return true;",
   }),

@@ -1,5 +1,5 @@
 import { ok, strictEqual, throws } from "node:assert/strict";
-import { hasHitMemoryLimit, setMemoryLimit, shareMemoryBudget } from "./memory_fence.ts";
+import { hasHitMemoryLimit, setMemoryLimit, shareMemoryBudget } from "./memory_limit.ts";
 import { openMemory, testLibrary } from "./testing/fixtures.ts";
 
 const MIB = 1024 * 1024;
