@@ -96,9 +96,14 @@ export const checkFolders: Rule = (sources) => {
   return findings;
 };
 
-/** Bans import cycles of any length. Type-only imports do not count. */
+/** Bans import cycles of any length. In src/, imports of types count too. */
 export const checkCircles: Rule = (sources) => {
-  const edges = new Map(sources.map((source) => [source.path, filesLoadedBy(source)]));
+  const importedBy = (source: Source): string[] =>
+    importsOf(source).flatMap(({ specifier }) => resolve(source.path, specifier) ?? []);
+  const edges = new Map(sources.map((source) => [
+    source.path,
+    source.path.startsWith("src/") ? importedBy(source) : filesLoadedBy(source),
+  ]));
   const findings: Finding[] = [];
   const finished = new Set<string>();
   const visit = (path: string, trail: readonly string[]): void => {

@@ -70,7 +70,7 @@ Deno.test("checkFolders() lets adapters import only types from the node", () => 
   );
 });
 
-Deno.test("checkCircles() finds a cycle of any length and ignores type imports", () => {
+Deno.test("checkCircles() finds a cycle of any length also through a type import", () => {
   const files = {
     "src/a/x.ts": 'import { y } from "./y.ts";',
     "src/a/y.ts": 'import { z } from "../b/z.ts";',
@@ -80,7 +80,7 @@ Deno.test("checkCircles() finds a cycle of any length and ignores type imports",
     "src/a/x.ts:1 Import circle: src/a/x.ts -> src/a/y.ts -> src/b/z.ts -> src/a/x.ts",
   ]);
   const typed = { ...files, "src/b/z.ts": 'import type { x } from "../a/x.ts";' };
-  deepStrictEqual(findings(checkCircles, typed), []);
+  deepStrictEqual(findings(checkCircles, typed), findings(checkCircles, files));
   deepStrictEqual(findings(checkCircles, { "src/a/x.ts": 'import { x } from "./x.ts";' }), [
     "src/a/x.ts:1 Import circle: src/a/x.ts -> src/a/x.ts",
   ]);

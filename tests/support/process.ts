@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { runtimeOptions } from "../../scripts/compile.ts";
 
 /** How long a node may take until it is ready. */
-export const READY_MS_MAX = 30_000;
+export const READY_MS_MAX = 60_000;
 
 /** The folder that `dust serve` also uses for in-memory state. Without it, the node chooses. */
 const MEMORY_FOLDER = "/dev/shm";

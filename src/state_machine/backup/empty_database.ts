@@ -8,9 +8,6 @@ import { setSwitches } from "../../sqlite/settings.ts";
 import type { SqlSession } from "../sql/sql_session.ts";
 import { quoteName } from "./sql_literal.ts";
 
-/** The pragma that triggers this. It is Dust's own and unknown to SQLite. */
-export const EMPTYING_PRAGMA = "dust_empty";
-
 const VIRTUAL = "type='table' AND rootpage=0";
 
 /**

@@ -10,7 +10,7 @@ import { OperatingError } from "../../base/errors.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
-import { EMPTYING_PRAGMA } from "./empty_database.ts";
+import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
 import { PROGRESS_STEPS } from "../limits.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT, SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { rowidName } from "./rowid_name.ts";
