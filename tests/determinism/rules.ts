@@ -46,13 +46,14 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   A4b: {
-    what: "Crash-loop breaker: work that cannot be interrupted is bounded",
+    what: "Crash-loop breaker: an entry that hangs or crashes nodes is aborted",
     tests: [
       "Patches for searches and polygons: long ones count, and can be interrupted (A4b)",
       "Patches for long-running functions: each fails at a fixed bound (A4b)",
       "An uninterruptible entry is recorded and stops the process; the next start aborts it without running it (A4b)",
-      "An entry on record waits for its verdict unrun, and is forgotten once no start meets it again (A4b)",
-      "An entry that has ended two processes is not run by a third before others were asked (A4b)",
+      "A poison entry waits for its decision without running, and returns the abort reason (A4b)",
+      "CrashRecords narrows a batch to the entry that crashes two processes alone",
+      "CrashRecords allows no abort of an entry that was applied before, unless the operator orders it",
     ],
   },
   A4c: {
