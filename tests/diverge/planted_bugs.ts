@@ -141,7 +141,7 @@ const POLICIES: readonly PlantedBug[] = [
   }),
   bug("kept_statements_of_the_schema", "results do not depend on what is kept (rule Q5)", {
     in: "src/state_machine/sql/sql_session.ts",
-    find: "    if (!prepared.isKept) return prepared;\n",
+    find: "    if (!prepared.isCached) return prepared;\n",
     replace: "    if (prepared !== undefined) return prepared;\n",
   }),
   bug("explain_is_not_compiled_anew", "results do not depend on what is kept (rule Q5)", {

@@ -32,13 +32,12 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("installed_configuration_ignored", "a snapshot's configuration is in force (section 7)", {
     in: "src/node/membership/applied_members.ts",
-    find:
-      "    this.#configuration = configuration;\n    this.#table = tableOf(state);\n  }\n\n  /** Rows",
-    replace: "    this.#table = tableOf(state);\n  }\n\n  /** Rows",
+    find: '"members">): void {\n    this.#configuration = configuration;\n',
+    replace: '"members">): void {\n',
   }),
   bug("apply_stops_at_an_install", "entries behind a snapshot are applied (rule S2)", {
     in: "src/node/event_loop.ts",
-    find: "      this.applyQueue.resumeAt(marker.index);\n",
+    find: "      this.applyQueue.resumeAt(snapshotPoint.index);\n",
     replace: "",
   }),
   bug("install_without_draining", "apply stands still while a snapshot is installed (rule S2)", {
@@ -94,17 +93,17 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   bug("purged_before_the_marker", "state, marker, purge: in this order", {
     in: "src/node/log/compaction.ts",
     find:
-      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(marker))) return false;\n",
-    replace: "    await this.#stateMachine.releaseGenerations(marker.generation);\n" +
-      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(marker))) return false;\n",
+      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n",
+    replace: "    await this.#stateMachine.releaseGenerations(snapshotPoint.generation);\n" +
+      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n",
   }),
   bug("log_purged_before_the_marker", "state, marker, purge: in this order", {
     in: "src/node/log/compaction.ts",
     find:
-      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(marker))) return false;\n" +
+      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n" +
       "    const heldIndex",
-    replace: "    await this.#log.purge(marker.index);\n" +
-      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(marker))) return false;\n    const heldIndex",
+    replace: "    await this.#log.purge(snapshotPoint.index);\n" +
+      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n    const heldIndex",
   }),
   bug("install_forgets_the_vote", "the marker carries the vote record (rule S2)", {
     in: "src/node/event_loop.ts",
@@ -128,13 +127,14 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     edits: [
       {
         path: "src/node/runaway/decisions.ts",
-        find: "      if (this.#trying === index) this.#trying = undefined;",
-        replace: "      this.#trying = index === 0 ? index : undefined;",
+        find: "      if (this.#deciding === index) this.#deciding = undefined;",
+        replace: "      this.#deciding = index === 0 ? index : undefined;",
       },
       {
         path: "src/node/runaway/decisions.ts",
-        find: "    if (this.#trying !== index) return;\n",
-        replace: '    if (this.#trying === undefined) throw new Error("Whose trial was that?");\n',
+        find: "    if (this.#deciding !== index) return;\n",
+        replace:
+          '    if (this.#deciding === undefined) throw new Error("no dry run is in flight");\n',
       },
     ],
   },
@@ -145,7 +145,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("leaving_behind_a_parked_entry", "no change behind what wants a verdict (seed 1059)", {
     in: "src/node/event_loop.ts",
-    find: "    if (this.#changeGate.isClosed && !this.proposals.hasUrgent) return;\n",
+    find: "    if (this.#membershipGate.isClosed && !this.proposals.hasUrgent) return;\n",
     replace: "",
   }),
   {
@@ -154,25 +154,25 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     edits: [
       {
         path: "src/node/runaway/decisions.ts",
-        find: '    const verdict = ended ? "run" : "void";\n',
-        replace: '    const verdict = ended ? "run" : "void";\n' +
-          '    this.#options.loop.applyQueue.obeyTrial({ kind: "verdict", index, verdict, reason });\n',
+        find: '    const decision = finished ? "run" : "abort";\n',
+        replace: '    const decision = finished ? "run" : "abort";\n' +
+          '    this.#options.loop().applyQueue.obeyDryRun({ kind: "decision", index, decision, reason });\n',
       },
       {
         path: "src/node/apply/apply_queue.ts",
-        find: "  #obey(verdict: DecisionCommand): void {",
-        replace: "  obeyTrial(verdict: DecisionCommand): void {\n    this.#found = verdict;\n" +
-          "    this.#resendOnceBack();\n    this.#pump();\n  }\n\n" +
-          "  #obey(verdict: DecisionCommand): void {",
+        find: "  #obey(decision: DecisionCommand): void {",
+        replace: "  obeyDryRun(decision: DecisionCommand): void {\n    this.#found = decision;\n" +
+          "    this.#resendOnceDrained();\n    this.#pump();\n  }\n\n" +
+          "  #obey(decision: DecisionCommand): void {",
       },
     ],
   },
   bug("verdict_search_skips_one", "every replica finds the log's verdict (rule A4)", {
     in: "src/node/runaway/decision_search.ts",
-    find: "    this.#searched = options.parked.index;",
-    replace: "    this.#searched = options.parked.index + 2;",
+    find: "    this.#searched = options.blocked.index;",
+    replace: "    this.#searched = options.blocked.index + 2;",
   }),
-  bug("lone_follower_gets_no_verdict", "a follower that alone passes a limit goes on (rule A4)", {
+  bug("lone_follower_gets_no_decision", "a follower that alone passes a limit goes on (rule A4)", {
     in: "src/node/runaway/decisions.ts",
     find: "      runInBackground(this.#confirm(index), onFatal);\n",
     replace: "      void onFatal;\n",
@@ -188,8 +188,8 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("data_is_as_old_as_its_log", "a read that must be fresh is refused where much is missing", {
     in: "src/node/read/data_age.ts",
-    find: "{ commit: leaderCommit ?? commit, toldMs: now.ms }",
-    replace: "{ commit: leaderCommit === undefined ? 0 : commit, toldMs: now.ms }",
+    find: "{ commit: leaderCommit ?? commit, receivedMs: now.ms }",
+    replace: "{ commit: leaderCommit === undefined ? 0 : commit, receivedMs: now.ms }",
   }),
   bug("ready_is_asked_once", "whoever can serve says so", {
     in: "src/node/read/missed_entries.ts",
