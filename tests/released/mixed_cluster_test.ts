@@ -32,6 +32,9 @@ const STATEMENTS = [
   "BEGIN",
 ];
 
+const ENDLESS = `WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c)
+  INSERT INTO t(a) SELECT count(*) FROM c`;
+
 function git(...args: string[]): Deno.CommandOutput | undefined {
   try {
     return new Deno.Command("git", { args, cwd: PROJECT }).outputSync();
@@ -73,6 +76,8 @@ Deno.test({
       for (const member of cluster.members) {
         match(await execute(member, STATEMENTS), /"rows_affected":3.*UNIQUE constraint failed/);
       }
+      // Followers of this build ask the leader about it meanwhile, by a call that the release lacks.
+      match(await execute(leader, [ENDLESS], "?db_timeout=1s"), /execute timeout/);
     }
     const answer = await execute(old, ["INSERT INTO t(a) VALUES('last')"], "?raft_index");
     const lastIndex = JSON.parse(answer).raft_index;
