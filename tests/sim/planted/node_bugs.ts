@@ -13,7 +13,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     in: "src/node/read/read_confirmations.ts",
     find: "    this.#askWhenDue(nowMs);\n    return promise;",
     replace: "    if (this.#lastRound > this.#endedRound) {\n" +
-      "      for (const read of this.#gathering.splice(0)) {\n" +
+      "      for (const read of this.#queued.splice(0)) {\n" +
       "        this.#asked.push({ ...read, round: this.#lastRound });\n      }\n    }\n" +
       "    this.#askWhenDue(nowMs);\n    return promise;",
   }),
@@ -194,7 +194,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   bug("ready_is_asked_once", "whoever can serve says so", {
     in: "src/node/read/missed_entries.ts",
     find: "    } finally {\n      this.#isAsking = false;\n",
-    replace: "    } finally {\n      this.#isAsking = !this.isNone;\n",
+    replace: "    } finally {\n      this.#isAsking = !this.isCaughtUp;\n",
   }),
   bug("late_reads_wait_on", "whoever asks has an answer in time", {
     in: "src/node/node.ts",
