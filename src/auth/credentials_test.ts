@@ -11,7 +11,7 @@ Deno.test("parseAuthorization() reads the output of formatAuthorization(), inclu
   deepStrictEqual(parseAuthorization("Bearer QWxhZGRpbjpvcGVuIHNlc2FtZQ=="), aladdin);
 });
 
-Deno.test("parseAuthorization() returns undefined for a header that names no user (X1)", () => {
+Deno.test("parseAuthorization() returns undefined for a header that names no user", () => {
   for (
     const value of [
       ...[undefined, "", "Basic", "Basic ", "Basic !", "Basic YQ", "Digest YTpi", "YTpi"],
@@ -21,6 +21,6 @@ Deno.test("parseAuthorization() returns undefined for a header that names no use
   ) strictEqual(parseAuthorization(value), undefined, `${value?.slice(0, 50)}`);
 });
 
-Deno.test("parseAuthorization() rejects two headers, whose order is not guaranteed (X1)", () => {
+Deno.test("parseAuthorization() rejects two headers, whose order is not guaranteed", () => {
   throws(() => parseAuthorization("Basic YTpi, Basic Yzpk"), { code: "bad_request" });
 });

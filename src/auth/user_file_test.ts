@@ -41,7 +41,7 @@ Deno.test("parseUsers() reads a file in rqlite's format", () => {
   ]);
 });
 
-Deno.test("parseUsers() reports each error and its position, and never a password (X4, X5)", () => {
+Deno.test("parseUsers() reports each error and its position, and never a password", () => {
   const entry = (members: string): string => `[{"username":"a","password":"secret",${members}}]`;
   const good = '{"username":"a","password":"secret","perms":["all"]}';
   const cases: readonly (readonly [text: string, says: string | RegExp])[] = [

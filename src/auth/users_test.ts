@@ -42,7 +42,7 @@ Deno.test("Users.allows() follows the API's permission rules", () => {
   }
 });
 
-Deno.test("Users.allows() accepts bcrypt hashes, and hashes a correct password only once (X7)", async () => {
+Deno.test("Users.allows() accepts bcrypt hashes, and hashes a correct password only once", async () => {
   const hash = hashSync("secret3", 4);
   const users = [hash, hash.replace("$2b$", "$2a$"), hash.replace("$2b$", "$2y$")]
     .map((password, at) => ({ username: `u${at}`, password, perms: ["query"] }));
@@ -59,7 +59,7 @@ Deno.test("Users.allows() accepts bcrypt hashes, and hashes a correct password o
     ok(opened.allows(right, ["query"]) === true);
   }
   ok(opened.allows(formatAuthorization("mary:secret2"), ["query"]) === true);
-  // A failed login always computes a hash, whether or not the user exists (X6).
+  // A failed login always computes a hash, whether or not the user exists.
   for (const who of ["mary:secret3", "nobody:secret3"]) {
     const answer = opened.allows(formatAuthorization(who), ["query"]);
     ok(answer instanceof Promise);
@@ -67,7 +67,7 @@ Deno.test("Users.allows() accepts bcrypt hashes, and hashes a correct password o
   }
 });
 
-Deno.test("Users.allows() rejects checks when the queue is full, but still serves cached passwords (X7)", async () => {
+Deno.test("Users.allows() rejects checks when the queue is full, but still serves cached passwords", async () => {
   const hashed = { username: "ann", password: hashSync("secret3", 4), perms: ["query"] };
   const late = { ...hashed, username: "late" };
   using users = open([hashed, late, MARY]);

@@ -1,8 +1,10 @@
 /**
  * Feature levels (F1) identify the entries and apply semantics that a build supports. The cluster's
  * level is stored in the database. An entry raises it once every member, including learners, has
- * announced a higher one, and nothing newer than the cluster's level is written to the log. Nodes
- * can therefore be upgraded one by one, and each can be downgraded until the last is upgraded.
+ * announced a higher one, and nothing newer than the cluster's level is written to the log. If the
+ * old and the new build have the same build fingerprint (Q16), nodes can therefore be upgraded one
+ * by one, and each can be downgraded until the last is upgraded. Nodes whose fingerprints differ
+ * refuse to connect, so the whole cluster must stop (docs/upgrading.md).
  *
  *   1   version 0.1
  */

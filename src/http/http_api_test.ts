@@ -106,7 +106,7 @@ Deno.test("HttpApi.handle() rejects DNS rebinding against a node on localhost", 
   }
 });
 
-Deno.test("HttpApi.handle() rejects cross-origin requests that could write (X13)", async () => {
+Deno.test("HttpApi.handle() rejects cross-origin requests that could write", async () => {
   const page = "https://page.example";
   const cases: readonly (readonly [HeadersInit, allowOrigin: string | undefined, number])[] = [
     [{ origin: page, "sec-fetch-site": "cross-site" }, undefined, 403],

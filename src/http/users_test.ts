@@ -91,7 +91,7 @@ const MATRIX: readonly (readonly [method: string, path: string, ...needed: Permi
   ["GET", "/console/", "ui"],
 ];
 
-Deno.test("every endpoint requires exactly its permissions (X2)", async () => {
+Deno.test("every endpoint requires exactly its permissions", async () => {
   const setup = setUp();
   for (const [method, path, ...needed] of MATRIX) {
     for (const user of [...PERMISSIONS, "both"]) {

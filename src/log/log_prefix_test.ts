@@ -64,7 +64,7 @@ async function copyAndAppend(fileSystem: SimFileSystem, directory: string): Prom
   return lastIndex;
 }
 
-Deno.test("readLogPrefix() keeps everything before a corrupt byte at any offset, and changes no file (D2)", async () => {
+Deno.test("readLogPrefix() keeps everything before a corrupt byte at any offset, and changes no file", async () => {
   const fileSystem = new SimFileSystem();
   const paths = await fill(fileSystem);
   ok(paths.length >= 3, `${paths.length} segments`);

@@ -579,7 +579,7 @@ Deno.test("cut() lets the active segment be purged, and a crash at any point lea
   strictEqual(log.lastIndex, 19);
 });
 
-Deno.test("cut() on a full disk blocks neither votes nor entries that still fit (D9)", async () => {
+Deno.test("cut() on a full disk blocks neither votes nor entries that still fit", async () => {
   const { log, fileSystem, reopen } = await newLog();
   fileSystem.capacityBytes = 0;
   // No segment is preallocated.

@@ -31,7 +31,9 @@ export async function tlsFetch(options: TlsFetchOptions): Promise<Fetch> {
   return (url, init) => fetch(url, { ...init, client });
 }
 
-/** Deno's HTTP client can neither override the server name nor skip verification; node:https can. */
+/**
+ * Deno's HTTP client can neither override the server name nor skip verification; node:https can.
+ */
 async function nodeJsFetch(
   { serverName, isUnverified = false, ...pem }: TlsFetchOptions,
 ): Promise<Fetch> {

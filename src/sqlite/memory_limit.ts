@@ -25,8 +25,9 @@ export function setMemoryLimit(
 }
 
 /**
- * From the next `setMemoryLimit` call on, counts this thread's limited allocations, except for a few
- * MiB, against a budget of `sizeBytes` common to all threads that call this. `Infinity` opts out.
+ * From the next `setMemoryLimit` call on, counts this thread's limited allocations, except for a
+ * few MiB, against a budget of `sizeBytes` common to all threads that call this. `Infinity` opts
+ * out.
  */
 export function shareMemoryBudget(library: Library, sizeBytes: number): void {
   library.symbols.dust_memory_share?.(mibCount(sizeBytes));

@@ -36,7 +36,7 @@ export const STREAM_QUEUED_BYTES_MAX = 2 * STREAM_AHEAD_BYTES_MAX;
 /** How long they wait before the stream with the most unread bytes is aborted. */
 export const STREAM_YIELD_MS = 1_000;
 
-/** A stream is aborted if its client reads nothing for this long (fault L5). */
+/** A stream is aborted if its client reads nothing for this long. */
 export const STREAM_STALL_MS_MAX = 30_000;
 
 /** Queries that may wait for a reader thread. Further ones are rejected. */

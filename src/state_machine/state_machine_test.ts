@@ -317,7 +317,7 @@ Deno.test("Column names too long for a string fail only their own statement", as
   });
 });
 
-Deno.test("An unread stream waits without blocking others, and closing it frees the thread (L5)", async () => {
+Deno.test("An unread stream waits without blocking others, and closing it frees the thread", async () => {
   await withMachine(async (test) => {
     const outcome = await test.machine.query(test.request(LARGE), { unified: false });
     ok(outcome.kind === "answer" && typeof outcome.results !== "string");
@@ -327,7 +327,7 @@ Deno.test("An unread stream waits without blocking others, and closing it frees 
   });
 });
 
-Deno.test("A query stops at its deadline with the wire contract's error, and the thread survives (6.10, L1)", async () => {
+Deno.test("A query stops at its deadline with rqlite's error, and the thread survives", async () => {
   await withMachine(async (test) => {
     strictEqual(await test.text(ENDLESS, { timeoutMs: 100 }), '[{"error":"query timeout"}]');
     match(await test.text("SELECT 1 AS a"), /\[\[1\]\]/);
@@ -378,7 +378,7 @@ Deno.test("Long queries block no others: queries behind them move to other threa
   });
 });
 
-Deno.test("A deadline is enforced behind a long query when no other thread is free (6.10)", async () => {
+Deno.test("A deadline is enforced behind a long query when no other thread is free", async () => {
   await withMachine(async (test) => {
     const long = Array.from({ length: 1 + READERS_EXTRA_MAX }, () => test.request(ENDLESS));
     const finished = long.map((request) =>

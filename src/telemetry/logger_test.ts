@@ -67,7 +67,7 @@ Deno.test("Logger omits messages below its level", () => {
   ok(logger.isOn("INFO") && !logger.isOn("DEBUG"));
 });
 
-Deno.test("Logger cannot be made to write a second line or a terminal escape sequence (X18)", () => {
+Deno.test("Logger cannot be made to write a second line or a terminal escape sequence", () => {
   const hostile =
     "a\r\n2026 ERROR [x] forged\u001b[2J\u0007\u009b31m\u2028\u2029\u202e\u0085\u{e0001}\ud800";
   for (const format of ["text", "json"] as const) {

@@ -4,7 +4,7 @@
  * detection, E2).
  *
  * Invariant: messages are accepted from at most one process of the peer at a time, so two processes
- * with the same identity are never counted twice (duplicate identity, fault M5).
+ * with the same identity are never counted twice.
  */
 import type { NodeId } from "../base/ids.ts";
 import { isSameIdentity } from "../command/member_table.ts";

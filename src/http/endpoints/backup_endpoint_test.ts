@@ -1,5 +1,6 @@
 /**
- * Tests /db/backup and /db/load against a fake database: what is passed on and what is rejected.
+ * Tests /db/backup and /db/load against a fake database: which requests reach it and which are
+ * rejected.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";

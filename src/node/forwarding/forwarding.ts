@@ -114,8 +114,8 @@ export class Forwarding {
   /**
    * Writes an encoded command through the leader, which may be this node by then.
    * `hasIdempotencyKey`: the command carries the client's idempotency key.
-   * `isAcknowledged`: the client already has its response and cannot retry, so the write waits for a
-   * leader until its timeout, not just briefly.
+   * `isAcknowledged`: the client already has its response and cannot retry, so the write waits for
+   * a leader until its timeout, not just briefly.
    * @throws {OperatingError} a rejection, or `outcome_unknown`.
    */
   async write(write: {

@@ -76,7 +76,7 @@ Deno.test("LogScrubber reads the applied entries slice by slice, then pauses and
   deepStrictEqual([parts.reads.length, parts.events, parts.fatal], [7, [], []]);
 });
 
-Deno.test("LogScrubber ends a pass at the log's end as of the start of the pass, despite new writes (D2)", async () => {
+Deno.test("LogScrubber ends a pass at the log's end as of the start of the pass, despite new writes", async () => {
   const parts = new Scrubbed();
   parts.growth = 1;
   await parts.pass();
@@ -86,7 +86,7 @@ Deno.test("LogScrubber ends a pass at the log's end as of the start of the pass,
   await parts.scrubber.stop();
 });
 
-Deno.test("LogScrubber reports corruption once, retries the repair until it is gone, and reports success (D2)", async () => {
+Deno.test("LogScrubber reports corruption once, retries the repair until it is gone, and reports success", async () => {
   const parts = new Scrubbed();
   const healing = ["cut", "heal"];
   parts.damaged = 5;
@@ -104,7 +104,7 @@ Deno.test("LogScrubber reports corruption once, retries the repair until it is g
   await parts.scrubber.stop();
 });
 
-Deno.test("LogScrubber immediately repairs corruption hit by a slow follower, one repair at a time (D2)", async () => {
+Deno.test("LogScrubber immediately repairs corruption hit by a slow follower, one repair at a time", async () => {
   const parts = new Scrubbed();
   parts.damaged = 5;
   parts.mayHeal = false;

@@ -205,7 +205,7 @@ Deno.test("Compaction.stop() also ends a check that waits for a busy writer", as
   deepStrictEqual([stateMachine.snapshotCount, clock.timerCount, fatal], [0, 0, []]);
 });
 
-Deno.test("Compaction.dropApplied() starts a segment, and deletes the earlier ones once they are applied (D2)", async () => {
+Deno.test("Compaction.dropApplied() starts a segment, and deletes the earlier ones once they are applied", async () => {
   const { compaction, log, stateMachine, clock } = setUp(20);
   const { applied } = stateMachine;
   // The last entries written are not applied yet.
@@ -231,7 +231,7 @@ Deno.test("Compaction.dropApplied() waits only a limited time for stalled apply"
   deepStrictEqual(log.calls.slice(0, 3), ["marker 1", "marker 18", "purge 18"]);
 });
 
-Deno.test("Compaction.dropApplied() continues when a full disk has no space for a new segment (D9)", async () => {
+Deno.test("Compaction.dropApplied() continues when a full disk has no space for a new segment", async () => {
   const { log, stateMachine, clock, fatal } = setUp(20);
   const compaction = new Compaction({
     log,

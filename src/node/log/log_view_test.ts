@@ -131,7 +131,7 @@ Deno.test("LogView.dropBefore() drops applied entries, and skipTo() those that a
   deepStrictEqual([tail.from, tail.to], [21, 21]);
 });
 
-Deno.test("LogView.fetchNext() reports corrupt applied entries without notifying the Raft core (D2)", async () => {
+Deno.test("LogView.fetchNext() reports corrupt applied entries without notifying the Raft core", async () => {
   const { log, view, damage } = setUp(9, { applied: 6 });
   log.damagedIndex = 4;
   strictEqual(view.entries(range(3, 10)), "unavailable");

@@ -2,9 +2,9 @@
  * Rewrites a `-wal` file before SQLite reads it, in case the disk lost some of its frames.
  *
  * After a failed fsync, the page cache holds data that never reached the disk and treats it as
- * clean (fault D7). A checkpoint would copy that data into the database without syncing the `-wal`.
- * After a power failure at that point, older frames would shadow newer pages, and entries would be
- * applied twice.
+ * clean. A checkpoint would copy that data into the database without syncing the `-wal`. After a
+ * power failure at that point, older frames would shadow newer pages, and entries would be applied
+ * twice.
  */
 import { makeTailDurable } from "../../log/tail_repair.ts";
 import type { FileSystem } from "../../os/files/file_system.ts";

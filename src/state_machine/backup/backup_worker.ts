@@ -1,7 +1,7 @@
 /**
  * Worker thread that converts a copy of the replicated database into the backup that a client
- * requested (wire contract, section 12.1): the user data as a database file, a vacuumed file or SQL
- * text, optionally gzipped. It handles one request and exits.
+ * requested from /db/backup: the user data as a database file, a vacuumed file or SQL text,
+ * optionally gzipped. It handles one request and exits.
  *
  * Memory use is independent of the database size. Each step deletes its input, so at most two files
  * exist at a time.

@@ -1,7 +1,6 @@
 /**
- * Dumps a database as SQL text that recreates it in one transaction (wire contract, section 12.1):
- * first the tables with their rows, then indexes, views and triggers. The dump loads into Dust,
- * rqlite and the SQLite shell.
+ * Dumps a database as SQL text that recreates it in one transaction: first the tables with their
+ * rows, then indexes, views and triggers. The dump loads into Dust, rqlite and the SQLite shell.
  *
  * Virtual tables are created and filled through their public interface, because clients may not
  * write to shadow tables. Dust's system tables are removed beforehand (user_copy.ts).

@@ -1,6 +1,6 @@
 /**
  * Overrides of SQLite's built-in functions that make every replica compute the same values
- * (determinism rules Q2 to Q4).
+ * (deterministic math, Q2; function overrides, Q3; deterministic `random()`, Q4).
  *
  * Math functions use V8's `Math` where that is CPU-independent software, and arithmetic.ts
  * otherwise. Random values come from the entry's seed. Functions that reveal details of the

@@ -72,7 +72,7 @@ export const VACUUM_FACTOR = 2;
 /** Maximum size of one text, blob or row (crash-loop breaker, A4b; fault S30). */
 export const VALUE_BYTES_MAX = 128 * 1024 * 1024;
 
-/** SQLite's run-time limits, set on every connection of every node (faults S30, X16). */
+/** SQLite's run-time limits, set on every connection of every node (fault S30). */
 export const SQL_LIMITS = {
   length: VALUE_BYTES_MAX,
   sqlLength: VALUE_BYTES_MAX,

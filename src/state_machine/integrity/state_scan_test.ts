@@ -1,5 +1,5 @@
 /**
- * Tests scans of state files with a corrupt index (fault D2), in both modes.
+ * Tests scans of state files in which the disk has corrupted an index, in both modes.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";

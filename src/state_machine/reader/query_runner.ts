@@ -1,11 +1,11 @@
 /**
  * Runs the statements of one read request on a read-only connection and writes the JSON array of
- * their results (wire contract, section 6). For `/db/request` it first determines whether all
+ * their results as rqlite's API defines it. For `/db/request` it first determines whether all
  * statements are reads.
  *
  * Nothing here can change the database: the connection is read-only, and statements that would
- * write are not started but get the error that the wire contract specifies. Messages, streaming and
- * flow control are in reader_worker.ts.
+ * write are not started but get the error that rqlite's API specifies. Messages, streaming and flow
+ * control are in reader_worker.ts.
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement as RequestStatement } from "../../command/command.ts";
@@ -114,7 +114,7 @@ export class QueryRunner {
   }
 
   /**
-   * Whether all statements are reads. One that does not compile counts as a write (section 6.6).
+   * Whether all statements are reads. One that does not compile counts as a write.
    */
   isRead(statements: readonly RequestStatement[]): boolean {
     return this.#withMemoryLimit(() =>
@@ -209,7 +209,7 @@ export class QueryRunner {
   #strings(statements: readonly RequestStatement[], format: ResultFormat): void {
     let isFirst = true;
     for (const statement of statements) {
-      // An empty string has no result, but whitespace and comments have one (section 5.5).
+      // An empty string has no result, but whitespace and comments have one.
       if (statement.sql === "") continue;
       if (!isFirst) {
         this.#json.byte(COMMA);
@@ -295,7 +295,7 @@ export class QueryRunner {
     }
   }
 
-  /** Compiles all statements of a multi-statement string but runs only the last (section 6.2). */
+  /** Compiles all statements of a multi-statement string but runs only the last. */
   #last(
     sql: string,
     first: {
@@ -333,7 +333,7 @@ export class QueryRunner {
   ): void {
     assertReading(statement, info);
     bindValues(statement, info, run.values);
-    // Transaction control has no effect on pooled reads (section 6.5).
+    // Transaction control has no effect on pooled reads.
     if (info.control !== undefined) return this.#json.raw(emptyResult(run.format));
     if (info.pragma?.name === "foreign_keys") this.#showForeignKeys();
     const { nowMs } = this.#host;

@@ -1,5 +1,5 @@
 /**
- * Tests reads on one connection (wire contract, section 6): their results, the statements that are
+ * Tests reads on one connection against rqlite's API: their results, the statements that are
  * refused, and what counts as a write on `/db/request`.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
@@ -99,7 +99,7 @@ class ReadTest implements Disposable {
 const FOO =
   '{"columns":["id","name"],"types":["integer","text"],"values":[[1,"fiona"],[2,"declan"]]}';
 
-Deno.test("Queries return one result per statement, as the wire contract specifies", () => {
+Deno.test("Queries return one result per statement, as rqlite's API specifies", () => {
   using test = new ReadTest();
   strictEqual(test.sql("SELECT * FROM foo"), `[${FOO}]`);
   strictEqual(
@@ -140,7 +140,7 @@ Deno.test("An open reader uses new statistics immediately (Q5)", () => {
   match(test.sql(plan), /USING INDEX by_a/);
 });
 
-Deno.test("Only the last statement of a string is run, ignoring trailing whitespace (6.2)", () => {
+Deno.test("Only the last statement of a string is run, ignoring trailing whitespace", () => {
   using test = new ReadTest();
   strictEqual(
     test.sql("SELECT 1 AS a; SELECT 2 AS b"),
@@ -161,7 +161,7 @@ Deno.test("Only the last statement of a string is run, ignoring trailing whitesp
   strictEqual(test.sql("SELECT 1; SELECT * FROM bar"), '[{"error":"no such table: bar"}]');
 });
 
-Deno.test("A write on the query path gets the specified error and changes nothing (6.9, X3)", () => {
+Deno.test("A write on the query path gets the specified error and changes nothing", () => {
   using test = new ReadTest();
   const writes = [
     "INSERT INTO foo VALUES(9, 'x')",
@@ -317,14 +317,14 @@ Deno.test({
   },
 });
 
-Deno.test("New columns are visible after the writer has added them (6.1)", () => {
+Deno.test("New columns are visible after the writer has added them", () => {
   using test = new ReadTest();
   test.sql("SELECT * FROM foo");
   test.writer.run(["ALTER TABLE foo ADD COLUMN age DEFAULT 7"]);
   match(test.sql("SELECT * FROM foo"), /"columns":\["id","name","age"\]/);
 });
 
-Deno.test("All statements see one snapshot, whose index is known, and all run after errors (6.4)", () => {
+Deno.test("All statements see one snapshot, whose index is known, and all run after errors", () => {
   using test = new ReadTest();
   strictEqual(
     test.query('["SELECT count(*) AS n FROM foo", "nonsense", "SELECT 1 AS a"]'),
@@ -351,7 +351,7 @@ Deno.test("A request sees one state and reports its index, despite concurrent wr
   strictEqual(test.stateIndex, 3);
 });
 
-Deno.test("isRead() uses SQLite's classification of every statement (6.6)", () => {
+Deno.test("isRead() uses SQLite's classification of every statement", () => {
   using test = new ReadTest();
   const reads = [
     "SELECT * FROM foo",
@@ -381,7 +381,7 @@ Deno.test("isRead() uses SQLite's classification of every statement (6.6)", () =
   ok(!test.isRead("SELECT 1", "DELETE FROM foo"));
 });
 
-Deno.test("A query that exceeds its memory limit fails only its statement (L5)", () => {
+Deno.test("A query that exceeds its memory limit fails only its statement", () => {
   using test = new ReadTest();
   const sort = (rows: number): string =>
     `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT ${rows})

@@ -1,6 +1,6 @@
 /**
  * The parts of a result that are the same for every row: column names, types and value encodings
- * (wire contract, sections 5.3 to 5.8). They are computed once per statement and format.
+ * as in rqlite's API. They are computed once per statement and format.
  *
  * A plan must be made after the first step, which may recompile the statement if the schema has
  * changed. A column without a declared type takes its type from the first row, so the result header
@@ -156,7 +156,7 @@ export function isSystemSchemaRow(plan: ColumnPlan, statement: Statement): boole
   return plan.nameColumns.some((index) => SYSTEM_OBJECT.test(statement.columnText(index)));
 }
 
-/** Column indexes sorted bytewise by name. The last duplicate name wins (section 5.4). */
+/** Column indexes sorted bytewise by name. The last duplicate name wins. */
 function sorted(names: readonly string[]): number[] {
   const last = new Map(names.map((name, index) => [name, index]));
   const keys = [...last].map(([name, index]) => ({ index, bytes: UTF8.encode(name) }));

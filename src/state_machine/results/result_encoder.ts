@@ -1,6 +1,5 @@
 /**
- * Encodes statement results as JSON, byte for byte as the wire contract specifies (sections 5.2 to
- * 5.7).
+ * Encodes statement results as JSON, byte for byte as rqlite's API specifies.
  *
  * Each result is one object; the caller writes the enclosing array. A result that fails halfway is
  * discarded with `JsonWriter.truncate` and replaced by its error. If part of it has already been

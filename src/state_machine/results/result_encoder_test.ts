@@ -1,5 +1,5 @@
 /**
- * Tests the encoding of results (wire contract, sections 5.2 to 5.8) with real statements.
+ * Tests the encoding of results for rqlite's API with real statements.
  */
 import { fail, ok, strictEqual, throws } from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -65,7 +65,7 @@ Deno.test("writeRows() takes undeclared types from the first row, and only from 
   for (const [sql, expected] of cases) strictEqual(rows(connection, sql), expected);
 });
 
-Deno.test("writeRows() encodes values by the declared type of their column (5.6)", () => {
+Deno.test("writeRows() encodes values by the declared type of their column", () => {
   using connection = openMemory();
   connection.exec(
     `CREATE TABLE v(b BOOLEAN, bb bool, d DATE, t timestamp, x BLOB, n VARCHAR(9), c CHAR(4));
@@ -120,7 +120,7 @@ Deno.test("writeRows() sorts the keys of the associative form; the last of equal
   strictEqual(rows(connection, "CREATE TABLE x(a)", associative), '{"rows":[]}');
 });
 
-Deno.test("writeRows() names tables, not aliases, when columns are qualified (5.8)", () => {
+Deno.test("writeRows() names tables, not aliases, when columns are qualified", () => {
   using connection = withTable();
   strictEqual(
     rows(connection, "SELECT f.id, f.name AS n, 1 FROM foo f LIMIT 1", FORMAT.qualifyColumns),
@@ -195,7 +195,7 @@ Deno.test("writeRows() sends no part of a large row that cannot be encoded compl
   );
 });
 
-Deno.test("writeRows() puts the timing where the wire contract specifies", () => {
+Deno.test("writeRows() puts the timing where rqlite's API specifies", () => {
   using connection = withTable();
   const written = (sql: string, format: number): string => {
     using statement = connection.prepare(sql);

@@ -1,7 +1,7 @@
 /**
- * Formats dates and times for responses (wire contract, section 5.6). Values of columns declared
- * exactly as `date`, `datetime` or `timestamp` are parsed and rewritten as RFC 3339, keeping the
- * time zone. Text that matches no layout becomes the year 1, as in rqlite.
+ * Formats dates and times for responses of rqlite's API. Values of columns declared exactly as
+ * `date`, `datetime` or `timestamp` are parsed and rewritten as RFC 3339, keeping the time zone.
+ * Text that matches no layout becomes the year 1, as in rqlite.
  */
 
 /** What unparseable text becomes. */

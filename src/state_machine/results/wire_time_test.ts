@@ -1,7 +1,7 @@
 import { strictEqual } from "node:assert/strict";
 import { integerAsTime, textAsTime } from "./wire_time.ts";
 
-Deno.test("textAsTime() writes dates and times as the wire contract lists them (5.6)", () => {
+Deno.test("textAsTime() writes dates and times as rqlite's API lists them", () => {
   const cases: readonly [string, string][] = [
     ["2004-02-14", "2004-02-14T00:00:00Z"],
     ["2004-02-14 07:15:00", "2004-02-14T07:15:00Z"],

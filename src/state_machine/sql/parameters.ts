@@ -1,7 +1,7 @@
 /**
- * Binds values to statement parameters (wire contract, section 4.4). A named value matches `:name`,
- * `@name` and `$name`. Positional values fill the remaining parameters in order. Extra values are
- * ignored; too few fail the statement. In a multi-statement string, each statement consumes as many
+ * Binds values to statement parameters, as in rqlite's API. A named value matches `:name`, `@name`
+ * and `$name`. Positional values fill the remaining parameters in order. Extra values are ignored;
+ * too few fail the statement. In a multi-statement string, each statement consumes as many
  * positional values as it needs.
  *
  * For a single statement, the usual case, values pass from the log entry's bytes to SQLite without

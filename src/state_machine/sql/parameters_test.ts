@@ -1,6 +1,6 @@
 /**
- * Binding by name (wire contract, section 4.4): which parameters a name matches, and that finding
- * any number of them costs no more than compiling the statement.
+ * Binding by name, as in rqlite's API: which parameters a name matches, and that finding any number
+ * of them costs no more than compiling the statement.
  */
 import { deepStrictEqual, ok, throws } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";

@@ -1,8 +1,8 @@
 /**
- * Saves the in-memory state of a stopped node as a durable generation. If the log is corrupt (fault
- * D2) and can no longer be replayed on the last durable copy, the file in memory is the only source
- * of that data. The caller holds the lock of the data directory, so no connection has the file open
- * (SQLite owns its files, S1).
+ * Saves the in-memory state of a stopped node as a durable generation. If the log is corrupt and
+ * can no longer be replayed on the last durable copy, the file in memory is the only source of that
+ * data. The caller holds the lock of the data directory, so no connection has the file open (SQLite
+ * owns its files, S1).
  */
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";

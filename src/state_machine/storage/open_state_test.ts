@@ -418,7 +418,7 @@ async function copied(place: Place): Promise<string> {
   return join(place.dataDirectory, "state", "2", "db.sqlite");
 }
 
-Deno.test("RAM mode reports a corrupt copy when it needs it, but not while the state is in memory (D2)", async () => {
+Deno.test("RAM mode reports a corrupt copy when it needs it, but not while the state is in memory", async () => {
   using place = new Place();
   const path = await copied(place);
   await place.use({ generation: 2 });
@@ -434,7 +434,7 @@ Deno.test("RAM mode reports a corrupt copy when it needs it, but not while the s
   );
 });
 
-Deno.test("RAM mode uses the file in memory if the copy cannot be opened, then detects and replaces the copy (S3, D2)", async () => {
+Deno.test("RAM mode uses the file in memory if the copy cannot be opened, then detects and replaces the copy (S3)", async () => {
   using place = new Place();
   await place.create();
   await place.use({}, async (machine) => {
@@ -458,7 +458,7 @@ Deno.test("RAM mode uses the file in memory if the copy cannot be opened, then d
   strictEqual(await place.use({ generation: 3 }), 4);
 });
 
-Deno.test("RAM mode reports corruption of the state that a recovered cluster started with (D2, M3)", async () => {
+Deno.test("RAM mode reports corruption of the state that a recovered cluster started with (M3)", async () => {
   using old = new Place();
   using place = new Place();
   const from = await copied(old);
@@ -494,7 +494,7 @@ Deno.test("RAM mode reports a malformed checksum and accepts a copy that has non
   deepStrictEqual(place.damages, []);
 });
 
-Deno.test("a corrupt copy is reported before it becomes a live file on disk (D2)", async () => {
+Deno.test("a corrupt copy is reported before it becomes a live file on disk", async () => {
   using place = new Place();
   const path = await copied(place);
   await changeBytes(path, "right", "wrong");
@@ -504,7 +504,7 @@ Deno.test("a corrupt copy is reported before it becomes a live file on disk (D2)
   deepStrictEqual(place.damages, [], "it is no copy any more");
 });
 
-Deno.test("Disk mode frees the file in memory only after verifying the copy on disk (D2)", async () => {
+Deno.test("Disk mode frees the file in memory only after verifying the copy on disk", async () => {
   using place = new Place();
   const path = await copied(place);
   const inMemory = place.liveFolders;
@@ -527,7 +527,7 @@ Deno.test("a copy that becomes a live file on disk loses its checksum before any
   deepStrictEqual(place.damages, []);
 });
 
-Deno.test("Disk mode rewrites the WAL's content at startup, since a failed sync may have left it only in memory (D7)", async () => {
+Deno.test("Disk mode rewrites the WAL's content at startup, since a failed sync may have left it only in memory", async () => {
   using place = new Place();
   await place.create();
   const applied = await place.use({ mode: "disk" }, applySome(3));

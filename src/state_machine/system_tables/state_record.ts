@@ -47,7 +47,7 @@ export interface StateRecord {
   resultChain: EntryChain;
   /** The time of the last entry. Ordinary entries never move it back (replicated time, T1). */
   lastTimeMs: number;
-  /** Reported for statements that set neither value (wire contract, section 5.2). */
+  /** Reported for statements that set neither value, as in rqlite's API. */
   lastInsertId: number | bigint;
   rowsAffected: number;
   /** Index of the last entry that may have changed the database. */

@@ -1,6 +1,7 @@
 /**
  * Runs the statements of one log entry in the batch's open transaction and encodes the result
- * (apply rules A1 to A4c; entry isolation, Q6).
+ * (batch independence, A1; one commit per entry, A2; error classes, A3; runaway writes, A4;
+ * transaction rollback, A4c; entry isolation, Q6).
  *
  * Anything that ends the transaction, or that this node must not decide alone, is thrown as an
  * `Interruption`: the batch restarts from its last commit with that knowledge. Everything else is a
@@ -183,8 +184,7 @@ export class EntryRunner {
   }
 
   /**
-   * The first error rolls back and stops. Earlier results are still returned (wire contract,
-   * section 6.4).
+   * The first error rolls back and stops. Earlier results are still returned, as in rqlite's API.
    */
   #transaction(): EntryResult {
     const { savepoints, session } = this.#context;
@@ -273,7 +273,7 @@ export class EntryRunner {
     }
   }
 
-  /** Runs a multi-statement string and returns the last result (wire contract, section 6.2). */
+  /** Runs a multi-statement string and returns the last result, as in rqlite's API. */
   #runScript(
     sql: string,
     first: {
@@ -309,7 +309,7 @@ export class EntryRunner {
 
   /**
    * Whether a statement's result has rows. DML with RETURNING always does; a read does if the
-   * request asked for rows (wire contract, sections 5.2, 6.6, 6.7).
+   * request asked for rows, as in rqlite's API.
    */
   #isQuery(statement: Statement, info: StatementInfo): boolean {
     if (info.isDml && statement.explain === 0) return statement.columnCount > 0;

@@ -1,6 +1,6 @@
 /**
- * The results and effects of entries, each in its own batch (wire contract, sections 5.2 and 6;
- * apply rules A1, A2, A4c). batch_boundaries_test.ts covers batching.
+ * The results and effects of entries, each in its own batch (rqlite's API; batch independence, A1;
+ * one commit per entry, A2; transaction rollback, A4c). batch_boundaries_test.ts covers batching.
  */
 import { match, strictEqual } from "node:assert/strict";
 import { FORMAT } from "../../command/request.ts";
@@ -33,7 +33,7 @@ const ROWS: EntrySettings = { rows: true };
 const NO_WAITER: EntrySettings = { format: undefined };
 const TRANSACTION: EntrySettings = { transaction: true };
 
-Deno.test("An execute returns counters, and repeats stale ones (5.2, 19.1)", () => {
+Deno.test("An execute returns counters, and repeats stale ones", () => {
   check([
     ["CREATE TABLE foo (id integer not null primary key, name text)", "[{}]"],
     ['INSERT INTO foo(name) VALUES("fiona")', '[{"last_insert_id":1,"rows_affected":1}]'],
@@ -58,7 +58,7 @@ Deno.test("Stale counters survive a restart, like everything else in results", (
   strictEqual(writer.run(["CREATE TABLE u(a)"]), '[{"last_insert_id":2,"rows_affected":2}]');
 });
 
-Deno.test("Empty statements return what the wire contract specifies (5.5, 6.3)", () => {
+Deno.test("Empty statements return what rqlite's API specifies", () => {
   check([
     [["", "CREATE TABLE t(a)", ""], "[{}]"],
     [[";", " ", "-----", "/* c */"], "[{},{},{},{}]"],
@@ -107,7 +107,7 @@ Deno.test("A multi-statement string runs all statements and returns the last res
   ]);
 });
 
-Deno.test("RETURNING gives rows in any spelling, on execute too (6.7)", () => {
+Deno.test("RETURNING gives rows in any spelling, on execute too", () => {
   const row = '[{"columns":["id","name"],"types":["integer","text"],"values":[[2,"declan"]]}]';
   check([
     ["CREATE TABLE foo(id INTEGER PRIMARY KEY, name TEXT)", "[{}]"],
@@ -170,7 +170,7 @@ Deno.test("Values bind according to their types and the wire contract (4.4)", ()
   ]);
 });
 
-Deno.test("An error in a transaction rolls back and stops; earlier results are still returned (6.4)", () => {
+Deno.test("An error in a transaction rolls back and stops; earlier results are still returned", () => {
   const inserts = [1, 2, 1, 4].map((id): ShortStatement => ["INSERT INTO foo(id) VALUES(?)", id]);
   const done = (id: number): string => `{"last_insert_id":${id},"rows_affected":1}`;
   const failed = '{"error":"UNIQUE constraint failed: foo.id"}';

@@ -1,7 +1,7 @@
 /**
  * Runs one bound statement of a log entry and classifies its outcome (error classes, A3; see also
- * the apply rules A1, A4 and A4c). entry_runner.ts assembles the entry's result, and savepoints.ts
- * emulates client transactions.
+ * batch independence, A1; runaway writes, A4; transaction rollback, A4c). entry_runner.ts assembles
+ * the entry's result, and savepoints.ts emulates client transactions.
  */
 import { FatalError } from "../../base/errors.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
@@ -216,8 +216,7 @@ export class StatementRunner {
   }
 
   /**
-   * Saves the counters that are reported for statements that set neither (wire contract, section
-   * 5.2).
+   * Saves the counters that are reported for statements that set neither, as in rqlite's API.
    */
   #remember(info: StatementInfo): void {
     if (!info.isDml) return;

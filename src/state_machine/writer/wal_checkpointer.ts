@@ -70,7 +70,7 @@ export class WalCheckpointer {
   /**
    * Checkpoints and truncates the WAL of an earlier process. Call at startup, before any read.
    * After a failed fsync, the page cache holds frames that never reached the disk but are marked
-   * clean, so another fsync would not save them (fault D7).
+   * clean, so another fsync would not save them.
    */
   checkpointAtStartup(): void {
     tryCheckpoint(this.#options.connection, "truncate");

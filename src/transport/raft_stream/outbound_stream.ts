@@ -1,7 +1,7 @@
 /**
  * One of the two outbound streams to a member (separate control and bulk connections, N1). It
  * dials, performs the handshake and sends keep-alives. After a failure it redials with exponential
- * backoff and jitter, so that nodes do not reconnect in lockstep (faults N7, N14).
+ * backoff and jitter, so that nodes do not reconnect in lockstep.
  *
  * Invariant: messages are accepted only while the stream is up. When it breaks, queued messages are
  * dropped and never resent, because the Raft core retransmits.
