@@ -91,7 +91,7 @@ Deno.test("three empty nodes bootstrap one cluster and restart into it, and a fo
 async function untilPledged({ dataDirectory }: Member): Promise<void> {
   const untilMs = performance.now() + READY_MS_MAX;
   while (!["raft/pledge.json", "state"].some((name) => existsSync(`${dataDirectory}/${name}`))) {
-    ok(performance.now() < untilMs, "the node does not pledge itself");
+    ok(performance.now() < untilMs, "the node made no bootstrap promise");
     await sleep(1);
   }
 }

@@ -24,7 +24,9 @@ Deno.test("a copied directory is fenced off, and an alarm is raised (M5)", async
   await eventually(async () => {
     const logs = cluster.members.map(({ node }) => node.log()).join("");
     await execute(leader, ["INSERT INTO t VALUES(1)"]);
-    return /Two processes have one identity|Another process with this identity/.test(logs);
+    return /Two processes have the same node identity|Another process with this identity/.test(
+      logs,
+    );
   }, "the alarm");
   await twin.stop("SIGKILL");
   match(await execute(original, ["INSERT INTO t VALUES(2)"]), /"rows_affected":1/);

@@ -189,7 +189,7 @@ Deno.test("all members can restart at once with new addresses, including each ot
   const [one, ...rest] = members.map(({ node }) => node);
   ok(one !== undefined);
   await moveAll(cluster, { places: [...rest, one], flags: [] });
-  await eventually(isKnown, "the addresses of each other");
+  await eventually(isKnown, "the members to learn the new addresses");
   const places = members.map(newPlace);
   // None of the addresses that the members know is in use now.
   await moveAll(cluster, { places, flags: ["--join", places[0]?.raftAddress ?? ""] });
@@ -288,8 +288,10 @@ Deno.test("a node that has bootstrapped its own cluster logs that when told to j
   await other.restart(alone, ["--join", home.node.raftAddress]);
   await eventually(
     () =>
-      Promise.resolve(/belongs to another cluster than this one.*name=n1/.test(alone.node.log())),
-    "the log to say so",
+      Promise.resolve(
+        /A discovered node belongs to a different cluster.*name=n1/.test(alone.node.log()),
+      ),
+    "the log message",
   );
 });
 

@@ -41,7 +41,7 @@ Deno.test("a single survivor continues alone, and the other nodes then belong to
   await list([survivor]);
   const mark = `${survivor.dataDirectory}/state/replica`;
   await Deno.writeTextFile(mark, '{"cleanIndex":0,"quarantine":{"index":2,"verdictIndex":3}}\n');
-  await rejects(startAgain(survivor), /Cannot recover: this node is in quarantine/);
+  await rejects(startAgain(survivor), /Cannot recover: this node is quarantined/);
   await Deno.remove(mark);
   await startAgain(survivor);
   strictEqual(await values(survivor, "SELECT count(*) FROM t"), "[[1]]");
@@ -145,7 +145,8 @@ Deno.test("SIGTERM while a node waits for the other survivors exits with status 
   await list(cluster.members);
   const { name: nodeId, dataDirectory, node: at, flags } = first;
   first.node = await startNode({ nodeId, dataDirectory, at, flags, isNotAwaited: true });
-  const isWaiting = (): boolean => first.node.log().includes("once all of raft/peers.json are up");
+  const isWaiting = (): boolean =>
+    first.node.log().includes("waiting for all nodes in raft/peers.json");
   await eventually(() => Promise.resolve(isWaiting()), "the node to wait for the other");
   strictEqual((await first.node.stop("SIGTERM")).code, 0);
   ok(Deno.statSync(`${dataDirectory}/raft/peers.json`).isFile);

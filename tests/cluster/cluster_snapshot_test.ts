@@ -45,7 +45,7 @@ for (const mode of [[], ["--on-disk"]]) {
     const joiner = await cluster.add("n4");
     strictEqual(await values(joiner, "SELECT count(*) FROM t"), `[[${ROWS + 1}]]`);
     for (const member of [late, joiner]) {
-      ok(await firstLogIndex(member) > 10, "it did not come by the log");
+      ok(await firstLogIndex(member) > 10, "the node must catch up from a snapshot");
       await member.node.stop("SIGKILL");
       await cluster.restart(member);
       strictEqual(await values(member, "SELECT count(*) FROM t"), `[[${ROWS + 1}]]`);

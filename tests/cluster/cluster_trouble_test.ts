@@ -25,7 +25,7 @@ Deno.test("a node that lost its directory and bootstrapped its own cluster is no
   await eventually(async () => {
     const { n1 } = JSON.parse(await get(second, "/nodes"));
     ok(!n1.reachable && !n1.leader);
-    return /is n1 with another data directory/.test(n1.error);
+    return /is n1 with a different data directory/.test(n1.error);
   }, "the other n1 to be told apart");
 });
 
@@ -36,7 +36,7 @@ Deno.test("a survivor of quorum loss logs that there is no leader, which members
   for (const { node } of lost) await node.stop("SIGKILL");
   await eventually(() => {
     return Promise.resolve(
-      /There is no leader.*dust recover.*n2 at .*; n3 at /.test(left.node.log()),
+      /No leader, so writes are unavailable.*dust recover.*n2 at .*; n3 at /.test(left.node.log()),
     );
   }, "the warning");
 });
@@ -51,7 +51,7 @@ Deno.test("a member that advertises a wrong address logs that, and does not sugg
   const flags = [...second.flags, "--raft-adv-addr", advertised];
   second.node = await startNode({ nodeId, dataDirectory, at, flags, isNotAwaited: true });
   await eventually(() => {
-    return Promise.resolve(/WARN .*No leader reaches this node/.test(second.node.log()));
+    return Promise.resolve(/WARN .*No leader has contacted this node/.test(second.node.log()));
   }, "the warning");
   ok(second.node.log().includes(`advertised=${advertised}`));
   doesNotMatch(second.node.log(), /dust recover/);
@@ -85,8 +85,8 @@ Deno.test({
     await using socket = await NotifySocket.open(`${third.dataDirectory}/notify`);
     await startRemoved(third, socket.name);
     await eventually(() => {
-      return Promise.resolve(/was removed.*started again with -join/.test(third.node.log()));
-    }, "the removal to be found out");
+      return Promise.resolve(/was removed.*restart it with -join/.test(third.node.log()));
+    }, "the node to detect its removal");
     strictEqual((await third.node.stop("SIGTERM")).code, 0);
     match(await socket.next(), /^STOPPING=1\n/);
   },

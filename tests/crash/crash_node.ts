@@ -133,7 +133,7 @@ export class CrashNode {
     while (!this.isEnded && performance.now() < deadlineMs) await sleep(READY_PAUSE_MS);
     if (this.isEnded) return await this.ended;
     await this.kill();
-    throw new Error(`The node does not end in ${END_MS_MAX} ms\n${this.#text}`);
+    throw new Error(`The node did not exit within ${END_MS_MAX} ms\n${this.#text}`);
   }
 
   /**

@@ -259,7 +259,7 @@ class KillPoints {
     const node = CrashNode.start(site);
     try {
       const readyMs = await node.untilReady();
-      if (readyMs === undefined) throw new Error(`The node does not start again\n${node.text}`);
+      if (readyMs === undefined) throw new Error(`The node did not restart\n${node.text}`);
       counters.longestRestartMs = Math.max(counters.longestRestartMs, Math.round(readyMs));
       if (!this.#hasTables) this.#hasTables = await makeTables(site.address, this.#ledger);
       const found = await compareTables(site.address, this.#ledger, "weak");

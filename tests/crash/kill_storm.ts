@@ -179,7 +179,7 @@ class KillStorm {
   async #startAndCompare(): Promise<CrashNode> {
     const node = this.#node = CrashNode.start(this.#site);
     const readyMs = await node.untilReady();
-    if (readyMs === undefined) throw new Error(`The node does not start\n${node.text}`);
+    if (readyMs === undefined) throw new Error(`The node did not start\n${node.text}`);
     this.#startMs = readyMs;
     this.counters.restarts += 1;
     this.counters.longestRestartMs = Math.max(this.counters.longestRestartMs, Math.round(readyMs));

@@ -30,7 +30,7 @@ const BAD_METRICS = [
 ];
 /** Log lines that raise an alarm, including any line at error level. */
 const BAD_LINE =
-  / ERROR \[|Replicas differ|was renewed|built anew|malformed|corrupt|damaged|panic/i;
+  / ERROR \[|Replicas differ|was re-seeded|rebuilding it|malformed|corrupt|damaged|panic/i;
 
 interface ReplicaFacts {
   readonly alarms: number;

@@ -125,7 +125,7 @@ export class Traffic {
       if (outcome.kind === "answered") return;
       await sleep(ATTEMPT_MS);
     }
-    throw new Error(`Nobody takes ${body.slice(0, 500)}`);
+    throw new Error(`No node accepted ${body.slice(0, 500)}`);
   }
 
   #grouped(entries: readonly GeneratedEntry[]): GeneratedEntry[][] {

@@ -133,7 +133,7 @@ Deno.test("a node that has restored a backup for a cluster still waits for its p
   {
     await using nodes = await startAll(members, flags);
     const [a, b, c] = nodes.all;
-    await eventually(() => Promise.resolve(a.log().includes("Restores a backup")), "a restore");
+    await eventually(() => Promise.resolve(a.log().includes("Restoring a backup")), "a restore");
     await Promise.all([b.stop("SIGKILL"), c.stop("SIGKILL")]);
     await eventually(async () => String(await valuesOf(a)) === "1,2", "its data");
   }
@@ -144,7 +144,7 @@ Deno.test("a node that has restored a backup for a cluster still waits for its p
     strictEqual((await fetch(`${alone.url}/readyz`)).status, 503);
     match(await (await fetch(`${alone.url}/metrics`)).text(), /^dust_ready 0$/m);
     strictEqual(await (await fetch(`${alone.url}/status?key=store.ready`)).text(), "false");
-    match(alone.log(), /is ready once as many nodes as -bootstrap-expect says .* voters=3/);
+    match(alone.log(), /Backup restored; waiting until -bootstrap-expect nodes .* voters=3/);
   }
   await using nodes = await startAll(members, flags);
   for (const node of nodes.all) await waitUntilReady(node, READY_MS_MAX);
@@ -184,7 +184,10 @@ Deno.test("a node that uses etcd discovery waits until the first node has restor
     ...["--join-attempts", "1", "--join-interval", "1s"],
   ];
   await using first = await startNode({ nodeId: "a", flags, isNotAwaited: true });
-  await eventually(() => Promise.resolve(first.log().includes("tries again")), "a restore");
+  await eventually(
+    () => Promise.resolve(first.log().includes("the backup; retrying")),
+    "a restore",
+  );
   await using second = await startNode({ nodeId: "b", flags, isNotAwaited: true });
   const hasAskedTwice = (): boolean =>
     second.log().includes("round=2") || second.ended() !== undefined;
@@ -214,7 +217,7 @@ Deno.test("a node does not initialize without its backup unless the configuratio
   await using node = await startNode({ flags, dataDirectory });
   match(
     node.log(),
-    /ERROR .*the cluster begins without data place=\S+ reason="Cannot use database/,
+    /ERROR .*starting the cluster without data place=\S+ reason="Cannot use database/,
   );
   match(String(await valuesOf(node)), /no such table/);
   match(await execute(node, "CREATE TABLE t(a)"), /\{\}/);
@@ -232,7 +235,7 @@ Deno.test("a cluster does not start empty because the storage service was busy",
   deepStrictEqual(await valuesOf(node), [1]);
   match(
     node.log(),
-    /Cannot fetch the backup, and tries again place=\S+ reason="status 503: SlowDown: No\."/,
+    /Cannot download the backup; retrying place=\S+ reason="status 503: SlowDown: No\."/,
   );
 });
 
@@ -288,7 +291,10 @@ Deno.test({
     const sub = { dir: folder.path, name: "db" };
     const flags = await flagsFor(folder, { type: "file", continue_on_failure: true, sub });
     const dataDirectory = `${disk.path}/data`;
-    await rejects(startNode({ flags, dataDirectory }), /Cannot restore \S+: there is no room/);
+    await rejects(
+      startNode({ flags, dataDirectory }),
+      /Cannot restore \S+: there is not enough disk space/,
+    );
   },
 });
 
@@ -301,6 +307,6 @@ Deno.test("a node does not wait forever for a stalled backup download", async ()
   const flags = await flagsFor(folder, { type: "s3", timeout: "500ms", sub });
   await rejects(
     startNode({ flags }),
-    /Cannot restore http\S+\/backups\/db: it has not come within 500ms/,
+    /Cannot restore http\S+\/backups\/db: the download did not finish within 500ms/,
   );
 });

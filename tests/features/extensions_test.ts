@@ -74,7 +74,7 @@ Deno.test("a database keeps an extension that an index needs, even if no flag li
   await execute(member, ["CREATE TABLE t(a)", "CREATE INDEX i ON t(shout(a))"]);
   await member.node.stop("SIGTERM");
   await cluster.restart(member, ["--extensions-path", ""]);
-  match(member.node.log(), /keeps the SQLite extensions that it has.*shout/);
+  match(member.node.log(), /SQLite extensions; the database keeps its current ones.*shout/);
   strictEqual(await shout(member), '[["A!"]]');
   await execute(member, ["DROP INDEX i"]);
   await member.node.stop("SIGTERM");
@@ -93,7 +93,7 @@ Deno.test("a joining node does not need an extension that was refused because of
   await execute(member, ["CREATE TABLE t(a)", once, "INSERT INTO t VALUES('x'), ('y')"]);
   await member.node.stop("SIGTERM");
   await cluster.restart(member, ["--extensions-path", compileExtension(other.path, "?")]);
-  match(member.node.log(), /keeps the SQLite extensions that it has.*UNIQUE/);
+  match(member.node.log(), /SQLite extensions; the database keeps its current ones.*UNIQUE/);
   const second = await cluster.add("n2", flags);
   strictEqual(await values(second, "SELECT shout(a) FROM t", "none"), '[["X!"],["Y!"]]');
 });
@@ -184,7 +184,10 @@ Deno.test("an extension that crashes the process while indexes are rebuilt is re
   await rejects(cluster.restart(member, bad), /it ended with status 134/);
   await rejects(cluster.restart(member, bad), /it ended with status 134/);
   await cluster.restart(member, bad);
-  match(member.node.log(), /keeps the SQLite extensions that it has.*has ended the process/);
+  match(
+    member.node.log(),
+    /SQLite extensions; the database keeps its current ones.*crashed the process/,
+  );
   strictEqual(await values(member, "SELECT a FROM t WHERE shout(a)='X!'"), '[["x"]]');
 });
 

@@ -81,7 +81,7 @@ async function nextComparison(leader: Member): Promise<Span> {
     }
     await sleep(LOOK_MS);
   }
-  throw new Error("comparison: there is none");
+  throw new Error("comparison: no consistency check was seen");
 }
 
 async function comparedIndex(leader: Member): Promise<number> {

@@ -70,7 +70,7 @@ export async function divergence(
   await makeGuarded(witness);
   const absent = words.includes("down") ? cluster.members.at(-1) : undefined;
   if (absent !== undefined && kind !== "log" && cluster.members.length < MEMBERS_MIN_WITH_DOWN) {
-    throw new Error("divergence: of three with one down nobody knows whose state is right (V1)");
+    throw new Error("divergence: three nodes with one down have no majority for the check (V1)");
   }
   const present = cluster.members.filter((member) => member !== absent);
   await untilAllRight(cluster.members);

@@ -31,8 +31,8 @@ const FINAL_STATUS = [2, 65];
 const SEGMENT_FILLERS = 20;
 const FILLER_BYTES = 900_000;
 
-const LOG_FOUND = "The log is damaged";
-const LOG_MENDED = "The damaged part of the log is gone";
+const LOG_FOUND = "Raft log corruption detected";
+const LOG_MENDED = "Corrupt part of the Raft log removed";
 
 /** Milliseconds from the corruption until its detection and until its repair. */
 export interface Course {

@@ -50,10 +50,10 @@ async function findAndRenew(
   const { answers, leaderAnswers } = await untilRenewed(victim, WRONG);
   const acknowledged = await stop();
   ok(acknowledged.length > 0);
-  match(victim.node.log(), /serves no reads until it is renewed/);
+  match(victim.node.log(), /serves no reads until it is re-seeded/);
   // The node must not serve wrong data once it knows that it has diverged.
-  for (const answer of answers) match(answer, /^\[\[0\]\]$|differs/);
-  for (const answer of leaderAnswers) match(answer, /^\[\[0\]\]$|leader|differs/);
+  for (const answer of answers) match(answer, /^\[\[0\]\]$|has diverged/);
+  for (const answer of leaderAnswers) match(answer, /^\[\[0\]\]$|leader|has diverged/);
   for (const { node } of cluster.members) strictEqual(node.ended(), undefined);
   await untilWritten(cluster, acknowledged);
   deepStrictEqual(await everywhere(cluster, WRONG), new Set(["[[0]]"]));
@@ -70,7 +70,7 @@ Deno.test("a diverged follower is detected, serves no reads and is re-seeded by 
   match(await get(heir, "/metrics"), /dust_replica_diverged [01]\n/);
   // The re-seeded node must count again, or there would be no majority for this check.
   await findAndRenew(cluster, { victim: first, heir: victim });
-  for (const { node } of cluster.members) doesNotMatch(node.log(), /nobody knows/);
+  for (const { node } of cluster.members) doesNotMatch(node.log(), /no majority agrees/);
 });
 
 Deno.test("a diverged leader transfers leadership and is re-seeded; no acknowledged write is lost (V1, V2)", async () => {
@@ -114,10 +114,10 @@ Deno.test("a follower with a corrupt database exits, and is re-seeded by the lea
   const stop = writeOn(leader);
   await cluster.restart(victim);
   const { answers } = await untilRenewed(victim, WRONG);
-  for (const answer of answers) match(answer, /differs/);
+  for (const answer of answers) match(answer, /has diverged/);
   const acknowledged = await stop();
   ok(acknowledged.length > 0);
-  match(victim.node.log(), /serves no reads until it is renewed/);
+  match(victim.node.log(), /serves no reads until it is re-seeded/);
   await untilWritten(cluster, acknowledged);
   deepStrictEqual(await everywhere(cluster, "SELECT sum(length(v)) FROM t"), new Set(["[[5000]]"]));
 });

@@ -60,8 +60,8 @@ Deno.test("nodes that are all in quarantine log what to do, and continue from th
       async () => (await get(member, "/readyz").catch(String)).includes("dust recover"),
       `${member.name} to say what to do`,
     );
-    match(String((await replicaFacts(member)).advice), /none that answers has a right state/);
-    match(member.node.log(), /Nobody serves.*dust recover/);
+    match(String((await replicaFacts(member)).advice), /No healthy replica is reachable/);
+    match(member.node.log(), /No healthy replica.*dust recover/);
   }
   for (const { node } of cluster.members) await node.stop("SIGTERM");
   const directories = cluster.members.map(({ dataDirectory }) => dataDirectory);

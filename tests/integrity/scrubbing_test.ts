@@ -76,7 +76,7 @@ Deno.test("a corrupt entry is detected at run time, its part of the log is compa
   ok(damage.startsWith(`Cannot use log file ${file} at offset `), damage);
   match(await get(node, "/metrics"), /^dust_log_damaged 1$/m);
   ok((await statusIn(shell)).includes(`damage: ${damage}`));
-  match(node.node.log(), /The log is damaged: what is applied of it goes/);
+  match(node.node.log(), /Raft log corruption detected; compacting the applied prefix/);
   await write(node, [51, 60]);
   await untilScrub(node, (facts) => facts.damage === "" && facts.passes > passes, MENDED_MS_MAX);
   match(await get(node, "/metrics"), /^dust_log_damaged 0$/m);
@@ -106,7 +106,7 @@ Deno.test("a slow follower that needs a corrupt entry gets a snapshot, and the l
   const { damage } = await scrubFacts(leader);
   match(damage, /Cannot use log file/);
   // The corruption is logged once, however often the follower requested the entry.
-  strictEqual(leader.node.log().split("The log is damaged").length, 2);
+  strictEqual(leader.node.log().split("Raft log corruption detected").length, 2);
   doesNotMatch(leader.node.log(), /fatal/);
   strictEqual((await cluster.leader()).name, leader.name);
   await leader.node.stop("SIGKILL");

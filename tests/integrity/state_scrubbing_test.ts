@@ -82,7 +82,7 @@ function untilScan(member: Member, isSo: (facts: ScanFacts) => boolean): Promise
 async function untilRenewedByLeader(member: Member): Promise<void> {
   await eventually(
     async () => (await replicaFacts(member)).state === "ok" && member.node.log().includes(RENEWED),
-    "the state to be renewed",
+    "the node to be re-seeded",
   );
 }
 
@@ -119,7 +119,7 @@ Deno.test("a single node does not start from a corrupt snapshot unless the opera
   await losePower(node);
   const refused = await cluster.restart(node).then(() => "", String);
   match(refused, /ended with status 65/);
-  match(refused, /db\.sqlite is damaged: its content has changed.* put back a backup/);
+  match(refused, /db\.sqlite is damaged: its content has changed.* restore a backup/);
   await Deno.remove(copy.replace("db.sqlite", "checksum"));
   await cluster.restart(node);
   strictEqual(await values(node, CONTENT), RIGHT.replace(`${ROWS}]]`, `${ROWS - 1}]]`));
@@ -133,7 +133,7 @@ Deno.test("a member with a corrupt snapshot serves none of it, and is re-seeded 
   await losePower(victim);
   await changeBytes(copy, "row 250", "bad");
   await cluster.restart(victim);
-  match(victim.node.log(), /The copy of the state is damaged/);
+  match(victim.node.log(), /The database snapshot is corrupt/);
   await untilRenewedByLeader(victim);
   deepStrictEqual(await everywhere(cluster, CONTENT), new Set([RIGHT]));
   // The next start must be able to use the new snapshot.

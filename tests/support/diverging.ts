@@ -20,8 +20,8 @@ const HEALED_MS_MAX = 60_000;
 const LOOK_MS = 50;
 
 /** The log messages for entering and leaving quarantine. */
-export const QUARANTINED = "serves no reads until it is renewed";
-export const RENEWED = "The state of this node was renewed";
+export const QUARANTINED = "serves no reads until it is re-seeded";
+export const RENEWED = "This node's database was re-seeded";
 
 /** The course of a re-seed. Times are milliseconds since the divergence. */
 export interface Renewal {
