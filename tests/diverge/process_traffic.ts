@@ -37,7 +37,7 @@ const LEVELS = ["none", "weak", "linearizable"];
  * Request-level errors that mean "not accepted" and "outcome unknown". All others mean "refused".
  */
 const NEVER_TAKEN = /not ready|already shutdown|leader not found|node is closed|not open/;
-const PERHAPS_DONE = /leadership lost|timeout|answer|unknown/;
+const PERHAPS_DONE = /leadership lost|timeout|No response|returned no result|unknown/;
 const LARGEST = "1.7976931348623157e308";
 
 /** Outcome counts for statements and requests. */

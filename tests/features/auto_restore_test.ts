@@ -205,7 +205,7 @@ Deno.test("a node does not initialize without its backup unless the configuratio
   const flags = await flagsFor(folder, { type: "file", sub });
   await rejects(
     startNode({ flags, dataDirectory }),
-    /status 1\n[^]*fatal: Cannot restore \S+\/db: there is no such file\n/,
+    /status 1\n[^]*fatal: Cannot restore \S+\/db: no such file\n/,
   );
   const whole = databaseOf(folder, 1, 2);
   await Deno.writeFile(place, whole.subarray(0, -4096));

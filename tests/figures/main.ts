@@ -21,7 +21,7 @@ const USAGE = `Usage: deno run -A tests/figures/main.ts ...
                          (SIGTERM), kill-follower; 64 clients write meanwhile
   catch-up WRITES log    a node was down for so many writes; also: snapshot
   large MEGABYTES        disk mode: snapshot, restart, join
-  divergence ROUNDS row  a row is changed behind a node's back: found, renewed;
+  divergence ROUNDS row  a row is changed outside Raft: detected, re-seeded;
                          also: ROUNDS page, ROUNDS log; divergence-5 with five
                          nodes, then also ROUNDS row down, a second one stopped;
                          status 1 when anything is lost or spreads

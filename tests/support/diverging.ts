@@ -183,7 +183,7 @@ export async function untilRenewed(
       return { foundMs, healedMs: ms, answers, leaderAnswers };
     }
     if (ms > HEALED_MS_MAX) {
-      throw new Error(`not renewed: ${JSON.stringify(await replicaFacts(member))}`);
+      throw new Error(`not re-seeded: ${JSON.stringify(await replicaFacts(member))}`);
     }
     await sleep(LOOK_MS);
   }
