@@ -140,7 +140,7 @@ Deno.test("a leader that shuts down transfers leadership, and no request fails m
     }
   })();
   const status = await leader.node.stop("SIGTERM");
-  await eventually(() => Promise.resolve(written > 20), "writes behind the hand-over");
+  await eventually(() => Promise.resolve(written > 20), "writes after the transfer");
   isOver = true;
   await writing;
   strictEqual(status.code, 0);

@@ -156,7 +156,7 @@ class KillStorm {
       const answer = await ask(this.#site.address, { path: "/snapshot?trailing_logs=0", body: "" });
       if (answer?.status === 200) this.counters.snapshots += 1;
       else if (answer !== undefined && answer.status !== 204) {
-        throw new Error(`Snapshot was answered ${answer.status} ${answer.body}`);
+        throw new Error(`Snapshot request returned ${answer.status} ${answer.body}`);
       }
     }
   }

@@ -159,7 +159,7 @@ export class ProcessCluster implements AsyncDisposable {
       if (response?.status === 200) return;
       await sleep(STRIKE_PAUSE_MS);
     }
-    throw new Error(`Nobody removes ${name}`);
+    throw new Error(`No node removed ${name}`);
   }
 
   /** Sends an administrative request to a member. @returns undefined if it does not respond. */

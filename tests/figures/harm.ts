@@ -201,7 +201,7 @@ async function assertUntouched(others: readonly Member[]): Promise<void> {
   for (const other of others) {
     const answer = await values(other, GUARD, "none");
     if (answer.startsWith("[[") && answer !== GUARD_RIGHT) {
-      throw new Error(`It has spread to ${other.name}: ${answer}`);
+      throw new Error(`The corruption has spread to ${other.name}: ${answer}`);
     }
   }
 }

@@ -64,7 +64,7 @@ function findHeadEnd(bytes: Uint8Array): number {
       return at;
     }
   }
-  throw new Error("Cannot read answer: its head does not end");
+  throw new Error("Cannot read response: incomplete headers");
 }
 
 function joinChunks(bytes: Uint8Array): Uint8Array {
@@ -74,7 +74,7 @@ function joinChunks(bytes: Uint8Array): Uint8Array {
   for (;;) {
     const lineEnd = bytes.indexOf(13, at);
     const chunkSize = Number.parseInt(new TextDecoder().decode(bytes.subarray(at, lineEnd)), 16);
-    if (Number.isNaN(chunkSize)) throw new Error("Cannot read answer: it broke off between chunks");
+    if (Number.isNaN(chunkSize)) throw new Error("Cannot read response: truncated between chunks");
     if (chunkSize === 0) return joined.subarray(0, size);
     joined.set(bytes.subarray(lineEnd + 2, lineEnd + 2 + chunkSize), size);
     size += chunkSize;
