@@ -250,7 +250,7 @@ Deno.test("a directory whose log is missing is refused, and its database is not 
     await withUsedDirectory(async (directory) => {
       await Deno.remove(`${directory}/log`, { recursive: true });
       await Deno.mkdir(`${directory}/log`);
-      await assertRefused(directory, /its state is there and its log is gone/, flags);
+      await assertRefused(directory, /the database exists but the Raft log is missing/, flags);
     }, { flags });
   }
 });
@@ -265,7 +265,7 @@ Deno.test("a corrupt or missing database file is refused in disk mode, where it 
       await Deno.writeTextFile(path, content);
       await assertRefused(
         directory,
-        /state\/1\/db\.sqlite: it is damaged, or no state of Dust/,
+        /state\/1\/db\.sqlite: it is corrupt or not a Dust state file/,
         disk,
       );
     }

@@ -37,7 +37,7 @@ Deno.test({
     const page = await render(browser ?? "", `${node.url}/console/`);
     match(page, />pet &lt;b&gt;<\/button>/);
     match(page, />note<\/button>/);
-    ok(!page.includes("note_data"), "a table of FTS5's own is shown");
+    ok(!page.includes("note_data"), "an FTS5 shadow table is shown");
     match(page, /One node, \S+ leads/);
   },
 });

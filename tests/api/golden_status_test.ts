@@ -47,7 +47,7 @@ async function untilCounted(
     if (variables.number(`http.${counter}`) === count) return;
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
-  throw new Error(`Cannot go on: ${counter} does not become ${count}`);
+  throw new Error(`${counter} did not reach ${count}`);
 }
 
 Deno.test("golden: 13.1 and 15.4 /status as the e2e scripts read it", async () => {

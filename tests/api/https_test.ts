@@ -95,7 +95,7 @@ Deno.test("a node serves HTTPS, advertises it, and reloads a changed certificate
   const https = ["--scheme", "https"];
   match(
     (await dust(...load, ...https)).stderr,
-    /^fatal: Cannot use .* by https: nobody known here vouches/,
+    /^fatal: Cannot use .* by https: its certificate is signed by an unknown CA/,
   );
   const trusted = await dust(...load, ...https, "--ca-cert", `${folder.path}/ca.pem`);
   match(trusted.stdout, /"errors":0,/);
@@ -134,7 +134,7 @@ for (const more of [[], ["-http-take-upgrades"]]) {
     // descriptors. Check the first connection: the last ones may have reached the new server.
     ok(connections[0] !== undefined);
     strictEqual(await endOf(connections[0]), "ended");
-    await eventually(() => isTrusted(url, signed), "a node that serves again");
+    await eventually(() => isTrusted(url, signed), "the node to serve again");
     using client = trusting(signed);
     strictEqual(await statusOf(url, client), 200);
     for (const connection of connections) connection.close();
@@ -183,13 +183,16 @@ Deno.test("an unusable certificate fails startup with a one-sentence error", asy
   };
   const key = `${folder.path}/key.pem`;
   Deno.writeTextFileSync(key, makeSigned().own.key);
-  strictEqual(await start(), "fatal: Cannot use /key.pem: not the key of /cert.pem\n");
+  strictEqual(
+    await start(),
+    "fatal: Cannot use /key.pem: it does not match the certificate /cert.pem\n",
+  );
   Deno.writeTextFileSync(key, "x");
-  match(await start(), /^fatal: Cannot use \/key.pem: not a PEM file of this kind.*\n$/);
+  match(await start(), /^fatal: Cannot use \/key.pem: not a PEM file of the expected type.*\n$/);
   Deno.removeSync(key);
   match(await start(), /^fatal: Cannot read \/key.pem: No such file.*\n$/);
   folder.write(makeSigned(-1));
-  match(await start(), /^fatal: Cannot use \/cert.pem: it has run out on .* GMT\n$/);
+  match(await start(), /^fatal: Cannot use \/cert.pem: the certificate expired on .* GMT\n$/);
 });
 
 Deno.test("HttpServer.renew() lets in-flight requests finish, and keeps its certificate if the new one is invalid", async () => {

@@ -168,7 +168,7 @@ Deno.test("Invalid keys are refused, and a key on a query is ignored", async () 
   for (const key of ["", "x".repeat(256), "a b", "a, b"]) {
     const { status, text } = await post(execute, sql, key);
     strictEqual(status, 400, key);
-    match(text, /^Cannot take Idempotency-Key: /);
+    match(text, /^Invalid Idempotency-Key: /);
   }
   strictEqual((await post(`${execute}?queue`, sql, "k")).status, 400);
   strictEqual((await post(execute, sql, "k".repeat(255))).status, 200);

@@ -35,7 +35,7 @@ for (const flags of [[], ["--on-disk"]]) {
     ok(figures.grownBytes < 128 * MIB, `memory grew by ${figures.grownBytes} bytes`);
     const { sizeBytes, tail } = figures.leftover;
     ok(sizeBytes < LEFTOVER_BYTES_MAX, `the answer went on for ${sizeBytes} bytes`);
-    ok(!tail.endsWith("\r\n0\r\n\r\n"), `half an answer ends like a whole: ${tail}`);
+    ok(!tail.endsWith("\r\n0\r\n\r\n"), `a truncated response looks complete: ${tail}`);
     ok((await query(node.url, ["SELECT length(x) FROM filler"])).includes("[[1048576]]"));
   });
 }

@@ -112,16 +112,16 @@ Deno.test("an unusable users file fails startup with a one-sentence error (X4)",
     return stderr;
   };
   const noPerms = `fatal: Cannot use ${file.path}: entry 2: user "eve": "perms" is missing`;
-  strictEqual(await start("-auth", file.path), `${noPerms}, or no list\n`);
+  strictEqual(await start("-auth", file.path), `${noPerms} or not an array\n`);
   match(
     await start("-auth", `${folder}/none`),
-    /^fatal: Cannot read .*none, the file of -auth: No/,
+    /^fatal: Cannot read the -auth file .*none: No/,
   );
   match(await start("-join-as", "node"), /^fatal: Flag -join-as needs -auth/);
   file.write([ADMIN]);
   match(
     await start("-auth", file.path, "-join-as", "node", "-join", "127.0.0.1:1"),
-    /^fatal: Cannot join as "node": the file of -auth has no such user\n$/,
+    /^fatal: Cannot join as "node": the -auth file has no such user\n$/,
   );
   strictEqual([...Deno.readDirSync(folder)].length, 0);
   await Deno.remove(folder, { recursive: true });
@@ -182,7 +182,8 @@ Deno.test("joining requires the user's permission, and the read replica permissi
   await using cluster = await TestCluster.start(1, { flags: auth });
   const [first] = cluster.members;
   ok(first !== undefined);
-  const refused = /Cannot join: this cluster wants -join-as and a user with permission join\n/;
+  const refused =
+    /Cannot join: this cluster requires -join-as with a user that has permission join\n/;
   await rejects(cluster.add("n2"), refused);
   await rejects(cluster.add("n3", ["-join-as", "replica"]), refused);
   await rejects(
@@ -226,10 +227,13 @@ Deno.test("the shell and the load generator authenticate", async () => {
   const [, port = ""] = node.httpAddress.split(":");
   const shell = (...words: readonly string[]): ReturnType<typeof dust> =>
     dust("shell", "-p", port, ...words);
-  match((await shell()).stderr, /wants credentials: --user NAME:PASSWORD/);
-  match((await shell("-u", "admin:x")).stderr, /wrong user or password, or no permission status/);
+  match((await shell()).stderr, /requires credentials; use --user NAME:PASSWORD/);
+  match(
+    (await shell("-u", "admin:x")).stderr,
+    /wrong user or password, or missing "status" permission/,
+  );
   strictEqual((await shell("-u", "admin:secret-admin")).code, 0);
   const load = ["bench", "-a", node.httpAddress, "-c", "2", "-s", "1", "-w", "0", "--json"];
-  match((await dust(...load)).stderr, /^fatal: .* wants credentials: --user/);
+  match((await dust(...load)).stderr, /^fatal: .* requires credentials; use --user/);
   match((await dust(...load, "-u", "admin:secret-admin")).stdout, /"errors":0,/);
 });

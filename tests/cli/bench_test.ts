@@ -145,7 +145,10 @@ Deno.test("dust bench explains in one sentence why it cannot measure", async () 
   );
   const forbidden = await runBench(["--addr", `127.0.0.1:${server.addr.port}`]);
   strictEqual(forbidden.code, 1);
-  ok(forbidden.stderr.endsWith(" wants credentials: --user NAME:PASSWORD\n"), forbidden.stderr);
+  ok(
+    forbidden.stderr.endsWith(" requires credentials; use --user NAME:PASSWORD\n"),
+    forbidden.stderr,
+  );
   const wrong = await runBench(["--mode", "fast"]);
   strictEqual(wrong.code, 2);
   ok(wrong.stderr.startsWith("Flag -mode must be one of "), wrong.stderr);

@@ -93,7 +93,10 @@ Deno.test("dust check accepts an intact node in disk mode, and detects a changed
   await fill(node);
   const running = await dust("check", dataDirectory);
   deepStrictEqual([running.code, running.stdout], [75, ""]);
-  match(running.stderr, /^fatal: Cannot check .*: a node runs on it; stop the node first\n$/);
+  match(
+    running.stderr,
+    /^fatal: Cannot check .*: it is in use by a running node; stop the node first\n$/,
+  );
   await node.stop("SIGKILL");
   const whole = reportText(await check(dataDirectory));
   match(whole, /^ok +log +entries \d+ to \d+, committed/m);
@@ -104,7 +107,7 @@ Deno.test("dust check accepts an intact node in disk mode, and detects a changed
     [
       (copy) => flip(`${copy}/state/1/db.sqlite-wal`, 32 + 4120 + 500),
       // The log still has the affected entries.
-      /^whole\n[^]*^note +state +\S+\/db\.sqlite-wal is not whole behind offset 4152, /m,
+      /^whole\n[^]*^note +state +\S+\/db\.sqlite-wal has a torn frame at offset 4152, /m,
     ],
     [
       (copy) => Deno.remove(`${copy}/state/1/db.sqlite`),
@@ -115,15 +118,15 @@ Deno.test("dust check accepts an intact node in disk mode, and detects a changed
       async (copy) => {
         for (const end of ["wal", "shm"]) await Deno.remove(`${copy}/state/1/db.sqlite-${end}`);
       },
-      /^whole\n[^]*^ok +state +generation 1 \(one file/m,
+      /^whole\n[^]*^ok +state +generation 1 \(single file/m,
     ],
     [
       (copy) => Deno.remove(`${copy}/log`, { recursive: true }),
-      /^amnesic\ndamaged +log +\S+\/log: no segment is there[^]*What to do:[^]*the only copy/,
+      /^amnesic\ndamaged +log +\S+\/log: no log segments found[^]*What to do:[^]*the only copy/,
     ],
     [
       (copy) => Deno.writeFile(firstSegment(copy), early),
-      /^amnesic\n[^]*^damaged +state +\S+: it has applied entry \d+, and the log ends at \d+/m,
+      /^amnesic\n[^]*^damaged +state +\S+: the database has applied entry \d+, but the log ends at \d+/m,
     ],
     [
       (copy) => Deno.writeTextFile(`${copy}/raft/peers.json`, "{}"),
@@ -161,7 +164,7 @@ Deno.test("dust check accepts an intact node in RAM mode, detects a changed snap
   doesNotMatch(await marked('{"cleanIndex":7}\n'), /leftover|quarantine/);
   match(
     await marked("torn"),
-    /^whole\n[^]*^note +state +it is in quarantine: the next start takes/m,
+    /^whole\n[^]*^note +state +the database is in quarantine; the next start re-seeds/m,
   );
 });
 
@@ -175,7 +178,10 @@ async function assertRefusedToRoot(
   for (const flags of [write, ["--cut-log"]]) {
     const { code, stderr } = await dust("recover", ...flags, dataDirectory);
     strictEqual(code, 77, stderr);
-    match(stderr, /^fatal: Cannot recover .*; run as the node's: sudo -u '#65534' dust recover/);
+    match(
+      stderr,
+      /^fatal: Cannot recover .*; run as the node's user: sudo -u '#65534' dust recover/,
+    );
   }
   await Deno.chown(log, 0, null);
 }
@@ -204,23 +210,27 @@ Deno.test("dust recover identifies the most up-to-date node, and writes peers.js
   // A malformed, hand-written file. The advice must be to remove this file, not the node's data.
   Deno.writeTextFileSync(`${dataDirectory}/raft/peers.json`, `[{id: ${name}}]`);
   const slip = await dust("check", dataDirectory);
-  match(slip.stdout, /^damaged +recovery .*: mend or remove it\n$/m);
+  match(slip.stdout, /^damaged +recovery .*; fix or remove it\n$/m);
   deepStrictEqual([slip.code, slip.stdout.includes("What to do")], [1, false]);
   const written = await dust("recover", ...write, "--accept-data-loss", words, dataDirectory);
   strictEqual(written.code, 0, written.stderr);
   deepStrictEqual(JSON.parse(Deno.readTextFileSync(`${dataDirectory}/raft/peers.json`)), [
     { id: name, address: left.node.raftAddress },
   ]);
-  match(reportText(await check(dataDirectory)), /^note +recovery +raft\/peers\.json waits/m);
+  match(reportText(await check(dataDirectory)), /^note +recovery +raft\/peers\.json takes effect/m);
 });
 
 Deno.test("dust check and dust recover refuse a path without data, and unreadable input, in one sentence", async () => {
   const empty = await Deno.makeTempDir({ prefix: "dust-test-" });
   try {
     const cases: readonly (readonly [readonly string[], number, RegExp])[] = [
-      [["check", empty], 66, /^fatal: Cannot check .*: it is empty, so it is no node's data\n$/],
+      [
+        ["check", empty],
+        66,
+        /^fatal: Cannot check .*: it is empty, so it is not a data directory\n$/,
+      ],
       [["check", "-nope", empty], 64, /^Unknown flag: -nope\nUsage: dust check/],
-      [["recover", "--accept-data-loss=x", empty], 64, /goes with -write-peers/],
+      [["recover", "--accept-data-loss=x", empty], 64, /requires -write-peers/],
     ];
     for (const [args, status, message] of cases) {
       const { code, stdout, stderr } = await dust(...args);
@@ -228,9 +238,9 @@ Deno.test("dust check and dust recover refuse a path without data, and unreadabl
       match(stderr, message);
     }
     const report = `${empty}/report.json`;
-    await rejects(inspectDirectory(report, FLAGS), /there is no such directory/);
+    await rejects(inspectDirectory(report, FLAGS), /: no such directory/);
     await Deno.writeTextFile(`${empty}/raft.db`, "");
-    await rejects(inspectDirectory(empty, FLAGS), /it holds no log and no state/);
+    await rejects(inspectDirectory(empty, FLAGS), /it contains no log and no database/);
     deepStrictEqual([...Deno.readDirSync(empty)].map(({ name }) => name), ["raft.db"]);
   } finally {
     await Deno.remove(empty, { recursive: true });

@@ -48,7 +48,7 @@ async function runsBy(command: string): Promise<boolean> {
   try {
     await waitUntil(
       async () => hasEnded || await isReady(address),
-      "the node is ready or has ended",
+      "the node is ready or has exited",
     );
     return !hasEnded;
   } finally {

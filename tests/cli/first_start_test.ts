@@ -125,7 +125,7 @@ async function until(
 ): Promise<void> {
   const deadlineMs = performance.now() + 60_000;
   while (!await condition()) {
-    if (performance.now() > deadlineMs) throw new Error(`Not in time\n${node.log}`);
+    if (performance.now() > deadlineMs) throw new Error(`Timed out\n${node.log}`);
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
 }

@@ -45,8 +45,11 @@ async function cutLog(node: Member, words = ""): Promise<Outcome> {
 /** Truncates the log using the confirmation phrase from the refusal. @returns the phrase. */
 async function cutAsTold(node: Member): Promise<string> {
   const shown = await dust("recover", node.dataDirectory);
-  match(shown.stdout, /go on with what is before the damage.*: dust recover --cut-log /);
-  doesNotMatch(shown.stdout, /once the others run|No recovery/);
+  match(
+    shown.stdout,
+    /continue with the database and the log entries before the damage.*: dust recover --cut-log /,
+  );
+  doesNotMatch(shown.stdout, /once the other nodes are running|Cannot recover with these/);
   const refused = await cutLog(node);
   const words = /--accept-data-loss="(.*)"/.exec(refused.stderr)?.[1] ?? refused.stderr;
   strictEqual(refused.code, 1);
@@ -60,7 +63,7 @@ async function assertGoesOn(cluster: TestCluster, content: string): Promise<void
   const node = only(cluster);
   await cluster.restart(node);
   strictEqual(await values(node, COUNT), content);
-  match(node.node.log(), /A new cluster begins with this node alone/);
+  match(node.node.log(), /created a new cluster with this node as its only member/);
   match(await execute(node, ["INSERT INTO t VALUES(1000, 'more')"]), /"rows_affected":1/);
   await node.node.stop("SIGKILL");
   strictEqual((await dust("check", node.dataDirectory)).code, 0);
@@ -79,14 +82,14 @@ Deno.test("a log that is corrupt in the middle is truncated there once the data 
   const refused = await cluster.restart(node).then(() => "", String);
   match(refused, /ended with status 65/);
   match(refused, /Cannot use log file \S+ at offset \d+: .*/);
-  match(refused, /dust check says what can be done/);
+  match(refused, /run dust check for recovery options/);
   match((await dust("check", node.dataDirectory)).stdout, /dust recover --cut-log/);
   match(
     (await cutLog(node, "yes")).stderr,
     /Cannot recover .*at offset \d+: .*written behind entry \d+"/,
   );
   match(await cutAsTold(node), /^lose what was written behind entry \d+$/);
-  match((await cutLog(node)).stderr, /its log is whole/);
+  match((await cutLog(node)).stderr, /its log is intact/);
   await assertGoesOn(cluster, `[[${DAMAGED_ROW - 1},${DAMAGED_ROW - 1}]]`);
 });
 
@@ -98,12 +101,15 @@ Deno.test("the log of a node with peers is not truncated, because the peers have
   for (const each of cluster.members) await each.node.stop("SIGKILL");
   await damageLog(node, "some text");
   const { code, stderr } = await cutLog(node, "lose what was written behind entry 1");
-  deepStrictEqual([code, /it is not alone in its cluster/.test(stderr)], [1, true], stderr);
+  deepStrictEqual([code, /its cluster has other members/.test(stderr)], [1, true], stderr);
   // The report is taken to the other machine, whose intact data may have the same path.
   const report = `${node.dataDirectory}/report.json`;
   await Deno.writeTextFile(report, (await dust("check", "--json", node.dataDirectory)).stdout);
   const { stdout } = await dust("recover", other.dataDirectory, report);
-  match(stdout, /^ {2}Move \S+ on the machine of \S+report\.json aside; once the others run/m);
+  match(
+    stdout,
+    /^ {2}Move \S+ on the machine of \S+report\.json aside; once the other nodes are running/m,
+  );
 });
 
 Deno.test("a single node whose log was deleted continues from its database (D2)", async () => {
@@ -134,8 +140,8 @@ Deno.test("the output of an interrupted recovery is kept as the only copy, and t
   }
   const checked = await dust("check", dataDirectory);
   deepStrictEqual([checked.code, checked.stdout], [75, ""]);
-  match(checked.stderr, /a recovery of it did not come to its end; start the node/);
-  match((await cutLog(node)).stderr, /did not come to its end: start the node/);
+  match(checked.stderr, /a recovery was interrupted; start the node/);
+  match((await cutLog(node)).stderr, /recovery was interrupted: start the node/);
   await assertGoesOn(cluster, `[[${ROWS},${ROWS}]]`);
 });
 

@@ -143,7 +143,7 @@ Deno.test("dust shell does not resend a write whose connection closes before the
   const port = String((listener.addr as Deno.NetAddr).port);
   const { stdout } = await runShell(["-p", port], ["SELECT 1", "SELECT 2"]);
   strictEqual(writes, 2);
-  match(stdout, /may still happen/);
+  match(stdout, /may still take effect/);
   listener.close();
   await accepting;
 });
@@ -369,7 +369,7 @@ Deno.test("dust shell refuses to start against a server that is not a node's API
   );
   const { code, stderr } = await runShell(["-p", `${server.addr.port}`, "-P", "api"], ["SELECT 1"]);
   strictEqual(code, 1);
-  match(stderr, /has no API there: see --prefix\n$/);
+  match(stderr, /has no API at this path; check --prefix\n$/);
 });
 
 Deno.test("dust shell names the file in its options that it cannot use", async () => {
@@ -398,9 +398,9 @@ Deno.test("dust shell explains HTTPS errors", async () => {
   await using plain = startServer(() => new Response(TABLE));
   for (
     const [port, said] of [
-      [unknown.addr.port, /--ca-cert FILE names who does \(UnknownIssuer\)/],
-      [authoritys.addr.port, /a server's has CA:FALSE/],
-      [plain.port, /it does not speak HTTPS/],
+      [unknown.addr.port, /specify one with --ca-cert FILE \(UnknownIssuer\)/],
+      [authoritys.addr.port, /a server certificate must have CA:FALSE/],
+      [plain.port, /it does not serve HTTPS/],
     ] as const
   ) {
     match((await runShell(["-s", "https", "-p", `${port}`], [])).stderr, said);
@@ -450,7 +450,7 @@ Deno.test("dust shell gives up at its timeout and warns that a write may have be
   strictEqual(code, 0);
   strictEqual(
     stdout,
-    "ERR! No answer within 3 s; a write may still happen\nERR! No answer within 3 s\n",
+    "ERR! No response within 3 s; a write may still take effect\nERR! No response within 3 s\n",
   );
 });
 
@@ -471,7 +471,7 @@ Deno.test(".restore loads a file that exceeds the request size limit", async () 
   const { stdout, stderr } = await runShell(["-p", port], [`.restore ${path}`]);
   match(
     `${stdout}${stderr}`,
-    /^The file is large.*\nIt goes in parts.*\nDatabase restored successfully, in 5 parts\.\n$/,
+    /^The file is large.*\nRestoring in parts.*\nDatabase restored successfully, in 5 parts\.\n$/,
   );
   const sums = "SELECT count(*), sum(length(b)) FROM t";
   ok((await query(node.url, [sums])).includes("[[40,40000000]]"));

@@ -130,7 +130,7 @@ Deno.test("SIGTERM under load loses no acknowledged write, in RAM mode and in di
     const acknowledged: number[] = [];
     await post(`${first.url}/db/execute`, ["CREATE TABLE t(id INTEGER PRIMARY KEY)"]);
     const writers = Array.from({ length: 8 }, (_, at) => write(first, { at, acknowledged }));
-    await until("writes are under way", () => acknowledged.length > 100);
+    await until("writes are in flight", () => acknowledged.length > 100);
     strictEqual((await stop(first)).code, 0, first.log());
     await Promise.all(writers);
     await using node = await startNode({ dataDirectory, flags });

@@ -50,7 +50,7 @@ export async function streamRows(node: TestNode, rows: number): Promise<StreamFi
   const elapsedMs = performance.now() - startedMs;
   const counted = brackets - ENVELOPE_BRACKETS;
   if (counted !== rows || !tail.endsWith(`[${rows},"row number ${rows}"]]}]}`)) {
-    throw new Error(`Result broke off: ${counted} of ${rows} rows, at the end ${tail}`);
+    throw new Error(`Result truncated: ${counted} of ${rows} rows, at the end ${tail}`);
   }
   const grownBytes = readFigures(node.pid).peakBytes - before;
   return { rows, sizeBytes, elapsedMs, grownBytes };

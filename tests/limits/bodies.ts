@@ -79,14 +79,14 @@ export const ENDLESS_CASES: readonly BodyCase[] = [
     path: "/db/execute",
     body: () => "[" + " ".repeat(140_000_000),
     status: 413,
-    answer: "Cannot take request: its body is over ",
+    answer: "Request too large: its body is over ",
   },
   {
     name: "chunks without end",
     path: "/db/execute",
     body: endlessBlanks,
     status: 413,
-    answer: "Cannot take request: its body is over ",
+    answer: "Request too large: its body is over ",
   },
 ];
 

@@ -123,7 +123,7 @@ class Sent {
       ok(this.acknowledged.has(id) || this.unknown.has(id), `${context}: ${id} was refused`);
     }
     const found = rows.map(([id]) => id);
-    strictEqual(new Set(found).size, found.length, `${context}: a row is there twice`);
+    strictEqual(new Set(found).size, found.length, `${context}: duplicate row`);
     deepStrictEqual(
       found.filter((id) => this.acknowledged.has(id)),
       [...this.acknowledged].sort((left, right) => left - right),
@@ -180,7 +180,7 @@ async function checkFullDisk(site: CrashSite, disk: LoopDisk): Promise<void> {
     await sent.compare("restarted, then room");
     await node.kill();
     node = await startReady(site);
-    await sent.compare("restarted with room");
+    await sent.compare("restarted with free space");
     ok(sent.refusals >= 3);
   } catch (error) {
     throw new Error(`${error}\nThe node's words: ${node.text}`, { cause: error });
@@ -362,7 +362,7 @@ diskTest(
       const refused = await execute(
         `INSERT INTO large(value) ${count} SELECT hex(zeroblob(500)) FROM c`,
       );
-      match(refused ?? "", /there is no room for it on the leader's disk/);
+      match(refused ?? "", /not enough free space on the leader's disk/);
       await new Sent(place.address).writeUntilResumed();
     } finally {
       await node.kill();
@@ -381,7 +381,7 @@ diskTest(
     await Deno.mkdir(ramDirectory, { mode: 0o700 });
     try {
       await checkFullDisk({ ...site, ramDirectory, dataDirectory: `${disk.path}/data` }, disk);
-      ok([...Deno.readDirSync(ramDirectory)].length > 0, "the state was not there");
+      ok([...Deno.readDirSync(ramDirectory)].length > 0, "the RAM directory was not used");
     } finally {
       await removeCrashSite(site);
     }

@@ -97,7 +97,7 @@ for (const mebibytes of [64, 256]) {
     await cluster.restart(node);
     await write(node, insert(1));
     await assertSpilled(node, rows + 1);
-    doesNotMatch(node.node.log(), /State (built|found).*\/dust-[0-9a-f]{16}\//);
+    doesNotMatch(node.node.log(), /State (rebuilt|found).*\/dust-[0-9a-f]{16}\//);
   });
 }
 

@@ -345,13 +345,13 @@ function requireNoJournal(file: string): void {
 }
 
 async function restoreInParts(session: ShellSession, file: string): Promise<void> {
-  session.print("The file is large, and is looked through first.\n");
+  session.print("The file is large; validating it first.\n");
   const { library } = findLibrary();
   withFile(file, () => {
     checkRestorable(library, { path: file, partBytesMax: BODY_BYTES_DEFAULT });
   });
   session.print(
-    "It goes in parts: until the last one the database is not whole.\n",
+    "Restoring in parts; the database is incomplete until the last part is loaded.\n",
   );
   let count = 0;
   try {

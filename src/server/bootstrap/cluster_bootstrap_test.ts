@@ -88,7 +88,7 @@ function node(
   const call = (address: string, request: PeerRequest): Promise<unknown> => {
     const answer = options.answer?.(address, request);
     if (answer !== undefined) return Promise.resolve(answer);
-    return Promise.reject(new OperatingError("not_ready", "nobody is there"));
+    return Promise.reject(new OperatingError("not_ready", "connection refused"));
   };
   return new ClusterBootstrap({
     config: outcome.config,
@@ -289,7 +289,7 @@ Deno.test("ClusterBootstrap.form() starts alone only if no address is silent, si
   const clock = new FakeClock();
   const formed = rejects(
     node(await emptyDisk(), { clock, found: ["a:1"] }).form(),
-    /no other node has responded; nobody is there/,
+    /no other node has responded; connection refused/,
   );
   for (let look = 0; look < 5; look++) {
     await new Promise((resolve) => setTimeout(resolve, 0));
@@ -410,7 +410,7 @@ Deno.test("ClusterBootstrap.form() reports present and missing nodes in a delaye
   });
   const formed = rejects(
     bootstrap.form(),
-    /Timed out .* nodes: other nodes found: a; nobody is there/,
+    /Timed out .* nodes: other nodes found: a; connection refused/,
   );
   const counts: number[] = [];
   for (const waitedMs of [9_000, 2_000, 200_000]) {
@@ -420,7 +420,7 @@ Deno.test("ClusterBootstrap.form() reports present and missing nodes in a delaye
   }
   await formed;
   deepStrictEqual([counts, lines.length], [[0, 0, 1], 1]);
-  match(lines[0] ?? "", /WARN .* Waiting for other nodes .* found: a; nobody is there/);
+  match(lines[0] ?? "", /WARN .* Waiting for other nodes .* found: a; connection refused/);
 });
 
 Deno.test("ClusterBootstrap.form() names the node that should propose but does not, as with a different -bootstrap-expect", async () => {

@@ -87,7 +87,7 @@ Deno.test("joinCluster() fails with the error of the address lookup", async () =
     clock: new FakeClock(),
     others: { find: () => Promise.reject(new OperatingError("not_ready", "no such name")) },
     attemptsMax: 2,
-    call: () => Promise.reject(new Error("nobody is asked")),
+    call: () => Promise.reject(new Error("no node is contacted")),
     message: /after 2 rounds: no such name$/,
   });
 });

@@ -303,7 +303,7 @@ class Inspection {
     if (await this.#exists("log")) {
       for (const name of await this.#fileSystem.listFiles(joinPath(directory, "log"))) {
         if (!name.endsWith(".broken")) continue;
-        const text = `${joinPath(joinPath(directory, "log"), name)} is the copy of a torn tail`;
+        const text = `${joinPath(joinPath(directory, "log"), name)} is a copy of a torn tail`;
         this.#add("note", "leftover", text);
       }
     }
@@ -352,9 +352,9 @@ function logText(log: SegmentedLog): string {
 }
 
 function stateText({ state, hasWal, sizeBytes }: StateInspection, generation: number): string {
-  const mode = hasWal ? "live file" : "one file";
+  const mode = hasWal ? "live file" : "single file";
   return `generation ${generation} (${mode}, ${sizeText(sizeBytes)}): applied ` +
-    `${state?.record.appliedIndex ?? 0}; pages, schema and retry tables are intact`;
+    `${state?.record.appliedIndex ?? 0}; pages, schema and deduplication tables are intact`;
 }
 
 function reportedLog(log: SegmentedLog): ReportedLog {

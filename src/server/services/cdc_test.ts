@@ -87,5 +87,5 @@ Deno.test("openChangeFeed() names the PEM file that it cannot use", async () => 
   await rejects(setup.open({ ca_cert_file: bad }), /Cannot use .*bad.pem: not a PEM file/);
   await rejects(setup.open({ cert_file: bad, key_file: key }), /Cannot use .*bad.pem: not a PEM/);
   const other = setup.open({ cert_file: certificate, key_file: key });
-  await rejects(other, /Cannot use .*key.pem: not the key of .*own.pem/);
+  await rejects(other, /Cannot use .*key.pem: it does not match the certificate .*own.pem/);
 });

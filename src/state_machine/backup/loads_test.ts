@@ -188,7 +188,7 @@ Deno.test("A file that cannot be loaded changes nothing, and the error gives the
     await refused(makeFile(folder, "CREATE VIEW v AS SELECT * FROM sqlite_dust_state"), /reserved/);
     const state = folder.file("state.sqlite");
     createTestState(state);
-    await refused(state, /has a name that is reserved/);
+    await refused(state, /has a reserved name/);
     await Deno.writeFile(state, ENCODER.encode("SQLite format 3\0 and no more"));
     await refused(state, /corrupt|not a database/);
     strictEqual(await rowsOf(machine, "SELECT name FROM sqlite_schema"), '[["old"]]');

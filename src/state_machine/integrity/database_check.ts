@@ -140,7 +140,9 @@ export function checkStateFile(connection: Connection): StateFindings {
   if (keys !== undefined) notes.push(keys);
   const objects = schemaOf(connection).filter(({ name }) => !name.startsWith(SYSTEM_TABLE_PREFIX));
   const offender = objects.find(({ sql }) => sql.toLowerCase().includes(SYSTEM_TABLE_PREFIX));
-  if (offender !== undefined) return { damage: `${offender.name} names a reserved table`, notes };
+  if (offender !== undefined) {
+    return { damage: `${offender.name} refers to a reserved table`, notes };
+  }
   setLimits(connection, { ...SQL_LIMITS, attachedCount: 0 });
   setSwitches(connection, { defensive: true, trustedSchema: false, loadExtension: false });
   const session = new SqlSession(connection, { isWriter: true });
@@ -154,7 +156,7 @@ export function checkStateFile(connection: Connection): StateFindings {
 function problemWithKeys(connection: Connection): string | undefined {
   try {
     const orphans = connection.query("PRAGMA foreign_key_check").length;
-    return orphans === 0 ? undefined : `${orphans} rows have a foreign key without its row`;
+    return orphans === 0 ? undefined : `${orphans} rows violate a foreign key constraint`;
   } catch (error) {
     // Clients can reference columns that are not keys, and define generated columns that fail.
     if (error instanceof SqliteError && error.class === "result") return error.message;
@@ -321,10 +323,10 @@ function schemaOf(connection: Connection): readonly SchemaObject[] {
 
 function checkName({ type, name, sql }: SchemaObject): void {
   if (name.toLowerCase().startsWith(SYSTEM_TABLE_PREFIX)) {
-    throw refusal(`its ${type} ${name} has a name that is reserved`);
+    throw refusal(`its ${type} ${name} has a reserved name`);
   }
   if (sql.toLowerCase().includes(SYSTEM_TABLE_PREFIX)) {
-    throw refusal(`its ${type} ${name} names a table that is reserved`);
+    throw refusal(`its ${type} ${name} refers to a reserved table`);
   }
 }
 
@@ -385,7 +387,7 @@ function checkProbe(
       FORBIDDEN.test(error.message);
     if (!isForbidden) return;
     throw refusal(
-      `its ${object.type} ${object.name} does what SQL may not do here: ${error.message}`,
+      `its ${object.type} ${object.name} uses an operation that is not allowed: ${error.message}`,
     );
   }
 }

@@ -55,10 +55,10 @@ const BAD: readonly (readonly [string, RegExp])[] = [
   ["CREATE VIRTUAL TABLE d USING dbstat(main)", /table d uses a module that is not/],
   ["CREATE VIRTUAL TABLE d USING/**/dbstat(main)", /table d uses a module that is not/],
   ['CREATE VIRTUAL TABLE " using fts5(" USING dbstat(main)', /uses a module that is not/],
-  ["CREATE TABLE sqlite_dust_state(a)", /sqlite_dust_state has a name that is reserved/],
+  ["CREATE TABLE sqlite_dust_state(a)", /sqlite_dust_state has a reserved name/],
   [
     "CREATE TABLE t(a); CREATE VIEW v AS SELECT * FROM sqlite_dust_state",
-    /view v names a table that is reserved/,
+    /view v refers to a reserved table/,
   ],
 ];
 
@@ -100,7 +100,7 @@ Deno.test("checkDatabase() accepts valid files from other programs, and Dust's s
   doesNotThrow(() => checkDatabase(testLibrary(), { path: state, origin: "state" }));
   throws(
     () => checkDatabase(testLibrary(), { path: state, origin: "foreign" }),
-    /a name that is reserved/,
+    /a reserved name/,
   );
 });
 

@@ -206,14 +206,14 @@ function inspectWal(
       offset: endOffset,
       reason,
     }];
-    if (endOffset === 0) return { damages: found("it has no valid head"), notes: [] };
+    if (endOffset === 0) return { damages: found("invalid WAL header"), notes: [] };
     if (framesAfterGap === 0) return { damages: [], notes: [] };
     if (isFileAhead()) {
-      const reason = "a frame is not whole, and the database has what is behind it";
+      const reason = "torn WAL frame, but later frames were already checkpointed";
       return { damages: found(reason), notes: [] };
     }
-    const note = `${path} is not whole behind offset ${endOffset}, as a power cut leaves it: the ` +
-      "log has what was there";
+    const note = `${path} has a torn frame at offset ${endOffset}, which is normal after a power ` +
+      "failure; the Raft log has the affected entries";
     return { damages: [], notes: [note] };
   } finally {
     closeSync(file);
@@ -275,7 +275,7 @@ function checkFile(
     state = found;
     for (const problem of checkDedupTables(connection)) damaged(problem);
     const { appliedIndex, lastWriteIndex } = state.record;
-    if (lastWriteIndex > appliedIndex) damaged("its last write is behind what is applied");
+    if (lastWriteIndex > appliedIndex) damaged("the last write index exceeds the applied index");
     const content = checkStateFile(connection);
     if (content.damage !== undefined) damaged(content.damage);
     notes = content.notes;

@@ -59,6 +59,9 @@ Deno.test("inspectState() accepts WAL frames torn by a power failure, unless a c
     ok((state?.record.appliedIndex ?? 0) < 11);
     strictEqual(damages.length, isCheckpointed ? 1 : 0, JSON.stringify(damages));
     const text = isCheckpointed ? damages[0]?.reason : notes[0];
-    match(text ?? "", isCheckpointed ? /the database has what is behind it/ : /as a power cut/);
+    match(
+      text ?? "",
+      isCheckpointed ? /later frames were already checkpointed/ : /normal after a power failure/,
+    );
   }
 });

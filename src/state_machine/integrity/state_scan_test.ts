@@ -68,7 +68,7 @@ Deno.test("scan() checks the durable copy in RAM mode, and a new copy replaces a
   ok(sound.path.endsWith(`/state/${generation}/db.sqlite`));
   // SQLite cannot detect this change.
   await changeBytes(sound.path, "row 77", "x");
-  match((await machine.scan())?.damage ?? "", /^its content has changed: crc32c /);
+  match((await machine.scan())?.damage ?? "", /^checksum mismatch: crc32c /);
   await Deno.remove(sound.path.replace("db.sqlite", "checksum"));
   strictEqual((await machine.scan())?.damage, undefined);
   await damageIndex(sound.path);

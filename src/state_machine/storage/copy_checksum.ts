@@ -65,16 +65,16 @@ export function findCopyDamage(
   const path = checksumPath(place);
   if (!existsSync(path)) return undefined;
   const recorded = readFileSync(path, "utf8");
-  if (!PATTERN.test(recorded)) return `${path} is no checksum`;
+  if (!PATTERN.test(recorded)) return `${path} is not a valid checksum file`;
   let found: string | undefined;
   try {
     found = checksumText(generationPath(place), shouldContinue);
   } catch (error) {
     if (!isDiskFailure(error)) throw error;
-    return `it cannot be read: ${error.message}`;
+    return `read error: ${error.message}`;
   }
   if (found === undefined || found === recorded) return undefined;
-  return `its content has changed: ${found.trimEnd()}, recorded was ${recorded.trimEnd()}`;
+  return `checksum mismatch: ${found.trimEnd()}, expected ${recorded.trimEnd()}`;
 }
 
 /** Removes the checksum of a copy that becomes a live file. Call it before the first write. */

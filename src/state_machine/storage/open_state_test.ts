@@ -430,7 +430,7 @@ Deno.test("RAM mode reports a corrupt copy when it needs it, but not while the s
   strictEqual(place.damages.length, 1);
   match(
     place.damages[0] ?? "",
-    /\/state\/2\/db\.sqlite: its content has changed: crc32c [0-9a-f]{8} \d+, recorded was crc32c /,
+    /\/state\/2\/db\.sqlite: checksum mismatch: crc32c [0-9a-f]{8} \d+, expected crc32c /,
   );
 });
 
@@ -447,7 +447,7 @@ Deno.test("RAM mode uses the file in memory if the copy cannot be opened, then d
   file.writeSync(new Uint8Array(8192).fill(0xff));
   file.close();
   const index = await place.use({ generation: 2 }, async (machine) => {
-    match((await machine.scan())?.damage ?? "", /its content has changed/);
+    match((await machine.scan())?.damage ?? "", /checksum mismatch/);
     await machine.apply([entry(4, ["INSERT INTO t VALUES(2)"])]);
     strictEqual((await machine.snapshot()).generation, 3);
   });
@@ -487,7 +487,7 @@ Deno.test("RAM mode reports a malformed checksum and accepts a copy that has non
   await Deno.writeTextFile(checksum, "");
   place.losePower();
   await place.use({ generation: 2 });
-  deepStrictEqual(place.damages, [`${path}: ${checksum} is no checksum`]);
+  deepStrictEqual(place.damages, [`${path}: ${checksum} is not a valid checksum file`]);
   await Deno.remove(checksum);
   place.losePower();
   await place.use({ generation: 2 });
@@ -499,7 +499,7 @@ Deno.test("a corrupt copy is reported before it becomes a live file on disk", as
   const path = await copied(place);
   await changeBytes(path, "right", "wrong");
   await place.use({ generation: 2, mode: "disk" });
-  match(place.damages.join(), /its content has changed/);
+  match(place.damages.join(), /checksum mismatch/);
   await place.use({ generation: 2, mode: "disk" });
   deepStrictEqual(place.damages, [], "it is no copy any more");
 });
