@@ -207,12 +207,15 @@ Deno.test("another program's directory, or a path that is not a directory, is re
     for (const name of ["raft.db", "db.sqlite", "member"]) {
       await Deno.mkdir(`${parent}/${name}-data`);
       await Deno.writeTextFile(`${parent}/${name}-data/${name}`, "not ours");
-      await assertRefused(`${parent}/${name}-data`, new RegExp(`it holds ${name} of another`));
+      await assertRefused(
+        `${parent}/${name}-data`,
+        new RegExp(`it contains ${name}, which belongs to another`),
+      );
     }
     // Foreign files inside a subdirectory whose name Dust also uses.
     await Deno.mkdir(`${parent}/app/log`, { recursive: true });
     await Deno.writeTextFile(`${parent}/app/log/upload.tmp`, "not ours");
-    await assertRefused(`${parent}/app`, /it holds log\/upload\.tmp of another/);
+    await assertRefused(`${parent}/app`, /it contains log\/upload\.tmp, which belongs to another/);
     await Deno.writeTextFile(`${parent}/file`, "not ours");
     assertSentence(await refuse(...addresses(), `${parent}/file`), /\/file/);
     assertSentence(await refuse(...addresses(), `${parent}/file/below`), /\/file/);

@@ -91,11 +91,11 @@ Deno.test("a node serves HTTPS, advertises it, and reloads a changed certificate
   const shell = await dust("shell", "-s", "https", "-p", port, "-c", `${folder.path}/ca.pem`);
   strictEqual(`${shell.code} ${shell.stderr}`, "0 ");
   const load = ["bench", "-a", node.httpAddress, "-c", "2", "-s", "1", "-w", "0", "--json"];
-  match((await dust(...load)).stderr, /^fatal: Cannot use .* by http: Connection closed/);
+  match((await dust(...load)).stderr, /^fatal: Cannot connect to .* over http: Connection closed/);
   const https = ["--scheme", "https"];
   match(
     (await dust(...load, ...https)).stderr,
-    /^fatal: Cannot use .* by https: its certificate is signed by an unknown CA/,
+    /^fatal: Cannot connect to .* over https: its certificate is signed by an unknown CA/,
   );
   const trusted = await dust(...load, ...https, "--ca-cert", `${folder.path}/ca.pem`);
   match(trusted.stdout, /"errors":0,/);

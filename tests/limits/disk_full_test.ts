@@ -404,7 +404,7 @@ diskTest("A log whose database does not fit into memory is applied on disk (A3)"
     const small = { ...site, ramDirectory: `${disk.path}/ram` };
     await Deno.mkdir(small.ramDirectory, { mode: 0o700 });
     node = await startReady(small);
-    match(node.text, /kept in the data directory .*\/ram\/dust-\w+ has no room/);
+    match(node.text, /kept in the data directory .*\/ram\/dust-\w+ has too little free space/);
     const body = '["SELECT sum(length(value)) FROM t"]';
     match((await ask(site.address, { path: "/db/query", body }))?.body ?? "", /\[\[80000000\]\]/);
     match(await execute("INSERT INTO t VALUES(zeroblob(20000000))") ?? "", /rows_affected/);
