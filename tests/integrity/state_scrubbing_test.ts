@@ -92,8 +92,8 @@ Deno.test("a changed row in the snapshot of a RAM mode node is detected, and a n
   const copy = await copyOf(node);
   await changeBytes(copy, "row 250", "bad");
   const { damage, passes } = await untilScan(node, (facts) => facts.damage !== "");
-  ok(damage.startsWith(`${copy}: its content has changed: crc32c `), damage);
-  match(node.node.log(), /its content has changed/);
+  ok(damage.startsWith(`${copy}: checksum mismatch: crc32c `), damage);
+  match(node.node.log(), /checksum mismatch/);
   await untilScan(node, (facts) => facts.damage === "" && facts.passes > passes);
   match(await get(node, "/metrics"), /^dust_state_damaged 0$/m);
   await node.node.stop("SIGKILL");
@@ -111,7 +111,7 @@ Deno.test("a single node does not start from a corrupt snapshot unless the opera
   await changeBytes(copy, "row 250", "bad");
   const checked = await dust("check", node.dataDirectory);
   ok(checked.code !== 0);
-  match(checked.stdout, /its content has changed/);
+  match(checked.stdout, /checksum mismatch/);
   // The database is still in memory.
   await cluster.restart(node);
   strictEqual(await values(node, CONTENT), RIGHT);
@@ -119,7 +119,7 @@ Deno.test("a single node does not start from a corrupt snapshot unless the opera
   await losePower(node);
   const refused = await cluster.restart(node).then(() => "", String);
   match(refused, /ended with status 65/);
-  match(refused, /db\.sqlite is damaged: its content has changed.* restore a backup/);
+  match(refused, /db\.sqlite is damaged: checksum mismatch.* restore a backup/);
   await Deno.remove(copy.replace("db.sqlite", "checksum"));
   await cluster.restart(node);
   strictEqual(await values(node, CONTENT), RIGHT.replace(`${ROWS}]]`, `${ROWS - 1}]]`));
