@@ -19,7 +19,7 @@ Deno.test({
       const environment = { NOTIFY_SOCKET: socket.name, WATCHDOG_USEC: "100000" };
       await using node = await startNode({ environment });
       const ready = await socket.next();
-      strictEqual(ready, `READY=1\nSTATUS=Serves ${node.url}\n`);
+      strictEqual(ready, `READY=1\nSTATUS=Serving ${node.url}\n`);
       strictEqual((await fetch(`${node.url}/readyz`)).status, 200);
       strictEqual(await socket.next(), "WATCHDOG=1\n");
       strictEqual((await node.stop("SIGTERM")).code, 0);
