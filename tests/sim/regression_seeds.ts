@@ -1,6 +1,7 @@
 /**
  * Seeds that found a bug, kept permanently in the regular tests. A seed produces a different run
- * whenever the simulator changes, so each bug is also covered by a planted bug or a unit test.
+ * whenever the simulator changes, so each bug is also covered by a planted bug or a unit test. A
+ * seed that no longer catches the planted bug that it names is replaced by one that does.
  */
 
 /** A seed and what it found. */
@@ -12,22 +13,22 @@ export interface RegressionSeed {
 /** In order of discovery. */
 export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
   {
-    seed: 12,
+    seed: 4,
     found: "a state ahead of the logged commit index: the next compaction ended the node " +
       "(planted: commit_behind_the_state)",
   },
   {
-    seed: 22,
+    seed: 171,
     found: "a snapshot was installed during a compaction, whose marker then took it back " +
       "(planted: compaction_without_overtaking_check)",
   },
   {
-    seed: 354,
+    seed: 18,
     found: "the verdict on one heavy write, applied, ended the trial of the next " +
       "(planted: two_trials_at_once)",
   },
   {
-    seed: 1059,
+    seed: 29,
     found: "a membership change behind an entry that waits for its verdict stopped elections " +
       "(planted: change_behind_a_parked_entry)",
   },

@@ -110,12 +110,12 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     find: "const hardState = { term, vote, commit: snapshot.index };",
     replace: "const hardState = { term, vote: 0 as typeof vote, commit: snapshot.index };",
   }),
-  bug("compaction_without_overtaking_check", "an installed snapshot is not taken back (seed 22)", {
+  bug("compaction_without_overtaking_check", "an installed snapshot is not taken back (seed 171)", {
     in: "src/node/node.ts",
     find: "      if (isOvertaken) return;\n",
     replace: "",
   }),
-  bug("commit_behind_the_state", "on start commit = max(logged, applied) (rule D2; seed 12)", {
+  bug("commit_behind_the_state", "on start commit = max(logged, applied) (rule D2; seed 4)", {
     in: "src/node/event_loop.ts",
     find:
       "const commit = logIndex(Math.max(options.hardState.commit, stateMachine.applied.index));",
@@ -123,7 +123,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   {
     name: "two_trials_at_once",
-    breaks: "verdicts of several entries do not mix (rule A4; seed 354)",
+    breaks: "verdicts of several entries do not mix (rule A4; seed 18)",
     edits: [
       {
         path: "src/node/runaway/decisions.ts",
@@ -138,12 +138,12 @@ export const NODE_BUGS: readonly PlantedBug[] = [
       },
     ],
   },
-  bug("change_behind_a_parked_entry", "no change behind what wants a verdict (seed 1059)", {
+  bug("change_behind_a_parked_entry", "no change behind what wants a verdict (seed 29)", {
     in: "src/node/membership/membership_gate.ts",
     find: '    if (role === "leader" && log.applied < log.lastIndex) return;\n',
     replace: "",
   }),
-  bug("leaving_behind_a_parked_entry", "no change behind what wants a verdict (seed 1059)", {
+  bug("leaving_behind_a_parked_entry", "no change behind what wants a verdict (seed 97)", {
     in: "src/node/event_loop.ts",
     find: "    if (this.#membershipGate.isClosed && !this.proposals.hasUrgent) return;\n",
     replace: "",
