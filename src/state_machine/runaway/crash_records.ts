@@ -39,8 +39,6 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
   readonly #poison: PoisonEntries;
   readonly #exitListener: Disposable;
   #notes: ProcessNotes;
-  /** The last entry in which the previous process may have run out of memory; 0 for none. */
-  readonly outOfMemoryIndex: number;
   #isEntryAtFault = false;
   /** The SQL of the poison entry that apply has stopped at. */
   #blocked: { readonly index: number; readonly statement: string } | undefined;
@@ -48,15 +46,12 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
   /** Use `CrashRecords.open`. */
   constructor(
     options: CrashRecordsOptions,
-    found: { file: ProgressFile; poison: PoisonEntries; notes: ProcessNotes; hasCrashed: boolean },
+    found: { file: ProgressFile; poison: PoisonEntries; notes: ProcessNotes },
   ) {
     this.#options = options;
     this.#file = found.file;
     this.#poison = found.poison;
     this.#notes = found.notes;
-    const { suspects, crashCount } = found.notes;
-    const mayLackMemory = found.hasCrashed && (suspects.isLarge || crashCount >= CRASHES_MAX);
-    this.outOfMemoryIndex = mayLackMemory ? suspects.last : 0;
     this.#exitListener = onProcessExit((status) => {
       if (!this.#isEntryAtFault && status !== BUG_EXIT_STATUS) this.#note({ isExcused: true });
     });
@@ -82,7 +77,7 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     }
     await writePoisonEntries(dataDirectory, poison);
     file.reset(previous.appliedMax, notes);
-    return new CrashRecords(options, { file, poison, notes, hasCrashed: hasCrashed(previous) });
+    return new CrashRecords(options, { file, poison, notes });
   }
 
   get poisonIndexes(): readonly LogIndex[] {
@@ -160,6 +155,15 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     this.#notes = { ...this.#notes, ...change };
     this.#file.writeNotes(this.#notes);
   }
+}
+
+/** The last entry in which the previous process may have run out of memory, or 0. Only reads. */
+export function findOutOfMemoryIndex(dataDirectory: string): number {
+  using file = new ProgressFile(dataDirectory, { create: false });
+  const past = readOfThisBoot(file);
+  if (past === undefined || !hasCrashed(past)) return 0;
+  const { suspects, crashCount } = nextNotes(past);
+  return suspects.isLarge || crashCount >= CRASHES_MAX ? suspects.last : 0;
 }
 
 type Past = WriterProgress & ProcessNotes;

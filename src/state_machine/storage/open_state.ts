@@ -34,7 +34,7 @@ import {
 } from "./ram_folders.ts";
 import { findCopyDamage, removeCopyChecksum } from "./copy_checksum.ts";
 import { copyOnThread } from "./copy_thread.ts";
-import { CrashRecords } from "../runaway/crash_records.ts";
+import { CrashRecords, findOutOfMemoryIndex } from "../runaway/crash_records.ts";
 import { ramStateBytesMax } from "../writer/free_space_guard.ts";
 import { canHold, liveFileBytes } from "./spill.ts";
 import { copyState } from "./state_file.ts";
@@ -115,7 +115,6 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   }
   const copy = generationPath({ dataDirectory, generation });
   const copyBytes = requireFile(copy);
-  const crashes = await CrashRecords.open(options);
   // Disk mode sweeps later, after verifying its file: memory may hold the only intact state.
   if (options.mode === "ram") await sweep(options);
   if (options.mode === "disk") {
@@ -124,7 +123,7 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   }
   const found = options.mode === "disk"
     ? { path: copy, isRam: false, hold: undefined, durableIndex: 0 }
-    : await openRam(options, { library, location, copy, copyBytes, crashes });
+    : await openRam(options, { library, location, copy, copyBytes });
   await removeOtherGenerations({ dataDirectory, generation });
   if (found.path !== livePath(fallbackFolder(dataDirectory))) removeFallback(dataDirectory);
   removeTransfers(dataDirectory);
@@ -157,7 +156,8 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   };
   return await StateMachine.start({
     live,
-    crashes,
+    // Opened last, because a start that is refused must leave the data directory as it was.
+    crashes: await CrashRecords.open(options),
     readers: Math.max(1, readers),
     clock,
     onFatal: (error) => {
@@ -177,7 +177,6 @@ interface RamParts {
   /** The generation's durable copy. */
   readonly copy: string;
   readonly copyBytes: number;
-  readonly crashes: CrashRecords;
 }
 
 /** The folder of a live file. `hold` is its lock if the folder is in memory. */
@@ -194,7 +193,7 @@ type LivePlace = Pick<
 async function openRam(options: OpenOptions, parts: RamParts): Promise<LivePlace> {
   const folder = await chooseFolder(options);
   try {
-    return await spillAfterOutOfMemory(await openIn(folder, options, parts), parts);
+    return await spillAfterOutOfMemory(await openIn(folder, options, parts), options, parts);
   } catch (error) {
     if (folder.hold === undefined || !isDiskFull(error)) throw error;
     await emptyRamFolder(folder.path);
@@ -214,9 +213,11 @@ async function openRam(options: OpenOptions, parts: RamParts): Promise<LivePlace
  */
 async function spillAfterOutOfMemory(
   place: LivePlace,
-  { library, crashes: { outOfMemoryIndex } }: RamParts,
+  { dataDirectory }: OpenOptions,
+  { library }: RamParts,
 ): Promise<LivePlace> {
   const { spillToDisk, hold, path } = place;
+  const outOfMemoryIndex = findOutOfMemoryIndex(dataDirectory);
   if (outOfMemoryIndex === 0 || spillToDisk === undefined) return place;
   // That entry has already been applied.
   if (outOfMemoryIndex <= (tryPeek(library, path)?.index ?? 0)) return place;
