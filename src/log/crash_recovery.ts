@@ -211,7 +211,7 @@ class Recovery {
     const frame = readFrame(window, { at: 0, chain: undefined });
     if (frame.kind !== "good") {
       const kind = frame.kind === "wrong" && window.data.bytes.length > 0 ? "damaged" : "missing";
-      throw this.#damage(kind, file.name, 0, "the segment has no valid head");
+      throw this.#damage(kind, file.name, 0, "the segment has no valid header");
     }
     const records = this.#records(window, frame, { file: file.name, offset: 0 });
     const foreign = this.#problemWithOwner(records, file);

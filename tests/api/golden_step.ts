@@ -1,5 +1,5 @@
 /**
- * Sends one step of a golden table to a node and compares the response with the wire contract.
+ * Sends one step of a golden table to a node and compares the response with rqlite's API.
  * Requests go verbatim over a socket, because `fetch` would add a content type and normalize the
  * path.
  */

@@ -1,6 +1,6 @@
 /**
  * Types and builders for the golden tables. A block is a sequence of requests to one fresh node,
- * each with the response that the wire contract specifies, byte for byte. State carries over within
+ * each with the response that rqlite's API specifies, byte for byte. State carries over within
  * a block. The tables are in golden_statements.ts, golden_values.ts and golden_http.ts;
  * golden_test.ts runs them.
  */

@@ -203,7 +203,7 @@ Deno.test("dust recover identifies the most up-to-date node, and writes peers.js
   const refused = await dust("recover", ...write, dataDirectory);
   strictEqual(refused.code, 1, refused.stdout);
   if (Deno.uid() === 0) await assertRefusedToRoot(dataDirectory, write);
-  match(refused.stdout, new RegExp(`^node .*\n${name} +whole [^]*newest log is that of ${name}`));
+  match(refused.stdout, new RegExp(`^node .*\n${name} +whole [^]*newest log is on ${name}`));
   const [, words] = /--accept-data-loss="(lose what only .* had)"\n$/.exec(refused.stderr) ?? [];
   ok(words !== undefined, refused.stderr);
   deepStrictEqual(await contents(dataDirectory), before);

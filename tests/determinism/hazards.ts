@@ -61,7 +61,7 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
   S8: {
     what: "A client's BEGIN, COMMIT, SAVEPOINT: savepoints within the entry, closed at its end",
     tests: [
-      "A client's transaction is a transaction within its entry, with SQLite's errors (A2, 6.5)",
+      "A client's transaction is a transaction within its entry, with SQLite's errors (A2)",
     ],
   },
   S9: {
@@ -73,7 +73,7 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
   },
   S10: {
     what: "Strings with several statements: all statements run",
-    tests: ["A multi-statement string runs all statements and returns the last result (6.2)"],
+    tests: ["A multi-statement string runs all statements and returns the last result"],
   },
   S11: {
     what: "NUL: refused in SQL, kept in text",
@@ -98,7 +98,7 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
   },
   S14: {
     what: "1 versus 1.0: the entry carries the type, and apply infers nothing",
-    tests: ["Values bind according to their types and the wire contract (4.4)"],
+    tests: ["Values bind according to their types and rqlite's API"],
   },
   S15: {
     what: "Overflow, infinities, -0.0: one result and one representation",

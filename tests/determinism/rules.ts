@@ -21,7 +21,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
   A2: {
     what: "One commit per entry, which includes the applied index",
     tests: [
-      "A client's transaction is a transaction within its entry, with SQLite's errors (A2, 6.5)",
+      "A client's transaction is a transaction within its entry, with SQLite's errors (A2)",
       "VACUUM runs only when it is alone in its entry (A2)",
       "The state row follows the log: chain, configuration, no-ops, last write (S3)",
     ],
@@ -128,7 +128,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     what: "Dust's internal tables are inaccessible to clients",
     tests: [
       "System tables cannot be read, changed, referenced or imitated (Q7)",
-      "System tables are hidden from reads (Q7, 19.5)",
+      "System tables are hidden from reads (Q7)",
     ],
   },
   Q8: {

@@ -180,7 +180,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     tests: [
       "Peers makes one export for all receivers, and deletes it after an idle period (N3)",
       "Peers limits the retained log; after outrunning a receiver it retains more, then throttles writes (N3)",
-      "a snapshot that is interrupted at any chunk resumes from there (N10)",
+      "a snapshot that is interrupted at any chunk resumes from there",
       "a chunk corrupted in transit ends the transfer, and is not written",
     ],
   },

@@ -99,7 +99,9 @@ function trustLines(
 function planLines(plan: RecoveryPlan): readonly string[] {
   if (plan.kind === "impossible") return [`Cannot recover with these nodes: ${plan.reason}.`];
   const newest = titleOf(plan.newest);
-  const first = `The newest log is that of ${newest}: entry ${plan.newest.log?.lastIndex ?? 0}.`;
+  const first = `The newest log is on ${newest}: it ends at entry ${
+    plan.newest.log?.lastIndex ?? 0
+  }.`;
   if (plan.kind === "not_needed") {
     return [
       first,

@@ -262,7 +262,7 @@ Deno.test("QueryRunner does not cache EXPLAIN, which would not notice a dropped 
   }
 });
 
-Deno.test("System tables are hidden from reads (Q7, 19.5)", () => {
+Deno.test("System tables are hidden from reads (Q7)", () => {
   using test = new ReadTest();
   strictEqual(
     test.sql("SELECT * FROM sqlite_master"),

@@ -1,6 +1,6 @@
 /**
  * The checksum of the durable copy of the database in RAM mode. SQLite pages have no checksums, so
- * a row that the disk corrupts within a page (fault D2) looks valid to SQLite, and would become the
+ * a row that the disk corrupts within a page looks valid to SQLite, and would become the
  * replicated state after the next power failure.
  *
  *   state/GENERATION/checksum: "crc32c CHECKSUM SIZE\n"

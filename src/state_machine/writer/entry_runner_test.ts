@@ -69,7 +69,7 @@ Deno.test("Empty statements return what rqlite's API specifies", () => {
   ]);
 });
 
-Deno.test("A multi-statement string runs all statements and returns the last result (6.2)", () => {
+Deno.test("A multi-statement string runs all statements and returns the last result", () => {
   check([
     [["CREATE TABLE foo(name)", "CREATE TABLE bar(name)"], "[{},{}]"],
     [
@@ -129,7 +129,7 @@ Deno.test("RETURNING gives rows in any spelling, on execute too", () => {
   ]);
 });
 
-Deno.test("Values bind according to their types and the wire contract (4.4)", () => {
+Deno.test("Values bind according to their types and rqlite's API", () => {
   check([
     ["CREATE TABLE t(a, b)", "[{}]"],
     [
@@ -187,7 +187,7 @@ Deno.test("An error in a transaction rolls back and stops; earlier results are s
   ]);
 });
 
-Deno.test("A client's transaction is a transaction within its entry, with SQLite's errors (A2, 6.5)", () => {
+Deno.test("A client's transaction is a transaction within its entry, with SQLite's errors (A2)", () => {
   const count = (n: number): Step => [
     "SELECT count(*) AS n FROM t",
     `[{"columns":["n"],"types":["integer"],"values":[[${n}]]}]`,

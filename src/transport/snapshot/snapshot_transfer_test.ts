@@ -164,7 +164,7 @@ for (const size of [0, 1, PIECE_BYTES, PIECE_BYTES + 1, 2 * SNAPSHOT_WINDOW_BYTE
   });
 }
 
-Deno.test("a snapshot that is interrupted at any chunk resumes from there (N10)", async () => {
+Deno.test("a snapshot that is interrupted at any chunk resumes from there", async () => {
   for (let limit = 0; limit <= 5; limit++) {
     await using one = new Case(SIZE);
     strictEqual(await one.transfer({ limit }), "failed: Cut");
