@@ -349,7 +349,7 @@ Deno.test("Node proposes a decision on a blocked entry, and continues once it is
       outcomeOf(node.write(writePayload(), 0)),
     ];
     await settle();
-    deepStrictEqual(stateMachine.decisions, [ends ? "run 3" : "void 3"]);
+    deepStrictEqual(stateMachine.decisions, [ends ? "run 3" : "abort 3"]);
     deepStrictEqual([outcomes, stateMachine.dryRunCount], [[["done"], ["done"]], 1]);
   }
 });
@@ -377,7 +377,7 @@ Deno.test("Node finds a logged decision after a restart, and makes no dry run (A
   const { node } = makeNode(log, stateMachine);
   node.start();
   await settle();
-  deepStrictEqual([stateMachine.decisions, stateMachine.dryRunCount], [["void 2"], 0]);
+  deepStrictEqual([stateMachine.decisions, stateMachine.dryRunCount], [["abort 2"], 0]);
   ok(node.isReady);
 });
 
@@ -401,7 +401,7 @@ Deno.test("Node makes no dry run before committing in its term, as the log may h
   const { node, clock } = makeNode(log, stateMachine);
   node.start();
   await pass(clock, ELECTION_MS);
-  deepStrictEqual([stateMachine.decisions, stateMachine.dryRunCount], [["void 2"], 0]);
+  deepStrictEqual([stateMachine.decisions, stateMachine.dryRunCount], [["abort 2"], 0]);
 });
 
 Deno.test("Node proposes a decision even when the write queue is full (A4)", async () => {

@@ -215,7 +215,7 @@ Deno.test("ApplyQueue obeys a decision only after later batches in flight have r
   deepStrictEqual(stateMachine.decisions, []);
   answers[1]?.();
   await settle();
-  deepStrictEqual(stateMachine.decisions, ["void 2"]);
+  deepStrictEqual(stateMachine.decisions, ["abort 2"]);
   for (let place = 2; place < answers.length; place++) {
     answers[place]?.();
     await settle();

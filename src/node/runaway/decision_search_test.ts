@@ -38,7 +38,7 @@ Deno.test("DecisionSearch takes the first decision in the log, regardless of lat
   ]);
   search.advance(logIndex(5));
   await settle();
-  deepStrictEqual(events, ["void 2"]);
+  deepStrictEqual(events, ["abort 2"]);
 });
 
 Deno.test("DecisionSearch asks again whether a decision may be obeyed, and takes no later one (A4b)", async () => {
@@ -68,7 +68,7 @@ Deno.test("DecisionSearch lets the breaker's abort override a run that this node
   const { search, events } = setUp([decisionPayload(2, "run"), abort], () => false);
   search.advance(logIndex(4));
   await settle();
-  deepStrictEqual(events, ["void 2"]);
+  deepStrictEqual(events, ["abort 2"]);
 });
 
 Deno.test("DecisionSearch treats a membership change as a decision to run (A4)", async () => {
