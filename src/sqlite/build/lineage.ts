@@ -1,0 +1,11 @@
+/**
+ * Which builds of SQLite the pinned one succeeds (build fingerprint, Q16). A successor may share a
+ * cluster with its predecessors and replay their log. docs/sqlite.md says what to check before a
+ * build is added here.
+ */
+
+/** The ids of earlier pinned builds, oldest first. The id of every released build must be listed. */
+export const PREDECESSORS: readonly string[] = [
+  // SQLite 3.53.2, in Dust 0.1.0.
+  "a2738fa3c376ae4e",
+];
