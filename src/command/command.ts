@@ -46,7 +46,7 @@ export interface ExecuteOptions {
   readonly rows: boolean;
   /**
    * The client's `db_timeout` in milliseconds, 0 for none. It lowers the number of VM steps after
-   * which the entry needs a run/abort decision: runaway writes (A4). A replica never aborts a
+   * which the entry needs a run/abort decision: long writes (A4). A replica never aborts a
    * statement by its own clock.
    */
   readonly timeoutMs: number;

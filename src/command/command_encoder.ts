@@ -19,7 +19,7 @@ import type {
   Statement,
 } from "./command.ts";
 import {
-  APPLY_VERSION,
+  APPLY_VERSION_FIRST,
   DECISION,
   ELAPSED_MS_MAX,
   FLAG,
@@ -151,7 +151,7 @@ export class CommandEncoder {
     const at = this.#at;
     bytes.fill(0, at, at + HEADER_BYTES);
     bytes[at + OFFSET.formatVersion] = FORMAT_VERSION;
-    bytes[at + OFFSET.applyVersion] = APPLY_VERSION;
+    bytes[at + OFFSET.applyVersion] = APPLY_VERSION_FIRST;
     bytes[at + OFFSET.kind] = options.kind;
     bytes[at + OFFSET.flags] = options.flags;
     this.#at = at + HEADER_BYTES;
@@ -341,10 +341,16 @@ export function encodeCommand(command: Command): Uint8Array<ArrayBuffer> {
  */
 export function stampCommand(
   payload: Uint8Array,
-  stamp: { readonly nowMs: number; readonly elapsedMs: number; readonly seed: bigint },
+  stamp: {
+    readonly nowMs: number;
+    readonly elapsedMs: number;
+    readonly seed: bigint;
+    readonly applyVersion: number;
+  },
 ): void {
   assert(payload.length >= HEADER_BYTES, "stampCommand: no command");
   const view = new DataView(payload.buffer, payload.byteOffset, HEADER_BYTES);
+  view.setUint8(OFFSET.applyVersion, stamp.applyVersion);
   setTimes(view, 0, stamp);
   view.setBigUint64(OFFSET.seed, stamp.seed, LITTLE_ENDIAN);
 }

@@ -34,8 +34,12 @@ export const FORMAT_VERSION = 2;
 /** The oldest readable format. Fields added since then were zero in it. */
 export const FORMAT_VERSION_MIN = 1;
 
-/** Increment when applying the same bytes would give a different result. */
-export const APPLY_VERSION = 1;
+/**
+ * The apply versions (F3) that this build knows. A command is encoded with the first, which every
+ * build reads; the leader then stamps it with the cluster's (feature_level.ts).
+ */
+export const APPLY_VERSION_FIRST = 1;
+export const APPLY_VERSION = 2;
 
 /** The byte at `OFFSET.kind`. */
 export const KIND = {

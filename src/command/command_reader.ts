@@ -13,6 +13,7 @@ import { OperatingError } from "../base/errors.ts";
 import type { Replay } from "./command.ts";
 import {
   APPLY_VERSION,
+  APPLY_VERSION_FIRST,
   DECISION,
   FLAG,
   FLAGS_KNOWN,
@@ -57,6 +58,7 @@ export class CommandReader {
   seedHigh = 0;
   /** Execute: milliseconds, 0 for none. */
   timeoutMs = 0;
+  applyVersion = APPLY_VERSION_FIRST;
   /** Execute: how many statements there are. */
   statementCount = 0;
   /** Execute: the precondition, or undefined. */
@@ -136,12 +138,13 @@ export class CommandReader {
     const formatVersion = view.getUint8(from + OFFSET.formatVersion);
     const applyVersion = view.getUint8(from + OFFSET.applyVersion);
     const isKnown = formatVersion >= FORMAT_VERSION_MIN && formatVersion <= FORMAT_VERSION;
-    if (!isKnown || applyVersion !== APPLY_VERSION) {
+    if (!isKnown || applyVersion < APPLY_VERSION_FIRST || applyVersion > APPLY_VERSION) {
       throw undecodable(`format ${formatVersion}, apply version ${applyVersion} are not known`);
     }
     if (view.getUint32(from + OFFSET.databaseId, LITTLE_ENDIAN) !== 0) {
       throw undecodable("unknown database");
     }
+    this.applyVersion = applyVersion;
     this.kind = view.getUint8(from + OFFSET.kind);
     this.flags = view.getUint8(from + OFFSET.flags);
     this.elapsedMs = view.getUint16(from + OFFSET.elapsedMs, LITTLE_ENDIAN);

@@ -1,20 +1,25 @@
 /**
  * Feature levels (F1) identify the entries and apply semantics that a build supports. The cluster's
  * level is stored in the database. An entry raises it once every member, including learners, has
- * announced a higher one, and nothing newer than the cluster's level is written to the log. If the
- * old and the new build have the same build fingerprint (Q16), nodes can therefore be upgraded one
- * by one, and each can be downgraded until the last is upgraded. Nodes whose fingerprints differ
- * refuse to connect, so the whole cluster must stop (docs/upgrading.md).
+ * announced a higher one, and nothing newer than the cluster's level is written to the log. Nodes
+ * can therefore be upgraded one by one, and each can be downgraded until the last is upgraded
+ * (docs/upgrading.md).
  *
  *   1   version 0.1
+ *   2   apply version 2
  */
 import { FatalError } from "../base/errors.ts";
 
 /** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */
-export const FEATURE_LEVEL = 1;
+export const FEATURE_LEVEL = 2;
 
 /** The level of a new cluster. */
 export const FEATURE_LEVEL_FIRST = 1;
+
+/** The apply version (F3) of new entries in a cluster at `level`. */
+export function applyVersionAt(level: number): number {
+  return level >= 2 ? 2 : 1;
+}
 
 /** @throws {FatalError} (65), prefixed with `what`, if this build does not support `level`. */
 export function assertLevelIsKnown(level: number, what: string): void {

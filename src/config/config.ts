@@ -68,6 +68,8 @@ export interface Config {
     /** The minimum election timeout. The actual one is random, up to twice as long. */
     readonly electionTimeoutMs: number;
     readonly applyTimeoutMs: number;
+    /** How long a write without a `db_timeout` may run. */
+    readonly maxWriteMs: number;
     readonly stepsDownOnShutdown: boolean;
     readonly leavesOnShutdown: boolean;
     readonly stopsWhenRemoved: boolean;
@@ -337,6 +339,7 @@ function buildRaft({ values, given, addresses }: Parts): Config["raft"] {
       ? values["raft-heartbeat-timeout"]
       : ELECTION_TIMEOUT_MS,
     applyTimeoutMs: clampToTimerMax(values["raft-apply-timeout"]),
+    maxWriteMs: values["max-write-time"],
     stepsDownOnShutdown: values["raft-shutdown-stepdown"],
     leavesOnShutdown: values["raft-cluster-remove-shutdown"],
     stopsWhenRemoved: values["raft-remove-shutdown"],

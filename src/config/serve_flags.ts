@@ -208,6 +208,12 @@ const RAFT_FLAGS = {
     minMs: 1,
     description: "Maximum time that a write waits to be appended to the Raft log",
   }),
+  "max-write-time": durationFlag({
+    group: RAFT,
+    initial: "5m",
+    minMs: 1,
+    description: "Maximum time that a write without db_timeout may run before the leader aborts it",
+  }),
   "raft-shutdown-stepdown": switchFlag({
     group: RAFT,
     on: true,

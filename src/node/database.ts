@@ -35,6 +35,7 @@ import type { ForwardedWork, Forwarding } from "./forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
 import type { ClusterView } from "./membership/cluster_view.ts";
 import type { Node } from "./node.ts";
+import { STALLED } from "./read/stalled_reads.ts";
 import type { QueryPort } from "./ports.ts";
 import type { WriteOutcome } from "./write/proposals.ts";
 
@@ -187,7 +188,7 @@ export class Database {
     const { node, forwarding } = this.require();
     const { format, idempotencyKey, isAcknowledged, leaderTimeoutMs: timeoutMs, credentials } =
       request;
-    if (forwarding === undefined) return node.write(payload, format);
+    if (forwarding === undefined) return node.write(payload, format, timeoutMs);
     const hasIdempotencyKey = idempotencyKey !== undefined;
     const forward = (): Promise<DatabaseResponse> =>
       forwarding.write({
@@ -202,7 +203,7 @@ export class Database {
     const isForwarded = !node.isLeader ||
       isAcknowledged === true && node.loop.configuration.voters.length > 1;
     if (isForwarded) return forward();
-    return node.write(payload, format).catch((error) => {
+    return node.write(payload, format, timeoutMs).catch((error) => {
       // The write was not proposed: leadership has moved, or a transfer (E5) is in progress.
       if (isCode(error, "not_leader")) return forward();
       throw error;
@@ -319,7 +320,10 @@ export class Database {
     const unified = kind === "request";
     this.#assertNotQuarantined();
     const basis = this.#basisOf(request);
-    const { raftIndex, needsLeaderRecheck } = basis instanceof Promise ? await basis : basis;
+    const known = basis instanceof Promise ? await basis : basis;
+    // Only a follower gives up waiting, and the caller now forwards the read.
+    if (known === STALLED) throw notLeader();
+    const { raftIndex, needsLeaderRecheck } = known;
     this.#assertNotQuarantined();
     let outcome = await stateMachine.query(needsLeaderRecheck ? copyOf(request) : request, {
       unified,
@@ -416,11 +420,14 @@ export class Database {
   }
 
   /**
-   * Whether the read must be forwarded because this node is quarantined. Otherwise the leader is
-   * asked only for an index, which costs half as much and is equally consistent.
+   * Whether a follower must forward the read, because it is quarantined or a long write (A4) holds
+   * up its apply. Otherwise the leader is asked only for an index, which costs half as much and is
+   * equally consistent.
    */
   #mustForward(request: QueryRequest): boolean {
-    return this.#levelOf(request) !== "none" && this.require().node.isQuarantined;
+    const { node } = this.require();
+    return this.#levelOf(request) !== "none" &&
+      (node.isQuarantined || node.loop.applyQueue.isStalled);
   }
 
   /**
@@ -470,7 +477,7 @@ export class Database {
    * Waits until the read's consistency level allows it to run. Returns a promise only if it has to
    * wait.
    */
-  #basisOf(request: QueryRequest): ReadBasis | Promise<ReadBasis> {
+  #basisOf(request: QueryRequest): ReadBasis | Promise<ReadBasis | typeof STALLED> {
     const { node } = this.require();
     this.#hasQueried = true;
     if (request.minIndex !== undefined) return this.#waitForIndex(request, request.minIndex);
@@ -489,14 +496,14 @@ export class Database {
           ? CONFIRMED
           : this.#confirm(request.linearizableTimeoutMs);
       case "strong":
-        return this.#barrier(request);
+        return this.#strong(request);
     }
   }
 
   async #waitForIndex(
     request: QueryRequest,
     { index, timeoutMs }: NonNullable<QueryRequest["minIndex"]>,
-  ): Promise<ReadBasis> {
+  ): Promise<ReadBasis | typeof STALLED> {
     const { node } = this.require();
     await this.#cancelable(
       request.id,
@@ -506,9 +513,21 @@ export class Database {
     return await this.#basisOf(rest);
   }
 
-  async #confirm(timeoutMs: number): Promise<ReadBasis> {
-    await this.require().node.confirmRead(timeoutMs);
-    return CONFIRMED;
+  async #confirm(timeoutMs: number): Promise<ReadBasis | typeof STALLED> {
+    const { node, forwarding } = this.require();
+    const confirmed = node.confirmRead(timeoutMs);
+    const mayForward = forwarding !== undefined && !node.isLeader;
+    const outcome = await (mayForward ? node.stalledReads.unlessStalled(confirmed) : confirmed);
+    return outcome === STALLED ? STALLED : CONFIRMED;
+  }
+
+  /** A barrier would wait behind a long write, so the equally consistent ReadIndex replaces it. */
+  async #strong(request: QueryRequest): Promise<ReadBasis | typeof STALLED> {
+    const { node } = this.require();
+    const basis = node.loop.applyQueue.isStalled
+      ? STALLED
+      : await node.stalledReads.unlessStalled(this.#barrier(request));
+    return basis === STALLED && node.isLeader ? await this.#confirm(weakTimeoutMs(request)) : basis;
   }
 
   /** Waits until this node has applied a barrier entry that follows all acknowledged writes. */

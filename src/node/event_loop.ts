@@ -39,7 +39,9 @@ import type {
 } from "../raft/types.ts";
 import { AppendQueue } from "./log/append_queue.ts";
 import { AppliedMembers, readChange } from "./membership/applied_members.ts";
-import { type ApplyListener, ApplyQueue, type DecisionSource } from "./apply/apply_queue.ts";
+import { type ApplyListener, ApplyQueue } from "./apply/apply_queue.ts";
+import type { DecisionSource } from "./apply/pending_decision.ts";
+import { applyVersionAt, FEATURE_LEVEL_FIRST } from "../command/feature_level.ts";
 import { MembershipGate } from "./membership/membership_gate.ts";
 import { CommitNotice } from "./write/commit_notice.ts";
 import { DataAge } from "./read/data_age.ts";
@@ -91,6 +93,8 @@ export interface EventLoopListener extends ReplicaListener {
   hasReadsWaiting(): boolean;
   /** Entries up to `index` are applied and visible to new reads. */
   onApplied(index: LogIndex): void;
+  /** Reads whose ReadIndex is at most `index` may run, although it is not applied (A4). */
+  onReadable(index: LogIndex): void;
   /** The read may run once `index` is applied. Undefined: the request was dropped; retry it. */
   onReadIndex(context: ReadContext, index: LogIndex | undefined): void;
   /** The ReadIndex request was rejected because too many are pending. */
@@ -362,7 +366,7 @@ export class EventLoop {
     this.#tickDue = false;
     this.#raft.tick();
     const nowMs = this.#clock.monotonicMs();
-    this.proposals.expire(nowMs);
+    this.proposals.expire(nowMs, { hasLongWrite: this.applyQueue.longWrite !== undefined });
     this.#membershipGate.expire(nowMs);
     if (this.appendQueue.isDiskFull || this.applyQueue.isDiskFull) {
       this.proposals.refuseQueued(
@@ -378,7 +382,8 @@ export class EventLoop {
     if (this.#membershipGate.isClosed && !this.proposals.hasUrgent) return;
     const batch = this.proposals.takeQueued(APPEND_BATCH_BYTES_MAX);
     this.#batching.onProposed(batch.length);
-    this.#stamps.stamp(batch, this.#timeInputs());
+    const { featureLevel = FEATURE_LEVEL_FIRST } = this.#stateMachine.applied;
+    this.#stamps.stamp(batch, this.#timeInputs(), applyVersionAt(featureLevel));
     const outcome = this.#raft.propose(
       batch.map(({ payload, isUrgent }) => {
         // Size 0 exempts the entry from the core's limit on proposed but unapplied bytes.
@@ -543,6 +548,7 @@ export class EventLoop {
       prepareEntry: (entry) => this.#prepareEntry(entry),
       onApplied: (entries, outcome) => this.#onApplied(entries, outcome),
       onItemApplied: (item) => this.#onItemApplied(item),
+      onReadable: (index) => this.#listener.onReadable(index),
       onFatal: (error) => this.#fail(error),
     };
   }

@@ -23,6 +23,7 @@ import { MissedEntries } from "./read/missed_entries.ts";
 import type {
   ApplyPort,
   AskEntryStatus,
+  Decision,
   EntryStatus,
   LogPort,
   PeersPort,
@@ -34,10 +35,12 @@ import type { ReplicaListener } from "./integrity/replica_entries.ts";
 import type { ReplicaHealth } from "./integrity/replica_health.ts";
 import { SharedBarrier } from "./read/shared_barrier.ts";
 import { Decisions } from "./runaway/decisions.ts";
+import { StalledReads } from "./read/stalled_reads.ts";
 import { AppliedWaiters } from "./read/applied_waiters.ts";
 
 /**
- * How long a write may wait for its result before the client is told that its outcome is unknown.
+ * How long a write waits for its result before the client is told that its outcome is unknown. The
+ * client may ask for more; if it does not, the write also outwaits long writes (A4).
  */
 const WRITE_WAIT_MS_MAX = 60_000;
 
@@ -69,10 +72,14 @@ export interface NodeOptions {
   readonly health?: ReplicaHealth | undefined;
   /** How long a write may be queued for the log before it is rejected. */
   readonly applyTimeoutMs: number;
+  /** How long a write without a `db_timeout` may run. */
+  readonly maxWriteMs: number;
   /** The smallest known memory limit among the other members; absent if there are none. */
   readonly othersMemoryBytes?: () => number;
   /** Absent where there are no other members. */
   readonly askEntryStatus?: AskEntryStatus;
+  /** Has the leader apply a new barrier entry; absent where there are no other members. */
+  readonly leaderBarrier?: () => Promise<LogIndex>;
   /** Called when the node cannot continue. It should log the error, clean up and exit. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -93,7 +100,10 @@ export class Node {
   readonly #compaction: Compaction;
   readonly #decisions: Decisions;
   readonly #waits = new AppliedWaiters(() => this.#loop.applyQueue.endDelay());
+  /** Reads with a ReadIndex, which need not wait for a long write that no replica has committed. */
+  readonly #confirmedWaits = new AppliedWaiters(() => this.#loop.applyQueue.endDelay());
   readonly #confirmations: ReadConfirmations;
+  readonly stalledReads = new StalledReads();
   readonly #barrier: SharedBarrier;
   #ready = false;
   readonly #missed: MissedEntries;
@@ -120,14 +130,14 @@ export class Node {
     this.#decisions = new Decisions({
       ...options,
       loop: () => this.#loop,
-      othersMemoryBytes: options.othersMemoryBytes ?? (() => Infinity),
       propose: (payload) => this.#propose({ payload, isUrgent: true }),
     });
     this.#loop = new EventLoop({
       ...options,
       decisions: this.#decisions,
       listener: {
-        hasReadsWaiting: () => !this.#waits.isEmpty,
+        hasReadsWaiting: () => !this.#waits.isEmpty || !this.#confirmedWaits.isEmpty,
+        onReadable: (index) => this.#confirmedWaits.advance(index),
         onApplied: (index) => this.#onApplied(index),
         onReadIndex: (context, index) => this.#confirmations.settle(context, index),
         onReadOverload: (context) => this.#confirmations.refuse(context, tooManyReads()),
@@ -150,7 +160,8 @@ export class Node {
       clock,
       ask: (context) => this.#loop.readIndex(context),
       untilApplied: async (index, deadlineMs) => {
-        if (index > this.appliedIndex) await this.#waits.until(index, deadlineMs);
+        if (index <= this.#loop.applyQueue.readableIndex) return;
+        await this.#confirmedWaits.until(index, deadlineMs);
       },
     });
     this.#missed = new MissedEntries({ node: this, onChanged: () => this.#checkReady(), onFatal });
@@ -191,6 +202,7 @@ export class Node {
 
   /** Starts ticks, elections, apply and compaction. */
   start(): void {
+    this.#shareLimits();
     this.#loop.start();
     this.#compaction.start();
   }
@@ -335,25 +347,29 @@ export class Node {
       this.#options.stateMachine.hasFreeSpace;
   }
 
-  /** Proposes an encoded command. @throws {OperatingError} a rejection, or `outcome_unknown`. */
-  write(payload: Uint8Array, format: ResultFormat): Promise<WriteOutcome> {
+  /**
+   * Proposes an encoded command. `timeoutMs` is how long the client wants to wait for the result.
+   * @throws {OperatingError} a rejection, or `outcome_unknown`.
+   */
+  write(payload: Uint8Array, format: ResultFormat, timeoutMs?: number): Promise<WriteOutcome> {
     // A quarantined leader is about to transfer leadership. Only a healthy successor can give the
     // right result.
     if (this.isQuarantined) return Promise.reject(notLeader());
     const needsSpaceCheck = payload.length >= LARGE_ENTRY_BYTES &&
       this.#options.log.freeBytes !== undefined;
-    return needsSpaceCheck ? this.#writeLarge(payload, format) : this.#propose({ payload, format });
+    const proposal = { payload, format, isPatient: timeoutMs === undefined };
+    const waitMs = Math.max(timeoutMs ?? 0, WRITE_WAIT_MS_MAX);
+    if (!needsSpaceCheck) return this.#propose(proposal, waitMs);
+    return this.#checkSpace(payload).then(() => this.#propose(proposal, waitMs));
   }
 
   /**
-   * Checks free space first. An entry that does not fit would block all later entries until a
-   * restart (error classes, A3).
+   * An entry that does not fit would block all later entries until a restart (error classes, A3).
    */
-  async #writeLarge(payload: Uint8Array, format: ResultFormat): Promise<WriteOutcome> {
+  async #checkSpace(payload: Uint8Array): Promise<void> {
     const freeBytes = await this.#options.log.freeBytes?.() ?? Infinity;
     if (this.#isStopping) throw new OperatingError("not_ready", "raft is already shutdown");
     if (freeBytes < LARGE_WRITE_COPIES * payload.length) throw fullDisk();
-    return await this.#propose({ payload, format });
   }
 
   /** Sets the replicated time (T1) to the voters' clocks, even backward. @throws as `write`. */
@@ -478,7 +494,17 @@ export class Node {
     if (ageMs > freshnessMs || isBehind) throw new OperatingError("stale_read", "stale read");
   }
 
-  /** Responds to a member that is blocked on the entry at `index`. */
+  /** How long a write without a `db_timeout` may run while this node is the leader. */
+  get maxWriteMs(): number {
+    return this.#options.maxWriteMs;
+  }
+
+  /** @see Decisions.cancel @throws {OperatingError} `not_leader` too. */
+  cancelWrite(index: LogIndex): Promise<Decision> {
+    return this.isLeader ? this.#decisions.cancel(index) : Promise.reject(notLeader());
+  }
+
+  /** Responds to a member that waits for a decision on the entry at `index`. */
   entryStatus(index: LogIndex): EntryStatus {
     return this.#decisions.onStatusAsked(index);
   }
@@ -506,6 +532,7 @@ export class Node {
       committed: 0,
     });
     this.#waits.abandon(stopped);
+    this.#confirmedWaits.abandon(stopped);
     this.#confirmations.stop(stopped);
   }
 
@@ -532,7 +559,7 @@ export class Node {
   #propose(
     proposal:
       & Pick<Proposal, "payload">
-      & Partial<Pick<Proposal, "format" | "isUrgent" | "onProposed">>,
+      & Partial<Pick<Proposal, "format" | "isUrgent" | "isPatient" | "onProposed">>,
     waitMsMax = WRITE_WAIT_MS_MAX,
   ): Promise<WriteOutcome> {
     const deadlines = this.#deadlines(waitMsMax);
@@ -556,6 +583,7 @@ export class Node {
   #onApplied(index: LogIndex): void {
     this.#updateTimeMs = this.#options.clock.wallMs();
     this.#waits.advance(index);
+    this.#confirmedWaits.advance(index);
     if (!this.#ready) this.#checkReady();
   }
 
@@ -588,8 +616,19 @@ export class Node {
     for (const observer of this.#observers) observer.onMembersChanged?.();
   }
 
+  #shareLimits(): void {
+    const { stateMachine, othersMemoryBytes, maxWriteMs: timeMs } = this.#options;
+    stateMachine.setLongWriteLimits({
+      othersMemoryBytes: othersMemoryBytes?.() ?? Infinity,
+      timeMs,
+    });
+  }
+
   #onTick(nowMs: number): void {
     this.#waits.expire(nowMs);
+    this.#confirmedWaits.expire(nowMs);
+    if (this.#loop.applyQueue.isStalled) this.stalledReads.wake();
+    this.#shareLimits();
     this.#confirmations.tick(nowMs);
     this.#missed.tick(nowMs);
     if (!this.#ready) this.#checkReady();

@@ -203,17 +203,61 @@ export type EntryResult =
   | { readonly error: string; readonly code?: ErrorCode }
   | { readonly results: string; readonly index: number };
 
-/** The result of applying a batch: either all of it was applied, or a prefix. */
+/** The log's decision on a long or blocked entry (A4). */
+export interface Decision {
+  readonly index: number;
+  readonly decision: "run" | "abort";
+  /** For `abort`, the error that the client gets. */
+  readonly reason: string;
+}
+
+/** A long write (A4) on the writer. It is the first entry of a batch in flight. */
+export interface LongWrite {
+  readonly index: LogIndex;
+  /** `finished`: its transaction stays open until there is a decision. */
+  readonly state: "running" | "finished";
+  /** When it started on this node, on the monotonic clock. */
+  readonly startedMs: number;
+  /** The client's `db_timeout`; 0 for none. */
+  readonly timeoutMs: number;
+  /** Whether it is so long that no replica can commit it without a decision. */
+  readonly isAbortable: boolean;
+}
+
+/** What a node lacks to run an entry. It is then past a limit at which the entry is abortable. */
+export type Shortage = "memory" | "disk";
+
+/**
+ * An entry that does not run before its decision: a poison entry (A4b), a large VACUUM, or a long
+ * write that was rolled back for a shortage.
+ */
+export interface Blocked {
+  readonly index: LogIndex;
+  readonly state: "blocked";
+  readonly shortage: Shortage | undefined;
+}
+
+/** An entry that needs a decision. */
+export type PendingEntry = LongWrite | Blocked;
+
+export interface LongWriteLimits {
+  /** The memory of the smallest other member, which must be able to run the write too. */
+  readonly othersMemoryBytes: number;
+  /** How long a write without a `db_timeout` may run. */
+  readonly timeMs: number;
+}
+
+/**
+ * The result of applying a batch: either all of it was applied, or a prefix. After a prefix, later
+ * batches in flight return unapplied, and the caller continues after `appliedIndex`.
+ */
 export interface ApplyOutcome {
   /** The last index applied and committed in the state file. */
   readonly appliedIndex: LogIndex;
   /** One per applied entry; undefined where no client waits for the result. */
   readonly results: readonly (EntryResult | undefined)[];
-  /**
-   * Set if the entry after `appliedIndex` exceeded its soft limit (runaway writes, A4). The entry
-   * was rolled back, and apply is blocked until `decision` is called for it.
-   */
-  readonly blocked: { readonly index: LogIndex; readonly timeoutMs: number } | undefined;
+  /** Set if the entry after `appliedIndex` must not be sent again before `decision` or `retry`. */
+  readonly blocked: Blocked | undefined;
   /**
    * True if the disk is full. The entry after `appliedIndex` must be retried (error classes, A3).
    */
@@ -249,8 +293,8 @@ export type PoisonState = "unapplied" | "uncertain";
 /** A member's progress on one log entry. */
 export interface EntryStatus {
   /**
-   * `running`: it is applying the entry or earlier ones. `blocked`: it waits for a decision on the
-   * entry. `behind`: none of the other states.
+   * `blocked`: it needs a decision on the entry, whether or not it runs the entry meanwhile.
+   * `running`: it is otherwise applying the entry or earlier ones. `behind`: none of the others.
    */
   readonly state: PoisonState | "applied" | "running" | "blocked" | "behind";
   /** Recent terms in which the member was the leader. */
@@ -295,22 +339,19 @@ export interface ApplyPort {
    * `APPLY_BATCHES_IN_FLIGHT_MAX` calls may be in flight.
    */
   apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome>;
+  readonly longWrite: LongWrite | undefined;
+  /** Sets the one listener that is called whenever `longWrite` gets a new value. */
+  onLongWrite(listener: () => void): void;
+  setLongWriteLimits(limits: LongWriteLimits): void;
   /**
-   * Dry run of the blocked entry: runs it up to the hard limit and its `timeoutMs`, then always
-   * rolls it back. All members may have to run it afterwards, so it may use no more memory than
-   * the smallest of the other members allows.
-   * @returns whether it finished, and if not, the error text with which to abort it.
+   * Delivers the decision on the long write or the blocked entry. On `run` a long write goes on and
+   * commits. On `abort` its batch returns unapplied. An entry that is sent again obeys.
    */
-  dryRunBlocked(
-    index: LogIndex,
-    options?: { readonly othersMemoryBytes: number },
-  ): Promise<{ readonly finished: boolean; readonly reason: string }>;
-  /** Delivers the decision on the blocked entry. The next `apply` starts with it and obeys. */
-  decision(options: {
-    readonly index: LogIndex;
-    readonly decision: "run" | "abort";
-    readonly reason: string;
-  }): void;
+  decision(decision: Decision): void;
+  /** Makes the long write's batch return unapplied, without a decision. */
+  interruptLongWrite(): void;
+  /** Lets a blocked poison entry run, as a long write, when it is sent again. */
+  retry(index: LogIndex): void;
 }
 
 /** Serves requests that do not change the database. */

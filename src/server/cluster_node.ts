@@ -21,7 +21,8 @@ import { MemberAlarm, type MemberReachability } from "../node/status/member_alar
 import { LeaderWatch } from "../node/membership/leader_watch.ts";
 import { LogScrubber } from "../node/integrity/log_scrubber.ts";
 import { Membership } from "../node/membership/membership.ts";
-import { Node, type NodeObserver } from "../node/node.ts";
+import { FORWARD_TIMEOUT_MS_DEFAULT } from "../node/limits.ts";
+import { Node, type NodeObserver, type NodeOptions } from "../node/node.ts";
 import { ExtensionCompaction } from "../node/apply/extension_compaction.ts";
 import { Peers } from "../node/peers.ts";
 import { PoisonCompaction } from "../node/runaway/poison_compaction.ts";
@@ -116,7 +117,11 @@ export class ClusterNode {
         options.logger.warn("Cannot create a snapshot for members that need one", { reason }),
       onFatal,
     });
-    this.node = makeNode(options, { peers: this.peers, health });
+    this.node = makeNode(options, {
+      peers: this.peers,
+      health,
+      leaderBarrier: () => this.forwarding.barrier(FORWARD_TIMEOUT_MS_DEFAULT),
+    });
     this.membership = makeMembership(options, this.node);
     this.leaderWatch = new LeaderWatch({ node: this.node, clock, entropy });
     this.forwarding = new Forwarding({
@@ -251,7 +256,7 @@ function logDiskSpace(change: "full" | "has_space", { config, logger }: ClusterN
 
 function makeNode(
   options: ClusterNodeOptions,
-  parts: { readonly peers: Peers; readonly health: ReplicaHealth },
+  parts: Pick<NodeOptions, "peers" | "health" | "leaderBarrier">,
 ): Node {
   const { config, data, port, clock, entropy, onFatal } = options;
   return new Node({
@@ -273,6 +278,7 @@ function makeNode(
       trailingEntries: options.trailingEntries,
     },
     applyTimeoutMs: config.raft.applyTimeoutMs,
+    maxWriteMs: config.raft.maxWriteMs,
     othersMemoryBytes: () =>
       Math.min(...port.peers().map(({ memoryBytes }) => memoryBytes ?? Infinity)),
     askEntryStatus: async (member, index) => {

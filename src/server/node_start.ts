@@ -241,7 +241,15 @@ export class NodeStart {
     if (winner.isSelf) {
       const tools = { fileSystem, clock, entropy: this.#entropy, logger, stop };
       await createRecoveredCluster(
-        { ...tools, path, name, raftAddress, apiUrl, sqliteLibrary },
+        {
+          ...tools,
+          path,
+          name,
+          raftAddress,
+          apiUrl,
+          sqliteLibrary,
+          maxWriteMs: config.raft.maxWriteMs,
+        },
         data,
       );
       return;

@@ -7,7 +7,6 @@ import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
 import { FatalError, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex } from "../base/ids.ts";
-import { CRASH_REASON } from "../command/command.ts";
 import type {
   Backup,
   BackupRequest,
@@ -20,6 +19,9 @@ import type {
   AppliedState,
   ApplyEntry,
   ApplyOutcome,
+  Decision,
+  LongWrite,
+  LongWriteLimits,
   QueryOutcome,
   SnapshotOutcome,
   SpeculationOutcome,
@@ -37,7 +39,7 @@ import { hasRowDigest } from "../sqlite/row_digest.ts";
 import { appliedState, mergeWriterState } from "./applied_state.ts";
 import { isLarge, packBatch, packLargeEntry } from "./writer/apply_batch.ts";
 import { Backups } from "./backup/backups.ts";
-import { BlockedEntry } from "./runaway/blocked_entry.ts";
+import { PendingWrite } from "./runaway/pending_write.ts";
 import { isCompareEntry } from "./integrity/comparisons.ts";
 import { type CopiedState, copyOnThread } from "./storage/copy_thread.ts";
 import type { CopyRequest, CopyTarget } from "./storage/copy_worker.ts";
@@ -53,7 +55,6 @@ import {
   removeUnused,
   requireFile,
 } from "./storage/state_folders.ts";
-import { abortReason } from "./runaway/abort_reasons.ts";
 import { type AppliedReply, unpackResults, type WriterState } from "./writer/writer_messages.ts";
 import type { LiveState } from "./live_state.ts";
 import { DISK_FULL_REASON, type SpeculationRequest } from "./writer/speculator.ts";
@@ -83,7 +84,7 @@ export class StateMachine implements StateMachinePort {
   readonly #copying = new Set<Promise<unknown>>();
   readonly #files: FileReserve;
   readonly #backups: Backups;
-  readonly #blocked = new BlockedEntry();
+  readonly #pending: PendingWrite;
   readonly #spill: Spill;
   #batchesInFlight = 0;
   /** Tail of the queue that keeps batches in order. Resolves once the last queued batch is sent. */
@@ -95,7 +96,11 @@ export class StateMachine implements StateMachinePort {
   #isClosed = false;
 
   /** Use `StateMachine.start`. */
-  constructor(options: StateMachineOptions & { readonly files: FileReserve }, threads: Threads) {
+  constructor(
+    options: StateMachineOptions & { readonly files: FileReserve; readonly pending: PendingWrite },
+    threads: Threads,
+  ) {
+    this.#pending = options.pending;
     this.#options = options;
     this.#files = options.files;
     this.#spill = new Spill(options.clock);
@@ -119,8 +124,9 @@ export class StateMachine implements StateMachinePort {
   static async start(options: StateMachineOptions): Promise<StateMachine> {
     const { live, clock, writer = startWriterWorker() } = options;
     const files = new FileReserve(clock);
-    const threads = await startThreads({ ...options, writer, files });
-    const machine = new StateMachine({ ...options, files }, threads);
+    const pending = new PendingWrite(clock);
+    const threads = await startThreads({ ...options, writer, files, pending });
+    const machine = new StateMachine({ ...options, files, pending }, threads);
     // The node starts even if the disk is full, so that it can serve reads.
     if (live.mode === "disk") await machine.#maybeSync();
     return machine;
@@ -165,7 +171,6 @@ export class StateMachine implements StateMachinePort {
     this.#batchesInFlight += 1;
     const outcome = await this.#applyAll(entries);
     this.#batchesInFlight -= 1;
-    this.#blocked.onApplied(entries, outcome);
     const blocked = outcome.blocked &&
       entries.find(({ index }) => index === outcome.blocked?.index);
     if (blocked !== undefined) this.crashes.onBlocked(blocked);
@@ -257,34 +262,38 @@ export class StateMachine implements StateMachinePort {
   #outcomeOf(reply: AppliedReply): ApplyOutcome {
     this.#advance(reply.state);
     this.#onSpaceReport(reply);
+    this.#pending.onReply(reply);
     const { blocked } = reply;
+    // A long write that has filled memory gets another attempt on disk.
+    const spills = blocked?.shortage === "disk" && this.#spill.request(this.#live, "full");
     return {
       appliedIndex: this.#applied.index,
       results: unpackResults(reply.answers),
-      blocked: blocked === undefined
-        ? undefined
-        : { index: logIndex(blocked.index), timeoutMs: blocked.timeoutMs },
+      blocked: spills ? undefined : blocked,
       ...this.#spill.outcome(this.#live, reply),
     };
   }
 
-  async dryRunBlocked(
-    index: LogIndex,
-    { othersMemoryBytes } = { othersMemoryBytes: Infinity },
-  ): Promise<{ readonly finished: boolean; readonly reason: string }> {
-    if (this.crashes.mayAbort(index)) return { finished: false, reason: CRASH_REASON };
-    while (this.#switching !== undefined) await this.#switching;
-    // The log had a decision after all, and only the first one counts.
-    if (this.#blocked.index !== index) return { finished: true, reason: "" };
-    const { outcome } = await this.#threads.writer.ask(
-      "tried",
-      (id) => ({ kind: "try", id, index, othersMemoryBytes }),
-    );
-    if ((outcome === "full" || outcome === "full_early") && await this.#maybeSpill()) {
-      return await this.dryRunBlocked(index, { othersMemoryBytes });
-    }
-    const finished = outcome === "finished" || outcome === "full_early";
-    return { finished, reason: abortReason(outcome, this.#blocked.timeoutMs) };
+  get longWrite(): LongWrite | undefined {
+    return this.#pending.long;
+  }
+
+  onLongWrite(listener: () => void): void {
+    this.#pending.listener = listener;
+  }
+
+  setLongWriteLimits({ othersMemoryBytes, timeMs }: LongWriteLimits): void {
+    this.#pending.signal.othersMemoryBytes = othersMemoryBytes;
+    this.#pending.timeLimitMs = timeMs;
+  }
+
+  interruptLongWrite(): void {
+    this.#pending.interrupt();
+  }
+
+  retry(index: LogIndex): void {
+    // A writer that replaces this one blocks on the entry again.
+    if (this.#switching === undefined) this.#threads.writer.notify({ kind: "retry", index });
   }
 
   async speculate(request: SpeculationRequest): Promise<SpeculationOutcome> {
@@ -297,14 +306,10 @@ export class StateMachine implements StateMachinePort {
     return isFull && await this.#maybeSpill() ? await this.speculate(request) : outcome;
   }
 
-  decision(options: {
-    readonly index: LogIndex;
-    readonly decision: "run" | "abort";
-    readonly reason: string;
-  }): void {
-    if (options.decision === "abort") this.crashes.onAborted(options.index);
-    this.#blocked.onDecision(options);
-    if (this.#switching === undefined) this.#blocked.notify(this.#threads.writer);
+  decision(decision: Decision): void {
+    if (decision.decision === "abort") this.crashes.onAborted(decision.index);
+    this.#pending.onDecision(decision);
+    if (this.#switching === undefined) this.#pending.notify(this.#threads.writer);
   }
 
   query(
@@ -392,7 +397,7 @@ export class StateMachine implements StateMachinePort {
 
   async activateGeneration(generation: number): Promise<void> {
     while (this.#switching !== undefined) await this.#switching;
-    this.#blocked.clear();
+    this.#pending.clear();
     const switching = this.#activate(generation);
     this.#switching = switching;
     await switching;
@@ -420,7 +425,7 @@ export class StateMachine implements StateMachinePort {
   }
 
   /**
-   * Called after a dry run has filled the live file's file system.
+   * Called after an interactive transaction has filled the live file's file system.
    * @returns whether the file has moved to disk.
    */
   async #maybeSpill(): Promise<boolean> {
@@ -449,7 +454,7 @@ export class StateMachine implements StateMachinePort {
       await emptyRamFolder(parentPath(path));
       hold?.release();
     }
-    this.#blocked.notify(this.#threads.writer);
+    this.#pending.notify(this.#threads.writer);
     this.#spill.end();
     this.#switching = undefined;
   }
@@ -471,7 +476,12 @@ export class StateMachine implements StateMachinePort {
     await Promise.allSettled(this.#copying);
     await this.#closeThreads();
     this.#live = { ...this.#live, record: undefined, ...await change() };
-    const options = { ...this.#options, live: this.#live, files: this.#files };
+    const options = {
+      ...this.#options,
+      live: this.#live,
+      files: this.#files,
+      pending: this.#pending,
+    };
     const start = (): Promise<Threads> => startThreads({ ...options, writer: startWriterWorker() });
     this.#threads = await this.#files.lend(start, (started) => started);
     this.#applied = mergeWriterState(this.#applied, this.#threads.state);

@@ -12,6 +12,8 @@ import { ReadGate } from "./reader/read_gate.ts";
 import { ReaderPool } from "./reader/reader_pool.ts";
 import { ShortReads } from "./reader/short_reads.ts";
 import type { CrashRecords } from "./runaway/crash_records.ts";
+import type { PendingWrite } from "./runaway/pending_write.ts";
+import type { LongWriteReport } from "./runaway/supervisor.ts";
 import type { LiveState } from "./live_state.ts";
 import { StateScans } from "./integrity/state_scans.ts";
 import { WriterMailbox } from "./writer/writer_mailbox.ts";
@@ -47,9 +49,13 @@ export interface Threads {
 
 /** Opens the file on new threads. No read is served before the writer is ready. */
 export async function startThreads(
-  options: StateMachineOptions & { readonly writer: Worker; readonly files: FileReserve },
+  options: StateMachineOptions & {
+    readonly writer: Worker;
+    readonly files: FileReserve;
+    readonly pending: PendingWrite;
+  },
 ): Promise<Threads> {
-  const { live, crashes, readers, clock, files, onFatal } = options;
+  const { live, crashes, readers, clock, files, pending, onFatal } = options;
   const { library, location, path, foreignKeys, isRam } = live;
   const gate = ReadGate.allocate();
   const setup = { library, location, path, foreignKeys, gate };
@@ -68,9 +74,11 @@ export async function startThreads(
     crashes.onWriterHung(index);
     onFatal(new FatalError(74, `Entry ${index} hung the writer; restart the node to abort it`));
   };
-  const watchdog = new Watchdog({ memory: watch, clock, onHung, ...options.watchdog });
+  const timeLimitMs = (): number => pending.timeLimitMs;
+  const watchdog = new Watchdog({ memory: watch, clock, timeLimitMs, onHung, ...options.watchdog });
   const listener = {
     onBlockedByReaders: () => pool.interruptOldest(),
+    onLongWrite: (report: LongWriteReport) => pending.onReport(report),
     onEntryAtFault: () => crashes.onWriterFailed(),
     onFatal,
   };
@@ -79,7 +87,8 @@ export async function startThreads(
   const { poisonIndexes } = crashes;
   const synchronous = live.mode === "disk" ? "normal" as const : "off" as const;
   const file = { library: location, path, dataDirectory, synchronous, isRam } as const;
-  const opening = { kind: "open", ...file, gate, watch, mailbox, poisonIndexes } as const;
+  const signal = pending.signal.memory;
+  const opening = { kind: "open", ...file, gate, watch, signal, mailbox, poisonIndexes } as const;
   const { state } = await writer.ask("opened", (id) => ({ ...opening, id }));
   const shortReads = new ShortReads({
     ...{ live, pool, clock, files, onFatal },

@@ -6,7 +6,7 @@
  * (`applySizeBytesMax`) and hands out nothing past min(commit index, locally durable index) (apply
  * after fsync, D1).
  *
- * Two conditions stop the flow. An entry may block on a decision (runaway writes, A4), which
+ * Two conditions stop the flow. An entry may need a decision (long writes, A4), which
  * runaway/decision_search.ts finds in the log. Or the disk is full, and the same entries are
  * retried until they fit (error classes, A3). When no request waits for them, entries are also
  * delayed briefly to form larger batches (apply_delay.ts).
@@ -20,13 +20,19 @@ import {
   APPLY_BATCHES_IN_FLIGHT_MAX,
 } from "../../base/limits.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
-import type { DecisionCommand } from "../../command/command.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { StorageApply } from "../../raft/ready.ts";
 import type { Entry } from "../../raft/types.ts";
 import { ApplyDelay } from "./apply_delay.ts";
-import type { ApplyEntry, ApplyOutcome, ApplyPort, LogPort } from "../ports.ts";
-import { DecisionSearch } from "../runaway/decision_search.ts";
+import type {
+  ApplyEntry,
+  ApplyOutcome,
+  ApplyPort,
+  LogPort,
+  LongWrite,
+  PendingEntry,
+} from "../ports.ts";
+import { type DecisionSource, PendingDecision } from "./pending_decision.ts";
 
 /** The minimum size of a batch sent while another is in flight, since each message has a cost. */
 const APPLY_AHEAD_ENTRIES_MIN = 16;
@@ -34,11 +40,8 @@ const APPLY_AHEAD_ENTRIES_MIN = 16;
 /** The delay before retrying entries after a full disk. */
 const DISK_FULL_RETRY_MS = 250;
 
-/** An entry that is blocked on a decision. */
-export interface BlockedAt {
-  readonly index: LogIndex;
-  readonly timeoutMs: number;
-}
+/** A batch that takes this long counts as stalled, even if the writer reports no long write. */
+const STALLED_MS = 250;
 
 /** Callbacks from the queue to the event loop. */
 export interface ApplyListener {
@@ -50,29 +53,20 @@ export interface ApplyListener {
   onApplied(entries: readonly ApplyEntry[], outcome: ApplyOutcome): void;
   /** All entries of `item` are applied. It is one of the core's items, or the next part of one. */
   onItemApplied(item: StorageApply): void;
+  /** `readableIndex` has advanced past the applied index. */
+  onReadable(index: LogIndex): void;
   onFatal(error: unknown): void;
-}
-
-/** What the queue needs while an entry is blocked on a decision (runaway/decisions.ts). */
-export interface DecisionSource {
-  /** Whether this node may obey a decision to run the entry. Polled until it returns true. */
-  mayRun(blocked: BlockedAt): boolean;
-  /** The committed log has no decision that this node may obey. Called until it has one. */
-  onMissing(blocked: BlockedAt): void;
 }
 
 /** One per node. All methods are called from the event loop. */
 export class ApplyQueue {
   readonly #stateMachine: ApplyPort;
-  readonly #log: LogPort;
   readonly #clock: Clock;
-  readonly #decisions: DecisionSource;
   readonly #listener: ApplyListener;
   #backlog: Entry[] = [];
   #sent = 0;
   #items: StorageApply[] = [];
   #applied: number;
-  #committed: number;
   #inFlight = 0;
   #stopped = false;
   #isDraining = false;
@@ -84,8 +78,11 @@ export class ApplyQueue {
   #retry: Timer | undefined;
   readonly #delay: ApplyDelay;
   #isDiskFull = false;
-  #search: DecisionSearch | undefined;
-  #found: DecisionCommand | undefined;
+  readonly #pending: PendingDecision;
+  /** A batch has returned early, so those after it return unapplied. */
+  #mustResend = false;
+  /** When the oldest batch in flight reached the head of the writer's queue. */
+  #busySinceMs = 0;
 
   /** Starts after the state machine's applied index. */
   constructor(options: {
@@ -96,13 +93,17 @@ export class ApplyQueue {
     readonly listener: ApplyListener;
   }) {
     this.#stateMachine = options.stateMachine;
-    this.#log = options.log;
     this.#clock = options.clock;
-    this.#decisions = options.decisions;
     this.#listener = options.listener;
     this.#delay = new ApplyDelay(options.clock, () => this.#pump());
     this.#applied = options.stateMachine.applied.index;
-    this.#committed = this.#applied;
+    this.#pending = new PendingDecision({
+      ...options,
+      onUnblocked: () => this.#pump(),
+      onReadable: (index) => this.#listener.onReadable(index),
+      onFatal: (error) => this.#listener.onFatal(error),
+    });
+    options.stateMachine.onLongWrite(() => this.#followLongWrite());
   }
 
   /** True while a full disk stops apply. New writes must be rejected before they are proposed. */
@@ -115,9 +116,25 @@ export class ApplyQueue {
     return this.#inFlight > 0;
   }
 
-  /** Whether the next entry is blocked on a decision. */
-  get isBlocked(): boolean {
-    return this.#search !== undefined;
+  /** The next entry, while it needs a decision that the log does not have yet. */
+  get pending(): PendingEntry | undefined {
+    return this.#pending.entry;
+  }
+
+  /** The long write on this node's writer, with or without a decision. */
+  get longWrite(): LongWrite | undefined {
+    return this.#stateMachine.longWrite;
+  }
+
+  /** Whether one write holds up all later entries. */
+  get isStalled(): boolean {
+    return this.longWrite !== undefined ||
+      this.#inFlight > 0 && this.#clock.monotonicMs() - this.#busySinceMs >= STALLED_MS;
+  }
+
+  /** A read whose ReadIndex is at most this may run on this node's database now. */
+  get readableIndex(): LogIndex {
+    return logIndex(Math.max(this.#applied, this.#pending.unappliedIndex));
   }
 
   /** The last index applied and committed. */
@@ -146,18 +163,21 @@ export class ApplyQueue {
 
   /** The log is committed and readable up to `index`, so a decision may be found there. */
   advanceCommitted(index: LogIndex): void {
-    this.#committed = Math.max(this.#committed, index);
-    this.#search?.advance(logIndex(this.#committed));
+    this.#pending.advance(index);
   }
 
   /** Resumes the search for a decision, which reports again if there is none. */
   pollDecision(): void {
-    this.#search?.advance(logIndex(this.#committed));
+    this.#pending.poll();
   }
 
-  /** Resolves when no batch is in flight. No more are sent until `resumeAt` or `skipTo`. */
+  /**
+   * Resolves when no batch is in flight, for which it rolls back a long write. No more are sent
+   * until `resumeAt` or `skipTo`.
+   */
   drain(): Promise<void> {
     this.#isDraining = true;
+    this.#followLongWrite();
     if (this.#inFlight === 0) return Promise.resolve();
     return new Promise((resolve) => {
       this.#drained.push(resolve);
@@ -171,9 +191,7 @@ export class ApplyQueue {
     this.#applied = Math.max(this.#applied, index);
     this.#backlog = this.#backlog.filter((entry) => entry.index > this.#applied);
     this.#sent = 0;
-    this.#search?.end();
-    this.#search = undefined;
-    this.#found = undefined;
+    this.#pending.end();
     this.#finishItems();
     this.#pump();
   }
@@ -199,9 +217,7 @@ export class ApplyQueue {
     assert(index > this.#applied, "ApplyQueue.skipTo: the index is already applied");
     this.#isDraining = false;
     this.#sent = 0;
-    this.#search?.end();
-    this.#search = undefined;
-    this.#found = undefined;
+    this.#pending.end();
     this.#skipTo = index;
     this.#skip();
     this.#pump();
@@ -226,12 +242,13 @@ export class ApplyQueue {
     }
   }
 
-  /** Stops sending batches. Those in flight still report their results. */
+  /** Stops sending batches. Those in flight still report their results, but a long write is rolled back. */
   stop(): void {
     this.#stopped = true;
     this.#retry?.cancel();
     this.#delay.end();
-    this.#search?.end();
+    this.#pending.end();
+    this.#followLongWrite();
   }
 
   #pump(): void {
@@ -241,7 +258,8 @@ export class ApplyQueue {
   #maySend(): boolean {
     if (
       this.#stopped || this.#isDraining || this.#isHeld || this.#retry !== undefined ||
-      this.#search !== undefined || this.#delay.isRunning
+      this.#mustResend || this.#pending.isBlocked || this.longWrite !== undefined ||
+      this.#delay.isRunning
     ) return false;
     if (this.#isAtBatchBoundary && this.#inFlight > 0) return false;
     const unsent = this.#backlog.length - this.#sent;
@@ -253,6 +271,7 @@ export class ApplyQueue {
     const batch = this.#nextBatch().map((entry) => this.#listener.prepareEntry(entry));
     this.#isAtBatchBoundary = endsBatch(batch.at(-1));
     this.#sent += batch.length;
+    if (this.#inFlight === 0) this.#busySinceMs = this.#clock.monotonicMs();
     this.#inFlight += 1;
     const applied = this.#stateMachine.apply(batch).then((outcome) =>
       this.#onOutcome(batch, outcome)
@@ -278,6 +297,7 @@ export class ApplyQueue {
 
   #onOutcome(batch: readonly ApplyEntry[], outcome: ApplyOutcome): void {
     this.#inFlight -= 1;
+    if (this.#inFlight > 0) this.#busySinceMs = this.#clock.monotonicMs();
     const progress = outcome.appliedIndex - this.#applied;
     assert(progress >= 0 && progress <= this.#sent, "ApplyQueue: apply went back or too far");
     this.#isDiskFull = outcome.diskFull;
@@ -288,9 +308,18 @@ export class ApplyQueue {
       this.#listener.onApplied(batch, outcome);
       this.#finishItems();
     }
-    if (outcome.blocked !== undefined) this.#block(outcome.blocked);
+    const { blocked } = outcome;
+    if (blocked !== undefined && !this.#stopped) {
+      assert(blocked.index === this.#applied + 1, "ApplyQueue: the blocked entry is not the next");
+      this.#pending.block(blocked);
+    }
+    this.#followLongWrite();
     if ((outcome.diskFull || outcome.mustDrain) && !this.#stopped) this.#retryLater();
-    this.#resendOnceDrained();
+    this.#mustResend ||= this.#applied < (batch.at(-1)?.index ?? 0);
+    if (this.#mustResend && this.#inFlight === 0) {
+      this.#mustResend = false;
+      this.#sent = 0;
+    }
     if (this.#inFlight === 0) { for (const resolve of this.#drained.splice(0)) resolve(); }
     this.#pump();
   }
@@ -313,15 +342,13 @@ export class ApplyQueue {
     }
   }
 
-  /**
-   * Batches sent after a stopping point return unapplied. Once all have returned, sending restarts
-   * from that point.
-   */
-  #resendOnceDrained(): void {
-    const stopped = this.#search !== undefined || this.#retry !== undefined;
-    if (!stopped || this.#inFlight > 0) return;
-    this.#sent = 0;
-    if (this.#found !== undefined) this.#obey(this.#found);
+  /** The writer's report can overtake the result of the batch before it, so both lead here. */
+  #followLongWrite(): void {
+    const { longWrite } = this;
+    const mustStop = this.#stopped || this.#isDraining;
+    if (mustStop) this.#stateMachine.interruptLongWrite();
+    const isNext = longWrite?.index === this.#applied + 1;
+    this.#pending.follow(isNext && !mustStop ? longWrite : undefined);
   }
 
   #retryLater(): void {
@@ -331,46 +358,17 @@ export class ApplyQueue {
       this.#pump();
     });
   }
-
-  #block(blocked: BlockedAt): void {
-    if (this.#search !== undefined || this.#stopped) return;
-    assert(
-      blocked.index === this.#applied + 1,
-      "ApplyQueue: the blocked entry is not the next one",
-    );
-    this.#search = new DecisionSearch({
-      blocked,
-      log: this.#log,
-      mayObey: ({ decision }) => decision === "abort" || this.#decisions.mayRun(blocked),
-      onFound: (decision) => {
-        this.#found = decision;
-        this.#resendOnceDrained();
-        this.#pump();
-      },
-      onMissing: () => this.#decisions.onMissing(blocked),
-      onFatal: (error) => this.#listener.onFatal(error),
-    });
-    this.#search.advance(logIndex(this.#committed));
-  }
-
-  #obey(decision: DecisionCommand): void {
-    this.#stateMachine.decision({
-      index: logIndex(decision.index),
-      decision: decision.decision,
-      reason: decision.reason,
-    });
-    this.#search = undefined;
-    this.#found = undefined;
-  }
 }
 
 /**
  * Whether this entry must be applied before later ones are sent. A configuration change takes
- * effect only once applied (D2), and entries after a change of extensions run on new threads.
+ * effect only once applied (D2), entries after a change of extensions run on new threads, and those
+ * after a compare entry wait until the digest has begun (V1).
  */
 function endsBatch(entry: Pick<Entry, "kind" | "payload"> | undefined): boolean {
   if (entry?.kind === "conf_change") return true;
-  return entry?.payload !== undefined && kindByteOf(entry.payload) === KIND.useExtensions;
+  const kind = entry?.payload === undefined ? undefined : kindByteOf(entry.payload);
+  return kind === KIND.useExtensions || kind === KIND.compare;
 }
 
 function toSkipped({ index, term, kind, payload }: Entry): ApplyEntry {

@@ -128,7 +128,8 @@ export class Forwarding {
   }): Promise<DatabaseResponse> {
     const { payload, format, credentials, isAcknowledged } = write;
     const deadlineMs = this.#deadline(write.timeoutMs);
-    const options = { format, credentials, isAcknowledged, deadlineMs };
+    const isPatient = write.timeoutMs === undefined;
+    const options = { format, credentials, isAcknowledged, isPatient, deadlineMs };
     if (write.hasIdempotencyKey) {
       return await this.#send({
         ...options,
@@ -214,11 +215,13 @@ export class Forwarding {
     readonly format: ResultFormat;
     readonly credentials?: string | undefined;
     readonly isAcknowledged?: boolean | undefined;
+    readonly isPatient?: boolean;
     readonly deadlineMs: number;
   }): Promise<DatabaseResponse> {
     const { format, credentials } = write;
     return await this.#withLeader(write.deadlineMs, {
       isRepeatable: true,
+      isPatient: write.isPatient === true,
       leaderWaitMs: write.isAcknowledged === true ? Infinity : LEADER_WAIT_MS_MAX,
       local: () => this.#node.write(write.payload(), format),
       remote: (leader, timeoutMs) => {
@@ -229,17 +232,20 @@ export class Forwarding {
   }
 
   /** Retries until the request succeeds, fails permanently or times out. */
-  async #withLeader(deadlineMs: number, attempt: {
+  async #withLeader(firstDeadlineMs: number, attempt: {
     /** Runs the request if this node is the leader. If undefined, the caller handles that case. */
     readonly local: (() => Promise<DatabaseResponse>) | undefined;
     /** Whether it is safe to retry after an unknown outcome. */
     readonly isRepeatable: boolean;
+    /** Whether the deadline is renewed while a long write (A4) runs. */
+    readonly isPatient?: boolean;
     /** How long to wait while there is no leader. */
     readonly leaderWaitMs: number;
     readonly remote: (leader: NodeId, leftMs: number) => Promise<DatabaseResponse>;
   }): Promise<DatabaseResponse> {
     /** The error of an earlier attempt whose outcome is unknown. */
     let unknown: OperatingError | undefined;
+    let deadlineMs = firstDeadlineMs;
     for (;;) {
       const leftMs = deadlineMs - this.#clock.monotonicMs();
       const leader = this.#presentLeader(leftMs) ??
@@ -250,6 +256,13 @@ export class Forwarding {
         if (attempt.local === undefined) throw notLeader();
         return await attempt.local();
       } catch (error) {
+        const isLate = (isCode(error, "outcome_unknown") || isCode(error, "timeout")) &&
+          this.#clock.monotonicMs() >= deadlineMs;
+        if (isLate && attempt.isPatient === true && this.#node.loop.applyQueue.isStalled) {
+          if (error.code === "outcome_unknown") unknown = error;
+          deadlineMs = this.#deadline(undefined);
+          continue;
+        }
         // This attempt had no effect, but an earlier one may have.
         if (unknown !== undefined && isRefusal(error)) throw unknown;
         if (isCode(error, "outcome_unknown") && attempt.isRepeatable) unknown = error;

@@ -1,5 +1,5 @@
 /**
- * Searches the committed log for the decision on a blocked entry (runaway writes, A4). The first
+ * Searches the committed log for the decision on an entry (long writes, A4). The first
  * decision in the log holds, also during replay, no matter which leader proposed it. There are two
  * special cases:
  * - A membership change counts as `run`. It is proposed only when the leader has applied all
@@ -16,16 +16,20 @@ import { decodeCommand } from "../../command/command_decoder.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import type { LogEntry, LogPort } from "../ports.ts";
 
-/** The search for one blocked entry. It may call `onMissing` many times before `onFound`. */
+export interface DecisionSearchOptions {
+  readonly index: LogIndex;
+  readonly log: LogPort;
+  /** Whether the decision may be obeyed now. If not, each `advance` asks again. */
+  readonly mayObey: (decision: DecisionCommand) => boolean;
+  readonly onFound: (decision: DecisionCommand) => void;
+  /** The log has no decision that may be obeyed up to `searchedIndex`. */
+  readonly onMissing: (searchedIndex: LogIndex) => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** The search for one entry. It may call `onMissing` many times before `onFound`. */
 export class DecisionSearch {
-  readonly #options: {
-    readonly blocked: { readonly index: LogIndex };
-    readonly log: LogPort;
-    readonly mayObey: (decision: DecisionCommand) => boolean;
-    readonly onFound: (decision: DecisionCommand) => void;
-    readonly onMissing: () => void;
-    readonly onFatal: (error: unknown) => void;
-  };
+  readonly #options: DecisionSearchOptions;
   /** The first decision, while this node may not obey it. */
   #first: DecisionCommand | undefined;
   /** Entries up to this index have been searched. */
@@ -34,20 +38,10 @@ export class DecisionSearch {
   #running = false;
   #hasEnded = false;
 
-  constructor(
-    options: {
-      readonly blocked: { readonly index: LogIndex; readonly timeoutMs: number };
-      readonly log: LogPort;
-      /** Whether the decision may be obeyed now. If not, each `advance` asks again. */
-      readonly mayObey: (decision: DecisionCommand) => boolean;
-      readonly onFound: (decision: DecisionCommand) => void;
-      readonly onMissing: () => void;
-      readonly onFatal: (error: unknown) => void;
-    },
-  ) {
+  constructor(options: DecisionSearchOptions) {
     this.#options = options;
-    this.#searched = options.blocked.index;
-    this.#target = options.blocked.index;
+    this.#searched = options.index;
+    this.#target = options.index;
   }
 
   /** Searches the newly committed entries, up to `target`. */
@@ -72,11 +66,11 @@ export class DecisionSearch {
         sizeBytesMax: APPLY_BATCH_BYTES_MAX,
       });
       if (this.#hasEnded) return;
-      // The log has restarted after a snapshot, which is about to supersede the blocked entry.
+      // The log has restarted after a snapshot, which is about to supersede the entry.
       if (entries.length === 0) break;
       for (const entry of entries) {
         this.#searched = entry.index;
-        const decision = decisionOn(this.#options.blocked.index, entry);
+        const decision = decisionOn(this.#options.index, entry);
         if (decision === undefined) continue;
         if (this.#first !== undefined) {
           if (decision.reason === CRASH_REASON) return onFound(decision);
@@ -86,7 +80,7 @@ export class DecisionSearch {
     }
     if (this.#first !== undefined && mayObey(this.#first)) return onFound(this.#first);
     this.#running = false;
-    this.#options.onMissing();
+    this.#options.onMissing(logIndex(this.#searched));
   }
 }
 

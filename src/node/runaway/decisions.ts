@@ -1,30 +1,42 @@
 /**
- * Decides whether a blocked entry, one that may never finish, is run or aborted (runaway writes,
- * A4). The leader makes a dry run and proposes the outcome as a decision entry. The first decision
- * in the log holds, no matter which leader proposed it.
+ * Decides whether a long or blocked entry is run or aborted (long writes, A4). Every replica runs a
+ * long write at once. The leader proposes `run` when its own run finishes, and `abort` when the time
+ * is up or the operator cancels. The first decision in the log holds, whichever leader proposed it.
  *
  * Related: decision_search.ts finds a decision in the log, crash_loop_breaker.ts decides whether a
- * poison entry may be aborted, and blocked_follower.ts handles a blocked follower.
+ * poison entry may be aborted, and waiting_follower.ts handles a follower that gets no decision.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { LogIndex, NodeId } from "../../base/ids.ts";
+import { CRASH_REASON } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import type { Clock } from "../../os/clock.ts";
-import type { BlockedAt, DecisionSource } from "../apply/apply_queue.ts";
-import { BlockedFollower } from "./blocked_follower.ts";
-import { CrashLoopBreaker } from "./crash_loop_breaker.ts";
+import type { DecisionSource, LocalAction } from "../apply/pending_decision.ts";
 import type { EventLoop } from "../event_loop.ts";
-import type { ApplyPort, AskEntryStatus, EntryStatus, LogPort } from "../ports.ts";
+import type {
+  ApplyPort,
+  AskEntryStatus,
+  Decision,
+  EntryStatus,
+  LogPort,
+  PendingEntry,
+} from "../ports.ts";
+import { CrashLoopBreaker } from "./crash_loop_breaker.ts";
+import { abortOf, decide, runOf } from "./decision_rule.ts";
+import { WaitingFollower, type WaitingFollowerOptions } from "./waiting_follower.ts";
 
-export interface DecisionsOptions {
+/** How long a cancellation waits for the decision. */
+export const CANCEL_WAIT_MS_MAX = 10_000;
+
+export interface DecisionsOptions extends Pick<WaitingFollowerOptions, "leaderBarrier"> {
   /** A function, because the loop is constructed after this object. */
   readonly loop: () => EventLoop;
   readonly log: LogPort;
-  readonly stateMachine: Pick<ApplyPort, "crashes" | "dryRunBlocked">;
+  readonly stateMachine: Pick<ApplyPort, "applied" | "crashes">;
   readonly clock: Clock;
-  /** The smallest known memory limit among the other members; `Infinity` if there are none. */
-  readonly othersMemoryBytes: () => number;
+  /** How long a write without a `db_timeout` may run. */
+  readonly maxWriteMs: number;
   /** Absent where there are no other members. */
   readonly askEntryStatus?: AskEntryStatus | undefined;
   /**
@@ -38,14 +50,18 @@ export interface DecisionsOptions {
 /** One per node. */
 export class Decisions implements DecisionSource {
   readonly #options: DecisionsOptions;
-  readonly #follower: BlockedFollower;
+  readonly #follower: WaitingFollower;
   readonly #breaker: CrashLoopBreaker;
-  /** The entry whose dry run or decision is in flight. */
+  /** The entry whose decision is in flight. */
   #deciding: LogIndex | undefined;
   /** The poison entry that this node runs once more. */
   #retried: LogIndex | undefined;
-  /** The last entry that this node has applied and then proposed to run, for a blocked follower. */
+  /** The last entry that this node has applied and then proposed to run, for a waiting follower. */
   #confirmed: LogIndex | undefined;
+  /** The last entry that the operator has canceled, and its decision. */
+  #canceled:
+    | { readonly index: LogIndex; readonly found: PromiseWithResolvers<Decision> }
+    | undefined;
 
   constructor(options: DecisionsOptions) {
     this.#options = options;
@@ -55,51 +71,95 @@ export class Decisions implements DecisionSource {
       return options.askEntryStatus?.(member, index) ??
         Promise.reject(new OperatingError("not_ready", "no connection to other members"));
     };
-    this.#follower = new BlockedFollower({ ...options, askEntryStatus });
+    this.#follower = new WaitingFollower({ ...options, askEntryStatus });
     this.#breaker = new CrashLoopBreaker({ ...options, crashes, askEntryStatus });
   }
 
-  /** Called repeatedly while the committed log has no decision that this node may obey. */
-  onMissing(blocked: BlockedAt): void {
-    const { loop, stateMachine, onFatal } = this.#options;
-    const { index } = blocked;
-    const isPoison = !this.mayRun(blocked);
+  onMissing(entry: PendingEntry, searchedIndex: LogIndex): LocalAction {
+    const { loop, stateMachine, clock, maxWriteMs } = this.#options;
+    const { index } = entry;
+    const poison = entry.state === "blocked" && entry.shortage === undefined
+      ? stateMachine.crashes.poisonState(index)
+      : undefined;
     if (loop().role.role !== "leader") {
-      this.#follower.onBlocked(index, { isPoison });
+      if (entry.state === "running") return "wait";
+      const isPoison = !this.mayRun(index);
+      this.#follower.onWaiting(index, { isPoison });
       // No leader can be elected while a membership change waits behind this entry.
-      const isUncertain = stateMachine.crashes.poisonState(index) === "uncertain";
-      if (isUncertain && this.#follower.isLeaderless) this.#retried = index;
-      return;
+      if (poison === "uncertain" && this.#follower.isLeaderless) this.#retried = index;
+      return !isPoison && this.#follower.hasLeaderRun(index, searchedIndex) ? "run" : "wait";
     }
     // Only a leader that has committed in its term knows that the log holds no decision yet.
-    if (!loop().isOfOwnTerm(loop().hardState.commit) || this.#deciding === index) return;
-    if (isPoison) {
-      const decision = this.#breaker.decide(index);
-      // The next search obeys a decision to run the entry. If there is none, it gets a dry run.
-      if (decision === "retry") this.#retried = index;
-      if (decision !== "abort") return;
-    }
-    this.#deciding = index;
-    runInBackground(this.#dryRunAndDecide(index), onFatal);
+    if (!loop().isOfOwnTerm(searchedIndex) || this.#deciding === index) return "wait";
+    if (poison !== undefined) return this.#decideOnPoison(index);
+    const isCanceled = this.#canceled?.index === index;
+    const decision = decide(entry, { nowMs: clock.monotonicMs(), maxWriteMs, isCanceled });
+    if (decision !== undefined) this.#propose(index, decision);
+    return "wait";
   }
 
-  /** Whether this node may obey a decision to run the blocked entry. */
-  mayRun({ index }: BlockedAt): boolean {
+  #decideOnPoison(index: LogIndex): LocalAction {
+    const decision = this.#breaker.decide(index);
+    if (decision === "abort") this.#propose(index, abortOf(index, CRASH_REASON));
+    if (decision !== "retry") return "wait";
+    this.#retried = index;
+    return "retry";
+  }
+
+  mayRun(index: LogIndex): boolean {
     return index === this.#retried ||
       this.#options.stateMachine.crashes.poisonState(index) === undefined;
   }
 
+  onFound(decision: Decision): void {
+    if (this.#canceled?.index === decision.index) this.#canceled.found.resolve(decision);
+  }
+
   /**
-   * Responds to a member that is blocked on the entry. A leader that has applied the entry proposes
-   * to run it, because the leader may have needed no decision itself. If the log already has a
-   * decision, that one comes first and holds.
+   * On the leader, aborts the long write at `index` as soon as it is abortable.
+   * @returns the decision that holds, which is `run` if the write finished first.
+   * @throws {OperatingError} `conflict` if that write is not running or is already decided;
+   * `timeout` if no decision is made in time. The cancellation then still stands on this node.
+   */
+  async cancel(index: LogIndex): Promise<Decision> {
+    const { loop, clock } = this.#options;
+    const { applyQueue } = loop();
+    if (applyQueue.pending?.index !== index) {
+      const why = applyQueue.longWrite?.index === index
+        ? "the cluster has already decided on it"
+        : "it is not running";
+      throw new OperatingError("conflict", `Cannot cancel the write at index ${index}: ${why}`);
+    }
+    if (this.#canceled?.index !== index) this.#canceled = { index, found: Promise.withResolvers() };
+    const { found } = this.#canceled;
+    applyQueue.pollDecision();
+    const late = Promise.withResolvers<never>();
+    const text = `The write at index ${index} cannot be interrupted yet; it is aborted once it can`;
+    const timer = clock.startTimer(CANCEL_WAIT_MS_MAX, () => {
+      late.reject(new OperatingError("timeout", text));
+    });
+    try {
+      return await Promise.race([found.promise, late.promise]);
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  /**
+   * Responds to a member that waits for a decision on the entry. A leader that has applied the entry
+   * proposes to run it, because the leader may have needed no decision itself. If the log already
+   * has a decision, that one comes first and holds.
    */
   onStatusAsked(index: LogIndex): EntryStatus {
     const { loop, onFatal } = this.#options;
     const status = this.#statusOf(index);
     if (status.state === "applied" && loop().role.role === "leader" && this.#confirmed !== index) {
       this.#confirmed = index;
-      runInBackground(this.#confirm(index), onFatal);
+      const confirmed = this.#tryPropose(runOf(index)).then((isProposed) => {
+        // The follower asks again.
+        if (!isProposed) this.#confirmed = undefined;
+      });
+      runInBackground(confirmed, onFatal);
     }
     return status;
   }
@@ -109,41 +169,29 @@ export class Decisions implements DecisionSource {
     const { crashes } = this.#options.stateMachine;
     const { ledTerms } = crashes;
     if (applyQueue.appliedIndex >= index) return { state: "applied", ledTerms };
-    const isBlocked = applyQueue.isBlocked && applyQueue.appliedIndex + 1 === index;
-    const other = applyQueue.isBusy ? "running" : isBlocked ? "blocked" : "behind";
+    const isBlocked = applyQueue.pending?.index === index;
+    const other = isBlocked ? "blocked" : applyQueue.isBusy ? "running" : "behind";
     return { state: crashes.poisonState(index) ?? other, ledTerms };
   }
 
-  async #confirm(index: LogIndex): Promise<void> {
-    try {
-      await this.#options.propose(
-        encodeCommand({ kind: "decision", index, decision: "run", reason: "" }),
-      );
-    } catch (error) {
-      if (!(error instanceof OperatingError)) throw error;
-      // The follower asks again.
-      this.#confirmed = undefined;
-    }
+  #propose(index: LogIndex, decision: Decision): void {
+    this.#deciding = index;
+    // If it fails, another leader decides, or the next `onMissing` tries again.
+    const proposed = this.#tryPropose(decision).then(() => {
+      // The next entry may have become pending while this decision was in flight.
+      if (this.#deciding === index) this.#deciding = undefined;
+    });
+    runInBackground(proposed, this.#options.onFatal);
   }
 
-  async #dryRunAndDecide(index: LogIndex): Promise<void> {
-    const { stateMachine, propose, othersMemoryBytes } = this.#options;
-    const { finished, reason } = await stateMachine.dryRunBlocked(index, {
-      othersMemoryBytes: othersMemoryBytes(),
-    });
-    // The log had a decision after all, and another entry is now blocked.
-    if (this.#deciding !== index) return;
-    const decision = finished ? "run" : "abort";
+  /** @returns false if the decision may not have entered the log. */
+  async #tryPropose(decision: Decision): Promise<boolean> {
     try {
-      await propose(
-        encodeCommand({ kind: "decision", index, decision, reason: finished ? "" : reason }),
-      );
+      await this.#options.propose(encodeCommand({ kind: "decision", ...decision }));
+      return true;
     } catch (error) {
-      // Another leader decides, or the next `onMissing` retries.
-      if (!(error instanceof OperatingError)) throw error;
-    } finally {
-      // The next entry may have become blocked while this decision was in flight.
-      if (this.#deciding === index) this.#deciding = undefined;
+      if (error instanceof OperatingError) return false;
+      throw error;
     }
   }
 }

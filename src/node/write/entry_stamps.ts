@@ -1,6 +1,6 @@
 /**
- * Stamps each proposed entry with the replicated time (T1) and a seed for deterministic
- * `random()` (Q4). The leader chooses both once, so they are the same on every replica.
+ * Stamps each proposed entry with the replicated time (T1), a seed for deterministic `random()` (Q4)
+ * and the apply version (F3). The leader chooses them once, so they are the same on every replica.
  */
 import type { LogIndex, NodeId } from "../../base/ids.ts";
 import { stampCommand } from "../../command/command_encoder.ts";
@@ -64,7 +64,7 @@ export class EntryStamps {
   }
 
   /** Stamps the payloads of one batch in place. Their seeds differ by an odd constant. */
-  stamp(batch: readonly Proposal[], inputs: TimeInputs): void {
+  stamp(batch: readonly Proposal[], inputs: TimeInputs, applyVersion: number): void {
     const now = this.#now();
     const setBack = batch.findLastIndex(({ payload }) => kindByteOf(payload) === KIND.setTime);
     if (setBack >= 0) {
@@ -79,7 +79,7 @@ export class EntryStamps {
     const bytes = this.#entropy.bytes(8);
     let seed = new DataView(bytes.buffer, bytes.byteOffset, 8).getBigUint64(0);
     for (const proposal of batch) {
-      stampCommand(proposal.payload, { nowMs, elapsedMs, seed });
+      stampCommand(proposal.payload, { nowMs, elapsedMs, seed, applyVersion });
       elapsedMs = 0;
       seed = BigInt.asUintN(64, seed + SEED_STEP);
       proposal.onProposed?.();

@@ -29,16 +29,21 @@ export interface Proposal {
   readonly queueDeadlineMs: number;
   /** The monotonic deadline for the result; not before `queueDeadlineMs`. */
   readonly deadlineMs: number;
+  /** Whether that deadline is suspended while a long write (A4) runs, and for a while after it. */
+  readonly isPatient?: boolean;
   readonly resolve: (outcome: WriteOutcome) => void;
   readonly reject: (error: OperatingError) => void;
   /** Called when the write leaves the queue, whether it is proposed or rejected. */
   readonly onProposed?: () => void;
   /**
-   * Set for a small entry that all others wait for: a decision (runaway writes, A4). It is proposed
+   * Set for a small entry that all others wait for: a decision (long writes, A4). It is proposed
    * first, alone, and regardless of all limits.
    */
   readonly isUrgent?: boolean;
 }
+
+/** After a long write, the time in which those that waited behind it get their results. */
+const CATCH_UP_MS = 30_000;
 
 /** The count and size limits apply to queued and proposed writes together. */
 export class Proposals {
@@ -49,6 +54,8 @@ export class Proposals {
   #placedBytes = 0;
   /** A lower bound on the deadlines of the writes in the log. */
   #dueMs = Infinity;
+  /** No patient write expires before this time. */
+  #patientUntilMs = 0;
 
   /** The number of accepted writes without an outcome. */
   get count(): number {
@@ -191,7 +198,8 @@ export class Proposals {
    * Fails writes whose deadline has passed. Queue deadlines are in order of arrival; result
    * deadlines are not.
    */
-  expire(nowMs: number): void {
+  expire(nowMs: number, { hasLongWrite } = { hasLongWrite: false }): void {
+    if (hasLongWrite) this.#patientUntilMs = nowMs + CATCH_UP_MS;
     const due = this.#queue.findIndex((proposal) => proposal.queueDeadlineMs > nowMs);
     const late = this.#queue.splice(0, due < 0 ? this.#queue.length : due);
     if (late.length > 0) {
@@ -201,7 +209,8 @@ export class Proposals {
     this.#dueMs = Infinity;
     const last = this.#waiting.newest?.number ?? 0;
     for (let index = this.#waiting.oldest?.number ?? 1; index <= last; index++) {
-      const deadlineMs = this.#waiting.get(index)?.deadlineMs ?? Infinity;
+      const { deadlineMs: ownMs = Infinity, isPatient } = this.#waiting.get(index) ?? {};
+      const deadlineMs = isPatient === true ? Math.max(ownMs, this.#patientUntilMs) : ownMs;
       if (deadlineMs > nowMs) this.#dueMs = Math.min(this.#dueMs, deadlineMs);
       else this.#lose(index, "timed out waiting for the write, which may still be applied");
     }

@@ -14,25 +14,20 @@
  */
 import { assert } from "../../base/assert.ts";
 import { FatalError, OperatingError } from "../../base/errors.ts";
-import { logIndex, nodeId } from "../../base/ids.ts";
-import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
+import { nodeId } from "../../base/ids.ts";
 import { INCARNATION_BYTES } from "../../command/member_table.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
-import type { DecisionCommand } from "../../command/command.ts";
-import type { BlockedAt } from "../../node/apply/apply_queue.ts";
-import { DecisionSearch } from "../../node/runaway/decision_search.ts";
-import type { ApplyEntry } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import { type FileSystem, joinPath } from "../../os/files/file_system.ts";
 import { readSmallFile, replaceSmallFile } from "../../os/files/small_file.ts";
 import { decodeGenesis } from "../../command/genesis.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
-import { isExtensionsEntry } from "../../state_machine/extensions/extensions.ts";
 import { createRecoveredState } from "../../state_machine/storage/recovered_state.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import type { OpenedData } from "../data_directory/data_directory.ts";
 import type { PeerPort } from "../peer_port.ts";
+import { replayLog, type ReplayOptions } from "./replay.ts";
 
 /** The interval between rounds of sending this node's log position. */
 const EXCHANGE_INTERVAL_MS = 200;
@@ -237,12 +232,12 @@ function parseEnd(text: string): LogEnd | undefined {
 
 /** Creates a new single-node cluster from every entry in this node's log, and closes `data`. */
 export async function createRecoveredCluster(
-  options: RecoveryOptions,
+  options: RecoveryOptions & Pick<ReplayOptions, "maxWriteMs">,
   data: OpenedData,
 ): Promise<void> {
   const { path, name, raftAddress, apiUrl, entropy, fileSystem, logger } = options;
   const { log, stateMachine } = data;
-  await applyAll(data);
+  await replayLog({ ...data, clock: options.clock, maxWriteMs: options.maxWriteMs });
   const old = decodeGenesis(stateMachine.genesis);
   assert(old !== undefined, "createRecoveredCluster: the database has no readable genesis");
   const exported = await stateMachine.exportState();
@@ -373,52 +368,6 @@ function winnerPath(dataDirectory: string): string {
 
 function peersPath(dataDirectory: string): string {
   return joinPath(joinPath(dataDirectory, "raft"), PEERS_NAME);
-}
-
-/** Applies all remaining log entries, committed or not, as quorum recovery requires. */
-async function applyAll({ log, stateMachine }: OpenedData): Promise<void> {
-  for (;;) {
-    const from = logIndex(stateMachine.applied.index + 1);
-    if (from > log.lastIndex) return;
-    const to = logIndex(log.lastIndex + 1);
-    const entries = await log.read({ from, to, sizeBytesMax: APPLY_BATCH_BYTES_MAX });
-    // Entries after an extension change run on new threads; one suspected of a crash runs alone.
-    const cut = entries.findIndex((entry) =>
-      isExtensionsEntry(entry) || stateMachine.crashes.isSuspect(entry.index)
-    );
-    const batch = entries.slice(0, cut < 0 ? undefined : Math.max(cut, 1)).map(
-      (entry): ApplyEntry => {
-        // The old cluster's membership is discarded.
-        return { ...entry, format: undefined, configuration: undefined };
-      },
-    );
-    const { blocked, diskFull, mustDrain, appliedIndex } = await stateMachine.apply(batch);
-    if (diskFull) throw new FatalError(74, "Cannot recover: the disk is full");
-    if (blocked !== undefined) stateMachine.decision(await decide(blocked, { log, stateMachine }));
-    else assert(appliedIndex >= from || mustDrain === true, "applyAll: nothing was applied");
-  }
-}
-
-/**
- * Decides whether to run or abort a blocked entry. A decision in the log holds, because clients may
- * have seen its outcome. Without one, this node decides by a dry run.
- */
-async function decide(
-  blocked: BlockedAt,
-  { log, stateMachine }: Pick<OpenedData, "log" | "stateMachine">,
-): Promise<Parameters<OpenedData["stateMachine"]["decision"]>[0]> {
-  const { index } = blocked;
-  const logged = await new Promise<DecisionCommand | undefined>((onFound, onFatal) => {
-    const mayObey = ({ decision }: DecisionCommand): boolean =>
-      decision === "abort" || !stateMachine.crashes.mayAbort(index);
-    const onMissing = (): void => onFound(undefined);
-    new DecisionSearch({ blocked, log, mayObey, onFound, onMissing, onFatal }).advance(
-      log.lastIndex,
-    );
-  });
-  if (logged !== undefined) return { ...logged, index };
-  const { finished, reason } = await stateMachine.dryRunBlocked(index);
-  return { index, decision: finished ? "run" : "abort", reason };
 }
 
 /** Removes a directory recursively. A missing directory is not an error. */

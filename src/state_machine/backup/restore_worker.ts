@@ -139,7 +139,7 @@ function apply(writer: Writer, sql: Uint8Array<ArrayBuffer>): void {
   const payload = sql.length > PLAIN_BYTES_MAX ? encodeLarge(sql) : encodeSql(sql);
   const { appliedIndex, appliedTerm } = writer.record;
   const index = logIndex(appliedIndex + 1);
-  // No other node runs this entry, so the replicated limit on runaway writes (A4) is not needed.
+  // No other node runs this entry, so it needs no limits (long writes, A4).
   writer.setDecision({ index, decision: "run", reason: "" });
   const entry = {
     index,

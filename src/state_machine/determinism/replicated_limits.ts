@@ -2,41 +2,12 @@
  * Limits that affect the result of an entry: a statement must fail on every node or on none.
  *
  * They are constants, never flags. Configurable values belong in the replicated settings
- * (system_tables/state_record.ts). The name and value of every export go into the digest that nodes
- * compare (apply_semantics.ts), so builds with different limits refuse to form a cluster.
+ * (system_tables/state_record.ts). All apply versions share them; apply_rules.ts says how to change
+ * one.
  */
 
-/**
- * Default soft limit for runaway writes (A4): the SQLite VM steps after which an entry needs a
- * run/abort decision.
- */
+/** The default of the replicated setting `soft_limit_steps`; see apply_rules.ts. */
 export const SOFT_LIMIT_STEPS_DEFAULT = 100_000_000;
-
-/** Converts a client's `db_timeout` into a step limit for runaway writes (A4). */
-export const STEPS_PER_TIMEOUT_MS = 10_000;
-
-/**
- * Steps charged for a failed statement, and for one that changes the schema or rolls back such a
- * change. They approximate the cost of compiling it and building its result, for which SQLite
- * counts few steps.
- */
-export const FAILURE_STEPS = 500;
-export const SCHEMA_STEPS = 5_000;
-
-/** Steps charged per parameter in a multi-statement string. "?32766" counts as 32,766 of them. */
-export const PARAMETER_STEPS = 8;
-
-/**
- * Steps that an entry may take without a decision, however short its `db_timeout`. Replicas count
- * slightly differently, and the difference must be small compared with this (runaway writes, A4).
- */
-export const TIMEOUT_STEPS_MIN = 1_000_000;
-
-/**
- * An entry is aborted only after this multiple of the steps at which it needs a decision. By then
- * no replica can have applied it without one (runaway writes, A4).
- */
-export const HARD_LIMIT_FACTOR = 4;
 
 /**
  * Memory that SQLite may use for one entry without a decision, mostly for sorts and temporary

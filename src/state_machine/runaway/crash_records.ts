@@ -128,7 +128,7 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     this.#options.logger.error(text, this.#blocked);
   }
 
-  onAborted(index: LogIndex): void {
+  onAborted(index: number): void {
     if (this.#blocked?.index !== index) return;
     this.#options.logger.error("Aborted a write that hung or crashed nodes", this.#blocked);
   }

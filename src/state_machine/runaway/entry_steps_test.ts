@@ -1,6 +1,6 @@
 /**
  * Work that is slow in Dust's code but takes few or no VM steps also counts toward the limit for
- * runaway writes (A4).
+ * long writes (A4).
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";

@@ -24,7 +24,7 @@ export interface EntryRun {
   readonly first: number;
   readonly last: number;
   /**
-   * Whether they may use much memory: a large entry, a dry run, or an entry with a run decision.
+   * Whether they may use much memory: a large entry, a very long write, or one with a run decision.
    */
   readonly isLarge: boolean;
 }

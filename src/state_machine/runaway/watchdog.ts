@@ -1,12 +1,12 @@
 /**
- * Detects a hung writer from the main thread (crash-loop breaker, A4b). Work inside a single VM
- * step is not counted, ignores interrupts and may never finish. The exceptions are the operations
- * known to be slow, which the SQLite build patches.
+ * Detects a hung writer from the main thread (crash-loop breaker, A4b). Work inside a single VM step
+ * cannot be interrupted, and may never finish. One step may also be legitimate work, such as
+ * dropping a huge table, so it may take as long as the whole write may.
  *
  * The threads share memory: at offset 0 an Int32 heartbeat that changes whenever the writer makes
- * progress in an entry, and at offset 8 a Float64 with the entry's index. The index is 0 between
- * entries, because a commit may wait for the disk indefinitely. The watchdog counts polls, not
- * elapsed time, so a suspended process is not taken for hung.
+ * progress in an entry, and from offset 8 two Float64 with the entry's index and timeout. The index
+ * is 0 between entries, because a commit may wait for the disk indefinitely. The watchdog counts
+ * polls, not elapsed time, so a suspended process is not taken for hung.
  */
 import { assert } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
@@ -16,16 +16,16 @@ import { WATCHDOG_POLL_MS, WATCHDOG_POLLS_MAX } from "../limits.ts";
 export const NO_ENTRY = -1;
 
 const INDEX_AT = 8;
-const SIZE_BYTES = 16;
+const SIZE_BYTES = 24;
 
 /** The writer's side. */
 export class WriterHeartbeat {
   readonly #beat: Int32Array<SharedArrayBuffer>;
-  readonly #index: Float64Array<SharedArrayBuffer>;
+  readonly #entry: Float64Array<SharedArrayBuffer>;
 
   constructor(memory: SharedArrayBuffer) {
     this.#beat = new Int32Array(memory, 0, 1);
-    this.#index = new Float64Array(memory, INDEX_AT, 1);
+    this.#entry = new Float64Array(memory, INDEX_AT, 2);
   }
 
   /** Allocates the memory that both threads share. */
@@ -35,7 +35,12 @@ export class WriterHeartbeat {
 
   /** The running entry; 0 for none. */
   get index(): number {
-    return this.#index[0] ?? 0;
+    return this.#entry[0] ?? 0;
+  }
+
+  /** The running entry's `db_timeout`; 0 for none. */
+  get timeoutMs(): number {
+    return this.#entry[1] ?? 0;
   }
 
   /** Changes whenever the writer makes progress. */
@@ -44,8 +49,9 @@ export class WriterHeartbeat {
   }
 
   /** Marks the start of an entry, or with 0 its end. */
-  enter(index: number): void {
-    this.#index[0] = index;
+  enter(index: number, timeoutMs: number): void {
+    this.#entry[0] = index;
+    this.#entry[1] = timeoutMs;
     this.beat();
   }
 
@@ -60,7 +66,9 @@ export interface WatchdogOptions {
   readonly clock: Clock;
   /** Called once, with the index of the entry in which the writer hangs. */
   readonly onHung: (index: number) => void;
-  /** The poll interval, and the number of polls without progress that count as a hang. */
+  /** The time limit of a write without a `db_timeout`. */
+  readonly timeLimitMs: () => number;
+  /** The poll interval, and the least number of polls without progress that count as a hang. */
   readonly pollMs?: number;
   readonly pollsMax?: number;
 }
@@ -89,13 +97,15 @@ export class Watchdog {
   }
 
   #poll(): void {
-    const { index, beats } = this.#watch;
+    const { index, beats, timeoutMs } = this.#watch;
     const isSame = index !== 0 && index === this.#seen.index && beats === this.#seen.beats;
     this.#seen = { index, beats };
     this.#polls = isSame ? this.#polls + 1 : 0;
-    const { pollsMax = WATCHDOG_POLLS_MAX, onHung } = this.#options;
+    const { pollMs = WATCHDOG_POLL_MS, pollsMax = WATCHDOG_POLLS_MAX, timeLimitMs, onHung } =
+      this.#options;
     assert(pollsMax > 0, "Watchdog: pollsMax");
-    if (this.#polls < pollsMax) return this.#arm();
+    const isLate = this.#polls * pollMs >= (timeoutMs || timeLimitMs());
+    if (this.#polls < pollsMax || !isLate) return this.#arm();
     onHung(index);
   }
 }

@@ -101,7 +101,6 @@ export class CdcStore {
   /**
    * Stores the entry's events.
    * @throws {SqliteError} like any write.
-   * @throws {Interruption} if that exhausts the step budget.
    */
   end(index: number): void {
     if (!this.#capture.isOn) return;
@@ -109,7 +108,6 @@ export class CdcStore {
     if (content?.length === 0) return;
     const kind = content === undefined ? CHANGE_KIND.tooMany : CHANGE_KIND.changes;
     const sizeBytes = CHANGES_OVERHEAD_BYTES + (content?.length ?? 0);
-    this.#context.budget.spend(Math.floor(sizeBytes / 128));
     const [[before, last] = []] = this.#ends.rows();
     const totalBytes = Number(last) + sizeBytes;
     const { lastTimeMs } = this.#context.record;

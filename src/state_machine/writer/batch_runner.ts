@@ -4,47 +4,39 @@
  *
  * If an entry rolls back the transaction (A4c), the batch restarts from its last commit: the
  * entries before the offender run again and commit, the offender runs alone, and then the rest
- * follow. Batch boundaries therefore never affect the state (batch independence, A1), and a hostile
+ * follow. Batch boundaries therefore never affect the state (batch independence, A1), and such a
  * batch costs twice the work instead of quadratic work.
+ *
+ * A long write (A4) has a batch of its own, so that no other entry's result waits for its decision
+ * and nothing makes it run again. The batch returns early, before or after it.
  *
  * client_write.ts runs a client's write; writer.ts owns the connection and its files.
  */
 import { assert, unreachable } from "../../base/assert.ts";
 import { ELAPSED_MS_MAX, KIND } from "../../command/command_format.ts";
-import { assertLevelIsKnown } from "../../command/feature_level.ts";
+import { applyVersionAt, assertLevelIsKnown } from "../../command/feature_level.ts";
 import { decodeText } from "../../command/command_decoder.ts";
 import { CommandReader } from "../../command/command_reader.ts";
 import { RESULTS_DROPPED_MESSAGE, ResultsBudget } from "../../command/results_budget.ts";
-import type { EntryResult } from "../../node/ports.ts";
+import { logIndex } from "../../base/ids.ts";
+import type { Blocked, Decision, EntryResult, Shortage } from "../../node/ports.ts";
 import type { ApplyBatch } from "./apply_batch.ts";
 import type { CdcStore } from "../system_tables/cdc_store.ts";
-import {
-  ClientWrite,
-  type Decision,
-  undecodable,
-  UNIX_MS_MAX,
-  type WriteHost,
-} from "./client_write.ts";
+import { ClientWrite, undecodable, UNIX_MS_MAX, type WriteHost } from "./client_write.ts";
 import type { EntryRunner } from "./entry_runner.ts";
 import type { InterruptionCause } from "./interruption.ts";
 import type { InternalStatement } from "../sql/sql_session.ts";
 import type { DedupStore } from "../system_tables/dedup_store.ts";
 import type { StateRecord, StateWriter } from "../system_tables/state_record.ts";
 import { causeOf } from "./statement_runner.ts";
-import type { RunMode } from "../runaway/step_budget.ts";
-import type { DryRunOptions, DryRunOutcome, Vacuum } from "./vacuum.ts";
+import type { Vacuum } from "./vacuum.ts";
 import type { WriterContext } from "./writer_context.ts";
 
-/** An entry that has exceeded a limit and is blocked on a run/abort decision. */
-export interface BlockedEntryInfo {
-  readonly index: number;
-  readonly timeoutMs: number;
-}
-
+/** If fewer entries were applied than the batch has, the others must be sent again. */
 export interface BatchOutcome {
   /** One per applied entry; undefined where no client waits. */
   readonly answers: readonly (EntryResult | undefined)[];
-  readonly blocked: BlockedEntryInfo | undefined;
+  readonly blocked: Blocked | undefined;
   readonly isDiskFull: boolean;
 }
 
@@ -71,6 +63,8 @@ export class BatchRunner {
   readonly #noOperation: InternalStatement;
   readonly #reader = new CommandReader();
   readonly #write: ClientWrite;
+  /** Entries that crashed or hung earlier processes. None runs before its decision. */
+  readonly #poison: Set<number>;
   /** The record as it was last committed. */
   #committed: StateRecord;
   #configuration: Uint8Array;
@@ -90,7 +84,9 @@ export class BatchRunner {
     readonly stateWriter: StateWriter;
     readonly configuration: Uint8Array;
     readonly members: Uint8Array;
+    readonly poisonIndexes: readonly number[];
   }) {
+    this.#poison = new Set(options.poisonIndexes);
     this.#context = options.context;
     this.#entries = options.entries;
     this.#dedup = options.dedup;
@@ -129,27 +125,38 @@ export class BatchRunner {
     this.#write.setDecision(decision);
   }
 
+  /** Lets a poison entry run once more. It then needs a decision, like a long write. */
+  retry(index: number): void {
+    this.#poison.delete(index);
+    this.#write.markLong(index);
+  }
+
   /** Applies all entries of a batch, or a prefix. @throws {FatalError} when the node must stop. */
   apply(batch: ApplyBatch): BatchOutcome {
     const answers: (EntryResult | undefined)[] = new Array(batch.count);
+    const end = this.#firstPoison(batch);
     let committed = 0;
     /** The next transaction runs the entries before this position. */
-    let target = batch.count;
+    let target = end;
     const outcome = (stop: Partial<BatchOutcome> = {}): BatchOutcome => ({
       answers: answers.slice(0, committed),
       blocked: undefined,
       isDiskFull: false,
       ...stop,
     });
-    while (committed < batch.count) {
-      const stop = this.#transaction(batch, { from: committed, to: target, answers });
-      if (stop === undefined) {
-        committed = target;
-        target = batch.count;
+    while (committed < end) {
+      if (committed > 0 && this.#write.isLong(batch.index(0))) return outcome();
+      const { at, cause } = this.#transaction(batch, { from: committed, to: target, answers });
+      if (cause === undefined) {
+        committed = at;
+        target = end;
         continue;
       }
-      const { at, cause } = stop;
-      if (cause.kind === "full") return outcome({ isDiskFull: true });
+      const index = batch.index(at);
+      if (cause.kind === "full") {
+        const isAbortable = this.#write.isLong(index) && this.#context.monitor.isAbortable;
+        return outcome(isAbortable ? this.#blocked(batch, at, "disk") : { isDiskFull: true });
+      }
       if (cause.kind === "busy") {
         this.#host.pause();
         continue;
@@ -160,61 +167,43 @@ export class BatchRunner {
         continue;
       }
       switch (cause.kind) {
-        case "exhausted":
+        case "long":
+        case "stopped":
+          return outcome();
         case "oversized":
-          return outcome({ blocked: this.#blocked(batch, at) });
-        case "outside":
-          if (
-            this.#write.decisionOn(batch.index(at)) === undefined && this.#vacuum.needsDecision()
-          ) {
-            return outcome({ blocked: this.#blocked(batch, at) });
+          if (at > 0) return outcome();
+          if (this.#context.monitor.wasRoomy) return outcome(this.#blocked(batch, at, "memory"));
+          this.#write.markLong(index);
+          break;
+        case "outside": {
+          if (this.#write.decisionOn(index) === undefined && this.#vacuum.needsDecision()) {
+            const shortage = this.#vacuum.shortage(this.#context.monitor.longMemoryBytes());
+            return outcome(this.#blocked(batch, at, shortage));
           }
-          if (!this.#runVacuum(batch, at, answers)) return outcome({ isDiskFull: true });
+          const stop = this.#runVacuum(batch, at, answers);
+          if (stop !== undefined) return outcome({ isDiskFull: stop === "full" });
           committed = at + 1;
           break;
+        }
         case "rolled_back":
-          this.#write.learn(batch.index(at), cause.failure);
+          this.#write.learn(index, cause.failure);
           target = at + 1;
           break;
         default:
           unreachable(cause);
       }
     }
-    return outcome();
+    return end === batch.count ? outcome() : outcome(this.#blocked(batch, end, undefined));
   }
 
-  /** Dry-runs the next entry up to the hard limit and rolls it back. */
-  try(batch: ApplyBatch, at: number, { memoryBytes }: DryRunOptions): DryRunOutcome {
-    this.#context.budget.dryRunMemoryBytes = memoryBytes;
-    for (;;) {
-      let cause: InterruptionCause | undefined;
-      try {
-        this.#start();
-        this.#entry(batch, at, "dry_run");
-      } catch (error) {
-        cause = causeOf(error);
-      }
-      this.#undo();
-      if (cause === undefined) return "finished";
-      switch (cause.kind) {
-        case "outside":
-          return this.#vacuum.evaluate({ memoryBytes });
-        case "exhausted":
-          return "endless";
-        case "oversized":
-          return "oversized";
-        case "full":
-          return this.#context.budget.wasAbortable ? "full" : "full_early";
-        case "rolled_back":
-          this.#write.learn(batch.index(at), cause.failure);
-          break;
-        case "busy":
-          this.#host.pause();
-          break;
-        default:
-          unreachable(cause);
-      }
+  /** The position of the first poison entry without a decision, or else the batch's length. */
+  #firstPoison(batch: ApplyBatch): number {
+    let end = batch.count;
+    for (const index of this.#poison) {
+      const at = index - batch.index(0);
+      if (at >= 0 && at < end && this.#write.decisionOn(index) === undefined) end = at;
     }
+    return end;
   }
 
   /** Opens a command as if it were the next entry, runs `work` on it, and rolls back. */
@@ -222,6 +211,8 @@ export class BatchRunner {
     try {
       this.#start();
       this.#reader.open(payload);
+      // The leader will stamp the transaction's entry with the cluster's version.
+      this.#reader.applyVersion = applyVersionAt(this.#committed.featureLevel);
       this.#write.begin();
       this.#changes.begin();
       return work(this.#reader);
@@ -255,8 +246,9 @@ export class BatchRunner {
   }
 
   /**
-   * Runs entries `[from, to)` and commits.
-   * @returns the interruption, if any, in which case everything was rolled back.
+   * Runs entries `[from, to)`, or only up to a long one, and commits.
+   * @returns the position after the last committed entry; or the position and the cause of an
+   * interruption, in which case everything was rolled back.
    */
   #transaction(
     batch: ApplyBatch,
@@ -265,7 +257,8 @@ export class BatchRunner {
       readonly to: number;
       readonly answers: (EntryResult | undefined)[];
     },
-  ): { readonly at: number; readonly cause: InterruptionCause } | undefined {
+  ): { readonly at: number; readonly cause?: InterruptionCause } {
+    let { to } = run;
     let at = run.from;
     const budget = new ResultsBudget();
     const shown = (answer: EntryResult | undefined): EntryResult | undefined =>
@@ -273,14 +266,17 @@ export class BatchRunner {
     for (const answer of run.answers.slice(0, at)) shown(answer);
     try {
       this.#start();
-      for (; at < run.to; at++) run.answers[at] = shown(this.#entry(batch, at, "apply"));
+      for (; at < to; at++) {
+        run.answers[at] = shown(this.#entry(batch, at));
+        if (at === 0 && this.#write.isLong(batch.index(0))) to = 1;
+      }
       this.#stateWriter.write(this.#context.record);
       this.#finish();
-      return undefined;
+      return { at };
     } catch (error) {
       const cause = causeOf(error);
       this.#undo();
-      return { at: Math.min(at, run.to - 1), cause };
+      return { at: Math.min(at, to - 1), cause };
     }
   }
 
@@ -321,12 +317,12 @@ export class BatchRunner {
   }
 
   /** Runs one entry in the open transaction and advances the record, without committing. */
-  #entry(batch: ApplyBatch, at: number, mode: RunMode): EntryResult | undefined {
+  #entry(batch: ApplyBatch, at: number): EntryResult | undefined {
     const { record } = this.#context;
     const index = batch.index(at);
     assert(index === record.appliedIndex + 1, "BatchRunner: entries are not in order");
     const configuration = batch.configuration(at);
-    const answer = batch.isCommand(at) ? this.#command(batch, at, mode) : undefined;
+    const answer = batch.isCommand(at) ? this.#command(batch, at) : undefined;
     if (configuration !== undefined) {
       this.#stateWriter.writeConfiguration(configuration);
       this.#nextConfiguration = configuration.slice();
@@ -359,7 +355,7 @@ export class BatchRunner {
     return this.#reader;
   }
 
-  #command(batch: ApplyBatch, at: number, mode: RunMode): EntryResult | undefined {
+  #command(batch: ApplyBatch, at: number): EntryResult | undefined {
     const reader = this.#open(batch, at);
     const { record } = this.#context;
     const index = batch.index(at);
@@ -378,34 +374,51 @@ export class BatchRunner {
       record.featureLevel = Math.max(record.featureLevel, reader.featureLevel);
     }
     return reader.kind === KIND.execute
-      ? this.#write.run({ index, format: batch.format(at), mode })
+      ? this.#write.run({ index, format: batch.format(at), isFirst: at === 0 })
       : undefined;
   }
 
   /**
    * Runs VACUUM outside a transaction, then commits the entry's index. After a crash in between, it
    * runs again.
-   * @returns false if the disk is full; the caller must retry later.
+   * @returns why it did not run, if it must be sent again.
    */
-  #runVacuum(batch: ApplyBatch, at: number, answers: (EntryResult | undefined)[]): boolean {
+  #runVacuum(
+    batch: ApplyBatch,
+    at: number,
+    answers: (EntryResult | undefined)[],
+  ): "full" | "stopped" | undefined {
     const reader = this.#open(batch, at);
     reader.nextStatement();
     const sql = new TextDecoder().decode(batch.bytes.subarray(reader.sqlFrom, reader.sqlTo));
     for (;;) {
       try {
-        const failure = this.#vacuum.run(sql);
+        const failure = this.#watchedVacuum(batch.index(at), sql);
         this.#start();
         answers[at] = this.#recordVacuum(batch, at, failure);
         this.#finish();
         this.#mustReload = true;
-        return true;
+        return undefined;
       } catch (error) {
         const cause = causeOf(error);
         this.#undo();
-        if (cause.kind === "full") return false;
+        if (cause.kind === "full" || cause.kind === "stopped") return cause.kind;
         assert(cause.kind === "busy", "BatchRunner: vacuum was interrupted");
         this.#host.pause();
       }
+    }
+  }
+
+  /** A VACUUM that needed a decision is shown as a long write, and a stopping node interrupts it. */
+  #watchedVacuum(index: number, sql: string): string | undefined {
+    if (this.#write.decisionOn(index) === undefined) return this.#vacuum.run(sql);
+    const { monitor } = this.#context;
+    this.#write.watch({ index, isFirst: true });
+    monitor.unwatch();
+    try {
+      return this.#vacuum.run(sql);
+    } finally {
+      monitor.end();
     }
   }
 
@@ -434,7 +447,11 @@ export class BatchRunner {
     return batch.format(at) === undefined ? undefined : answer;
   }
 
-  #blocked(batch: ApplyBatch, at: number): BlockedEntryInfo {
-    return { index: batch.index(at), timeoutMs: this.#open(batch, at).timeoutMs };
+  #blocked(
+    batch: ApplyBatch,
+    at: number,
+    shortage: Shortage | undefined,
+  ): Pick<BatchOutcome, "blocked"> {
+    return { blocked: { state: "blocked", index: logIndex(batch.index(at)), shortage } };
   }
 }

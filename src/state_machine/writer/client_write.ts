@@ -1,6 +1,6 @@
 /**
  * Runs a client's write in the batch's open transaction. Decides whether it runs at all
- * (deduplication, X1 and X2; runaway writes, A4), and resets the connection around it (entry
+ * (deduplication, X1 and X2; long writes, A4), and resets the connection around it (entry
  * isolation, Q6).
  *
  * Failures found by an earlier attempt are remembered here, so that after the batch restarts the
@@ -10,7 +10,7 @@
 import { FatalError, isCode, messageOf } from "../../base/errors.ts";
 import type { CommandReader } from "../../command/command_reader.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
-import type { EntryResult } from "../../node/ports.ts";
+import type { Decision, EntryResult } from "../../node/ports.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { CdcStore } from "../system_tables/cdc_store.ts";
 import type { EntryRunner } from "./entry_runner.ts";
@@ -20,15 +20,9 @@ import type { DedupStore } from "../system_tables/dedup_store.ts";
 import type { InternalStatement } from "../sql/sql_session.ts";
 import { codeOf } from "../sql/statement_error.ts";
 import { isOutOfMemory } from "./statement_runner.ts";
-import type { RunMode } from "../runaway/step_budget.ts";
+import type { RunMode } from "../runaway/write_monitor.ts";
+import { applyRulesOf } from "../determinism/apply_rules.ts";
 import type { WriterContext } from "./writer_context.ts";
-
-/** The run/abort decision in the log for an entry that exceeded a limit. */
-export interface Decision {
-  readonly index: number;
-  readonly decision: "run" | "abort";
-  readonly reason: string;
-}
 
 /** The services that a write needs from the writer. */
 export interface WriteHost {
@@ -43,7 +37,8 @@ export interface WriteEntry {
   readonly index: number;
   /** Undefined when no client of this node waits for the result. */
   readonly format: ResultFormat | undefined;
-  readonly mode: RunMode;
+  /** Whether it is the first entry of its batch. Only then may it be long. */
+  readonly isFirst: boolean;
 }
 
 const NO_FAILURES: readonly KnownFailure[] = [];
@@ -60,6 +55,8 @@ export class ClientWrite {
   readonly #reader: CommandReader;
   readonly #resetChanges: InternalStatement;
   #decision: Decision | undefined;
+  /** The last entry that was long. It stays so, even if a later attempt has less to do. */
+  #longIndex = 0;
   /** Failures that earlier attempts found in the entry at `#knownIndex`. */
   #failures: KnownFailure[] = [];
   #knownIndex = 0;
@@ -89,6 +86,29 @@ export class ClientWrite {
 
   decisionOn(index: number): Decision | undefined {
     return this.#decision?.index === index ? this.#decision : undefined;
+  }
+
+  isLong(index: number): boolean {
+    return this.#longIndex === index;
+  }
+
+  /** Makes the entry's next attempt a long write from its start, with more memory. */
+  markLong(index: number): void {
+    this.#longIndex = index;
+  }
+
+  /** Starts to monitor the entry at which the reader is positioned. */
+  watch({ index, isFirst }: Pick<WriteEntry, "index" | "isFirst">): void {
+    const { monitor, rules, record } = this.#context;
+    const { timeoutMs } = this.#reader;
+    const thresholds = rules.longWrite(timeoutMs, record.softLimitSteps);
+    monitor.begin({ index, mode: this.#modeOf({ index, isFirst }), thresholds, timeoutMs });
+  }
+
+  #modeOf({ index, isFirst }: Pick<WriteEntry, "index" | "isFirst">): RunMode {
+    if (!isFirst) return "short";
+    if (this.decisionOn(index) !== undefined) return "decided";
+    return this.isLong(index) ? "roomy" : "first";
   }
 
   /** Records a failure for the entry's next attempt. */
@@ -156,8 +176,8 @@ export class ClientWrite {
   /** Runs a command, unless it was aborted or an earlier attempt failed as a whole. */
   #execute(entry: WriteEntry): EntryResult {
     const context = this.#context;
-    const { digest } = context;
-    const { index, mode } = entry;
+    const { digest, monitor } = context;
+    const { index } = entry;
     const decision = this.decisionOn(index);
     const reason = decision?.decision === "abort" ? decision.reason : this.#wholeFailure(index);
     if (reason !== undefined) {
@@ -165,29 +185,22 @@ export class ClientWrite {
       // The error cannot be attributed to one statement, so the result is a single error.
       return `[${errorResult(reason, this.formatOf(entry.format) ?? 0, { isQuery: false })}]`;
     }
-    context.budget.open({
-      index,
-      mode: decision === undefined ? mode : "unlimited",
-      softLimitSteps: context.record.softLimitSteps,
-      timeoutMs: this.#reader.timeoutMs,
-    });
-    const bulky = { kind: mode === "dry_run" ? "full" : "exhausted" } as const;
+    this.watch(entry);
     try {
       this.#changes.begin();
       const answer = this.#statements(entry);
       this.#changes.end(index);
-      if (context.budget.isOverWriteLimit) throw new Interruption(bulky);
+      monitor.finish();
       return answer;
     } catch (error) {
+      monitor.onError();
       // SQLite also reports NOMEM for its own internal limits. If only this node is short of
       // memory, the decision will be to run the entry.
-      const isOversized = context.budget.isOversized ||
-        (decision === undefined && isOutOfMemory(error));
-      if (isOversized) throw new Interruption({ kind: "oversized" });
-      // This also applies if the disk is full: replicas with space wait for the same decision.
-      throw context.budget.isOverWriteLimit ? new Interruption(bulky) : error;
+      const isOversized = decision === undefined && isOutOfMemory(error);
+      throw isOversized ? new Interruption({ kind: "oversized" }) : error;
     } finally {
-      context.budget.leave();
+      if (monitor.isLong) this.#longIndex = index;
+      monitor.end();
     }
   }
 
@@ -214,6 +227,7 @@ export class ClientWrite {
     const context = this.#context;
     const reader = this.#reader;
     const { record } = context;
+    context.rules = applyRulesOf(reader.applyVersion);
     context.hasWritten = false;
     context.resultBytes = 0;
     context.session.connection.setLastInsertRowid(0);

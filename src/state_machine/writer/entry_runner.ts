@@ -1,6 +1,6 @@
 /**
  * Runs the statements of one log entry in the batch's open transaction and encodes the result
- * (batch independence, A1; one commit per entry, A2; error classes, A3; runaway writes, A4;
+ * (batch independence, A1; one commit per entry, A2; error classes, A3; long writes, A4;
  * transaction rollback, A4c; entry isolation, Q6).
  *
  * Anything that ends the transaction, or that this node must not decide alone, is thrown as an
@@ -23,12 +23,7 @@ import { hranaChanges, NO_CHANGES } from "../results/hrana_result.ts";
 import { Interruption, type KnownFailure } from "./interruption.ts";
 import { bindFromCommand, bindValues, readValues } from "../sql/parameters.ts";
 import { emptyResult, errorResult, executeResult } from "../results/result_encoder.ts";
-import {
-  FAILURE_STEPS,
-  JSON_BYTES_MAX,
-  PARAMETER_STEPS,
-  SCHEMA_STEPS,
-} from "../determinism/replicated_limits.ts";
+import { JSON_BYTES_MAX } from "../determinism/replicated_limits.ts";
 import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
 import { isVacuumInto } from "../sql/sql_keyword.ts";
 import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
@@ -251,9 +246,8 @@ export class EntryRunner {
     } catch (error) {
       const message = resultMessage(error);
       if (endsTransaction(error)) this.#user.rollback();
-      const { budget, digest, isDeduplicated } = this.#context;
-      // RAISE and long column names can produce messages of several megabytes.
-      budget.spend(FAILURE_STEPS + Math.floor(message.length / 8));
+      const { monitor, digest, isDeduplicated } = this.#context;
+      monitor.check();
       digest.error(message);
       // If a statement no longer compiles, only a cached copy shows whether it was a query.
       const options = { isQuery: isQuery && !isDeduplicated, code: codeOf(error) };
@@ -301,7 +295,6 @@ export class EntryRunner {
       from = tail;
       if (statement === undefined) break;
       using running = statement;
-      this.#context.budget.spend(running.parameterCount * PARAMETER_STEPS);
       text = run(running, { number, kept: undefined });
     }
     return text;
@@ -355,10 +348,8 @@ export class EntryRunner {
     if (isSecond) {
       throw new StatementError("cannot begin a transaction in the string that ends another one");
     }
-    const { budget, session } = this.#context;
-    const isUndoing = info.keyword === "ROLLBACK" && session.schemaTouched;
-    if (info.touchesSchema || isUndoing) budget.spend(SCHEMA_STEPS);
     if (this.#maybeEmulate(info, { isAutocommitted })) {
+      this.#context.monitor.check();
       return this.#isRows ? this.#empty() : this.#counters(info, undefined);
     }
     if (info.keyword === "VACUUM") {

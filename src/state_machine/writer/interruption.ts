@@ -22,15 +22,17 @@ export interface KnownFailure {
 
 /**
  *   rolled_back  a statement ended the transaction, as OR ROLLBACK does; its error is a result
- *   exhausted    the entry used up its steps and needs a decision (runaway writes, A4)
- *   oversized    the entry used up its memory and needs a decision
+ *   long         the entry is long (A4), which it may be only as the first of its batch
+ *   stopped      the main thread has stopped a long write
+ *   oversized    the entry has reached its memory limit
  *   outside      the entry is a VACUUM, which runs outside a transaction (one commit per entry, A2)
  *   busy         another connection holds a lock; retry indefinitely
  *   full         the disk is full; retry later
  */
 export type InterruptionCause =
   | { readonly kind: "rolled_back"; readonly failure: KnownFailure }
-  | { readonly kind: "exhausted" }
+  | { readonly kind: "long" }
+  | { readonly kind: "stopped" }
   | { readonly kind: "oversized" }
   | { readonly kind: "outside" }
   | { readonly kind: "busy" }

@@ -31,10 +31,9 @@ export interface SpeculationRequest {
 /** The rejection reason for statements that fill the live file's file system. */
 export const DISK_FULL_REASON = "the disk is full";
 
-/**
- * Limits each run, because all writes wait for it. Converted to VM steps like a client's timeout.
- */
-const TIMEOUT_MS = 1_000;
+/** Limits each run, because all writes wait for it. It is not in the log, so nothing can abort it. */
+const LIMIT = { steps: 10_000_000, ms: 10_000 };
+const THRESHOLDS = { decision: LIMIT, abort: { steps: Infinity, cpuMs: Infinity } };
 
 /** One per writer. */
 export class Speculator {
@@ -65,11 +64,14 @@ export class Speculator {
   #once(request: SpeculationRequest, failures: readonly KnownFailure[]): SpeculationOutcome {
     const { payload, format, answeredCount } = request;
     const since: EntryChain = parseEntryChain(request.digest);
-    const { budget, record } = this.#context;
+    const { monitor } = this.#context;
     return this.#batches.runAndRollBack(payload, (command) => {
-      const { softLimitSteps } = record;
-      const limits = { softLimitSteps, timeoutMs: TIMEOUT_MS };
-      budget.open({ index: NO_ENTRY, mode: "apply", ...limits });
+      monitor.begin({
+        index: NO_ENTRY,
+        mode: "short",
+        thresholds: THRESHOLDS,
+        timeoutMs: LIMIT.ms,
+      });
       try {
         const answer = this.#entries.speculate(command, { format, failures }, {
           answeredCount,
@@ -78,19 +80,22 @@ export class Speculator {
         if (answer === undefined) return { kind: "changed" };
         return { kind: "ran", ...answer, digest: entryChainText(answer.digest) };
       } catch (error) {
-        const isOversized = budget.isOversized || isOutOfMemory(error);
-        throw isOversized ? new Interruption({ kind: "oversized" }) : error;
+        monitor.throwIfStopped();
+        throw isOutOfMemory(error) ? new Interruption({ kind: "oversized" }) : error;
       } finally {
-        budget.leave();
+        monitor.end();
       }
     });
   }
 }
 
+const TOO_LONG = "it takes too long for an interactive transaction: send it separately";
+
 const REASONS: {
   readonly [kind in Exclude<InterruptionCause["kind"], "rolled_back" | "busy">]: string;
 } = {
-  exhausted: "it takes too long for an interactive transaction: send it separately",
+  long: TOO_LONG,
+  stopped: TOO_LONG,
   oversized: "it needs too much memory for an interactive transaction: send it separately",
   outside: "cannot VACUUM from within a transaction",
   full: DISK_FULL_REASON,

@@ -1,6 +1,6 @@
 /**
  * Runs one bound statement of a log entry and classifies its outcome (error classes, A3; see also
- * batch independence, A1; runaway writes, A4; transaction rollback, A4c). entry_runner.ts assembles
+ * batch independence, A1; long writes, A4; transaction rollback, A4c). entry_runner.ts assembles
  * the entry's result, and savepoints.ts emulates client transactions.
  */
 import { FatalError } from "../../base/errors.ts";
@@ -64,10 +64,9 @@ export class StatementRunner {
       this.#fail(statement, info, { error, options, isGuarded });
     }
     statement.reset();
-    context.budget.close(statement);
+    context.monitor.count(statement);
     this.#remember(info);
-    if (context.budget.isExhausted) throw new Interruption({ kind: "exhausted" });
-    if (context.budget.isOversized) throw new Interruption({ kind: "oversized" });
+    context.monitor.check();
     if (isGuarded) this.#closeGuard(options);
     const seconds = this.#hasTimings(options) ? (context.nowMs() - startedMs) / 1000 : undefined;
     return { rows, seconds };
@@ -186,10 +185,10 @@ export class StatementRunner {
       readonly isGuarded: boolean;
     },
   ): never {
-    const { budget, savepoints, session } = this.#context;
+    const { monitor, savepoints, session } = this.#context;
     const { error } = failure;
     statement.reset();
-    budget.close(statement);
+    monitor.count(statement);
     const message = resultMessage(error);
     if (hasSurelyRun(error)) this.#remember(info);
     const { connection } = session;
@@ -205,7 +204,7 @@ export class StatementRunner {
         },
       });
     }
-    if (budget.isExhausted) throw new Interruption({ kind: "exhausted" });
+    monitor.throwIfStopped();
     // OR FAIL keeps the changes made before the error, unless they violate a deferred foreign key.
     if (failure.isGuarded) {
       const isKept = error instanceof SqliteError && !hasDeferredForeignKeys(connection);
@@ -270,7 +269,7 @@ function hasSurelyRun(error: unknown): boolean {
 export function toNodeError(error: SqliteError): Error {
   switch (error.class) {
     case "interrupted":
-      return new Interruption({ kind: "exhausted" });
+      return new Interruption({ kind: "stopped" });
     case "busy":
       return new Interruption({ kind: "busy" });
     case "full":

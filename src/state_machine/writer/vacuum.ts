@@ -5,30 +5,16 @@
  *
  * It renumbers implicit rowids, so it must run on every replica or on none. A replica without the
  * disk space would be blocked for good, because no later entry could free any. Above a certain size
- * VACUUM therefore waits for a decision, like other runaway writes (A4).
+ * VACUUM therefore waits for a decision, like a long write (A4), but before it starts.
  */
 import { assert } from "../../base/assert.ts";
+import type { Shortage } from "../../node/ports.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { VACUUM_BYTES, VACUUM_FACTOR } from "../determinism/replicated_limits.ts";
 import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 
 /**
- * The outcome of a dry run: the entry completed, or it ran out of time or steps, memory, or disk
- * space. `full_early` means that the disk filled so early that another replica may have applied the
- * entry without a decision, so it must not be aborted.
- */
-export type DryRunOutcome = "finished" | "endless" | "oversized" | "full" | "full_early";
-
-export interface DryRunOptions {
-  /**
-   * The entry's share of the smallest member's memory. The replicated minimum for runaway writes
-   * (A4) applies if it is larger.
-   */
-  readonly memoryBytes: number;
-}
-
-/**
- * VACUUM may use this multiple of a dry run's memory, because its size is known in advance. An
+ * VACUUM may use this multiple of a long write's memory, because its size is known in advance. An
  * in-memory database then exists three times: the original, the WAL, and the new copy.
  */
 const VACUUM_MEMORY_FACTOR = 1.5;
@@ -60,14 +46,14 @@ export class Vacuum {
   }
 
   /**
-   * The leader's substitute for a dry run. It never aborts the VACUUM of a small database, which
-   * other replicas may have run without a decision.
+   * What this node lacks for the VACUUM, if anything. `memoryBytes` is the limit of a long write.
+   * A small database lacks nothing, because other replicas may have vacuumed it without a decision.
    */
-  evaluate({ memoryBytes }: DryRunOptions): DryRunOutcome {
+  shortage(memoryBytes: number): Shortage | undefined {
     const sizeBytes = this.#sizeBytes();
-    if (sizeBytes <= VACUUM_BYTES * VACUUM_FACTOR) return "finished";
-    if (sizeBytes > VACUUM_MEMORY_FACTOR * memoryBytes) return "oversized";
-    return sizeBytes + VACUUM_BYTES > this.#freeBytes() ? "full" : "finished";
+    if (sizeBytes <= VACUUM_BYTES * VACUUM_FACTOR) return undefined;
+    if (sizeBytes > VACUUM_MEMORY_FACTOR * memoryBytes) return "memory";
+    return sizeBytes + VACUUM_BYTES > this.#freeBytes() ? "disk" : undefined;
   }
 
   /**

@@ -9,7 +9,7 @@
 import { assert } from "../../base/assert.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
-import type { SpeculationOutcome } from "../../node/ports.ts";
+import type { Decision, SpeculationOutcome } from "../../node/ports.ts";
 import { freeBytesOf } from "../../os/files/deno_disk_space.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -19,7 +19,6 @@ import { setLimits, setLookaside, setSwitches } from "../../sqlite/settings.ts";
 import { setAutomaticCheckpoint } from "../../sqlite/wal.ts";
 import type { ApplyBatch } from "./apply_batch.ts";
 import { type BatchHost, type BatchOutcome, BatchRunner } from "./batch_runner.ts";
-import type { Decision } from "./client_write.ts";
 import type { WriterHeartbeat } from "../runaway/watchdog.ts";
 import { CdcStore } from "../system_tables/cdc_store.ts";
 import { EntryRunner } from "./entry_runner.ts";
@@ -42,8 +41,9 @@ import { type SpeculationRequest, Speculator } from "./speculator.ts";
 import { SqlSession } from "../sql/sql_session.ts";
 import { readState, type StateRecord, StateWriter } from "../system_tables/state_record.ts";
 import { StatementRunner } from "./statement_runner.ts";
-import { StepBudget } from "../runaway/step_budget.ts";
-import { type DryRunOptions, type DryRunOutcome, Vacuum } from "./vacuum.ts";
+import { type Supervisor, UNSUPERVISED } from "../runaway/supervisor.ts";
+import { WriteMonitor } from "../runaway/write_monitor.ts";
+import { Vacuum } from "./vacuum.ts";
 import { WriterContext } from "./writer_context.ts";
 
 /** SQLite's `synchronous` setting. `off` is for files that need not survive a power cut. */
@@ -60,6 +60,8 @@ export interface WriterOptions {
   readonly nowMs: () => number;
   /** Blocks the thread. */
   readonly sleepMs: (durationMs: number) => void;
+  /** Delivers the decisions on long writes (A4). Without one, they all run to their end. */
+  readonly supervisor?: Supervisor | undefined;
   /** Receives heartbeats for the crash-loop breaker (A4b). Undefined if there is no watchdog. */
   readonly watch?: WriterHeartbeat | undefined;
   /** Entries that crashed or hung earlier processes. None is applied before its decision. */
@@ -116,6 +118,7 @@ export class Writer implements Disposable {
       random: this.#random,
       totalChanges: () => this.connection.totalChanges - this.#context.totalChangesBefore,
     });
+    const { supervisor = UNSUPERVISED, poisonIndexes = [] } = options;
     const freeBytes = options.freeBytes ?? (() => freeBytesOf(parentPath(options.path)));
     this.#session = new SqlSession(this.connection, {
       isWriter: true,
@@ -124,7 +127,7 @@ export class Writer implements Disposable {
     this.#context = new WriterContext({
       session: this.#session,
       savepoints: new Savepoints(this.#session),
-      budget: new StepBudget(this.connection, { ...options, freeBytes }),
+      monitor: new WriteMonitor(this.connection, { ...options, supervisor, freeBytes }),
       nowMs: options.nowMs,
       record,
     });
@@ -140,6 +143,7 @@ export class Writer implements Disposable {
       stateWriter: new StateWriter(this.#session),
       configuration: identity.configuration,
       members: encodeMemberTable(identity.members),
+      poisonIndexes,
     });
     this.#speculator = new Speculator(this.#context, entries, this.#batches);
   }
@@ -164,9 +168,9 @@ export class Writer implements Disposable {
     return this.#batches.apply(batch);
   }
 
-  /** @see BatchRunner.try */
-  try(batch: ApplyBatch, at: number, options: DryRunOptions): DryRunOutcome {
-    return this.#batches.try(batch, at, options);
+  /** @see BatchRunner.retry */
+  retry(index: number): void {
+    this.#batches.retry(index);
   }
 
   /** @see Speculator.run */

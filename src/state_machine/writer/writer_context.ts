@@ -8,17 +8,21 @@ import { ResultDigest } from "../integrity/result_digest.ts";
 import type { Savepoints } from "./savepoints.ts";
 import type { SqlSession } from "../sql/sql_session.ts";
 import type { StateRecord } from "../system_tables/state_record.ts";
-import type { StepBudget } from "../runaway/step_budget.ts";
+import type { WriteMonitor } from "../runaway/write_monitor.ts";
+import { type ApplyRules, applyRulesOf } from "../determinism/apply_rules.ts";
+import { APPLY_VERSION_FIRST } from "../../command/command_format.ts";
 
 export class WriterContext {
   readonly session: SqlSession;
   readonly savepoints: Savepoints;
-  readonly budget: StepBudget;
+  readonly monitor: WriteMonitor;
   readonly digest = new ResultDigest();
   readonly json = new JsonWriter();
   /** A monotonic clock in milliseconds, for `timings` only. */
   readonly nowMs: () => number;
   record: StateRecord;
+  /** Those of the current entry's apply version (F3). */
+  rules: ApplyRules = applyRulesOf(APPLY_VERSION_FIRST);
   /**
    * Whether the current entry changed anything that its count of changed rows does not show. Must
    * not depend on whether an error occurred at compile time or at run time, which depends on the
@@ -45,13 +49,13 @@ export class WriterContext {
   constructor(options: {
     readonly session: SqlSession;
     readonly savepoints: Savepoints;
-    readonly budget: StepBudget;
+    readonly monitor: WriteMonitor;
     readonly nowMs: () => number;
     readonly record: StateRecord;
   }) {
     this.session = options.session;
     this.savepoints = options.savepoints;
-    this.budget = options.budget;
+    this.monitor = options.monitor;
     this.nowMs = options.nowMs;
     this.record = options.record;
   }

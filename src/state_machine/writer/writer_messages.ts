@@ -5,13 +5,11 @@
  * Results are sent as one string with a table of lengths, because cloning many small strings costs
  * more than applying the entries.
  */
-import type { EntryResult, SpeculationOutcome } from "../../node/ports.ts";
+import type { Blocked, Decision, EntryResult, SpeculationOutcome } from "../../node/ports.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
-import type { BlockedEntryInfo } from "./batch_runner.ts";
-import type { Decision } from "./client_write.ts";
+import type { LongWriteReport } from "../runaway/supervisor.ts";
 import type { WriterFailure } from "../runaway/writer_failure.ts";
 import type { SpeculationRequest } from "./speculator.ts";
-import type { DryRunOutcome } from "./vacuum.ts";
 import type { Synchronous } from "./writer.ts";
 
 /** To the writer. */
@@ -29,6 +27,8 @@ export type WriterRequest =
     readonly gate: SharedArrayBuffer;
     /** The watchdog's heartbeat (runaway/watchdog.ts). */
     readonly watch: SharedArrayBuffer;
+    /** Signals for a long write (runaway/supervisor.ts). */
+    readonly signal: SharedArrayBuffer;
     /** Shared memory for small batches and their replies (writer_mailbox.ts). */
     readonly mailbox: SharedArrayBuffer;
     /** Entries that crashed or hung earlier processes (crash-loop breaker, A4b). */
@@ -36,16 +36,8 @@ export type WriterRequest =
   }
   /** A packed batch, transferred. */
   | { readonly kind: "apply"; readonly id: number; readonly batch: ArrayBuffer }
-  | {
-    readonly kind: "try";
-    readonly id: number;
-    readonly index: number;
-    /** The memory limit of the smallest other member. */
-    readonly othersMemoryBytes: number;
-  }
   | { readonly kind: "speculate"; readonly id: number; readonly request: SpeculationRequest }
-  /** Gives a new writer the entry that was blocked in its predecessor, as a packed batch of one. */
-  | { readonly kind: "block"; readonly batch: ArrayBuffer; readonly blocked: BlockedEntryInfo }
+  | { readonly kind: "retry"; readonly index: number }
   | { readonly kind: "decision"; readonly decision: Decision }
   | { readonly kind: "sync"; readonly id: number }
   | { readonly kind: "stats"; readonly id: number }
@@ -74,12 +66,14 @@ export type WriterReply =
     readonly id: number;
     readonly state: WriterState;
     readonly answers: PackedResults;
-    readonly blocked: BlockedEntryInfo | undefined;
+    readonly blocked: Blocked | undefined;
+    /** Whether a `long` message was sent during the batch. */
+    readonly wasLong: boolean;
     readonly isDiskFull: boolean;
     /** False when free space is low (error classes, A3). */
     readonly hasFreeSpace: boolean;
   }
-  | { readonly kind: "tried"; readonly id: number; readonly outcome: DryRunOutcome }
+  | { readonly kind: "long"; readonly report: LongWriteReport }
   | { readonly kind: "speculated"; readonly id: number; readonly outcome: SpeculationOutcome }
   /** The durable index; undefined when the disk is full. */
   | { readonly kind: "synced"; readonly id: number; readonly index: number | undefined }
@@ -162,11 +156,11 @@ type PlainHead = readonly [
 
 /** Encodes a batch's reply for the mailbox. Undefined if it has any rarely used field set. */
 export function writePlainReply(reply: AppliedReply): string | undefined {
-  const { state, answers, blocked, isDiskFull, hasFreeSpace } = reply;
+  const { state, answers, blocked, wasLong, isDiskFull, hasFreeSpace } = reply;
   const { index, term, entryChain, timeMs, configuration, members, featureLevel } = state;
   const isPlain = configuration === undefined && members === undefined &&
     featureLevel === undefined && hasFreeSpace &&
-    answers.others.length === 0 && blocked === undefined && !isDiskFull;
+    answers.others.length === 0 && blocked === undefined && !wasLong && !isDiskFull;
   if (!isPlain) return undefined;
   const { text, lengths } = answers;
   const head: PlainHead = [index, term, entryChain, timeMs, [...lengths]];
@@ -186,6 +180,7 @@ export function readPlainReply(id: number, plain: string): AppliedReply {
     state: { index, term, entryChain, timeMs, ...UNCHANGED_FIELDS },
     answers: { text, lengths: Int32Array.from(lengths), others: NO_OTHERS },
     blocked: undefined,
+    wasLong: false,
     isDiskFull: false,
     hasFreeSpace: true,
   };

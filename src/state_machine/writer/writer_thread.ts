@@ -8,6 +8,7 @@ import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { FatalError } from "../../base/errors.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
+import type { LongWriteReport } from "../runaway/supervisor.ts";
 import type { Watchdog } from "../runaway/watchdog.ts";
 import { errorOfReply } from "../fatal_reply.ts";
 import { WriterMailbox } from "./writer_mailbox.ts";
@@ -46,6 +47,7 @@ export class WriterThread {
   constructor(worker: Worker, listener: {
     /** Called when reads block WAL truncation. */
     readonly onBlockedByReaders: () => void;
+    readonly onLongWrite: (report: LongWriteReport) => void;
     /** Called before `onFatal` if the running entries caused the failure. */
     readonly onEntryAtFault: () => void;
     readonly onFatal: (error: unknown) => void;
@@ -56,6 +58,7 @@ export class WriterThread {
     this.#onFatal = listener.onFatal;
     this.#worker.onmessage = ({ data }: MessageEvent<WriterReply>) => {
       if (data.kind === "blocked_by_readers") listener.onBlockedByReaders();
+      else if (data.kind === "long") listener.onLongWrite(data.report);
       else if (data.kind === "fatal") {
         if (data.isEntryAtFault) listener.onEntryAtFault();
         listener.onFatal(errorOfReply(data));

@@ -12,10 +12,12 @@ import { memoryBytesMax } from "../../os/deno_memory.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
 import { ApplyBatch } from "./apply_batch.ts";
-import type { BatchOutcome, BlockedEntryInfo } from "./batch_runner.ts";
+import type { BatchOutcome } from "./batch_runner.ts";
+import { SharedSignal, type Supervisor } from "../runaway/supervisor.ts";
+import { ThreadCpuClock } from "../../os/deno_thread_cpu.ts";
 import { WriterHeartbeat } from "../runaway/watchdog.ts";
 import {
-  DRY_RUN_MEMORY_SHARE,
+  LONG_WRITE_MEMORY_SHARE,
   MAILBOX_BATCH_BYTES_MAX,
   MAILBOX_CONSECUTIVE_BATCHES_MAX,
   MAILBOX_WAIT_MS,
@@ -47,9 +49,8 @@ interface Opened {
   readonly spaceGuard: FreeSpaceGuard;
   readonly mailbox: WriterMailbox;
   readonly progress: ProgressWriter;
+  readonly cpuClock: ThreadCpuClock;
   readonly path: string;
-  /** Whether the file is on tmpfs. */
-  readonly isRam: boolean;
 }
 
 const nowMs = (): number => performance.now();
@@ -59,20 +60,12 @@ const sleepMs = (durationMs: number): void => {
 };
 
 let opened: Opened | undefined;
-/** Why apply has stopped, if it has: an entry awaits a decision, or the disk is full. */
-let stop:
-  | {
-    readonly kind: "blocked";
-    readonly batch: ApplyBatch;
-    readonly at: number;
-    readonly blocked: BlockedEntryInfo;
-  }
-  | { readonly kind: "full" }
-  | undefined;
-/**
- * Whether the next batch starts with an entry that may use much memory, as after a run decision.
- */
-let isHighMemory = false;
+/** Set while the last batch has returned early, and its other entries have not come again. */
+let stop: { readonly isDiskFull: boolean } | undefined;
+/** Whether a long write was reported during the current batch. */
+let wasLong = false;
+/** The last entry with a decision to run it. */
+let decidedIndex = 0;
 let isCheckpointScheduled = false;
 /** The number of consecutive small batches. */
 let smallBatches = 0;
@@ -92,21 +85,12 @@ function handle(request: WriterRequest): void {
       return handleOpen(request);
     case "apply":
       return handleBatches(request.id, new ApplyBatch(request.batch));
-    case "try":
-      return handleDryRun(request);
     case "speculate":
       return handleSpeculation(request.id, request.request);
-    case "block":
-      stop = {
-        kind: "blocked",
-        batch: new ApplyBatch(request.batch),
-        at: 0,
-        blocked: request.blocked,
-      };
-      return;
+    case "retry":
+      return require().writer.retry(request.index);
     case "decision":
-      stop = undefined;
-      isHighMemory = request.decision.decision === "run";
+      if (request.decision.decision === "run") decidedIndex = request.decision.index;
       return require().writer.setDecision(request.decision);
     case "sync":
       return reply({ kind: "synced", id: request.id, index: require().writer.sync() });
@@ -117,6 +101,7 @@ function handle(request: WriterRequest): void {
     case "close":
       require().writer[Symbol.dispose]();
       require().progress[Symbol.dispose]();
+      require().cpuClock[Symbol.dispose]();
       opened = undefined;
       return reply({ kind: "closed", id: request.id });
     default:
@@ -137,12 +122,17 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
     stateBytes: () => fileBytes(path) + walBytes(),
     stateBytesMax: isRam ? ramStateBytesMax() : Infinity,
   });
+  const cpuClock = new ThreadCpuClock();
   const writer = new Writer({
     library: openLibrary(request.library),
     path,
     synchronous,
     nowMs,
     sleepMs,
+    supervisor: supervisorOf(new SharedSignal(request.signal), {
+      cpuClock,
+      ramStateBytes: () => isRam ? fileBytes(path) + walBytes() : 0,
+    }),
     watch: new WriterHeartbeat(request.watch),
     poisonIndexes: request.poisonIndexes,
     freeBytes: () => spaceGuard.freeBytes,
@@ -161,8 +151,34 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
   const mailbox = new WriterMailbox(request.mailbox);
   mailbox.onReceived();
   const progress = new ProgressWriter(dataDirectory);
-  opened = { writer, checkpointer, spaceGuard, mailbox, progress, path, isRam };
+  opened = { writer, checkpointer, spaceGuard, mailbox, progress, cpuClock, path };
   reply({ kind: "opened", id: request.id, state: state(writer) });
+}
+
+function supervisorOf(
+  shared: SharedSignal,
+  options: { readonly cpuClock: ThreadCpuClock; readonly ramStateBytes: () => number },
+): Supervisor {
+  return {
+    report: (report) => {
+      const { index, isAbortable } = report;
+      const { writer, progress } = require();
+      // A long write runs alone, so a crash from now on is its own.
+      progress.note(writer.record.appliedIndex, {
+        first: index,
+        last: index,
+        isLarge: isAbortable,
+      });
+      wasLong = true;
+      reply({ kind: "long", report });
+    },
+    signal: (index, wait) => shared.receive(index, wait),
+    memoryBytes: () => {
+      const smallestBytes = Math.min(memoryBytesMax(), shared.othersMemoryBytes);
+      return Math.max(0, smallestBytes - options.ramStateBytes()) * LONG_WRITE_MEMORY_SHARE;
+    },
+    cpuMs: () => options.cpuClock.nowMs(),
+  };
 }
 
 /** Applies a batch that came as a message, then batches from the mailbox while they are small. */
@@ -191,55 +207,28 @@ function handleApply(id: number, batch: ApplyBatch): AppliedReply {
   const { writer, spaceGuard, progress } = require();
   const isSmall = batch.bytes.length <= MAILBOX_BATCH_BYTES_MAX;
   smallBatches = isSmall ? smallBatches + 1 : 0;
-  // The batch was sent before the main thread knew that apply had stopped. Return it unapplied.
-  if (stop !== undefined && !isRetry(batch, writer)) {
-    const blocked = stop.kind === "blocked" ? stop.blocked : undefined;
-    return appliedReply(id, { answers: [], blocked, isDiskFull: stop.kind === "full" });
+  wasLong = false;
+  if (batch.index(0) !== writer.record.appliedIndex + 1) {
+    // The batch was sent before the main thread knew that the one before it had returned early.
+    assert(stop !== undefined, "writer_worker: batch is out of order");
+    return appliedReply(id, { answers: [], blocked: undefined, ...stop });
   }
-  assert(batch.index(0) === writer.record.appliedIndex + 1, "writer_worker: batch is out of order");
-  stop = undefined;
-  // A large entry needs several times its size in memory.
-  isHighMemory ||= batch.count === 1 && batch.bytes.length > APPLY_BATCH_BYTES_MAX;
   const running = {
     first: batch.index(0),
     last: batch.index(batch.count - 1),
-    isLarge: isHighMemory,
+    // A large entry needs several times its size in memory, and one that is run on a decision has
+    // no limit.
+    isLarge: batch.index(0) === decidedIndex ||
+      batch.count === 1 && batch.bytes.length > APPLY_BATCH_BYTES_MAX,
   };
   progress.note(writer.record.appliedIndex, running);
   const outcome = writer.apply(batch);
+  const { answers, isDiskFull } = outcome;
   // An interrupted entry may still crash the checkpoint that follows, so it counts as running.
-  progress.note(writer.record.appliedIndex, outcome.blocked === undefined ? NO_RUN : running);
-  isHighMemory = false;
-  if (outcome.isDiskFull) {
-    spaceGuard.releaseBallast();
-    stop = { kind: "full" };
-  } else if (outcome.blocked !== undefined) {
-    stop = { kind: "blocked", batch, at: outcome.answers.length, blocked: outcome.blocked };
-  }
+  if (answers.length > 0 || !wasLong) progress.note(writer.record.appliedIndex, NO_RUN);
+  if (isDiskFull) spaceGuard.releaseBallast();
+  stop = answers.length < batch.count ? { isDiskFull } : undefined;
   return appliedReply(id, outcome);
-}
-
-/** After a full disk the same entries are sent again. A blocked entry waits for its decision. */
-function isRetry(batch: ApplyBatch, writer: Writer): boolean {
-  return stop?.kind === "full" && batch.index(0) === writer.record.appliedIndex + 1;
-}
-
-function handleDryRun(
-  { id, index, othersMemoryBytes }: WriterRequest & { readonly kind: "try" },
-): void {
-  assert(
-    stop?.kind === "blocked" && stop.blocked.index === index,
-    "writer_worker: entry not blocked",
-  );
-  const { writer, progress, path, isRam } = require();
-  const stateBytes = isRam ? fileBytes(path) + fileBytes(`${path}-wal`) : 0;
-  const leftBytes = Math.max(0, Math.min(memoryBytesMax(), othersMemoryBytes) - stateBytes);
-  const options = { memoryBytes: leftBytes * DRY_RUN_MEMORY_SHARE };
-  const { batch, at } = stop;
-  progress.note(writer.record.appliedIndex, { first: index, last: index, isLarge: true });
-  const outcome = writer.try(batch, at, options);
-  maintain();
-  reply({ kind: "tried", id, outcome });
 }
 
 function handleSpeculation(id: number, request: SpeculationRequest): void {
@@ -262,6 +251,7 @@ function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
     state: state(writer),
     answers,
     blocked,
+    wasLong,
     isDiskFull,
     hasFreeSpace: spaceGuard.hasFreeSpace(),
   };

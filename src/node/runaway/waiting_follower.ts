@@ -1,0 +1,126 @@
+/**
+ * What a follower does while it waits for a decision and the log holds none that it can obey (long
+ * writes, A4; crash-loop breaker, A4b).
+ *
+ * A write may be long on a follower and short on the leader. The follower therefore asks the leader,
+ * which proposes to run an entry that it has applied. A follower for which the entry is poison
+ * cannot run it, and requests a snapshot instead.
+ *
+ * A leader of Dust 0.1.0 does not know that call. Two barriers replace it: once the first is applied
+ * there, any decision that the leader needed is committed, and so lies before the second.
+ */
+import { runInBackground } from "../../base/background.ts";
+import { OperatingError } from "../../base/errors.ts";
+import type { LogIndex } from "../../base/ids.ts";
+import { FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
+import type { Clock } from "../../os/clock.ts";
+import { NO_NODE } from "../../raft/types.ts";
+import type { EventLoop } from "../event_loop.ts";
+import type { ApplyPort, AskEntryStatus } from "../ports.ts";
+
+/** The delay before the first status call, which a decision in flight beats. It then doubles. */
+const ASK_DELAY_MS_MIN = 25;
+export const ASK_INTERVAL_MS = 500;
+
+/**
+ * After this long without a response, the leader is assumed to be down, or to run a release without
+ * the status call.
+ */
+export const SILENT_LEADER_MS = 10_000;
+
+export interface WaitingFollowerOptions {
+  readonly loop: () => EventLoop;
+  readonly stateMachine: Pick<ApplyPort, "applied">;
+  readonly clock: Clock;
+  readonly askEntryStatus: AskEntryStatus;
+  /**
+   * Resolves to the index of a new barrier entry once the leader has applied it. Absent where there
+   * are no other members.
+   * @throws {OperatingError}
+   */
+  readonly leaderBarrier?: (() => Promise<LogIndex>) | undefined;
+  readonly onFatal: (error: unknown) => void;
+}
+
+interface Wait {
+  readonly index: number;
+  answeredMs: number;
+  nextAskMs: number;
+  delayMs: number;
+  isAppliedByLeader: boolean;
+  /** If the log has no decision up to this index, the leader has run the entry without one. */
+  decidedBy: number;
+}
+
+/** One per node. */
+export class WaitingFollower {
+  readonly #options: WaitingFollowerOptions;
+  #wait = newWait(0, 0);
+
+  constructor(options: WaitingFollowerOptions) {
+    this.#options = options;
+  }
+
+  /** Whether no leader has responded for `SILENT_LEADER_MS`, and none is known. */
+  get isLeaderless(): boolean {
+    return this.#isLeaderSilent && this.#options.loop().role.leader === NO_NODE;
+  }
+
+  get #isLeaderSilent(): boolean {
+    return this.#options.clock.monotonicMs() - this.#wait.answeredMs >= SILENT_LEADER_MS;
+  }
+
+  /** Whether the entry has run on a leader, given that there is no decision up to `searchedIndex`. */
+  hasLeaderRun(index: LogIndex, searchedIndex: LogIndex): boolean {
+    return this.#wait.index === index && searchedIndex >= this.#wait.decidedBy;
+  }
+
+  /** Called on each tick while this node is not the leader and waits for the entry's decision. */
+  onWaiting(index: LogIndex, { isPoison }: { readonly isPoison: boolean }): void {
+    const { loop, clock, onFatal } = this.#options;
+    const nowMs = clock.monotonicMs();
+    if (this.#wait.index !== index) this.#wait = newWait(index, nowMs);
+    if (loop().role.leader === NO_NODE || nowMs < this.#wait.nextAskMs) return;
+    if (!isPoison || !(this.#wait.isAppliedByLeader || this.#isLeaderSilent)) {
+      return runInBackground(this.#ask(index, { isPoison }), onFatal);
+    }
+    if (!loop().raft.state.wantsSnapshot) loop().raft.requestSnapshot();
+    // The next leader may not have applied it.
+    this.#wait.isAppliedByLeader = false;
+    this.#wait.answeredMs = nowMs;
+  }
+
+  async #ask(index: LogIndex, { isPoison }: { readonly isPoison: boolean }): Promise<void> {
+    const { loop, clock, stateMachine, askEntryStatus, leaderBarrier } = this.#options;
+    const wait = this.#wait;
+    wait.nextAskMs = Infinity;
+    const status = await unlessFailed(askEntryStatus(loop().role.leader, index));
+    const { featureLevel = FEATURE_LEVEL_FIRST } = stateMachine.applied;
+    if (status !== undefined) {
+      wait.answeredMs = clock.monotonicMs();
+      wait.isAppliedByLeader = status.state === "applied";
+    } else if (!isPoison && featureLevel === FEATURE_LEVEL_FIRST && leaderBarrier !== undefined) {
+      const second = await unlessFailed(leaderBarrier().then(leaderBarrier));
+      wait.decidedBy = Math.min(wait.decidedBy, second ?? Infinity);
+      loop().applyQueue.pollDecision();
+    }
+    wait.delayMs = Math.min(2 * wait.delayMs, ASK_INTERVAL_MS);
+    wait.nextAskMs = clock.monotonicMs() + wait.delayMs;
+  }
+}
+
+function newWait(index: number, nowMs: number): Wait {
+  const delayMs = ASK_DELAY_MS_MIN;
+  const unknown = { isAppliedByLeader: false, decidedBy: Infinity };
+  return { index, answeredMs: nowMs, nextAskMs: nowMs + delayMs, delayMs, ...unknown };
+}
+
+/** Undefined if the leader does not respond. The follower then asks again. */
+async function unlessFailed<Result>(call: Promise<Result>): Promise<Result | undefined> {
+  try {
+    return await call;
+  } catch (error) {
+    if (error instanceof OperatingError) return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * The rules by which an entry is applied, for each apply version (F3). The leader writes the
+ * version into the entry, and every later build applies that entry by the same rules.
+ *
+ * The rules of a released version never change. To change a limit, the SQL policy or the text of a
+ * result, add a field here, give it its old value in the existing versions, and add a version and a
+ * feature level (command/feature_level.ts). apply_rules_test.ts fails if a limit or the policy
+ * changes in any other way.
+ */
+import { assertDefined } from "../../base/assert.ts";
+
+/**
+ * When a write is long (A4). Past a `decision` threshold, a replica does not commit it without a
+ * decision in the log. The `abort` thresholds are so much higher that, once one replica is past
+ * them, no other can have stayed below the `decision` thresholds.
+ */
+export interface LongWriteThresholds {
+  /** `ms` is elapsed time, which is never less than CPU time. */
+  readonly decision: { readonly steps: number; readonly ms: number };
+  /** CPU time does not advance while the process is suspended or waits for the disk. */
+  readonly abort: { readonly steps: number; readonly cpuMs: number };
+}
+
+export interface ApplyRules {
+  readonly version: number;
+  /**
+   * `timeoutMs` is the client's `db_timeout`, 0 for none. `softLimitSteps` is the replicated
+   * setting of that name, which only tests set below `DECISION_STEPS`.
+   */
+  longWrite(timeoutMs: number, softLimitSteps: number): LongWriteThresholds;
+}
+
+/** VM steps, about 20 ms of work. Replicas count slightly differently, for example after a restart. */
+const DECISION_STEPS = 1_000_000;
+const ABORT_STEPS_FACTOR = 4;
+
+/** For writes with few, slow steps. The abort threshold allows for machines 30 times as fast. */
+const DECISION_MS = 100;
+const ABORT_CPU_MS = 3_000;
+
+/**
+ * Dust 0.1.0 may be in the cluster. It counts at least as many steps as this build, and commits a
+ * write without a decision up to the soft limit, or up to 10,000 steps per millisecond of timeout.
+ * Under a short timeout it may also abort a write that takes only milliseconds here.
+ */
+const VERSION_1: ApplyRules = {
+  version: 1,
+  longWrite: (timeoutMs, softLimitSteps) => {
+    const byTimeout = timeoutMs === 0 ? Infinity : Math.max(timeoutMs * 10_000, DECISION_STEPS);
+    return {
+      decision: {
+        steps: Math.min(softLimitSteps, DECISION_STEPS),
+        ms: timeoutMs === 0 ? DECISION_MS : 2,
+      },
+      abort: { steps: Math.min(softLimitSteps, byTimeout) * ABORT_STEPS_FACTOR, cpuMs: 60_000 },
+    };
+  },
+};
+
+const VERSION_2: ApplyRules = {
+  version: 2,
+  longWrite: (_, softLimitSteps) => {
+    const steps = Math.min(softLimitSteps, DECISION_STEPS);
+    return {
+      decision: { steps, ms: DECISION_MS },
+      abort: { steps: steps * ABORT_STEPS_FACTOR, cpuMs: ABORT_CPU_MS },
+    };
+  },
+};
+
+const RULES: readonly ApplyRules[] = [VERSION_1, VERSION_2];
+
+/** `version` must be known to this build, which the command reader checks. */
+export function applyRulesOf(version: number): ApplyRules {
+  return assertDefined(RULES[version - 1], "applyRulesOf: unknown apply version");
+}

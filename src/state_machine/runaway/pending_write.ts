@@ -1,0 +1,68 @@
+/**
+ * The main thread's record of the long write on the writer, and of the last decision until its entry
+ * is applied (long writes, A4). The writer holds a decision only in memory, so it is sent again to
+ * the writer that replaces it after a spill.
+ */
+import { logIndex } from "../../base/ids.ts";
+import type { Decision, LongWrite } from "../../node/ports.ts";
+import type { Clock } from "../../os/clock.ts";
+import type { AppliedReply } from "../writer/writer_messages.ts";
+import type { WriterThread } from "../writer/writer_thread.ts";
+import { type LongWriteReport, SharedSignal } from "./supervisor.ts";
+
+/** One per state machine. */
+export class PendingWrite {
+  readonly signal = new SharedSignal();
+  /** How long a write without a `db_timeout` may run. */
+  timeLimitMs = 0;
+  /** Called whenever the writer reports on a long write. */
+  listener: () => void = () => {};
+  readonly #clock: Clock;
+  #long: LongWrite | undefined;
+  #decision: Decision | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get long(): LongWrite | undefined {
+    return this.#long;
+  }
+
+  onReport({ index, elapsedMs, ...report }: LongWriteReport): void {
+    // The writer may have started it again, for example with more memory.
+    const startedMs = this.#long?.index === index
+      ? this.#long.startedMs
+      : this.#clock.monotonicMs() - elapsedMs;
+    this.#long = { ...report, index: logIndex(index), startedMs };
+    this.listener();
+  }
+
+  onReply({ wasLong, state }: AppliedReply): void {
+    if (wasLong) {
+      this.#long = undefined;
+      this.signal.send(0, "none");
+    }
+    if (this.#decision !== undefined && this.#decision.index <= state.index) this.clear();
+  }
+
+  onDecision(decision: Decision): void {
+    this.#decision = decision;
+    if (this.#long?.index !== decision.index) return;
+    this.signal.send(decision.index, decision.decision === "run" ? "run" : "stop");
+  }
+
+  /** Rolls back the long write, if there is one. */
+  interrupt(): void {
+    if (this.#long !== undefined) this.signal.send(this.#long.index, "stop");
+  }
+
+  clear(): void {
+    this.#decision = undefined;
+  }
+
+  /** Sends the decision, if there is one, to the writer. */
+  notify(writer: WriterThread): void {
+    if (this.#decision !== undefined) writer.notify({ kind: "decision", decision: this.#decision });
+  }
+}

@@ -1,0 +1,264 @@
+/**
+ * Watches the running write, on the writer thread (long writes, A4).
+ *
+ * Most writes end below the thresholds of apply_rules.ts and simply commit. One that passes a
+ * threshold is long: it keeps running, but is reported to the main thread, and its transaction
+ * stays open until the log has a decision on it. Steps, time and memory differ between replicas, so
+ * nothing that is measured here ever becomes a result.
+ */
+import type { Connection } from "../../sqlite/connection.ts";
+import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
+import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_limit.ts";
+import { counterIncrease, readCounter } from "../../sqlite/settings.ts";
+import { type Statement, StatementStatus } from "../../sqlite/statement.ts";
+import type { LongWriteThresholds } from "../determinism/apply_rules.ts";
+import {
+  ENTRY_MEMORY_BYTES,
+  ENTRY_MEMORY_FACTOR,
+  ENTRY_STACK_BYTES,
+  ENTRY_STACK_FACTOR,
+  ENTRY_WRITE_BYTES,
+  ENTRY_WRITE_FACTOR,
+} from "../determinism/replicated_limits.ts";
+import { FREE_BYTES_MIN, PROGRESS_STEPS } from "../limits.ts";
+import { Interruption } from "../writer/interruption.ts";
+import type { Supervisor } from "./supervisor.ts";
+import type { WriterHeartbeat } from "./watchdog.ts";
+
+const RESET = { reset: true } as const;
+const PAGE_BYTES = 4096;
+const ABORT_WRITE_BYTES = ENTRY_WRITE_BYTES * ENTRY_WRITE_FACTOR;
+
+/** How long one wait for a decision lasts before the watchdog gets a heartbeat. */
+const WAIT_SLICE_MS = 500;
+
+/**
+ *   first     the first entry of its batch, which may go on as a long write
+ *   short     interrupted as soon as it is long: it follows other entries, or is not in the log
+ *   roomy     long from its start, with the higher memory limits
+ *   decided   the log says that it runs, so it has no limits
+ */
+export type RunMode = "first" | "short" | "roomy" | "decided";
+
+export interface WatchedWrite {
+  readonly index: number;
+  readonly mode: RunMode;
+  readonly thresholds: LongWriteThresholds;
+  /** The client's `db_timeout`; 0 for none. */
+  readonly timeoutMs: number;
+}
+
+export interface WriteMonitorOptions {
+  /** A monotonic clock. */
+  readonly nowMs: () => number;
+  readonly supervisor: Supervisor;
+  /** Receives heartbeats for the watchdog. */
+  readonly watch?: WriterHeartbeat | undefined;
+  /** Free space for the database and its WAL. Read once per long write. */
+  readonly freeBytes: () => number;
+  /** For tests. */
+  readonly entryMemoryBytes?: number | undefined;
+}
+
+/** What is known of a write once it is long. */
+interface Long {
+  readonly cpuBeforeMs: number;
+  writeLimitBytes: number;
+  isDecided: boolean;
+  isAbortable: boolean;
+}
+
+/** One per writer. */
+export class WriteMonitor {
+  readonly #connection: Connection;
+  readonly #options: WriteMonitorOptions;
+  readonly #entryMemoryBytes: number;
+  /** Undefined between writes: internal statements have no limits. */
+  #write: WatchedWrite | undefined;
+  #long: Long | undefined;
+  #wasRoomy = false;
+  #startedMs = 0;
+  /** Steps of the write's finished statements. */
+  #steps = 0;
+  /** Steps of the running statement, as counted by the progress handler. */
+  #running = 0;
+  /** The connection's count of pages written when the write began. */
+  #pagesBefore = 0;
+  #stop: "long" | "stopped" | "full" | "oversized" | undefined;
+
+  constructor(connection: Connection, options: WriteMonitorOptions) {
+    this.#connection = connection;
+    this.#options = options;
+    this.#entryMemoryBytes = options.entryMemoryBytes ?? ENTRY_MEMORY_BYTES;
+    setProgressHandler(connection, PROGRESS_STEPS, () => this.#onProgress());
+  }
+
+  /** Whether the current or the last write is long. */
+  get isLong(): boolean {
+    return this.#long !== undefined;
+  }
+
+  /** Whether the current or the last write has no decision yet, and the leader may abort it. */
+  get isAbortable(): boolean {
+    return this.#long !== undefined && this.#long.isAbortable && !this.#long.isDecided;
+  }
+
+  /** Whether the current or the last write had the higher memory limits from its start. */
+  get wasRoomy(): boolean {
+    return this.#wasRoomy;
+  }
+
+  /** The memory limit of a long write. */
+  longMemoryBytes(): number {
+    const minimum = this.#entryMemoryBytes * ENTRY_MEMORY_FACTOR;
+    return Math.max(this.#options.supervisor.memoryBytes(), minimum);
+  }
+
+  begin(write: WatchedWrite): void {
+    const { index, mode, timeoutMs } = write;
+    this.#write = write;
+    this.#long = undefined;
+    this.#stop = undefined;
+    this.#steps = 0;
+    this.#running = 0;
+    this.#startedMs = this.#options.nowMs();
+    this.#pagesBefore = readCounter(this.#connection, "cacheWriteCount");
+    this.#options.watch?.enter(index, timeoutMs);
+    const isRoomy = this.#wasRoomy = mode === "roomy";
+    const stackBytes = ENTRY_STACK_BYTES * (isRoomy ? ENTRY_STACK_FACTOR : 1);
+    if (isRoomy || mode === "decided") this.#becomeLong(write, { stackBytes });
+    else setMemoryLimit(this.#connection.library, this.#entryMemoryBytes, { stackBytes });
+  }
+
+  /** Stops the watchdog for the rest of the write, which is known to end but may show no progress. */
+  unwatch(): void {
+    this.#options.watch?.enter(0, 0);
+  }
+
+  /** Adds the steps of a finished statement, whether it succeeded or failed. */
+  count(statement: Statement): void {
+    this.#steps += Math.max(this.#running, statement.status(StatementStatus.VM_STEP, RESET));
+    this.#running = 0;
+  }
+
+  /** Call between statements. @throws {Interruption} if the write must not go on. */
+  check(): void {
+    this.#update({ readsBytes: false });
+    this.throwIfStopped();
+  }
+
+  /**
+   * Call after the write's last statement. For a long write, waits for the decision.
+   * @throws {Interruption} unless the write may commit.
+   */
+  finish(): void {
+    this.#update({ readsBytes: true });
+    this.throwIfStopped();
+    const long = this.#long;
+    if (this.#write === undefined || long === undefined || long.isDecided) return;
+    const { supervisor, watch } = this.#options;
+    this.#report(this.#write, long, "finished");
+    for (;;) {
+      const signal = supervisor.signal(this.#write.index, { waitMs: WAIT_SLICE_MS });
+      if (signal === "run") return void (long.isDecided = true);
+      if (signal === "stop") throw new Interruption({ kind: "stopped" });
+      watch?.beat();
+    }
+  }
+
+  /**
+   * Call when the write has thrown. What it threw may be a consequence of a limit, and a write that
+   * fails after much work is long too.
+   * @throws {Interruption} if the write was stopped or must be.
+   */
+  onError(): void {
+    this.#update({ readsBytes: true });
+    this.throwIfStopped();
+  }
+
+  /** Ends the write, complete or not. */
+  end(): void {
+    this.#write = undefined;
+    this.#options.watch?.enter(0, 0);
+    setMemoryLimit(this.#connection.library, Infinity);
+  }
+
+  throwIfStopped(): void {
+    // SQLite may carry on silently after a refused allocation, with another result.
+    if (hasHitMemoryLimit(this.#connection.library)) this.#stop ??= "oversized";
+    if (this.#stop !== undefined) throw new Interruption({ kind: this.#stop });
+  }
+
+  #onProgress(): boolean {
+    if (this.#write === undefined) return true;
+    this.#running += PROGRESS_STEPS;
+    this.#update({ readsBytes: true });
+    return this.#stop === undefined;
+  }
+
+  #update({ readsBytes }: { readonly readsBytes: boolean }): void {
+    const write = this.#write;
+    if (write === undefined || this.#stop !== undefined) return;
+    const { supervisor, watch, nowMs } = this.#options;
+    watch?.beat();
+    const { decision, abort } = write.thresholds;
+    const steps = this.#steps + this.#running;
+    const bytes = readsBytes ? this.#writtenBytes() : 0;
+    if (this.#long === undefined) {
+      const isLong = steps > decision.steps || bytes > ENTRY_WRITE_BYTES ||
+        nowMs() - this.#startedMs > decision.ms;
+      if (!isLong) return;
+      if (write.mode === "short") return void (this.#stop = "long");
+      // Raising the limit forgets a refused allocation.
+      if (hasHitMemoryLimit(this.#connection.library)) return void (this.#stop = "oversized");
+    }
+    // The stack limit counts from the caller, which may be deep inside SQLite now.
+    const long = this.#long ?? this.#becomeLong(write, { stackBytes: ENTRY_STACK_BYTES });
+    const signal = supervisor.signal(write.index, { waitMs: 0 });
+    if (signal === "stop") return void (this.#stop = "stopped");
+    if (long.isDecided) return;
+    if (signal === "run" && !hasHitMemoryLimit(this.#connection.library)) {
+      long.isDecided = true;
+      return setMemoryLimit(this.#connection.library, Infinity);
+    }
+    if (bytes > long.writeLimitBytes) this.#stop = "full";
+    if (long.isAbortable) return;
+    long.isAbortable = steps > abort.steps || bytes > ABORT_WRITE_BYTES ||
+      supervisor.cpuMs() - long.cpuBeforeMs > abort.cpuMs;
+    if (long.isAbortable) this.#report(write, long, "running");
+  }
+
+  /**
+   * The limits of a long write leave some space for the log, or for the process if the database is
+   * in memory. They are never so low that a replica could have used that much without a decision.
+   */
+  #becomeLong(write: WatchedWrite, { stackBytes }: { readonly stackBytes: number }): Long {
+    const { supervisor, freeBytes } = this.#options;
+    const isDecided = write.mode === "decided";
+    const long = this.#long = {
+      cpuBeforeMs: supervisor.cpuMs(),
+      writeLimitBytes: Math.max(
+        this.#writtenBytes() + freeBytes() - FREE_BYTES_MIN,
+        ABORT_WRITE_BYTES,
+      ),
+      isDecided,
+      isAbortable: false,
+    };
+    const { library } = this.#connection;
+    if (isDecided) setMemoryLimit(library, Infinity);
+    else setMemoryLimit(library, this.longMemoryBytes(), { stackBytes });
+    this.#report(write, long, "running");
+    return long;
+  }
+
+  #report({ index, timeoutMs }: WatchedWrite, long: Long, state: "running" | "finished"): void {
+    const { supervisor, nowMs } = this.#options;
+    const elapsedMs = nowMs() - this.#startedMs;
+    supervisor.report({ index, timeoutMs, elapsedMs, state, isAbortable: long.isAbortable });
+  }
+
+  #writtenBytes(): number {
+    const now = readCounter(this.#connection, "cacheWriteCount");
+    return counterIncrease({ before: this.#pagesBefore, now }) * PAGE_BYTES;
+  }
+}
