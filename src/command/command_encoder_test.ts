@@ -6,7 +6,7 @@ import { ENTRY_SIZE_BYTES_MAX } from "../base/limits.ts";
 import type { Command, ExecuteCommand } from "./command.ts";
 import { decodeCommand } from "./command_decoder.ts";
 import { CommandEncoder, encodeCommand, stampCommand } from "./command_encoder.ts";
-import { ELAPSED_MS_MAX, HEADER_BYTES, NOW_MS_END } from "./command_format.ts";
+import { APPLY_VERSION, ELAPSED_MS_MAX, HEADER_BYTES, NOW_MS_END } from "./command_format.ts";
 import { checkCommand, CommandReader } from "./command_reader.ts";
 import { ENCODER_SLAB_BYTES } from "./limits.ts";
 import type { DedupId } from "./deduplication.ts";
@@ -257,11 +257,27 @@ Deno.test("stampCommand() changes times and seed and nothing else", () => {
       anyUint64,
       (command, nowMs, elapsedMs, seed) => {
         const payload = new CommandEncoder().encode(command);
-        stampCommand(payload, { nowMs, elapsedMs, seed });
+        stampCommand(payload, { nowMs, elapsedMs, seed, applyVersion: APPLY_VERSION });
         assertSame(decodeCommand(payload), { ...command, nowMs, elapsedMs, seed });
       },
     ),
   );
+});
+
+Deno.test("CommandReader accepts apply versions 1 and 2, and refuses 0 and 3 (F3)", () => {
+  const reader = new CommandReader();
+  const payload = encodeCommand(execute([{ sql: "SELECT 1", positional: [], named: [] }]));
+  const open = (applyVersion: number): number => {
+    stampCommand(payload, { nowMs: 0, elapsedMs: 0, seed: 0n, applyVersion });
+    reader.open(payload);
+    return reader.applyVersion;
+  };
+  reader.open(payload);
+  strictEqual(reader.applyVersion, 1, "before the leader stamps it");
+  deepStrictEqual([open(2), open(1)], [2, 1]);
+  for (const version of [0, 3]) {
+    throws(() => open(version), new RegExp(`apply version ${version} are not known`));
+  }
 });
 
 Deno.test("CommandReader gives the ranges of text and blobs in the buffer it walks", () => {

@@ -6,6 +6,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { logIndex, term } from "../../base/ids.ts";
 import { CommandEncoder, encodeCommand } from "../../command/command_encoder.ts";
+import { APPLY_VERSION, OFFSET } from "../../command/command_format.ts";
 import { NO_MEMBERS } from "../../command/member_table.ts";
 import type { Replay, Statement } from "../../command/command.ts";
 import type { DedupId } from "../../command/deduplication.ts";
@@ -26,7 +27,6 @@ import type { BatchOutcome } from "../writer/batch_runner.ts";
 import { createStateFile } from "../storage/state_file.ts";
 import type { LiveState } from "../live_state.ts";
 import type { StateMachine } from "../state_machine.ts";
-import type { DryRunOutcome } from "../writer/vacuum.ts";
 import { Writer, type WriterOptions } from "../writer/writer.ts";
 
 /** Shorthand for a statement: SQL alone, or with positional or named values. */
@@ -48,6 +48,8 @@ export interface EntrySettings {
   readonly lastWriteIndexMax?: number;
   readonly replay?: Replay;
   readonly retry?: DedupId;
+  /** By default the newest. */
+  readonly applyVersion?: number;
 }
 
 export const CLUSTER_ID: Uint8Array<ArrayBuffer> = Uint8Array.from(
@@ -83,6 +85,7 @@ export function entry(
     statements: statements.map(fullStatement),
     ...(settings.retry === undefined ? {} : { retry: settings.retry }),
   });
+  payload[OFFSET.applyVersion] = settings.applyVersion ?? APPLY_VERSION;
   return {
     index: logIndex(index),
     term: term(TERM),
@@ -129,29 +132,42 @@ export function keepChangesEntry(index: number, deliveredIndex = 0): ApplyEntry 
   return { ...entry(index, []), index: logIndex(index), payload };
 }
 
-/** Opens the writer of a state file. */
-export function openTestWriter(
-  path: string,
-  options: Pick<WriterOptions, "entryMemoryBytes"> = {},
-): Writer {
+/** What a test may choose of a writer. */
+export type TestWriterOptions = Partial<Omit<WriterOptions, "library" | "path">>;
+
+/**
+ * Opens the writer of a state file. By default its clock stands still, so that no write is long
+ * (A4) because the machine is busy.
+ */
+export function openTestWriter(path: string, options: TestWriterOptions = {}): Writer {
   return new Writer({
-    ...options,
     library: testLibrary(),
     path,
     synchronous: "off",
-    nowMs: () => performance.now(),
+    nowMs: () => 0,
     sleepMs: () => {},
+    ...options,
   });
 }
 
-/** Applies entries as one batch. */
-export function applyAll(writer: Writer, entries: readonly ApplyEntry[]): BatchOutcome {
+/** Applies entries as one batch, which returns early before or after a long write. */
+export function applyOnce(writer: Writer, entries: readonly ApplyEntry[]): BatchOutcome {
   return writer.apply(new ApplyBatch(packBatch(entries)));
 }
 
-/** Dry-runs an entry, by default with the standard memory limit of a dry run. */
-export function dryRunEntry(writer: Writer, item: ApplyEntry, memoryBytes = 0): DryRunOutcome {
-  return writer.try(new ApplyBatch(packBatch([item])), 0, { memoryBytes });
+/**
+ * Applies entries as one batch and, like the node, sends again what it leaves. Ends early at an
+ * entry that is blocked or stopped, or if the disk is full.
+ */
+export function applyAll(writer: Writer, entries: readonly ApplyEntry[]): BatchOutcome {
+  const answers: BatchOutcome["answers"][number][] = [];
+  for (;;) {
+    const outcome = applyOnce(writer, entries.slice(answers.length));
+    answers.push(...outcome.answers);
+    const isStuck = outcome.answers.length === 0 || outcome.blocked !== undefined ||
+      outcome.isDiskFull;
+    if (isStuck || answers.length === entries.length) return { ...outcome, answers };
+  }
 }
 
 /** A writer that assigns entry indexes automatically. Close it with `using`. */
@@ -160,11 +176,7 @@ export class TestWriter implements Disposable {
 
   constructor(
     path: string,
-    options: {
-      readonly foreignKeys?: boolean;
-      readonly isOld?: boolean;
-      readonly entryMemoryBytes?: number;
-    } = {},
+    options: TestWriterOptions & { readonly foreignKeys?: boolean; readonly isOld?: boolean } = {},
   ) {
     if (options.isOld !== true) createTestState(path, options);
     this.writer = openTestWriter(path, options);
@@ -175,7 +187,7 @@ export class TestWriter implements Disposable {
     return new TestWriter(path, { isOld: true });
   }
 
-  /** Applies entries as one batch. */
+  /** @see applyAll */
   apply(entries: readonly ApplyEntry[]): BatchOutcome {
     return applyAll(this.writer, entries);
   }
@@ -183,11 +195,6 @@ export class TestWriter implements Disposable {
   /** The index that the next entry gets. */
   get nextIndex(): number {
     return this.writer.record.appliedIndex + 1;
-  }
-
-  /** Dry-runs one entry as if it were blocked on a decision. */
-  try(item: ApplyEntry): DryRunOutcome {
-    return dryRunEntry(this.writer, item);
   }
 
   /**

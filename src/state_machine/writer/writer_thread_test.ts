@@ -32,9 +32,19 @@ class TestWriterThread implements Disposable {
       throw error;
     };
     const clock = new FakeClock();
-    this.#watchdog = new Watchdog({ memory: WriterHeartbeat.allocate(), clock, onHung: onFatal });
+    this.#watchdog = new Watchdog({
+      memory: WriterHeartbeat.allocate(),
+      clock,
+      onHung: onFatal,
+      timeLimitMs: () => 0,
+    });
     const shared = { watchdog: this.#watchdog, mailbox: memory };
-    const listener = { onBlockedByReaders: () => undefined, onEntryAtFault: () => {}, onFatal };
+    const listener = {
+      onBlockedByReaders: () => undefined,
+      onLongWrite: () => {},
+      onEntryAtFault: () => {},
+      onFatal,
+    };
     this.thread = new WriterThread(this.#port as Worker, listener, shared);
     const module = new URL("./writer_mailbox.ts", import.meta.url).href;
     const source = `import { WriterMailbox } from ${JSON.stringify(module)};
