@@ -167,7 +167,7 @@ export class Library {
   readonly symbols: Symbols;
   /** Address of the default VFS: equal in two threads exactly when they share one copy. */
   readonly vfsAddress: bigint;
-  /** For example 3053002. */
+  /** For example 3054001. */
   readonly versionNumber: number;
   /** Compile options, sorted, without the compiler's name. */
   readonly compileOptions: readonly string[];
@@ -190,7 +190,7 @@ export class Library {
     this.vfsAddress = Deno.UnsafePointer.value(symbols.sqlite3_vfs_find(null));
   }
 
-  /** For example "3.53.2". */
+  /** For example "3.54.1". */
   get versionText(): string {
     const major = Math.floor(this.versionNumber / 1_000_000);
     const minor = Math.floor(this.versionNumber / 1000) % 1000;

@@ -160,12 +160,12 @@ export const LONG_READS_CACHED_MS = 10_000;
  * machine anything can take ten milliseconds.
  */
 export const SHORT_READ_SCHEMA_MS_MAX = 10;
-export const SHORT_READ_SCHEMA_EXEMPT_CHECKS = 100;
+export const SHORT_READ_SCHEMA_EXEMPT_CHECKS = 2;
 
 /**
  * VM steps between clock checks in a short read; one step can cost as much as a thousand others.
- * The first checks are exempt: SQLite triggers one for each SELECT it compiles, and on a busy
- * machine the thread may already have been descheduled by then.
+ * The first checks are exempt, because on a busy machine the thread may already have been
+ * descheduled by then.
  */
 export const SHORT_READ_STEPS = 1_000;
 export const SHORT_READ_EXEMPT_CHECKS = 4;

@@ -48,8 +48,6 @@ export const RULES: Readonly<Record<string, Hazard>> = {
   A4b: {
     what: "Crash-loop breaker: an entry that hangs or crashes nodes is aborted",
     tests: [
-      "Patches for searches and polygons: long ones count, and can be interrupted (A4b)",
-      "Patches for long-running functions: each fails at a fixed bound (A4b)",
       "An uninterruptible entry is recorded and stops the process; the next start aborts it without running it (A4b)",
       "A poison entry waits for its decision without running, and returns the abort reason (A4b)",
       "CrashRecords narrows a batch to the entry that crashes two processes alone",

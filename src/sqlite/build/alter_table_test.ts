@@ -68,7 +68,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "Patch real-default: a default of 17 digits is the same number in row and index",
+  name: "A default of 17 digits is the same number in row and index",
   ignore,
   fn: () => {
     using db = openMemory();

@@ -100,7 +100,6 @@ static void dustChange(
   }
   /* At the end: the calls above forget it. It ends the statement, as anywhere else. */
   if( dustChanges.isOom ) sqlite3OomFault(db);
-  db->nDustStep += 16 + ((dustChanges.n - nBefore)>>5);
 }
 
 void dust_changes_capture(sqlite3 *db, int isOn){

@@ -10,8 +10,8 @@ export const SOURCE = {
   package: "better-sqlite3",
   /** Path of the amalgamation inside the package. */
   file: "deps/sqlite3/sqlite3.c",
-  sqliteVersion: "3.53.2",
-  sha256: "60d2f39a3726cd6b9021da6f4e868608d66fbb6528a9f513dc8ffcc640493422",
+  sqliteVersion: "3.54.1",
+  sha256: "75a4760a7b9727a4c4c877aec92eacf39e52a8f2921ce00bd33be6d3a8e8e254",
 } as const;
 
 /**
@@ -24,9 +24,9 @@ export const BUILD = {
    * 16 hex digits, compiled into the library and part of the build fingerprint (Q16): nodes with
    * different ids do not form a cluster. It does not depend on the compiler or the processor.
    */
-  id: "a2738fa3c376ae4e",
+  id: "e808715992c5db18",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "de8c383d82adb445adf9e24593df6df4b326219e559c65fa0a0e3140417ba67b",
+  sha256: "e808715992c5db182f8fa4550c131c37d6334965908a7c5a8c0482ad62470f61",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */

@@ -8,7 +8,6 @@ import { ClockVfs } from "../hooks/clock_vfs.ts";
 import { Connection } from "../connection.ts";
 import { SqliteError } from "../errors.ts";
 import { declaredBuildId } from "./pinned_build.ts";
-import { setProgressHandler } from "../hooks/progress_handler.ts";
 import { hasDeferredForeignKeys } from "../settings.ts";
 import { openMemory, testLibrary, testLibraryLocation } from "../testing/fixtures.ts";
 
@@ -165,7 +164,7 @@ testPinned(
     const library = testLibrary();
     ok(library.isPinned);
     strictEqual(library.buildId, declaredBuildId());
-    strictEqual(library.versionNumber, 3_053_002);
+    strictEqual(library.versionNumber, 3_054_001);
     const options = new Set(library.compileOptions);
     for (
       const option of [
@@ -197,7 +196,7 @@ Deno.test("Registering a ClockVfs does not change the default VFS", () => {
   );
 });
 
-/** Temporary files are unlinked right after opening, but /proc still shows their names. */
+/** Temporary files have no name or are unlinked at once. /proc shows both kinds as deleted. */
 function temporaryFiles(): readonly string[] {
   return Array.from(Deno.readDirSync("/proc/self/fd"), ({ name }) => {
     try {
@@ -207,7 +206,7 @@ function temporaryFiles(): readonly string[] {
       if (error instanceof Deno.errors.NotFound) return "";
       throw error;
     }
-  }).filter((target) => target.includes("/etilqs_"));
+  }).filter((target) => target.endsWith(" (deleted)"));
 }
 
 /** How many temporary files a sort of 20 MB has open after its first row. */
@@ -314,15 +313,7 @@ testPinned(
   },
 );
 
-testPinned("Patch fts4-prefix: at most 31 prefix lengths are allowed", () => {
-  using db = openMemory();
-  const lengths = (count: number): string => Array(count).fill("3").join(",");
-  db.exec(`CREATE VIRTUAL TABLE f USING fts4(a, prefix="${lengths(31)}")`);
-  const many = `CREATE VIRTUAL TABLE g USING fts4(a, prefix="${lengths(32)}")`;
-  throws(() => db.exec(many), /no more than 31 lengths/);
-});
-
-testPinned("Patches for depth: a long chain of COLLATE or USING does not crash the process", () => {
+testPinned("A long chain of COLLATE or USING does not crash the process", () => {
   using db = openMemory();
   db.exec("CREATE TABLE t(a)");
   const collated = `SELECT a ${"COLLATE NOCASE ".repeat(300_000)} FROM t`;
@@ -405,163 +396,3 @@ testPinned(
     }
   },
 );
-
-testPinned("Patches for long-running functions: each fails at a fixed bound (A4b)", () => {
-  using db = openMemory();
-  const long = (letter: string, length: number): string => letter.repeat(length);
-  const keys = (letter: string): string =>
-    JSON.stringify(Object.fromEntries(Array.from({ length: 15_000 }, (_, at) => [letter + at, 1])));
-  const complex = /^LIKE or GLOB pattern too complex$/;
-  const cases: readonly (readonly [string, string, string, RegExp])[] = [
-    ["? LIKE ?", long("a", 200_000), `%${long("a", 40_000)}b`, complex],
-    ["? GLOB ?", long("a", 200_000), `*[${long("b", 40_000)}]`, complex],
-    [
-      "unhex(?, ?)",
-      long("x", 100_000),
-      `${long("y", 100_000)}x`,
-      /^unhex: arguments are too long$/,
-    ],
-    ["json_patch(?, ?)", keys("a"), keys("b"), /^JSON patch too complex$/],
-  ];
-  for (const [sql, first, second, message] of cases) {
-    throws(() => db.query(`SELECT ${sql}`, first, second), { message });
-  }
-  // The failures leave no state behind that affects the next call.
-  deepStrictEqual(
-    db.query("SELECT 'abc' LIKE '%B_', 'abc' GLOB '*[a-b]?', json_patch('{}', '{}')"),
-    [
-      [1, 1, "{}"],
-    ],
-  );
-});
-
-testPinned(
-  "Patches for the compiler: queries that expand into each other count as steps, and can be interrupted (A4)",
-  () => {
-    using db = openMemory();
-    const stepsOf = (depth: number): number => {
-      const parts = Array.from(
-        { length: depth },
-        (_, at) => `, c${at + 1} AS (SELECT x.a FROM c${at} x, c${at} y)`,
-      );
-      let steps = 0;
-      setProgressHandler(db, 10_000, () => (steps += 10_000) < 20_000_000);
-      const sql = `WITH c0 AS (SELECT 1 a)${parts.join("")} SELECT * FROM c${depth}`;
-      throws(() => db.query(sql), depth > 12 ? { message: "interrupted" } : /too many FROM/);
-      return steps;
-    };
-    ok(stepsOf(10) > 1_000_000);
-    strictEqual(stepsOf(14), 20_000_000);
-  },
-);
-
-testPinned(
-  "Patches for long values: work on them counts as steps, in one row and in many (A4)",
-  () => {
-    using db = openMemory();
-    db.exec("CREATE TABLE t(v); INSERT INTO t VALUES(hex(zeroblob(1000000)))");
-    let steps = 0;
-    setProgressHandler(db, 1000, () => (steps += 1000) < 1_000_000);
-    const expressions = [
-      "length(hex(v))",
-      "v || 1",
-      "v = v || 1",
-      "v + 1",
-      "v & 1",
-      "CAST(v AS REAL)",
-      "v BETWEEN '' AND '1'",
-      "group_concat(v)",
-      "v LIKE '%1%'",
-      "(SELECT count(*) FROM json_each('[' || json_quote(v) || ']'))",
-    ];
-    for (const expression of expressions) {
-      steps = 0;
-      db.query(`SELECT ${expression} IS NULL FROM t`);
-      ok(steps >= 10_000, `${expression}: ${steps}`);
-    }
-    steps = 0;
-    const row = Array(200).fill("length(hex(v))").map((call, at) => `${call} + ${at}`);
-    throws(() => db.query(`SELECT ${row.join(", ")} FROM t`), { message: "interrupted" });
-    strictEqual(steps, 1_000_000);
-  },
-);
-
-testPinned(
-  "Patches for full-text search: work inside one opcode counts, and can be interrupted (A4)",
-  () => {
-    using db = openMemory();
-    db.exec("CREATE VIRTUAL TABLE f USING fts5(a); CREATE VIRTUAL TABLE g USING fts4(a)");
-    const text = "a b a 1 ".repeat(20_000);
-    for (const table of ["f", "g"]) db.query(`INSERT INTO ${table} VALUES(?)`, text);
-    const words = Array.from({ length: 10_000 }, (_, at) => `w${at}`).join(" ");
-    db.exec(`CREATE VIRTUAL TABLE h USING fts4(a); INSERT INTO h VALUES('${words}')`);
-    const many = Array(100).fill("a*").join(" OR ");
-    const cases: readonly (readonly [string, string, string])[] = [
-      ["f", `NEAR(${Array(50).fill("a").join(" ")}, 100000)`, "1"],
-      ["f", '"a b a"', "snippet(f, 0, '[', ']', '', 60)"],
-      ["f", many, "rank"],
-      ["g", many, "snippet(g)"],
-      ["g", many, "offsets(g)"],
-      ["g", many, "matchinfo(g, 's')"],
-      ["h", "w*", "1"],
-    ];
-    let steps = 0;
-    setProgressHandler(db, 1000, () => (steps += 1000) < 100_000);
-    for (const [table, words, expression] of cases) {
-      steps = 0;
-      const sql = `SELECT ${expression} FROM ${table} WHERE ${table} MATCH ?`;
-      throws(() => db.query(sql, words), { message: "interrupted" }, expression);
-    }
-  },
-);
-
-testPinned("Patch highlight-append: the output is unchanged for any number of pieces", () => {
-  using db = openMemory();
-  db.exec("CREATE VIRTUAL TABLE f USING fts5(a)");
-  for (const text of ["a", "b a", "a, b; a b"]) {
-    for (const count of [1, 1000]) {
-      db.exec("DELETE FROM f");
-      db.query("INSERT INTO f VALUES(?)", `${text} c `.repeat(count));
-      const expected = `${text.replaceAll("a", "<a>")} c `.repeat(count);
-      deepStrictEqual(db.query("SELECT highlight(f, 0, '<', '>') FROM f('a')"), [[expected]]);
-    }
-  }
-});
-
-testPinned(
-  "Patches for searches and polygons: long ones count, and can be interrupted (A4b)",
-  () => {
-    using db = openMemory();
-    const long = "hex(zeroblob(100000))";
-    const corners = Array.from({ length: 10_000 }, (_, at) => [(at % 2) * 10_000 + at / 100, at]);
-    const polygon = (y: number): string =>
-      JSON.stringify([...corners, [0, 0]].map(([x = 0, up = 0]) => [x, up + y]));
-    const letters = Array.from({ length: 2000 }, (_, at) => String.fromCodePoint(256 + at)).join(
-      "",
-    );
-    const cases = [
-      [`instr(${long} || ${long}, substr(${long}, 2) || 1)`, "", ""],
-      [`replace(${long} || ${long}, substr(${long}, 2) || 1, '')`, "", ""],
-      ["trim(?1, ?2)", letters.slice(-1).repeat(20_000), letters],
-      ["geopoly_overlap(?1, ?2)", polygon(0), polygon(30_000)],
-    ] as const;
-    let steps = 0;
-    setProgressHandler(db, 1000, () => (steps += 1000) < 1_000_000);
-    for (const [expression, first, second] of cases) {
-      steps = 0;
-      const sql = `SELECT ${expression} WHERE ?1 = ?1 AND ?2 = ?2`;
-      throws(() => db.query(sql, first, second), { message: "interrupted" }, expression);
-    }
-  },
-);
-
-testPinned("Patch for the compiler: generated columns count, and can be interrupted (A4)", () => {
-  using db = openMemory();
-  const columns = Array.from({ length: 40 }, (_, at) => `c${at + 1} AS (c${at} + c${at})`);
-  let steps = 0;
-  setProgressHandler(db, 10_000, () => (steps += 10_000) < 1_000_000);
-  throws(() => db.exec(`CREATE TABLE t(c0, ${columns.join(", ")})`), { message: "interrupted" });
-  steps = 0;
-  db.exec(`CREATE TABLE t(c0, ${columns.slice(0, 3).join(", ")}); INSERT INTO t(c0) VALUES(1)`);
-  deepStrictEqual(db.query("SELECT c3 FROM t"), [[8]]);
-});

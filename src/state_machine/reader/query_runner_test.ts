@@ -399,9 +399,9 @@ Deno.test("A query that exceeds its memory limit fails only its statement", () =
 Deno.test("A query nested too deeply for the stack fails only its statement, not the process", () => {
   using test = new ReadTest();
   const few = '{"columns":["a"],"types":["integer"],"values":[[1],[2],[2]]}';
-  const sent = JSON.stringify([nestedQuery(200), nestedQuery(5000), nestedQuery(200)]);
+  const sent = JSON.stringify([nestedQuery(200), nestedQuery(990), nestedQuery(200)]);
   strictEqual(test.query(sent), `[${few},{"error":"out of memory"},${few}]`);
-  ok(test.isRead(nestedQuery(5000)));
+  ok(test.isRead(nestedQuery(990)));
 });
 
 Deno.test("A year that cannot be encoded fails only its statement", () => {

@@ -20,6 +20,7 @@ import {
   LONG_READS_CACHED_MS,
   SHORT_READ_CHARACTERS_MAX,
   SHORT_READ_MEMORY_BYTES,
+  SHORT_READ_STEPS,
 } from "../limits.ts";
 import type { LiveState } from "../live_state.ts";
 import { ReadGate } from "./read_gate.ts";
@@ -216,18 +217,33 @@ Deno.test("ShortReads.query() never returns a result that was affected by the me
   deepStrictEqual(seen, new Set(["elsewhere", "ok"]));
 });
 
-Deno.test("ShortReads.query() returns if the deadline passes while an internal statement is compiled", async () => {
+Deno.test("ShortReads.query() returns if the deadline passes while an internal statement runs", async () => {
   using bench = new Bench();
   strictEqual(await bench.value("PRAGMA foreign_keys"), 0);
-  bench.writer.run(["CREATE TABLE other(a)"]);
   bench.clock.lookMs = 0.9;
   const text = JSON.stringify([...Array(5).fill("nonsense"), "PRAGMA foreign_keys"]);
-  strictEqual(await bench.ask({ kind: "json", text }), ELSEWHERE);
+  // The pragma runs an internal statement, whose steps add up until it reaches a clock check.
+  for (let run = 0; run < SHORT_READ_STEPS && bench.left.length === 0; run++) {
+    await bench.ask({ kind: "json", text });
+  }
+  deepStrictEqual(bench.left, [text]);
+});
+
+Deno.test("ShortReads.query() passes a scan of a few large values to the pool", async () => {
+  using bench = new Bench();
+  bench.clock.lookMs = 0.2;
+  bench.writer.run([
+    "CREATE TABLE documents(body, size)",
+    ...Array(20).fill("INSERT INTO documents VALUES (hex(zeroblob(100000)), 2)"),
+  ]);
+  strictEqual(await bench.value("SELECT size FROM documents WHERE rowid = 7"), 2);
+  strictEqual(await bench.query("SELECT 1 FROM documents WHERE body LIKE '%x%'"), ELSEWHERE);
+  strictEqual(await bench.query("SELECT sum(size) FROM documents"), ELSEWHERE);
 });
 
 Deno.test("ShortReads.query() uses the pool for a while if the schema is slow to load, initially or after a change", async () => {
   using bench = new Bench();
-  bench.writer.run(Array.from({ length: 500 }, (_, at) => `CREATE TABLE t${at}(a, b, c)`));
+  bench.writer.run(Array.from({ length: 2000 }, (_, at) => `CREATE TABLE t${at}(a, b, c)`));
   for (const name of ["first", "second"]) {
     bench.clock.lookMs = 1;
     strictEqual(await bench.query("SELECT a FROM t"), ELSEWHERE);

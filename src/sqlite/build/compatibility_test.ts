@@ -1,0 +1,88 @@
+/**
+ * Statements keep the outcomes that they have in released versions of Dust, where SQLite has since
+ * changed them. These tests are ignored on the system's library, which is used when there is no C
+ * compiler.
+ */
+import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
+import { StatementStatus } from "../statement.ts";
+import { openMemory, testLibraryLocation } from "../testing/fixtures.ts";
+
+const ignore = testLibraryLocation().origin === "system";
+
+function testPinned(name: string, fn: () => void): void {
+  Deno.test({ name, ignore, fn });
+}
+
+testPinned("Patch json-of-subqueries: JSON from a subquery nests as JSON, not as a string", () => {
+  using db = openMemory();
+  db.exec("CREATE TABLE t(a); INSERT INTO t VALUES (1), (2)");
+  const sql = "SELECT json_object('items', (SELECT json_group_array(a) FROM t))";
+  deepStrictEqual(db.query(sql), [['{"items":[1,2]}']]);
+});
+
+testPinned("Patch rtree-rounding: an R-Tree stores the coordinates that it always has", () => {
+  using db = openMemory();
+  db.exec(`CREATE VIRTUAL TABLE r USING rtree(id, a, b);
+    INSERT INTO r VALUES (1, 0.1, 0.7), (2, -0.7, -0.1)`);
+  deepStrictEqual(db.query("SELECT a, b FROM r ORDER BY id"), [
+    [0.09999998658895493, 0.7000001072883606],
+    [-0.7000001072883606, -0.09999998658895493],
+  ]);
+});
+
+testPinned("Patch union-order: UNION with LIMIT 1 returns the smallest row", () => {
+  using db = openMemory();
+  deepStrictEqual(db.query("SELECT 3 UNION SELECT 1 LIMIT 1"), [[1]]);
+});
+
+testPinned("Patch dropped-foreign-keys: DROP CONSTRAINT refuses a foreign key", () => {
+  using db = openMemory();
+  db.exec("CREATE TABLE t(a PRIMARY KEY, b, CONSTRAINT k FOREIGN KEY (b) REFERENCES t)");
+  throws(() => db.exec("ALTER TABLE t DROP CONSTRAINT k"), /constraint may not be dropped: k/);
+});
+
+testPinned("Patch rowid-names: a column named oid can be added, renamed and dropped", () => {
+  using db = openMemory();
+  db.exec("CREATE TABLE t(a); INSERT INTO t VALUES (1); ALTER TABLE t ADD oid DEFAULT 7");
+  db.exec("ALTER TABLE t RENAME oid TO b; ALTER TABLE t RENAME b TO oid");
+  deepStrictEqual(db.query("SELECT oid FROM t"), [[7]]);
+  db.exec("ALTER TABLE t DROP oid");
+  deepStrictEqual(db.query("SELECT oid FROM t"), [[1]]);
+});
+
+testPinned("Patch many-table-expressions: each of 1,500 inserted rows can look up a value", () => {
+  using db = openMemory();
+  const rows = Array(1500).fill("((SELECT id FROM owner))").join(", ");
+  db.exec(`CREATE TABLE t(a); WITH owner(id) AS (SELECT 2) INSERT INTO t VALUES ${rows}`);
+  deepStrictEqual(db.query("SELECT sum(a) FROM t"), [[3000]]);
+});
+
+testPinned("Patch added-check-of-nulls: a CHECK that is NULL for a row cannot be added", () => {
+  using db = openMemory();
+  db.exec("CREATE TABLE t(a); INSERT INTO t VALUES (NULL)");
+  throws(() => db.exec("ALTER TABLE t ADD CHECK (a > 0)"), /constraint failed/);
+  db.exec("ALTER TABLE t ADD CHECK (a IS NULL OR a > 0)");
+});
+
+testPinned("Patch plans-without-parameters: a sorted lookup is compiled only once", () => {
+  using db = openMemory();
+  db.exec("CREATE TABLE t(a, b); INSERT INTO t VALUES (1, 2)");
+  using statement = db.prepare("SELECT b FROM t WHERE a = ? ORDER BY b");
+  for (const value of [0, 1, 2]) {
+    statement.clearBindings();
+    statement.bindInteger(1, value);
+    statement.run();
+  }
+  strictEqual(statement.status(StatementStatus.REPREPARE), 0);
+});
+
+testPinned("Patch trigger-depth-message: a cascade that is too deep keeps its error", () => {
+  using db = openMemory();
+  db.exec(`PRAGMA foreign_keys = ON;
+    CREATE TABLE t(id INTEGER PRIMARY KEY, parent REFERENCES t ON DELETE CASCADE);
+    WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM n LIMIT 1100)
+      INSERT INTO t SELECT x, nullif(x - 1, 0) FROM n`);
+  throws(() => db.exec("DELETE FROM t WHERE id = 1"), {
+    message: "too many levels of trigger recursion",
+  });
+});
