@@ -45,6 +45,8 @@ export const TEST_LISTS: TestLists = {
     "tests/sim/sim_seeds_test.ts",
     "tests/crash/kill_points_test.ts",
     "tests/crash/kill_storm_test.ts",
+    "tests/crash/clean_stop_test.ts",
+    "tests/cli/replay_test.ts",
     "tests/limits/small_tmpfs_test.ts",
     "tests/integrity/divergence_test.ts",
     "tests/features/extensions_test.ts",

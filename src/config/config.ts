@@ -50,6 +50,7 @@ export interface Config {
     readonly foreignKeys: boolean;
     /** Undefined for the pinned library, or the fallback if that is missing. */
     readonly sqliteLibrary: string | undefined;
+    readonly allowsCrossBuildReplay: boolean;
     /** Files, directories and archives that contain SQLite extensions. */
     readonly extensionPaths: readonly string[];
     /** Pause between background checks of the log; the database checks are paced by it too. */
@@ -293,6 +294,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       readers: Math.min(values.readers, values["db-max-ro-conns"] || Infinity),
       foreignKeys: values.fk,
       sqliteLibrary: values["sqlite-lib"] || undefined,
+      allowsCrossBuildReplay: values["allow-cross-build-replay"],
       extensionPaths: values["extensions-path"],
       scrubIntervalMs: Math.min(values["scrub-int"], SCRUB_INTERVAL_MS_MAX),
     },

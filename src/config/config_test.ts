@@ -41,6 +41,7 @@ Deno.test("parseConfig() has rqlited's defaults", () => {
     readers: 2,
     foreignKeys: false,
     sqliteLibrary: undefined,
+    allowsCrossBuildReplay: false,
     extensionPaths: [],
     scrubIntervalMs: 20_000,
   });

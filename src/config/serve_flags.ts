@@ -115,6 +115,11 @@ const STORAGE_FLAGS = {
     description: "Path of the SQLite shared library to load",
     defaultText: "the pinned build",
   }),
+  "allow-cross-build-replay": switchFlag({
+    group: STORAGE,
+    description: "Start even if writes that another build of SQLite applied must be replayed; " +
+      "acknowledged data may change",
+  }),
   "extensions-path": listFlag({
     group: STORAGE,
     placeholder: "PATH,...",

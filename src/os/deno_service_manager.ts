@@ -63,6 +63,11 @@ export class ServiceManager {
     this.#notify("STOPPING=1\nSTATUS=Stopping\n");
   }
 
+  /** Asks the manager not to kill the stopping process within `durationMs` from now. */
+  extendStop(durationMs: number, status: string): void {
+    this.#notify(`EXTEND_TIMEOUT_USEC=${Math.ceil(durationMs) * 1000}\nSTATUS=${status}\n`);
+  }
+
   /** Cancels the watchdog timer. */
   close(): void {
     this.#watchdog?.cancel();

@@ -134,7 +134,7 @@ async function runUntilStopped(
   manager.stopping();
   tls?.close();
   const services = [backups, maintaining];
-  await shutDown({ config, running, server, changes, services, logger, clock });
+  await shutDown({ config, running, server, changes, services, manager, logger, clock });
   manager.close();
   return 0;
 }
@@ -208,7 +208,10 @@ function stopSignal(logger: Logger): AbortSignal {
   const stop = new AbortController();
   for (const signal of ["SIGINT", "SIGTERM"] as const) {
     Deno.addSignalListener(signal, () => {
-      if (stop.signal.aborted) Deno.exit(1);
+      if (stop.signal.aborted) {
+        logger.warn("Exiting on a second signal; the next start may replay the log", { signal });
+        Deno.exit(1);
+      }
       logger.info("Stopping", { signal });
       stop.abort();
     });

@@ -1,25 +1,40 @@
 /**
- * Orderly shutdown of a node, within a fixed time limit.
+ * Orderly shutdown of a node. The node leaves service within a fixed time limit. It then takes a
+ * snapshot, so that no write is replayed later (clean stop, D7), within a limit that grows with the
+ * database. A kill at any point is an ordinary crash.
  */
-import { OperatingError } from "../base/errors.ts";
+import { isCode, OperatingError } from "../base/errors.ts";
 import type { Config } from "../config/config.ts";
 import type { HttpServer } from "../http/server/server.ts";
 import type { DenoClock } from "../os/deno_clock.ts";
+import type { ServiceManager } from "../os/deno_service_manager.ts";
+import { removeGeneration } from "../state_machine/storage/state_folders.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import type { OpenedData } from "./data_directory/data_directory.ts";
 import type { RunningNode } from "./node_start.ts";
 
-/** The process exits after this long regardless: init systems and scripts allow it 10 s. */
+/** The limit without the last snapshot: init systems and scripts allow a process 10 s. */
 const SHUTDOWN_MS_MAX = 9_500;
+
+/** The limit for the last snapshot: a minute, and a second per MB. Only a stalled disk is slower. */
+const SNAPSHOT_MS_MIN = 60_000;
+const SNAPSHOT_BYTES_PER_MS_MIN = 1_000;
+
+/** How much longer the service manager is asked to wait, so that the node can log its timeout. */
+const MANAGER_MARGIN_MS = 5_000;
 
 /** How long in-flight requests may take to finish once shutdown has begun. */
 const DRAIN_MS_MAX = 5_000;
 
-/** How long closing the database may take after that: the writer may be in an endless write. */
-const STATE_CLOSE_MS_MAX = 2_000;
+/** How long the writer may take to finish its batches after that, and to close the database. */
+const WRITER_MS_MAX = 2_000;
 
 /** The limit for flushing the CDC position, and for each step of leaving the cluster. */
 const LEAVE_MS_MAX = 2_000;
+
+interface Tools {
+  readonly logger: Logger;
+  readonly clock: DenoClock;
+}
 
 /**
  * Stops the node in the reverse order of startup. In-flight requests are drained first; during that
@@ -31,14 +46,22 @@ export async function shutDown(options: {
   readonly server: HttpServer;
   readonly changes: Promise<void>;
   readonly services: readonly Promise<void>[];
+  readonly manager: ServiceManager;
   readonly logger: Logger;
   readonly clock: DenoClock;
 }): Promise<void> {
-  const { config, running, server, changes, services, logger, clock } = options;
-  const limit = clock.startTimer(SHUTDOWN_MS_MAX, () => {
-    logger.error("Shutdown timed out; exiting");
+  const { config, running, server, changes, services, manager, logger, clock } = options;
+  const onTimeout = (): void => {
+    logger.error("Shutdown timed out; exiting. The next start may replay the log");
     Deno.exit(1);
-  });
+  };
+  let limit = clock.startTimer(SHUTDOWN_MS_MAX, onTimeout);
+  const allowSnapshot = (sizeBytes: number): void => {
+    const limitMs = SNAPSHOT_MS_MIN + sizeBytes / SNAPSHOT_BYTES_PER_MS_MIN;
+    limit.cancel();
+    limit = clock.startTimer(limitMs, onTimeout);
+    manager.extendStop(limitMs + MANAGER_MARGIN_MS, "Taking a snapshot before stopping");
+  };
   // Record the CDC delivery position while still leader, or the next leader resends those events.
   await Promise.race([changes, clock.sleep(LEAVE_MS_MAX)]);
   if (running !== undefined) await warnOnFailure(transferLeadership(running, config), logger);
@@ -46,25 +69,59 @@ export async function shutDown(options: {
   if (running !== undefined) {
     // Only after draining: in-flight requests may need the leader, which serves members only.
     if (config.raft.leavesOnShutdown) await warnOnFailure(leave(running, config), logger);
-    await closeNode(running, { logger, clock });
+    await stopCleanly(running, { config, logger, clock, allowSnapshot });
   }
   limit.cancel();
   logger.info("Stopped");
 }
 
-/** Closes everything except the HTTP port. */
-export async function closeNode(
-  { cluster, data }: RunningNode,
-  tools: { readonly logger: Logger; readonly clock: DenoClock },
+/** Closes everything except the HTTP port, without a snapshot. For a member that was removed. */
+export async function closeNode(running: RunningNode, tools: Tools): Promise<void> {
+  const { data } = running;
+  await leaveService(running);
+  await waitForWriter(data.stateMachine.close(), tools);
+  await data.log.close();
+  data.lock.release();
+}
+
+/** Like `closeNode`, but leaves no write to replay, or logs that it does. */
+async function stopCleanly(
+  running: RunningNode,
+  options: Tools & { readonly config: Config; readonly allowSnapshot: (bytes: number) => void },
 ): Promise<void> {
+  const { cluster: { node }, data: { log, stateMachine, replay, lock } } = running;
+  const { config: { dataDirectory, storage }, logger } = options;
+  await leaveService(running);
+  const { generation } = log.snapshotPoint;
+  // The writer responds to `stats` only once it has nothing else to run.
+  const idle = node.loop.applyQueue.drain().then(() => stateMachine.stats());
+  const isIdle = await waitForWriter(idle, options);
+  // A database in memory is copied beside a busy writer. One on disk is synced by the writer.
+  if ((isIdle || storage.mode === "ram") && await node.compaction.hasUnsavedWrites()) {
+    options.allowSnapshot(stateMachine.sizeBytes);
+    logger.info("Taking a snapshot before stopping", { index: stateMachine.applied.index });
+    await warnOnFullDisk(node.compaction.finish(), logger);
+  }
+  if (isIdle) await waitForWriter(stateMachine.close(), options);
+  if (await replay.onStopped(log, stateMachine.applied.index)) {
+    logger.warn(
+      "Stopping with writes that no snapshot covers; the next start may replay the log, " +
+        "and must then use the same build of SQLite or a successor",
+    );
+  }
+  await log.close();
+  // The next start removes any other unused generation.
+  if (log.snapshotPoint.generation !== generation) removeGeneration({ dataDirectory, generation });
+  lock.release();
+}
+
+/** Afterwards the node takes no part in the cluster, and sends no more entries to the writer. */
+async function leaveService({ cluster }: RunningNode): Promise<void> {
   cluster.leaderWatch.stop();
   cluster.stateScrubber.stop();
   await cluster.scrubber.stop();
   await cluster.node.stop();
   await cluster.port.close();
-  await closeState(data, tools);
-  await data.log.close();
-  data.lock.release();
 }
 
 /** Runs while the leader still serves, so the cluster is leaderless for one round trip at most. */
@@ -96,19 +153,22 @@ async function warnOnFailure(step: Promise<void>, logger: Logger): Promise<void>
   }
 }
 
-/** A writer that does not finish in time is abandoned mid-transaction; the log can replay it. */
-async function closeState(
-  { stateMachine }: OpenedData,
-  { logger, clock }: { readonly logger: Logger; readonly clock: DenoClock },
-): Promise<void> {
-  const closing = stateMachine.close().then(() => true);
-  const isClosed = await Promise.race([
-    closing,
-    clock.sleep(STATE_CLOSE_MS_MAX).then(() => false),
-  ]);
-  if (!isClosed) {
-    logger.warn(
-      "Stopping with a long write unfinished; it will be applied again at the next start",
-    );
+async function warnOnFullDisk(snapshot: Promise<void>, logger: Logger): Promise<void> {
+  try {
+    await snapshot;
+  } catch (error) {
+    if (!isCode(error, "disk_full")) throw error;
+    logger.warn("Cannot take a snapshot before stopping", { reason: error.message });
   }
+}
+
+/**
+ * A writer that does not finish in time is abandoned mid-transaction; the log has its entries.
+ * @returns whether `step` finished.
+ */
+async function waitForWriter(step: Promise<unknown>, { logger, clock }: Tools): Promise<boolean> {
+  const timeout = clock.sleep(WRITER_MS_MAX).then(() => false);
+  if (await Promise.race([step.then(() => true), timeout])) return true;
+  logger.warn("Stopping with a long write unfinished; it will be applied again at the next start");
+  return false;
 }

@@ -58,7 +58,7 @@ import {
 import { type AppliedReply, unpackResults, type WriterState } from "./writer/writer_messages.ts";
 import type { LiveState } from "./live_state.ts";
 import { DISK_FULL_REASON, type SpeculationRequest } from "./writer/speculator.ts";
-import { Spill } from "./storage/spill.ts";
+import { liveFileBytes, Spill } from "./storage/spill.ts";
 import { startThreads, type StateMachineOptions, type Threads } from "./state_threads.ts";
 import { startWriterWorker } from "./writer/writer_thread.ts";
 
@@ -143,6 +143,11 @@ export class StateMachine implements StateMachinePort {
 
   get durableIndex(): LogIndex {
     return this.#durableIndex;
+  }
+
+  /** The size of the live file and its WAL. Unlike `stats`, it does not wait for the writer. */
+  get sizeBytes(): number {
+    return liveFileBytes(this.#live.path);
   }
 
   get crashes(): CrashRecords {

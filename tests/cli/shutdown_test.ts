@@ -18,7 +18,7 @@ const HUGE =
 /** Below the 5 s drain timeout: a node that exits sooner did not wait for any request. */
 const UNDRAINED_MS = 4500;
 
-/** Status 0 implies that shutdown took under 10 s: after that, a node exits with an error. */
+/** Status 0 implies that the node left service within 10 s: after that, a node exits with an error. */
 async function stop(node: TestNode): Promise<Deno.CommandStatus> {
   return await node.stop("SIGTERM");
 }

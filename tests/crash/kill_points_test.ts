@@ -50,7 +50,7 @@ for (const mode of ["ram", "disk"] as const) {
 }
 
 Deno.test({
-  name: `Startup rewrites the -wal file, part of which a failed sync may have lost (D7)${suffix}`,
+  name: `Startup rewrites the -wal file, part of which a failed sync may have lost${suffix}`,
   ignore: reason !== undefined,
   fn: async () => {
     const site = await makeCrashSite({ mode: "disk", flags: [] });

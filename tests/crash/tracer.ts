@@ -60,6 +60,27 @@ export function faultTracer(point: FaultPoint, output: string): readonly string[
   ];
 }
 
+/**
+ * Injects `fault`, in strace's syntax, at the Nth `call` from now on in a running process.
+ * @returns once strace has attached; `ended` resolves after the process has exited.
+ */
+export async function attachFault(
+  pid: number,
+  { call, number, fault }: Omit<FaultPoint, "fault"> & { readonly fault: string },
+): Promise<{ readonly ended: Promise<unknown> }> {
+  const inject = `inject=${call}:${fault}:when=${number}`;
+  const args = ["-f", "-o", "/dev/null", "-p", `${pid}`, "-e", `trace=${call}`, "-e", inject];
+  const process = new Deno.Command(STRACE, { args, stdout: "null", stderr: "piped" }).spawn();
+  const output = process.stderr.pipeThrough(new TextDecoderStream());
+  let text = "";
+  for await (const piece of output.values({ preventCancel: true })) {
+    text += piece;
+    if (text.includes("attached")) break;
+  }
+  if (!text.includes("attached")) throw new Error(`strace cannot attach: ${text}`);
+  return { ended: Promise.all([process.status, Array.fromAsync(output)]) };
+}
+
 /** A wrapper command that traces all calls that change files. */
 export function countingTracer(output: string): readonly string[] {
   return [...fastTracer(output), "-e", `trace=${FILE_CALLS.join(",")}`];

@@ -14,7 +14,8 @@ import { runInBackground } from "../../base/background.ts";
 import { isCode, OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
-import type { LogPort, QueryPort, SnapshotPort } from "../ports.ts";
+import type { LogPort, QueryPort, SnapshotOutcome, SnapshotPort } from "../ports.ts";
+import { hasSqlEntry } from "./sql_entries.ts";
 
 /** The maximum size of the log kept before a snapshot for slightly lagging members. */
 export const TRAILING_LOG_BYTES = 256 * 1024 * 1024;
@@ -62,6 +63,8 @@ export class Compaction {
   #stopped = false;
   /** Abandons the wait for the database copy. */
   #abandonCopy = (): void => undefined;
+  /** The copy that `stop` abandoned, which may still be running. */
+  #abandonedCopy: Promise<SnapshotOutcome> | undefined;
   #snapshotCount = 0;
 
   constructor(options: {
@@ -104,14 +107,35 @@ export class Compaction {
 
   /**
    * Stops the timer and waits for a snapshot that is being recorded. One that is still being copied
-   * is abandoned: a large copy takes longer than a shutdown may, and the next start removes the
-   * partial file.
+   * is left to `finish`. Without that call, the next start removes the partial file.
    */
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#abandonCopy();
     this.#timer?.cancel();
     if (this.#running !== undefined) await ignoreDiskFull(this.#running);
+  }
+
+  /** Whether a write has been applied since the last snapshot, and the database can be saved. */
+  async hasUnsavedWrites(): Promise<boolean> {
+    const upTo = this.#stateMachine.applied.index;
+    return this.#isTrusted() && await hasSqlEntry(this.#log, { after: 0, upTo });
+  }
+
+  /**
+   * Takes the last snapshot of a clean stop (D7), unless no write needs one. Call after `stop`, once
+   * apply has stopped. Old generations are left to the caller, because a snapshot from the leader
+   * may still be arriving in one.
+   * @throws {OperatingError} `disk_full`
+   */
+  async finish(): Promise<void> {
+    const trailingEntries = this.#trailingEntries();
+    // A second copy beside the abandoned one would need twice the space, and may be unnecessary.
+    if (this.#abandonedCopy !== undefined) {
+      await this.#record(await this.#abandonedCopy, trailingEntries);
+    }
+    if (!(await this.hasUnsavedWrites())) return;
+    await this.#record(await this.#stateMachine.snapshot(), trailingEntries);
   }
 
   /**
@@ -183,16 +207,26 @@ export class Compaction {
     // A new promise for each snapshot: a shared one would retain every race that waited on it.
     const { promise: abandoned, resolve } = Promise.withResolvers<undefined>();
     this.#abandonCopy = () => resolve(undefined);
-    const snapshotPoint = await Promise.race([this.#stateMachine.snapshot(), abandoned]);
-    if (snapshotPoint === undefined) throw shutdownError();
+    const copy = this.#stateMachine.snapshot();
+    const snapshotPoint = await Promise.race([copy, abandoned]);
+    if (snapshotPoint === undefined) {
+      this.#abandonedCopy = copy;
+      throw shutdownError();
+    }
+    if (!(await this.#record(snapshotPoint, trailingEntries))) return false;
+    await this.#stateMachine.releaseGenerations(snapshotPoint.generation);
+    this.#sizeAtSnapshot = this.#log.sizeBytes;
+    this.#snapshotCount += 1;
+    return true;
+  }
+
+  /** Writes the snapshot record and purges the log. @returns false if it did neither. */
+  async #record(snapshotPoint: SnapshotOutcome, trailingEntries: number): Promise<boolean> {
     if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(snapshotPoint))) return false;
     const heldIndex = this.#heldIndex() ?? snapshotPoint.index;
     await this.#log.purge(
       logIndex(Math.max(0, Math.min(snapshotPoint.index - trailingEntries, heldIndex))),
     );
-    await this.#stateMachine.releaseGenerations(snapshotPoint.generation);
-    this.#sizeAtSnapshot = this.#log.sizeBytes;
-    this.#snapshotCount += 1;
     return true;
   }
 }

@@ -193,6 +193,38 @@ Deno.test("Compaction.stop() abandons a database copy, which then has no effect"
   deepStrictEqual(log.calls, []);
 });
 
+Deno.test("Compaction.finish() copies the database only if a write was applied since the last snapshot (D7)", async () => {
+  const { compaction, log, stateMachine } = setUp(20);
+  const write = log.entries;
+  log.entries = write.map(({ index }) => memoryEntry(index, { payload: new Uint8Array(0) }));
+  log.entries.push(memoryEntry(21));
+  await compaction.stop();
+  await compaction.finish();
+  deepStrictEqual([stateMachine.snapshotCount, log.calls], [0, []]);
+  log.entries = write;
+  await compaction.finish();
+  deepStrictEqual([stateMachine.snapshotCount, log.calls], [1, ["marker 20", "purge 17"]]);
+});
+
+Deno.test("Compaction.finish() records the copy that stop() abandoned, and makes no second one", async () => {
+  const { compaction, log, stateMachine } = setUp(20);
+  const copied = Promise.withResolvers<void>();
+  const { snapshot } = stateMachine;
+  stateMachine.snapshot = async () => {
+    await copied.promise;
+    return await snapshot.call(stateMachine);
+  };
+  const refused = rejects(compaction.snapshot({ trailingEntries: 3 }), { code: "not_ready" });
+  await settle();
+  await compaction.stop();
+  await refused;
+  const finished = compaction.finish();
+  await settle();
+  copied.resolve();
+  await finished;
+  deepStrictEqual([stateMachine.snapshotCount, log.calls], [1, ["marker 20", "purge 17"]]);
+});
+
 Deno.test("Compaction.stop() also ends a check that waits for a busy writer", async () => {
   const { compaction, stateMachine, clock, fatal } = setUp(20);
   const busy = Promise.withResolvers<void>();

@@ -9,7 +9,7 @@
  * exists, and initialization starts over. Without BIRTH the log was lost, and startup is refused.
  *
  *     DATA_DIR/log/      segments (src/log)
- *     DATA_DIR/state/    GENERATION/db.sqlite (src/state_machine)
+ *     DATA_DIR/state/    GENERATION/db.sqlite (src/state_machine); sqlite (build_record.ts)
  *     DATA_DIR/REMOVED   this member was removed; rejoining moves its data to removed-TIME/
  *     DATA_DIR/raft/     the operator's peers.json, for quorum recovery
  */
@@ -31,14 +31,22 @@ import {
   type FileSystem,
   joinPath,
 } from "../../os/files/file_system.ts";
+import { OverlayFileSystem } from "../../os/files/overlay_file_system.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
+import type { Library } from "../../sqlite/library.ts";
+import { findLibrary } from "../../sqlite/loader.ts";
 import { createInitialState } from "../../state_machine/storage/initial_state.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../../state_machine/determinism/replicated_limits.ts";
-import { type DamagedCopy, openStateMachine } from "../../state_machine/storage/open_state.ts";
+import {
+  type DamagedCopy,
+  findStateIndex,
+  openStateMachine,
+} from "../../state_machine/storage/open_state.ts";
 import { generationPath } from "../../state_machine/storage/state_folders.ts";
 import type { StateMachine } from "../../state_machine/state_machine.ts";
 import { startWriterWorker } from "../../state_machine/writer/writer_thread.ts";
 import type { Logger } from "../../telemetry/logger.ts";
+import { ReplayGuard } from "./replay_guard.ts";
 import { rewriteWal } from "./wal_rewrite.ts";
 import { membersByLog } from "../recovery/members_in_log.ts";
 
@@ -51,6 +59,8 @@ export interface OpenDataOptions {
   /** The index of the poison entry that the operator wants aborted; 0 for none. */
   readonly abortIndex: number;
   readonly sqliteLibrary: string | undefined;
+  /** Whether the operator accepts a replay by another build (D8). */
+  readonly allowsCrossBuildReplay: boolean;
   readonly fileSystem: FileSystem;
   readonly clock: Clock;
   readonly entropy: Entropy;
@@ -82,6 +92,7 @@ export interface OpenedData {
   readonly stateMachine: StateMachine;
   /** The database's durable quarantine status (V2). */
   readonly health: HealthFile;
+  readonly replay: ReplayGuard;
   readonly lock: DirectoryLock;
 }
 
@@ -126,17 +137,46 @@ async function openLocked(
   await fileSystem.makeDirectory(logOptions.directory);
   const isInitialized = await SegmentedLog.exists(logOptions);
   if (!isInitialized) await beginInitialization(fileSystem, path);
+  const health = await HealthFile.open({ fileSystem, directory: joinPath(path, "state") });
+  const { library } = findLibrary({ path: options.sqliteLibrary });
+  const replay = await ReplayGuard.open({ ...options, library });
+  const isQuarantined = (): boolean => health.record.quarantine !== undefined;
+  if (isInitialized && replay.isOtherBuild && !options.allowsCrossBuildReplay && !isQuarantined()) {
+    await assertNoReplay(options, { replay, library, logOptions });
+  }
   const log = isInitialized
-    ? await openLog(options, logOptions)
+    ? await openLog(options, () => SegmentedLog.open(logOptions))
     : await createLog(options, logOptions);
   await endInitialization(fileSystem, path);
   for (const finding of log.findings) {
     options.logger.warn("Log recovered after a crash", { finding: JSON.stringify(finding) });
   }
-  const health = await HealthFile.open({ fileSystem, directory: joinPath(path, "state") });
   const onFatal = (error: unknown): void => quarantineThenCrash(error, { ...options, health });
   const stateMachine = await openState({ ...options, writer, onFatal }, { log, health });
-  return { log, stateMachine, health };
+  await replay.onStarted({ log, state: stateMachine, isQuarantined: isQuarantined() });
+  return { log, stateMachine, health, replay };
+}
+
+/** Reads the log on a file system that discards writes, so that a refused start changes nothing. */
+async function assertNoReplay(
+  options: OpenDataOptions,
+  { replay, library, logOptions }: {
+    readonly replay: ReplayGuard;
+    readonly library: Library;
+    readonly logOptions: LogOptions;
+  },
+): Promise<void> {
+  const fileSystem = new OverlayFileSystem(options.fileSystem);
+  const open = (): Promise<SegmentedLog> =>
+    SegmentedLog.openReadOnly({ ...logOptions, fileSystem });
+  const log = await openLog(options, open);
+  try {
+    const { identity, snapshotPoint: { generation } } = log;
+    const place = { ...options, dataDirectory: options.path, identity, generation };
+    await replay.assertNoReplay(log, () => findStateIndex(library, place));
+  } finally {
+    await log.close();
+  }
 }
 
 /**
@@ -235,10 +275,10 @@ async function endInitialization(fileSystem: FileSystem, path: string): Promise<
 
 async function openLog(
   { logger, path }: OpenDataOptions,
-  logOptions: LogOptions,
+  open: () => Promise<SegmentedLog>,
 ): Promise<SegmentedLog> {
   try {
-    return await SegmentedLog.open(logOptions);
+    return await open();
   } catch (error) {
     if (error instanceof LogDamageError) {
       logger.error("The Raft log is unusable; run dust check for recovery options", { path });

@@ -14,6 +14,7 @@ import { LogDamageError } from "../../log/damage.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
 import { HEALTH_NAMES, HealthFile } from "../../node/integrity/health_file.ts";
 import { matchesLog } from "../../node/log/history_check.ts";
+import { hasSqlEntry } from "../../node/log/sql_entries.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { type FileSystem, joinPath } from "../../os/files/file_system.ts";
 import { OverlayFileSystem } from "../../os/files/overlay_file_system.ts";
@@ -25,6 +26,9 @@ import {
   type StateInspection,
 } from "../../state_machine/integrity/state_inspection.ts";
 import { PROGRESS_FILE_NAME } from "../../state_machine/runaway/progress_file.ts";
+import { holdsOnlyMarker } from "../../state_machine/storage/state_folders.ts";
+import { BUILD_RECORD_NAMES, buildText, readBuildRecord } from "../data_directory/build_record.ts";
+import { earlierAppliedMax } from "../data_directory/replay_guard.ts";
 import { adviceFor } from "./inspection_advice.ts";
 import {
   type InspectionReport,
@@ -36,6 +40,9 @@ import {
 } from "./inspection_report.ts";
 import { membersByLog } from "./members_in_log.ts";
 import { hasUnfinishedRecovery, readPeersFile } from "./quorum_recovery.ts";
+
+/** The files in `state/` that every node has. */
+const PERMANENT_NAMES = [...HEALTH_NAMES, ...BUILD_RECORD_NAMES, PROGRESS_FILE_NAME];
 
 export interface InspectionOptions {
   readonly directory: string;
@@ -137,6 +144,7 @@ class Inspection {
     const log = await this.#openLog();
     try {
       const state = await this.#inspectDatabase(log);
+      if (log !== undefined && state !== null) await this.#inspectBuild(log, state);
       this.#inspectMemory();
       await this.#inspectOtherFiles(log);
       const isDamaged = this.#parts.some(({ status }) => status === "damaged");
@@ -211,7 +219,9 @@ class Inspection {
     for (const note of found.notes) this.#add("note", "state", note);
     const leftovers = [
       ...generations.filter((each) => each !== generation),
-      ...others.filter((name) => !HEALTH_NAMES.includes(name) && name !== PROGRESS_FILE_NAME),
+      ...others.filter((name) =>
+        !PERMANENT_NAMES.includes(name) && !holdsOnlyMarker(dataDirectory, name)
+      ),
     ];
     for (const name of leftovers) {
       this.#add(
@@ -256,6 +266,21 @@ class Inspection {
       this.#isAmnesic = true;
       return `the database has applied entry ${record.appliedIndex}, but the log ends at ${log.lastIndex}`;
     }
+  }
+
+  /** Shows which SQLite wrote the database, and whether replay by another build (D8) matters. */
+  async #inspectBuild(log: SegmentedLog, { appliedIndex }: ReportedState): Promise<void> {
+    const { directory: path } = this.#options;
+    const record = await readBuildRecord({ fileSystem: this.#fileSystem, path });
+    const upTo = earlierAppliedMax(record, { path, log });
+    const writer = record === undefined
+      ? "the build that wrote the database is not recorded"
+      : `written by ${buildText(record.build)}`;
+    if (await hasSqlEntry(log, { after: appliedIndex, upTo })) {
+      const text = `${writer}; a start may replay writes after entry ${appliedIndex}, which ` +
+        "needs the same build or a successor";
+      this.#add("note", "sqlite", text);
+    } else this.#add("ok", "sqlite", `${writer}; no writes to replay`);
   }
 
   async #inspectQuarantine(): Promise<boolean> {

@@ -166,6 +166,12 @@ export function findOutOfMemoryIndex(dataDirectory: string): number {
   return suspects.isLarge || crashCount >= CRASHES_MAX ? suspects.last : 0;
 }
 
+/** No entry above this index has been applied; undefined after a reboot. Only reads. */
+export function findAppliedMax(dataDirectory: string): number | undefined {
+  using file = new ProgressFile(dataDirectory, { create: false });
+  return readOfThisBoot(file)?.appliedMax;
+}
+
 type Past = WriterProgress & ProcessNotes;
 
 function readOfThisBoot(file: ProgressFile): Past | undefined {

@@ -34,6 +34,7 @@ import {
 } from "./ram_folders.ts";
 import { findCopyDamage, removeCopyChecksum } from "./copy_checksum.ts";
 import { copyOnThread } from "./copy_thread.ts";
+import { findMemoryState } from "./memory_rescue.ts";
 import { CrashRecords, findOutOfMemoryIndex } from "../runaway/crash_records.ts";
 import { ramStateBytesMax } from "../writer/free_space_guard.ts";
 import { canHold, liveFileBytes } from "./spill.ts";
@@ -169,6 +170,22 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
     },
     writer: options.writer,
   });
+}
+
+/**
+ * The applied index of the newest database that `openStateMachine` would find, or 0 if none is
+ * readable. No database is modified.
+ */
+export function findStateIndex(
+  library: Library,
+  options: Pick<OpenOptions, "dataDirectory" | "mode" | "ramDirectory" | "identity" | "generation">,
+): number {
+  const { dataDirectory, mode, ramDirectory = RAM_DIRECTORY, identity } = options;
+  const memory = mode === "ram"
+    ? findMemoryState(library, { ramDirectory, dataDirectory, ...identity })
+    : undefined;
+  const durableIndex = tryPeek(library, generationPath(options))?.index ?? 0;
+  return Math.max(durableIndex, memory?.record.appliedIndex ?? 0);
 }
 
 interface RamParts {

@@ -18,6 +18,8 @@
  *   DATA_DIR/state/outgoing/INDEX.sqlite  a snapshot being sent to another node
  *   DATA_DIR/state/outgoing/backup-N/     a backup being sent to a client
  *   DATA_DIR/state/incoming/              an incomplete incoming snapshot or restore
+ *   DATA_DIR/state/incoming/recorded      marks DATA_DIR/state/sqlite as current
+ *                                         (server/data_directory/build_record.ts)
  */
 import {
   closeSync,
@@ -44,6 +46,7 @@ const FILE_NAME = "db.sqlite";
 const LIVE_NAME = "live";
 const OUTGOING_NAME = "outgoing";
 const INCOMING_NAME = "incoming";
+const MARKER_NAME = "recorded";
 const PRIVATE_MODE = 0o700;
 const GENERATION_PATTERN = /^[1-9]\d{0,15}$/;
 
@@ -129,11 +132,28 @@ export async function removeUnused(path: string): Promise<void> {
   await rm(path, { recursive: true, force: true });
 }
 
+/** The file that marks the record of the SQLite build as current. */
+export function recordMarkerPath(dataDirectory: string): string {
+  return joinPath(joinPath(stateFolder(dataDirectory), INCOMING_NAME), MARKER_NAME);
+}
+
+/** Whether `name` in `state/` is the folder for incoming files, with nothing but the marker. */
+export function holdsOnlyMarker(dataDirectory: string, name: string): boolean {
+  return name === INCOMING_NAME && incomingFiles(dataDirectory).length === 0;
+}
+
 /** For startup: removes the transfers of an earlier process, which are never resumed. */
 export function removeTransfers(dataDirectory: string): void {
-  for (const name of [OUTGOING_NAME, INCOMING_NAME]) {
-    rmSync(joinPath(stateFolder(dataDirectory), name), { recursive: true, force: true });
+  const outgoing = joinPath(stateFolder(dataDirectory), OUTGOING_NAME);
+  for (const path of [outgoing, ...incomingFiles(dataDirectory)]) {
+    rmSync(path, { recursive: true, force: true });
   }
+}
+
+function incomingFiles(dataDirectory: string): readonly string[] {
+  const folder = joinPath(stateFolder(dataDirectory), INCOMING_NAME);
+  const names = existsSync(folder) ? readdirSync(folder) : [];
+  return names.filter((name) => name !== MARKER_NAME).map((name) => joinPath(folder, name));
 }
 
 /**
