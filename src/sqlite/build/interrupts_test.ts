@@ -43,7 +43,7 @@ function callsOf(db: Connection, work: () => void): number {
 const DOCUMENTS = `CREATE TABLE t(a, b);
   INSERT INTO t ${numbers(10)} SELECT hex(zeroblob(100000)), x FROM n`;
 
-/** Without its hunk, each statement calls the handler less than `CALLS_MIN` times. */
+/** Statements with few steps of their own, each of which must call the handler `CALLS_MIN` times. */
 const LONG: readonly (readonly [hunk: string, setup: string, sql: string])[] = [
   ["long-columns", DOCUMENTS, "SELECT sum(b) FROM t"],
   ["long-columns, one row at a time", DOCUMENTS, "SELECT b FROM t"],
@@ -62,6 +62,12 @@ const LONG: readonly (readonly [hunk: string, setup: string, sql: string])[] = [
   ["fts3-terms", index("fts4", 2000, "'w' || x"), "SELECT * FROM f WHERE f MATCH 'w*' LIMIT 1"],
   ["fts3-rows", index("fts4", 20_000, "'a b'"), "SELECT * FROM f WHERE f MATCH 'a NOT b'"],
   ["fts3-phrases", index("fts4", 5000, "'a b'"), `SELECT * FROM f WHERE f MATCH '"b a"'`],
+  [
+    "nested-steps, of statements too short to be noticed",
+    `CREATE TABLE p(id INTEGER PRIMARY KEY); INSERT INTO p ${numbers(100)} SELECT x FROM n;
+      CREATE TABLE t(a REFERENCES p); INSERT INTO t SELECT id FROM p`,
+    `${numbers(40)} SELECT count(*) FROM n, pragma_foreign_key_check(iif(x, 't', ''))`,
+  ],
   ["nested-steps, in FTS5", index("fts5", 900, "x"), "INSERT INTO f(f) VALUES ('rebuild')"],
   ["nested-steps, in FTS4", index("fts4", 900, "x"), "INSERT INTO f(f) VALUES ('rebuild')"],
 ];
