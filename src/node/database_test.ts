@@ -21,6 +21,7 @@ import {
   settle,
   writePayload,
 } from "./testing/fakes.ts";
+import { StalledReads } from "./read/stalled_reads.ts";
 import { AppliedWaiters } from "./read/applied_waiters.ts";
 
 /**
@@ -62,6 +63,12 @@ class Leader {
     } as unknown as QueryPort;
     this.database.attach({ node, stateMachine });
   }
+}
+
+/** The parts of a follower that every read uses. Its apply is not stalled. */
+function follower(): Partial<Node> {
+  const loop = { applyQueue: { isStalled: false } } as Node["loop"];
+  return { isLeader: false, loop, stalledReads: new StalledReads() };
 }
 
 const WEAK: QueryRequest = {
@@ -138,7 +145,7 @@ Deno.test("Database.query() on a follower waits for a leader only once, at every
   const refusal = new OperatingError("not_leader", "leader not found");
   const waitsMs: number[] = [];
   const node = {
-    isLeader: false,
+    ...follower(),
     confirmRead: () => Promise.reject(refusal),
     leaderWaiters: {
       untilKnown: (timeoutMs: number) => {
@@ -161,7 +168,7 @@ Deno.test("Database.query() retries a large request after a leader change, unles
   const refusal = new OperatingError("not_leader", "leader not found");
   const refusals: string[] = [];
   const node = {
-    isLeader: false,
+    ...follower(),
     confirmRead: () => refusals.pop() === "before" ? Promise.reject(refusal) : Promise.resolve(),
     leaderWaiters: { untilKnown: () => Promise.resolve(2) },
   } as unknown as Node;

@@ -18,6 +18,7 @@ import {
   memoryEntry,
   MemoryLog,
   MemoryStateMachine,
+  PASSIVE_DECISIONS,
   settle,
   writePayload,
 } from "./testing/fakes.ts";
@@ -73,10 +74,17 @@ function startFollower(log = new MemoryLog(), clock = new FakeClock()): Follower
     clock,
     entropy: { bytes: (count) => new Uint8Array(count), below: () => 0 },
     peers,
-    decisions: { mayRun: () => true, onMissing: ({ index }) => missing.push(index) },
+    decisions: {
+      ...PASSIVE_DECISIONS,
+      onMissing: ({ index }) => {
+        missing.push(index);
+        return "wait";
+      },
+    },
     listener: {
       hasReadsWaiting: () => true,
       onApplied: () => {},
+      onReadable: () => {},
       onReadIndex: () => {},
       onReadOverload: () => {},
       onRoleChanged: () => {},

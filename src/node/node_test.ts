@@ -343,18 +343,18 @@ Deno.test("Node proposes a decision on a blocked entry, and continues once it is
   for (const ends of [true, false]) {
     const { node, stateMachine } = await startReady();
     stateMachine.blocking.add(3);
-    stateMachine.finishesDryRun = ends;
+    stateMachine.shortage = ends ? undefined : "memory";
     const outcomes = [
       outcomeOf(node.write(writePayload(), 0)),
       outcomeOf(node.write(writePayload(), 0)),
     ];
     await settle();
     deepStrictEqual(stateMachine.decisions, [ends ? "run 3" : "abort 3"]);
-    deepStrictEqual([outcomes, stateMachine.dryRunCount], [[["done"], ["done"]], 1]);
+    deepStrictEqual(outcomes, [["done"], ["done"]]);
   }
 });
 
-Deno.test("Node makes the dry run with the smallest member's memory limit (A4)", async () => {
+Deno.test("Node limits a long write to the smallest member's memory (A4)", async () => {
   const log = new MemoryLog();
   const stateMachine = new MemoryStateMachine(log);
   const node = makeTestNode({
@@ -363,13 +363,10 @@ Deno.test("Node makes the dry run with the smallest member's memory limit (A4)",
   });
   node.start();
   await settle();
-  stateMachine.blocking.add(3);
-  const fate = outcomeOf(node.write(writePayload(), 0));
-  await settle();
-  deepStrictEqual([fate, stateMachine.dryRunMemoryBytes], [["done"], 5]);
+  deepStrictEqual(stateMachine.limits, { othersMemoryBytes: 5, timeMs: node.maxWriteMs });
 });
 
-Deno.test("Node finds a logged decision after a restart, and makes no dry run (A4)", async () => {
+Deno.test("Node finds a logged decision after a restart, and proposes no other (A4)", async () => {
   const log = usedLog([writePayload(), writePayload(), decisionPayload(2, "abort")]);
   await log.sync();
   const stateMachine = new MemoryStateMachine(log);
@@ -377,7 +374,7 @@ Deno.test("Node finds a logged decision after a restart, and makes no dry run (A
   const { node } = makeNode(log, stateMachine);
   node.start();
   await settle();
-  deepStrictEqual([stateMachine.decisions, stateMachine.dryRunCount], [["abort 2"], 0]);
+  deepStrictEqual([stateMachine.decisions, log.lastIndex], [["abort 2"], 5]);
   ok(node.isReady);
 });
 
@@ -392,7 +389,7 @@ Deno.test("Node killed between a blocked entry and its decision makes the decisi
   deepStrictEqual([stateMachine.decisions, node.isReady], [["run 2"], true]);
 });
 
-Deno.test("Node makes no dry run before committing in its term, as the log may hold the decision (A4)", async () => {
+Deno.test("Node makes no decision before committing in its term, as the log may hold the decision (A4)", async () => {
   const log = usedLog([writePayload(), writePayload(), decisionPayload(2, "abort")]);
   log.hardState = { ...log.hardState, commit: logIndex(3) };
   await log.sync();
@@ -401,7 +398,7 @@ Deno.test("Node makes no dry run before committing in its term, as the log may h
   const { node, clock } = makeNode(log, stateMachine);
   node.start();
   await pass(clock, ELECTION_MS);
-  deepStrictEqual([stateMachine.decisions, stateMachine.dryRunCount], [["abort 2"], 0]);
+  deepStrictEqual([stateMachine.decisions, log.lastIndex], [["abort 2"], 5]);
 });
 
 Deno.test("Node proposes a decision even when the write queue is full (A4)", async () => {
@@ -449,7 +446,7 @@ Deno.test("Node retries a rejected decision, with or without traffic (A4)", asyn
     throw new OperatingError("overloaded", "full");
   };
   await settle();
-  deepStrictEqual([stateMachine.decisions, stateMachine.dryRunCount], [[], 1]);
+  deepStrictEqual(stateMachine.decisions, []);
   Reflect.deleteProperty(proposals, "add");
   await pass(clock, TICK_MS);
   deepStrictEqual([stateMachine.decisions, fate], [["run 3"], ["done"]]);

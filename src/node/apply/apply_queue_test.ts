@@ -11,6 +11,7 @@ import {
   memoryEntry,
   MemoryLog,
   MemoryStateMachine,
+  PASSIVE_DECISIONS,
   settle,
 } from "../testing/fakes.ts";
 
@@ -25,7 +26,7 @@ interface Parts {
   readonly clock: FakeClock;
   /** Whether a request waits for committed entries; initially true. */
   readonly awaited: { is: boolean };
-  /** The queue's callbacks: `applied N`, `item N`, `missing N`. */
+  /** The queue's callbacks: `applied N`, `item N`, `missing N`, `readable N`. */
   readonly events: string[];
   /** Appends `[next, to]` to the log, durably, and hands it to the queue as one item. */
   readonly give: (
@@ -44,7 +45,13 @@ function setUp(): Parts {
     stateMachine: stateMachine.port,
     log,
     clock,
-    decisions: { mayRun: () => true, onMissing: ({ index }) => events.push(`missing ${index}`) },
+    decisions: {
+      ...PASSIVE_DECISIONS,
+      onMissing: ({ index }) => {
+        events.push(`missing ${index}`);
+        return "wait";
+      },
+    },
     listener: {
       isAwaited: () => awaited.is,
       prepareEntry: (entry) => ({
@@ -55,6 +62,7 @@ function setUp(): Parts {
       }),
       onApplied: (_entries, { appliedIndex }) => events.push(`applied ${appliedIndex}`),
       onItemApplied: (item) => events.push(`item ${item.entries.at(-1)?.index}`),
+      onReadable: (index) => events.push(`readable ${index}`),
       onFatal: (error) => events.push(`fatal ${error}`),
     },
   });
@@ -199,7 +207,7 @@ Deno.test("ApplyQueue stops at a blocked entry until its decision is found, then
   deepStrictEqual(indexesOf(stateMachine), upTo(52));
 });
 
-Deno.test("ApplyQueue obeys a decision only after later batches in flight have returned (A4)", async () => {
+Deno.test("ApplyQueue sends a decided entry again only after later batches in flight have returned (A4)", async () => {
   const { stateMachine, give } = setUp();
   stateMachine.blocking.add(2);
   const answers: (() => void)[] = [];
@@ -212,10 +220,10 @@ Deno.test("ApplyQueue obeys a decision only after later batches in flight have r
   await give(40, { 3: decisionPayload(2, "abort") });
   answers[0]?.();
   await settle();
-  deepStrictEqual(stateMachine.decisions, []);
+  deepStrictEqual([stateMachine.decisions, answers.length], [["abort 2"], 2]);
   answers[1]?.();
   await settle();
-  deepStrictEqual(stateMachine.decisions, ["abort 2"]);
+  strictEqual(answers.length, 3);
   for (let place = 2; place < answers.length; place++) {
     answers[place]?.();
     await settle();

@@ -69,6 +69,8 @@ function stateMachine(): StateMachinePort {
     applied,
     hasFreeSpace: true,
     crashes: NO_CRASHES,
+    onLongWrite: () => {},
+    setLongWriteLimits: () => {},
     apply: (entries: readonly ApplyEntry[]) =>
       Promise.resolve({
         appliedIndex: entries.at(-1)?.index,

@@ -12,7 +12,7 @@ import type { Message } from "../../raft/message.ts";
 import { EventLoop } from "../event_loop.ts";
 import type { PeersPort } from "../ports.ts";
 import type { Proposal } from "../write/proposals.ts";
-import { MemoryLog, MemoryStateMachine, settle } from "../testing/fakes.ts";
+import { MemoryLog, MemoryStateMachine, PASSIVE_DECISIONS, settle } from "../testing/fakes.ts";
 
 const SELF = nodeId(1);
 const OTHER = nodeId(2);
@@ -44,10 +44,11 @@ class Leader {
       clock: new FakeClock(),
       entropy: { bytes: (count) => new Uint8Array(count), below: () => 0 },
       peers,
-      decisions: { mayRun: () => true, onMissing: () => {} },
+      decisions: PASSIVE_DECISIONS,
       listener: {
         hasReadsWaiting: () => true,
         onApplied: () => {},
+        onReadable: () => {},
         onReadIndex: () => {},
         onReadOverload: () => {},
         onRoleChanged: () => {},

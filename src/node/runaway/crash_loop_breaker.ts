@@ -130,7 +130,7 @@ export class CrashLoopBreaker {
     if (crashes.isAbortForced(index) || having("unapplied").length === voters.length) {
       return "abort";
     }
-    // A blocked voter makes its own dry run as the leader, and may have more memory.
+    // A blocked voter decides from its own run as the leader, and may have more memory.
     if (this.#offer(having("blocked"), inquiry.offered)) return "wait";
     const isWaitOver = clock.monotonicMs() - inquiry.sinceMs >= ABSENT_WAIT_MS;
     const hasAllAnswers = having("unapplied").length + having("uncertain").length === voters.length;

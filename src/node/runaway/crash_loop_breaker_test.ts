@@ -1,10 +1,9 @@
-import { deepStrictEqual, strictEqual } from "node:assert/strict";
+import { deepStrictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { logIndex, type NodeId, nodeId, term } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { votersOnly } from "../../raft/membership/configuration.ts";
 import { NO_NODE } from "../../raft/types.ts";
-import { ASK_INTERVAL_MS, BlockedFollower, SILENT_LEADER_MS } from "./blocked_follower.ts";
 import { ABSENT_WAIT_MS, CrashLoopBreaker } from "./crash_loop_breaker.ts";
 import type { EventLoop } from "../event_loop.ts";
 import type { CrashRecordsPort, EntryStatus } from "../ports.ts";
@@ -117,52 +116,3 @@ for (const [name, input, expected] of CASES) {
     deepStrictEqual(await run(...input), expected);
   });
 }
-
-/** @returns how often a follower asks its leader, and for a snapshot, in `durationMs`. */
-async function follow(
-  { leader, isPoison, durationMs }: { leader: Voter; isPoison: boolean; durationMs: number },
-): Promise<{ questions: number; snapshots: number }> {
-  const clock = new FakeClock();
-  const counts = { questions: 0, snapshots: 0 };
-  const state = { wantsSnapshot: false };
-  const requestSnapshot = (): void => {
-    counts.snapshots += 1;
-    state.wantsSnapshot = true;
-  };
-  const follower = new BlockedFollower({
-    loop: () =>
-      ({ role: { leader: nodeId(2) }, raft: { state, requestSnapshot } }) as unknown as EventLoop,
-    clock,
-    askEntryStatus: () => {
-      counts.questions += 1;
-      return leader === "down" || leader === "silent"
-        ? Promise.reject(new OperatingError("not_ready", "no answer"))
-        : Promise.resolve({ state: leader, ledTerms: [] });
-    },
-    onFatal,
-  });
-  for (let ms = 0; ms < durationMs; ms += TICK_MS) {
-    follower.onBlocked(POISON, { isPoison });
-    await settle();
-    clock.advance(TICK_MS);
-  }
-  return counts;
-}
-
-Deno.test("BlockedFollower asks its leader again and again, and needs no snapshot for a long write (A4)", async () => {
-  const counts = await follow({
-    leader: "applied",
-    isPoison: false,
-    durationMs: 4 * ASK_INTERVAL_MS,
-  });
-  deepStrictEqual(counts, { questions: 3, snapshots: 0 });
-});
-
-Deno.test("BlockedFollower requests a snapshot from a leader that has applied its poison entry or is silent (A4b)", async () => {
-  const snapshots = async (leader: Voter, durationMs: number): Promise<number> =>
-    (await follow({ leader, isPoison: true, durationMs })).snapshots;
-  strictEqual(await snapshots("applied", 4 * ASK_INTERVAL_MS), 1);
-  strictEqual(await snapshots("unapplied", 2 * SILENT_LEADER_MS), 0);
-  strictEqual(await snapshots("silent", SILENT_LEADER_MS), 0);
-  strictEqual(await snapshots("silent", 2 * SILENT_LEADER_MS), 1);
-});

@@ -20,7 +20,7 @@ function setUp(
   );
   const events: string[] = [];
   const search = new DecisionSearch({
-    blocked: { index: logIndex(2), timeoutMs: 0 },
+    index: logIndex(2),
     log,
     mayObey,
     onFound: ({ index, decision }) => events.push(`${decision} ${index}`),

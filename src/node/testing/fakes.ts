@@ -1,7 +1,7 @@
 /**
  * In-memory ports for the node's tests: a log whose disk can hang or be full, and a state machine
- * that can block on an entry, report a full disk or delay its results. Both assert the node's
- * obligations: ordering, apply after fsync (D1) and no writes during fsync (D6).
+ * that can run a long write, block on an entry, report a full disk or delay its results. Both assert
+ * the node's obligations: ordering, apply after fsync (D1) and no writes during fsync (D6).
  */
 import { assert } from "../../base/assert.ts";
 import { FatalError, OperatingError } from "../../base/errors.ts";
@@ -12,15 +12,20 @@ import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import type { SyncOptions } from "../../os/files/file_system.ts";
 import { productionConfig } from "../../raft/config.ts";
 import { encodeConfiguration } from "../../raft/membership/configuration.ts";
+import type { DecisionSource } from "../apply/pending_decision.ts";
 import { Node, type NodeOptions } from "../node.ts";
 import type {
   AppliedState,
   ApplyEntry,
   ApplyOutcome,
   CrashRecordsPort,
+  Decision,
   HardState,
   LogEntry,
   LogPort,
+  LongWrite,
+  LongWriteLimits,
+  Shortage,
   SnapshotOutcome,
   SnapshotPoint,
   StateMachinePort,
@@ -51,6 +56,13 @@ export const NO_CRASHES: CrashRecordsPort = {
 /** The extensions of a database that has never used any. */
 export const NO_EXTENSIONS: UsedExtensions = { list: "", refusal: undefined, replacedAt: 0 };
 
+/** Obeys the log's decisions and makes none. */
+export const PASSIVE_DECISIONS: DecisionSource = {
+  mayRun: () => true,
+  onMissing: () => "wait",
+  onFound: () => {},
+};
+
 /** A node with the real Raft core, without peers by default. A fatal error fails the test. */
 export function makeTestNode(
   options: Pick<NodeOptions, "log" | "stateMachine" | "clock"> & Partial<NodeOptions>,
@@ -62,6 +74,7 @@ export function makeTestNode(
     peers: undefined,
     policy: { entriesMin: 1e9, bytesMin: 0, intervalMs: 1e9, trailingEntries: 0 },
     applyTimeoutMs: 10_000,
+    maxWriteMs: 300_000,
     onFatal: (error) => {
       throw error;
     },
@@ -212,6 +225,13 @@ export class MemoryStateMachine {
   readonly batches: string[] = [];
   /** Indexes of entries that block until they have a decision. */
   readonly blocking = new Set<number>();
+  /** What the blocked entries lack. */
+  shortage: Shortage | undefined;
+  /** Indexes of entries that are long writes. Each runs until `report` says that it has finished. */
+  readonly long = new Set<number>();
+  longWrite: LongWrite | undefined;
+  limits: LongWriteLimits | undefined;
+  /** The decisions received, as `run 3`. */
   readonly decisions: string[] = [];
   crashes = NO_CRASHES;
   extensions = NO_EXTENSIONS;
@@ -219,17 +239,15 @@ export class MemoryStateMachine {
   hasFreeSpace = true;
   /** While set, every batch reports a full disk. */
   isFull = false;
-  /** Whether the dry run of a blocked entry finishes. */
-  finishesDryRun = true;
-  dryRunCount = 0;
-  /** The other members' memory limit, as passed to the last dry run. */
-  dryRunMemoryBytes: number | undefined;
   snapshotCount = 0;
   /** `stats` waits for this promise. */
   statsGate: Promise<void> = Promise.resolve();
   readonly #log: MemoryLog;
   #generation = 1;
-  #obeyed = new Set<number>();
+  readonly #obeyed = new Map<number, Decision>();
+  #onLongWrite = (): void => {};
+  /** Resolves to whether the long write commits. */
+  #longEnd: PromiseWithResolvers<boolean> | undefined;
   #inFlight = 0;
   #gate: PromiseWithResolvers<void> | undefined;
 
@@ -263,13 +281,19 @@ export class MemoryStateMachine {
     assert(this.#inFlight <= APPLY_BATCHES_IN_FLIGHT_MAX, "MemoryStateMachine: too many batches");
     this.batches.push(`${entries[0]?.index}-${entries.at(-1)?.index}`);
     await this.#gate?.promise;
+    // A batch behind a long write returns after it.
+    if (this.#longEnd !== undefined) await this.#longEnd.promise.then(() => {});
+    const first = entries[0]?.index ?? logIndex(0);
+    const isLong = first === this.applied.index + 1 && this.#runsLong(first);
+    const end = isLong ? Number(await this.#runLong(first)) : entries.length;
     this.#inFlight -= 1;
     let count = 0;
     let blocked: ApplyOutcome["blocked"];
-    for (const entry of entries) {
+    for (const entry of entries.slice(0, end)) {
       if (this.isFull || entry.index !== this.applied.index + 1) break;
+      if (count > 0 && this.#runsLong(entry.index)) break;
       if (this.blocking.has(entry.index) && !this.#obeyed.has(entry.index)) {
-        blocked = { index: entry.index, timeoutMs: 0 };
+        blocked = { index: entry.index, state: "blocked", shortage: this.shortage };
         break;
       }
       assert(
@@ -278,6 +302,7 @@ export class MemoryStateMachine {
       );
       this.entries.push(entry);
       this.applied = {
+        ...this.applied,
         index: entry.index,
         term: entry.term,
         entryChain: chainAt(entry.index),
@@ -287,24 +312,62 @@ export class MemoryStateMachine {
     }
     return {
       appliedIndex: this.applied.index,
-      results: entries.slice(0, count).map(({ format }) => format === undefined ? undefined : "[]"),
+      results: entries.slice(0, count).map((entry) => this.#resultOf(entry)),
       blocked,
       diskFull: this.isFull,
     };
   }
 
-  dryRunBlocked(
-    _index: LogIndex,
-    options?: { readonly othersMemoryBytes: number },
-  ): Promise<{ readonly finished: boolean; readonly reason: string }> {
-    this.dryRunCount += 1;
-    this.dryRunMemoryBytes = options?.othersMemoryBytes;
-    return Promise.resolve({ finished: this.finishesDryRun, reason: "too long" });
+  #resultOf({ index, format }: ApplyEntry): string | undefined {
+    if (format === undefined) return undefined;
+    const { decision, reason } = this.#obeyed.get(index) ?? {};
+    return decision === "abort" ? JSON.stringify([{ error: reason }]) : "[]";
   }
 
-  decision(options: { readonly index: LogIndex; readonly decision: "run" | "abort" }): void {
-    this.decisions.push(`${options.decision} ${options.index}`);
-    this.#obeyed.add(options.index);
+  #runsLong(index: LogIndex): boolean {
+    return this.long.has(index) && this.#obeyed.get(index)?.decision !== "abort";
+  }
+
+  async #runLong(index: LogIndex): Promise<boolean> {
+    this.#longEnd = Promise.withResolvers();
+    this.report({ index, state: "running", startedMs: 0, timeoutMs: 0, isAbortable: false });
+    const commits = await this.#longEnd.promise;
+    this.#longEnd = undefined;
+    this.longWrite = undefined;
+    return commits;
+  }
+
+  /** Reports a change of the long write, as the writer thread does. */
+  report(change: Partial<LongWrite>): void {
+    assert(this.longWrite !== undefined || "index" in change, "MemoryStateMachine: no long write");
+    this.longWrite = { ...this.longWrite, ...change } as LongWrite;
+    this.#onLongWrite();
+    this.#endLongIfDecided();
+  }
+
+  #endLongIfDecided(): void {
+    if (this.longWrite === undefined) return;
+    const { decision } = this.#obeyed.get(this.longWrite.index) ?? {};
+    if (decision === "abort") this.#longEnd?.resolve(false);
+    if (decision === "run" && this.longWrite.state === "finished") this.#longEnd?.resolve(true);
+  }
+
+  onLongWrite(listener: () => void): void {
+    this.#onLongWrite = listener;
+  }
+
+  setLongWriteLimits(limits: LongWriteLimits): void {
+    this.limits = limits;
+  }
+
+  interruptLongWrite(): void {
+    this.#longEnd?.resolve(false);
+  }
+
+  decision(decision: Decision): void {
+    this.decisions.push(`${decision.decision} ${decision.index}`);
+    this.#obeyed.set(decision.index, decision);
+    this.#endLongIfDecided();
   }
 
   snapshot(): Promise<SnapshotOutcome> {

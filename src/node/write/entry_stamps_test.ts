@@ -49,7 +49,7 @@ Deno.test("EntryStamps gives a batch one time, the elapsed time to its first ent
   const { stamps, clock } = makeStamps();
   clock.advance(250);
   const batch = [proposal(), proposal(), proposal()];
-  stamps.stamp(batch, ALONE);
+  stamps.stamp(batch, ALONE, 1);
   const written = stampsOf(batch);
   deepStrictEqual(written.map(({ nowMs, elapsedMs }) => [nowMs, elapsedMs]), [
     [250, 250],
@@ -58,7 +58,7 @@ Deno.test("EntryStamps gives a batch one time, the elapsed time to its first ent
   ]);
   strictEqual(new Set(written.map(({ seed }) => seed)).size, 3);
   clock.advance(10 * ELAPSED_MS_MAX);
-  stamps.stamp(batch, ALONE);
+  stamps.stamp(batch, ALONE, 1);
   strictEqual(stampsOf(batch)[0]?.elapsedMs, ELAPSED_MS_MAX);
 });
 
@@ -69,7 +69,7 @@ Deno.test("EntryStamps proposes the median of the reported clocks, until the nod
   stamps.recordClock(nodeId(2), 900);
   stamps.recordClock(nodeId(3), 5_000_000);
   const batch = [proposal()];
-  stamps.stamp(batch, facts);
+  stamps.stamp(batch, facts, 1);
   strictEqual(stampsOf(batch)[0]?.nowMs, 1000);
   stamps.recordClock(nodeId(3), 700);
   strictEqual(stamps.aheadMs({ ...facts, stateMs: 1000 }), 100);
@@ -81,7 +81,7 @@ Deno.test("EntryStamps uses only the voters' clocks until an entry that sets the
   const { stamps, clock } = makeStamps();
   const ahead = { ...ALONE, stateMs: 9_000_000, appliedIndex: logIndex(5), lastIndex: logIndex(5) };
   const nowMsOf = (facts: TimeInputs, batch = [proposal()]): number | undefined => {
-    stamps.stamp(batch, facts);
+    stamps.stamp(batch, facts, 1);
     return stampsOf(batch.slice(0, 1))[0]?.nowMs;
   };
   clock.advance(1000);
@@ -103,8 +103,8 @@ Deno.test("EntryStamps on a new leader ignores a replicated time that its log ma
   const facts = { ...ALONE, stateMs: 9_000_000, appliedIndex: logIndex(5), lastIndex: logIndex(8) };
   stamps.lead(facts.lastIndex);
   const batch = [proposal()];
-  stamps.stamp(batch, facts);
+  stamps.stamp(batch, facts, 1);
   strictEqual(stampsOf(batch)[0]?.nowMs, 1000);
-  stamps.stamp(batch, { ...facts, appliedIndex: logIndex(8) });
+  stamps.stamp(batch, { ...facts, appliedIndex: logIndex(8) }, 1);
   strictEqual(stampsOf(batch)[0]?.nowMs, 9_000_000);
 });
