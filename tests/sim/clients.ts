@@ -7,9 +7,15 @@
 import { OperatingError } from "../../src/base/errors.ts";
 import { runInBackground } from "../../src/base/background.ts";
 import { encodeCommand } from "../../src/command/command_encoder.ts";
+import { applyVersionAt } from "../../src/command/feature_level.ts";
 import type { Node } from "../../src/node/node.ts";
 import type { Chance } from "./chance.ts";
-import { encodeModelCommand, type ModelCommand } from "./model_state.ts";
+import {
+  applyVersionOf,
+  encodeModelCommand,
+  HEAVY_WEIGHTS,
+  type ModelCommand,
+} from "./model_state.ts";
 import { PassedWrites } from "./passed_writes.ts";
 import type { SimProcess } from "./sim_process.ts";
 import { encodeSqlCommand, faultOfAnswer } from "./sql_commands.ts";
@@ -19,6 +25,7 @@ const KEYS = 8;
 const PATIENCE_MS = 8000;
 const READ_TIMEOUT_MS = 5000;
 const FRESHNESS_MS = 1000;
+const LONG_WRITE_READ_MS = 100;
 
 /** The same timeouts as in src/node/node.ts. */
 const WRITE_MS_MAX = 60_000;
@@ -49,6 +56,22 @@ export class Clients {
   /** Starts all clients. */
   begin(): void {
     for (let i = 0; i < this.#world.options.clients; i++) this.#later();
+    if (this.#world.options.heavyShare > 0) this.#readDuringLongWrites();
+  }
+
+  /** The clients soon all wait behind a long write, so these reads come in addition. */
+  #readDuringLongWrites(): void {
+    this.#world.timeline.after(this.#chance.waitMs(LONG_WRITE_READ_MS), () => {
+      if (this.#isOver) return;
+      for (const { process } of this.#world.running()) {
+        if (process?.stateMachine?.longWrite === undefined) continue;
+        process.enter((node) => {
+          const read = { isStrong: false, floor: this.#world.judge.history.readFloor };
+          runInBackground(this.#readAt(process, node, read), (error) => process.failed(error));
+        });
+      }
+      this.#readDuringLongWrites();
+    });
   }
 
   /** Stops issuing new requests. */
@@ -110,8 +133,12 @@ export class Clients {
       const payload = isSqlite
         ? encodeSqlCommand(command, this.#chance)
         : encodeModelCommand(command, padding);
-      const written = node.write(payload, 0);
-      process.awaits("write", WRITE_MS_MAX, written);
+      const versionMin = applyVersionAt(node.featureLevel);
+      const timeoutMs = command.id % 2 === 0 ? WRITE_MS_MAX : undefined;
+      const written = node.write(payload, 0, timeoutMs);
+      // Without a timeout, a write waits for as long as there are long writes.
+      const isBounded = timeoutMs !== undefined || this.#world.options.heavyShare === 0;
+      if (isBounded) process.awaits("write", WRITE_MS_MAX, written);
       const { results, raftIndex: index } = await written;
       if (!process.isAlive) return false;
       const fault = isSqlite ? faultOfAnswer(command.id, results) : undefined;
@@ -119,6 +146,8 @@ export class Clients {
       if (!isSqlite && results !== String(command.id)) {
         judge.fail(`write ${command.id} was answered with ${results}`);
       }
+      const version = applyVersionOf({ kind: "normal", payload });
+      if (version < versionMin) judge.fail(`write ${command.id} has apply version ${version}`);
       this.#world.count("writesAcked");
       judge.history.ack({ id: command.id, index, atMs: timeline.nowMs });
       this.#judgeWeakReads();
@@ -135,9 +164,8 @@ export class Clients {
     const isHeavy = this.#chance.happens(this.#world.options.heavyShare) || this.#world.isHeavyNext;
     // Often send two in a row, to check that their run/abort decisions are not confused.
     this.#world.isHeavyNext = isHeavy && this.#chance.happens(0.4);
-    const weight = isHeavy
-      ? this.#chance.pick(["heavy", "endless", "borderline"] as const)
-      : undefined;
+    // The deadlines for a healed cluster leave no time for new long writes.
+    const weight = isHeavy && !this.#world.isCalm ? this.#chance.pick(HEAVY_WEIGHTS) : undefined;
     return {
       key: this.#chance.below(KEYS),
       id: this.#nextId++,
@@ -151,6 +179,8 @@ export class Clients {
     trace.note("refused", process.machine.id, [command.id], () => `${command.id} ${error.code}`);
     if (error.code === "outcome_unknown") {
       this.#world.count("writesUnknown");
+    } else if (error.message === `aborted ${command.id}` && command.weight !== "light") {
+      this.#world.count("writesAborted");
     } else if (error.code === "internal") {
       // A statement error is a valid result.
       if (!this.#world.options.isSqlite && error.message !== `failed ${command.id}`) {
@@ -234,6 +264,7 @@ export class Clients {
     const { index } = process.stateMachine.state;
     this.#world.trace.note("read", process.machine.id, [index, read.floor]);
     this.#world.count("reads");
+    if (process.stateMachine.longWrite !== undefined) this.#world.count("readsDuringLongWrites");
     this.#world.judge.history.read({ floor: read.floor, index });
   }
 }

@@ -52,8 +52,17 @@ export interface Counters {
   writesRefused: number;
   writesUnknown: number;
   writesPassedOn: number;
-  verdicts: number;
-  /** Status requests from replicas that were blocked on an entry. */
+  decisions: number;
+  longWrites: number;
+  shortages: number;
+  writesAborted: number;
+  cancellations: number;
+  readsDuringLongWrites: number;
+  leaderBarriers: number;
+  upgrades: number;
+  downgrades: number;
+  levelsRaised: number;
+  /** Status requests from replicas that waited for a decision. */
   statusCalls: number;
   reads: number;
   followerReads: number;
@@ -112,7 +121,16 @@ export function noCounters(): Counters {
     writesRefused: 0,
     writesUnknown: 0,
     writesPassedOn: 0,
-    verdicts: 0,
+    decisions: 0,
+    longWrites: 0,
+    shortages: 0,
+    writesAborted: 0,
+    cancellations: 0,
+    readsDuringLongWrites: 0,
+    leaderBarriers: 0,
+    upgrades: 0,
+    downgrades: 0,
+    levelsRaised: 0,
     statusCalls: 0,
     reads: 0,
     followerReads: 0,

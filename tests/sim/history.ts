@@ -9,7 +9,7 @@ import { FLAG, OFFSET } from "../../src/command/command_format.ts";
 import type { ApplyEntry } from "../../src/node/ports.ts";
 import type { NodeId } from "../../src/base/ids.ts";
 import { decodeModelCommand, type ModelState } from "./model_state.ts";
-import type { AppliedHere } from "./state_host.ts";
+import type { AppliedHere, Outcome } from "./state_host.ts";
 
 /** What is known of an index. */
 interface Committed {
@@ -35,6 +35,8 @@ export class History {
    */
   readonly #places = new Map<number, readonly number[]>();
   readonly #refused = new Set<number>();
+  /** By index. */
+  readonly #isAborted = new Map<number, boolean>();
   /** By index: configurations in the order of the log. */
   readonly configurations = new Map<number, ConfState>();
   #newestConfigurationAt = 0;
@@ -128,6 +130,15 @@ export class History {
     if (entry.kind === "conf_change") this.#configure(index, state.configuration);
   }
 
+  /** A node has run or aborted an entry, or has told the operator which of the two holds. */
+  outcome({ index, isAborted }: Outcome, node: NodeId): void {
+    const known = this.#isAborted.get(index) ?? isAborted;
+    this.#isAborted.set(index, known);
+    if (known === isAborted) return;
+    const [own, other] = isAborted ? ["aborts", "ran"] : ["runs", "was aborted"];
+    this.#fail(`node ${node} ${own} entry ${index}, which ${other} before`);
+  }
+
   /** Checks that a loaded or installed state matches the history. */
   loaded(state: ModelState, node: NodeId): void {
     const known = this.#applied[state.index];
@@ -154,6 +165,9 @@ export class History {
   /** Records that write `id` at `index` was acknowledged to a client at `atMs`. */
   ack(write: { readonly id: number; readonly index: number; readonly atMs: number }): void {
     this.acked += 1;
+    if (this.#isAborted.get(write.index) === true) {
+      this.#fail(`write ${write.id} acknowledged at ${write.index}, but it was aborted`);
+    }
     const places = this.#places.get(write.id) ?? [];
     if (!places.includes(write.index)) {
       this.#fail(`write ${write.id} acknowledged at ${write.index}, but it stands at ${places}`);

@@ -5,6 +5,7 @@
 import type { NodeId } from "../../src/base/ids.ts";
 import { logIndex, term } from "../../src/base/ids.ts";
 import { parseEntryChain, startEntryChain } from "../../src/base/entry_chain.ts";
+import { FEATURE_LEVEL_FIRST } from "../../src/command/feature_level.ts";
 import { SegmentedLog } from "../../src/log/segmented_log.ts";
 import { encodeConfiguration } from "../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../src/raft/types.ts";
@@ -37,6 +38,8 @@ export interface Machine {
   ram: ModelState | undefined;
   process: SimProcess | undefined;
   boots: number;
+  /** Its next process is Dust 0.1.0 (upgrades.ts). */
+  isOld: boolean;
   /** A bit on its disk was flipped. It may refuse to start and must be replaced. */
   isSuspect: boolean;
   /** It cannot rejoin as the same member: its disk was wiped, rolled back or found corrupt. */
@@ -74,6 +77,7 @@ export function genesisState(configuration: ConfState | undefined): ModelState {
     digest: isBlank ? 0 : 1,
     values: new Map(),
     taint: 0,
+    featureLevel: FEATURE_LEVEL_FIRST,
   };
 }
 

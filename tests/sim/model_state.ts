@@ -10,6 +10,7 @@ import { assert } from "../../src/base/assert.ts";
 import { crc32c } from "../../src/base/crc32c.ts";
 import { type EntryChain, entryChainText, nextEntryChain } from "../../src/base/entry_chain.ts";
 import { type LogIndex, logIndex, type Term, term } from "../../src/base/ids.ts";
+import { decodeCommand } from "../../src/command/command_decoder.ts";
 import { FORMAT_VERSION, HEADER_BYTES, KIND, OFFSET } from "../../src/command/command_format.ts";
 import type { ApplyEntry, LogEntry } from "../../src/node/ports.ts";
 
@@ -26,6 +27,7 @@ export interface ModelState {
   readonly chain: EntryChain;
   /** The encoded Raft configuration. */
   readonly configuration: Uint8Array;
+  readonly featureLevel: number;
   readonly digest: number;
   readonly values: ReadonlyMap<number, Register>;
   /** Injected corruption that no log entry explains; 0 for none. It is copied with the state. */
@@ -33,12 +35,18 @@ export interface ModelState {
 }
 
 /**
- * The cost of a command. `borderline` commands exceed the soft limit on some replicas and in some
- * runs, `heavy` ones always, and `endless` ones may also exceed the hard limit.
+ * The cost of a command: long writes (A4).
+ *
+ *   borderline   long on some replicas and in some runs, and never abortable
+ *   heavy        long except on an old node, and therefore abortable only in apply version 2
+ *   huge         long and abortable everywhere; some replicas run short of memory or disk
+ *   endless      never finishes
+ *   vacuum       does not start before its decision
  */
-export type Weight = "light" | "heavy" | "endless" | "borderline";
+export const HEAVY_WEIGHTS = ["borderline", "heavy", "huge", "endless", "vacuum"] as const;
+export type Weight = "light" | typeof HEAVY_WEIGHTS[number];
 
-const WEIGHTS: readonly Weight[] = ["light", "heavy", "endless", "borderline"];
+const WEIGHTS: readonly Weight[] = ["light", ...HEAVY_WEIGHTS];
 
 /** A write. */
 export interface ModelCommand {
@@ -86,20 +94,20 @@ export function decodeModelCommand(
   };
 }
 
-/** Applies an entry. `isVoid`: the decision in the log was to abort it. */
+/** Applies an entry. `isAborted`: the decision in the log was to abort it. */
 export function applyEntry(
   state: ModelState,
   entry: Pick<ApplyEntry, "index" | "term" | "kind" | "payload" | "configuration">,
-  options: { readonly isVoid: boolean },
+  options: { readonly isAborted: boolean },
 ): ModelState {
   const { index, term, payload } = entry;
   assert(index === state.index + 1, "applyEntry: not the next entry");
   const command = decodeModelCommand(entry);
   const chain = nextEntryChain(state.chain, { index, term, payload });
   let digest = Math.imul(state.digest ^ index, 0x01000193) ^ state.digest >>> 13;
-  digest = Math.imul(digest ^ chain.low, 0x85ebca6b) ^ (options.isVoid ? 1 : 0);
+  digest = Math.imul(digest ^ chain.low, 0x85ebca6b) ^ (options.isAborted ? 1 : 0);
   let { values } = state;
-  if (command !== undefined && !command.fails && !options.isVoid) {
+  if (command !== undefined && !command.fails && !options.isAborted) {
     const next = new Map(values);
     const old = next.get(command.key);
     digest = Math.imul(digest ^ command.id ^ (old?.id ?? 0) << 7, 0x01000193);
@@ -107,10 +115,24 @@ export function applyEntry(
     values = next;
   }
   const configuration = entry.configuration ?? state.configuration;
-  return { index, term, chain, configuration, digest: digest >>> 0, values, taint: state.taint };
+  const featureLevel = Math.max(state.featureLevel, levelRaisedBy(entry));
+  const position = { index, term, chain, featureLevel };
+  return { ...position, configuration, digest: digest >>> 0, values, taint: state.taint };
 }
 
-const HEAD_BYTES = 48;
+/** The feature level that an entry raises the cluster to; 0 for all other entries. */
+export function levelRaisedBy({ kind, payload }: Pick<LogEntry, "kind" | "payload">): number {
+  if (kind !== "normal" || payload[OFFSET.kind] !== KIND.raiseLevel) return 0;
+  const command = decodeCommand(payload);
+  return command.kind === "raise_level" ? command.level : 0;
+}
+
+/** The apply version (F3) of an entry; 0 if it is not a command. */
+export function applyVersionOf({ kind, payload }: Pick<LogEntry, "kind" | "payload">): number {
+  return kind === "normal" ? payload[OFFSET.applyVersion] ?? 0 : 0;
+}
+
+const HEAD_BYTES = 52;
 
 /** Encodes a state: CRC-32C u32 of the rest | length u32 | fields, padded to a multiple of 512. */
 export function encodeState(state: ModelState): Uint8Array {
@@ -127,6 +149,7 @@ export function encodeState(state: ModelState): Uint8Array {
   view.setUint32(36, configuration.length);
   view.setUint32(40, values.size);
   view.setUint32(44, state.taint);
+  view.setUint32(48, state.featureLevel);
   bytes.set(configuration, HEAD_BYTES);
   let at = HEAD_BYTES + configuration.length;
   for (const [key, { id, index }] of values) {
@@ -164,6 +187,7 @@ export function decodeState(
     configuration: bytes.slice(at + HEAD_BYTES, at + configurationEnd),
     values,
     taint: view.getUint32(44),
+    featureLevel: view.getUint32(48),
   };
   return { state, sizeBytes };
 }
@@ -180,7 +204,8 @@ export function appliedOf(state: ModelState): {
   readonly term: Term;
   readonly entryChain: string;
   readonly configuration: Uint8Array;
+  readonly featureLevel: number;
 } {
-  const { index, term, configuration } = state;
-  return { index, term, entryChain: entryChainText(state.chain), configuration };
+  const { index, term, configuration, featureLevel } = state;
+  return { index, term, entryChain: entryChainText(state.chain), configuration, featureLevel };
 }

@@ -12,20 +12,33 @@ import type {
   AppliedState,
   ApplyEntry,
   ApplyOutcome,
+  Blocked,
+  Decision,
+  EntryResult,
+  LongWrite,
+  Shortage,
   SnapshotOutcome,
   StateDigest,
   StateMachineStats,
 } from "../../src/node/ports.ts";
 import { type File, joinPath } from "../../src/os/files/file_system.ts";
 import {
+  type LongRun,
+  ModelLongWrite,
+  planRun,
+  type Run,
+  timeoutMsOf,
+} from "./model_long_write.ts";
+import {
   appliedOf,
   applyEntry,
+  applyVersionOf,
   decodeModelCommand,
   decodeState,
   encodeState,
   isCompareEntry,
+  levelRaisedBy,
   type ModelState,
-  type Weight,
 } from "./model_state.ts";
 import {
   Generations,
@@ -44,9 +57,14 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
   #file: File;
   #fileEnd: number;
   #durableIndex: LogIndex;
-  #decision: { readonly index: number; readonly isVoid: boolean } | undefined;
-  #parkedWeight: Weight = "light";
-  /** The last batch stopped early, blocked on a decision or out of disk space. */
+  #decision: Decision | undefined;
+  #long: ModelLongWrite | undefined;
+  /** What the long write has last reported. */
+  #report: LongWrite | undefined;
+  #onLongWrite = (): void => {};
+  /** Requests to the writer that wait behind the long write. */
+  readonly #jobs: (() => void)[] = [];
+  /** The last batch returned early. */
   #hasStopped = false;
   /** Digests taken after entries that request one, kept until they are fetched. */
   readonly #digests = new Map<LogIndex, StateDigest>();
@@ -140,70 +158,126 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     return this.#durableIndex;
   }
 
-  apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome> {
-    return this.#turns.take(() => this.#apply(entries));
+  get longWrite(): LongWrite | undefined {
+    return this.#report;
   }
 
-  #apply(entries: readonly ApplyEntry[]): ApplyOutcome {
-    const results: (string | { readonly error: string } | undefined)[] = [];
-    const outcome = (more: Partial<ApplyOutcome>): ApplyOutcome => {
-      return {
-        appliedIndex: this.#state.index,
-        results,
-        blocked: undefined,
-        diskFull: false,
-        ...more,
-      };
-    };
+  onLongWrite(listener: () => void): void {
+    this.#onLongWrite = listener;
+  }
+
+  apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome> {
+    return new Promise((resolve, reject) => {
+      this.#onWriter(() => this.#apply(entries, { resolve, reject })).catch(reject);
+    });
+  }
+
+  /** Runs `work` on the writer, which reads no messages during a long write. */
+  #onWriter<T>(work: () => T): Promise<T> {
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    const job = (): void => attempt(work, { resolve, reject });
+    this.#turns.take(() => {
+      this.#jobs.push(job);
+      this.#runJobs();
+    }).catch(reject);
+    return promise;
+  }
+
+  #runJobs(): void {
+    while (this.#long === undefined && this.#jobs.length > 0) this.#jobs.shift()?.();
+  }
+
+  /** Applies the entries up to one that is long or blocked. A long write has a batch of its own. */
+  #apply(entries: readonly ApplyEntry[], reply: Reply<ApplyOutcome>): void {
     if (entries[0]?.index !== this.#state.index + 1) {
       // This batch followed the entry at which the previous batch stopped. It will be sent again.
       assert(this.#hasStopped, "ModelStateMachine: a batch is out of order");
-      return outcome({});
+      return reply.resolve(this.#finish(entries, { count: 0 }));
     }
-    this.#hasStopped = false;
+    for (const [count, entry] of entries.entries()) {
+      const run = this.#plan(entry);
+      if (run.kind === "short") continue;
+      if (run.kind === "long" && count === 0) return this.#runLong(entry, run, { entries, reply });
+      const blocked = run.kind === "blocked" ? blockedOn(entry, run.shortage) : undefined;
+      return reply.resolve(this.#finish(entries, { count, blocked }));
+    }
+    reply.resolve(this.#finish(entries, { count: entries.length }));
+  }
+
+  #plan(entry: ApplyEntry): Run {
+    const applyVersion = applyVersionOf(entry);
+    if (this.#host.isOld && Math.max(applyVersion, levelRaisedBy(entry)) > 1) {
+      throw new FatalError(65, `Cannot apply entry ${entry.index}: it needs a newer build`);
+    }
+    const decision = this.#decisionOn(entry);
+    const { weight = "light" } = decodeModelCommand(entry) ?? {};
+    if (weight === "light" || decision === "abort") return { kind: "short" };
+    const run = planRun(this.#host, { weight, applyVersion, isDecided: decision === "run" });
+    if (run.kind !== "long") this.#host.onFinished(entry.index);
+    return run;
+  }
+
+  #decisionOn({ index }: ApplyEntry): Decision["decision"] | undefined {
+    return this.#decision?.index === index ? this.#decision.decision : undefined;
+  }
+
+  #runLong(
+    entry: ApplyEntry,
+    run: LongRun,
+    batch: { readonly entries: readonly ApplyEntry[]; readonly reply: Reply<ApplyOutcome> },
+  ): void {
+    this.#host.count("longWrites");
+    this.#long = new ModelLongWrite({
+      host: this.#host,
+      index: entry.index,
+      run,
+      timeoutMs: timeoutMsOf(decodeModelCommand(entry)?.id ?? 0),
+      isDecided: this.#decisionOn(entry) === "run",
+      onReport: (report) => {
+        this.#report = report;
+        this.#onLongWrite();
+      },
+      onEnd: (end) => {
+        this.#long = undefined;
+        this.#report = undefined;
+        const blocked = end === "commit" || end === "stopped" ? undefined : blockedOn(entry, end);
+        if (blocked !== undefined) this.#host.count("shortages");
+        const count = end === "commit" ? 1 : 0;
+        attempt(() => this.#finish(batch.entries, { count, blocked }), batch.reply);
+        this.#runJobs();
+      },
+    });
+  }
+
+  /** Commits the first `count` entries of a batch. */
+  #finish(
+    entries: readonly ApplyEntry[],
+    { count, blocked }: { readonly count: number; readonly blocked?: Blocked | undefined },
+  ): ApplyOutcome {
     let state = this.#state;
-    const steps: { readonly entry: ApplyEntry; readonly state: ModelState }[] = [];
-    let blocked: ApplyOutcome["blocked"];
-    for (const entry of entries) {
-      if (this.#parks(entry)) {
-        this.#parkedWeight = decodeModelCommand(entry)?.weight ?? "light";
-        blocked = { index: entry.index, timeoutMs: 100 };
-        this.#hasStopped = true;
-        break;
-      }
-      const isVoid = this.#decision?.index === entry.index && this.#decision.isVoid;
-      state = applyEntry(state, entry, { isVoid });
-      steps.push({ entry, state });
+    const steps = entries.slice(0, count).map((entry) => {
+      const isAborted = this.#decisionOn(entry) === "abort";
+      state = applyEntry(state, entry, { isAborted });
+      return { entry, state, isAborted };
+    });
+    const diskFull = !this.#commit(state);
+    this.#hasStopped = diskFull || count < entries.length;
+    if (diskFull) {
+      return { appliedIndex: this.#state.index, results: [], blocked: undefined, diskFull };
     }
-    if (!this.#commit(state)) {
-      this.#hasStopped = true;
-      return outcome({ diskFull: true });
-    }
-    for (const step of steps) {
-      this.#host.onApplied(step.entry, step.state);
-      if (isCompareEntry(step.entry)) this.#takeDigest(step.state);
-      results.push(resultOf(step.entry));
+    for (const { entry, state, isAborted } of steps) {
+      this.#host.onOutcome({ index: entry.index, isAborted });
+      this.#host.onApplied(entry, state);
+      if (isCompareEntry(entry)) this.#takeDigest(state);
     }
     this.#state = state;
     if (this.#host.mode === "ram") this.#host.keepInMemory(state);
-    return outcome({ blocked });
+    return { appliedIndex: state.index, results: steps.map(resultOf), blocked, diskFull };
   }
 
   #takeDigest({ index, digest, taint }: ModelState): void {
     const content = `${digest}/${taint}`;
     this.#digests.set(index, { index, resultChain: String(digest), content });
-  }
-
-  /**
-   * Runaway writes (A4): a replica that exceeds the soft limit waits for a decision, even if it is
-   * the only replica.
-   */
-  #parks(entry: ApplyEntry): boolean {
-    const weight = decodeModelCommand(entry)?.weight ?? "light";
-    if (weight === "light" || this.#decision?.index === entry.index) return false;
-    if (weight !== "borderline" || this.#host.chance.happens(0.4)) return true;
-    this.#host.onFinished(entry.index);
-    return false;
   }
 
   /** Disk mode: one commit per entry (A2), with its index. @returns false if the disk is full. */
@@ -220,23 +294,15 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     return true;
   }
 
-  dryRunBlocked(index: LogIndex): Promise<{ readonly finished: boolean; readonly reason: string }> {
-    return this.#turns.take(() => {
-      // Only an entry that no replica can have committed without a decision may exceed the hard
-      // limit.
-      const finished = this.#parkedWeight !== "endless" || this.#host.chance.happens(0.5);
-      if (finished) this.#host.onFinished(index);
-      return finished ? { finished, reason: "" } : { finished, reason: "too long" };
-    });
+  decision(decision: Decision): void {
+    this.#host.onDecision(decision);
+    this.#decision = decision;
+    if (this.#report?.index !== decision.index) return;
+    this.#long?.signal(decision.decision === "run" ? "run" : "stop");
   }
 
-  decision(options: {
-    readonly index: LogIndex;
-    readonly decision: "run" | "abort";
-    readonly reason: string;
-  }): void {
-    this.#host.onVerdict(options);
-    this.#decision = { index: options.index, isVoid: options.decision === "abort" };
+  interruptLongWrite(): void {
+    if (this.#report !== undefined) this.#long?.signal("stop");
   }
 
   query(): Promise<never> {
@@ -252,7 +318,9 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
   }
 
   async snapshot(): Promise<SnapshotOutcome> {
-    const state = await this.#turns.take(() => this.#state);
+    // In disk mode the writer syncs the file, so the snapshot waits for a long write.
+    const read = (): ModelState => this.#state;
+    const state = await (this.#host.mode === "ram" ? this.#turns.take(read) : this.#onWriter(read));
     if (this.#host.mode === "ram") {
       const generation = await this.#generations.write(encodeState(state));
       this.#durableIndex = state.index;
@@ -321,9 +389,26 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
   }
 }
 
-function resultOf(entry: ApplyEntry): string | { readonly error: string } | undefined {
+function resultOf(
+  { entry, isAborted }: { readonly entry: ApplyEntry; readonly isAborted: boolean },
+): EntryResult | undefined {
   if (entry.format === undefined) return undefined;
   const command = decodeModelCommand(entry);
   if (command === undefined) return "";
+  if (isAborted) return { error: `aborted ${command.id}` };
   return command.fails ? { error: `failed ${command.id}` } : String(command.id);
+}
+
+function blockedOn({ index }: ApplyEntry, shortage: Shortage | undefined): Blocked {
+  return { index, state: "blocked", shortage };
+}
+
+type Reply<T> = Pick<PromiseWithResolvers<T>, "resolve" | "reject">;
+
+function attempt<T>(work: () => T, { resolve, reject }: Reply<T>): void {
+  try {
+    resolve(work());
+  } catch (error) {
+    reject(error);
+  }
 }

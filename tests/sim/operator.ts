@@ -3,7 +3,9 @@
  * replacement has an empty disk and a fresh id: unique node ids (M1). Ensures that every
  * configuration keeps a quorum without the lost machines.
  */
+import { OperatingError } from "../../src/base/errors.ts";
 import type { NodeId } from "../../src/base/ids.ts";
+import { CANCEL_WAIT_MS_MAX } from "../../src/node/runaway/decisions.ts";
 import type { ConfChange, ConfChangeSingle } from "../../src/raft/membership/conf_change.ts";
 import { allMembers, isJoint } from "../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../src/raft/types.ts";
@@ -22,6 +24,9 @@ const CHANGE_MS_MAX = 10_000;
 /** How often lost machines are replaced in runs without other membership changes. */
 const REPAIR_MS = 4000;
 
+/** The mean interval between attempts to cancel a long write. */
+const CANCEL_MS = 1500;
+
 export class Operator {
   readonly #world: World;
   readonly #chance: Chance;
@@ -32,9 +37,34 @@ export class Operator {
     this.#chance = world.stream("operator");
   }
 
-  /** Starts making membership changes. */
+  /** Starts making membership changes, and canceling long writes. */
   begin(): void {
     this.#next();
+    if (this.#world.options.heavyShare > 0) this.#cancelLater();
+  }
+
+  /** Cancels the leader's long write. The decision in the response must be the one that holds. */
+  #cancelLater(): void {
+    const world = this.#world;
+    world.timeline.after(this.#chance.waitMs(CANCEL_MS), () => {
+      if (this.#isOver) return;
+      const leader = world.leader();
+      const index = leader?.stateMachine?.longWrite?.index;
+      if (index !== undefined) {
+        leader?.enter((node) => {
+          const canceled = node.cancelWrite(index);
+          leader.awaits("cancellation", CANCEL_WAIT_MS_MAX, canceled);
+          canceled.then(({ decision }) => {
+            world.count("cancellations");
+            const outcome = { index, isAborted: decision === "abort" };
+            leader.judge.history.outcome(outcome, leader.machine.id);
+          }, (error) => {
+            if (!(error instanceof OperatingError)) leader.failed(error);
+          });
+        });
+      }
+      this.#cancelLater();
+    });
   }
 
   /** Stops proposing changes, except to leave a joint configuration. */
@@ -178,7 +208,7 @@ export class Operator {
     wanted: Pick<ConfChange, "transition" | "changes">,
   ): void {
     const world = this.#world;
-    const hasVerdicts = world.options.heavyShare > 0;
+    const hasDecisions = world.options.heavyShare > 0;
     const note = (code: number, outcome: string): void =>
       world.trace.note(
         "conf_change",
@@ -204,7 +234,7 @@ export class Operator {
       );
       world.onChangeAsked();
       // Also send a heavy write soon after a change: elections must not block on both.
-      world.isHeavyNext = hasVerdicts && this.#chance.happens(0.5);
+      world.isHeavyNext = hasDecisions && this.#chance.happens(0.5);
     });
   }
 

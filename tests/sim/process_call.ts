@@ -15,7 +15,7 @@ const CALL_MS_MAX = 3_000;
  */
 export function callProcess<Result>(
   { world, from, to }: { readonly world: World; readonly from: SimProcess; readonly to: NodeId },
-  answer: (there: SimProcess) => Result,
+  answer: (there: SimProcess) => Result | Promise<Result>,
 ): Promise<Result> {
   const { network, options } = world;
   const { id } = from.machine;
@@ -25,18 +25,20 @@ export function callProcess<Result>(
     from.plan(max - min + 1, () => {
       const there = world.machines.get(to)?.process;
       if (there === undefined || !network.isOpen(id, to)) return;
-      there.enter(() => {
-        let settle: () => void;
-        try {
-          const result = answer(there);
-          settle = () => resolve(result);
-        } catch (error) {
-          if (!(error instanceof OperatingError)) throw error;
-          settle = () => reject(error);
-        }
+      const respond = (settle: () => void): void => {
+        if (!there.isAlive) return;
         from.plan(max - min + 1, () => {
           if (network.isOpen(to, id)) settle();
         });
+      };
+      there.enter(() => {
+        new Promise<Result>((answered) => answered(answer(there))).then(
+          (result) => respond(() => resolve(result)),
+          (error) => {
+            if (error instanceof OperatingError) respond(() => reject(error));
+            else there.failed(error);
+          },
+        );
       });
     });
   });

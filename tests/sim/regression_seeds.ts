@@ -24,8 +24,7 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
   },
   {
     seed: 18,
-    found: "the verdict on one heavy write, applied, ended the trial of the next " +
-      "(planted: two_trials_at_once)",
+    found: "the decision on one long write was taken for the decision on the next",
   },
   {
     seed: 29,

@@ -11,6 +11,7 @@ import { Operator } from "./operator.ts";
 import { Rest } from "./rest.ts";
 import { type SwarmOptions, swarmOptions, withDivergence } from "./swarm_options.ts";
 import { onEmptyStack, withTraps } from "./traps.ts";
+import { Upgrades } from "./upgrades.ts";
 import { World } from "./world.ts";
 
 /** How to run a seed. */
@@ -58,13 +59,16 @@ function run(options: SwarmOptions, settings: RunSettings): RunOutcome {
   const nemesis = new Nemesis(world);
   const operator = new Operator(world);
   const clients = new Clients(world);
+  const upgrades = new Upgrades(world);
   world.begin();
   nemesis.begin();
   operator.begin();
+  upgrades.begin();
   clients.begin();
   if (advance(settings.isShort ? options.stormMs : options.durationMs)) {
     nemesis.end();
     operator.end();
+    upgrades.end();
     clients.end();
     heal(world, clients, advance);
     new Rest(world, clients, advance).watch();

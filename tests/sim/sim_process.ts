@@ -4,11 +4,13 @@
  * died, and everything waits while it is paused.
  */
 import { assert } from "../../src/base/assert.ts";
-import type { NodeId } from "../../src/base/ids.ts";
-import { FatalError, OperatingError } from "../../src/base/errors.ts";
+import type { LogIndex, NodeId } from "../../src/base/ids.ts";
+import { FatalError, notLeader, OperatingError } from "../../src/base/errors.ts";
 import { runInBackground } from "../../src/base/background.ts";
+import { encodeCommand } from "../../src/command/command_encoder.ts";
 import { SegmentedLog } from "../../src/log/segmented_log.ts";
 import { Node } from "../../src/node/node.ts";
+import type { EntryStatus } from "../../src/node/ports.ts";
 import { assertMatchesLog, matchesLog } from "../../src/node/log/history_check.ts";
 import { productionConfig } from "../../src/raft/config.ts";
 import type { Message } from "../../src/raft/message.ts";
@@ -20,6 +22,7 @@ import { ReplicaHealth } from "../../src/node/integrity/replica_health.ts";
 import { SimReplicas } from "./sim_replicas.ts";
 import { HEALTH_DIRECTORY, LOG_DIRECTORY, type Machine, STATE_DIRECTORY } from "./machine.ts";
 import { appliedOf, type ModelState } from "./model_state.ts";
+import { MAX_WRITE_MS } from "./model_long_write.ts";
 import { ModelStateMachine } from "./model_state_machine.ts";
 import { type Plan, SimClock } from "./sim_clock.ts";
 import { type SimOperation, type SimOutcome, SimulatedCrash } from "./sim_file_system.ts";
@@ -52,6 +55,8 @@ const STOP_MS_MAX = 15_000;
 export class SimProcess {
   readonly machine: Machine;
   readonly boot: number;
+  /** Whether it is Dust 0.1.0 (upgrades.ts). */
+  readonly isOld: boolean;
   readonly clock: SimClock;
   /** Peers ignore a node whose directory was rolled back, so its behavior does not matter. */
   readonly judge: Judge;
@@ -93,6 +98,7 @@ export class SimProcess {
     };
     machine.boots += 1;
     this.boot = machine.boots;
+    this.isOld = machine.isOld;
     this.#chance = world.stream(`process${machine.id}`, machine.boots);
     this.clock = new SimClock({
       process: this,
@@ -295,19 +301,39 @@ export class SimProcess {
         trailingEntries: options.trailingEntries,
       },
       applyTimeoutMs: 10_000,
-      askEntryStatus: (member, index) =>
-        callProcess({ world: this.#world, from: this, to: member }, ({ node }) => {
-          if (node === undefined) throw new OperatingError("not_ready", "store not open");
-          this.#world.count("statusCalls");
-          return node.entryStatus(index);
-        }),
+      maxWriteMs: MAX_WRITE_MS,
+      ...(this.isOld ? {} : {
+        askEntryStatus: (member, index) => this.#askEntryStatus(member, index),
+        leaderBarrier: () => this.#leaderBarrier(),
+      }),
       onFatal: (error) => this.#onFatal(error),
+    });
+  }
+
+  #askEntryStatus(to: NodeId, index: LogIndex): Promise<EntryStatus> {
+    return callProcess({ world: this.#world, from: this, to }, ({ node, isOld }) => {
+      if (node === undefined) throw new OperatingError("not_ready", "store not open");
+      if (isOld) throw new OperatingError("not_ready", "unknown call");
+      this.#world.count("statusCalls");
+      return node.entryStatus(index);
+    });
+  }
+
+  /** Mirrors `Forwarding.barrier`, without its retries. */
+  #leaderBarrier(): Promise<LogIndex> {
+    const to = this.node?.leaderId ?? NO_NODE;
+    return callProcess({ world: this.#world, from: this, to }, async ({ node }) => {
+      if (node?.isLeader !== true) throw notLeader();
+      const { raftIndex } = await node.write(encodeCommand({ kind: "barrier" }), 0);
+      this.#world.count("leaderBarriers");
+      return raftIndex;
     });
   }
 
   #stateHost(): StateHost {
     const { machine, judge } = this;
-    const { trace, timeline } = this.#world;
+    const world = this.#world;
+    const { trace, timeline } = world;
     return {
       fileSystem: machine.disk,
       directory: STATE_DIRECTORY,
@@ -326,8 +352,16 @@ export class SimProcess {
         judge.applies(entry.index, machine.facts, machine.id);
         judge.history.apply(entry, state, machine.id);
       },
-      onVerdict: ({ index, decision }) => {
-        this.#world.count("verdicts");
+      monotonicMs: () => this.clock.monotonicMs(),
+      isOld: this.isOld,
+      get isCalm(): boolean {
+        return world.isCalm;
+      },
+      count: (counter) => world.count(counter),
+      onOutcome: (outcome) => judge.history.outcome(outcome, machine.id),
+      onDecision: ({ index, decision }) => {
+        world.count("decisions");
+        trace.note(decision, machine.id, [index]);
         if (decision === "abort" || this.#world.finishedEntries.has(index)) return;
         judge.fail(`node ${machine.id} runs entry ${index} without limit; it may never end`);
       },

@@ -46,6 +46,7 @@ const SLICE_BYTES = 2 ** 30;
 const NO_VALUES: ModelState["values"] = new Map();
 
 export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMachine {
+  readonly longWrite = undefined;
   readonly #host: StateHost;
   readonly #turns: Turns;
   readonly #generations: Generations;
@@ -104,6 +105,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
       term: term(record.appliedTerm),
       chain: record.entryChain,
       configuration,
+      featureLevel: record.featureLevel,
       taint: 0,
       digest: (high ^ low) >>> 0,
       values: NO_VALUES,
@@ -176,12 +178,16 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
     return { appliedIndex: state.index, results: answers, blocked: undefined, diskFull: false };
   }
 
-  dryRunBlocked(): Promise<never> {
-    throw new Error("SqliteStateMachine: nothing parks");
+  onLongWrite(): void {
+    // The writer's clock stands still and its statements are small, so no write is long.
+  }
+
+  interruptLongWrite(): void {
+    // There is none.
   }
 
   decision(): void {
-    throw new Error("SqliteStateMachine: nothing parks");
+    throw new Error("SqliteStateMachine: no entry needs a decision");
   }
 
   query(): Promise<never> {

@@ -9,6 +9,7 @@ import type { LogIndex } from "../../src/base/ids.ts";
 import type {
   ApplyEntry,
   ApplyPort,
+  Decision,
   IntegrityPort,
   QueryPort,
   SnapshotOutcome,
@@ -17,12 +18,19 @@ import type {
 import { NO_CRASHES, NO_EXTENSIONS } from "../../src/node/testing/fakes.ts";
 import { type FileSystem, joinPath } from "../../src/os/files/file_system.ts";
 import type { Chance } from "./chance.ts";
+import type { Counters } from "./counters.ts";
 import type { ModelState } from "./model_state.ts";
 
 /** The state immediately after an entry. It has no digest in the middle of a SQLite batch. */
 export type AppliedHere = Pick<ModelState, "index" | "term" | "chain" | "configuration"> & {
   readonly digest: number | undefined;
 };
+
+/** Whether the write at `index` ran or was aborted. */
+export interface Outcome {
+  readonly index: number;
+  readonly isAborted: boolean;
+}
 
 /** What a state machine needs from its process. */
 export interface StateHost {
@@ -37,12 +45,21 @@ export interface StateHost {
   /** Runs `work` after a simulated delay, unless the process dies first. */
   later(delayMs: number, work: () => void): void;
   readonly nowMs: number;
+  /** The node's clock. */
+  monotonicMs(): number;
+  /** Whether the process is Dust 0.1.0 (upgrades.ts). */
+  readonly isOld: boolean;
+  /** Whether the faults have ended. */
+  readonly isCalm: boolean;
   /** Called for each applied entry, in order. */
   onApplied(entry: ApplyEntry, state: AppliedHere): void;
-  /** Called when the decision for a blocked entry arrives. */
-  onVerdict(decision: { readonly index: LogIndex; readonly decision: "run" | "abort" }): void;
-  /** Called when an entry that may need a decision finishes without one, or in a dry run. */
+  /** Called when an entry's decision arrives. */
+  onDecision(decision: Decision): void;
+  /** Called when an entry that may need a decision is known to end. */
   onFinished(index: LogIndex): void;
+  /** Called when an entry that may need a decision is applied. */
+  onOutcome(outcome: Outcome): void;
+  count(counter: keyof Counters): void;
   /** Memory that outlives the process. */
   keepInMemory(state: ModelState): void;
 }
@@ -72,6 +89,14 @@ export abstract class UnsimulatedMembers {
   readonly extensions = NO_EXTENSIONS;
   readonly hasFreeSpace = true;
   readonly isReading = false;
+
+  setLongWriteLimits(): void {
+    // Shortages are chosen at random, and there is no watchdog.
+  }
+
+  retry(): void {
+    throw new Error("Poison entries are not simulated");
+  }
 
   speculate(): Promise<never> {
     throw new Error("Interactive transactions are not simulated");

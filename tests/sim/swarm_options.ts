@@ -67,8 +67,10 @@ export interface SwarmOptions {
   readonly thinkMs: number;
   readonly payloadBytesMax: number;
   readonly readShare: number;
-  /** Probability that a write exceeds its soft limit and needs a decision: runaway writes (A4). */
+  /** Probability that a write may need a decision: long writes (A4). */
   readonly heavyShare: number;
+  /** Mean milliseconds between restarts with another build; 0 if all nodes start as this build. */
+  readonly upgradeMs: number;
   /** Probability of a crash at each disk operation of a start. */
   readonly bootCrash: number;
   readonly restartMs: readonly [min: number, max: number];
@@ -96,6 +98,7 @@ export function swarmOptions(seed: number): SwarmOptions {
   const stormMs = Math.floor(chance.within(20, 100) * 1000 / storms);
   const lullMs = chance.within(10, 140) * 1000;
   const isSqlite = stream(seed, "state machine").happens(SQLITE_SHARE);
+  const upgradeMs = stream(seed, "builds").pick([0, 0, 1500, 5000]) ?? 0;
   return {
     seed,
     voters,
@@ -122,6 +125,7 @@ export function swarmOptions(seed: number): SwarmOptions {
     payloadBytesMax: chance.pick([16, 100, 1000, 3000]) ?? 100,
     readShare: chance.pick([0.1, 0.4, 0.7]) ?? 0.4,
     heavyShare: isSqlite ? 0 : heavyShare,
+    upgradeMs: isSqlite || heavyShare === 0 ? 0 : upgradeMs,
     bootCrash: chance.pick([0, 0, 0.01, 0.05]) ?? 0,
     restartMs: chance.pick([[50, 500], [100, 3000], [1000, 15_000]] as const) ?? [100, 3000],
     tellsDeath: chance.happens(0.6),

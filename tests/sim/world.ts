@@ -41,7 +41,7 @@ export class World implements Disposable {
   hasDiverged = false;
   /** Makes the next write need a run/abort decision. */
   isHeavyNext = false;
-  /** Entries near or past the soft limit that are known to terminate. */
+  /** Entries that may be long and are known to terminate. */
   readonly finishedEntries = new Set<number>();
   /** Called whenever a process ends, for dead-leader detection (E2). */
   onDeath: (machine: Machine) => void = () => undefined;
@@ -137,6 +137,7 @@ export class World implements Disposable {
       ram: undefined,
       process: undefined,
       boots: 0,
+      isOld: configuration !== undefined && this.options.upgradeMs > 0,
       isSuspect: false,
       isLost: false,
       isRolledBack: false,

@@ -70,6 +70,7 @@ function stateMachine(): StateMachinePort {
     hasFreeSpace: true,
     crashes: NO_CRASHES,
     onLongWrite: () => {},
+    interruptLongWrite: () => {},
     setLongWriteLimits: () => {},
     apply: (entries: readonly ApplyEntry[]) =>
       Promise.resolve({

@@ -3,6 +3,7 @@
  * the harness is broken.
  */
 import { DISK_BUGS } from "./disk_bugs.ts";
+import { LONG_WRITE_BUGS } from "./long_write_bugs.ts";
 import { NODE_BUGS } from "./node_bugs.ts";
 import { bug, type PlantedBug } from "./planted_bug.ts";
 import { SQL_BUGS } from "./sql_bugs.ts";
@@ -14,6 +15,7 @@ export const ALL_BUGS: readonly PlantedBug[] = [
   ...LOG_BUGS,
   ...READ_AND_MEMBER_BUGS,
   ...NODE_BUGS,
+  ...LONG_WRITE_BUGS,
   ...DISK_BUGS,
   ...SQL_BUGS,
 ];

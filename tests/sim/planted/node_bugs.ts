@@ -71,8 +71,8 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("read_does_not_wait_for_apply", "a read runs once its index is applied (thesis 6.4)", {
     in: "src/node/node.ts",
-    find: "if (index > this.appliedIndex) await this.#waits.until(index, deadlineMs);",
-    replace: "if (index < 0) await this.#waits.until(index, deadlineMs);",
+    find: "if (index <= this.#loop.applyQueue.readableIndex) return;",
+    replace: "if (index >= 0) return;",
   }),
   bug("ready_before_own_term", "a leader serves once an entry of its term is applied (rule E4)", {
     in: "src/node/node.ts",
@@ -121,23 +121,6 @@ export const NODE_BUGS: readonly PlantedBug[] = [
       "const commit = logIndex(Math.max(options.hardState.commit, stateMachine.applied.index));",
     replace: "const { commit } = options.hardState;",
   }),
-  {
-    name: "two_trials_at_once",
-    breaks: "verdicts of several entries do not mix (rule A4; seed 18)",
-    edits: [
-      {
-        path: "src/node/runaway/decisions.ts",
-        find: "      if (this.#deciding === index) this.#deciding = undefined;",
-        replace: "      this.#deciding = index === 0 ? index : undefined;",
-      },
-      {
-        path: "src/node/runaway/decisions.ts",
-        find: "    if (this.#deciding !== index) return;\n",
-        replace:
-          '    if (this.#deciding === undefined) throw new Error("no dry run is in flight");\n',
-      },
-    ],
-  },
   bug("change_behind_a_parked_entry", "no change behind what wants a verdict (seed 29)", {
     in: "src/node/membership/membership_gate.ts",
     find: '    if (role === "leader" && log.applied < log.lastIndex) return;\n',
@@ -147,35 +130,6 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     in: "src/node/event_loop.ts",
     find: "    if (this.#membershipGate.isClosed && !this.proposals.hasUrgent) return;\n",
     replace: "",
-  }),
-  {
-    name: "own_trial_is_obeyed",
-    breaks: "the first verdict in the log holds (rule A4)",
-    edits: [
-      {
-        path: "src/node/runaway/decisions.ts",
-        find: '    const decision = finished ? "run" : "abort";\n',
-        replace: '    const decision = finished ? "run" : "abort";\n' +
-          '    this.#options.loop().applyQueue.obeyDryRun({ kind: "decision", index, decision, reason });\n',
-      },
-      {
-        path: "src/node/apply/apply_queue.ts",
-        find: "  #obey(decision: DecisionCommand): void {",
-        replace: "  obeyDryRun(decision: DecisionCommand): void {\n    this.#found = decision;\n" +
-          "    this.#resendOnceDrained();\n    this.#pump();\n  }\n\n" +
-          "  #obey(decision: DecisionCommand): void {",
-      },
-    ],
-  },
-  bug("verdict_search_skips_one", "every replica finds the log's verdict (rule A4)", {
-    in: "src/node/runaway/decision_search.ts",
-    find: "    this.#searched = options.blocked.index;",
-    replace: "    this.#searched = options.blocked.index + 2;",
-  }),
-  bug("lone_follower_gets_no_decision", "a follower that alone passes a limit goes on (rule A4)", {
-    in: "src/node/runaway/decisions.ts",
-    find: "      runInBackground(this.#confirm(index), onFatal);\n",
-    replace: "      void onFatal;\n",
   }),
   bug("full_disk_counts_as_written", "what met a full disk is promised to nobody", {
     in: "src/node/log/append_queue.ts",
@@ -198,7 +152,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("late_reads_wait_on", "whoever asks has an answer in time", {
     in: "src/node/node.ts",
-    find: "    this.#waits.expire(nowMs);\n",
+    find: "    this.#confirmedWaits.expire(nowMs);\n",
     replace: "",
   }),
   bug("weak_reads_ask_nobody", "a leader must be followed to answer weak reads alone (rule E4)", {

@@ -1,0 +1,54 @@
+/**
+ * Planted bugs in long writes (A4) and apply versions (F3).
+ */
+import { bug, type PlantedBug } from "./planted_bug.ts";
+
+export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
+  bug("own_decision_is_obeyed", "the first decision in the log holds", {
+    in: "src/node/runaway/decisions.ts",
+    find: "    if (decision !== undefined) this.#propose(index, decision);\n",
+    replace: "    if (decision !== undefined) this.#propose(index, decision);\n" +
+      '    if (decision?.decision === "run") return "run";\n',
+  }),
+  bug("decision_search_skips_one", "every replica finds the log's decision", {
+    in: "src/node/runaway/decision_search.ts",
+    find: "    this.#searched = options.index;",
+    replace: "    this.#searched = options.index + 2;",
+  }),
+  bug("lone_follower_gets_no_decision", "a write that is long only on a follower commits there", {
+    in: "src/node/runaway/decisions.ts",
+    find: "this.#tryPropose(runOf(index))",
+    replace: "Promise.resolve(true)",
+  }),
+  bug("aborted_although_not_abortable", "no replica has committed a write that is aborted", {
+    in: "src/node/runaway/decision_rule.ts",
+    find: "  if (!entry.isAbortable) return undefined;\n",
+    replace: "",
+  }),
+  bug("read_beside_any_long_write", "a read skips only a write that no replica has committed", {
+    in: "src/node/apply/pending_decision.ts",
+    find: 'entry.state !== "blocked" && entry.isAbortable',
+    replace: 'entry.state !== "blocked"',
+  }),
+  bug("readable_past_a_decision", "a read waits for a write whose decision is committed", {
+    in: "src/node/apply/pending_decision.ts",
+    find: "    this.#options.decisions.onFound(decision);\n",
+    replace: "    this.#options.decisions.onFound(decision);\n" +
+      "    this.#unappliedIndex = this.#committed;\n",
+  }),
+  bug("version_2_before_its_level", "an old node can apply every entry until the level rises", {
+    in: "src/command/feature_level.ts",
+    find: "return level >= 2 ? 2 : 1;",
+    replace: "return level >= 1 ? 2 : 1;",
+  }),
+  bug("no_barriers_under_an_old_leader", "a follower needs no status call to make progress", {
+    in: "src/node/runaway/waiting_follower.ts",
+    find: "searchedIndex >= this.#wait.decidedBy",
+    replace: "searchedIndex < 0",
+  }),
+  bug("one_barrier_instead_of_two", "a follower obeys an old leader's abort", {
+    in: "src/node/runaway/waiting_follower.ts",
+    find: "leaderBarrier().then(leaderBarrier)",
+    replace: "leaderBarrier()",
+  }),
+];
