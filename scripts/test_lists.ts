@@ -36,6 +36,9 @@ export const TEST_LISTS: TestLists = {
   ],
   slow: [
     "tests/released/mixed_cluster_test.ts",
+    "tests/long_writes/wait_test.ts",
+    "tests/long_writes/abort_test.ts",
+    "tests/long_writes/finite_test.ts",
     "tests/api/clients_test.ts",
     "tests/integrity/crash_loop_test.ts",
     "tests/heavy/heavy_statements_test.ts",

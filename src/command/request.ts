@@ -212,3 +212,25 @@ export interface DatabaseResponse {
   /** For a read, the index of the last entry that it reflects. Undefined for an entry's result. */
   readonly stateIndex?: number;
 }
+
+/** A long write (A4), as the operator sees it on one node. */
+export interface RunningWrite {
+  readonly index: number;
+  /** The beginning of its statements, without parameter values. */
+  readonly sql: string;
+  /**
+   * `finished` and `blocked` wait for the leader's decision, after and before running. `decided`
+   * has its decision, so this node is completing it or rolling it back.
+   */
+  readonly state: "running" | "finished" | "blocked" | "decided";
+  readonly elapsedMs: number;
+  /** Undefined if no time limit applies in this state. */
+  readonly limitMs: number | undefined;
+}
+
+/** The result of canceling the write at `index`. */
+export interface Cancellation {
+  readonly index: number;
+  /** `pending`: it cannot be aborted yet, and the leader aborts it as soon as it can. */
+  readonly outcome: "aborted" | "finished" | "pending";
+}

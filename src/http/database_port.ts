@@ -10,12 +10,14 @@ import type {
   AdminRequestOptions,
   Backup,
   BackupRequest,
+  Cancellation,
   DatabaseResponse,
   ExecuteRequest,
   LoadSource,
   MixedRequest,
   QueryRequest,
   ReadLevel,
+  RunningWrite,
   SpeculateRequest,
   Speculation,
 } from "../command/request.ts";
@@ -101,6 +103,13 @@ export interface AdminPort {
   stepDown(id: string | undefined, options: AdminRequestOptions): Promise<void>;
   /** Sets the replicated time to the voters' clocks, even backward. @throws {OperatingError} */
   setTime(options: AdminRequestOptions): Promise<void>;
+  /** The long write that this node is running, if any. @throws {OperatingError} `not_ready`. */
+  runningWrite(): Promise<RunningWrite | undefined>;
+  /**
+   * Has the leader abort the long write at `index`, or whichever is running if undefined.
+   * @throws {OperatingError} `conflict` if that write is not running or is already decided.
+   */
+  cancelWrite(index: number | undefined, options: AdminRequestOptions): Promise<Cancellation>;
   /** Takes a snapshot now. @throws {OperatingError} */
   snapshot(options: {
     /** Log entries to retain before the snapshot; 0 for the configured number. */

@@ -4,7 +4,7 @@
  */
 import type { Permission } from "../auth/permission.ts";
 import type { Origin } from "../auth/users.ts";
-import { permissionsOf } from "./permissions.ts";
+import { deletePermissionsOf, permissionsOf } from "./permissions.ts";
 import type { RequestOptions } from "./request/query_string.ts";
 
 /**
@@ -54,6 +54,12 @@ export interface Endpoint {
 export interface Route {
   readonly endpoint: Endpoint;
   readonly permissions: readonly Permission[];
+  /** These replace `permissions` for the method DELETE. */
+  readonly deletePermissions: readonly Permission[];
+}
+
+function routeOf(key: string, endpoint: Endpoint): Route {
+  return { endpoint, permissions: permissionsOf(key), deletePermissions: deletePermissionsOf(key) };
 }
 
 /** The routing table. */
@@ -63,13 +69,13 @@ export class Routes {
 
   /** Adds a route that matches exactly `path`. */
   exact(path: string, endpoint: Endpoint): this {
-    this.#exact.set(path, { endpoint, permissions: permissionsOf(path) });
+    this.#exact.set(path, routeOf(path, endpoint));
     return this;
   }
 
   /** Adds a route that matches every path starting with `prefix`. Earlier routes win. */
   prefix(prefix: string, endpoint: Endpoint): this {
-    const route = { endpoint, permissions: permissionsOf(`${prefix}*`) };
+    const route = routeOf(`${prefix}*`, endpoint);
     if (!this.#exact.has(prefix)) this.#exact.set(prefix, route);
     this.#prefixes.push({ prefix, route });
     return this;

@@ -214,8 +214,9 @@ export class HttpApi {
     readonly route: Route;
     readonly exchange: Exchange;
   }): Promise<Response> {
-    const { endpoint, permissions } = route;
+    const { endpoint } = route;
     const { client, request: { method, headers } } = exchange;
+    const permissions = method === "DELETE" ? route.deletePermissions : route.permissions;
     if (permissions.length === 0) return await this.#serve(endpoint, method, exchange);
     const credentials = headers.get("authorization") ?? undefined;
     // Idempotency keys (X2) are scoped to a user, so verify the user even if anyone may write.
@@ -327,6 +328,11 @@ function routeTable(endpoints: {
     .exact("/debug/vars", { methods: "any", handle: (each) => admin.variables(each) })
     .prefix("/remove", { methods: ["DELETE"], handle: (each) => cluster.remove(each) })
     .exact("/time", { methods: post, handle: (each) => cluster.setTime(each) })
+    .exact("/running-write", {
+      methods: ["GET", "DELETE"],
+      handle: (each) =>
+        each.request.method === "GET" ? admin.runningWrite(each) : cluster.cancelWrite(each),
+    })
     .prefix("/status", { methods: get, contentType, handle: (each) => admin.status(each) })
     .prefix("/nodes", { methods: get, contentType, handle: (each) => admin.nodes(each) })
     .prefix("/readyz", { methods: get, handle: (each) => admin.readyz(each) })

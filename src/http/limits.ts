@@ -60,7 +60,12 @@ export const QUERY_STRING_CACHED_LENGTH_MAX = 256;
 export const TIMEOUT_MS_DEFAULT = 30_000;
 
 /** The default for a load, which every member must receive and run. */
-export const LOAD_TIMEOUT_MS_DEFAULT = 600_000;
+const LOAD_TIMEOUT_MS_DEFAULT = 600_000;
+
+/** How long a load without `timeout` waits for its result. It outwaits its own `db_timeout`. */
+export function loadWaitMs(dbTimeoutMs: number): number {
+  return Math.min(LOAD_TIMEOUT_MS_DEFAULT + dbTimeoutMs, DURATION_MS_MAX);
+}
 
 /** Timeout of a linearizable read: the default on /db/query, and the fixed one on /db/request. */
 export const LINEARIZABLE_TIMEOUT_MS_DEFAULT = 10_000;

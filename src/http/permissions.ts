@@ -27,6 +27,8 @@ const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   "/readyz*": ["ready"],
   "/reap": ["snapshot"],
   "/remove*": ["remove"],
+  // Shows SQL, which may contain data.
+  "/running-write": ["status", "query"],
   "/snapshot": ["snapshot"],
   "/status*": ["status"],
   "/time": ["leader-ops"],
@@ -36,6 +38,16 @@ const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   "/v3/cursor": ["query", "execute"],
   "/v3/pipeline": ["query", "execute"],
 };
+
+/** Routes on which DELETE needs other permissions than the table above gives. */
+const DELETE_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
+  "/running-write": ["leader-ops"],
+};
+
+/** Returns the permissions that a DELETE request on a route requires. */
+export function deletePermissionsOf(route: string): readonly Permission[] {
+  return DELETE_PERMISSIONS[route] ?? permissionsOf(route);
+}
 
 /** Returns the permissions that a route requires; empty for a public route. */
 export function permissionsOf(route: string): readonly Permission[] {

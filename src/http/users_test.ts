@@ -71,6 +71,8 @@ const MATRIX: readonly (readonly [method: string, path: string, ...needed: Permi
   ["POST", "/db/query", "query"],
   ["POST", "/db/request", "query", "execute"],
   ["GET", "/db/backup", "backup"],
+  ["GET", "/running-write", "status", "query"],
+  ["DELETE", "/running-write", "leader-ops"],
   ["POST", "/db/load", "load"],
   ["GET", "/db/sql?q=x", "query"],
   ["POST", "/boot", "load"],

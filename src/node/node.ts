@@ -90,6 +90,8 @@ export interface NodeObserver extends ReplicaListener {
   /** The known leader or this node's role has changed. */
   onRoleChanged?(): void;
   onMembersChanged?(): void;
+  /** This node obeys a decision on a long or blocked entry (A4). */
+  onDecision?(decision: Decision): void;
   /** Applied entries that a peer needs are unreadable; `damage` says why. Called repeatedly. */
   onLogDamaged?(damage: string): void;
 }
@@ -131,6 +133,9 @@ export class Node {
       ...options,
       loop: () => this.#loop,
       propose: (payload) => this.#propose({ payload, isUrgent: true }),
+      onDecision: (decision) => {
+        for (const observer of this.#observers) observer.onDecision?.(decision);
+      },
     });
     this.#loop = new EventLoop({
       ...options,

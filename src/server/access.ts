@@ -17,6 +17,7 @@ const ADMIN_REQUESTS = {
   remove: { permissions: ["remove"], refusal: "remote remove node not authorized" },
   transfer_leader: { permissions: ["leader-ops"], refusal: "remote stepdown not authorized" },
   set_time: { permissions: ["leader-ops"], refusal: "remote time not authorized" },
+  cancel_write: { permissions: ["leader-ops"], refusal: "remote cancel not authorized" },
   snapshot_now: { permissions: ["snapshot"], refusal: "remote snapshot not authorized" },
 } as const satisfies Partial<Record<PeerRequest["kind"], Requirement>>;
 

@@ -2,21 +2,25 @@
  * Wires an open node to the components that make it part of a cluster: peers, membership,
  * dead-leader detection, request forwarding, integrity checks and operator warnings.
  */
+import { formatDuration } from "../base/duration.ts";
 import { notLeader, OperatingError } from "../base/errors.ts";
 import { type LogIndex, type NodeId, nodeId } from "../base/ids.ts";
+import { CRASH_REASON } from "../command/command.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
+import { FEATURE_LEVEL_FIRST } from "../command/feature_level.ts";
 import { decodeGenesis } from "../command/genesis.ts";
 import { isSameIdentity, type MemberRow } from "../command/member_table.ts";
 import type { DatabaseResponse } from "../command/request.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
-import { ClusterView } from "../node/membership/cluster_view.ts";
+import { ClusterView, type ClusterViewOptions } from "../node/membership/cluster_view.ts";
 import type { Database } from "../node/database.ts";
 import { TICK_MS } from "../node/event_loop.ts";
 import { FullDisk } from "../node/status/full_disk.ts";
 import { type ForwardedWork, Forwarding, type LeaderCalls } from "../node/forwarding/forwarding.ts";
 import { LeaderChanges } from "../node/status/leader_changes.ts";
 import { LeaderlessAlarm } from "../node/status/leaderless_alarm.ts";
+import { LongWrites } from "../node/status/long_writes.ts";
 import { MemberAlarm, type MemberReachability } from "../node/status/member_alarm.ts";
 import { LeaderWatch } from "../node/membership/leader_watch.ts";
 import { LogScrubber } from "../node/integrity/log_scrubber.ts";
@@ -86,6 +90,7 @@ export class ClusterNode {
   readonly replicas: ReplicaIntegrity;
   readonly scrubber: LogScrubber;
   readonly stateScrubber: StateScrubber;
+  readonly longWrites: LongWrites;
   readonly database: Database;
   readonly port: PeerPort;
   /** The cluster's encoded initial state, which is sent to joining nodes. */
@@ -150,7 +155,10 @@ export class ClusterNode {
         const request = { ...order, credentials };
         await port.call(port.addressOf(leader), request, { timeoutMs });
       },
+      cancelWrite: cancelCall(port),
     });
+    this.longWrites = makeLongWrites(options, this.node);
+    this.node.observe(this.longWrites);
     this.replicas = makeReplicaIntegrity(options, { node: this.node, peers: this.peers, health });
     this.scrubber = makeScrubber(options, this.node);
     this.stateScrubber = makeStateScrubber(options, this);
@@ -242,6 +250,47 @@ function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObser
       },
     }),
   ];
+}
+
+function makeLongWrites({ data, clock, logger }: ClusterNodeOptions, node: Node): LongWrites {
+  return new LongWrites({
+    applyQueue: node.loop.applyQueue,
+    log: data.log,
+    clock,
+    maxWriteMs: node.maxWriteMs,
+    onSlow: ({ index, limitMs }) => {
+      if (limitMs === undefined) {
+        return logger.warn("A long write holds up other writes; it cannot be canceled", { index });
+      }
+      const advice =
+        `see it with GET /running-write, cancel it with DELETE /running-write?index=${index}`;
+      logger.warn(`A long write holds up other writes; ${advice}`, {
+        index,
+        limit: formatDuration(limitMs),
+      });
+    },
+    onAborted: ({ index, reason }) => {
+      // The crash-loop breaker (A4b) logs its aborts itself.
+      if (reason !== CRASH_REASON) logger.warn("Aborted a long write", { index, reason });
+    },
+  });
+}
+
+function cancelCall(port: PeerPort): ClusterViewOptions["cancelWrite"] {
+  return async (leader, index, { timeoutMs, credentials }) => {
+    const level = port.peers().find(({ nodeId: id }) => id === leader.nodeId)?.featureLevel;
+    if (level === FEATURE_LEVEL_FIRST) {
+      const text =
+        `Cannot cancel a write: the leader, ${leader.name}, runs Dust 0.1, which cannot ` +
+        "cancel writes; it aborts an endless write by itself";
+      throw new OperatingError("conflict", text);
+    }
+    const request = { kind: "cancel_write", index, credentials } as const;
+    const response = await port.call<"cancel_write">(port.addressOf(leader), request, {
+      timeoutMs,
+    });
+    return { index: response.index, outcome: response.outcome };
+  };
 }
 
 function logDiskSpace(change: "full" | "has_space", { config, logger }: ClusterNodeOptions): void {

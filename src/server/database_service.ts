@@ -10,7 +10,14 @@ import type { ChangeFeed } from "../cdc/change_feed.ts";
 import { extensionNames } from "../command/extension_list.ts";
 import { FEATURE_LEVEL } from "../command/feature_level.ts";
 import { DUST_VERSION } from "../config/version.ts";
-import type { AdminRequestOptions, Backup, BackupRequest, ReadLevel } from "../command/request.ts";
+import type {
+  AdminRequestOptions,
+  Backup,
+  BackupRequest,
+  Cancellation,
+  ReadLevel,
+  RunningWrite,
+} from "../command/request.ts";
 import type { AdminPort, NodesEntry, Readiness } from "../http/database_port.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
 import { notLeader } from "../base/errors.ts";
@@ -18,6 +25,8 @@ import { NO_NODE } from "../raft/types.ts";
 import { Database, type OpenedNode } from "../node/database.ts";
 import type { Discovery } from "../discovery/discovery.ts";
 import { LEADER_WAIT_MS_MAX } from "../node/limits.ts";
+import { cancelRunningWrite } from "../node/runaway/cancellation.ts";
+import type { LongWrites } from "../node/status/long_writes.ts";
 import { type NodeIdentity, NodeReport } from "../node/status/node_report.ts";
 import { nodeMetricsText } from "../node/status/node_metrics.ts";
 import type { Clock } from "../os/clock.ts";
@@ -46,6 +55,7 @@ export class DatabaseService implements AdminPort {
   #backupMs: number | undefined;
   #peers: (() => StatusTree) | undefined;
   #replicas: StatusSource | undefined;
+  #longWrites: LongWrites | undefined;
   #autoBackup: StatusSource | undefined;
   #changeFeed: StatusSource | undefined;
   #maintenance: MaintenanceScheduler | undefined;
@@ -81,6 +91,11 @@ export class DatabaseService implements AdminPort {
   /** Adds the replica consistency checks to /status and /metrics. */
   setReplicas(replicas: StatusSource): void {
     this.#replicas = replicas;
+  }
+
+  /** Adds long writes to /running-write, /status and /metrics. */
+  setLongWrites(longWrites: LongWrites): void {
+    this.#longWrites = longWrites;
   }
 
   /** Runs automatic backups until `stop`, and adds them to /status and /metrics. */
@@ -192,7 +207,12 @@ export class DatabaseService implements AdminPort {
       node: this.#processStatus(),
       os: osStatus(),
       runtime: runtimeStatus(),
-      store: { ...store, ...this.#scrubStatus(), ...this.#maintenance?.status() },
+      store: {
+        ...store,
+        ...(this.#longWrites === undefined ? {} : { long_writes: this.#longWrites.status() }),
+        ...this.#scrubStatus(),
+        ...this.#maintenance?.status(),
+      },
     };
   }
 
@@ -240,6 +260,19 @@ export class DatabaseService implements AdminPort {
     await (cluster === undefined ? node.setTime() : cluster.setTime(options));
   }
 
+  async runningWrite(): Promise<RunningWrite | undefined> {
+    this.database.require();
+    return await this.#longWrites?.running();
+  }
+
+  async cancelWrite(
+    index: number | undefined,
+    options: AdminRequestOptions,
+  ): Promise<Cancellation> {
+    const { cluster, node } = this.database.require();
+    return await (cluster?.cancelWrite(index, options) ?? cancelRunningWrite(node, index));
+  }
+
   /** The result of /readyz, as far as it is known without waiting. */
   get isReady(): boolean {
     return this.#report.isReady;
@@ -271,6 +304,7 @@ export class DatabaseService implements AdminPort {
 
   async metricsText(): Promise<string> {
     return await nodeMetricsText(this.database.opened, this.#report) +
+      (this.#longWrites?.metricsText() ?? "") +
       (this.#replicas?.metricsText() ?? "") +
       (this.#autoBackup?.metricsText() ?? "") +
       (this.#changeFeed?.metricsText() ?? "") +

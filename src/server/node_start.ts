@@ -416,6 +416,7 @@ export class NodeStart {
     await service.attach({ node, stateMachine: data.stateMachine, forwarding, cluster: view });
     service.setPeers(() => port.peers().map(peerStatusTree));
     service.setReplicas(cluster.replicas);
+    service.setLongWrites(cluster.longWrites);
     service.setScrubbers({ log: cluster.scrubber, state: cluster.stateScrubber });
     node.observe({ onTick: () => port.setServing({ isServing: service.isReady }) });
     if (cluster.hasPeers || discovery.isConfigured) await port.open();

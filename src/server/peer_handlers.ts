@@ -9,6 +9,7 @@ import { isSameIdentity } from "../command/member_table.ts";
 import { makeIncomingFolder } from "../state_machine/storage/state_folders.ts";
 import type { Config } from "../config/config.ts";
 import type { Node } from "../node/node.ts";
+import { cancelRunningWrite } from "../node/runaway/cancellation.ts";
 import type { FileSystem } from "../os/files/file_system.ts";
 import type { Message } from "../raft/message.ts";
 import { NO_NODE } from "../raft/types.ts";
@@ -211,6 +212,12 @@ export class PeerHandlers implements PeerServices {
         await access.authorizeAdmin(request);
         await this.#require().node.setTime();
         return { kind: "done" };
+      case "cancel_write":
+        await access.authorizeAdmin(request);
+        return {
+          kind: request.kind,
+          ...await cancelRunningWrite(this.#require().node, request.index),
+        };
       case "snapshot_now":
         await access.authorizeAdmin(request);
         await this.#require().node.snapshot(undefined);

@@ -35,6 +35,8 @@ const database: DatabasePort & AdminPort = {
   remove: unused,
   stepDown: unused,
   setTime: unused,
+  runningWrite: unused,
+  cancelWrite: unused,
   readiness: unused,
   snapshot: unused,
   variables: unused,

@@ -141,12 +141,17 @@ int sqlite3_shout_init(sqlite3 *db, char **error, const sqlite3_api_routines *ap
 
 /** Writes `shout.so` into a folder. @returns its path. */
 export function compileExtension(folder: string, mark: string): string {
+  return compileSource(`${folder}/shout`, CODE, [`-DMARK="${mark}"`]);
+}
+
+/** Compiles the C source of an extension to `stem.so`. @returns that path. */
+export function compileSource(stem: string, code: string, flags: readonly string[] = []): string {
   const manifest = import.meta.resolve(`${SOURCE.package}/package.json`);
   const include = fileURLToPath(new URL(".", new URL(SOURCE.file, manifest)));
-  Deno.writeTextFileSync(`${folder}/shout.c`, CODE);
-  const path = `${folder}/shout.so`;
+  Deno.writeTextFileSync(`${stem}.c`, code);
+  const path = `${stem}.so`;
   const { success, stderr } = new Deno.Command(Deno.env.get("CC") || "cc", {
-    args: ["-shared", "-fPIC", `-I${include}`, `-DMARK="${mark}"`, "-o", path, `${folder}/shout.c`],
+    args: ["-shared", "-fPIC", `-I${include}`, ...flags, "-o", path, `${stem}.c`],
   }).outputSync();
   if (!success) throw new Error(new TextDecoder().decode(stderr));
   return path;

@@ -32,6 +32,7 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   ["backup", { usage: "FILE", help: "Write a copy of the database to FILE", run: backup }],
   ["blobarray", toggle("Show BLOBs as arrays in the schema commands", "blobArray")],
   ["boot", { usage: "FILE", help: "Boot the node from an SQLite file", run: boot }],
+  ["cancel", { usage: "[INDEX]", help: "Abort the running long write", run: cancelWrite }],
   ["changes", toggle("Show the last insert ID after writes", "changes")],
   ["consistency", {
     usage: "[LEVEL]",
@@ -79,6 +80,7 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
     help: "Load an SQLite file or SQL text into the database",
     run: restore,
   }],
+  ["running", { usage: "", help: "Show the running long write", run: runningWrite }],
   ["schema", {
     usage: "",
     help: "Show the schema",
@@ -246,6 +248,16 @@ async function snapshot(session: ShellSession, trailing: string): Promise<void> 
 
 async function setTime(session: ShellSession): Promise<void> {
   await session.fetch({ method: "POST", path: "time" });
+}
+
+async function runningWrite(session: ShellSession): Promise<void> {
+  const write = await session.fetchJson({ method: "GET", path: "running-write" });
+  session.printResult(write === null ? "no long write is running\n" : formatTree(write));
+}
+
+async function cancelWrite(session: ShellSession, index: string): Promise<void> {
+  const path = `running-write${index === "" ? "" : `?index=${encodeURIComponent(index)}`}`;
+  session.printResult(formatTree(await session.fetchJson({ method: "DELETE", path })));
 }
 
 async function stepDown(session: ShellSession, id: string): Promise<void> {

@@ -84,6 +84,22 @@ export class AdminEndpoints {
     return this.#responses.json(pretty ? prettyJson(text) : text);
   }
 
+  /** GET /running-write. */
+  async runningWrite({ options: { pretty } }: Exchange): Promise<Response> {
+    const write = await this.#admin.runningWrite();
+    if (write === undefined) return this.#responses.json("null");
+    const { index, sql, state, elapsedMs, limitMs } = write;
+    const limit = limitMs === undefined ? null : limitMs / 1000;
+    const text = JSON.stringify({
+      index,
+      sql,
+      state,
+      elapsed_seconds: elapsedMs / 1000,
+      limit_seconds: limit,
+    });
+    return this.#responses.json(pretty ? prettyJson(text) : text);
+  }
+
   /** GET /readyz. */
   async readyz(exchange: Exchange): Promise<Response> {
     this.#counters.add("num_readyz");

@@ -4,7 +4,7 @@ import type { AdminPort, DatabasePort } from "../database_port.ts";
 import type { Counters } from "../counters.ts";
 import { fileLoadResult } from "./dump_check.ts";
 import type { Exchange } from "../exchange.ts";
-import { LOAD_TIMEOUT_MS_DEFAULT } from "../limits.ts";
+import { loadWaitMs } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { Responses } from "../response/responses.ts";
 
@@ -63,7 +63,7 @@ export class BootEndpoint {
           transaction: false,
           format,
           timeoutMs,
-          leaderTimeoutMs: LOAD_TIMEOUT_MS_DEFAULT,
+          leaderTimeoutMs: loadWaitMs(timeoutMs),
           ...exchange.sender,
         }),
       );

@@ -5,11 +5,11 @@ import type { AdminPort } from "../database_port.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";
 import type { BodyReader } from "../request/request_body.ts";
-import type { Responses } from "../response/responses.ts";
+import { JSON_TYPE, type Responses } from "../response/responses.ts";
 
 /**
- * DELETE /remove, POST /leader, and POST /time (a Dust extension). Any node accepts these requests,
- * and the leader executes them.
+ * DELETE /remove, POST /leader, and the Dust extensions POST /time and DELETE /running-write. Any
+ * node accepts these requests, and the leader executes them.
  */
 export class ClusterEndpoints {
   readonly #admin: AdminPort;
@@ -77,6 +77,19 @@ export class ClusterEndpoints {
     return this.#done();
   }
 
+  /** DELETE /running-write. */
+  async cancelWrite(exchange: Exchange): Promise<Response> {
+    const wanted = indexToCancel(exchange.options.index);
+    const redirected = await this.#redirectToLeader(exchange);
+    if (redirected !== undefined) return redirected;
+    const { index, outcome } = await this.#admin.cancelWrite(wanted, adminOptions(exchange));
+    const status = outcome === "pending" ? 202 : 200;
+    return this.#responses.text(JSON.stringify({ index, outcome }), {
+      status,
+      contentType: JSON_TYPE,
+    });
+  }
+
   /** Implements `?redirect`. @throws {OperatingError} `not_leader` if no leader is known. */
   async #redirectToLeader(exchange: Exchange): Promise<Response | undefined> {
     const { redirect, timeoutMs } = exchange.options;
@@ -104,6 +117,13 @@ export class ClusterEndpoints {
 
 function adminOptions({ options, sender }: Exchange): AdminRequestOptions {
   return { timeoutMs: options.timeoutMs, ...sender };
+}
+
+/** An empty or zero `index` is an error, so that a script's mistake cannot cancel another write. */
+function indexToCancel(text: string | undefined): number | undefined {
+  if (text === undefined) return undefined;
+  if (/^[1-9]\d{0,14}$/.test(text)) return Number(text);
+  throw new OperatingError("bad_request", "index is not a valid log index");
 }
 
 /** Parses `{"id": string}`. Returns undefined for anything else, including extra members. */

@@ -1,5 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
+import type { ExecuteRequest } from "../../command/request.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
@@ -152,4 +153,60 @@ Deno.test("a redirect's Location is a valid header value, whatever the path cont
     headers.get("location"),
     "http://leader:4001/db/query/%E2%86%92?redirect&q=%C3%A9",
   );
+});
+
+Deno.test("GET /running-write shows the write, or null", async () => {
+  const setup = setUp();
+  deepStrictEqual(await ask(setup, "/running-write", {}), [200, "null"]);
+  setup.database.running = {
+    index: 7,
+    sql: "VACUUM",
+    state: "decided",
+    elapsedMs: 1500,
+    limitMs: undefined,
+  };
+  const shown =
+    '{"index":7,"sql":"VACUUM","state":"decided","elapsed_seconds":1.5,"limit_seconds":null}';
+  deepStrictEqual(await ask(setup, "/running-write", {}), [200, shown]);
+});
+
+Deno.test("DELETE /running-write reports the outcome, and cancels nothing if the index is malformed", async () => {
+  const setup = setUp();
+  const { database } = setup;
+  const cancel = (query: string): Promise<[number, string]> =>
+    ask(setup, `/running-write${query}`, { method: "DELETE" });
+  for (const index of ["", "0", "-7", "null", "7.5", "9".repeat(16)]) {
+    deepStrictEqual(await cancel(`?index=${index}`), [400, "index is not a valid log index\n"]);
+  }
+  strictEqual(database.calls.length, 0);
+  deepStrictEqual(await cancel("?index=7"), [200, '{"index":7,"outcome":"aborted"}']);
+  database.cancellation = { index: 8, outcome: "pending" };
+  deepStrictEqual(await cancel(""), [202, '{"index":8,"outcome":"pending"}']);
+  const options = { timeoutMs: 30_000 };
+  deepStrictEqual(database.calls.map(({ argument }) => argument), [{ index: 7, options }, {
+    index: undefined,
+    options,
+  }]);
+  database.cancellation = new OperatingError("conflict", "not running");
+  deepStrictEqual(await cancel(""), [409, "not running\n"]);
+});
+
+Deno.test("timeout and db_timeout reach the node from every endpoint that writes", async () => {
+  const cases = [
+    // query, db_timeout, the wait of /db/execute and /db/request, the wait of /db/load
+    ["", 0, undefined, 600_000],
+    ["?timeout=30s", 0, undefined, 600_000],
+    ["?db_timeout=1h", 3_600_000, undefined, 4_200_000],
+    ["?timeout=30m&db_timeout=20m", 1_200_000, 1_800_000, 1_800_000],
+  ] as const;
+  for (const [query, dbTimeoutMs, waitMs, loadWaitMs] of cases) {
+    for (const path of ["/db/execute", "/db/request", "/db/load"]) {
+      const setup = setUp();
+      const init = { method: "POST", headers: { "content-length": "12" }, body: '["SELECT 1"]' };
+      await ask(setup, path + query, init);
+      const { timeoutMs, leaderTimeoutMs } = setup.database.calls[0]?.argument as ExecuteRequest;
+      const expected = [dbTimeoutMs, path === "/db/load" ? loadWaitMs : waitMs];
+      deepStrictEqual([timeoutMs, leaderTimeoutMs], expected, path + query);
+    }
+  }
 });

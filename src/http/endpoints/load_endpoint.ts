@@ -7,7 +7,7 @@ import type { DatabasePort } from "../database_port.ts";
 import { DumpCheck, fileLoadResult, writesSchema } from "./dump_check.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";
 import { idempotencyKey } from "../request/idempotency_key.ts";
-import { LOAD_TIMEOUT_MS_DEFAULT, TIMEOUT_MS_DEFAULT } from "../limits.ts";
+import { loadWaitMs, TIMEOUT_MS_DEFAULT } from "../limits.ts";
 import type { BodyReader, ReadBody } from "../request/request_body.ts";
 
 const TOO_LARGE_ADVICE =
@@ -54,7 +54,7 @@ export class LoadEndpoint {
         transaction: false,
         format,
         timeoutMs: dbTimeoutMs,
-        leaderTimeoutMs: timeoutMs === TIMEOUT_MS_DEFAULT ? LOAD_TIMEOUT_MS_DEFAULT : timeoutMs,
+        leaderTimeoutMs: timeoutMs === TIMEOUT_MS_DEFAULT ? loadWaitMs(dbTimeoutMs) : timeoutMs,
         ...exchange.sender,
         ...idempotency,
       });

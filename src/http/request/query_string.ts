@@ -44,6 +44,8 @@ export interface RequestOptions {
   readonly trailingLogs: number;
   /** The index that this node must have applied before a read; 0 for none. */
   readonly minIndex: number;
+  /** Not validated, because only DELETE /running-write uses it and other routes ignore it. */
+  readonly index: string | undefined;
   readonly nonVoters: boolean;
   readonly version: string | undefined;
   readonly sync: boolean;
@@ -115,6 +117,7 @@ export function parseQueryString(query: string): RequestOptions {
     noLeader: values.has("noleader"),
     trailingLogs,
     minIndex,
+    index: values.get("index"),
     nonVoters: values.has("nonvoters"),
     version: values.get("ver"),
     sync: values.has("sync"),

@@ -36,6 +36,7 @@ Deno.test("parseQueryString() has rqlite's defaults", () => {
     nonVoters: false,
     version: undefined,
     sync: false,
+    index: undefined,
     key: undefined,
   });
 });
@@ -77,6 +78,7 @@ Deno.test("parseQueryString() recognizes every supported flag and value", () => 
     nonVoters: true,
     version: "2",
     sync: true,
+    index: undefined,
     key: "a.b",
   });
 });

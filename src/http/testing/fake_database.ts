@@ -4,12 +4,14 @@
 import { OperatingError } from "../../base/errors.ts";
 import {
   type Backup,
+  type Cancellation,
   type DatabaseResponse,
   type ExecuteRequest,
   type LoadSource,
   type MixedRequest,
   type QueryRequest,
   type ReadLevel,
+  type RunningWrite,
   type Speculation,
   TRANSACTION_CONFLICT_MESSAGE,
 } from "../../command/request.ts";
@@ -31,6 +33,8 @@ export class FakeDatabase implements DatabasePort, AdminPort {
   sections: { readonly [section: string]: StatusTree } | Error = { store: { open: false } };
   members: readonly NodesEntry[] | Error = [];
   ready: Readiness | Error = { state: "ready" };
+  running: RunningWrite | undefined;
+  cancellation: Cancellation | Error = { index: 7, outcome: "aborted" };
   snapshotOutcome: "taken" | "nothing_new" | Error = "taken";
   metrics: string | Error = "metric 1\n";
   /** The content of a backup. */
@@ -120,6 +124,14 @@ export class FakeDatabase implements DatabasePort, AdminPort {
 
   setTime(options: unknown): Promise<void> {
     return this.#reply("setTime", { argument: { options }, reply: this.change });
+  }
+
+  runningWrite(): Promise<RunningWrite | undefined> {
+    return Promise.resolve(this.running);
+  }
+
+  cancelWrite(index: number | undefined, options: unknown): Promise<Cancellation> {
+    return this.#reply("cancelWrite", { argument: { index, options }, reply: this.cancellation });
   }
 
   #answer(name: string, argument: unknown): Promise<DatabaseResponse> {

@@ -6,12 +6,13 @@ import { unreachable } from "../../base/assert.ts";
 import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
 import type { MemberRow } from "../../command/member_table.ts";
-import type { AdminRequestOptions } from "../../command/request.ts";
+import type { AdminRequestOptions, Cancellation } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import { allVoters } from "../../raft/membership/configuration.ts";
 import { LEADER_WAIT_MS_MAX } from "../limits.ts";
 import type { Membership } from "./membership.ts";
 import type { Node } from "../node.ts";
+import { cancelRunningWrite } from "../runaway/cancellation.ts";
 
 /** What another node reports about itself. */
 export interface MemberInfo {
@@ -55,6 +56,12 @@ export interface ClusterViewOptions {
     order: LeaderOperation,
     options: AdminRequestOptions,
   ) => Promise<void>;
+  /** Sends a cancellation to the leader. @throws {OperatingError} as `order`. */
+  readonly cancelWrite: (
+    leader: MemberRow,
+    index: number | undefined,
+    options: AdminRequestOptions,
+  ) => Promise<Cancellation>;
 }
 
 /** A cluster operation that only the leader can perform. */
@@ -181,15 +188,43 @@ export class ClusterView {
     await this.#order({ kind: "set_time" }, options);
   }
 
-  async #order(order: LeaderOperation, options: AdminRequestOptions): Promise<void> {
+  /**
+   * Asks the leader to abort the long write (A4) at `index`, or whichever is running.
+   * @throws {OperatingError}
+   */
+  cancelWrite(index: number | undefined, options: AdminRequestOptions): Promise<Cancellation> {
+    const { node, cancelWrite } = this.#options;
+    // A leader that was elected during the write is not ready until the write ends.
+    if (node.isLeader) return cancelRunningWrite(node, index);
+    return this.#onLeader(
+      options,
+      (leader) =>
+        node.isLeader ? cancelRunningWrite(node, index) : cancelWrite(leader, index, options),
+    );
+  }
+
+  #order(order: LeaderOperation, options: AdminRequestOptions): Promise<void> {
+    return this.#onLeader(
+      options,
+      (leader) =>
+        this.#options.node.isLeader
+          ? this.#executeLocally(order)
+          : this.#options.order(leader, order, options),
+    );
+  }
+
+  /** Runs an operation once a leader is known, and again if that node turns out not to lead. */
+  async #onLeader<T>(
+    options: AdminRequestOptions,
+    run: (leader: MemberRow) => Promise<T>,
+  ): Promise<T> {
     const { clock, node, membership } = this.#options;
     for (let attempt = 1;; attempt++) {
       await node.leaderWaiters.untilKnown(Math.min(options.timeoutMs, LEADER_WAIT_MS_MAX));
       const { leader } = membership;
       if (leader === undefined) throw notLeader();
       try {
-        if (node.isLeader) return await this.#executeLocally(order);
-        return await this.#options.order(leader, order, options);
+        return await run(leader);
       } catch (error) {
         // The node is no longer the leader, or was not reached and may have just died.
         const isRefused = isCode(error, "not_leader") || isCode(error, "not_ready");

@@ -21,6 +21,7 @@ Deno.test("ClusterView.isComplete waits a limited time for extensions", () => {
       votersMin: 1,
       ask: () => Promise.reject(new Error("no peer")),
       order: () => Promise.reject(new Error("no peer")),
+      cancelWrite: () => Promise.reject(new Error("unused")),
     });
   const view = make();
   ok(!view.isComplete);
@@ -46,6 +47,7 @@ Deno.test("ClusterView retries with the next leader an operation that did not re
     version: "",
     votersMin: 1,
     ask: () => Promise.reject(new Error("no peer")),
+    cancelWrite: () => Promise.reject(new Error("unused")),
     order: ({ nodeId: leader }) => {
       asked.push(leader);
       if (leader === 3) return Promise.resolve();
@@ -76,6 +78,7 @@ Deno.test("ClusterView.leaderReport() reports the leader on a node that has not 
     votersMin: 1,
     ask: () => Promise.resolve({ apiUrl: "http://b:4001", version: "", leader: true }),
     order: () => Promise.reject(new Error("no peer")),
+    cancelWrite: () => Promise.reject(new Error("unused")),
   });
   strictEqual((await view.leaderReport({ timeoutMs: 1_000 }))?.id, "b");
 });

@@ -44,6 +44,8 @@ export interface DecisionsOptions extends Pick<WaitingFollowerOptions, "leaderBa
    * @throws {OperatingError} if it may not have entered the log.
    */
   readonly propose: (payload: Uint8Array) => Promise<unknown>;
+  /** Called with each decision that this node obeys. */
+  readonly onDecision?: (decision: Decision) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -113,6 +115,7 @@ export class Decisions implements DecisionSource {
 
   onFound(decision: Decision): void {
     if (this.#canceled?.index === decision.index) this.#canceled.found.resolve(decision);
+    this.#options.onDecision?.(decision);
   }
 
   /**

@@ -124,6 +124,11 @@ const REQUESTS: {
     credentials: optional(text),
   }),
   set_time: object({ kind: oneOf("set_time"), credentials: optional(text) }),
+  cancel_write: object({
+    kind: oneOf("cancel_write"),
+    index: optional(count),
+    credentials: optional(text),
+  }),
   snapshot_now: object({ kind: oneOf("snapshot_now"), credentials: optional(text) }),
   report_digest: object({
     kind: oneOf("report_digest"),
@@ -167,6 +172,11 @@ const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerResponses[
   form: done,
   transfer_leader: done,
   set_time: done,
+  cancel_write: object({
+    kind: oneOf("cancel_write"),
+    index: count,
+    outcome: oneOf("aborted", "finished", "pending"),
+  }),
   snapshot_now: done,
   report_digest: done,
   send_state: done,
@@ -218,6 +228,7 @@ const KINDS = [
   "form",
   "transfer_leader",
   "set_time",
+  "cancel_write",
   "snapshot_now",
   "report_digest",
   "send_state",

@@ -5,6 +5,7 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import type {
+  Cancellation,
   DatabaseResponse,
   ForwardedQuery,
   RequestBody,
@@ -134,6 +135,19 @@ export interface SetTimeRequest {
   readonly credentials: string | undefined;
 }
 
+/** Asks the leader to abort a long write (A4). Nodes of feature level 1 lack this request. */
+export interface CancelWriteRequest {
+  readonly kind: "cancel_write";
+  /** Undefined selects whichever write is running. */
+  readonly index: number | undefined;
+  readonly credentials: string | undefined;
+}
+
+/** @see CancelWriteRequest */
+export interface CancelWriteResponse extends Cancellation {
+  readonly kind: "cancel_write";
+}
+
 /** Asks the leader to take a snapshot and compact its log (`POST /snapshot`). */
 export interface SnapshotNowRequest {
   readonly kind: "snapshot_now";
@@ -229,6 +243,7 @@ export type PeerRequest =
   | BootstrapRequest
   | TransferLeaderRequest
   | SetTimeRequest
+  | CancelWriteRequest
   | SnapshotNowRequest
   | ReportDigestRequest
   | SendStateRequest
@@ -245,6 +260,7 @@ export interface PeerResponses {
   readonly form: DoneResponse;
   readonly transfer_leader: DoneResponse;
   readonly set_time: DoneResponse;
+  readonly cancel_write: CancelWriteResponse;
   readonly snapshot_now: DoneResponse;
   readonly report_digest: DoneResponse;
   readonly send_state: DoneResponse;

@@ -74,6 +74,11 @@ const REQUESTS: readonly (readonly [PeerRequest, PeerResponses[PeerRequest["kind
   ],
   [{ kind: "transfer_leader", to: nodeId(3), credentials: "c" }, { kind: "done" }],
   [{ kind: "set_time", credentials: "c" }, { kind: "done" }],
+  [{ kind: "cancel_write", index: 7, credentials: "c" }, {
+    kind: "cancel_write",
+    index: 7,
+    outcome: "aborted",
+  }],
   [{ kind: "snapshot_now", credentials: "c" }, { kind: "done" }],
   [forward(new Uint8Array([9, 8])), {
     kind: "forward",
