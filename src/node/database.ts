@@ -320,7 +320,16 @@ export class Database {
     const unified = kind === "request";
     this.#assertNotQuarantined();
     const basis = this.#basisOf(request);
-    const known = basis instanceof Promise ? await basis : basis;
+    let known: ReadBasis | typeof STALLED;
+    try {
+      known = basis instanceof Promise ? await basis : basis;
+    } catch (error) {
+      // A mixed request that writes needs no read level, and outwaits a long write (A4).
+      const mayWrite = unified && isCode(error, "timeout") && node.loop.applyQueue.isStalled;
+      const payload = mayWrite ? await this.#writeIn(request) : undefined;
+      if (payload === undefined) throw error;
+      return await this.#propose(payload, request);
+    }
     // Only a follower gives up waiting, and the caller now forwards the read.
     if (known === STALLED) throw notLeader();
     const { raftIndex, needsLeaderRecheck } = known;
@@ -346,11 +355,19 @@ export class Database {
    * schema, and the leader repeats it.
    */
   async #forwardMixed(request: QueryRequest): Promise<DatabaseResponse> {
+    const payload = await this.#writeIn(request);
+    return await (payload === undefined
+      ? this.#forward("request", request)
+      : this.#propose(payload, request));
+  }
+
+  /** The command of a mixed request that writes, by this node's current schema; else undefined. */
+  async #writeIn(request: QueryRequest): Promise<Uint8Array | undefined> {
     const { stateMachine } = this.require();
     const outcome = await stateMachine.query(copyOf(request), { unified: true });
-    if (outcome.kind === "write") return await this.#propose(outcome.payload, request);
+    if (outcome.kind === "write") return outcome.payload;
     if (typeof outcome.results !== "string") await outcome.results.cancel();
-    return await this.#forward("request", request);
+    return undefined;
   }
 
   /**
