@@ -1,6 +1,6 @@
 /*
 ** Limits what SQLite may allocate for one piece of work. Sorters, DISTINCT, the queues of recursive
-** queries and temporary tables are kept in memory (in-memory temporary storage, Q14), and a hundred
+** queries and temporary tables of a read are kept in memory (temporary storage, Q14), and a hundred
 ** bytes of SQL can ask for any amount. This file wraps SQLite's allocator to do the counting.
 **
 ** SQLite's own heap limit applies to the whole process and takes a lock for each allocation. This

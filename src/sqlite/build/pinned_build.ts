@@ -58,7 +58,7 @@ export const SQLITE_OPTIONS: readonly string[] = [
   "SQLITE_WITHOUT_ZONEMALLOC",
   // rqlite clients write string literals in double quotes, as in "fiona" (fault S25).
   "SQLITE_DQS=3",
-  // In-memory temporary storage (Q14) for temporary tables, sorters and statement journals.
+  // Temporary storage (Q14) is in memory, unless a connection asks for files, as the writer does.
   "SQLITE_TEMP_STORE=2",
   "SQLITE_MAX_WORKER_THREADS=0",
   "SQLITE_OMIT_SHARED_CACHE",

@@ -94,7 +94,7 @@ function fill(
     path,
     // Each checkpoint syncs what it writes.
     synchronous: "normal",
-    sortFolder: parentPath(path),
+    temporaryFolder: { path: parentPath(path), isBesideDatabase: true },
     nowMs: () => performance.now(),
     sleepMs: (durationMs) => void Atomics.wait(sleeper, 0, 0, durationMs),
   });

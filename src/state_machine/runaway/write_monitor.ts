@@ -22,12 +22,16 @@ import {
 } from "../determinism/replicated_limits.ts";
 import { FREE_BYTES_MIN, PROGRESS_STEPS } from "../limits.ts";
 import { Interruption } from "../writer/interruption.ts";
+import type { TemporaryStorage } from "../writer/temporary_storage.ts";
 import type { Supervisor } from "./supervisor.ts";
 import type { WriterHeartbeat } from "./watchdog.ts";
 
 const RESET = { reset: true } as const;
 const PAGE_BYTES = 4096;
 const ABORT_WRITE_BYTES = ENTRY_WRITE_BYTES * ENTRY_WRITE_FACTOR;
+
+/** How often a long write checks the space left for its temporary files. */
+const SPACE_CHECK_MS = 10;
 
 /** How long one wait for a decision lasts before the watchdog gets a heartbeat. */
 const WAIT_SLICE_MS = 500;
@@ -56,6 +60,7 @@ export interface WriteMonitorOptions {
   readonly watch?: WriterHeartbeat | undefined;
   /** Free space for the database and its WAL. Read once per long write. */
   readonly freeBytes: () => number;
+  readonly temporary: Pick<TemporaryStorage, "freeBytes">;
   /** For tests. */
   readonly entryMemoryBytes?: number | undefined;
 }
@@ -63,7 +68,10 @@ export interface WriteMonitorOptions {
 /** What is known of a write once it is long. */
 interface Long {
   readonly cpuBeforeMs: number;
-  writeLimitBytes: number;
+  readonly writeLimitBytes: number;
+  /** Temporary files must leave this much space, because they share it with the log. */
+  readonly temporaryReserveBytes: number;
+  spaceCheckedMs: number;
   isDecided: boolean;
   isAbortable: boolean;
 }
@@ -222,10 +230,17 @@ export class WriteMonitor {
       return setMemoryLimit(this.#connection.library, Infinity);
     }
     if (bytes > long.writeLimitBytes) this.#stop = "full";
-    if (long.isAbortable) return;
+    if (long.isAbortable) return this.#checkTemporarySpace(long);
     long.isAbortable = steps > abort.steps || bytes > ABORT_WRITE_BYTES ||
       supervisor.cpuMs() - long.cpuBeforeMs > abort.cpuMs;
     if (long.isAbortable) this.#report(write, long, "running");
+  }
+
+  #checkTemporarySpace(long: Long): void {
+    const { nowMs, temporary } = this.#options;
+    if (nowMs() - long.spaceCheckedMs < SPACE_CHECK_MS) return;
+    long.spaceCheckedMs = nowMs();
+    if (temporary.freeBytes() < long.temporaryReserveBytes) this.#stop = "full";
   }
 
   /**
@@ -233,7 +248,7 @@ export class WriteMonitor {
    * in memory. They are never so low that a replica could have used that much without a decision.
    */
   #becomeLong(write: WatchedWrite, { stackBytes }: { readonly stackBytes: number }): Long {
-    const { supervisor, freeBytes } = this.#options;
+    const { supervisor, freeBytes, temporary } = this.#options;
     const isDecided = write.mode === "decided";
     const long = this.#long = {
       cpuBeforeMs: supervisor.cpuMs(),
@@ -241,6 +256,8 @@ export class WriteMonitor {
         this.#writtenBytes() + freeBytes() - FREE_BYTES_MIN,
         ABORT_WRITE_BYTES,
       ),
+      temporaryReserveBytes: Math.min(FREE_BYTES_MIN, temporary.freeBytes() / 2),
+      spaceCheckedMs: this.#startedMs,
       isDecided,
       isAbortable: false,
     };

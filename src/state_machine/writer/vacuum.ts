@@ -1,7 +1,7 @@
 /**
  * VACUUM is the only statement that runs outside a transaction (one commit per entry, A2). It needs
- * the database's size again on disk, for the WAL, and again in memory (in-memory temporary storage,
- * Q14).
+ * the database's size again on disk, for the WAL, and again for the new copy: in a temporary file
+ * (Q14) if there is space for one, and otherwise in memory.
  *
  * It renumbers implicit rowids, so it must run on every replica or on none. A replica without the
  * disk space would be blocked for good, because no later entry could free any. Above a certain size
@@ -12,6 +12,7 @@ import type { Shortage } from "../../node/ports.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { VACUUM_BYTES, VACUUM_FACTOR } from "../determinism/replicated_limits.ts";
 import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
+import type { TemporaryStorage } from "./temporary_storage.ts";
 
 /**
  * VACUUM may use this multiple of a long write's memory, because its size is known in advance. An
@@ -25,11 +26,14 @@ export class Vacuum {
   readonly #pageCount: InternalStatement;
   readonly #pageSize: InternalStatement;
   readonly #freeBytes: () => number;
+  readonly #temporary: TemporaryStorage;
 
   constructor(session: SqlSession, options: {
     /** Free space on the database's file system. */
     readonly freeBytes: () => number;
+    readonly temporary: TemporaryStorage;
   }) {
+    this.#temporary = options.temporary;
     this.#session = session;
     this.#pageCount = session.own("PRAGMA main.page_count");
     this.#pageSize = session.own("PRAGMA main.page_size");
@@ -38,6 +42,10 @@ export class Vacuum {
 
   #sizeBytes(): number {
     return this.#pageCount.number() * this.#pageSize.number();
+  }
+
+  #usesFile(): boolean {
+    return this.#temporary.canHoldCopy(this.#sizeBytes() + VACUUM_BYTES);
   }
 
   /** Whether the database is so large that no replica may vacuum it without a decision. */
@@ -52,7 +60,7 @@ export class Vacuum {
   shortage(memoryBytes: number): Shortage | undefined {
     const sizeBytes = this.#sizeBytes();
     if (sizeBytes <= VACUUM_BYTES * VACUUM_FACTOR) return undefined;
-    if (sizeBytes > VACUUM_MEMORY_FACTOR * memoryBytes) return "memory";
+    if (!this.#usesFile() && sizeBytes > VACUUM_MEMORY_FACTOR * memoryBytes) return "memory";
     return sizeBytes + VACUUM_BYTES > this.#freeBytes() ? "disk" : undefined;
   }
 
@@ -62,6 +70,10 @@ export class Vacuum {
    * @throws {SqliteError} for other errors, such as a full disk.
    */
   run(sql: string): string | undefined {
+    return this.#usesFile() ? this.#run(sql) : this.#temporary.inMemory(() => this.#run(sql));
+  }
+
+  #run(sql: string): string | undefined {
     const { authorizer, connection } = this.#session;
     assert(connection.isAutocommit, "Vacuum: within a transaction");
     // Compile under the normal rules. Only VACUUM's internal statements bypass the authorizer.

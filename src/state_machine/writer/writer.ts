@@ -43,6 +43,7 @@ import { readState, type StateRecord, StateWriter } from "../system_tables/state
 import { StatementRunner } from "./statement_runner.ts";
 import { type Supervisor, UNSUPERVISED } from "../runaway/supervisor.ts";
 import { WriteMonitor } from "../runaway/write_monitor.ts";
+import { type TemporaryFolder, TemporaryStorage } from "./temporary_storage.ts";
 import { Vacuum } from "./vacuum.ts";
 import { WriterContext } from "./writer_context.ts";
 
@@ -54,8 +55,8 @@ export interface WriterOptions {
   /** The live file, which must exist and contain the system tables. */
   readonly path: string;
   readonly synchronous: Synchronous;
-  /** Directory for sorts that exceed the cache. By default temporary storage is in memory (Q14). */
-  readonly sortFolder?: string;
+  /** For sorts and journals that exceed the cache. Without it they stay in memory (Q14). */
+  readonly temporaryFolder?: TemporaryFolder;
   /** A monotonic clock in milliseconds. */
   readonly nowMs: () => number;
   /** Blocks the thread. */
@@ -124,10 +125,11 @@ export class Writer implements Disposable {
       isWriter: true,
       statementsCachedMax: options.statementsCachedMax,
     });
+    const temporary = new TemporaryStorage(this.#session, options.temporaryFolder);
     this.#context = new WriterContext({
       session: this.#session,
       savepoints: new Savepoints(this.#session),
-      monitor: new WriteMonitor(this.connection, { ...options, supervisor, freeBytes }),
+      monitor: new WriteMonitor(this.connection, { ...options, supervisor, freeBytes, temporary }),
       nowMs: options.nowMs,
       record,
     });
@@ -139,7 +141,7 @@ export class Writer implements Disposable {
       dedup: new DedupStore(this.#context),
       changes: new CdcStore(this.#context),
       host: this.#host(),
-      vacuum: new Vacuum(this.#session, { freeBytes }),
+      vacuum: new Vacuum(this.#session, { freeBytes, temporary }),
       stateWriter: new StateWriter(this.#session),
       configuration: identity.configuration,
       members: encodeMemberTable(identity.members),
@@ -227,18 +229,13 @@ export class Writer implements Disposable {
 
 function configureWriter(
   connection: Connection,
-  { synchronous, sortFolder }: Pick<WriterOptions, "synchronous" | "sortFolder">,
+  { synchronous }: Pick<WriterOptions, "synchronous">,
 ): void {
   setLookaside(connection, { slotBytes: WRITER_SLOT_BYTES, slotCount: WRITER_SLOTS });
   connection.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
   const [[mode] = []] = connection.query("PRAGMA journal_mode=WAL");
   assert(mode === "wal", "Writer: the file is not in WAL mode");
-  connection.exec(`PRAGMA synchronous=${synchronous};
-    PRAGMA cache_size=-${WRITER_CACHE_KIB}; PRAGMA temp_store=MEMORY`);
-  if (sortFolder !== undefined) {
-    const folder = sortFolder.replaceAll("'", "''");
-    connection.exec(`PRAGMA temp_store_directory='${folder}'; PRAGMA temp_store=FILE`);
-  }
+  connection.exec(`PRAGMA synchronous=${synchronous}; PRAGMA cache_size=-${WRITER_CACHE_KIB}`);
   setAutomaticCheckpoint(connection, 0);
   setLimits(connection, SQL_LIMITS);
   setSwitches(connection, {

@@ -9,7 +9,7 @@ import { entryChainText } from "../../base/entry_chain.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { memoryBytesMax } from "../../os/deno_memory.ts";
-import { parentPath } from "../../os/files/file_system.ts";
+import { joinPath, parentPath } from "../../os/files/file_system.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
 import { ApplyBatch } from "./apply_batch.ts";
 import type { BatchOutcome } from "./batch_runner.ts";
@@ -127,6 +127,7 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
     library: openLibrary(request.library),
     path,
     synchronous,
+    temporaryFolder: { path: joinPath(dataDirectory, "state"), isBesideDatabase: !isRam },
     nowMs,
     sleepMs,
     supervisor: supervisorOf(new SharedSignal(request.signal), {
