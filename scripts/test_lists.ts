@@ -35,10 +35,11 @@ export const TEST_LISTS: TestLists = {
     "tests/lint/cluster_rules_test.ts",
   ],
   slow: [
-    "tests/released/mixed_cluster_test.ts",
     "tests/long_writes/wait_test.ts",
     "tests/long_writes/abort_test.ts",
     "tests/long_writes/finite_test.ts",
+    "tests/released/rolling_upgrade_test.ts",
+    "tests/cluster/upgrade_test.ts",
     "tests/api/clients_test.ts",
     "tests/integrity/crash_loop_test.ts",
     "tests/heavy/heavy_statements_test.ts",

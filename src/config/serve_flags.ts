@@ -414,7 +414,7 @@ const SECURITY_FLAGS = {
   }),
   "allow-unpinned-sqlite": switchFlag({
     group: SECURITY,
-    description: "Allow a cluster whose nodes run different builds of SQLite; replicas may diverge",
+    description: "Allow a cluster whose nodes run unrelated builds of SQLite; replicas may diverge",
   }),
 } as const;
 

@@ -43,6 +43,7 @@ import { joinRequest } from "./bootstrap/join.ts";
 import type { PeerPort } from "./peer_port.ts";
 import { ReplicaIntegrity } from "./services/replica_integrity.ts";
 import type { Logger } from "../telemetry/logger.ts";
+import { isFingerprintRefusal } from "../transport/fingerprint.ts";
 
 const IDENTIFY = { kind: "identify" } as const;
 
@@ -55,6 +56,10 @@ const STATUS_TIMEOUT_MS = 2_000;
 const NO_LEADER =
   "No leader, so writes are unavailable: a majority of the voters must be up and connected; if they are " +
   "permanently lost, run dust recover";
+
+const BUILD_REFUSED =
+  "No leader, because this node and other members refuse each other's builds; no data is lost: start this node with " +
+  "the build that the others run, or a later release";
 
 const NOT_CONTACTED =
   "No leader has contacted this node, although it can reach all other members: check that its advertised address is " +
@@ -127,7 +132,7 @@ export class ClusterNode {
       health,
       leaderBarrier: () => this.forwarding.barrier(FORWARD_TIMEOUT_MS_DEFAULT),
     });
-    this.membership = makeMembership(options, this.node);
+    this.membership = makeMembership(options, this.node, health);
     this.leaderWatch = new LeaderWatch({ node: this.node, clock, entropy });
     this.forwarding = new Forwarding({
       node: this.node,
@@ -243,9 +248,10 @@ function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObser
       warn: () => {
         const missing = others().filter(({ reason }) => reason !== undefined)
           .map(({ name, address, reason }) => `${name} at ${address}: ${reason}`).join("; ");
-        // With a wrong -raft-adv-addr or a certificate for another host no member is lost, and
-        // suggesting dust recover would do harm.
-        if (missing !== "") logger.warn(NO_LEADER, { missing });
+        // With an unrelated build, a wrong -raft-adv-addr or a certificate for another host no member
+        // is lost, and suggesting dust recover would do harm.
+        if (isFingerprintRefusal(missing)) logger.warn(BUILD_REFUSED, { missing });
+        else if (missing !== "") logger.warn(NO_LEADER, { missing });
         else logger.warn(NOT_CONTACTED, { advertised: port.identity.raftAddress });
       },
     }),
@@ -382,13 +388,18 @@ function makeStateScrubber(
   });
 }
 
-function makeMembership(options: ClusterNodeOptions, node: Node): Membership {
+function makeMembership(
+  options: ClusterNodeOptions,
+  node: Node,
+  health: ReplicaHealth,
+): Membership {
   const { config, port, clock, logger, onFatal } = options;
   return new Membership({
     node,
     self: desiredMemberRow(port, config),
     clock,
     isAlive: (member) => port.isConnected(member),
+    hasDiverged: (member) => health.diverged.has(member),
     labelsOf: (member) => port.labelsOf(member),
     levelOf: (member) => port.peers().find(({ nodeId: id }) => id === member)?.featureLevel,
     extensions: port.identity.extensions ?? NO_EXTENSIONS,

@@ -47,6 +47,7 @@ export interface StatusSource {
 export class DatabaseService implements AdminPort {
   readonly database = new Database();
   readonly #identity: NodeIdentity;
+  readonly #fingerprint: string;
   readonly #discovery: Pick<Discovery, "status">;
   readonly #report: NodeReport;
   readonly #clock: Clock;
@@ -67,10 +68,13 @@ export class DatabaseService implements AdminPort {
     readonly identity: NodeIdentity;
     readonly discovery: Pick<Discovery, "status">;
     readonly clock: Clock;
+    /** The build fingerprint (Q16). */
+    readonly fingerprint: string;
     /** Aborted when the process receives a stop signal. */
     readonly stop: AbortSignal;
   }) {
     this.#identity = options.identity;
+    this.#fingerprint = options.fingerprint;
     this.#discovery = options.discovery;
     this.#clock = options.clock;
     this.#startedMs = options.clock.wallMs();
@@ -186,6 +190,7 @@ export class DatabaseService implements AdminPort {
         compiler_command: "deno",
         compiler_toolchain: Deno.version.deno,
         feature_level: FEATURE_LEVEL,
+        fingerprint: this.#fingerprint,
         version: DUST_VERSION,
       },
       ...(this.#changeFeed === undefined ? {} : { cdc: this.#changeFeed.status() }),

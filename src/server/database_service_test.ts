@@ -20,6 +20,7 @@ const IDENTITY = {
 };
 
 const PARTS = {
+  fingerprint: "",
   identity: IDENTITY,
   discovery: fixedAddresses([]),
   stop: new AbortController().signal,

@@ -39,6 +39,7 @@ import { ClusterBootstrap, deletePromise, hasProposed } from "./bootstrap/cluste
 import { joinCluster } from "./bootstrap/join.ts";
 import { PeerHandlers } from "./peer_handlers.ts";
 import { PeerPort } from "./peer_port.ts";
+import type { OwnBuild } from "./sqlite_fingerprint.ts";
 import type { Registration } from "./bootstrap/registration.ts";
 import {
   createRecoveredCluster,
@@ -94,8 +95,7 @@ export interface NodeParts {
   readonly stop: AbortSignal;
   /** Path of the SQLite library that this process uses. */
   readonly sqliteLibrary: string;
-  /** The build fingerprint (Q16). */
-  readonly fingerprint: string;
+  readonly ownBuild: OwnBuild;
   /** The configured SQLite extensions, in the format of command/extension_list.ts. */
   readonly extensions: string;
 }
@@ -471,14 +471,14 @@ export class NodeStart {
     readonly nodeId: NodeId;
     readonly incarnation: Uint8Array;
   }): PeerPort {
-    const { config, access, clock, logger, fingerprint, extensions } = this.#parts;
+    const { config, access, clock, logger, ownBuild, extensions } = this.#parts;
     const { nodeId: name, raftAddress, apiUrl } = nodeIdentity(config);
     const identity: LocalIdentity = {
       bootNonce: this.#entropy.bytes(BOOT_NONCE_BYTES),
       name,
       raftAddress,
       apiUrl,
-      sqliteFingerprint: fingerprint,
+      ...ownBuild,
       allowsOtherSqlite: config.cluster.allowsUnpinnedSqlite,
       featureLevel: FEATURE_LEVEL,
       version: DUST_VERSION,
@@ -524,6 +524,7 @@ function peerStatusTree(peer: PeerStatus): StatusTree {
     bulk_connected: peer.bulk.isConnected,
     control_connected: peer.control.isConnected,
     dropped_messages: peer.droppedMessages,
+    fingerprint: peer.fingerprint ?? "",
     last_error: peer.lastError ?? "",
     node_id: peer.nodeId,
     queued_bytes: peer.control.queuedBytes + peer.bulk.queuedBytes,

@@ -14,7 +14,7 @@ import type { FileSystem } from "../os/files/file_system.ts";
 import type { Message } from "../raft/message.ts";
 import { NO_NODE } from "../raft/types.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import { fingerprintRemedy, isCompatibleFingerprint } from "../transport/fingerprint.ts";
+import { fingerprintRefusal } from "../transport/fingerprint.ts";
 import type {
   BootstrapPromiseRequest,
   BootstrapPromiseResponse,
@@ -303,16 +303,10 @@ export class PeerHandlers implements PeerServices {
       const timeoutMs = FORWARD_JOIN_TIMEOUT_MS;
       return await port.call<"join">(port.addressOf(leader), request, { timeoutMs });
     }
-    const { clusterId, sqliteFingerprint: ours, allowsOtherSqlite } = port.identity;
+    const { clusterId } = port.identity;
     if (clusterId === undefined) throw new OperatingError("not_ready", "store not open");
-    const { sqliteFingerprint: theirs } = request;
-    if (!isCompatibleFingerprint(theirs, { ours, allowsOtherSqlite })) {
-      throw new OperatingError(
-        "conflict",
-        `Cannot join: ${request.name} has build fingerprint ${theirs}, but this cluster has ${ours}; ` +
-          fingerprintRemedy(theirs, ours),
-      );
-    }
+    const refusal = fingerprintRefusal(request, port.identity);
+    if (refusal !== undefined) throw new OperatingError("conflict", `Cannot join: ${refusal}`);
     await this.#access.authorizeJoin(request, known);
     const { name, incarnation, raftAddress, apiUrl, isReadOnly } = request;
     const joiner = { name, incarnation, raftAddress, apiUrl, isReadOnly };

@@ -40,7 +40,7 @@ import {
 } from "./node_start.ts";
 import type { Registration } from "./bootstrap/registration.ts";
 import { closeNode, shutDown } from "./shutdown.ts";
-import { sqliteFingerprint } from "./sqlite_fingerprint.ts";
+import { describeBuild } from "./sqlite_fingerprint.ts";
 import { tryWrite } from "./output.ts";
 
 /** How often a joining node checks whether it has been promoted to voter. */
@@ -86,7 +86,15 @@ async function runUntilStopped(
   const discovery = registration ?? await openDiscovery(config, new DenoNameService());
   const autoBackup = await openBackups({ config, clock, logger });
   const changeFeed = await openCdc({ config, clock, logger, library: sqlite.library });
-  const service = new DatabaseService({ clock, identity: nodeIdentity(config), discovery, stop });
+  const ownBuild = describeBuild(sqlite.library);
+  const { fingerprint } = ownBuild.build;
+  const service = new DatabaseService({
+    clock,
+    identity: nodeIdentity(config),
+    fingerprint,
+    discovery,
+    stop,
+  });
   const parts = {
     config,
     access,
@@ -97,7 +105,7 @@ async function runUntilStopped(
     logger,
     stop,
     sqliteLibrary: sqlite.location.path,
-    fingerprint: sqliteFingerprint(sqlite.library),
+    ownBuild,
     extensions: await openExtensions(config, sqlite.library),
   };
   const server = await listenForClients(parts, tls);

@@ -1,38 +1,65 @@
 /**
- * The build fingerprint (Q16): a line of text that identifies how a node evaluates SQL, such as
- * `SQLite 3.53.2 (...), V8 15.0; rules 0123456789ab`.
+ * Decides from their build fingerprints (Q16) whether two nodes may share a cluster. They may if
+ * they run the same SQLite, or if one declares that its SQLite succeeds the other's. An older build
+ * cannot know its successors, so it relies on what the newer one announces.
  *
- * The operator can allow the part before the semicolon to differ (`--allow-unpinned-sqlite`). The
- * part after it, a digest of Dust's own rules and limits, must always match, because otherwise the
- * same entry would have different results on different members.
+ * Other differences, such as in the Dust version or in V8's mathematics, only make the builds mixed
+ * (node/integrity/mixed_builds.ts).
  */
 
-const RULES = "; rules ";
-
-/** Builds a fingerprint from a description of SQLite and V8 and the digest of Dust's rules. */
-export function makeFingerprint(
-  parts: { readonly engine: string; readonly rules: string },
-): string {
-  return `${parts.engine}${RULES}${parts.rules}`;
+/** What a build announces about itself. */
+export interface Build {
+  /** Such as `SQLite 3053002 (pinned a2738fa3c376, options 2bf75710), math 5d1c09e2, Dust 0.1.0`. */
+  readonly fingerprint: string;
+  /** The ids of the pinned SQLite builds that this one succeeds. */
+  readonly predecessors: readonly string[];
 }
 
-/** Returns whether nodes with these two fingerprints may belong to the same cluster. */
-export function isCompatibleFingerprint(
-  theirs: string,
-  options: { readonly ours: string; readonly allowsOtherSqlite: boolean },
-): boolean {
-  const { ours, allowsOtherSqlite } = options;
-  return theirs === ours || (allowsOtherSqlite && rulesOf(theirs) === rulesOf(ours));
+/** The part of a hello, a join request or an identity that describes the sender's build. */
+export interface BuildClaim {
+  readonly name: string;
+  /**
+   * The text that Dust 0.1.0 compares with its own. That release announces nothing else, so for
+   * such a node this is the build fingerprint.
+   */
+  readonly sqliteFingerprint: string;
+  readonly build?: Build | undefined;
 }
 
-/** Returns advice for the operator on two incompatible fingerprints. */
-export function fingerprintRemedy(theirs: string, ours: string): string {
-  return rulesOf(theirs) === rulesOf(ours)
-    ? "run the same build, or start all nodes with --allow-unpinned-sqlite"
-    : "run the same build of Dust on all nodes";
+const HAS_FINGERPRINT = " has build fingerprint ";
+const SQLITE = /^SQLite \d+ \([^)]*\)/;
+const PINNED_ID = /^SQLite \d+ \(pinned ([0-9a-f]+),/;
+
+/** Returns a node's build fingerprint. */
+export function fingerprintOf(claim: Omit<BuildClaim, "name">): string {
+  return claim.build?.fingerprint ?? claim.sqliteFingerprint;
 }
 
-function rulesOf(fingerprint: string): string | undefined {
-  const at = fingerprint.lastIndexOf(RULES);
-  return at < 0 ? undefined : fingerprint.slice(at + RULES.length);
+/** Returns why this node (`ours`) must not share a cluster with another, or undefined if it may. */
+export function fingerprintRefusal(
+  theirs: BuildClaim,
+  ours: BuildClaim & { readonly allowsOtherSqlite: boolean },
+): string | undefined {
+  const isRelated = sqliteOf(theirs) === sqliteOf(ours) || succeeds(theirs, ours) ||
+    succeeds(ours, theirs);
+  if (isRelated || ours.allowsOtherSqlite) return undefined;
+  return `${theirs.name}${HAS_FINGERPRINT}${fingerprintOf(theirs)}, but ${ours.name} has ` +
+    `${fingerprintOf(ours)}, and neither SQLite is a declared successor of the other: ` +
+    "run the same build or a later release, or start all nodes with --allow-unpinned-sqlite";
+}
+
+/** Whether a connection error is a refusal of the build, by this node or by the other. */
+export function isFingerprintRefusal(reason: string): boolean {
+  return reason.includes(HAS_FINGERPRINT);
+}
+
+function sqliteOf(claim: BuildClaim): string {
+  const fingerprint = fingerprintOf(claim);
+  return SQLITE.exec(fingerprint)?.[0] ?? fingerprint;
+}
+
+function succeeds(newer: BuildClaim, older: BuildClaim): boolean {
+  // A fingerprint holds only the beginning of the id.
+  const id = PINNED_ID.exec(fingerprintOf(older))?.[1];
+  return id !== undefined && (newer.build?.predecessors ?? []).some((each) => each.startsWith(id));
 }

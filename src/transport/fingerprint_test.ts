@@ -1,22 +1,49 @@
-import { match, ok, strictEqual } from "node:assert/strict";
-import { fingerprintRemedy, isCompatibleFingerprint, makeFingerprint } from "./fingerprint.ts";
+import { deepStrictEqual, match, ok } from "node:assert/strict";
+import { type BuildClaim, fingerprintRefusal, isFingerprintRefusal } from "./fingerprint.ts";
 
-const OURS = makeFingerprint({ engine: "SQLite 3 (pinned a), V8 15", rules: "0a1b" });
-const OTHER_ENGINE = makeFingerprint({ engine: "SQLite 3 (system), V8 15", rules: "0a1b" });
-const OTHER_RULES = makeFingerprint({ engine: "SQLite 3 (pinned a), V8 15", rules: "ffff" });
+function build(sqlite: string, predecessors: readonly string[] = [], math = "01"): BuildClaim {
+  const fingerprint = `SQLite 3 (${sqlite}, options 00), math ${math}, Dust 1`;
+  return {
+    name: "n",
+    sqliteFingerprint: RELEASE.sqliteFingerprint,
+    build: { fingerprint, predecessors },
+  };
+}
 
-Deno.test("isCompatibleFingerprint() can allow a different SQLite build, but never different rules (Q16, S30)", () => {
-  for (const allowsOtherSqlite of [false, true]) {
-    const options = { ours: OURS, allowsOtherSqlite };
-    ok(isCompatibleFingerprint(OURS, options));
-    strictEqual(isCompatibleFingerprint(OTHER_ENGINE, options), allowsOtherSqlite);
-    ok(!isCompatibleFingerprint(OTHER_RULES, options));
-    // A fingerprint without a rules digest.
-    ok(!isCompatibleFingerprint("SQLite 3 (pinned a), V8 15", options));
+/** Whether each of the two accepts the other. */
+function accepts(
+  one: BuildClaim,
+  other: BuildClaim,
+  { allowsOtherSqlite = false } = {},
+): boolean[] {
+  return [
+    fingerprintRefusal(other, { ...one, allowsOtherSqlite }) === undefined,
+    fingerprintRefusal(one, { ...other, allowsOtherSqlite }) === undefined,
+  ];
+}
+
+const RELEASE: BuildClaim = {
+  name: "n",
+  sqliteFingerprint: "SQLite 3 (pinned aa, options 00), V8 15; rules 01",
+};
+const SECOND = build("pinned bb", ["aa00"]);
+const THIRD = build("pinned cc", ["aa00", "bb00"]);
+
+Deno.test("fingerprintRefusal() accepts a declared successor from both sides, and other mathematics (Q16)", () => {
+  for (const other of [RELEASE, SECOND, THIRD, build("pinned bb", [], "02")]) {
+    deepStrictEqual(accepts(SECOND, other), [true, true]);
   }
+  deepStrictEqual(accepts(build("system"), build("system")), [true, true]);
 });
 
-Deno.test("fingerprintRemedy() names the flag only where it helps", () => {
-  match(fingerprintRemedy(OTHER_ENGINE, OURS), /--allow-unpinned-sqlite$/);
-  strictEqual(fingerprintRemedy(OTHER_RULES, OURS), "run the same build of Dust on all nodes");
+Deno.test("fingerprintRefusal() refuses a system SQLite or an unrelated build, unless that is allowed (Q16)", () => {
+  // The last one has the same predecessor, which does not relate the two.
+  for (const other of [build("system"), build("pinned dd"), build("pinned dd", ["aa00"])]) {
+    deepStrictEqual(accepts(SECOND, other), [false, false]);
+    deepStrictEqual(accepts(SECOND, other, { allowsOtherSqlite: true }), [true, true]);
+  }
+  const refusal = fingerprintRefusal(build("system"), { ...SECOND, allowsOtherSqlite: false }) ??
+    "";
+  match(refusal, /\(system,.*\(pinned bb,.*--allow-unpinned-sqlite$/);
+  ok(isFingerprintRefusal(refusal) && !isFingerprintRefusal("connection refused"));
 });

@@ -1,12 +1,12 @@
 /**
  * The handshake: the hello message that each side sends first on a stream, and its validation. Both
  * sides validate it, so that no data crosses between clusters, reaches a node that has replaced the
- * intended recipient, or passes between builds that would compute different states (build
+ * intended recipient, or passes between unrelated builds (build
  * fingerprint, Q16).
  */
 import { nodeId } from "../base/ids.ts";
 import { isSameIdentity } from "../command/member_table.ts";
-import { fingerprintRemedy, isCompatibleFingerprint } from "./fingerprint.ts";
+import { fingerprintRefusal } from "./fingerprint.ts";
 import { type Hello, Lane } from "./generated/dust.ts";
 import type { LocalIdentity, Peer, RemoteIdentity } from "./peer_identity.ts";
 
@@ -43,7 +43,9 @@ export function makeHello(
     raftAddress: identity.raftAddress,
     apiUrl: identity.apiUrl,
     sqliteFingerprint: identity.sqliteFingerprint,
-    allowsOtherSqlite: identity.allowsOtherSqlite,
+    // Leaves the decision to the other side's flag. This node checks the other's hello itself.
+    allowsOtherSqlite: true,
+    build: identity.build && { ...identity.build, predecessors: [...identity.build.predecessors] },
     featureLevel: identity.featureLevel,
     version: identity.version,
     memoryBytes: identity.memoryBytes ?? 0,
@@ -71,6 +73,7 @@ export function identityOf(hello: Hello): RemoteIdentity {
     raftAddress: hello.raftAddress,
     apiUrl: hello.apiUrl,
     sqliteFingerprint: hello.sqliteFingerprint,
+    build: hello.build,
     featureLevel: hello.featureLevel,
     version: hello.version,
     memoryBytes: hello.memoryBytes === 0 ? undefined : hello.memoryBytes,
@@ -113,19 +116,6 @@ export function refusalOf(
       `its data directory was replaced; remove the member and let it join again`;
   }
   return fingerprintRefusal(hello, local);
-}
-
-/** Returns why the build fingerprints (Q16) are incompatible, or undefined if they are not. */
-function fingerprintRefusal(
-  hello: Pick<Hello, "name" | "sqliteFingerprint" | "allowsOtherSqlite">,
-  local: LocalIdentity,
-): string | undefined {
-  const { sqliteFingerprint: theirs } = hello;
-  const { sqliteFingerprint: ours } = local;
-  const allowsOtherSqlite = hello.allowsOtherSqlite && local.allowsOtherSqlite;
-  if (isCompatibleFingerprint(theirs, { ours, allowsOtherSqlite })) return undefined;
-  return `${hello.name} has build fingerprint ${theirs}, but ${local.name} has ${ours}: ` +
-    fingerprintRemedy(theirs, ours);
 }
 
 /** Returns why an RPC call is refused (a different protocol or cluster), or undefined. */

@@ -1,9 +1,10 @@
 /**
  * The identity that a node presents to its peers. Both sides check it in the handshake of every
  * stream, so that no entry, vote or snapshot crosses between clusters, between a node and its
- * replacement, or between builds that would compute different states (build fingerprint, Q16).
+ * replacement, or between unrelated builds (build fingerprint, Q16).
  */
 import type { NodeId } from "../base/ids.ts";
+import type { Build } from "./fingerprint.ts";
 
 /** This node's identity. Byte strings are never modified. */
 export interface LocalIdentity {
@@ -21,9 +22,11 @@ export interface LocalIdentity {
   readonly raftAddress: string;
   /** `http://host:port` for clients. */
   readonly apiUrl: string;
-  /** The build fingerprint (Q16). Compared as text, and must match on all members. */
+  /** See `BuildClaim`. */
   readonly sqliteFingerprint: string;
-  /** Accepts peers with a different SQLite build (`--allow-unpinned-sqlite`). */
+  /** Undefined for a node of Dust 0.1.0. */
+  readonly build?: Build | undefined;
+  /** Accepts peers with an unrelated SQLite build (`--allow-unpinned-sqlite`). */
   readonly allowsOtherSqlite: boolean;
   /** The newest format of entries and messages that this build supports (feature levels, F1). */
   readonly featureLevel: number;

@@ -12,6 +12,7 @@ import type { Clock } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
 import type { Message } from "../raft/message.ts";
 import type { StreamEnd, StreamEvents } from "./grpc/byte_stream.ts";
+import { fingerprintOf } from "./fingerprint.ts";
 import type { Hello, SmallCall } from "./generated/dust.ts";
 import { identityOf, makeHello, refusalOf, type StreamName } from "./handshake.ts";
 import type { InboundStream } from "./raft_stream/inbound_stream.ts";
@@ -65,6 +66,7 @@ export class PeerLink {
   #roundTripMs: number | undefined;
   #name: string | undefined;
   #version: string | undefined;
+  #fingerprint: string | undefined;
   #featureLevel: number | undefined;
   #memoryBytes: number | undefined;
   #extensions: string | undefined;
@@ -114,6 +116,7 @@ export class PeerLink {
       bulk: this.#outbound.bulk.status,
       roundTripMs: this.#roundTripMs,
       version: this.#version,
+      fingerprint: this.#fingerprint,
       featureLevel: this.#featureLevel,
       memoryBytes: this.#memoryBytes,
       extensions: this.#extensions,
@@ -291,6 +294,7 @@ export class PeerLink {
     this.#evidence.cancel();
     this.#name = from.name;
     this.#version = from.version;
+    this.#fingerprint = fingerprintOf(from);
     this.#featureLevel = from.featureLevel;
     this.#memoryBytes = from.memoryBytes;
     this.#extensions = from.extensions;

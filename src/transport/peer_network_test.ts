@@ -152,12 +152,6 @@ const MISMATCHES: readonly (readonly [
     { sqliteFingerprint: "other", allowsOtherSqlite: true },
     /run the same build/,
   ],
-  [
-    "with other rules, even if another SQLite is allowed",
-    { sqliteFingerprint: "sqlite; rules 1", allowsOtherSqlite: true },
-    /run the same build of Dust on all nodes/,
-    { allowsOtherSqlite: true },
-  ],
 ];
 
 for (const [name, changes, expected, ours] of MISMATCHES) {

@@ -27,6 +27,8 @@ export interface PeerStatus {
   readonly roundTripMs: number | undefined;
   /** The version that the peer reported; undefined before the first handshake. */
   readonly version: string | undefined;
+  /** The build fingerprint (Q16) that the peer reported; undefined before the first handshake. */
+  readonly fingerprint: string | undefined;
   /** The feature level (F1) that the peer reported; undefined before the first handshake. */
   readonly featureLevel: number | undefined;
   /** The memory limit that the peer last reported, if any. */

@@ -199,7 +199,6 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
       "setLimits() bounds values, SQL, columns, parameters, depth and attached databases",
       "A write whose returned rows exceed the limit fails (A3)",
       "applySemanticsDigest() changes with any limit or policy rule (Q16, S30)",
-      "isCompatibleFingerprint() can allow a different SQLite build, but never different rules (Q16, S30)",
     ],
   },
   S31: {

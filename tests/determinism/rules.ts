@@ -182,11 +182,13 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   Q16: {
-    what: "Build fingerprint: builds are compared by a hash of everything that affects results",
+    what: "Build fingerprint: only equal builds of SQLite and declared successors share a cluster",
     tests: [
       "A build with another patch is not the pinned one (Q16)",
-      "sqliteFingerprint() covers the SQLite build, V8, and Dust's limits and policy (Q16)",
-      "isCompatibleFingerprint() can allow a different SQLite build, but never different rules (Q16, S30)",
+      "describeBuild() covers the SQLite build and the mathematics, but not V8's version (Q16)",
+      "mathDigest() changes with the last bit of any math function (Q16)",
+      "fingerprintRefusal() accepts a declared successor from both sides, and other mathematics (Q16)",
+      "fingerprintRefusal() refuses a system SQLite or an unrelated build, unless that is allowed (Q16)",
       "applySemanticsDigest() changes with any limit or policy rule (Q16, S30)",
     ],
   },

@@ -72,8 +72,8 @@ export class Comparison {
    * Records that a check was proposed. If the proposal is lost, one is due again after the
    * interval.
    */
-  proposed(nowMs: number): void {
-    this.#nextMs = nowMs + this.#times.intervalMs;
+  proposed(nowMs: number, intervalMs: number = this.#times.intervalMs): void {
+    this.#nextMs = nowMs + intervalMs;
   }
 
   /** Starts a check whose entry was applied locally, abandoning any check still running. */
@@ -131,7 +131,7 @@ export class Comparison {
     return { index: running.index, reports };
   }
 
-  /** Discards the running check and all reports after a leadership change. */
+  /** Discards the running check and all reports after a change of leader or of a build. */
   abandon(): void {
     this.#running = undefined;
     this.#nextMs = -Infinity;

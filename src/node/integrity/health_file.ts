@@ -62,11 +62,12 @@ function parseRecord(text: string): HealthRecord {
   }
   if (!isRecord(found) || !isIndex(found.cleanIndex)) return unknown;
   const { cleanIndex, quarantine } = found;
-  if (quarantine === undefined) return { cleanIndex, quarantine: undefined };
+  const upgrade = found.isUpgrading === true ? { isUpgrading: true } as const : {};
+  if (quarantine === undefined) return { cleanIndex, quarantine: undefined, ...upgrade };
   if (!isRecord(quarantine)) return unknown;
   const { index, verdictIndex } = quarantine;
   if (!isIndex(index) || !isIndex(verdictIndex)) return unknown;
-  return { cleanIndex, quarantine: { index, verdictIndex } };
+  return { cleanIndex, quarantine: { index, verdictIndex }, ...upgrade };
 }
 
 function isRecord(value: unknown): value is Record<string, unknown> {

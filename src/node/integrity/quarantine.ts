@@ -170,7 +170,7 @@ export class Quarantine implements NodeObserver {
    */
   #leaveWithoutReseed(): void {
     const { health, node } = this.#options;
-    this.#end({ cleanIndex: health.record.cleanIndex, quarantine: undefined });
+    this.#end({ ...health.record, quarantine: undefined });
     this.#options.onChanged({ kind: "given_up", index: node.appliedIndex });
   }
 
@@ -181,6 +181,11 @@ export class Quarantine implements NodeObserver {
     if (!health.isQuarantined) return this.#setRecord(record);
     this.#end(record);
     onChanged({ kind: "left", index });
+  }
+
+  /** Stores whether an upgrade is in progress. This class is the health record's only writer. */
+  setUpgrading({ isUpgrading }: { readonly isUpgrading: boolean }): void {
+    this.#setRecord({ ...this.#options.health.record, isUpgrading: isUpgrading || undefined });
   }
 
   #end(record: HealthRecord): void {

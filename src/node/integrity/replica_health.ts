@@ -22,6 +22,8 @@ export interface HealthRecord {
   readonly cleanIndex: number;
   /** Set if the database diverged at `index`, according to the check result at `verdictIndex`. */
   readonly quarantine: { readonly index: number; readonly verdictIndex: number } | undefined;
+  /** Set from the start of a rolling upgrade until the replicas are equal (mixed_builds.ts). */
+  readonly isUpgrading?: true | undefined;
 }
 
 /** Persists the health record. */
@@ -119,6 +121,12 @@ export class ReplicaHealth {
     this.#isUndecided = result.kind === "undecided";
     this.#areSnapshotsBlocked = this.#isUndecided;
     if (result.kind === "undecided") return;
+    if (result.kind === "tie_break") {
+      // A member that reported is in service, whatever was found earlier.
+      for (const id of result.reported) this.#diverged.delete(id);
+      this.#diverged.add(result.member);
+      return;
+    }
     for (const id of result.healthy) this.#diverged.delete(id);
     for (const id of result.diverged) this.#diverged.add(id);
   }
@@ -126,7 +134,7 @@ export class ReplicaHealth {
   /** Whether committing this result would add information. */
   isWorthCommitting(result: ConsistencyResult): boolean {
     if (result.kind === "unknown") return false;
-    if (result.kind === "undecided" || result.diverged.length > 0) return true;
+    if (result.kind !== "decided" || result.diverged.length > 0) return true;
     return this.#isUndecided || result.healthy.some((id) => this.#diverged.has(id));
   }
 
@@ -157,6 +165,6 @@ export class ReplicaHealth {
    */
   replacedAt(index: LogIndex): HealthRecord {
     const cleanIndex = Math.max(this.#record.cleanIndex, index);
-    return { cleanIndex, quarantine: undefined };
+    return { ...this.#record, cleanIndex, quarantine: undefined };
   }
 }

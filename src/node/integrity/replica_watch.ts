@@ -3,7 +3,8 @@
  * leader periodically proposes a `compare` entry. After applying it, every member reports a digest
  * of its database to the leader. The leader compares the digests, raises an alarm immediately if
  * they differ, and commits them to the log as the check result. Each node evaluates that result
- * itself. quarantine.ts handles a node whose own database is wrong.
+ * itself. quarantine.ts handles a node whose own database is wrong, and mixed_builds.ts what is
+ * different during a rolling upgrade.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -14,7 +15,8 @@ import type { Clock } from "../../os/clock.ts";
 import { allMembers } from "../../raft/membership/configuration.ts";
 import { NO_NODE } from "../../raft/types.ts";
 import { Comparison, type ComparisonReports, type ComparisonTimes } from "./comparison.ts";
-import { type ConsistencyResult, evaluateDigests } from "./consistency_result.ts";
+import { type ConsistencyResult, endsUpgrade, evaluateDigests } from "./consistency_result.ts";
+import type { MixedBuilds } from "./mixed_builds.ts";
 import type { Node, NodeObserver } from "../node.ts";
 import type { StateDigest, StateMachinePort } from "../ports.ts";
 import type { ReplicaCommand } from "./replica_entries.ts";
@@ -33,6 +35,12 @@ const REPORT_RETRY_MS = 500;
  */
 const SNAPSHOT_BLOCK_INTERVALS = 4;
 
+/** Checks are this many times as frequent during an upgrade. */
+const UPGRADE_FREQUENCY_FACTOR = 4;
+
+/** How often the members' builds are read. */
+const BUILDS_POLL_MS = 250;
+
 /** An alarm for the operator. `index` is the entry after which the databases were compared. */
 export type ReplicaAlarm =
   | {
@@ -43,6 +51,12 @@ export type ReplicaAlarm =
   /** The contents are equal, but the statement results that led to them differed. */
   | { readonly kind: "results"; readonly index: LogIndex; readonly chains: readonly MemberDigest[] }
   | { readonly kind: "diverged"; readonly index: LogIndex; readonly members: readonly NodeId[] }
+  | {
+    readonly kind: "tie_break";
+    readonly index: LogIndex;
+    readonly leader: NodeId;
+    readonly member: NodeId;
+  }
   | { readonly kind: "undecided"; readonly index: LogIndex };
 
 export interface ReplicaWatchOptions {
@@ -51,6 +65,8 @@ export interface ReplicaWatchOptions {
   readonly health: ReplicaHealth;
   readonly clock: Clock;
   readonly times: ComparisonTimes;
+  /** If undefined, all members are taken to run one build. */
+  readonly builds?: MixedBuilds;
   /** Whether a member's process is running. The leader does not wait for a dead member. */
   readonly isAlive: (member: NodeId) => boolean;
   /** Sends a digest to the leader. @throws {OperatingError} if it is not delivered. */
@@ -92,6 +108,7 @@ export class ReplicaWatch implements NodeObserver {
   readonly #replayedIndex: LogIndex;
   #leaderSeen: NodeId = NO_NODE;
   #ownIndex = 0;
+  #nextBuildsPollMs = -Infinity;
   /** When the latest check result was applied locally. */
   #lastResultMs = -Infinity;
   #last: LastComparison | undefined;
@@ -136,10 +153,11 @@ export class ReplicaWatch implements NodeObserver {
   }
 
   onTick(nowMs: number): void {
-    const { node, health, times, isAlive } = this.#options;
-    if (nowMs - this.#lastResultMs > SNAPSHOT_BLOCK_INTERVALS * times.intervalMs) {
-      health.unblockSnapshots();
-    }
+    const { node, health, times, isAlive, builds } = this.#options;
+    if (nowMs >= this.#nextBuildsPollMs) this.#pollBuilds(nowMs);
+    const isBlockOver = nowMs - this.#lastResultMs > SNAPSHOT_BLOCK_INTERVALS * times.intervalMs;
+    // A leader of Dust 0.1.0 commits undecided results even during an upgrade.
+    if (isBlockOver || builds?.breaksTies === true) health.unblockSnapshots();
     if (!node.isLeader || !node.isReady) return;
     const { configuration } = node.loop;
     const members = allMembers(configuration);
@@ -159,7 +177,8 @@ export class ReplicaWatch implements NodeObserver {
     });
     if (ended !== undefined) this.#evaluateReports(ended);
     if (this.#comparison.isDue(nowMs) && this.#canCompare()) {
-      this.#comparison.proposed(nowMs);
+      const factor = builds?.isUpgrading === true ? UPGRADE_FREQUENCY_FACTOR : 1;
+      this.#comparison.proposed(nowMs, times.intervalMs / factor);
       this.#propose(encodeCommand({ kind: "compare" }));
     }
   }
@@ -167,6 +186,12 @@ export class ReplicaWatch implements NodeObserver {
   onReplicaCommand(index: LogIndex, command: ReplicaCommand): void {
     if (command.kind === "check_result") this.#applyResult(index, command);
     else if (index > this.#replayedIndex) this.#compare(index);
+  }
+
+  /** A changed build starts a new check: the running one may predate the old build's last writes. */
+  #pollBuilds(nowMs: number): void {
+    this.#nextBuildsPollMs = nowMs + BUILDS_POLL_MS;
+    if (this.#options.builds?.poll() === true) this.#comparison.abandon();
   }
 
   #canCompare(): boolean {
@@ -235,7 +260,7 @@ export class ReplicaWatch implements NodeObserver {
   }
 
   #evaluateReports({ index, reports }: ComparisonReports): void {
-    const { node, health, clock } = this.#options;
+    const { node, health, clock, builds } = this.#options;
     this.#last = { index, reportCount: reports.size, wallMs: clock.wallMs() };
     const digests = contentsOf(reports);
     const result = evaluateDigests(digests, node.loop.configuration);
@@ -245,8 +270,12 @@ export class ReplicaWatch implements NodeObserver {
     else if (new Set(chains.map(({ digest }) => digest)).size > 1) {
       this.#alarm({ kind: "results", index, chains });
     }
-    if (health.isWorthCommitting(result)) {
-      this.#propose(encodeCommand({ kind: "check_result", index, digests }));
+    const ordinary = health.isWorthCommitting(result) ? digests : undefined;
+    const conclusion = builds?.isUpgrading === true
+      ? builds.conclude({ contents: digests, chains }, clock.monotonicMs())
+      : ordinary;
+    if (conclusion !== undefined) {
+      this.#propose(encodeCommand({ kind: "check_result", index, digests: conclusion }));
     }
   }
 
@@ -263,31 +292,40 @@ export class ReplicaWatch implements NodeObserver {
   }
 
   #applyResult(verdictIndex: LogIndex, command: CheckResultCommand): void {
-    const { node, health, clock } = this.#options;
+    const { node, health, clock, builds } = this.#options;
     const { configuration } = node.loop;
     const result = evaluateDigests(command.digests, configuration);
     health.recordResult(result, configuration);
     this.#lastResultMs = clock.monotonicMs();
     const index = logIndex(command.index);
     const isReplayed = verdictIndex <= this.#replayedIndex;
-    if (result.kind === "undecided") {
+    if (!isReplayed && endsUpgrade(command.digests)) builds?.end();
+    if (result.kind === "tie_break") {
+      this.#alarm({ kind: "tie_break", index, leader: result.leader, member: result.member });
+      // Of two voters, one may be in quarantine: the other is known to be the one to copy.
+      const isAllowed = health.mayStayQuarantined(node.id, configuration);
+      if (result.member === node.id) this.#maybeQuarantine({ index, verdictIndex }, { isAllowed });
+    } else if (result.kind === "undecided") {
       this.#alarm({ kind: "undecided", index });
       if (!isReplayed) this.#options.onUndecided();
     } else if (result.kind === "decided" && result.diverged.length > 0) {
       this.#alarm({ kind: "diverged", index, members: result.diverged });
-      this.#maybeQuarantine(result, { index, verdictIndex });
+      builds?.onDiverged(result.diverged, clock.monotonicMs());
+      if (!result.diverged.includes(node.id)) return;
+      const isAllowed = health.mayQuarantine(node.id, configuration);
+      this.#maybeQuarantine({ index, verdictIndex }, { isAllowed });
     }
   }
 
   #maybeQuarantine(
-    { diverged }: Extract<ConsistencyResult, { readonly kind: "decided" }>,
     found: { readonly index: LogIndex; readonly verdictIndex: LogIndex },
+    { isAllowed }: { readonly isAllowed: boolean },
   ): void {
-    const { node, health, onDiverged } = this.#options;
-    if (!diverged.includes(node.id) || health.isQuarantined) return;
+    const { health, onDiverged } = this.#options;
+    if (health.isQuarantined) return;
     // The compared database has since been replaced by another node's copy.
     if (found.index <= health.record.cleanIndex) return;
-    if (health.mayQuarantine(node.id, node.loop.configuration)) onDiverged(found);
+    if (isAllowed) onDiverged(found);
     else this.#alarm({ kind: "undecided", index: found.index });
   }
 

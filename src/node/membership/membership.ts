@@ -82,6 +82,8 @@ export interface MembershipOptions {
   readonly clock: Clock;
   /** Whether this node is connected to a member's process. */
   readonly isAlive: (member: NodeId) => boolean;
+  /** Whether a member's database differed at its last consistency check (V1). */
+  readonly hasDiverged?: (member: NodeId) => boolean;
   /** The name and address that a connected member announces; otherwise those of its row. */
   readonly labelsOf: (member: MemberRow) => Pick<MemberRow, "name" | "raftAddress">;
   /** The feature level (F1) that a member announced when it last connected. */
@@ -577,12 +579,13 @@ export class Membership implements NodeObserver {
     return found;
   }
 
-  /** The active voter with the highest match index. */
+  /** The active voter with the highest match index, preferably one that has not diverged. */
   #bestSuccessor(): NodeId | undefined {
-    const { node } = this.#options;
+    const { node, hasDiverged } = this.#options;
     const { members } = node.loop.raft.status();
     const able = members.filter((each) => each.id !== node.id && each.isActive && !each.isLearner);
-    return able.sort((left, right) => right.match - left.match)[0]?.id;
+    able.sort((left, right) => right.match - left.match);
+    return (able.find(({ id }) => hasDiverged?.(id) !== true) ?? able[0])?.id;
   }
 
   #find(matches: (row: MemberRow) => boolean): MemberRow | undefined {

@@ -24,6 +24,7 @@ import { readSmallFile, replaceSmallFile } from "../../os/files/small_file.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../../state_machine/determinism/replicated_limits.ts";
 import type { Logger } from "../../telemetry/logger.ts";
+import { fingerprintRefusal } from "../../transport/fingerprint.ts";
 import type {
   BootstrapPromiseRequest,
   BootstrapPromiseResponse,
@@ -187,7 +188,7 @@ export class ClusterBootstrap {
     });
   }
 
-  /** All other nodes that respond, sorted by name. */
+  /** All other nodes that respond, sorted by name, except empty ones of an unrelated build. */
   async #poll(addresses: readonly string[]): Promise<readonly IdentifyResponse[]> {
     const { port } = this.#options;
     const found = new Map<string, IdentifyResponse>();
@@ -198,7 +199,10 @@ export class ClusterBootstrap {
         const answer = await port.call<"identify">(address, { kind: "identify" }, options);
         const { incarnation } = answer.identity;
         if (isSameIdentity(incarnation, port.identity.incarnation)) return;
-        found.set(incarnation.toHex(), answer);
+        // A node that has data gives its own reason when this node asks to join.
+        const refusal = fingerprintRefusal(answer.identity, port.identity);
+        if (refusal === undefined || answer.hasData) found.set(incarnation.toHex(), answer);
+        else unanswered.push(refusal);
       } catch (error) {
         // The node is not up yet.
         if (!(error instanceof OperatingError)) throw error;

@@ -443,6 +443,32 @@ Deno.test("ClusterBootstrap.form() names the node that should propose but does n
   await formed;
 });
 
+Deno.test("ClusterBootstrap.form() proposes no cluster with nodes of an unrelated build, and says why (Q16)", async () => {
+  const clock = new FakeClock();
+  const kinds = new Set<string>();
+  const bootstrap = node(await emptyDisk(), {
+    clock,
+    answer: (address, { kind }) => {
+      kinds.add(kind);
+      // Names after b, so that b is the one to propose.
+      const other = {
+        ...identity(address.startsWith("a") ? "d" : "c"),
+        sqliteFingerprint: "other",
+      };
+      return kind === "identify"
+        ? { kind, identity: other, leader: undefined, hasData: false }
+        : undefined;
+    },
+  });
+  const formed = rejects(bootstrap.form(), /c has build fingerprint other/);
+  for (let look = 0; look < 3; look++) {
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    clock.advance(100_000);
+  }
+  await formed;
+  deepStrictEqual([...kinds], ["identify"]);
+});
+
 Deno.test("ClusterBootstrap.form() rotates join requests among members, since removed ones may still be running", async () => {
   const asked: string[] = [];
   const clock = new FakeClock();

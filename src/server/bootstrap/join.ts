@@ -38,7 +38,7 @@ export function joinRequest(
   port: Pick<PeerPort, "identity" | "credentials">,
   config: Config,
 ): JoinRequest {
-  const { name, incarnation, raftAddress, apiUrl, sqliteFingerprint } = port.identity;
+  const { name, incarnation, raftAddress, apiUrl, sqliteFingerprint, build } = port.identity;
   const { featureLevel, extensions = NO_EXTENSIONS } = port.identity;
   return {
     kind: "join",
@@ -48,6 +48,7 @@ export function joinRequest(
     apiUrl,
     isReadOnly: config.cluster.isReadOnly,
     sqliteFingerprint,
+    build,
     featureLevel,
     extensions,
     credentials: port.credentials,

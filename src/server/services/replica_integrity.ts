@@ -7,6 +7,7 @@ import { logIndex, type NodeId } from "../../base/ids.ts";
 import type { MemberRow } from "../../command/member_table.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
 import type { HealthFile } from "../../node/integrity/health_file.ts";
+import { MixedBuilds } from "../../node/integrity/mixed_builds.ts";
 import type { Node } from "../../node/node.ts";
 import { replicaMetricsText } from "../../node/status/node_metrics.ts";
 import type { Peers } from "../../node/peers.ts";
@@ -17,6 +18,7 @@ import { NO_HEALTHY_REPLICA_ADVICE } from "../../node/integrity/quarantine_censu
 import { type ReplicaAlarm, ReplicaWatch } from "../../node/integrity/replica_watch.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Logger } from "../../telemetry/logger.ts";
+import { fingerprintOf } from "../../transport/fingerprint.ts";
 import type { ReportDigestRequest } from "../../transport/rpc/peer_calls.ts";
 import type { PeerPort } from "../peer_port.ts";
 
@@ -50,6 +52,18 @@ const MISSED =
 const GIVEN_UP =
   "This node is serving reads again although its database diverged: no healthy majority is left";
 
+const UPGRADE_BEGUN =
+  "A rolling upgrade is in progress; replicas are compared more often until all members run one build";
+
+const UPGRADE_ENDED =
+  "Rolling upgrade complete: all members run one build, and the replicas are equal";
+
+const TIE_BREAK =
+  "Replicas differ and no majority agrees on the data; during an upgrade the leader's database counts, and one " +
+  "member at a time is re-seeded from it";
+
+const UPGRADE_CAUSE = "probably different builds, which computed different results for a write";
+
 export interface ReplicaIntegrityOptions {
   readonly node: Node;
   readonly peers: Peers;
@@ -69,6 +83,7 @@ export interface ReplicaIntegrityOptions {
 export class ReplicaIntegrity {
   readonly watch: ReplicaWatch;
   readonly quarantine: Quarantine;
+  readonly #builds: MixedBuilds;
   readonly #options: ReplicaIntegrityOptions;
 
   constructor(options: ReplicaIntegrityOptions) {
@@ -81,14 +96,19 @@ export class ReplicaIntegrity {
         this.#call(leader, { kind: "send_state", indexMin }),
       onChanged: (change) => this.#logQuarantineChange(change),
     });
+    this.#builds = this.#makeBuilds();
     this.watch = new ReplicaWatch({
       node,
       stateMachine,
       health,
       clock,
       times: TIMES,
+      builds: this.#builds,
       isAlive: (member) => options.port.isConnected(member),
-      report: (leader, digest) => this.#call(leader, { kind: "report_digest", ...digest }),
+      report: (leader, digest) => {
+        const { isUpgrading } = this.#builds;
+        return this.#call(leader, { kind: "report_digest", ...digest, isUpgrading });
+      },
       onAlarm: (alarm) => this.#logAlarm(alarm),
       onMissed: (count) => options.logger.error(MISSED, { comparisons: String(count) }),
       onDiverged: (found) => this.quarantine.begin(found),
@@ -104,9 +124,31 @@ export class ReplicaIntegrity {
     }
   }
 
+  #makeBuilds(): MixedBuilds {
+    const { node, health, port, logger, onDivergence } = this.#options;
+    return new MixedBuilds({
+      self: node.id,
+      configuration: () => node.loop.configuration,
+      health,
+      buildOf: (member) =>
+        member === node.id
+          ? fingerprintOf(port.identity)
+          : port.peers().find(({ nodeId }) => nodeId === member)?.fingerprint,
+      isAlive: (member) => port.isConnected(member),
+      mayBreakTies: onDivergence === "serve",
+      setUpgrading: (state) => {
+        this.quarantine.setUpgrading(state);
+        logger.warn(state.isUpgrading ? UPGRADE_BEGUN : UPGRADE_ENDED, {
+          builds: this.#buildsText(),
+        });
+      },
+    });
+  }
+
   /** Handles a member's digest report. @throws {OperatingError} `not_leader`. */
-  onReport(from: NodeId, { index, resultChain, content }: ReportDigestRequest): void {
+  onReport(from: NodeId, { index, resultChain, content, isUpgrading }: ReportDigestRequest): void {
     if (!this.#options.node.isLeader) throw notLeader();
+    if (isUpgrading === true) this.#builds.begin();
     this.watch.onReport(
       from,
       { index: logIndex(index), resultChain, content } satisfies StateDigest,
@@ -140,6 +182,7 @@ export class ReplicaIntegrity {
       diverged: this.#namesOf([...health.diverged]),
       missed_comparisons: this.watch.missedCount,
       state: isQuarantined ? "quarantined" : health.isUndecided ? "undecided" : "ok",
+      upgrade: this.#builds.isMixed ? "mixed" : this.#builds.isUpgrading ? "comparing" : "none",
       ...(isQuarantined
         ? { renewal: this.quarantine.step, renewal_error: this.quarantine.lastError ?? "" }
         : {}),
@@ -193,6 +236,14 @@ export class ReplicaIntegrity {
     return ids.map((id) => this.#row(id)?.name ?? String(id)).sort();
   }
 
+  /** Such as `a b: FINGERPRINT | c: FINGERPRINT`. */
+  #buildsText(): string {
+    const groups = Map.groupBy(this.#builds.builds, ([, build]) => build);
+    return [...groups].map(([build, members]) =>
+      `${this.#namesOf(members.map(([id]) => id)).join(" ")}: ${build}`
+    ).join(" | ");
+  }
+
   #logQuarantineChange(change: QuarantineChange): void {
     const { logger } = this.#options;
     const status = { index: String(change.index) };
@@ -205,22 +256,31 @@ export class ReplicaIntegrity {
 
   #logAlarm(alarm: ReplicaAlarm): void {
     const { logger } = this.#options;
-    const index = String(alarm.index);
+    const fields = {
+      index: String(alarm.index),
+      ...(this.#builds.isUpgrading ? { cause: UPGRADE_CAUSE, builds: this.#buildsText() } : {}),
+    };
     switch (alarm.kind) {
       case "differs":
-        return logger.error("Replicas differ", { index, digests: textOf(alarm.digests) });
+        return logger.error("Replicas differ", { ...fields, digests: textOf(alarm.digests) });
       case "results":
         return logger.error("Replicas have the same data but produced different write results", {
-          index,
+          ...fields,
           chains: textOf(alarm.chains),
         });
       case "diverged":
         return logger.error("Replicas differ from the majority", {
-          index,
+          ...fields,
           members: this.#namesOf(alarm.members).join(" "),
         });
+      case "tie_break":
+        return logger.error(TIE_BREAK, {
+          ...fields,
+          leader: this.#namesOf([alarm.leader]).join(),
+          member: this.#namesOf([alarm.member]).join(),
+        });
       case "undecided":
-        return logger.error("Replicas differ, and no majority agrees on the data", { index });
+        return logger.error("Replicas differ, and no majority agrees on the data", fields);
     }
   }
 }

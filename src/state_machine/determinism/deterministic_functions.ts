@@ -25,7 +25,7 @@ import { FUNCTION_RULES } from "../sql/sql_policy.ts";
 const NUMERIC_TEXT = /^[ \t\n\v\f\r]*[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?[ \t\n\v\f\r]*$/;
 
 /** Functions of one argument. As in SQLite, a NaN result becomes NULL. */
-const MATHEMATICS: Readonly<Record<string, (x: number) => number>> = {
+export const MATHEMATICS: Readonly<Record<string, (x: number) => number>> = {
   acos: Math.acos,
   acosh: Math.acosh,
   asin: Math.asin,

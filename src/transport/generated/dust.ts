@@ -39,6 +39,10 @@ export interface Hello {
   name: string;
   raftAddress: string;
   apiUrl: string;
+  /**
+   * Read by Dust 0.1.0, which accepts a sqlite_fingerprint other than its own only if the sender
+   * allows that too. Later versions read sqlite_fingerprint only if there is no build.
+   */
   sqliteFingerprint: string;
   allowsOtherSqlite: boolean;
   featureLevel: number;
@@ -51,6 +55,14 @@ export interface Hello {
   memoryBytes: number;
   /** The SQLite extensions set by the node's flags, in the format used in the log. */
   extensions: string;
+  build?: Build | undefined;
+}
+
+export interface Build {
+  /** The build fingerprint (Q16). */
+  fingerprint: string;
+  /** The ids of the pinned SQLite builds that the sender's succeeds. */
+  predecessors: string[];
 }
 
 /** The messages of one turn of the sender's event loop, at most 4 MiB. */
@@ -279,6 +291,7 @@ function createBaseHello(): Hello {
     lane: 0,
     memoryBytes: 0,
     extensions: "",
+    build: undefined,
   };
 }
 
@@ -334,6 +347,9 @@ export const Hello: MessageFns<Hello> = {
     }
     if (message.extensions !== "") {
       writer.uint32(138).string(message.extensions);
+    }
+    if (message.build !== undefined) {
+      Build.encode(message.build, writer.uint32(146).fork()).join();
     }
     return writer;
   },
@@ -485,6 +501,71 @@ export const Hello: MessageFns<Hello> = {
             }
 
             message.extensions = reader.string();
+            continue;
+          }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.build = Build.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseBuild(): Build {
+  return { fingerprint: "", predecessors: [] };
+}
+
+export const Build: MessageFns<Build> = {
+  encode(message: Build, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.fingerprint !== "") {
+      writer.uint32(10).string(message.fingerprint);
+    }
+    for (const v of message.predecessors) {
+      writer.uint32(18).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Build {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBuild();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.fingerprint = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.predecessors.push(reader.string());
             continue;
           }
         }

@@ -37,6 +37,7 @@ const label: Reader<string> = (value) => {
   }
   return found;
 };
+const build = optional(object({ fingerprint: text, predecessors: list(text) }));
 const identity: Reader<PeerResponses["identify"]["identity"]> = object({
   clusterId: optional(identifier),
   nodeId: node,
@@ -46,6 +47,7 @@ const identity: Reader<PeerResponses["identify"]["identity"]> = object({
   raftAddress: text,
   apiUrl: text,
   sqliteFingerprint: text,
+  build,
   featureLevel: count,
   version: text,
 });
@@ -103,6 +105,7 @@ const REQUESTS: {
     apiUrl: label,
     isReadOnly: flag,
     sqliteFingerprint: text,
+    build,
     featureLevel: count,
     extensions: text,
     credentials: optional(text),
@@ -135,6 +138,7 @@ const REQUESTS: {
     index: count,
     resultChain: text,
     content: text,
+    isUpgrading: optional(flag),
   }),
   send_state: object({ kind: oneOf("send_state"), indexMin: count }),
   entry_status: object({ kind: oneOf("entry_status"), index: count }),

@@ -12,6 +12,7 @@ import type {
   ResultFormat,
 } from "../../command/request.ts";
 import type { EntryStatus } from "../../node/ports.ts";
+import type { Build } from "../fingerprint.ts";
 import type { RemoteIdentity } from "../peer_identity.ts";
 
 /** Asks a node for its identity and for the current leader. Any node responds at any time. */
@@ -47,7 +48,9 @@ export interface JoinRequest {
   readonly apiUrl: string;
   /** The node stays a learner (`--raft-non-voter`). */
   readonly isReadOnly: boolean;
+  /** See `BuildClaim`. */
   readonly sqliteFingerprint: string;
+  readonly build?: Build | undefined;
   readonly featureLevel: number;
   /** The SQLite extensions set by the node's flags (command/extension_list.ts). */
   readonly extensions: string;
@@ -163,6 +166,8 @@ export interface ReportDigestRequest {
   readonly index: number;
   readonly resultChain: string;
   readonly content: string;
+  /** Whether the sender knows of an unfinished upgrade (node/integrity/mixed_builds.ts). */
+  readonly isUpgrading?: boolean | undefined;
 }
 
 /**
