@@ -380,3 +380,101 @@ Deno.test("ApplyQueue.skipTo() rejects a database that is behind the applied ind
   await settle();
   throws(() => queue.skipTo(logIndex(3)), /the index is already applied/);
 });
+
+Deno.test("ApplyQueue sends the rest again after a batch returns early, once later batches have returned (A4)", async () => {
+  const { stateMachine, give } = setUp();
+  stateMachine.long.add(4);
+  stateMachine.hold();
+  await give(5);
+  await give(40);
+  stateMachine.release();
+  await settle();
+  deepStrictEqual([stateMachine.batches, stateMachine.longWrite?.index], [
+    ["2-5", "6-40", "4-40"],
+    4,
+  ]);
+  stateMachine.report({ state: "finished" });
+  await give(60, { 60: decisionPayload(4, "run") });
+  await settle();
+  deepStrictEqual(stateMachine.batches.slice(3), ["5-60"]);
+  deepStrictEqual(indexesOf(stateMachine), upTo(60));
+});
+
+Deno.test("ApplyQueue follows a long write whose report overtakes the previous batch's result (A4)", async () => {
+  const { queue, stateMachine, events, give } = setUp();
+  stateMachine.long.add(3);
+  const late = Promise.withResolvers<void>();
+  const { apply } = stateMachine;
+  stateMachine.apply = async (entries) => {
+    const outcome = await apply.call(stateMachine, entries);
+    await late.promise;
+    return outcome;
+  };
+  await give(2);
+  await give(40);
+  await settle();
+  stateMachine.report({ state: "finished", isAbortable: true });
+  await settle();
+  // A read must not skip entry 2, and no decision is sought out of order.
+  deepStrictEqual([queue.pending, queue.readableIndex, events], [undefined, 1, []]);
+  late.resolve();
+  await settle();
+  deepStrictEqual([queue.pending?.index, queue.readableIndex], [3, 40]);
+  await give(41, { 41: decisionPayload(3, "run") });
+  await settle();
+  deepStrictEqual([stateMachine.decisions, indexesOf(stateMachine)], [["run 3"], upTo(41)]);
+});
+
+Deno.test("ApplyQueue.readableIndex passes only an abortable write, and never its decision (A4)", async () => {
+  const { queue, stateMachine, events, give } = setUp();
+  stateMachine.long.add(2);
+  await give(4);
+  await settle();
+  deepStrictEqual([queue.readableIndex, events.at(-1)], [1, "missing 2"]);
+  stateMachine.report({ isAbortable: true });
+  await settle();
+  deepStrictEqual([queue.readableIndex, events.at(-2)], [4, "readable 4"]);
+  await give(5);
+  await settle();
+  strictEqual(queue.readableIndex, 5);
+  await give(8, { 6: decisionPayload(2, "run") });
+  await settle();
+  // The write is still running here, but another replica may have committed it by now.
+  stateMachine.report({});
+  await give(9);
+  await settle();
+  deepStrictEqual([queue.appliedIndex, queue.readableIndex, queue.isStalled], [1, 5, true]);
+  stateMachine.report({ state: "finished" });
+  await settle();
+  deepStrictEqual([queue.readableIndex, queue.isStalled], [9, false]);
+});
+
+Deno.test("ApplyQueue.readableIndex does not pass a blocked entry (A4)", async () => {
+  const { queue, stateMachine, give } = setUp();
+  stateMachine.blocking.add(3);
+  await give(5);
+  await settle();
+  deepStrictEqual([queue.pending?.index, queue.readableIndex], [3, 2]);
+});
+
+Deno.test("ApplyQueue.drain() and stop() roll back a long write, whenever it is reported (A4)", async () => {
+  for (const end of ["drain", "stop"] as const) {
+    for (const isReported of [true, false]) {
+      const { queue, stateMachine, give } = setUp();
+      stateMachine.long.add(2);
+      if (!isReported) stateMachine.hold();
+      await give(3);
+      await settle();
+      const ended = queue[end]();
+      stateMachine.release();
+      await settle();
+      deepStrictEqual([queue.isBusy, queue.pending, queue.longWrite], [
+        false,
+        undefined,
+        undefined,
+      ]);
+      deepStrictEqual([stateMachine.batches, stateMachine.entries], [["2-3"], []]);
+      await ended;
+    }
+  }
+});

@@ -127,21 +127,23 @@ export class Forwarding {
     readonly credentials?: string | undefined;
   }): Promise<DatabaseResponse> {
     const { payload, format, credentials, isAcknowledged } = write;
-    const deadlineMs = this.#deadline(write.timeoutMs);
+    let deadlineMs = this.#deadline(write.timeoutMs);
     const isPatient = write.timeoutMs === undefined;
-    const options = { format, credentials, isAcknowledged, isPatient, deadlineMs };
+    const options = { format, credentials, isAcknowledged, isPatient };
     if (write.hasIdempotencyKey) {
       return await this.#send({
         ...options,
+        deadlineMs,
         payload: () => payload.slice(),
       });
     }
     for (let attempt = 0;; attempt++) {
-      if (!this.#session.isOpen) await this.#withDeadline(this.#session.open(), deadlineMs);
+      if (!this.#session.isOpen) deadlineMs = await this.#untilSession(deadlineMs, { isPatient });
       const deduplicated = this.#session.begin();
       try {
         return await this.#send({
           ...options,
+          deadlineMs,
           payload: () => attachDedupId(payload, deduplicated.name(format)),
         });
       } catch (error) {
@@ -150,6 +152,26 @@ export class Forwarding {
         this.#session.forget();
       } finally {
         deduplicated.end();
+      }
+    }
+  }
+
+  /**
+   * Waits for the session, whose entry is applied only after a long write (A4) before it.
+   * @returns the write's deadline, which is renewed meanwhile if the write is patient.
+   */
+  async #untilSession(
+    firstDeadlineMs: number,
+    { isPatient }: { readonly isPatient: boolean },
+  ): Promise<number> {
+    for (let deadlineMs = firstDeadlineMs;; deadlineMs = this.#deadline(undefined)) {
+      try {
+        await this.#withDeadline(this.#session.open(), deadlineMs);
+        return deadlineMs;
+      } catch (error) {
+        const mayWait = isPatient && isCode(error, "timeout") &&
+          this.#node.loop.applyQueue.isStalled;
+        if (!mayWait) throw error;
       }
     }
   }
@@ -223,7 +245,8 @@ export class Forwarding {
       isRepeatable: true,
       isPatient: write.isPatient === true,
       leaderWaitMs: write.isAcknowledged === true ? Infinity : LEADER_WAIT_MS_MAX,
-      local: () => this.#node.write(write.payload(), format),
+      local: (leftMs) =>
+        this.#node.write(write.payload(), format, write.isPatient === true ? undefined : leftMs),
       remote: (leader, timeoutMs) => {
         const payload = write.payload();
         return this.#writes.send(leader, { payload, format, credentials, timeoutMs });
@@ -234,7 +257,7 @@ export class Forwarding {
   /** Retries until the request succeeds, fails permanently or times out. */
   async #withLeader(firstDeadlineMs: number, attempt: {
     /** Runs the request if this node is the leader. If undefined, the caller handles that case. */
-    readonly local: (() => Promise<DatabaseResponse>) | undefined;
+    readonly local: ((leftMs: number) => Promise<DatabaseResponse>) | undefined;
     /** Whether it is safe to retry after an unknown outcome. */
     readonly isRepeatable: boolean;
     /** Whether the deadline is renewed while a long write (A4) runs. */
@@ -254,7 +277,7 @@ export class Forwarding {
       try {
         if (leader !== this.#node.id) return await attempt.remote(leader, leftMs);
         if (attempt.local === undefined) throw notLeader();
-        return await attempt.local();
+        return await attempt.local(leftMs);
       } catch (error) {
         const isLate = (isCode(error, "outcome_unknown") || isCode(error, "timeout")) &&
           this.#clock.monotonicMs() >= deadlineMs;

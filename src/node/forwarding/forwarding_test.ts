@@ -1,6 +1,6 @@
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { type ErrorCode, OperatingError } from "../../base/errors.ts";
-import { type NodeId, nodeId } from "../../base/ids.ts";
+import { logIndex, type NodeId, nodeId } from "../../base/ids.ts";
 import type { Command } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
@@ -297,4 +297,69 @@ Deno.test("Forwarding.write() times out at its own deadline, regardless of the o
     clock.advance(500);
   }
   deepStrictEqual(await Promise.all([ended, patient]), [1_500, 30_500]);
+});
+
+/** @returns when a write to a leader that never responds fails, if apply stalls until 70 s. */
+async function failsAfterMs(timeoutMs: number | undefined): Promise<number> {
+  const clock = new FakeClock();
+  const node = follower(clock);
+  const applyQueue = { isStalled: true };
+  const forwarding = new Forwarding({
+    node: { ...node, loop: { ...node.loop, applyQueue } } as unknown as Node,
+    clock,
+    calls: {
+      forward: async (_leader, _request, options) => {
+        await clock.sleep(options.timeoutMs);
+        throw new OperatingError("outcome_unknown", "no response");
+      },
+    },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
+    },
+  });
+  let hasFailed = false;
+  const write = { payload: writePayload(), format: 0, hasIdempotencyKey: true, timeoutMs };
+  const failed = rejects(forwarding.write(write).finally(() => hasFailed = true), {
+    code: "outcome_unknown",
+  });
+  while (!hasFailed && clock.monotonicMs() < 200_000) {
+    await settle();
+    clock.advance(500);
+    applyQueue.isStalled = clock.monotonicMs() < 70_000;
+  }
+  if (hasFailed) await failed;
+  return Math.floor(clock.monotonicMs() / 5_000) * 5_000;
+}
+
+Deno.test("Forwarding.write() renews the default deadline during a long write, but not the client's own (A4)", async () => {
+  strictEqual(await failsAfterMs(undefined), 90_000);
+  strictEqual(await failsAfterMs(10_000), 10_000);
+});
+
+Deno.test("Forwarding.write() keeps the client's timeout when this node has become the leader (A4)", async () => {
+  const clock = new FakeClock();
+  const timeouts: (number | undefined)[] = [];
+  const write: Node["write"] = (_payload, _format, timeoutMs) => {
+    timeouts.push(timeoutMs);
+    return Promise.resolve({ results: "[]", raftIndex: logIndex(10) });
+  };
+  const forwarding = new Forwarding({
+    node: { ...follower(clock), id: LEADER, write } as unknown as Node,
+    clock,
+    calls: { forward: () => Promise.reject(new Error("The leader forwards nothing")) },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
+    },
+  });
+  for (const timeoutMs of [undefined, 90_000]) {
+    await forwarding.write({
+      payload: writePayload(),
+      format: 0,
+      hasIdempotencyKey: true,
+      timeoutMs,
+    });
+  }
+  deepStrictEqual(timeouts, [undefined, 90_000]);
 });

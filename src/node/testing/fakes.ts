@@ -370,10 +370,12 @@ export class MemoryStateMachine {
     this.#endLongIfDecided();
   }
 
-  snapshot(): Promise<SnapshotOutcome> {
+  async snapshot(): Promise<SnapshotOutcome> {
+    // As in disk mode, where the writer syncs the file.
+    if (this.#longEnd !== undefined) await this.#longEnd.promise;
     this.snapshotCount += 1;
     this.#generation += 1;
-    return Promise.resolve({ ...this.applied, generation: this.#generation });
+    return { ...this.applied, generation: this.#generation };
   }
 
   releaseGenerations(generation: number): Promise<void> {

@@ -120,3 +120,16 @@ Deno.test("Proposals.add() accepts an urgent write past all limits, to be propos
   proposals.settle(logIndex(1), "[]");
   strictEqual(proposals.queuedBytes, PROPOSALS_IN_FLIGHT_BYTES_MAX);
 });
+
+Deno.test("Proposals.expire() spares a patient write during a long write and for a while after it (A4)", () => {
+  const outcomes: [string[], string[]] = [[], []];
+  const proposals = new Proposals();
+  proposals.add({ ...proposal(outcomes[0]), isPatient: true });
+  proposals.add(proposal(outcomes[1]));
+  proposals.takeQueued(1000).forEach((each, place) => proposals.place(logIndex(7 + place), each));
+  for (const nowMs of [1_000, 100_000, 100_050]) proposals.expire(nowMs, { hasLongWrite: true });
+  proposals.expire(130_049, { hasLongWrite: false });
+  deepStrictEqual(outcomes, [[], ["outcome_unknown"]]);
+  proposals.expire(130_050, { hasLongWrite: false });
+  deepStrictEqual(outcomes[0], ["outcome_unknown"]);
+});
