@@ -1,5 +1,5 @@
 /**
- * Keeps membership changes apart from entries that may block on a decision (runaway writes, A4).
+ * Keeps membership changes apart from entries that may block on a decision (long writes, A4).
  *
  * A node may not campaign until it has applied every membership change that it knows to be
  * committed (durable commit index, D2). Nothing is applied after a blocked entry, and only a leader

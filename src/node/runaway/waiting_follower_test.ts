@@ -1,4 +1,4 @@
-import { deepStrictEqual, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex, nodeId } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
@@ -80,11 +80,11 @@ Deno.test("WaitingFollower runs an entry under an old leader once the log has no
   strictEqual(follower.barriers.length, 1, "the second must follow the first's result");
   follower.barriers[0]?.resolve(logIndex(8));
   await follower.wait(ASK_INTERVAL_MS);
-  strictEqual(follower.hasLeaderRun(9), false, "an abort may follow the first barrier");
+  ok(!follower.hasLeaderRun(9), "an abort may follow the first barrier");
   follower.barriers[1]?.resolve(logIndex(10));
   await settle();
   deepStrictEqual([follower.hasLeaderRun(9), follower.hasLeaderRun(10)], [false, true]);
-  strictEqual(follower.waiting.hasLeaderRun(logIndex(8), logIndex(10)), false, "another entry");
+  ok(!follower.waiting.hasLeaderRun(logIndex(8), logIndex(10)), "another entry");
 });
 
 Deno.test("WaitingFollower starts again with two barriers when the second fails (A4)", async () => {
