@@ -10,6 +10,8 @@ import { LoopDisk, reasonAgainstLoopDisk } from "./loop_disk.ts";
 import { attachFault, reasonAgainstStrace } from "./tracer.ts";
 
 const COUNT = "SELECT count(*) FROM t";
+const ENDLESS_WRITE =
+  "INSERT INTO t WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c";
 const CALLS_MAX = 20;
 
 const noStrace = await reasonAgainstStrace();
@@ -33,6 +35,18 @@ async function assertRowsAfterReboot(node: RestartableNode, rows: number): Promi
 
 for (const flags of [[], ["--on-disk"]]) {
   const mode = flags.length === 0 ? "memory mode" : "disk mode";
+  Deno.test(`a stop during an endless write leaves nothing to replay, ${mode}`, async () => {
+    await using node = new RestartableNode({ flags });
+    await node.start();
+    await fill(node);
+    const unfinished = rejects(node.sql(ENDLESS_WRITE));
+    await sleep(1000);
+    doesNotMatch(await node.stop(), /may replay|long write unfinished/);
+    await unfinished;
+    node.reboot();
+    match((await node.offline("check")).stdout, /no writes to replay/);
+  });
+
   testUnless(noStrace, `a kill during a clean stop loses nothing, ${mode}`, async () => {
     await using node = new RestartableNode({ flags });
     await node.start();
