@@ -8,6 +8,8 @@
 export interface RegressionSeed {
   readonly seed: number;
   readonly found: string;
+  /** Whether only its first fault phase is run (`--short`). */
+  readonly isShort?: boolean;
 }
 
 /** In order of discovery. */
@@ -88,4 +90,13 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
     found:
       "the simulation lost a machine for good while a change that gave it a vote waited, in no log yet",
   },
+  {
+    seed: 1,
+    isShort: true,
+    found: "planted: version_2_before_its_level, aborted_although_not_abortable, " +
+      "read_beside_any_long_write, readable_past_a_decision",
+  },
+  { seed: 17, isShort: true, found: "planted: decision_search_skips_one" },
+  { seed: 63, isShort: true, found: "planted: own_decision_is_obeyed" },
+  { seed: 74, isShort: true, found: "planted: lone_follower_gets_no_decision" },
 ];

@@ -28,7 +28,7 @@ Deno.test("Simulated clusters detect, quarantine and re-seed diverged replicas (
 });
 
 Deno.test("Simulated clusters pass the regression seeds", async () => {
-  for (const { seed } of REGRESSION_SEEDS) await assertSurvives(seed, { isShort: false });
+  for (const { seed, isShort = false } of REGRESSION_SEEDS) await assertSurvives(seed, { isShort });
 });
 
 Deno.test("runSeed() gives the same events for the same seed, and different ones for another", async () => {
