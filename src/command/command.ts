@@ -45,8 +45,8 @@ export interface ExecuteOptions {
   /** Read-only statements return rows (`/db/request`) rather than counters (`/db/execute`). */
   readonly rows: boolean;
   /**
-   * The client's `db_timeout` in milliseconds, 0 for none. It lowers the number of VM steps after
-   * which the entry needs a run/abort decision: long writes (A4). A replica never aborts a
+   * The client's `db_timeout` in milliseconds, 0 for none. The leader proposes to abort the entry
+   * once it has run for that long: long writes (A4). A replica never aborts a
    * statement by its own clock.
    */
   readonly timeoutMs: number;
@@ -71,9 +71,7 @@ export interface BarrierCommand {
   readonly kind: "barrier";
 }
 
-/**
- * Decides whether to run or abort the entry at `index`, a runaway write (A4) past its soft limit.
- */
+/** Decides whether to run or abort the entry at `index`, a long write (A4). */
 export interface DecisionCommand {
   readonly kind: "decision";
   readonly index: number;

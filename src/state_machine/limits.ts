@@ -77,8 +77,8 @@ export const READER_BLOCKED_MS = 25;
 
 /**
  * Share of the process's memory that SQLite may use for one query, and the minimum in bytes. The
- * share is small because all readers may need it at once. The leader runs only one dry run of a
- * write at a time, which may therefore use a larger share.
+ * share is small because all readers may need it at once. Only one long write runs at a time,
+ * which may therefore use a larger share.
  */
 export const QUERY_MEMORY_SHARE = 1 / 16;
 export const QUERY_MEMORY_BYTES_MIN = 256 * 1024 * 1024;

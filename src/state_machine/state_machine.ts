@@ -563,6 +563,7 @@ export class StateMachine implements StateMachinePort {
 
   async close(): Promise<void> {
     this.#stopPolling();
+    this.#pending.close();
     await this.#switching;
     await this.#closeThreads();
     this.#live.hold?.release();

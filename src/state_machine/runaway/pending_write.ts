@@ -20,6 +20,7 @@ export class PendingWrite {
   readonly #clock: Clock;
   #long: LongWrite | undefined;
   #decision: Decision | undefined;
+  #isClosed = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -36,10 +37,13 @@ export class PendingWrite {
       : this.#clock.monotonicMs() - elapsedMs;
     this.#long = { ...report, index: logIndex(index), startedMs };
     this.listener();
+    if (this.#isClosed) this.interrupt();
   }
 
-  onReply({ wasLong, state }: AppliedReply): void {
-    if (wasLong) {
+  onReply({ wasLong, state, answers }: AppliedReply): void {
+    // A report on the next batch's write can overtake this reply (writer_thread.ts).
+    const isOvertaken = answers.lengths.length > 0 && (this.#long?.index ?? 0) > state.index;
+    if (wasLong && !isOvertaken) {
       this.#long = undefined;
       this.signal.send(0, "none");
     }
@@ -55,6 +59,12 @@ export class PendingWrite {
   /** Rolls back the long write, if there is one. */
   interrupt(): void {
     if (this.#long !== undefined) this.signal.send(this.#long.index, "stop");
+  }
+
+  /** Rolls back the long write and any later one, which would keep the writer from closing. */
+  close(): void {
+    this.#isClosed = true;
+    this.interrupt();
   }
 
   clear(): void {

@@ -134,7 +134,8 @@ export class BatchRunner {
   /** Applies all entries of a batch, or a prefix. @throws {FatalError} when the node must stop. */
   apply(batch: ApplyBatch): BatchOutcome {
     const answers: (EntryResult | undefined)[] = new Array(batch.count);
-    const end = this.#firstPoison(batch);
+    const poisonAt = this.#firstPoison(batch);
+    let end = poisonAt;
     let committed = 0;
     /** The next transaction runs the entries before this position. */
     let target = end;
@@ -161,6 +162,8 @@ export class BatchRunner {
         this.#host.pause();
         continue;
       }
+      // Only the first entry of a batch may be long, so this one must come again.
+      if (at > 0 && (cause.kind === "long" || cause.kind === "oversized")) end = at;
       // Commit the preceding entries first, so that this entry runs alone.
       if (at > committed) {
         target = at;
@@ -193,7 +196,8 @@ export class BatchRunner {
           unreachable(cause);
       }
     }
-    return end === batch.count ? outcome() : outcome(this.#blocked(batch, end, undefined));
+    const isBlocked = end === poisonAt && end < batch.count;
+    return isBlocked ? outcome(this.#blocked(batch, end, undefined)) : outcome();
   }
 
   /** The position of the first poison entry without a decision, or else the batch's length. */

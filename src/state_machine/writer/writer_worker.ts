@@ -66,6 +66,8 @@ let stop: { readonly isDiskFull: boolean } | undefined;
 let wasLong = false;
 /** The last entry with a decision to run it. */
 let decidedIndex = 0;
+/** Whether the current batch may need much memory, as far as was known when it began. */
+let isLarge = false;
 let isCheckpointScheduled = false;
 /** The number of consecutive small batches. */
 let smallBatches = 0;
@@ -168,7 +170,7 @@ function supervisorOf(
       progress.note(writer.record.appliedIndex, {
         first: index,
         last: index,
-        isLarge: isAbortable,
+        isLarge: isLarge || isAbortable,
       });
       wasLong = true;
       reply({ kind: "long", report });
@@ -214,14 +216,11 @@ function handleApply(id: number, batch: ApplyBatch): AppliedReply {
     assert(stop !== undefined, "writer_worker: batch is out of order");
     return appliedReply(id, { answers: [], blocked: undefined, ...stop });
   }
-  const running = {
-    first: batch.index(0),
-    last: batch.index(batch.count - 1),
-    // A large entry needs several times its size in memory, and one that is run on a decision has
-    // no limit.
-    isLarge: batch.index(0) === decidedIndex ||
-      batch.count === 1 && batch.bytes.length > APPLY_BATCH_BYTES_MAX,
-  };
+  // A large entry needs several times its size in memory, and one that is run on a decision has no
+  // limit.
+  isLarge = batch.index(0) === decidedIndex ||
+    batch.count === 1 && batch.bytes.length > APPLY_BATCH_BYTES_MAX;
+  const running = { first: batch.index(0), last: batch.index(batch.count - 1), isLarge };
   progress.note(writer.record.appliedIndex, running);
   const outcome = writer.apply(batch);
   const { answers, isDiskFull } = outcome;
