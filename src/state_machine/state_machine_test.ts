@@ -4,7 +4,6 @@
  * others.
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { logIndex } from "../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../base/limits.ts";
 import { decodeCommand } from "../command/command_decoder.ts";
 import type { QueryRequest } from "../command/request.ts";
@@ -14,6 +13,7 @@ import { TemporaryFolder } from "../sqlite/testing/fixtures.ts";
 import { READERS_EXTRA_MAX, SHORT_READ_CHARACTERS_MAX } from "./limits.ts";
 import { StateMachine } from "./state_machine.ts";
 import {
+  applyOnThread,
   createTestState,
   entry,
   type EntrySettings,
@@ -40,7 +40,7 @@ class MachineTest {
   apply(...batch: readonly (readonly [readonly ShortStatement[], EntrySettings?])[]): ReturnType<
     StateMachine["apply"]
   > {
-    return this.machine.apply(this.entries(...batch));
+    return applyOnThread(this.machine, this.entries(...batch));
   }
 
   entries(
@@ -144,22 +144,6 @@ Deno.test("apply() of consecutive entries returns the same results by mailbox an
       if (id % 5 === 0) strictEqual((await test.machine.stats()).mode, "ram");
       const indexes = (await Promise.all(both)).map(({ appliedIndex }) => appliedIndex);
       deepStrictEqual(indexes, [next, next + 1]);
-    }
-  });
-});
-
-Deno.test("An entry that blocks after small ones gets its decision before it is sent again (A4)", async () => {
-  await withMachine(async (test) => {
-    await test.apply([["CREATE TABLE t(a)"]]);
-    for (let round = 0; round < 5; round++) {
-      for (let count = 0; count < 10; count++) await test.apply([["INSERT INTO t VALUES(1)"]]);
-      const [blocked] = test.entries([[`INSERT INTO t ${ENDLESS}`], { timeoutMs: 5 }]);
-      ok(blocked !== undefined);
-      const { index } = blocked;
-      deepStrictEqual((await test.machine.apply([blocked])).blocked, { index, timeoutMs: 5 });
-      test.machine.decision({ index, decision: "abort", reason: "execute timeout" });
-      const { results } = await test.machine.apply([blocked]);
-      deepStrictEqual(results, ['[{"error":"execute timeout"}]']);
     }
   });
 });
@@ -305,14 +289,7 @@ Deno.test("Column names too long for a string fail only their own statement", as
     await test.apply([[
       "CREATE TRIGGER c BEFORE UPDATE ON t BEGIN INSERT INTO t VALUES(2); SELECT RAISE(IGNORE); END",
     ]]);
-    const [update] = test.entries([[
-      `UPDATE t SET a=3 RETURNING a AS "${"<".repeat(50_000_000)}"`,
-    ]]);
-    ok(update !== undefined);
-    const { index } = update;
-    strictEqual((await test.machine.apply([update])).blocked?.index, index, "it takes much memory");
-    test.machine.decision({ index, decision: "run", reason: "" });
-    await test.machine.apply([update]);
+    await test.apply([[`UPDATE t SET a=3 RETURNING a AS "${"<".repeat(50_000_000)}"`]]);
     match(await test.text("SELECT count(*) AS n FROM t"), /\[\[2\]\]/);
   });
 });
@@ -437,50 +414,6 @@ Deno.test("A stream continues when the blocked thread also reaches its query", a
     match(await test.text("SELECT 1 AS a"), /\[\[1\]\]/);
     const [result] = JSON.parse(await textOf(outcome));
     strictEqual(result.values.length, 300_000);
-  });
-});
-
-Deno.test("A blocked entry waits for its decision; later batches are returned unapplied (A4)", async () => {
-  await withMachine(async (test) => {
-    await test.apply([["CREATE TABLE t(a)"]]);
-    const [blocked, behind] = test.entries(
-      [[`INSERT INTO t ${ENDLESS}`], { timeoutMs: 20 }],
-      [["INSERT INTO t VALUES(2)"]],
-    );
-    ok(blocked !== undefined && behind !== undefined);
-    const first = test.machine.apply([blocked]);
-    const second = test.machine.apply([behind]);
-    const expected = {
-      appliedIndex: 2,
-      results: [],
-      blocked: { index: 3, timeoutMs: 20 },
-      diskFull: false,
-    };
-    deepStrictEqual(await first, expected);
-    deepStrictEqual(await second, expected);
-    deepStrictEqual(await test.machine.dryRunBlocked(logIndex(3)), {
-      finished: false,
-      reason: "execute timeout",
-    });
-    test.machine.decision({ index: logIndex(3), decision: "abort", reason: "execute timeout" });
-    const outcome = await test.machine.apply([blocked, behind]);
-    deepStrictEqual(outcome.results, [
-      '[{"error":"execute timeout"}]',
-      '[{"last_insert_id":1,"rows_affected":1}]',
-    ]);
-  });
-});
-
-Deno.test("A dry run uses no more memory than the smallest member has (A4)", async () => {
-  await withMachine(async (test) => {
-    const half = ["INSERT INTO t VALUES(zeroblob(20000000))"];
-    await test.apply([["CREATE TABLE t(a)"]], [half], [half]);
-    const [vacuum] = test.entries([["VACUUM"]]);
-    ok(vacuum !== undefined);
-    strictEqual((await test.machine.apply([vacuum])).blocked?.index, vacuum.index);
-    const isTaken = async (othersMemoryBytes: number): Promise<boolean> =>
-      (await test.machine.dryRunBlocked(vacuum.index, { othersMemoryBytes })).finished;
-    deepStrictEqual([await isTaken(1024 ** 3), await isTaken(64 * 1024 ** 2)], [true, false]);
   });
 });
 

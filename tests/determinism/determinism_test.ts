@@ -14,7 +14,6 @@ const ROOT = new URL("../../", import.meta.url);
 const HAZARD_COUNT = 33;
 /** Number of rules for SQLite and its binding (Q1 to Q16). */
 const RULE_COUNT = 16;
-/** A runaway write. */
 const ENDLESS =
   "INSERT INTO t WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c";
 
@@ -114,7 +113,7 @@ Deno.test("A node restarted with different flags keeps the database's settings (
   }
 });
 
-Deno.test("A runaway write is aborted, and a restart neither hangs on it nor decides again (A4)", async () => {
+Deno.test("An endless write is aborted, and a restart neither hangs on it nor decides again (A4)", async () => {
   const dataDirectory = await Deno.makeTempDir({ prefix: "dust-test-" });
   const mode = ["-on-disk"];
   try {

@@ -194,11 +194,11 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
     ],
   },
   S30: {
-    what: "Limits: either program constants or replicated",
+    what: "Limits: fixed for each apply version, or replicated",
     tests: [
       "setLimits() bounds values, SQL, columns, parameters, depth and attached databases",
       "A write whose returned rows exceed the limit fails (A3)",
-      "applySemanticsDigest() changes with any limit or policy rule (Q16, S30)",
+      "No replicated limit, policy rule or overridden function changes without a new apply version (F3, S30)",
     ],
   },
   S31: {

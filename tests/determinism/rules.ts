@@ -37,12 +37,15 @@ export const RULES: Readonly<Record<string, Hazard>> = {
     ],
   },
   A4: {
-    what: "Runaway writes are aborted by a decision in the log",
+    what: "Long writes run once, and commit or abort by a decision in the log",
     tests: [
-      "An entry past its limit blocks after a committed prefix and leaves no changes (A4)",
-      "A decision is obeyed: the entry runs to completion or has no effect (A4)",
+      "A long write runs once, and commits on the decision to run it (A4)",
+      "A long write has a batch of its own, and only its start below the threshold is repeated (A4)",
+      "A reader does not see a long write before the decision to run it (A4)",
+      "An abort stops an endless write; later batches are returned unapplied (A4)",
+      "Every apply version keeps a margin between a long write and an abortable one (A4)",
       "Node proposes a decision on a blocked entry, and continues once it is in the log (A4)",
-      "A runaway write is aborted, and a restart neither hangs on it nor decides again (A4)",
+      "An endless write is aborted, and a restart neither hangs on it nor decides again (A4)",
     ],
   },
   A4b: {
@@ -189,7 +192,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
       "mathDigest() changes with the last bit of any math function (Q16)",
       "fingerprintRefusal() accepts a declared successor from both sides, and other mathematics (Q16)",
       "fingerprintRefusal() refuses a system SQLite or an unrelated build, unless that is allowed (Q16)",
-      "applySemanticsDigest() changes with any limit or policy rule (Q16, S30)",
+      "No replicated limit, policy rule or overridden function changes without a new apply version (F3, S30)",
     ],
   },
 };

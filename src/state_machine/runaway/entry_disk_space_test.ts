@@ -1,52 +1,55 @@
+/** Long writes (A4) that run out of disk space (error classes, A3). */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { removeAuthorizer } from "../../sqlite/hooks/authorizer.ts";
-import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
-import { ENTRY_WRITE_BYTES } from "../determinism/replicated_limits.ts";
-import { createTestState, dryRunEntry, entry, TestWriter } from "../testing/fixtures.ts";
-import { Writer } from "../writer/writer.ts";
+import { entry } from "../testing/fixtures.ts";
+import { megabytes, SupervisedWriter } from "../testing/long_writes.ts";
 
-const ROW_BYTES = 1_000_000;
+const MEGABYTE = 1_000_000;
 const PAGE_BYTES = 4096;
 
-Deno.test("An entry too large for any disk is aborted instead of waiting for space (A3, A4)", () => {
-  using folder = new TemporaryFolder();
-  using writer = new TestWriter(folder.file("db.sqlite"));
-  writer.run(["CREATE TABLE t(a)"]);
-  const { connection } = writer.writer;
+function limitFile({ writer: { connection } }: SupervisedWriter, sizeBytes: number): void {
   removeAuthorizer(connection);
-  connection.exec(`PRAGMA max_page_count=${4 * ENTRY_WRITE_BYTES / PAGE_BYTES}`);
-  const insert = (rows: number): string =>
-    `INSERT INTO t WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT ${rows})
-      SELECT zeroblob(${ROW_BYTES}) FROM c`;
-  const rows = Math.floor(1.25 * ENTRY_WRITE_BYTES / ROW_BYTES);
-  for (const [count, outcome] of [[rows, "finished"], [1000 * rows, "full"]] as const) {
-    const item = entry(writer.nextIndex, [insert(count)]);
-    const { blocked, isDiskFull } = writer.apply([item]);
-    deepStrictEqual([blocked?.index, isDiskFull], [item.index, false]);
-    strictEqual(writer.try(item), outcome);
-    const decision = outcome === "finished" ? "run" : "abort";
-    writer.writer.setDecision({ index: item.index, decision, reason: outcome });
-    strictEqual(writer.apply([item]).answers.length, 1);
-  }
-  strictEqual(connection.query("SELECT count(*) FROM t")[0]?.[0], rows);
+  connection.exec(`PRAGMA max_page_count=${Math.floor(sizeBytes / PAGE_BYTES)}`);
+}
+
+Deno.test("A write too large for the disk is blocked and can be aborted, instead of waiting for space (A3, A4)", () => {
+  using test = new SupervisedWriter();
+  limitFile(test, 70 * MEGABYTE);
+  const index = test.nextIndex;
+  const item = entry(index, [megabytes(1000)]);
+  const blocked = { state: "blocked", index, shortage: "disk" };
+  deepStrictEqual(test.apply([item]), { answers: [], blocked, isDiskFull: false });
+  test.writer.setDecision({ index, decision: "abort", reason: "full" });
+  deepStrictEqual(test.apply([item]).answers, ['[{"error":"full"}]']);
+  strictEqual(test.rows("SELECT count(*) FROM t"), "[[0]]");
 });
 
-Deno.test("A dry run stops before it uses all free space, on disk or in memory (A3)", () => {
-  using folder = new TemporaryFolder();
-  const path = folder.file("db.sqlite");
-  createTestState(path);
-  let freeBytes = 200 * ROW_BYTES;
-  using writer = new Writer({
-    ...{ library: testLibrary(), path, synchronous: "off", nowMs: () => 0, sleepMs: () => {} },
-    freeBytes: () => freeBytes,
-  });
-  const item = entry(writer.record.appliedIndex + 1, [
-    "CREATE TABLE t(a)",
-    `INSERT INTO t WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT 180)
-      SELECT zeroblob(${ROW_BYTES}) FROM c`,
-  ]);
-  const attempt = (): string => dryRunEntry(writer, item);
-  strictEqual(attempt(), "full");
-  freeBytes = 300 * ROW_BYTES;
-  strictEqual(attempt(), "finished");
+Deno.test("A write that another replica may have committed waits for space (A3, A4)", () => {
+  const waits = { answers: [], blocked: undefined, isDiskFull: true };
+  using test = new SupervisedWriter();
+  const index = test.nextIndex;
+  const item = entry(index, [megabytes(80)]);
+  limitFile(test, 45 * MEGABYTE);
+  deepStrictEqual(test.apply([item]), waits, "long, but not abortable");
+  deepStrictEqual(test.supervisor.take(), ["running"]);
+  limitFile(test, 70 * MEGABYTE);
+  test.writer.setDecision({ index, decision: "run", reason: "" });
+  deepStrictEqual(test.apply([item]), waits, "decided");
+  limitFile(test, 100 * MEGABYTE);
+  deepStrictEqual(test.apply([item]).answers, ['[{"last_insert_id":80,"rows_affected":80}]']);
+});
+
+Deno.test("A long write stops before it uses all free space, unless it is decided (A3)", () => {
+  const shortage = (freeBytes: number, { isDecided = false } = {}): unknown => {
+    using test = new SupervisedWriter({ freeBytes: () => freeBytes });
+    if (isDecided) test.supervisor.respond = () => "run";
+    const { answers, blocked } = test.apply([entry(test.nextIndex, [megabytes(80)])]);
+    strictEqual(answers.length, blocked === undefined ? 1 : 0);
+    return blocked?.shortage;
+  };
+  // It is long after 34 MB, and needs 42 more besides the reserve of 34.
+  strictEqual(shortage(0), "disk");
+  strictEqual(shortage(65 * MEGABYTE), "disk");
+  strictEqual(shortage(85 * MEGABYTE), undefined);
+  strictEqual(shortage(0, { isDecided: true }), undefined);
 });

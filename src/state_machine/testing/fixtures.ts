@@ -11,7 +11,7 @@ import { NO_MEMBERS } from "../../command/member_table.ts";
 import type { Replay, Statement } from "../../command/command.ts";
 import type { DedupId } from "../../command/deduplication.ts";
 import type { NamedValue, Value } from "../../command/value.ts";
-import type { ApplyEntry } from "../../node/ports.ts";
+import type { ApplyEntry, ApplyOutcome } from "../../node/ports.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
@@ -272,6 +272,34 @@ export async function testState(
   return { live, crashes: await CrashRecords.open(options) };
 }
 
+/** Makes a state machine commit each long write once it finishes, as a leader does. */
+export function runLongWrites(machine: StateMachine): void {
+  machine.onLongWrite(() => {
+    const long = machine.longWrite;
+    if (long?.state !== "finished") return;
+    machine.decision({ index: long.index, decision: "run", reason: "" });
+  });
+}
+
+/**
+ * `applyAll` for a state machine, whose clock is real: on a busy machine any write may be long
+ * (A4), so it lets them all run.
+ */
+export async function applyOnThread(
+  machine: StateMachine,
+  entries: readonly ApplyEntry[],
+): Promise<ApplyOutcome> {
+  runLongWrites(machine);
+  const results: ApplyOutcome["results"][number][] = [];
+  for (;;) {
+    const outcome = await machine.apply(entries.slice(results.length));
+    results.push(...outcome.results);
+    const isStuck = outcome.results.length === 0 || outcome.blocked !== undefined ||
+      outcome.diskFull || outcome.mustDrain === true;
+    if (isStuck || results.length === entries.length) return { ...outcome, results };
+  }
+}
+
 /** A logger that appends its lines to `lines`. */
 export function testLogger(lines: string[] = []): Logger {
   const sink = (line: string): void => void lines.push(line);
@@ -306,7 +334,7 @@ export function makeInitialState(dataDirectory: string): ReturnType<typeof creat
 
 const IS_OWN = true;
 
-/** Opens a state machine on a data directory under `folder`, creating it if necessary. */
+/** Opens a state machine on a data directory under `folder`, creating it if necessary. Long writes run. */
 export async function openNode(
   folder: string,
   mode: "ram" | "disk",
@@ -320,7 +348,7 @@ export async function openNode(
     Deno.mkdirSync(ramDirectory, { mode: 0o700 });
     await makeInitialState(dataDirectory);
   }
-  return await openStateMachine({
+  const machine = await openStateMachine({
     dataDirectory,
     mode,
     ramDirectory,
@@ -339,6 +367,8 @@ export async function openNode(
       throw error;
     },
   });
+  runLongWrites(machine);
+  return machine;
 }
 
 /**

@@ -3,6 +3,7 @@ import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { UNSUPERVISED } from "../runaway/supervisor.ts";
 import { createTestState, entry } from "../testing/fixtures.ts";
 import { ApplyBatch, packBatch } from "./apply_batch.ts";
+import type { BatchOutcome } from "./batch_runner.ts";
 import { Writer, type WriterOptions } from "./writer.ts";
 
 const MIB = 1024 * 1024;
@@ -11,7 +12,10 @@ const FILL = `CREATE TABLE t AS WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELEC
   LIMIT 200000) SELECT i, i * 7 % 10 AS k, printf('%200d', i) AS pad FROM c`;
 const SORT = "CREATE TABLE sorted AS SELECT i, pad FROM t ORDER BY k";
 
-function open(folder: TemporaryFolder, options: Partial<WriterOptions> = {}) {
+function open(
+  folder: TemporaryFolder,
+  options: Partial<WriterOptions> = {},
+): Disposable & { readonly writer: Writer; apply(sql: string): BatchOutcome } {
   const path = folder.file("db.sqlite");
   createTestState(path);
   const clock = { nowMs: () => performance.now(), sleepMs: () => {} };
@@ -22,7 +26,7 @@ function open(folder: TemporaryFolder, options: Partial<WriterOptions> = {}) {
     ...clock,
     ...options,
   });
-  const apply = (sql: string) => {
+  const apply = (sql: string): BatchOutcome => {
     const next = entry(writer.record.appliedIndex + 1, [sql], { rows: true });
     return writer.apply(new ApplyBatch(packBatch([next])));
   };

@@ -2,46 +2,65 @@ import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { scanTable } from "../integrity/database_check.ts";
-import { VACUUM_BYTES, VACUUM_FACTOR } from "../determinism/replicated_limits.ts";
+import { VACUUM_BYTES } from "../determinism/replicated_limits.ts";
 import { digestState } from "../integrity/state_digest.ts";
 import { copyState } from "../storage/state_file.ts";
-import { applyAll, createTestState, dryRunEntry, entry, TestWriter } from "../testing/fixtures.ts";
-import { Writer } from "./writer.ts";
+import { createTestState, entry, TestWriter } from "../testing/fixtures.ts";
+import { megabytes, SupervisedWriter } from "../testing/long_writes.ts";
 
 Deno.test("VACUUM of a large database needs a decision, and runs on no replica if the disk is too small (A3, A4)", () => {
-  using folder = new TemporaryFolder();
-  const path = folder.file("db.sqlite");
-  createTestState(path);
   let freeBytes = Infinity;
-  let memoryBytes = Infinity;
-  using writer = new Writer({
-    ...{ library: testLibrary(), path, synchronous: "off" },
-    ...{ nowMs: () => performance.now(), sleepMs: () => {} },
+  using test = new SupervisedWriter({
     freeBytes: () => freeBytes,
+    entryMemoryBytes: VACUUM_BYTES / 2,
   });
-  const run = (sql: string): unknown => {
-    const item = entry(writer.record.appliedIndex + 1, [sql]);
-    const { answers, blocked } = applyAll(writer, [item]);
+  const { supervisor, writer } = test;
+  supervisor.memoryLimitBytes = 1024 ** 3;
+  const vacuum = (): unknown => {
+    const item = entry(test.nextIndex, ["VACUUM"]);
+    const { answers, blocked } = test.apply([item]);
     if (blocked === undefined) return answers[0];
-    const outcome = dryRunEntry(writer, item, memoryBytes);
-    const decision = outcome === "finished" ? "run" : "abort";
-    writer.setDecision({ index: item.index, decision, reason: outcome });
-    return [outcome, applyAll(writer, [item]).answers[0]];
+    const { index, shortage } = blocked;
+    writer.setDecision({ index, decision: shortage ? "abort" : "run", reason: shortage ?? "" });
+    return ["blocked", test.apply([item]).answers[0]];
   };
-  const counters = '[{"last_insert_id":2,"rows_affected":1}]';
-  run("CREATE TABLE t(a)");
-  run(`INSERT INTO t VALUES(zeroblob(${VACUUM_BYTES / 2}))`);
-  run("INSERT INTO t VALUES(0)");
-  strictEqual(run("VACUUM"), counters);
-  run(`UPDATE t SET a=zeroblob(${VACUUM_BYTES * VACUUM_FACTOR - 1}) WHERE rowid=2`);
-  deepStrictEqual(run("VACUUM"), ["finished", counters]);
-  // A quarter of the smallest member's memory.
-  memoryBytes = VACUUM_BYTES / 2;
-  deepStrictEqual(run("VACUUM"), ["oversized", '[{"error":"oversized"}]']);
-  memoryBytes = Infinity;
+  const counters = (id: number, count: number): string =>
+    `[{"last_insert_id":${id},"rows_affected":${count}}]`;
+  test.run([megabytes(8)]);
+  strictEqual(vacuum(), counters(8, 8));
+  test.run([megabytes(12)]);
+  freeBytes = 0;
+  deepStrictEqual(vacuum(), ["blocked", counters(20, 12)], "too small to be aborted");
+  freeBytes = Infinity;
+  test.run([megabytes(15)]);
+  deepStrictEqual(vacuum(), ["blocked", counters(35, 15)]);
+  supervisor.memoryLimitBytes = VACUUM_BYTES;
+  deepStrictEqual(vacuum(), ["blocked", '[{"error":"memory"}]']);
+  supervisor.memoryLimitBytes = 1024 ** 3;
   freeBytes = VACUUM_BYTES;
-  deepStrictEqual(run("VACUUM"), ["full", '[{"error":"full"}]']);
-  strictEqual(run("INSERT INTO t VALUES(1)"), '[{"last_insert_id":3,"rows_affected":1}]');
+  deepStrictEqual(vacuum(), ["blocked", '[{"error":"disk"}]']);
+  strictEqual(test.run(["INSERT INTO t VALUES(1)"]), counters(36, 1));
+});
+
+Deno.test("A decided VACUUM is reported as a long write, can be interrupted, and then runs again (A4)", () => {
+  using test = new SupervisedWriter();
+  test.run([
+    `INSERT INTO t WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n LIMIT 20000)
+      SELECT x FROM n`,
+    "DELETE FROM t WHERE a = 1",
+  ]);
+  const before = test.state;
+  const index = test.nextIndex;
+  const item = entry(index, ["VACUUM"]);
+  test.writer.setDecision({ index, decision: "run", reason: "" });
+  // The first report comes before the writer knows that the entry is a VACUUM.
+  test.supervisor.respond = () => test.supervisor.reports.length > 1 ? "stop" : "none";
+  deepStrictEqual(test.apply([item]), { answers: [], blocked: undefined, isDiskFull: false });
+  deepStrictEqual(test.supervisor.take(), ["running", "running"]);
+  strictEqual(test.state, before);
+  test.supervisor.respond = () => "none";
+  strictEqual(test.apply([item]).answers.length, 1);
+  strictEqual(test.rows("SELECT min(rowid), count(*) FROM t"), "[[1,19999]]");
 });
 
 Deno.test("Tables named like pragma tables do not break VACUUM, copies or digests", () => {

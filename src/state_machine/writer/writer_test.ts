@@ -8,7 +8,6 @@ import {
   match,
   notDeepStrictEqual,
   notStrictEqual,
-  ok,
   strictEqual,
   throws,
 } from "node:assert/strict";
@@ -20,7 +19,6 @@ import { FEATURE_LEVEL, FEATURE_LEVEL_FIRST } from "../../command/feature_level.
 import { removeAuthorizer } from "../../sqlite/hooks/authorizer.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
-import { FAILURE_STEPS, TIMEOUT_STEPS_MIN } from "../determinism/replicated_limits.ts";
 import {
   CLUSTER_ID,
   CONFIGURATION,
@@ -30,6 +28,7 @@ import {
   type ShortStatement,
   TestWriter,
 } from "../testing/fixtures.ts";
+import { ENDLESS_WRITE, TestSupervisor } from "../testing/long_writes.ts";
 
 /** Runs `work` on a new database. */
 function withWriter(work: (writer: TestWriter, path: string) => void): void {
@@ -227,7 +226,9 @@ function chooseRow(
 ): string {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
-  let writer = new TestWriter(path);
+  const supervisor = new TestSupervisor();
+  supervisor.respond = () => "stop";
+  let writer = new TestWriter(path, { supervisor });
   writer.run([
     "CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)",
     "CREATE INDEX ta ON t(a)",
@@ -266,16 +267,14 @@ Deno.test("Statistics that were rolled back leave no trace in later plans (Q5)",
 });
 
 Deno.test("Statistics of an aborted entry leave no trace in later plans (Q5, A4)", () => {
-  const park = (writer: TestWriter): void => {
+  const abort = (writer: TestWriter): void => {
     const index = writer.nextIndex;
-    const blocked = entry(index, ["ANALYZE", ENDLESS.replace("INTO t", "INTO t(a)")], {
-      timeoutMs: 100,
-    });
-    ok(writer.apply([blocked]).blocked !== undefined);
+    const endless = entry(index, ["ANALYZE", ENDLESS_WRITE.replace("INTO t", "INTO t(a)")]);
+    deepStrictEqual(writer.apply([endless]).answers, []);
     writer.writer.setDecision({ index, decision: "abort", reason: "execute timeout" });
-    writer.apply([blocked]);
+    strictEqual(writer.apply([endless]).answers.length, 1);
   };
-  strictEqual(chooseRow(park, { isRestarted: false }), chooseRow(park, { isRestarted: true }));
+  strictEqual(chooseRow(abort, { isRestarted: false }), chooseRow(abort, { isRestarted: true }));
 });
 
 // --- forbidden SQL -------------------------------------------------------------------------------
@@ -398,84 +397,14 @@ Deno.test("Rowid exhaustion is a result in the patched build, not a full disk (Q
   });
 });
 
-// --- run/abort decisions -------------------------------------------------------------------------
+// --- limits --------------------------------------------------------------------------------------
 
-const ENDLESS =
-  "INSERT INTO t WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n) SELECT max(x) FROM n";
-const LONG =
-  `INSERT INTO t WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n LIMIT 100000)
-  SELECT max(x) FROM n`;
-const SMALL = LONG.replace("100000", "100");
-
-Deno.test("An entry past its limit blocks after a committed prefix and leaves no changes (A4)", () => {
+Deno.test("ROLLBACK TO can be repeated, and undoes the changes since its savepoint", () => {
   withWriter((writer) => {
-    writer.run(["CREATE TABLE t(a)"]);
-    const first = writer.nextIndex;
-    const insert: ShortStatement = "INSERT INTO t VALUES(1)";
-    const outcome = writer.apply([
-      entry(first, [insert]),
-      entry(first + 1, [insert, ENDLESS], { timeoutMs: 10 }),
-      entry(first + 2, [insert]),
-    ]);
-    deepStrictEqual(outcome.blocked, { index: first + 1, timeoutMs: 10 });
-    strictEqual(outcome.answers.length, 1);
-    strictEqual(writer.writer.record.appliedIndex, first);
-    strictEqual(writer.writer.connection.query("SELECT count(*) FROM t")[0]?.[0], 1);
-  });
-});
-
-Deno.test("Many small statements use up the limit together (A4)", () => {
-  withWriter((writer) => {
-    writer.run(["CREATE TABLE t(a)"]);
-    const inserts = Array.from({ length: TIMEOUT_STEPS_MIN / 1_000 }, () => SMALL);
-    const outcome = writer.apply([entry(writer.nextIndex, inserts, { timeoutMs: 1 })]);
-    ok(outcome.blocked !== undefined);
-    strictEqual(writer.writer.connection.query("SELECT count(*) FROM t")[0]?.[0], 0);
-  });
-});
-
-for (const sql of ["BEGIN; CREATE TABLE u(a); ROLLBACK", "SELECT nope FROM t", "RELEASE nope"]) {
-  Deno.test(`Many of ${sql} use up the limit, though they take few steps (A4)`, () => {
-    withWriter((writer) => {
-      writer.run(["CREATE TABLE t(a)"]);
-      const statements = Array(TIMEOUT_STEPS_MIN / FAILURE_STEPS + 1).fill(sql);
-      const long = entry(writer.nextIndex, statements, { timeoutMs: 1 });
-      ok(writer.apply([long]).blocked !== undefined);
-    });
-  });
-}
-
-Deno.test("A decision is obeyed: the entry runs to completion or has no effect (A4)", () => {
-  withWriter((writer, path) => {
-    writer.run(["CREATE TABLE t(a)"]);
-    const index = writer.nextIndex;
-    const long = entry(index, [LONG], { timeoutMs: 1 });
-    ok(writer.apply([long]).blocked !== undefined);
-    writer.writer.setDecision({ index, decision: "run", reason: "" });
-    strictEqual(writer.apply([long]).answers[0], '[{"last_insert_id":1,"rows_affected":1}]');
-    const endless = entry(index + 1, ["INSERT INTO t VALUES(5)", ENDLESS], { timeoutMs: 1 });
-    ok(writer.apply([endless]).blocked !== undefined);
-    writer.writer.setDecision({ index: index + 1, decision: "abort", reason: "execute timeout" });
-    strictEqual(writer.apply([endless]).answers[0], '[{"error":"execute timeout"}]');
-    strictEqual(writer.rows("SELECT group_concat(a) AS a FROM t"), '[["100000"]]');
-    match(contentOf(path), /t: number 1\|number 100000/);
-  });
-});
-
-Deno.test("try() distinguishes a finite entry from an endless one, and leaves no changes (A4)", () => {
-  withWriter((writer) => {
-    writer.run(["CREATE TABLE t(a)"]);
-    const index = writer.nextIndex;
-    const attempt = (sql: string, timeoutMs: number): string =>
-      writer.try(entry(index, [sql], { timeoutMs }));
-    strictEqual(attempt(LONG, 5000), "finished");
-    strictEqual(attempt(ENDLESS, 50), "endless");
-    // Its timeout has long passed, but a replica that counts fewer steps needed no decision.
-    strictEqual(attempt(LONG, 1), "finished");
-    strictEqual(attempt("INSERT OR ROLLBACK INTO t(rowid) VALUES(1), (1)", 50), "finished");
-    strictEqual(attempt("VACUUM", 50), "finished");
-    strictEqual(writer.nextIndex, index);
-    strictEqual(writer.writer.connection.query("SELECT count(*) FROM t")[0]?.[0], 0);
+    writer.run(["CREATE TABLE t(a)", "INSERT INTO t VALUES(1), (1)"]);
+    const again = Array(3).fill(["UPDATE t SET a = 2", "ROLLBACK TO s"]).flat();
+    writer.run(["SAVEPOINT s", ...again, "UPDATE t SET a = a + 2", "RELEASE s"]);
+    strictEqual(writer.rows("SELECT a FROM t"), "[[3],[3]]");
   });
 });
 
