@@ -22,6 +22,7 @@ const ROOT = new URL("../../", import.meta.url);
 
 Deno.test("Replicas configured as differently as possible hold the same state after the same log", async () => {
   await using replicas = new Replicas();
+  const deeds = new Set<string>();
   for (const seed of SEEDS) {
     const job = { seed, statementCount: STATEMENTS, every: EVERY };
     const { reports, failure } = await replicas.run(job);
@@ -30,7 +31,14 @@ Deno.test("Replicas configured as differently as possible hold the same state af
     const oks = Object.values(reports[0]?.counts ?? {}).reduce((sum, [count]) => sum + count, 0);
     ok(oks > STATEMENTS, `Few statements succeed: ${oks}`);
     ok(reports.flatMap(({ deeds }) => deeds).length > 5, `Little happens to seed ${seed}`);
+    for (const deed of reports.flatMap(({ deeds }) => deeds)) {
+      deeds.add(deed.split(" behind")[0] ?? "");
+    }
   }
+  const meetings = ["run", "abort"].flatMap((decision) =>
+    ["before", "during", "after"].map((arrival) => `${decision} ${arrival} the run`)
+  );
+  deepStrictEqual([...meetings, "long only here"].filter((deed) => !deeds.has(deed)), []);
 });
 
 Deno.test("generateLog() uses every function and module that the policy allows", () => {

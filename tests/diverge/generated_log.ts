@@ -4,6 +4,7 @@
  * have the same one.
  */
 import { CommandEncoder, stampCommand } from "../../src/command/command_encoder.ts";
+import { APPLY_VERSION } from "../../src/command/command_format.ts";
 import { FORMAT } from "../../src/command/request.ts";
 import type { Value } from "../../src/command/value.ts";
 import { Draw } from "./draw.ts";
@@ -36,6 +37,7 @@ export interface GeneratedEntry {
   readonly own: "set_time" | "keep_changes" | undefined;
   /** The client's `db_timeout`, in milliseconds; 0 for none. */
   readonly timeoutMs: number;
+  readonly applyVersion: number;
   readonly statements: readonly GeneratedStatement[];
   readonly isTransaction: boolean;
   readonly isRows: boolean;
@@ -60,6 +62,14 @@ const REPEATED_SHARE = 0.1;
 const REPEATED_COUNT = 60;
 /** Used in rotation. */
 const TIMEOUTS_MS = [0, 1, 0, 100, 0];
+/** The apply version (F3) changes at this entry interval. */
+const VERSION_TURN = 7;
+/**
+ * One in this many entries ends with a statement that counts rows, at about 17 VM steps each. The
+ * counts, used in rotation, lie around the replicas' thresholds for a long and an abortable write.
+ */
+const LONG_TURN = 37;
+const LONG_ROWS = [5_850, 40_000, 12_000, 23_500, 5_900, 26_000];
 /** One in this many backward clock steps is made by a `set_time` entry. */
 const SET_TIME_TURN = 3;
 /** Every other log enables change capture, and repeats `keep_changes` at this entry interval. */
@@ -75,6 +85,7 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
   const entries: GeneratedEntry[] = [];
   const recent: GeneratedStatement[] = [];
   let nowMs = FIRST_MS;
+  const schema = firstSchema(draw);
   const add = (statements: readonly GeneratedStatement[], key?: string): void => {
     // Leaders' clocks occasionally go backward.
     const stepMs = draw.happens(0.05) ? -draw.below(5000) : draw.below(400_000);
@@ -89,7 +100,8 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
       number: entries.length,
       own: undefined,
       timeoutMs: TIMEOUTS_MS[number % TIMEOUTS_MS.length] ?? 0,
-      statements,
+      applyVersion: 1 + Math.floor(number / VERSION_TURN) % APPLY_VERSION,
+      statements: number < 2 * schema.length ? statements : lengthened(statements, number),
       isTransaction: draw.happens(0.25),
       isRows: draw.happens(0.4),
       nowMs,
@@ -98,7 +110,7 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
       key,
     });
   };
-  for (const sql of firstSchema(draw)) add([{ sql, ...draw.take() }]);
+  for (const sql of schema) add([{ sql, ...draw.take() }]);
   for (let count = entries.length; count < statementCount;) {
     const statements = drawEntry(draw, recent);
     if (statements.some(takesAway) && draw.happens(EXPLAINED_SHARE)) {
@@ -121,6 +133,18 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
   return entries;
 }
 
+/** Makes some entries long writes (A4), so that all kinds of statements are held back or aborted. */
+function lengthened(
+  statements: readonly GeneratedStatement[],
+  number: number,
+): readonly GeneratedStatement[] {
+  if (number % LONG_TURN !== 0 || statements[0]?.sql === "VACUUM") return statements;
+  const rows = LONG_ROWS[number / LONG_TURN % LONG_ROWS.length];
+  const sql = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${rows})
+    SELECT max(i) FROM n`;
+  return [...statements, { sql, values: [], marks: ["long"] }];
+}
+
 function ownEntry(
   own: GeneratedEntry["own"],
   { number, nowMs }: Pick<GeneratedEntry, "number" | "nowMs">,
@@ -129,6 +153,7 @@ function ownEntry(
     number,
     own,
     timeoutMs: 0,
+    applyVersion: APPLY_VERSION,
     statements: [],
     isTransaction: false,
     isRows: false,
@@ -201,7 +226,7 @@ const encoder = new CommandEncoder();
 
 /** Encodes an entry's command, stamped as the leader would. The caller owns the bytes. */
 export function encodeEntry(entry: GeneratedEntry): Uint8Array<ArrayBuffer> {
-  const { nowMs, elapsedMs, seed, key, timeoutMs } = entry;
+  const { nowMs, elapsedMs, seed, key, timeoutMs, applyVersion } = entry;
   const payload = encoder.encode(
     entry.own === "set_time" ? { kind: "set_time", nowMs: 0 } : entry.own === "keep_changes"
       // Change events of the latest entries are still in flight.
@@ -222,7 +247,7 @@ export function encodeEntry(entry: GeneratedEntry): Uint8Array<ArrayBuffer> {
           : { retry: { kind: "key", user: "", key, format: formatOf(key) } }),
       },
   );
-  stampCommand(payload, { nowMs, elapsedMs, seed });
+  stampCommand(payload, { nowMs, elapsedMs, seed, applyVersion });
   return payload;
 }
 
@@ -235,6 +260,7 @@ function formatOf(key: string): number {
 export function describeEntry(entry: GeneratedEntry): string {
   const flags = [
     entry.own ?? "",
+    `apply version ${entry.applyVersion}`,
     entry.timeoutMs > 0 ? `db_timeout ${entry.timeoutMs} ms` : "",
     entry.isTransaction ? "transaction" : "",
     entry.isRows ? "rows" : "",

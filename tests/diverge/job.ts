@@ -1,6 +1,7 @@
 /**
  * Requests from the fuzzer to a replica process, and their responses. Each is one line of JSON.
  */
+import type { Decision } from "../../src/node/ports.ts";
 import type { ContentHashes } from "./content_hash.ts";
 
 /** An entry that is applied, and which of its statements, by number. */
@@ -18,6 +19,16 @@ export interface Job {
   readonly every: number;
   /** Requests the final rows of this table. */
   readonly table?: string;
+  /** The decisions of the first replica, for the others. */
+  readonly decisions?: readonly Decision[];
+}
+
+/** What a replica did with long writes (A4). */
+export interface LongWrites {
+  /** The decisions that it obeyed. It applied all other entries without one. */
+  readonly decisions: readonly Decision[];
+  /** The indexes of the writes that it could have aborted as the leader. */
+  readonly abortable: readonly number[];
 }
 
 /** A replica's state after an entry. */
@@ -45,5 +56,6 @@ export interface Report {
   readonly counts: Counts;
   /** The actions taken between entries, by kind. */
   readonly deeds: readonly string[];
+  readonly longWrites: LongWrites;
   readonly rows?: readonly string[];
 }

@@ -4,6 +4,7 @@
  * and process environment.
  */
 import type { Synchronous } from "../../src/state_machine/writer/writer.ts";
+import type { Arrival } from "./decisions.ts";
 
 /** The configuration of one replica. Probabilities are per batch. */
 export interface Manner {
@@ -26,6 +27,10 @@ export interface Manner {
   readonly reads: number;
   /** The batch's first entry is first run in an interactive transaction (F2) and rolled back. */
   readonly speculation: number;
+  /** Its clock runs so fast that small writes are long (A4) here, and on no other replica. */
+  readonly slowness: number;
+  /** When it learns a decision; drawn for each long write. */
+  readonly arrivals: readonly Arrival[];
   /**
    * The start of its monotonic clock, and the offset of SQLite's default clock, in milliseconds.
    */
@@ -47,6 +52,7 @@ const NEVER = {
   checkpoint: 0,
   reads: 0,
   speculation: 0,
+  slowness: 0,
 } as const;
 
 /**
@@ -66,7 +72,7 @@ export function placeOf(
 }
 
 /**
- * First: long-lived, in memory, large batches. Second: on disk, often restarted. Third: constantly
+ * First: the leader; long-lived, in memory, large batches. Second: on disk, often restarted. Third: constantly
  * killed and copied.
  */
 export const MANNERS: readonly Manner[] = [
@@ -78,6 +84,7 @@ export const MANNERS: readonly Manner[] = [
     statementsCachedMax: 256,
     answers: "plain",
     checkpoint: 0.02,
+    arrivals: ["during"],
     startMs: 0,
     clockOffsetMs: 0,
     environment: { TZ: "UTC", LC_ALL: "C" },
@@ -95,6 +102,8 @@ export const MANNERS: readonly Manner[] = [
     checkpoint: 0.1,
     reads: 0.05,
     speculation: 0.3,
+    slowness: 0.1,
+    arrivals: ["during", "after"],
     startMs: 1e9,
     clockOffsetMs: -YEAR_MS,
     environment: { TZ: "America/St_Johns", LC_ALL: "de_DE.UTF-8", GLIBC_TUNABLES: WITHOUT_FMA },
@@ -112,6 +121,8 @@ export const MANNERS: readonly Manner[] = [
     checkpoint: 0.2,
     reads: 0.2,
     speculation: 0.1,
+    slowness: 0,
+    arrivals: ["before", "during", "after"],
     startMs: 5e8,
     clockOffsetMs: YEAR_MS,
     environment: { TZ: "Asia/Kathmandu", LC_ALL: "tr_TR.UTF-8" },

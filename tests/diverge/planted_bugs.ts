@@ -115,6 +115,19 @@ const BATCH_BOUNDARIES: readonly PlantedBug[] = [
   }),
 ];
 
+const LONG_WRITES: readonly PlantedBug[] = [
+  bug("long_only_if_first", "what one replica may abort, none commits undecided (rule A4)", {
+    in: "src/state_machine/runaway/write_monitor.ts",
+    find: "const isLong = steps > decision.steps ||",
+    replace: 'const isLong = steps > decision.steps * (write.mode === "short" ? 8 : 1) ||',
+  }),
+  bug("stopped_write_commits", "a long write commits only on a decision to run it (rule A4)", {
+    in: "src/state_machine/runaway/write_monitor.ts",
+    find: '      if (signal === "stop") throw new Interruption({ kind: "stopped" });\n',
+    replace: '      if (signal === "stop") return;\n',
+  }),
+];
+
 const POLICIES: readonly PlantedBug[] = [
   bug("local_facts_in_writes", "facts of a node stay there (fault S27)", {
     in: POLICY,
@@ -166,5 +179,6 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   ...CHANCE_AND_TIME,
   ...LEAKS,
   ...BATCH_BOUNDARIES,
+  ...LONG_WRITES,
   ...POLICIES,
 ];

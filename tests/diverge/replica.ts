@@ -11,20 +11,24 @@ import { BUSY_TIMEOUT_MS } from "../../src/state_machine/limits.ts";
 import type { SqlSession } from "../../src/state_machine/sql/sql_session.ts";
 import { openReader } from "../../src/state_machine/reader/reader.ts";
 import { copyState, createStateFile } from "../../src/state_machine/storage/state_file.ts";
-import { CLUSTER_ID, CONFIGURATION } from "../../src/state_machine/testing/fixtures.ts";
+import { applyOnce, CLUSTER_ID, CONFIGURATION } from "../../src/state_machine/testing/fixtures.ts";
 import { Writer } from "../../src/state_machine/writer/writer.ts";
-import { ApplyBatch, packBatch } from "../../src/state_machine/writer/apply_batch.ts";
 import type { BatchOutcome } from "../../src/state_machine/writer/batch_runner.ts";
 import { FORMAT } from "../../src/command/request.ts";
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
-import type { ApplyEntry } from "../../src/node/ports.ts";
+import type { ApplyEntry, Decision } from "../../src/node/ports.ts";
 import { stream } from "../sim/chance.ts";
 import type { Chance } from "../sim/chance.ts";
+import { Decisions } from "./decisions.ts";
 import { type Manner, placeOf } from "./manners.ts";
 
 /** Low, so that endless writes are cheap. */
 const SOFT_LIMIT_STEPS = 100_000;
-const VERDICT = "time limit exceeded";
+/** How far the clock advances whenever it is read, in a normal batch and in a slow one. */
+const TICK_MS = 0.001;
+const SLOW_TICKS_MS = [1, 30, 200];
+/** A waiting long write is killed this many times as often as a batch. */
+const KILL_WAITING_FACTOR = 3;
 
 /** Thrown to interrupt a batch, as if the process had been killed. */
 class Killed extends Error {}
@@ -37,8 +41,13 @@ export class Replica implements Disposable {
   #fileNumber = 0;
   #writer: Writer;
   #reader: SqlSession | undefined;
-  /** Statements until the process is killed in the middle of a batch; Infinity for never. */
+  /** Readings of the clock until the process is killed within a batch; Infinity for never. */
   #killAfter = Infinity;
+  /** Whether the process is killed while a long write waits for its decision. */
+  #killsWaiting = false;
+  #elapsedMs = 0;
+  #tickMs = TICK_MS;
+  readonly decisions: Decisions;
   /** The actions taken, in order, for failure reports. */
   readonly deeds: string[] = [];
 
@@ -46,10 +55,19 @@ export class Replica implements Disposable {
     readonly manner: Manner;
     readonly folder: string;
     readonly seed: number;
+    /** The leader's decisions; undefined for the leader. */
+    readonly told: readonly Decision[] | undefined;
   }) {
     this.#manner = options.manner;
     this.#folder = options.folder;
     this.#seed = options.seed;
+    this.decisions = new Decisions({
+      told: options.told,
+      arrivalOf: (index) => this.#chance(index, "arrival").pick(this.#manner.arrivals) ?? "after",
+      onWaiting: () => {
+        if (this.#killsWaiting) throw new Killed("Killed before a decision");
+      },
+    });
     createStateFile(testLibrary(), {
       path: this.path,
       identity: { clusterId: CLUSTER_ID, configuration: CONFIGURATION },
@@ -79,24 +97,32 @@ export class Replica implements Disposable {
     const [first] = entries;
     const speculates = this.#chance(number, "speculation").happens(this.#manner.speculation);
     if (speculates && first?.payload !== undefined) this.#speculate(first.payload);
+    const pace = this.#chance(number, "pace");
+    this.#tickMs = pace.pick(pace.happens(this.#manner.slowness) ? SLOW_TICKS_MS : [TICK_MS]) ?? 0;
     const chance = this.#chance(number, "kill");
-    const isKilled = chance.happens(this.#manner.killWithin);
-    if (!isKilled) return this.#applyAll(entries);
-    this.#killAfter = 1 + chance.below(4 * entries.length);
+    const { killWithin } = this.#manner;
+    if (chance.happens(killWithin)) this.#killAfter = 1 + chance.below(8 * entries.length);
+    this.#killsWaiting = chance.happens(KILL_WAITING_FACTOR * killWithin);
     try {
       const answers = this.#applyAll(entries);
-      this.#killAfter = Infinity;
+      this.#disarm();
       return answers;
     } catch (error) {
       if (!isKill(error)) throw error;
-      this.#killAfter = Infinity;
+      this.#disarm();
       this.deeds.push(`killed within the batch that ends at entry ${number}`);
       this.#abandon();
+      this.decisions.onKilled(this.record.appliedIndex);
       // The log still has the entries; those already committed are not run again.
       const done = this.record.appliedIndex;
       const rest = entries.filter(({ index }) => index > done);
       return rest.length === 0 ? [] : this.#applyAll(rest);
     }
+  }
+
+  #disarm(): void {
+    this.#killAfter = Infinity;
+    this.#killsWaiting = false;
   }
 
   /** Runs a payload speculatively. Whatever the result, it must leave no effect. */
@@ -133,27 +159,15 @@ export class Replica implements Disposable {
   #applyAll(entries: readonly ApplyEntry[]): BatchOutcome["answers"] {
     const answers: BatchOutcome["answers"][number][] = [];
     while (answers.length < entries.length) {
-      const batch = new ApplyBatch(packBatch(entries.slice(answers.length)));
-      const outcome = this.#writer.apply(batch);
+      const rest = entries.slice(answers.length);
+      const decision = this.decisions.known(rest.map(({ index }) => index));
+      if (decision !== undefined) this.#writer.setDecision(decision);
+      const outcome = applyOnce(this.#writer, rest);
       answers.push(...outcome.answers);
       if (outcome.isDiskFull) throw new Error("Disk full: nothing can be said");
-      if (outcome.blocked !== undefined) {
-        this.#decide(entries.slice(answers.length), outcome.blocked);
-      }
+      if (outcome.blocked !== undefined) this.decisions.onBlocked(outcome.blocked);
     }
     return answers;
-  }
-
-  /** Makes the leader's decision for an entry that exceeded its step limit. */
-  #decide(entries: readonly ApplyEntry[], blocked: { readonly index: number }): void {
-    const outcome = this.#writer.try(new ApplyBatch(packBatch(entries.slice(0, 1))), 0, {
-      memoryBytes: 0,
-    });
-    this.#writer.setDecision({
-      index: blocked.index,
-      decision: outcome === "finished" ? "run" : "abort",
-      reason: VERDICT,
-    });
   }
 
   #open(): Writer {
@@ -165,14 +179,15 @@ export class Replica implements Disposable {
       synchronous,
       nowMs: () => this.#now(startMs),
       sleepMs: () => {},
+      supervisor: this.decisions,
       statementsCachedMax,
     });
   }
 
-  /** Called before and after each statement when results include timings. */
+  /** Called around each statement, and regularly within a long one. */
   #now(startMs: number): number {
     if (--this.#killAfter <= 0) throw new Killed("Killed within a batch");
-    return startMs + performance.now();
+    return startMs + (this.#elapsedMs += this.#tickMs);
   }
 
   #restart(): void {

@@ -115,7 +115,8 @@ class Run {
       entryCount: this.#entryCount,
       statementCount: this.#statementCount,
       counts: this.#counter.counts,
-      deeds: replica.deeds,
+      deeds: [...replica.decisions.deeds, ...replica.deeds],
+      longWrites: replica.decisions.summary,
       ...(rows === undefined ? {} : { rows }),
     };
   }
@@ -172,7 +173,7 @@ function runJob(job: Job, manner: Manner): Report {
     prefix: "dust-diverge-",
   });
   try {
-    using replica = new Replica({ manner, folder, seed: job.seed });
+    using replica = new Replica({ manner, folder, seed: job.seed, told: job.decisions });
     return new Run(job, manner, replica).run();
   } finally {
     Deno.removeSync(folder, { recursive: true });

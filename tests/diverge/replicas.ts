@@ -1,7 +1,9 @@
 /**
  * Runs one process per replica configuration and checks their reports for a failure: the first
- * checkpoint at which their states differ, or a state machine error.
+ * checkpoint at which their states differ, a state machine error, or a write that one replica could
+ * have aborted and another applied without a decision.
  */
+import { assertDefined } from "../../src/base/assert.ts";
 import type { Checkpoint, Job, Report } from "./job.ts";
 import { type Manner, MANNERS } from "./manners.ts";
 
@@ -115,6 +117,7 @@ const NOTHING: Report = {
   statementCount: 0,
   counts: {},
   deeds: [],
+  longWrites: { decisions: [], abortable: [] },
 };
 
 function readerOf(process: Deno.ChildProcess): ReadableStreamDefaultReader<string> {
@@ -124,7 +127,7 @@ function readerOf(process: Deno.ChildProcess): ReadableStreamDefaultReader<strin
 /** How a job failed. */
 export interface Failure {
   /** The class of failure. */
-  readonly kind: "broken" | "damaged" | "entries" | "content" | "results";
+  readonly kind: "broken" | "damaged" | "entries" | "content" | "results" | "margin";
   readonly text: string;
   /** The entry after which it was detected. */
   readonly number: number;
@@ -141,9 +144,14 @@ export interface Outcome {
 export class Replicas implements AsyncDisposable {
   readonly #processes = MANNERS.map((manner, number) => new ReplicaProcess(number, manner));
 
-  /** Runs a job on all replicas concurrently, after their earlier jobs. */
+  /** Runs a job on the leader and then on the others, each after its earlier jobs. */
   async run(job: Job): Promise<Outcome> {
-    const reports = await Promise.all(this.#processes.map((process) => process.run(job)));
+    const [leader, ...followers] = this.#processes;
+    const first = await assertDefined(leader, "Replicas: no manners").run(job);
+    // Without the leader's decisions, an endless write would hang the others.
+    if (first.error !== undefined) return { reports: [first], failure: judge([first]) };
+    const told = { ...job, decisions: first.longWrites.decisions };
+    const reports = [first, ...await Promise.all(followers.map((process) => process.run(told)))];
     return { reports, failure: judge(reports) };
   }
 
@@ -158,7 +166,10 @@ function judge(reports: readonly Report[]): Failure | undefined {
   const count = Math.min(...reports.map(({ checkpoints }) => checkpoints.length));
   for (let at = 0; at < count; at++) {
     const failure = compare(reports.map(({ checkpoints }) => checkpoints[at]));
-    if (failure !== undefined) return failure;
+    const margin = checkMargin(reports, first.checkpoints[at]);
+    // Either may be the cause of the other.
+    if (failure && margin) return { ...failure, text: `${failure.text}. ${margin.text}` };
+    if (failure ?? margin) return failure ?? margin;
   }
   for (const [at, { error, faults }] of reports.entries()) {
     const name = MANNERS[at]?.name ?? "";
@@ -169,6 +180,27 @@ function judge(reports: readonly Report[]): Failure | undefined {
     if (faults.length > 0) {
       const text = `${name} is damaged: ${faults.slice(0, 3).join("; ")}`;
       return { kind: "damaged", text, number, tables: [] };
+    }
+  }
+  return undefined;
+}
+
+/** The safety margin of long writes (A4): what is abortable on one replica is decided on all. */
+function checkMargin(
+  reports: readonly Report[],
+  upTo: Checkpoint | undefined,
+): Failure | undefined {
+  if (upTo === undefined) return undefined;
+  const decided = reports.map(({ longWrites }) =>
+    new Set(longWrites.decisions.map(({ index }) => index))
+  );
+  for (const [at, { longWrites }] of reports.entries()) {
+    for (const index of longWrites.abortable.filter((index) => index <= upTo.appliedIndex)) {
+      const other = decided.findIndex((indexes) => !indexes.has(index));
+      if (other < 0) continue;
+      const text = `The write at index ${index} is abortable on ${MANNERS[at]?.name}, ` +
+        `but needed no decision on ${MANNERS[other]?.name}`;
+      return { kind: "margin", text, number: upTo.number, tables: [] };
     }
   }
   return undefined;
