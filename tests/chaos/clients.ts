@@ -3,6 +3,7 @@
  * the request and its outcome. A missing response, or one that says so, leaves the outcome unknown.
  * Specific 4xx and 5xx statuses mean that nothing happened, and the judge verifies that.
  */
+import { CRASH_REASON } from "../../src/command/command.ts";
 import { sleep } from "../support/process.ts";
 import type { ChaosCluster } from "./chaos_cluster.ts";
 import type { ListStep, ListTransaction } from "./list_checker.ts";
@@ -14,6 +15,18 @@ const KEYS = 4;
 const KEY_MS = 8_000;
 const TIMEOUT_MS = 4_000;
 const RETRIES_MAX = 6;
+
+/** The pause between long writes (A4). Only the first client sends them. */
+const LONG_WRITE_PAUSE_MS = 8_000;
+
+const NUMBERS = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c";
+
+/** Some 6 million steps, enough to be abortable. */
+const LONG = `${NUMBERS} LIMIT 400000) SELECT max(x) FROM c`;
+const ENDLESS = `${NUMBERS}) SELECT max(x) FROM c`;
+
+/** The errors of an aborted long write. Two kills during the write count as crashes (A4b). */
+const ABORTS: ReadonlySet<unknown> = new Set(["execute timeout", CRASH_REASON]);
 
 /** Deno automatically resends a POST if a reused connection closes before the response. */
 const CONNECTION_EACH = Deno.createHttpClient({ poolMaxIdlePerHost: 0 });
@@ -58,6 +71,8 @@ export class History {
     sets: 0,
     retries: 0,
     waits: 0,
+    longWrites: 0,
+    aborts: 0,
   };
 }
 
@@ -96,7 +111,12 @@ export class Client {
       () => this.#insert(),
       () => this.#waitForIndex(),
     ];
+    let longWriteMs = this.#name === 0 ? 0 : Infinity;
     while (!this.#isOver) {
+      if (performance.now() >= longWriteMs) {
+        await this.#writeLong();
+        longWriteMs = performance.now() + LONG_WRITE_PAUSE_MS;
+      }
       await works[this.#random.below(works.length)]?.();
       await sleep(this.#random.below(30));
     }
@@ -200,6 +220,21 @@ export class Client {
     this.#history.rows.push({ id, hasKey, outcome: isSure ? reply.outcome : "unknown" });
   }
 
+  /** Inserts a row in a long write, which is endless or may exceed its timeout. */
+  async #writeLong(): Promise<void> {
+    const id = `${this.#unique()}`;
+    const isEndless = this.#random.below(2) === 0;
+    const path = `/db/execute?db_timeout=${isEndless ? "200ms" : "3s"}`;
+    const reply = await this.#send(path, [
+      ["INSERT INTO row VALUES(?)", id],
+      isEndless ? ENDLESS : LONG,
+    ]);
+    this.#count(reply);
+    if (reply.outcome === "done") this.#history.counts.longWrites += 1;
+    // Whatever the response, the row of an endless write must never appear.
+    this.#history.rows.push({ id, hasKey: false, outcome: isEndless ? "refused" : reply.outcome });
+  }
+
   /**
    * Checks that a write through one node is visible on another that is asked to wait for its index.
    */
@@ -245,6 +280,10 @@ export class Client {
       }
       const body: { results?: Record<string, unknown>[]; error?: string } = JSON.parse(text);
       const results = body.results ?? [];
+      if (path.includes("db_timeout") && ABORTS.has(results[0]?.["error"])) {
+        this.#history.counts.aborts += 1;
+        return { ...UNKNOWN, outcome: "refused" };
+      }
       if (body.error !== undefined || results.length < statements.length) return UNKNOWN;
       const error = results.find((each) => "error" in each)?.["error"];
       if (error !== undefined) {

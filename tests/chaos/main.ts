@@ -117,6 +117,8 @@ function tooFew(
     sets: run.minutes,
     waits: 5 * run.minutes,
     retries: run.minutes,
+    longWrites: Math.floor(rounds / 2),
+    aborts: Math.floor(rounds / 2),
     // A round of faults takes a minute or two, and some operations that need a majority fail.
     ...Object.fromEntries(Object.keys(all).map((name) => [name, Math.floor(rounds / 2)])),
   };

@@ -156,7 +156,7 @@ for (const size of [1, 3]) {
   }
 }
 
-Deno.test("a write that crashes nodes only in its dry run is aborted, and no later node runs it", async () => {
+Deno.test("a write that crashes nodes only once it is long is aborted, and no later node runs it", async () => {
   await using scene = await Scene.start(3);
   const { cluster, leader } = scene;
   const [away, other] = cluster.others(leader) as [Member, Member];

@@ -83,22 +83,27 @@ async function connections(): Promise<void> {
   print(`after they left: ${mib(residentBytes)}, ${openFiles} files`);
 }
 
-/** A write without a timeout, which is aborted by the step limit. */
+/** A write without a timeout, which is aborted at --max-write-time. */
 async function runaway(): Promise<void> {
-  await using node = await startNode();
+  const flags = ["--max-write-time=10s"];
+  await using node = await startNode({ flags });
   await execute(node.url, ["CREATE TABLE t(x)"]);
   const body = JSON.stringify([`INSERT INTO t ${ENDLESS}`]);
   const startedMs = performance.now();
   const { text } = await post(node.url, "/db/execute", body);
   print(
-    `runaway write without time limit: ${text} after ${seconds(performance.now() - startedMs)}`,
+    `endless write without db_timeout: ${text} after ${seconds(performance.now() - startedMs)}`,
   );
   const lost = post(node.url, "/db/execute", body).then(() => {}, () => {});
   await sleep(2000);
   await node.stop("SIGKILL");
   await lost;
   const restartedMs = performance.now();
-  await using again = await startNode({ dataDirectory: node.dataDirectory, readyMsMax: 180_000 });
+  await using again = await startNode({
+    dataDirectory: node.dataDirectory,
+    flags,
+    readyMsMax: 180_000,
+  });
   print(`killed in its midst: ready again after ${seconds(performance.now() - restartedMs)}`);
   await execute(again.url, ["INSERT INTO t VALUES(1)"]);
 }

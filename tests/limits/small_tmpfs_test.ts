@@ -101,7 +101,7 @@ for (const mebibytes of [64, 256]) {
   });
 }
 
-// The tmpfs fills before the write needs a decision; early in its dry run; late in its dry run.
+// The tmpfs fills before the write is long; soon after it has become long; late in its run.
 for (const [takenMb, rows] of [[40, 30], [18, 45], [0, 100]] as const) {
   tmpfsTest(`One write of ${rows} MB succeeds on a tmpfs of 64 MiB with ${takenMb} MB taken`, {
     mebibytes: 64,
@@ -112,7 +112,7 @@ for (const [takenMb, rows] of [[40, 30], [18, 45], [0, 100]] as const) {
   });
 }
 
-tmpfsTest("A runaway write that fills the tmpfs early in its dry run is still aborted", {
+tmpfsTest("An endless write that fills the tmpfs soon after it has become long is still aborted", {
   mebibytes: 64,
 }, async (node, { tmpfs }) => {
   tmpfs.fill(18 * MB);

@@ -1,5 +1,5 @@
 /** Clients outwait a long write (A4) that lasts longer than any default timeout. */
-import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { CANCEL_WAIT_MS_MAX } from "../../src/node/runaway/decisions.ts";
 import { eventually, execute, type Member, values } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
@@ -43,10 +43,11 @@ Deno.test("a write of 65 s and the writes behind it return their results, throug
   deepStrictEqual(await cancel(other), [202, `{"index":${index},"outcome":"pending"}`]);
   scene.open();
   match(await long, /^{"results":\[{"last_insert_id":2,"rows_affected":1}\]}$/);
-  for (const answer of await Promise.all(behind)) {
-    doesNotMatch(answer, /error/);
-    match(answer, /"(rows_affected|affected_row_count)":1/);
-  }
+  const failures = [...(await Promise.all(behind)).entries()]
+    .filter(([, answer]) =>
+      answer.includes("error") || !/"(rows_affected|affected_row_count)":1/.test(answer)
+    );
+  deepStrictEqual(failures, []);
   for (const member of members) {
     const rows = await values(member, "SELECT a, count(*) FROM t GROUP BY a");
     strictEqual(rows, `[["behind",${behind.length}],["first",1],["gated",1]]`);
