@@ -129,8 +129,6 @@ Deno.test({
       async () => await get(last, "/status?key=cluster.feature_level") === `${FEATURE_LEVEL}`,
       "the feature level of this build",
     );
-    const downgrade = rollout.restartAs(last, program);
-    if (FEATURE_LEVEL > 1) await rejects(downgrade, /status 65\n[^]*the cluster has feature level/);
-    else await downgrade;
+    await rejects(rollout.restartAs(last, program), /status 65\n[^]*the cluster has feature level/);
   },
 });

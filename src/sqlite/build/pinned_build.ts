@@ -22,7 +22,8 @@ export const SOURCE = {
 export const BUILD = {
   /**
    * 16 hex digits, compiled into the library and part of the build fingerprint (Q16): nodes with
-   * different ids do not form a cluster. It does not depend on the compiler or the processor.
+   * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
+   * or the processor.
    */
   id: "e808715992c5db18",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */

@@ -57,7 +57,7 @@ const REFUSED_ARGUMENT_COUNTS: Readonly<Record<string, readonly number[]>> = {
   sqlite_version: [0],
 };
 
-/** Names of all overridden functions, for the build fingerprint (Q16). */
+/** Names of all overridden functions. */
 export const OVERRIDDEN_FUNCTIONS: readonly string[] = [
   ...Object.keys(MATHEMATICS),
   ..."atan2 pow power log/2 random randomblob total_changes".split(
