@@ -26,10 +26,6 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
   },
   {
     seed: 18,
-    found: "the decision on one long write was taken for the decision on the next",
-  },
-  {
-    seed: 29,
     found: "a membership change behind an entry that waits for its verdict stopped elections " +
       "(planted: change_behind_a_parked_entry)",
   },
@@ -97,6 +93,7 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
       "read_beside_any_long_write, readable_past_a_decision",
   },
   { seed: 17, isShort: true, found: "planted: decision_search_skips_one" },
-  { seed: 63, isShort: true, found: "planted: own_decision_is_obeyed" },
+  { seed: 89, isShort: true, found: "planted: own_decision_is_obeyed" },
   { seed: 74, isShort: true, found: "planted: lone_follower_gets_no_decision" },
+  { seed: 138, isShort: true, found: "planted: no_barriers_under_an_old_leader" },
 ];

@@ -71,6 +71,8 @@ export interface SwarmOptions {
   readonly heavyShare: number;
   /** Mean milliseconds between restarts with another build; 0 if all nodes start as this build. */
   readonly upgradeMs: number;
+  /** In a mixed run, how many nodes are never upgraded. */
+  readonly oldNodesMin: number;
   /** Probability of a crash at each disk operation of a start. */
   readonly bootCrash: number;
   readonly restartMs: readonly [min: number, max: number];
@@ -126,6 +128,7 @@ export function swarmOptions(seed: number): SwarmOptions {
     readShare: chance.pick([0.1, 0.4, 0.7]) ?? 0.4,
     heavyShare: isSqlite ? 0 : heavyShare,
     upgradeMs: isSqlite || heavyShare === 0 ? 0 : upgradeMs,
+    oldNodesMin: stream(seed, "old nodes").happens(0.4) ? Math.ceil(voters / 2) : 0,
     bootCrash: chance.pick([0, 0, 0.01, 0.05]) ?? 0,
     restartMs: chance.pick([[50, 500], [100, 3000], [1000, 15_000]] as const) ?? [100, 3000],
     tellsDeath: chance.happens(0.6),

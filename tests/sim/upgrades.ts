@@ -49,9 +49,11 @@ export class Upgrades {
   #act(): void {
     if (this.#isRestarting()) return;
     const machines = [...this.#world.machines.values()];
-    const mayDowngrade = this.#world.options.upgradeMs > 0 && !this.#isLevelAsked;
-    const toOld = mayDowngrade && this.#chance.happens(0.25);
-    const machine = this.#chance.pick(machines.filter(({ isOld }) => isOld !== toOld));
+    const { upgradeMs, oldNodesMin } = this.#world.options;
+    const toOld = upgradeMs > 0 && !this.#isLevelAsked && this.#chance.happens(0.25);
+    const candidates = machines.filter(({ isOld }) => isOld !== toOld);
+    if (!toOld && candidates.length > 0 && candidates.length <= oldNodesMin) return;
+    const machine = this.#chance.pick(candidates);
     if (machine !== undefined) this.#restart(machine, { isOld: toOld });
     else if (!toOld) this.#raiseLevel();
   }
