@@ -24,6 +24,7 @@ function writesThrough(member: Member): Promise<string>[] {
       post(member, `/db/request${query}`, [INSERT]),
       post(member, `/db/load${query}`, INSERT),
     ]),
+    post(member, "/db/request?level=linearizable", [INSERT]),
     post(member, "/v2/pipeline", { requests }),
   ];
 }

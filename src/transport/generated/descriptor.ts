@@ -1,8 +1,8 @@
 // Written by scripts/proto.ts. DO NOT EDIT.
 // SHA-256 of what it was made of and of what was made with it.
 export const DIGESTS: Readonly<Record<string, string>> = {
-  "proto/dust.proto": "95366ea6887cc77fe13ac926d01d103fcaba6a22d204deaa3e3d3df262f6cc25",
-  "src/transport/generated/dust.ts": "c6119bc600b01790155796285bc994eed083f3806b26b31523e513e01bd12c65",
+  "proto/dust.proto": "3c8472f08500aa7e5fd9d6915e866484064886bfff2bfc5af9ade2643d7a7612",
+  "src/transport/generated/dust.ts": "5f4b9e89f89cb8c4f07442a1c5c5799113f445b5a1b4896ad1e8aa73a34b5b27",
   "proto/health.proto": "d71c36d8def3b7e85b436e626270b72f4bd9142d715a82accb048cff184063cd",
   "src/transport/generated/health.ts": "da66a6ac46d39b7b28d9aa0c5d9ce4c87c5b657b074c5325187ee6cb8919067c",
   "proto/reflection.proto": "3e574415a4fc1dfdb45630fdc95c85db0aa3b09b207991eb1346467aff0efb69",

@@ -258,7 +258,7 @@ export interface Part {
 export interface Head {
   /**
    * `identify`, `join`, `remove`, `pledge`, `abort_pledge`, `form`, `transfer_leader`, `set_time`,
-   * `snapshot_now`, `report_digest`, `send_state`, `entry_status`, `forward`.
+   * `snapshot_now`, `report_digest`, `send_state`, `entry_status`, `cancel_write`, `forward`.
    */
   kind: string;
   /** The fields of the request or response as JSON, with byte strings in hexadecimal. */
