@@ -94,6 +94,7 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
   },
   { seed: 17, isShort: true, found: "planted: decision_search_skips_one" },
   { seed: 89, isShort: true, found: "planted: own_decision_is_obeyed" },
+  { seed: 48, isShort: true, found: "planted: leaving_behind_a_parked_entry" },
   { seed: 74, isShort: true, found: "planted: lone_follower_gets_no_decision" },
   { seed: 138, isShort: true, found: "planted: no_barriers_under_an_old_leader" },
 ];

@@ -198,7 +198,8 @@ export class SimProcess {
         (node.leaderContactAgeMs ?? Infinity) > CUT_OFF_MS,
       appliedIndex: node.loop.applyQueue.appliedIndex,
       nowMs: this.nowMs,
-      pausedUntilMs: this.pausedUntilMs,
+      // A stopping node no longer ticks, so it may stay the leader until its last sync ends.
+      pausedUntilMs: Math.max(this.pausedUntilMs, this.#stopsUntilMs),
       heardMs: this.#heardMs,
       seen: this.#seen,
     };

@@ -1,5 +1,7 @@
 /**
  * Planted bugs in long writes (A4) and apply versions (F3).
+ * Not covered: one barrier instead of two (see node/runaway/waiting_follower_test.ts). The barrier's
+ * response would have to overtake an old leader's abort, which is too rare in a simulation.
  */
 import { bug, type PlantedBug } from "./planted_bug.ts";
 
@@ -45,10 +47,5 @@ export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
     in: "src/node/runaway/waiting_follower.ts",
     find: "searchedIndex >= this.#wait.decidedBy",
     replace: "searchedIndex < 0",
-  }),
-  bug("one_barrier_instead_of_two", "a follower obeys an old leader's abort", {
-    in: "src/node/runaway/waiting_follower.ts",
-    find: "leaderBarrier().then(leaderBarrier)",
-    replace: "leaderBarrier()",
   }),
 ];
