@@ -23,7 +23,7 @@ async function start(
 ): Promise<StateMachine> {
   const path = live.path ?? folder.file("db.sqlite");
   createTestState(path);
-  const state = await testState({ path, dataDirectory: folder.path });
+  const state = await testState({ path, dataDirectory: folder.path, isSupervised: true });
   const machine = await StateMachine.start({
     ...state,
     live: { ...state.live, ...live },

@@ -86,7 +86,12 @@ async function withMachine(
   createTestState(path);
   const failures: unknown[] = [];
   const machine = await StateMachine.start({
-    ...await testState({ path, dataDirectory: folder.path, mode: options.mode ?? "ram" }),
+    ...await testState({
+      path,
+      dataDirectory: folder.path,
+      mode: options.mode ?? "ram",
+      isSupervised: true,
+    }),
     readers: options.readers ?? 1,
     clock: new DenoClock(),
     onFatal: (error) => failures.push(error),

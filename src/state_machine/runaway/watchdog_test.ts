@@ -86,7 +86,7 @@ async function start(
   watchdog?: { readonly pollMs: number; readonly pollsMax: number },
 ): Promise<StateMachine> {
   return await StateMachine.start({
-    ...await testState({ path, dataDirectory }),
+    ...await testState({ path, dataDirectory, isSupervised: true }),
     readers: 1,
     clock: watchdog === undefined ? new DenoClock() : new FastClock(),
     watchdog,

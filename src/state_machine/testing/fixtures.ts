@@ -248,14 +248,18 @@ function valueText(value: ReadValue): string {
   return typeof value === "number" && Object.is(value, -0) ? "-0" : `${typeof value} ${value}`;
 }
 
-/** What `StateMachine.start` needs to run on the file at `path`. */
+/**
+ * What `StateMachine.start` needs to run on the file at `path`. Unless `isSupervised`, its first
+ * writer needs no decisions on long writes (A4).
+ */
 export async function testState(
-  { path, dataDirectory, mode = "ram" }: {
+  { path, dataDirectory, mode = "ram", isSupervised = false }: {
     readonly path: string;
     readonly dataDirectory: string;
     readonly mode?: "ram" | "disk";
+    readonly isSupervised?: boolean;
   },
-): Promise<{ readonly live: LiveState; readonly crashes: CrashRecords }> {
+): Promise<{ readonly live: LiveState; readonly crashes: CrashRecords; readonly writer?: Worker }> {
   Deno.mkdirSync(`${dataDirectory}/state`, { recursive: true });
   const live = {
     library: testLibrary(),
@@ -269,7 +273,9 @@ export async function testState(
     foreignKeys: false,
   };
   const options = { dataDirectory, lastIndex: 1, abortIndex: 0, logger: testLogger() };
-  return { live, crashes: await CrashRecords.open(options) };
+  const state = { live, crashes: await CrashRecords.open(options) };
+  const url = new URL("unsupervised_writer_worker.ts", import.meta.url);
+  return isSupervised ? state : { ...state, writer: new Worker(url, { type: "module" }) };
 }
 
 /** Makes a state machine commit each long write once it finishes, as a leader does. */
