@@ -271,8 +271,13 @@ export class Forwarding {
     let deadlineMs = firstDeadlineMs;
     for (;;) {
       const leftMs = deadlineMs - this.#clock.monotonicMs();
-      const leader = this.#presentLeader(leftMs) ??
+      let leader = this.#presentLeader(leftMs) ??
         await this.#untilLeader(Math.min(leftMs, attempt.leaderWaitMs));
+      // If elected during a long write (A4), this node is not ready until it ends, but can propose.
+      const mayPropose = leftMs > 0 && attempt.local !== undefined && this.#node.isLeader;
+      if (leader === NO_NODE && mayPropose && this.#node.loop.applyQueue.isStalled) {
+        leader = this.#node.id;
+      }
       if (leader === NO_NODE) throw unknown ?? this.#deadlineError();
       try {
         if (leader !== this.#node.id) return await attempt.remote(leader, leftMs);
@@ -340,6 +345,7 @@ export class Forwarding {
         await this.#send({
           payload: () => encodeCommand({ kind: "open_session", ...session, seenIndex }),
           format: 0,
+          isPatient: true,
           deadlineMs: this.#deadline(undefined),
         });
         return;
