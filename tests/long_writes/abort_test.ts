@@ -3,6 +3,7 @@
  * reads and status until then.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { LEADER_WAIT_MS_MAX } from "../../src/node/limits.ts";
 import {
   eventually,
   execute,
@@ -11,7 +12,7 @@ import {
   ramDirectoryOf,
   values,
 } from "../support/cluster.ts";
-import { mainPath, startNode, waitUntilReady } from "../support/process.ts";
+import { mainPath, sleep, startNode, waitUntilReady } from "../support/process.ts";
 import { assertReplicas, cancel, ENDLESS, Scene, shownOn, untilRunning } from "./scene.ts";
 
 const CANCELED = '{"results":[{"error":"statement aborted: an operator canceled it"}]}';
@@ -166,8 +167,9 @@ Deno.test("an endless write outlives its leader, and the next leader aborts it",
   const { members } = scene.cluster;
 
   await t.step("after a transfer of leadership", async () => {
-    const [leader, heir, other] = await scene.roles();
-    const answer = execute(other, ENDLESS);
+    const [leader, heir] = await scene.roles();
+    // The heir has forwarded the write, and must then get the result from itself.
+    const answer = execute(heir, ENDLESS);
     const index = await untilRunning(members);
     const response = await fetch(`${leader.node.url}/leader`, {
       method: "POST",
@@ -176,6 +178,7 @@ Deno.test("an endless write outlives its leader, and the next leader aborts it",
     });
     deepStrictEqual([response.status, await response.text()], [200, ""]);
     await untilLeads([heir]);
+    await sleep(LEADER_WAIT_MS_MAX + 1_000);
     await assertCanceled(heir, index);
     strictEqual(await answer, CANCELED);
     await assertReplicas(members, ["first"], "second");
@@ -186,9 +189,12 @@ Deno.test("an endless write outlives its leader, and the next leader aborts it",
     const answer = execute(rest[0], ENDLESS, "?db_timeout=10s");
     await untilRunning(members);
     await leader.node.stop("SIGKILL");
-    strictEqual(await answer, TIMED_OUT);
+    // The follower reports an unknown outcome if the election outlasts its wait for a leader.
+    const text = await answer;
+    if (text !== TIMED_OUT) match(text, /^{"results":\[\],"error":"No response from a node/);
     await scene.cluster.restart(leader);
     await assertReplicas(members, ["first", "second"], "third");
+    for (const { node } of members) match(node.log(), /Aborted a long write .*execute timeout/);
   });
 
   await t.step("after all nodes are killed before a decision", async () => {
