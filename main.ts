@@ -4,6 +4,7 @@
  * imported lazily, so that the shell does not load the database.
  */
 import { crash } from "./src/server/crash.ts";
+import { platformRefusal } from "./src/os/deno_platform.ts";
 import { print } from "./src/cli/print.ts";
 
 /** The oldest Deno with all the HTTP/2 features that the peer transport needs. */
@@ -97,6 +98,8 @@ if (import.meta.main) {
     );
     Deno.exit(1);
   }
+  const refusal = platformRefusal();
+  if (refusal !== undefined) Deno.exit(print(Deno.stderr, `${refusal}\n`, 1));
   // Time zones differ between machines, and replicas must compute identical results.
   Deno.env.set("TZ", "UTC");
   addEventListener("error", (event) => crash(event.error));

@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { formatAuthorization } from "../src/auth/credentials.ts";
 import { USER_VARIABLE } from "../src/cli/shell/shell_options.ts";
 import { prepareLibrary } from "../src/sqlite/loader.ts";
-import { runtimeOptions } from "./compile.ts";
+import { runtimeOptions } from "./executable/parts.ts";
 
 const PROJECT = fileURLToPath(new URL("..", import.meta.url)).replace(/\/$/, "");
 const NODES_DEFAULT = 3;

@@ -1,100 +1,82 @@
 /**
- * `deno task compile [--output FILE]`: builds the executable. It contains the program, the Worker
- * entry points (every src/**\/*_worker.ts outside testing/) and the pinned libsqlite3, which is
+ * `deno task compile [--output FILE] [--launcher]`: builds the executable, one file that needs no
+ * Deno, compiler or network. It contains the program, its Workers and the pinned libsqlite3, which is
  * built first if it is missing.
  *
- * The executable has all permissions, because Deno allows access to /dev (in-memory files live in
- * /dev/shm) only with all of them. It gets the same Deno options as `deno task start`, since they
- * cannot be set after compilation. Deno downloads its base runtime (`denort`), unless DENORT_BIN
- * names a local copy.
+ * The first choice is `deno compile`, which downloads its base runtime (`denort`) unless DENORT_BIN
+ * names a local copy. Where it cannot, or with `--launcher`, executable/launcher.ts is used.
  */
-import { fileURLToPath } from "node:url";
+import { dirname, resolve } from "node:path";
+import { platformRefusal } from "../src/os/deno_platform.ts";
+import { buildWithLauncher } from "./executable/launcher.ts";
+import { BuildError, findParts, type Parts, PROJECT, runTool } from "./executable/parts.ts";
 
-const PROJECT = fileURLToPath(new URL("..", import.meta.url)).replace(/\/$/, "");
-const OUTPUT_DEFAULT = "dust";
+const USAGE = "Usage: deno task compile [--output FILE] [--launcher]";
 
-/** Files to embed that are not imported: Workers and the library. Relative to the project. */
-export function includedFiles(project: string): string[] {
-  const workers = [...listFiles(project, "src")].filter((path) =>
-    path.endsWith("_worker.ts") && !path.includes("/testing/")
-  );
-  const libraries = [...listFiles(project, "lib")].filter((path) =>
-    /\/libsqlite3\.(so|dylib|dll)$/.test(path)
-  );
-  return [...workers.sort(), ...libraries];
+export type BuildKind = "deno compile" | "the launcher";
+
+/**
+ * Builds the executable. An existing file is replaced only by a complete one.
+ * @throws {BuildError}
+ */
+export async function compile(
+  output: string,
+  { mustUseLauncher }: { readonly mustUseLauncher: boolean },
+): Promise<BuildKind> {
+  const refusal = platformRefusal();
+  if (refusal !== undefined) throw new BuildError(refusal);
+  const denort = Deno.env.get("DENORT_BIN");
+  if (denort !== undefined && !isFile(denort)) {
+    throw new BuildError(`DENORT_BIN names ${denort}, which is not a file`);
+  }
+  const work = await makeWorkFolder(dirname(output));
+  try {
+    await runTool(Deno.execPath(), ["run", "-A", "--no-prompt", "--quiet", "scripts/sqlite.ts"], {
+      showsProgress: true,
+    });
+    const parts = findParts(PROJECT);
+    const built = `${work}/dust`;
+    const isCompiled = !mustUseLauncher && await tryDenoCompile(parts, built);
+    if (!isCompiled) await buildWithLauncher(parts, { output: built, work });
+    await Deno.rename(built, output);
+    return isCompiled ? "deno compile" : "the launcher";
+  } finally {
+    await Deno.remove(work, { recursive: true });
+  }
 }
 
 /**
- * Reads the memory-saving Deno options from `deno task start`, so that they are defined only once:
- * a small young generation; no code cache, which costs 6 MB and does not speed up startup; and
- * garbage collection within seconds of startup or a load spike, instead of minutes.
- * @throws {Error} if the task has no such options.
+ * The executable has all permissions, because Deno allows access to /dev/shm only with all of them.
+ * @returns false if the base runtime cannot be downloaded.
  */
-export function runtimeOptions(project: string): readonly string[] {
-  const config: { readonly tasks: { readonly start: { readonly command: string } } } = JSON.parse(
-    Deno.readTextFileSync(`${project}/deno.json`),
-  );
-  const options = config.tasks.start.command.match(/--(no-code-cache|v8-flags=\S+)/g);
-  if (options === null) {
-    throw new Error("Cannot build: task start in deno.json sets no runtime options");
+async function tryDenoCompile(parts: Parts, output: string): Promise<boolean> {
+  try {
+    await runTool(Deno.execPath(), [
+      ...["compile", "--quiet", "--no-check", "--no-prompt", "--allow-all", "--exclude-unused-npm"],
+      ...parts.runtimeOptions,
+      ...[...parts.workers, parts.library].flatMap((path) => ["--include", path]),
+      ...["--output", output, "main.ts"],
+    ]);
+    return true;
+  } catch (error) {
+    if (error instanceof BuildError && isBaseMissing(error.message)) return false;
+    throw error;
   }
-  return options;
 }
 
-/** Summarizes the uncolored stderr of a failed `deno compile` in one sentence. */
-export function explainFailure(stderr: string, denort: string | undefined): string {
-  const url = /https:\/\/\S*denort\S*\.zip/.exec(stderr)?.[0];
-  if (stderr.includes("base binary") || url !== undefined) {
-    return denort === undefined
-      ? `Cannot build the executable: its base runtime cannot be downloaded from ${
-        url ?? "Deno's host"
-      }; run this where that host can be reached, or name a local copy in DENORT_BIN`
-      : `Cannot build the executable: DENORT_BIN names ${denort}, which is not a usable base runtime`;
-  }
-  const reason = stderr.split("\n").findLast((line) => line.startsWith("error:")) ?? "see above";
-  return `Cannot build the executable: ${reason.replace(/^error: /, "")}`;
+/** Whether the error output of `deno compile` says that it could not download its base runtime. */
+export function isBaseMissing(stderr: string): boolean {
+  return /denort\S*\.zip|base binary/.test(stderr) && Deno.env.get("DENORT_BIN") === undefined;
 }
 
-async function main(args: readonly string[]): Promise<number> {
-  const words = args.filter((word) => word !== "--");
-  const isNamed = words[0] === "--output" && words.length === 2;
-  if (words.length > 0 && !isNamed) return fail("Usage: deno task compile [--output FILE]", 2);
-  const output = words[1] ?? OUTPUT_DEFAULT;
-  const denort = Deno.env.get("DENORT_BIN");
-  if (denort !== undefined && !isFile(denort)) {
-    return fail(`Cannot build the executable: DENORT_BIN names ${denort}, which is not a file`, 1);
+/** It is beside the output, so that the finished file can be renamed into place. */
+async function makeWorkFolder(parent: string): Promise<string> {
+  try {
+    return await Deno.makeTempDir({ dir: parent, prefix: ".dust-build-" });
+  } catch (error) {
+    const [reason] = (error instanceof Error ? error.message : String(error)).split(" (os error");
+    throw new BuildError(`cannot write to ${parent}: ${reason}`);
   }
-  const library = await runDeno(["run", "-A", "--no-prompt", "scripts/sqlite.ts"]);
-  if (library.code !== 0) return fail(library.stderr.trim(), 1);
-  const includes = includedFiles(PROJECT).flatMap((path) => ["--include", path]);
-  const compiled = await runDeno([
-    "compile",
-    "--quiet",
-    "--no-check",
-    "--no-prompt",
-    "--allow-all",
-    ...runtimeOptions(PROJECT),
-    ...includes,
-    "--output",
-    output,
-    "main.ts",
-  ]);
-  if (compiled.code !== 0) return fail(explainFailure(compiled.stderr, denort), 1);
-  const { size } = await Deno.stat(output.startsWith("/") ? output : `${PROJECT}/${output}`);
-  write(Deno.stdout, `Built ${output}, ${(size / 1e6).toFixed(0)} MB\n`);
-  return 0;
-}
-
-async function runDeno(args: readonly string[]): Promise<{ code: number; stderr: string }> {
-  const { code, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: [...args],
-    cwd: PROJECT,
-    stdin: "null",
-    stdout: "inherit",
-    stderr: "piped",
-    env: { NO_COLOR: "1" },
-  }).output();
-  return { code, stderr: new TextDecoder().decode(stderr) };
 }
 
 function isFile(path: string): boolean {
@@ -106,21 +88,30 @@ function isFile(path: string): boolean {
   }
 }
 
-function* listFiles(project: string, folder: string): Generator<string> {
-  for (const entry of Deno.readDirSync(`${project}/${folder}`)) {
-    const path = `${folder}/${entry.name}`;
-    if (entry.isDirectory) yield* listFiles(project, path);
-    else yield path;
+async function main(args: readonly string[]): Promise<number> {
+  const mustUseLauncher = args.includes("--launcher");
+  const words = args.filter((word) => word !== "--" && word !== "--launcher");
+  const isNamed = words[0] === "--output" && words.length === 2;
+  if (words.length > 0 && !isNamed) return print(Deno.stderr, USAGE, 2);
+  const output = words[1] ?? "dust";
+  // `deno task` runs in the project, and passes the user's directory.
+  const path = resolve(isNamed ? Deno.env.get("INIT_CWD") ?? "." : PROJECT, output);
+  try {
+    const kind = await compile(path, { mustUseLauncher });
+    const why = kind === "the launcher" && !mustUseLauncher
+      ? ", because deno compile cannot download its base runtime"
+      : "";
+    const megabytes = ((await Deno.stat(path)).size / 1e6).toFixed(0);
+    return print(Deno.stdout, `Built ${output} (${megabytes} MB) with ${kind}${why}`, 0);
+  } catch (error) {
+    if (!(error instanceof BuildError)) throw error;
+    return print(Deno.stderr, `Cannot build the executable: ${error.message}`, 1);
   }
 }
 
-function fail(message: string, status: number): number {
-  write(Deno.stderr, `${message}\n`);
+function print(stream: typeof Deno.stdout, line: string, status: number): number {
+  stream.writeSync(new TextEncoder().encode(`${line}\n`));
   return status;
-}
-
-function write(stream: typeof Deno.stdout, text: string): void {
-  stream.writeSync(new TextEncoder().encode(text));
 }
 
 if (import.meta.main) Deno.exit(await main(Deno.args));

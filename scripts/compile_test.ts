@@ -1,22 +1,24 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { join } from "node:path";
-import { fileURLToPath } from "node:url";
-import { explainFailure, includedFiles, runtimeOptions } from "./compile.ts";
+import { basename, join } from "node:path";
+import { isBaseMissing } from "./compile.ts";
+import { findParts, PROJECT, runtimeOptions } from "./executable/parts.ts";
 
-const PROJECT = fileURLToPath(new URL("..", import.meta.url)).replace(/\/$/, "");
-
-Deno.test("includedFiles() has exactly the Workers that the program starts, and the library", () => {
-  const included = includedFiles(PROJECT);
-  const started = [...sourceFiles("src")].filter((path) => !/_test\.ts$|\/testing\//.test(path))
-    .flatMap((path) => {
-      const text = Deno.readTextFileSync(`${PROJECT}/${path}`);
-      const folder = path.slice(0, path.lastIndexOf("/"));
-      return [...text.matchAll(/new URL\("([^"]+_worker\.ts)"/g)].map(([, name]) =>
-        join(folder, name ?? "")
-      );
-    });
-  deepStrictEqual(included.filter((path) => path.startsWith("src/")), [...new Set(started)].sort());
-  ok(included.some((path) => path.startsWith("lib/libsqlite3.")));
+Deno.test("findParts() has exactly the Workers that the program starts, under unique names", () => {
+  const { workers } = findParts(PROJECT);
+  const sources = [...sourceFiles("src")].filter((path) => !/_test\.ts$|\/testing\//.test(path))
+    .map((path) => ({ path, text: Deno.readTextFileSync(`${PROJECT}/${path}`) }));
+  const started = sources.flatMap(({ path, text }) =>
+    [...text.matchAll(/new URL\("([^"]+_worker\.ts)"/g)].map(([, name]) =>
+      join(path, "..", name ?? "")
+    )
+  );
+  deepStrictEqual(workers, [...new Set(started)].sort());
+  strictEqual(new Set(workers.map((path) => basename(path))).size, workers.length);
+  // Any other Worker would not find its bundle in the executable.
+  deepStrictEqual(
+    sources.filter(({ text }) => text.includes("new Worker(")).map(({ path }) => path),
+    ["src/os/deno_embedded_files.ts"],
+  );
 });
 
 Deno.test("runtimeOptions() returns the memory-saving options of deno task start", () => {
@@ -26,34 +28,28 @@ Deno.test("runtimeOptions() returns the memory-saving options of deno task start
   deepStrictEqual(others, []);
 });
 
-Deno.test("explainFailure() is one sentence", () => {
-  const download =
-    "Caused by:\n    0: Setting up base binary.\n    1: error sending request for url " +
-    "(https://host/release/v2.9.6/denort-x86_64-unknown-linux-gnu.zip): client error\n";
-  strictEqual(
-    explainFailure(download, undefined),
-    "Cannot build the executable: its base runtime cannot be downloaded from " +
-      "https://host/release/v2.9.6/denort-x86_64-unknown-linux-gnu.zip; run this where that host " +
-      "can be reached, or name a local copy in DENORT_BIN",
-  );
-  strictEqual(
-    explainFailure(download, "/x"),
-    "Cannot build the executable: DENORT_BIN names /x, which is not a usable base runtime",
-  );
-  strictEqual(
-    explainFailure("Compile main.ts\nerror: Module not found\n", undefined),
-    "Cannot build the executable: Module not found",
-  );
+Deno.test("Only a failed download of the base runtime leads to the launcher", () => {
+  const download = "Caused by:\n    0: Setting up base binary.\n    1: error sending request for " +
+    "url (https://host/release/v2.9.6/denort-x86_64-unknown-linux-gnu.zip): client error\n";
+  strictEqual(isBaseMissing(download), Deno.env.get("DENORT_BIN") === undefined);
+  ok(!isBaseMissing("Compile main.ts\nerror: Module not found\n"));
 });
 
-Deno.test("deno task compile rejects a DENORT_BIN that does not exist", async () => {
-  const { code, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["run", "-A", "--no-prompt", `${PROJECT}/scripts/compile.ts`],
-    env: { DENORT_BIN: "/does/not/exist", NO_COLOR: "1" },
-  }).output();
-  deepStrictEqual([code, new TextDecoder().decode(stderr)], [
+Deno.test("deno task compile names the cause of a failure in one sentence", async () => {
+  const failure = async (args: readonly string[], env: Record<string, string>) => {
+    const { code, stderr } = await new Deno.Command(Deno.execPath(), {
+      args: ["run", "-A", "--no-prompt", `${PROJECT}/scripts/compile.ts`, ...args],
+      env: { ...env, NO_COLOR: "1" },
+    }).output();
+    return [code, new TextDecoder().decode(stderr)];
+  };
+  deepStrictEqual(await failure([], { DENORT_BIN: "/does/not/exist" }), [
     1,
     "Cannot build the executable: DENORT_BIN names /does/not/exist, which is not a file\n",
+  ]);
+  deepStrictEqual(await failure(["--output", "/does/not/exist"], {}), [
+    1,
+    "Cannot build the executable: cannot write to /does/not: No such file or directory\n",
   ]);
 });
 

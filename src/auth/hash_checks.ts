@@ -5,6 +5,7 @@
  */
 import { FatalError, OperatingError } from "../base/errors.ts";
 import type { HashCheck } from "./bcrypt_worker.ts";
+import { startWorker } from "../os/deno_embedded_files.ts";
 
 /** Maximum number of queued checks; further requests get status 503. */
 const CHECKS_WAITING_MAX = 64;
@@ -24,10 +25,7 @@ export class HashChecks {
 
   /** Starts the thread immediately: later the process may be out of file descriptors. */
   constructor() {
-    this.#worker = new Worker(new URL("./bcrypt_worker.ts", import.meta.url), {
-      type: "module",
-      name: "dust-passwords",
-    });
+    this.#worker = startWorker(new URL("./bcrypt_worker.ts", import.meta.url), "dust-passwords");
     this.#worker.onmessage = ({ data }: MessageEvent<boolean>) => {
       // Results arrive in request order, which is also the insertion order of the map.
       const [first] = this.#waiting;

@@ -9,7 +9,7 @@ export type LibraryOrigin = "given" | "beside" | "embedded" | "project" | "syste
 
 /** What a Worker needs to open the same copy. Can be sent with `postMessage`. */
 export interface LibraryLocation {
-  /** A real path, without symbolic links. */
+  /** A path that names the same file for as long as the process runs. */
   readonly path: string;
   readonly origin: LibraryOrigin;
   /** The main thread's `Library.vfsAddress`. */

@@ -13,6 +13,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { assert } from "../base/assert.ts";
 import { FatalError } from "../base/errors.ts";
+import { embeddedPath, IS_LAUNCHED } from "../os/deno_embedded_files.ts";
 import { Library } from "./library.ts";
 import type { LibraryLocation, LibraryOrigin } from "./library_location.ts";
 import { declaredBuildId, libraryFileName } from "./build/pinned_build.ts";
@@ -24,6 +25,7 @@ export interface SearchOptions {
   readonly mayBuild?: boolean;
 }
 
+const IS_EXECUTABLE = Deno.build.standalone || IS_LAUNCHED;
 const PROJECT_FOLDER = new URL("../../", import.meta.url);
 const SYSTEM_PATHS: readonly string[] = [
   `/usr/lib/${Deno.build.arch}-linux-gnu/libsqlite3.so.0`,
@@ -45,7 +47,10 @@ export function findLibrary(
   options: SearchOptions = {},
 ): { readonly library: Library; readonly location: LibraryLocation } {
   const found = search(options);
-  const path = Deno.realPathSync(found.path);
+  // An in-memory file has no real path.
+  const path = found.path === embeddedPath(libraryFileName())
+    ? found.path
+    : Deno.realPathSync(found.path);
   const pinnedBuildId = declaredBuildId();
   const library = opened.get(path) ?? Library.open(path, { pinnedBuildId });
   opened.set(path, library);
@@ -62,7 +67,7 @@ export async function prepareLibrary(
   options: SearchOptions & { readonly signal: AbortSignal },
 ): Promise<ReturnType<typeof findLibrary> | undefined> {
   const { signal } = options;
-  const isProject = givenPath(options) === undefined && !Deno.build.standalone;
+  const isProject = givenPath(options) === undefined && !IS_EXECUTABLE;
   if (isProject && !isBuilt() && !signal.aborted) await buildInBackground(signal);
   return signal.aborted ? undefined : findLibrary({ ...options, mayBuild: false });
 }
@@ -78,7 +83,7 @@ function search(options: SearchOptions): Found {
     if (!isFile(given)) throw new FatalError(1, `Cannot open ${given} as libsqlite3: no such file`);
     return { path: given, origin: "given" };
   }
-  const found = Deno.build.standalone ? searchExecutable() : searchProject(options);
+  const found = IS_EXECUTABLE ? searchExecutable() : searchProject(options);
   if (found !== undefined) return found;
   const system = SYSTEM_PATHS.find(isFile);
   if (system !== undefined) return { path: system, origin: "system" };
@@ -97,6 +102,8 @@ function givenPath(options: SearchOptions): string | undefined {
 function searchExecutable(): Found | undefined {
   const beside = join(dirname(Deno.execPath()), libraryFileName());
   if (isFile(beside)) return { path: beside, origin: "beside" };
+  const launched = embeddedPath(libraryFileName());
+  if (launched !== undefined) return { path: launched, origin: "embedded" };
   const embedded = new URL(`lib/${libraryFileName()}`, PROJECT_FOLDER);
   if (!isFile(embedded)) return undefined;
   const bytes = Deno.readFileSync(embedded);

@@ -3,6 +3,7 @@
  */
 import { type ErrorCode, FatalError, messageOf, OperatingError } from "../base/errors.ts";
 import { isDiskFull } from "./disk_full.ts";
+import { startWorker } from "../os/deno_embedded_files.ts";
 
 /** The reply of a thread whose job failed. */
 export interface FailedReply {
@@ -30,7 +31,7 @@ export async function callThread<Reply extends { readonly kind: string }>(
   transfer: Transferable[] = [],
 ): Promise<Exclude<Reply, FailedReply>> {
   const { promise, resolve, reject } = Promise.withResolvers<Reply | FailedReply>();
-  const worker = new Worker(url, { type: "module", name: "dust-backup" });
+  const worker = startWorker(url, "dust-backup");
   worker.onmessage = ({ data }: MessageEvent<Reply | FailedReply>) => resolve(data);
   worker.onerror = (event) => {
     event.preventDefault();

@@ -5,7 +5,7 @@
  */
 /// <reference lib="deno.unstable" />
 import { fileURLToPath } from "node:url";
-import { runtimeOptions } from "../../scripts/compile.ts";
+import { runtimeOptions } from "../../scripts/executable/parts.ts";
 
 /** How long a node may take until it is ready. */
 export const READY_MS_MAX = 60_000;

@@ -4,6 +4,7 @@
  */
 import { RequestGenerator, type Workload } from "./bench_workload.ts";
 import { type LoadResult, runLoad } from "./bench_load.ts";
+import { startWorker } from "../../os/deno_embedded_files.ts";
 
 /** About the size of the log record of one small write. */
 const RECORD_BYTES = 150;
@@ -45,9 +46,10 @@ export async function measureBareServer(options: {
   readonly warmUpSeconds: number;
 }): Promise<LoadResult> {
   const { workload, ...load } = options;
-  const worker = new Worker(new URL("./bench_bare_server_worker.ts", import.meta.url), {
-    type: "module",
-  });
+  const worker = startWorker(
+    new URL("./bench_bare_server_worker.ts", import.meta.url),
+    "dust-bench",
+  );
   try {
     const { promise, resolve, reject } = Promise.withResolvers<number>();
     worker.onmessage = (event: MessageEvent<number>) => resolve(event.data);

@@ -12,6 +12,7 @@ import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import { cellOf, type DigestReply, type DigestRequest, STOPPED } from "./digest_messages.ts";
 import { errorOfReply } from "../fatal_reply.ts";
+import { startWorker } from "../../os/deno_embedded_files.ts";
 
 export interface ComparisonsOptions {
   readonly location: LibraryLocation;
@@ -106,10 +107,7 @@ export class Comparisons {
 
   #start(): Worker {
     const { files, onFatal, location: library, path, gate } = this.#options;
-    const worker = new Worker(new URL("./digest_worker.ts", import.meta.url), {
-      type: "module",
-      name: "dust-digest",
-    });
+    const worker = startWorker(new URL("./digest_worker.ts", import.meta.url), "dust-digest");
     const started = Promise.withResolvers<void>();
     worker.onmessage = ({ data }: MessageEvent<DigestReply>) => {
       started.resolve();

@@ -8,6 +8,7 @@ import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import { errorOfReply } from "../fatal_reply.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
 import type { ScanReply, ScanRequest } from "./state_scan_worker.ts";
+import { startWorker } from "../../os/deno_embedded_files.ts";
 
 /** The result of a scan. */
 export type ScannedFile = Omit<Extract<ScanReply, { readonly kind: "scanned" }>, "kind">;
@@ -71,10 +72,7 @@ export class StateScans {
 
   #onThread(path: string, copy: GenerationPlace | undefined): Promise<ScanReply> {
     const { promise, resolve, reject } = Promise.withResolvers<ScanReply>();
-    const worker = new Worker(new URL("./state_scan_worker.ts", import.meta.url), {
-      type: "module",
-      name: "dust-scan",
-    });
+    const worker = startWorker(new URL("./state_scan_worker.ts", import.meta.url), "dust-scan");
     this.#worker = worker;
     worker.onmessage = ({ data }: MessageEvent<ScanReply>) => resolve(data);
     worker.onerror = (event) => {

@@ -9,6 +9,7 @@ import type { Library } from "../../sqlite/library.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { PendingQuery } from "./pending_query.ts";
 import { CELL, CELL_COUNT, type ReaderReply, type ReaderRequest } from "./reader_messages.ts";
+import { startWorker } from "../../os/deno_embedded_files.ts";
 
 /** Settings shared by all reader threads. */
 export interface ReaderSetup {
@@ -44,10 +45,7 @@ export class ReaderThread {
     this.#library = setup.library;
     const cells = new SharedArrayBuffer(4 * CELL_COUNT);
     this.#cells = new Int32Array(cells);
-    this.#worker = new Worker(new URL("./reader_worker.ts", import.meta.url), {
-      type: "module",
-      name: "dust-reader",
-    });
+    this.#worker = startWorker(new URL("./reader_worker.ts", import.meta.url), "dust-reader");
     this.#worker.onmessage = ({ data }: MessageEvent<ReaderReply>) => {
       if (data.kind === "opened") {
         this.#address = data.address;

@@ -3,6 +3,7 @@
  */
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import type { CopyReply, CopyRequest } from "./copy_worker.ts";
+import { startWorker } from "../../os/deno_embedded_files.ts";
 
 /** Metadata of the copy that was made or verified. */
 export type CopiedState = Extract<CopyReply, { readonly kind: "copied" }>;
@@ -13,10 +14,7 @@ export type CopiedState = Extract<CopyReply, { readonly kind: "copied" }>;
  */
 export async function copyOnThread(request: CopyRequest): Promise<CopiedState> {
   const { promise, resolve, reject } = Promise.withResolvers<CopyReply>();
-  const worker = new Worker(new URL("./copy_worker.ts", import.meta.url), {
-    type: "module",
-    name: "dust-copy",
-  });
+  const worker = startWorker(new URL("./copy_worker.ts", import.meta.url), "dust-copy");
   worker.onmessage = ({ data }: MessageEvent<CopyReply>) => resolve(data);
   worker.onerror = (event) => {
     event.preventDefault();

@@ -18,6 +18,7 @@ import {
   type WriterReply,
   type WriterRequest,
 } from "./writer_messages.ts";
+import { startWorker } from "../../os/deno_embedded_files.ts";
 
 /** Replies that belong to a request. */
 type Reply = WriterReply & { readonly id: number };
@@ -27,10 +28,7 @@ type Reply = WriterReply & { readonly id: number };
  * and then passes the worker to `WriterThread`.
  */
 export function startWriterWorker(): Worker {
-  return new Worker(new URL("./writer_worker.ts", import.meta.url), {
-    type: "module",
-    name: "dust-writer",
-  });
+  return startWorker(new URL("./writer_worker.ts", import.meta.url), "dust-writer");
 }
 
 export class WriterThread {

@@ -1,0 +1,81 @@
+/**
+ * Builds the executable without `deno compile`, for Linux: launcher.c, followed by this Deno binary,
+ * one bundle for the program and one for each Worker, and the SQLite library.
+ */
+import { basename } from "node:path";
+import { fileURLToPath } from "node:url";
+import { BuildError, type Parts, PROJECT, runTool } from "./parts.ts";
+
+const SOURCE = fileURLToPath(new URL("launcher.c", import.meta.url));
+const BOOTSTRAP = "scripts/executable/bootstrap.js";
+
+/** Where Deno begins. It leaves room for the launcher, and is a multiple of every page size. */
+const DENO_OFFSET = 1024 * 1024;
+
+/** Writes the executable to `output`. `work` is an empty directory. @throws {BuildError} */
+export async function buildWithLauncher(
+  parts: Parts,
+  { output, work }: { readonly output: string; readonly work: string },
+): Promise<void> {
+  if (Deno.build.os !== "linux") {
+    throw new BuildError(
+      "the launcher runs only on Linux; use deno compile, with DENORT_BIN if need be",
+    );
+  }
+  const contents = [await Deno.readFile(Deno.execPath())];
+  const table: string[] = [];
+  let offset = DENO_OFFSET + (contents[0]?.length ?? 0);
+  for (const source of [BOOTSTRAP, "main.ts", ...parts.workers, parts.library]) {
+    const bytes = source.endsWith(".ts")
+      ? await bundle(source, work)
+      : await Deno.readFile(`${PROJECT}/${source}`);
+    table.push(`{ "${basename(source)}", ${offset}, ${bytes.length} }`);
+    contents.push(bytes);
+    offset += bytes.length;
+  }
+  const denoArguments = [
+    ...["deno", "run", "--allow-all", "--no-config", "--no-lock", "--no-remote", "--no-npm"],
+    ...["--quiet", "--ext=js", ...parts.unstable.map((name) => `--unstable-${name}`)],
+    ...parts.runtimeOptions,
+  ];
+  await Deno.writeTextFile(
+    `${work}/payload.h`,
+    `#define FILE_BYTES ${offset}\n#define DENO_OFFSET ${DENO_OFFSET}\n` +
+      `#define DENO_ARGUMENTS ${denoArguments.map((word) => JSON.stringify(word)).join(", ")}\n` +
+      `#define FILES ${table.join(", ")}\n`,
+  );
+  const head = new Uint8Array(DENO_OFFSET);
+  head.set(await compileLauncher(work));
+  await Deno.writeFile(output, ReadableStream.from([head, ...contents]), { mode: 0o755 });
+}
+
+async function bundle(source: string, work: string): Promise<Uint8Array<ArrayBuffer>> {
+  const path = `${work}/bundle.js`;
+  // Names are kept for stack traces, and because errors are told apart by them.
+  await runTool(Deno.execPath(), [
+    "bundle",
+    "--quiet",
+    "--minify",
+    "--keep-names",
+    "-o",
+    path,
+    source,
+  ]);
+  return await Deno.readFile(path);
+}
+
+/**
+ * A static launcher can explain that a system has no glibc. Where the C library cannot be linked
+ * statically, a dynamic one does everything else.
+ */
+async function compileLauncher(work: string): Promise<Uint8Array> {
+  const compiler = Deno.env.get("CC") || "cc";
+  const args = ["-O2", "-s", "-Wall", "-I", work, "-o", `${work}/launcher`, SOURCE];
+  try {
+    await runTool(compiler, ["-static", ...args]);
+  } catch (error) {
+    if (!(error instanceof BuildError)) throw error;
+    await runTool(compiler, args);
+  }
+  return await Deno.readFile(`${work}/launcher`);
+}

@@ -1,0 +1,86 @@
+/**
+ * What goes into the executable, whichever way it is built, and how the build runs its tools.
+ */
+import { fileURLToPath } from "node:url";
+import { libraryFileName } from "../../src/sqlite/build/pinned_build.ts";
+
+export const PROJECT = fileURLToPath(new URL("../..", import.meta.url)).replace(/\/$/, "");
+
+/** Paths are relative to the project. */
+export interface Parts {
+  /** The entry points of Workers, which no module imports. */
+  readonly workers: readonly string[];
+  readonly library: string;
+  /** The names of the unstable features of Deno that Dust uses. */
+  readonly unstable: readonly string[];
+  readonly runtimeOptions: readonly string[];
+}
+
+/** A failure whose message tells the user all that is needed. */
+export class BuildError extends Error {
+  override readonly name = "BuildError";
+}
+
+export function findParts(project: string): Parts {
+  const workers = [...listFiles(project, "src")]
+    .filter((path) => path.endsWith("_worker.ts") && !path.includes("/testing/"));
+  return {
+    workers: workers.sort(),
+    library: `lib/${libraryFileName()}`,
+    unstable: readConfig(project).unstable,
+    runtimeOptions: runtimeOptions(project),
+  };
+}
+
+/**
+ * Reads the memory-saving Deno options from `deno task start`, so that they are defined only once:
+ * a small young generation; no code cache, which costs 6 MB and does not speed up startup; and
+ * garbage collection within seconds of startup or a load spike, instead of minutes.
+ * @throws {Error} if the task has no such options.
+ */
+export function runtimeOptions(project: string): readonly string[] {
+  const options = readConfig(project).tasks.start.command.match(/--(no-code-cache|v8-flags=\S+)/g);
+  if (options === null) {
+    throw new Error("Cannot build: task start in deno.json sets no runtime options");
+  }
+  return options;
+}
+
+/**
+ * Runs a program in the project. With `showsProgress`, its error output goes to the terminal.
+ * @throws {BuildError} if it fails.
+ */
+export async function runTool(
+  program: string,
+  args: readonly string[],
+  { showsProgress } = { showsProgress: false },
+): Promise<void> {
+  const stderr = showsProgress ? "inherit" : "piped";
+  const options = { cwd: PROJECT, stdin: "null", stderr, env: { NO_COLOR: "1" } } as const;
+  let output: Deno.CommandOutput;
+  try {
+    output = await new Deno.Command(program, { ...options, args: [...args] }).output();
+  } catch (error) {
+    if (!(error instanceof Deno.errors.NotFound)) throw error;
+    throw new BuildError(`${program} is not installed`);
+  }
+  if (output.success) return;
+  throw new BuildError(
+    showsProgress ? "see above" : new TextDecoder().decode(output.stderr).trim(),
+  );
+}
+
+function readConfig(project: string): {
+  readonly unstable: readonly string[];
+  readonly tasks: { readonly start: { readonly command: string } };
+} {
+  return JSON.parse(Deno.readTextFileSync(`${project}/deno.json`));
+}
+
+function* listFiles(project: string, folder: string): Generator<string> {
+  for (const entry of Deno.readDirSync(`${project}/${folder}`)) {
+    const path = `${folder}/${entry.name}`;
+    if (entry.isDirectory) yield* listFiles(project, path);
+    else yield path;
+  }
+}
