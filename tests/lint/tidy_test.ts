@@ -52,11 +52,11 @@ const RULES: readonly (readonly [string, Rule])[] = [
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url)).replace(/\/$/, "");
 
-/** Allowed names in the project root, besides hidden files. The last four are not committed. */
+/** Allowed names in the project root, besides hidden files. The last five are not committed. */
 const ROOT_NAMES = new Set([
   ...["CHANGELOG.md", "LICENSE", "README.md", "deno.json", "deno.lock", "main.ts"],
   ...["docs", "proto", "scripts", "src", "tests"],
-  ...["dust", "dust-data", "lib", "node_modules"],
+  ...["dist", "dust", "dust-data", "lib", "node_modules"],
 ]);
 
 const sources = loadSources(ROOT);
