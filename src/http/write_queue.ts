@@ -81,7 +81,7 @@ const NO_STATEMENTS: Pick<QueuedWrite, "statementCount" | "resultCount" | "needs
   needsOwnEntry: false,
 };
 
-/** Maximum length of the results of an entry that was aborted as a runaway write (A4). */
+/** Maximum length of the results of an entry that was aborted as a long write (A4). */
 const ABORTED_RESULTS_LENGTH_MAX = 1024;
 
 /** A node's write queue. */
@@ -300,7 +300,7 @@ export class WriteQueue {
 
   /**
    * @returns undefined on success, or the error of the last attempt, or `aborted` if a batch of
-   *   several requests was aborted as a runaway write (A4): nothing was written, and it is unknown
+   *   several requests was aborted as a long write (A4): nothing was written, and it is unknown
    *   which request caused it.
    */
   async #write(batch: readonly QueuedWrite[]): Promise<OperatingError | "aborted" | undefined> {

@@ -44,6 +44,9 @@ import { AppliedWaiters } from "./read/applied_waiters.ts";
  */
 const WRITE_WAIT_MS_MAX = 60_000;
 
+/** How long after a long write its result, and those of the writes behind it, may take to arrive. */
+const STALL_GRACE_MS = 5_000;
+
 /** How long a strong read may wait for its barrier entry. */
 const BARRIER_WAIT_MS_MAX = 30_000;
 
@@ -117,6 +120,7 @@ export class Node {
   #wasLeader = false;
   /** When this node was last the leader; -Infinity if never. */
   #ledUntilMs = -Infinity;
+  #stalledAtMs = -Infinity;
   #isStopping = false;
 
   constructor(options: NodeOptions) {
@@ -499,6 +503,11 @@ export class Node {
     if (ageMs > freshnessMs || isBehind) throw new OperatingError("stale_read", "stale read");
   }
 
+  /** Whether a long write (A4) holds up apply, or did so recently enough to still delay results. */
+  get wasStalled(): boolean {
+    return this.#options.clock.monotonicMs() - this.#stalledAtMs < STALL_GRACE_MS;
+  }
+
   /** How long a write without a `db_timeout` may run while this node is the leader. */
   get maxWriteMs(): number {
     return this.#options.maxWriteMs;
@@ -632,7 +641,10 @@ export class Node {
   #onTick(nowMs: number): void {
     this.#waits.expire(nowMs);
     this.#confirmedWaits.expire(nowMs);
-    if (this.#loop.applyQueue.isStalled) this.stalledReads.wake();
+    if (this.#loop.applyQueue.isStalled) {
+      this.#stalledAtMs = nowMs;
+      this.stalledReads.wake();
+    }
     this.#shareLimits();
     this.#confirmations.tick(nowMs);
     this.#missed.tick(nowMs);

@@ -34,7 +34,7 @@ export interface LocalIdentity {
   readonly version: string;
   /**
    * The memory limit of this process. The leader does not dry-run a write that its members could
-   * not run (runaway writes, A4).
+   * not run (long writes, A4).
    */
   readonly memoryBytes?: number | undefined;
   /** The SQLite extensions set by flags (command/extension_list.ts); undefined for none. */

@@ -169,8 +169,7 @@ export class Forwarding {
         await this.#withDeadline(this.#session.open(), deadlineMs);
         return deadlineMs;
       } catch (error) {
-        const mayWait = isPatient && isCode(error, "timeout") &&
-          this.#node.loop.applyQueue.isStalled;
+        const mayWait = isPatient && isCode(error, "timeout") && this.#node.wasStalled;
         if (!mayWait) throw error;
       }
     }
@@ -286,7 +285,7 @@ export class Forwarding {
       } catch (error) {
         const isLate = (isCode(error, "outcome_unknown") || isCode(error, "timeout")) &&
           this.#clock.monotonicMs() >= deadlineMs;
-        if (isLate && attempt.isPatient === true && this.#node.loop.applyQueue.isStalled) {
+        if (isLate && attempt.isPatient === true && this.#node.wasStalled) {
           if (error.code === "outcome_unknown") unknown = error;
           deadlineMs = this.#deadline(undefined);
           continue;

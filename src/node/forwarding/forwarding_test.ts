@@ -302,10 +302,9 @@ Deno.test("Forwarding.write() times out at its own deadline, regardless of the o
 /** @returns when a write to a leader that never responds fails, if apply stalls until 70 s. */
 async function failsAfterMs(timeoutMs: number | undefined): Promise<number> {
   const clock = new FakeClock();
-  const node = follower(clock);
-  const applyQueue = { isStalled: true };
+  const node = { ...follower(clock), wasStalled: true };
   const forwarding = new Forwarding({
-    node: { ...node, loop: { ...node.loop, applyQueue } } as unknown as Node,
+    node: node as unknown as Node,
     clock,
     calls: {
       forward: async (_leader, _request, options) => {
@@ -326,7 +325,7 @@ async function failsAfterMs(timeoutMs: number | undefined): Promise<number> {
   while (!hasFailed && clock.monotonicMs() < 200_000) {
     await settle();
     clock.advance(500);
-    applyQueue.isStalled = clock.monotonicMs() < 70_000;
+    node.wasStalled = clock.monotonicMs() < 70_000;
   }
   if (hasFailed) await failed;
   return Math.floor(clock.monotonicMs() / 5_000) * 5_000;

@@ -1,7 +1,7 @@
 /**
  * The progress handler, which SQLite calls every N steps of its virtual machine. It can abort the
  * statement, which then fails with INTERRUPT. The number of calls for a statement differs between
- * replicas (runaway writes, A4), so its decision alone is never a replicated result.
+ * replicas (long writes, A4), so its decision alone is never a replicated result.
  */
 import type { Connection } from "../connection.ts";
 

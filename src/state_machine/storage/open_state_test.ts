@@ -24,6 +24,7 @@ import {
   CONFIGURATION,
   entry,
   makeInitialState,
+  runLongWrites,
 } from "../testing/fixtures.ts";
 
 const INCARNATION = Uint8Array.from({ length: 16 }, (_, at) => 100 + at);
@@ -107,6 +108,7 @@ class Place implements Disposable {
     work: (machine: StateMachine) => Promise<unknown> = () => Promise.resolve(),
   ): Promise<number> {
     const machine = await this.open(options);
+    runLongWrites(machine);
     try {
       await work(machine);
       return machine.applied.index;
@@ -274,7 +276,6 @@ Deno.test("RAM mode frees memory for the large write that crashed the previous p
   await place.use({}, async (machine) => {
     using file = new ProgressFile(place.dataDirectory, { create: false });
     const heavy = entry(2, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(zeroblob(60000000))"]);
-    strictEqual((await machine.apply([heavy])).blocked?.index, 2);
     machine.decision({ index: heavy.index, decision: "run", reason: "" });
     const applied = machine.apply([heavy]);
     const watch = setInterval(() => wasNoted ||= file.read()?.running.isLarge === true, 1);

@@ -51,7 +51,7 @@ export interface Hello {
   toNodeId: number;
   toIncarnation: Uint8Array;
   lane: Lane;
-  /** The memory limit of the process, used for runaway writes (A4); 0 if not reported. */
+  /** The memory limit of the process, used for long writes (A4); 0 if not reported. */
   memoryBytes: number;
   /** The SQLite extensions set by the node's flags, in the format used in the log. */
   extensions: string;

@@ -109,7 +109,7 @@ function entriesToWire(message: EntryMessage): WireEntry[] {
     index: "index" in entry ? entry.index : 0,
     term: "term" in entry ? entry.term : 0,
     isConfChange: entry.kind === "conf_change",
-    // A run/abort decision (runaway writes, A4) has size 0 for the limits of the Raft core, but
+    // A run/abort decision (long writes, A4) has size 0 for the limits of the Raft core, but
     // still has a payload.
     size: entry.payload?.length ?? entry.size,
     payload: detached ? undefined : entry.payload,
