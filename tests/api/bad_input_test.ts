@@ -7,7 +7,7 @@ import { deepStrictEqual, match, notStrictEqual, ok, strictEqual } from "node:as
 import { createHash } from "node:crypto";
 import { execute, post } from "../limits/client.ts";
 import { waitUntil } from "../limits/process_figures.ts";
-import { startNode, type TestNode } from "../support/process.ts";
+import { newDustCommand, startNode, type TestNode } from "../support/process.ts";
 
 /** The empty, preallocated log segment, which is recreated at every start. */
 const PREPARED_NAME = "prepared.tmp";
@@ -106,8 +106,8 @@ interface Refusal {
 
 /** Starts a node that is expected to refuse. If it starts anyway, kills it and fails the test. */
 async function refuse(...args: readonly string[]): Promise<Refusal> {
-  const child = new Deno.Command(Deno.execPath(), {
-    args: ["run", "-A", "--no-prompt", "--quiet", "main.ts", "serve", ...args],
+  const child = newDustCommand({
+    args: ["serve", ...args],
     stdin: "null",
     stdout: "null",
     stderr: "piped",

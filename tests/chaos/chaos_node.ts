@@ -3,7 +3,7 @@
  * Its data is on a real file system, and each of its two ports is behind a fault proxy, whose
  * address it advertises.
  */
-import { freePort, mainPath } from "../support/process.ts";
+import { dustCommand, freePort } from "../support/process.ts";
 import { FaultProxy, type LinkOf, type SourceOf } from "./fault_proxy.ts";
 
 const STOP_MS_MAX = 20_000;
@@ -70,7 +70,7 @@ export class ChaosNode {
     Deno.mkdirSync(ramDirectory, { recursive: true, mode: 0o700 });
     const [command = "", ...args] = [
       ...(options.tracer ?? []),
-      ...[Deno.execPath(), "run", "-A", "--no-prompt", "--no-check", mainPath(), "serve"],
+      ...[...dustCommand(), "serve"],
       ...["--node-id", name, "--http-addr", this.httpAddress, "--raft-addr", this.raftAddress],
       ...["--http-adv-addr", this.httpProxy.address, "--raft-adv-addr", this.raftProxy.address],
       ...["--ram-dir", ramDirectory, ...(isOnDisk ? ["--on-disk"] : [])],

@@ -5,6 +5,7 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { BenchConnection } from "../../src/cli/bench/bench_connection.ts";
 import { runLoad } from "../../src/cli/bench/bench_load.ts";
+import { newDustCommand } from "../support/process.ts";
 
 const REQUEST = new TextEncoder().encode("POST / HTTP/1.1\r\n\r\n");
 
@@ -157,8 +158,8 @@ Deno.test("dust bench explains in one sentence why it cannot measure", async () 
 async function runBench(
   args: readonly string[],
 ): Promise<{ code: number; stdout: string; stderr: string }> {
-  const output = await new Deno.Command(Deno.execPath(), {
-    args: ["run", "-A", "--no-prompt", "--quiet", "main.ts", "bench", ...args],
+  const output = await newDustCommand({
+    args: ["bench", ...args],
     stdin: "null",
     env: { NO_COLOR: "1" },
   }).output();

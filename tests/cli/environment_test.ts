@@ -5,9 +5,9 @@
 import { ok, strictEqual } from "node:assert/strict";
 import { execute, post } from "../limits/client.ts";
 import { waitUntil } from "../limits/process_figures.ts";
-import { freePort, mainPath, startNode } from "../support/process.ts";
+import { dustCommand, freePort, startNode } from "../support/process.ts";
 
-const NODE = ["run", "-A", "--no-prompt", "--quiet", mainPath(), "serve"] as const;
+const NODE = [...dustCommand(), "serve"];
 
 Deno.test("a data directory behind a symbolic link works in RAM mode and in disk mode", async () => {
   const parent = await Deno.makeTempDir({ prefix: "dust-test-" });
@@ -38,7 +38,7 @@ async function runsBy(command: string): Promise<boolean> {
   const addresses = ["-http-addr", address, "-raft-addr", `127.0.0.1:${freePort()}`];
   const child = new Deno.Command("sh", {
     args: [
-      ...["-c", command, "sh", Deno.execPath(), ...NODE, ...addresses],
+      ...["-c", command, "sh", ...NODE, ...addresses],
       ...["-raft-log-level", "DEBUG", "--ram-dir", folder, `${folder}/data`],
     ],
     stdin: "null",

@@ -4,7 +4,7 @@
  * test.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { startNode } from "../support/process.ts";
+import { newDustCommand, startNode } from "../support/process.ts";
 
 interface Outcome {
   readonly code: number;
@@ -13,8 +13,8 @@ interface Outcome {
 }
 
 async function dust(args: readonly string[], input = ""): Promise<Outcome> {
-  const child = new Deno.Command(Deno.execPath(), {
-    args: ["run", "-A", "--no-prompt", "--quiet", "main.ts", ...args],
+  const child = newDustCommand({
+    args: [...args],
     stdin: "piped",
     stdout: "piped",
     stderr: "piped",
@@ -38,8 +38,8 @@ Deno.test("dust --help lists commands and flags on stdout, status 0", async () =
 
 Deno.test("dust --help exits without a stack trace when its pipe is closed, as by head", async () => {
   for (const args of [["--help"], ["check", "--help"], ["bench", "--help"]]) {
-    const child = new Deno.Command(Deno.execPath(), {
-      args: ["run", "-A", "--no-prompt", "--quiet", "main.ts", ...args],
+    const child = newDustCommand({
+      args: [...args],
       stdout: "piped",
       stderr: "piped",
     }).spawn();

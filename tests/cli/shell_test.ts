@@ -11,7 +11,7 @@ import {
   type TestCertificate,
 } from "../../src/transport/testing/test_certificate.ts";
 import { query } from "../limits/client.ts";
-import { startNode } from "../support/process.ts";
+import { dustCommand, newDustCommand, startNode } from "../support/process.ts";
 
 const TABLE = '{"results":[{"columns":["1"],"types":["integer"],"values":[[1]]}]}';
 
@@ -27,8 +27,8 @@ function spawnShell(
   args: readonly string[],
   environment: Record<string, string> = {},
 ): Deno.ChildProcess {
-  return new Deno.Command(Deno.execPath(), {
-    args: ["run", "-A", "--no-prompt", "--quiet", "main.ts", "shell", ...args],
+  return newDustCommand({
+    args: ["shell", ...args],
     stdin: "piped",
     stdout: "piped",
     stderr: "piped",
@@ -220,8 +220,7 @@ async function typeWith(
   },
   ...inputs: string[]
 ): Promise<string> {
-  const shell =
-    `${Deno.execPath()} run -A --no-prompt --quiet main.ts shell -p ${port} ${redirect}`;
+  const shell = `${dustCommand().join(" ")} shell -p ${port} ${redirect}`;
   const child = new Deno.Command("script", {
     // A process suspended by Ctrl-Z resumes immediately.
     args: [

@@ -5,7 +5,7 @@
  * restart.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { freePort, startNode, type TestNode } from "../support/process.ts";
+import { freePort, newDustCommand, startNode, type TestNode } from "../support/process.ts";
 
 /** Runs until it is interrupted. */
 const ENDLESS =
@@ -180,9 +180,9 @@ Deno.test("SIGTERM during startup exits with status 0 and does not harm the next
 /** Starts a node and stops it as soon as its port opens. */
 async function startAndStop(args: readonly string[]): Promise<Deno.CommandStatus> {
   const [http, raft] = [freePort(), freePort()];
-  const process = new Deno.Command(Deno.execPath(), {
+  const process = newDustCommand({
     args: [
-      ...["run", "-A", "--no-prompt", "main.ts", "serve", "-http-addr", `127.0.0.1:${http}`],
+      ...["serve", "-http-addr", `127.0.0.1:${http}`],
       ...["-raft-addr", `127.0.0.1:${raft}`, ...args],
     ],
     stdin: "null",

@@ -13,7 +13,7 @@ import {
   TestCluster,
   values,
 } from "../support/cluster.ts";
-import { mainPath, startNode } from "../support/process.ts";
+import { newDustCommand, startNode } from "../support/process.ts";
 
 async function list(members: readonly Member[]): Promise<void> {
   const peers = members.map(({ name, node }) => ({ id: name, address: node.raftAddress }));
@@ -81,9 +81,9 @@ Deno.test("two survivors agree on the more up-to-date one, and the other joins i
 
 /** Starts a member and kills it after it has archived its data, before it has joined. */
 async function killWhileItJoins({ name, dataDirectory, node, flags }: Member): Promise<void> {
-  const child = new Deno.Command(Deno.execPath(), {
+  const child = newDustCommand({
     args: [
-      ...["run", "-A", "--no-prompt", mainPath(), "serve", "-node-id", name],
+      ...["serve", "-node-id", name],
       ...["-http-addr", node.httpAddress, "-raft-addr", node.raftAddress],
       ...["--ram-dir", ramDirectoryOf({ flags }), dataDirectory],
     ],

@@ -4,7 +4,7 @@
  * creator of a `CrashSite` owns its folders, and the caller that starts a node must await its exit.
  */
 import { BenchConnection, encodeRequest } from "../../src/cli/bench/bench_connection.ts";
-import { freePort, mainPath, sleep } from "../support/process.ts";
+import { dustCommand, freePort, sleep } from "../support/process.ts";
 
 /** How the state is kept. */
 export type NodeMode = "ram" | "disk";
@@ -84,7 +84,7 @@ export class CrashNode {
   static start(site: CrashSite, options: { readonly tracer?: readonly string[] } = {}): CrashNode {
     const [command = "", ...args] = [
       ...(options.tracer ?? []),
-      ...[Deno.execPath(), "run", "-A", "--no-prompt", "--no-check", mainPath(), "serve"],
+      ...[...dustCommand(), "serve"],
       ...["-http-addr", site.address, "-raft-addr", site.raftAddress, "-node-id", "1"],
       ...["--ram-dir", site.ramDirectory, ...(site.mode === "disk" ? ["--on-disk"] : [])],
       ...site.flags,

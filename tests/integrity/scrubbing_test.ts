@@ -16,7 +16,7 @@ import {
 } from "../support/cluster.ts";
 import { damageLog, type ScrubFacts, scrubFacts } from "../support/damaged_log.ts";
 import { everywhere } from "../support/diverging.ts";
-import { mainPath } from "../support/process.ts";
+import { newDustCommand } from "../support/process.ts";
 
 /** Corruption is reported only until the next scrub, so the test has one interval to see it. */
 const SCRUB_SOON = ["--scrub-int=5s"];
@@ -47,8 +47,8 @@ function untilScrub(
 /** Starts `dust shell` in advance, because its start can take longer than a scrub interval. */
 function startShell({ node }: Member): Deno.ChildProcess {
   const [host = "", port = ""] = node.httpAddress.split(":");
-  return new Deno.Command(Deno.execPath(), {
-    args: ["run", "-A", "--no-prompt", "--quiet", mainPath(), "shell", "-H", host, "-p", port],
+  return newDustCommand({
+    args: ["shell", "-H", host, "-p", port],
     stdin: "piped",
     stdout: "piped",
     stderr: "null",

@@ -12,7 +12,7 @@ import {
   ramDirectoryOf,
   values,
 } from "../support/cluster.ts";
-import { mainPath, sleep, startNode, waitUntilReady } from "../support/process.ts";
+import { newDustCommand, sleep, startNode, waitUntilReady } from "../support/process.ts";
 import { assertReplicas, cancel, ENDLESS, Scene, shownOn, untilRunning } from "./scene.ts";
 
 const CANCELED = '{"results":[{"error":"statement aborted: an operator canceled it"}]}';
@@ -30,17 +30,13 @@ async function assertCanceled(member: Member, index: number): Promise<void> {
 
 async function shell({ node }: Member, line: string): Promise<string> {
   const args = [
-    "run",
-    "-A",
-    "--quiet",
-    mainPath(),
     "shell",
     "-H",
     "127.0.0.1",
     "-p",
     new URL(node.url).port,
   ];
-  const child = new Deno.Command(Deno.execPath(), { args, stdin: "piped", stdout: "piped" })
+  const child = newDustCommand({ args, stdin: "piped", stdout: "piped" })
     .spawn();
   await new Blob([line]).stream().pipeTo(child.stdin);
   return new TextDecoder().decode((await child.output()).stdout);

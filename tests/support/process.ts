@@ -5,6 +5,7 @@
  */
 /// <reference lib="deno.unstable" />
 import { fileURLToPath } from "node:url";
+import { resolve } from "node:path";
 import { runtimeOptions } from "../../scripts/executable/parts.ts";
 
 /** How long a node may take until it is ready. */
@@ -70,9 +71,8 @@ export async function startNode(options: StartOptions = {}): Promise<TestNode> {
   const limit = options.openFilesMax === undefined ? ":" : `ulimit -n ${options.openFilesMax}`;
   const process = new Deno.Command("sh", {
     args: [
-      ...["-c", `${limit}; exec "$@"`, "sh", ...(options.under ?? []), Deno.execPath()],
-      ...["run", "-A", "--no-prompt", ...runtimeOptions(projectPath())],
-      ...[options.program ?? mainPath(), "serve"],
+      ...["-c", `${limit}; exec "$@"`, "sh", ...(options.under ?? [])],
+      ...[...dustCommand(options.program), "serve"],
       ...["-http-addr", httpAddress, "-raft-addr", raftAddress, "-node-id", nodeId],
       ...(ramDirectory === undefined ? [] : ["--ram-dir", ramDirectory]),
       ...(options.flags ?? []),
@@ -128,8 +128,8 @@ export interface Outcome {
 
 /** Runs a `dust` command other than `serve` to completion. */
 export async function dust(...args: readonly string[]): Promise<Outcome> {
-  const { code, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["run", "-A", "--no-prompt", "--quiet", mainPath(), ...args],
+  const { code, stdout, stderr } = await newDustCommand({
+    args: [...args],
     stdin: "null",
   }).output();
   const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
@@ -246,6 +246,23 @@ function claim(port: number): boolean {
 
 export function sleep(durationMs: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, durationMs));
+}
+
+/**
+ * The command line that starts Dust: the executable that TEST_EXECUTABLE names, or else this
+ * project's source. `program` is the main.ts of another build.
+ */
+export function dustCommand(program?: string): readonly [string, ...string[]] {
+  const executable = Deno.env.get("TEST_EXECUTABLE");
+  if (program === undefined && executable) return [resolve(executable)];
+  const options = ["-A", "--no-prompt", "--quiet", ...runtimeOptions(projectPath())];
+  return [Deno.execPath(), "run", ...options, program ?? mainPath()];
+}
+
+/** Like `new Deno.Command` for `dustCommand()`. */
+export function newDustCommand(options: Deno.CommandOptions): Deno.Command {
+  const [command, ...args] = dustCommand();
+  return new Deno.Command(command, { ...options, args: [...args, ...options.args ?? []] });
 }
 
 /** The path of this project's main.ts. */
