@@ -1,10 +1,10 @@
 /**
- * The entry point: picks a command from the arguments, runs it and exits with its status. A first
- * argument that is a flag or a path implies `serve`, as with rqlited. Commands (src/cli/) are
- * imported lazily, so that the shell does not load the database.
+ * The entry point: picks a command (src/cli/commands.ts) from the arguments, runs it and exits with
+ * its status.
  */
 import { crash } from "./src/server/crash.ts";
 import { platformRefusal } from "./src/os/deno_platform.ts";
+import { selectCommand } from "./src/cli/commands.ts";
 import { print } from "./src/cli/print.ts";
 
 /** The oldest Deno with all the HTTP/2 features that the peer transport needs. */
@@ -35,28 +35,8 @@ function withoutDashes(argv: readonly string[]): readonly string[] {
 }
 
 async function run({ argv, environment }: Invocation): Promise<number> {
-  const [first, ...rest] = argv;
+  const [first] = argv;
   switch (first) {
-    case "serve": {
-      const { serve } = await import("./src/cli/serve.ts");
-      return await serve(rest, environment);
-    }
-    case "shell": {
-      const { shell } = await import("./src/cli/shell/shell.ts");
-      return await shell(rest, environment);
-    }
-    case "bench": {
-      const { bench } = await import("./src/cli/bench/bench.ts");
-      return await bench(rest, environment);
-    }
-    case "check": {
-      const { check } = await import("./src/cli/check.ts");
-      return await check(rest);
-    }
-    case "recover": {
-      const { recover } = await import("./src/cli/recover.ts");
-      return await recover(rest);
-    }
     case "--help":
     case "-help":
     case "-h":
@@ -76,8 +56,9 @@ async function run({ argv, environment }: Invocation): Promise<number> {
         const text = `No such command: dust ${first}; ${instead}`;
         return print(Deno.stderr, `${text} (for a data directory of that name: ./${first})\n`, 2);
       }
-      const { serve } = await import("./src/cli/serve.ts");
-      return await serve(argv, environment);
+      const selected = selectCommand(argv);
+      const runCommand = await selected.command.load();
+      return await runCommand(selected.argv, environment);
     }
   }
 }

@@ -1,0 +1,82 @@
+/**
+ * The table of commands, and the rule that tells a command from a data directory. Commands are
+ * imported lazily, so that a client does not load the database.
+ */
+
+/** Runs a command with the arguments that follow its name. @returns the exit status. */
+type Run = (
+  argv: readonly string[],
+  environment: Readonly<Record<string, string>>,
+) => Promise<number> | number;
+
+export interface Command {
+  /** The command line and its description, for `dust --help`. */
+  readonly usage: string;
+  readonly summary: string;
+  readonly load: () => Promise<Run>;
+  /**
+   * If the name is the only argument and this path is an existing directory, the name is a data
+   * directory. Every new command needs it, because `dust NAME` used to start a node.
+   */
+  readonly unlessDirectory?: string;
+}
+
+const SERVE: Command = {
+  usage: "[serve] [flags] DATA_DIR",
+  summary: "Run a node",
+  load: async () => (await import("./serve.ts")).serve,
+};
+
+/** The commands by name, in the order of `dust --help`. */
+export const COMMANDS: ReadonlyMap<string | undefined, Command> = new Map(Object.entries(
+  {
+    serve: SERVE,
+    shell: {
+      usage: "shell [options]",
+      summary: "Open an SQL shell on a running node",
+      load: async () => (await import("./shell/shell.ts")).shell,
+    },
+    bench: {
+      usage: "bench [options]",
+      summary: "Benchmark a running node",
+      load: async () => (await import("./bench/bench.ts")).bench,
+    },
+    check: {
+      usage: "check DATA_DIR",
+      summary: "Verify the data of a stopped node (read-only)",
+      load: async () => (await import("./check.ts")).check,
+    },
+    recover: {
+      usage: "recover DATA_DIR...",
+      summary: "Recover a cluster that has permanently lost its quorum",
+      load: async () => (await import("./recover.ts")).recover,
+    },
+  } satisfies Record<string, Command>,
+));
+
+/** Picks the command and its arguments. A flag or a path implies `serve`, as with rqlited. */
+export function selectCommand(
+  argv: readonly string[],
+): { readonly command: Command; readonly argv: readonly string[] } {
+  const [first, ...rest] = argv;
+  const command = COMMANDS.get(first);
+  // Nothing may follow a data directory, so further arguments always mean the command.
+  const path = rest.length === 0 ? command?.unlessDirectory : undefined;
+  const isDataDirectory = path !== undefined && isDirectory(path);
+  return command === undefined || isDataDirectory
+    ? { command: SERVE, argv }
+    : { command, argv: rest };
+}
+
+function isDirectory(path: string): boolean {
+  try {
+    return Deno.statSync(path).isDirectory;
+  } catch (error) {
+    // Cron and sudo often run a command in a directory that its user cannot read.
+    const { NotFound, NotADirectory, PermissionDenied } = Deno.errors;
+    if ([NotFound, NotADirectory, PermissionDenied].some((kind) => error instanceof kind)) {
+      return false;
+    }
+    throw error;
+  }
+}
