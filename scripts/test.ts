@@ -4,14 +4,18 @@
  * its own process, several at a time. The last line is `N passed, M failed`, with the matching exit
  * status. Further arguments replace the suite's files: they go to one `deno test`, for example a
  * folder or `--filter`.
+ *
+ * The long suite also builds the executable, and runs `EXECUTABLE_TESTS` against it. If
+ * TEST_EXECUTABLE names one, all tests with real processes use that one.
  */
-import { findTestFiles, splitTestFiles, type Suite } from "./test_files.ts";
-import { TEST_LISTS } from "./test_lists.ts";
+import { findTestFiles, select, splitTestFiles, type Suite } from "./test_files.ts";
+import { EXECUTABLE_TESTS, TEST_LISTS } from "./test_lists.ts";
 
 /** One run of `deno`. */
 interface Job {
   readonly name: string;
   readonly args: readonly string[];
+  readonly environment?: Readonly<Record<string, string>>;
 }
 
 interface Outcome {
@@ -43,14 +47,17 @@ const SLOWEST_SHOWN = 15;
 const PROGRESS_MS = 60_000;
 
 /** Runs a job, passing its stdout and stderr to `onOutput`, and reads the counts of `deno test`. */
-async function run({ name, args }: Job, onOutput: (text: string) => void): Promise<Outcome> {
+async function run(
+  { name, args, environment }: Job,
+  onOutput: (text: string) => void,
+): Promise<Outcome> {
   const startedMs = performance.now();
   const child = new Deno.Command(Deno.execPath(), {
     args: [...args],
     stdin: "null",
     stdout: "piped",
     stderr: "piped",
-    env: { NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1" },
+    env: { NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1", ...environment },
   }).spawn();
   let tail = "";
   const read = async (stream: ReadableStream<Uint8Array<ArrayBuffer>>): Promise<void> => {
@@ -111,7 +118,36 @@ function print(text: string): void {
   for (let at = 0; at < bytes.length;) at += Deno.stdout.writeSync(bytes.subarray(at));
 }
 
+/** Builds the executable, which builds SQLite too, and runs the long suite. */
+async function runWithExecutable(): Promise<Outcome[]> {
+  const all = findTestFiles(".");
+  const chosen = select(all, EXECUTABLE_TESTS);
+  const files = new Set([...splitTestFiles(all, TEST_LISTS).long, ...chosen]);
+  const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
+  try {
+    // Some tests run it as another user.
+    await Deno.chmod(folder, 0o755);
+    const environment = { TEST_EXECUTABLE: `${folder}/dust` };
+    const tests = [...files].map((name) => {
+      return {
+        name,
+        args: [...DENO_TEST, name],
+        ...(chosen.includes(name) ? { environment } : {}),
+      };
+    });
+    const args = ["run", "-A", "--no-prompt", "scripts/compile.ts", "--output", `${folder}/dust`];
+    const built = run({ name: "executable", args }, print);
+    const outcomes = [...await runAll(tests, built), await built];
+    printSlowest(outcomes);
+    return outcomes;
+  } finally {
+    await Deno.remove(folder, { recursive: true });
+  }
+}
+
 async function runSuite(suite: Suite, targets: readonly string[]): Promise<Outcome[]> {
+  const isWholeLong = suite === "long" && targets.length === 0;
+  if (isWholeLong && !Deno.env.get("TEST_EXECUTABLE")) return await runWithExecutable();
   const files = targets.length > 0 ? [] : splitTestFiles(findTestFiles("."), TEST_LISTS)[suite];
   const tests = files.map((name) => ({ name, args: [...DENO_TEST, name] }));
   const built = run(BUILD, print);

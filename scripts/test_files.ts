@@ -45,7 +45,8 @@ export function splitTestFiles(
   return { quick, long: [...slow, ...others.filter((file) => !quick.includes(file))] };
 }
 
-function select(files: readonly string[], entries: readonly string[]): string[] {
+/** The files that `entries` name, in the order of the entries. @throws {Error} as above. */
+export function select(files: readonly string[], entries: readonly string[]): string[] {
   const selected = entries.flatMap((entry) => {
     const matches = files.filter((file) => file === entry || file.startsWith(`${entry}/`));
     if (matches.length > 0) return matches;

@@ -73,3 +73,23 @@ export const TEST_LISTS: TestLists = {
     "src/state_machine/backup/restore_state_test.ts",
   ],
 };
+
+/**
+ * What `deno task test:long` runs against the executable that it builds, instead of the source.
+ * Together they start every kind of Worker, and use TLS, the console, backups and the shell.
+ */
+export const EXECUTABLE_TESTS: readonly string[] = [
+  "tests/executable",
+  "tests/api/console_test.ts",
+  "tests/api/https_test.ts",
+  "tests/api/users_test.ts",
+  "tests/cli/bench_test.ts",
+  "tests/cli/main_test.ts",
+  "tests/cli/shell_test.ts",
+  "tests/cli/shutdown_test.ts",
+  "tests/features/auto_restore_test.ts",
+  "tests/features/backup_test.ts",
+  "tests/features/extension_change_test.ts",
+  "tests/integrity/divergence_test.ts",
+  "tests/integrity/state_scrubbing_test.ts",
+];
