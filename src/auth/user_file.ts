@@ -38,6 +38,22 @@ const HASH = /^\$2[aby]\$(\d\d)\$[./A-Za-z0-9]{53}$/;
 /** Accepted bcrypt costs. Each step doubles the time; a cost of 16 takes several seconds. */
 const HASH_COST = { min: 4, max: 16 } as const;
 
+/** A colon would end the name in an `Authorization` header. */
+export function isUserName(text: string): boolean {
+  return text !== "" && !text.includes(":") && text.length <= TEXT_LENGTH_MAX;
+}
+
+/** Returns the text of the file, without a byte order mark. @throws {FatalError} (1) */
+export function decodeUsers(bytes: Uint8Array, path: string): string {
+  try {
+    return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
+  } catch (cause) {
+    throw new FatalError(1, `Cannot use ${path}: it is not UTF-8 text; save it as UTF-8`, {
+      cause,
+    });
+  }
+}
+
 /**
  * Parses the text of the file.
  * @throws {FatalError} (1) naming the file and the position of the error.
@@ -68,7 +84,7 @@ function userOf(entry: unknown, refuse: Refuse): User {
   }
   const { username: name, password, perms }: Readonly<Record<string, unknown>> = { ...entry };
   if (typeof name !== "string") throw refuse('"username" is missing or not a string');
-  if (name === "" || name.includes(":") || name.length > TEXT_LENGTH_MAX) {
+  if (!isUserName(name)) {
     throw refuse(`"username" must have 1 to ${TEXT_LENGTH_MAX} characters and no colon`);
   }
   const refuseUser: Refuse = (reason) => refuse(`user ${JSON.stringify(name)}: ${reason}`);

@@ -104,7 +104,8 @@ export class Users {
     if (secret?.kind === "plain") return formatAuthorization(`${name}:${secret.password}`);
     const reason = secret === undefined
       ? "the -auth file has no such user"
-      : "the -auth file has only a hash of the password, but joining needs the plain-text password";
+      : "the -auth file has only a hash of the password, but joining needs the plain-text password; " +
+        "with -cert-dir, nodes join without -join-as";
     throw new FatalError(1, `Cannot join as ${JSON.stringify(name)}: ${reason}`);
   }
 

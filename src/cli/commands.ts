@@ -41,6 +41,18 @@ export const COMMANDS: ReadonlyMap<string | undefined, Command> = new Map(Object
       summary: "Benchmark a running node",
       load: async () => (await import("./bench/bench.ts")).bench,
     },
+    cert: {
+      usage: "cert DIR NAME...",
+      summary: "Create or renew the certificates of nodes",
+      load: async () => (await import("./cert/cert.ts")).cert,
+      unlessDirectory: "cert",
+    },
+    user: {
+      usage: "user FILE NAME",
+      summary: "Add or change a user",
+      load: async () => (await import("./user/user.ts")).user,
+      unlessDirectory: "user",
+    },
     check: {
       usage: "check DATA_DIR",
       summary: "Verify the data of a stopped node (read-only)",

@@ -4,6 +4,7 @@
  * milliseconds and all sizes in bytes.
  */
 import { type Address, parseAddress } from "./address.ts";
+import { expandCertificateFolder } from "./certificate_folder.ts";
 import { ignoredFlagNote, ignoredFlagNotices } from "./feature_gate.ts";
 import { formatFlags } from "./flag_help.ts";
 import { environmentName, type FlagOutcome, type FlagValues, parseFlags } from "./flag_parser.ts";
@@ -84,6 +85,8 @@ export interface Config {
     readonly joinIntervalMs: number;
     /** The user from the auth file to join as. */
     readonly joinAs: string | undefined;
+    /** Whether a verified certificate is enough for another node to join, without a user. */
+    readonly admitsByCertificate: boolean;
     /** The number of nodes that bootstrap a new cluster together; below 2 for none. */
     readonly bootstrapExpect: number;
     readonly bootstrapTimeoutMs: number;
@@ -207,7 +210,8 @@ function checkValues(
   parsed: Extract<FlagOutcome<typeof SERVE_FLAGS>, { readonly kind: "values" }>,
   source: ConfigSource,
 ): ConfigOutcome {
-  const { values, given, operands } = parsed;
+  const { given, operands } = parsed;
+  const values = expandCertificateFolder(parsed.values, given);
   const [operand, excess] = operands;
   if (excess !== undefined) {
     return refused(`Data directory must be the last argument: ${excess} follows it`);
@@ -361,6 +365,8 @@ function buildCluster(values: Values, { raftAdvertised }: Addresses): Config["cl
     joinAttempts: Math.max(1, values["join-attempts"]),
     joinIntervalMs: clampToTimerMax(values["join-interval"]),
     joinAs: values["join-as"] || undefined,
+    admitsByCertificate: values["cert-dir"] !== "" && values["join-as"] === "" &&
+      values["node-verify-client"] && values["node-ca-cert"] !== "",
     bootstrapExpect: values["bootstrap-expect"],
     bootstrapTimeoutMs: values["bootstrap-expect-timeout"],
     isReadOnly: values["raft-non-voter"],

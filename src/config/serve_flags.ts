@@ -266,7 +266,7 @@ const CLUSTER_FLAGS = {
     placeholder: "USER",
     description:
       "User to authenticate as with other nodes; the --auth file must hold this user's " +
-      "password in plain text",
+      "password in plain text. Not needed with --cert-dir",
   }),
   "bootstrap-expect": countFlag({
     group: CLUSTER,
@@ -371,6 +371,12 @@ const LOG_FLAGS = {
 
 const SECURITY_FLAGS = {
   "auth": file(SECURITY, "JSON file of users, passwords and permissions; enables authentication"),
+  "cert-dir": textFlag({
+    group: SECURITY,
+    placeholder: "DIR",
+    description: "Folder that dust cert made for this node. It enables HTTPS and mutual TLS " +
+      "between nodes, and lets nodes with a certificate join without --join-as",
+  }),
   "http-ca-cert": file(SECURITY, "CA certificate for verifying the certificates of HTTPS clients"),
   "http-cert": file(SECURITY, "Certificate of the HTTP API; enables HTTPS"),
   "http-key": file(SECURITY, "Private key for --http-cert"),

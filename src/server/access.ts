@@ -3,7 +3,7 @@
  * forwarded reads, writes and administrative requests, and requests to join. Without users,
  * everything is allowed. Authenticating the peer itself is the job of the transport.
  */
-import { parseUsers } from "../auth/user_file.ts";
+import { decodeUsers, parseUsers } from "../auth/user_file.ts";
 import type { Permission } from "../auth/permission.ts";
 import { Users } from "../auth/users.ts";
 import { FatalError } from "../base/errors.ts";
@@ -41,9 +41,11 @@ export class Access {
   readonly credentials: string | undefined;
   /** Authorizes one forwarded write. Undefined if authentication is disabled. */
   readonly authorizeWrite: WriteAuthorizer | undefined;
+  readonly #admitsByCertificate: boolean;
 
   /** @throws {FatalError} (1) if `joinAs` is not a user that a node can join as. */
-  constructor(users: Users | undefined, joinAs: string | undefined) {
+  constructor(users: Users | undefined, { joinAs, admitsByCertificate }: Config["cluster"]) {
+    this.#admitsByCertificate = admitsByCertificate;
     this.users = users;
     this.credentials = joinAs === undefined ? undefined : users?.authorizationOf(joinAs);
     this.authorizeWrite = users === undefined ? undefined : async (credentials, { hasRows }) => {
@@ -83,6 +85,9 @@ export class Access {
   }
 
   async #assertMember(credentials: string | undefined, permission: Permission): Promise<void> {
+    // The transport has verified the caller's certificate. Its holder can already pose as a member,
+    // so a password that every node stores in plain text would protect nothing.
+    if (this.#admitsByCertificate) return;
     const refusal =
       `Cannot join: this cluster requires -join-as with a user that has permission ${permission}`;
     await this.users?.assertAllows(credentials, { permissions: [permission], refusal });
@@ -92,13 +97,15 @@ export class Access {
 /** Reads the `--auth` file, if any. @throws {FatalError} (1) naming the file and the position. */
 export async function loadAccess({ http, cluster }: Config): Promise<Access> {
   const path = http.usersPath;
-  const users = path === undefined ? undefined : new Users(parseUsers(await read(path), path));
-  return new Access(users, cluster.joinAs);
+  const users = path === undefined
+    ? undefined
+    : new Users(parseUsers(decodeUsers(await read(path), path), path));
+  return new Access(users, cluster);
 }
 
-async function read(path: string): Promise<string> {
+async function read(path: string): Promise<Uint8Array> {
   try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(await Deno.readFile(path));
+    return await Deno.readFile(path);
   } catch (error) {
     if (!(error instanceof Error)) throw error;
     throw new FatalError(1, `Cannot read the -auth file ${path}: ${error.message}`);

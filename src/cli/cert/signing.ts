@@ -1,0 +1,127 @@
+/**
+ * Creates keys and signs certificates. Keys are ECDSA P-256, which every TLS client accepts. The
+ * extensions are those that strict verifiers require (`openssl verify -x509_strict`, Python 3.13).
+ */
+// The X.509 library needs this polyfill to be loaded first.
+import "reflect-metadata";
+import * as x509 from "@peculiar/x509";
+import { createPrivateKey, createPublicKey, generateKeyPairSync } from "node:crypto";
+import { isIP } from "node:net";
+import { FatalError } from "../../base/errors.ts";
+import type { Names } from "./host_names.ts";
+
+/** A certificate and its private key, both PEM. */
+export interface KeyPair {
+  readonly certificate: string;
+  readonly key: string;
+}
+
+/** Certificates are valid from a day ago, for machines whose clock is behind. */
+const BACKDATE_MS = 86_400_000;
+
+/** The limit of RFC 5280. Clients ignore the common name, so a longer name is cut. */
+const COMMON_NAME_LENGTH_MAX = 64;
+
+const CRITICAL = true;
+const IS_CA = true;
+
+/** Returns a new private key as PEM. */
+export function createKey(): string {
+  const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+  return privateKey.export({ type: "pkcs8", format: "pem" }).toString();
+}
+
+/** Creates a CA. Its name is unique, so that an old and a new CA can be trusted side by side. */
+export async function createAuthority(notAfter: Date): Promise<KeyPair> {
+  const key = createKey();
+  const publicKey = publicKeyOf(key);
+  const name = `CN=Dust CA ${crypto.getRandomValues(new Uint8Array(4)).toHex()}`;
+  const certificate = await x509.X509CertificateGenerator.create({
+    subject: name,
+    issuer: name,
+    notBefore: new Date(Date.now() - BACKDATE_MS),
+    notAfter,
+    publicKey,
+    ...await signerOf(key),
+    extensions: [
+      new x509.BasicConstraintsExtension(IS_CA, 0, CRITICAL),
+      new x509.KeyUsagesExtension(
+        x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign,
+        CRITICAL,
+      ),
+      await x509.SubjectKeyIdentifierExtension.create(publicKey),
+    ],
+  });
+  return { certificate: `${certificate.toString("pem")}\n`, key };
+}
+
+/**
+ * Signs a certificate with which the holder of `key` can be both a TLS server and a TLS client.
+ * @throws {FatalError} (1) if the CA's type of key is not supported.
+ */
+export async function signCertificate(
+  authority: KeyPair,
+  { names, key, notAfter }: {
+    readonly names: Names;
+    readonly key: string;
+    readonly notAfter: Date;
+  },
+): Promise<string> {
+  const issuer = new x509.X509Certificate(authority.certificate);
+  const issuerKeyId = issuer.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
+  const publicKey = publicKeyOf(key);
+  const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
+  const certificate = await x509.X509CertificateGenerator.create({
+    subject: [{ CN: [names[0].slice(0, COMMON_NAME_LENGTH_MAX)] }],
+    issuer: issuer.subjectName,
+    notBefore: new Date(Date.now() - BACKDATE_MS),
+    notAfter,
+    publicKey,
+    ...await signerOf(authority.key),
+    extensions: [
+      new x509.BasicConstraintsExtension(!IS_CA, undefined, CRITICAL),
+      new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, CRITICAL),
+      new x509.ExtendedKeyUsageExtension([serverAuth, clientAuth]),
+      new x509.SubjectAlternativeNameExtension(
+        names.map((value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value } as const)),
+      ),
+      await x509.SubjectKeyIdentifierExtension.create(publicKey),
+      ...(issuerKeyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(issuerKeyId)]),
+    ],
+  });
+  return `${certificate.toString("pem")}\n`;
+}
+
+/** Returns the host names and IP addresses of a PEM certificate. */
+export function namesIn(certificate: string): readonly string[] {
+  const extension = new x509.X509Certificate(certificate)
+    .getExtension(x509.SubjectAlternativeNameExtension);
+  return (extension?.names.items ?? [])
+    .filter(({ type }) => type === "dns" || type === "ip")
+    .map(({ value }) => value);
+}
+
+function publicKeyOf(key: string): x509.PublicKey {
+  const der = createPublicKey(key).export({ type: "spki", format: "der" });
+  return new x509.PublicKey(new Uint8Array(der));
+}
+
+/** A CA that was made with another tool may have an RSA key. */
+async function signerOf(
+  key: string,
+): Promise<{ readonly signingKey: CryptoKey; readonly signingAlgorithm: Algorithm }> {
+  const { algorithm } = publicKeyOf(key);
+  if (algorithm.name !== "ECDSA" && algorithm.name !== "RSASSA-PKCS1-v1_5") {
+    throw new FatalError(1, `Cannot sign: the CA's key is ${algorithm.name}, not ECDSA or RSA`);
+  }
+  const isP384 = "namedCurve" in algorithm && algorithm.namedCurve === "P-384";
+  const signingAlgorithm = { ...algorithm, hash: isP384 ? "SHA-384" : "SHA-256" };
+  const der = new Uint8Array(createPrivateKey(key).export({ type: "pkcs8", format: "der" }));
+  const isExtractable = false;
+  return {
+    signingKey: await crypto.subtle.importKey("pkcs8", der, signingAlgorithm, isExtractable, [
+      "sign",
+    ]),
+    signingAlgorithm,
+  };
+}

@@ -1,0 +1,135 @@
+/**
+ * `dust user FILE NAME`: adds a user to an `--auth` file, or changes one. The password is stored as
+ * a bcrypt hash. It is never an argument, because other users of the machine can see those.
+ */
+import { getRounds, hashSync } from "bcryptjs";
+import { isPermission, type Permission, PERMISSIONS } from "../../auth/permission.ts";
+import { editUser, usersBeforeEdit } from "../../auth/user_edit.ts";
+import { ALL_USERS, decodeUsers, isUserName, type User } from "../../auth/user_file.ts";
+import { FatalError } from "../../base/errors.ts";
+import { listFlag, switchFlag } from "../../config/flag.ts";
+import { formatFlags } from "../../config/flag_help.ts";
+import { parentPath } from "../../os/files/file_system.ts";
+import { print } from "../print.ts";
+import {
+  attempt,
+  exists,
+  lockFolder,
+  parseArguments,
+  PRIVATE_MODE,
+  runSetup,
+  writeAtomically,
+} from "../setup_command.ts";
+import { readPassword } from "./password_input.ts";
+
+const HASH_COST_DEFAULT = 10;
+
+const FLAGS = {
+  "perms": listFlag({
+    group: "User",
+    placeholder: "PERMISSION,...",
+    description: "What the user may do; required for a new user, and replaces the permissions " +
+      `of an existing one: ${PERMISSIONS.join(", ")}`,
+  }),
+  "keep-password": switchFlag({
+    group: "User",
+    description: "Change only the permissions, without asking for a password",
+  }),
+} as const;
+
+const USAGE = "Usage: dust user [flags] FILE NAME";
+
+interface Request {
+  readonly path: string;
+  readonly name: string;
+  readonly permissions: readonly Permission[] | undefined;
+  readonly keepsPassword: boolean;
+}
+
+/** Runs the command. @returns the exit status. */
+export async function user(argv: readonly string[]): Promise<number> {
+  const wrong = (text: string): number => print(Deno.stderr, `${text}\n${USAGE}\n`, 64);
+  const parsed = parseArguments(FLAGS, argv);
+  if (parsed.kind === "help") return print(Deno.stdout, help());
+  if (parsed.kind === "wrong") return wrong(parsed.message);
+  const { operands: [path = "", name, excess], values, given } = parsed;
+  if (path === "" || name === undefined) return wrong("Give the file of users and a user's name");
+  // Neither message quotes the argument, which may be a password.
+  if (excess !== undefined) {
+    return wrong(
+      "Too many arguments: the password is asked for or read from standard input, " +
+        "permissions follow --perms, and the name * needs quotes",
+    );
+  }
+  if (!isUserName(name)) return wrong("A user's name has 1 to 255 characters and no colon");
+  const unknown = values.perms.find((each) => !isPermission(each));
+  if (unknown !== undefined) {
+    return wrong(`Unknown permission "${unknown}": valid ones are ${PERMISSIONS.join(", ")}`);
+  }
+  const permissions = given.has("perms") ? values.perms.filter(isPermission) : undefined;
+  const keepsPassword = values["keep-password"];
+  if ((keepsPassword || name === ALL_USERS) && permissions === undefined) {
+    return wrong("Nothing to change: give the permissions with --perms");
+  }
+  return await runSetup(() => saveUser({ path, name, permissions, keepsPassword }));
+}
+
+async function saveUser({ path, name, permissions, keepsPassword }: Request): Promise<void> {
+  const users = usersBeforeEdit(read(path), path);
+  const old = users.find((each) => each.name === name);
+  if (old === undefined && (permissions === undefined || keepsPassword)) {
+    const needs = keepsPassword ? "a password" : "permissions, such as --perms query,execute";
+    throw new FatalError(1, `${path} has no user ${name} yet, and a new user needs ${needs}`);
+  }
+  const hash = keepsPassword || name === ALL_USERS
+    ? undefined
+    : hashSync(readPassword(name), costOf(users));
+  using _lock = await lockFolder(parentPath(exists(path) ? Deno.realPathSync(path) : path));
+  // Read again: the file may have changed while the password was typed.
+  writeAtomically(path, editUser(read(path), path, { name, hash, permissions }), PRIVATE_MODE);
+  print(
+    Deno.stdout,
+    `${old === undefined ? "Added" : "Changed"} the user ${name} in ${path}. ` +
+      "Nodes read the file when they start; give all of them the same one.\n",
+  );
+  const mayJoin = old?.permissions.has("join") || old?.permissions.has("join-read-only");
+  if (hash !== undefined && old?.secret.kind === "plain" && mayJoin) {
+    print(
+      Deno.stderr,
+      `warning: A node with --join-as ${name} needs the password in plain text and will not ` +
+        "start with this file; with --cert-dir, nodes join without --join-as\n",
+    );
+  }
+}
+
+/** All hashes of a file need the same cost, or response times would reveal which names exist. */
+function costOf(users: readonly User[]): number {
+  const secret = users.find(({ secret }) => secret.kind === "hash")?.secret;
+  return secret?.kind === "hash" ? getRounds(secret.hash) : HASH_COST_DEFAULT;
+}
+
+/** Returns "" if the file does not exist. @throws {FatalError} (1) */
+function read(path: string): string {
+  if (!exists(path)) return "";
+  return attempt(`read ${path}`, () => {
+    if (Deno.statSync(path).isFile) return decodeUsers(Deno.readFileSync(path), path);
+    throw new FatalError(1, `Cannot use ${path}: it is not a regular file`);
+  });
+}
+
+function help(): string {
+  return `${USAGE}
+
+Adds the user NAME to FILE, the file that nodes read with --auth, or changes that user. The password
+is asked for twice at a terminal, and otherwise read from standard input. It is stored as a bcrypt
+hash. A new file can be read only by its owner; an existing one keeps its owner and mode.
+
+  dust user users.json admin --perms all                     Add a user
+  dust user users.json app --perms query,execute < secret    Add one from a script
+  dust user users.json app                                   Change a password
+  dust user users.json '*' --perms ready                     Allow /readyz without a password
+
+Exit status: 0 done, 1 failed, 64 usage error.
+
+${formatFlags(FLAGS)}`;
+}
