@@ -14,9 +14,7 @@ const DENO_VERSION_MIN = [2, 9] as const;
  * Words that users may try as commands, with a hint. They must not be taken for data directories.
  */
 const COMMAND_HINTS: ReadonlyMap<string | undefined, string> = new Map([
-  ["backup", "use .backup FILE in dust shell"],
-  ["restore", "use .restore FILE in dust shell"],
-  ["boot", "send the file to POST /boot"],
+  ["boot", "use dust restore FILE"],
 ]);
 
 interface Invocation {

@@ -36,6 +36,25 @@ export const COMMANDS: ReadonlyMap<string | undefined, Command> = new Map(Object
       summary: "Open an SQL shell on a running node",
       load: async () => (await import("./shell/shell.ts")).shell,
     },
+    status: {
+      usage: "status [options]",
+      summary: "Show whether a node is ready, and the members of its cluster",
+      load: async () => (await import("./status.ts")).status,
+      unlessDirectory: "status",
+    },
+    // Users keep backups in folders of these two names, so only a node's log makes a data directory.
+    backup: {
+      usage: "backup [options] FILE",
+      summary: "Save a verified backup of a running node",
+      load: async () => (await import("./backup.ts")).backup,
+      unlessDirectory: "backup/log",
+    },
+    restore: {
+      usage: "restore [options] FILE",
+      summary: "Load a backup through a running node",
+      load: async () => (await import("./restore.ts")).restore,
+      unlessDirectory: "restore/log",
+    },
     bench: {
       usage: "bench [options]",
       summary: "Benchmark a running node",

@@ -78,9 +78,9 @@ Deno.test("dust exits with 2 for arguments it cannot parse and with 1 for an inv
 });
 
 Deno.test("dust does not mistake an unknown command for a data directory, and lists the commands", async () => {
-  const { code, stderr } = await dust(["backup"]);
+  const { code, stderr } = await dust(["boot"]);
   strictEqual(code, 2);
-  ok(stderr.startsWith("No such command: dust backup; use .backup FILE in dust shell"), stderr);
+  ok(stderr.startsWith("No such command: dust boot; use dust restore FILE"), stderr);
 });
 
 Deno.test("dust shell behaves against a node as rqlite's end-to-end test expects", async () => {

@@ -17,8 +17,8 @@ import {
   type Workload,
 } from "./bench_workload.ts";
 import { print } from "../print.ts";
-import { withTlsAdvice } from "../shell/shell_client.ts";
-import { INVALID_CREDENTIALS, USER_VARIABLE } from "../shell/shell_options.ts";
+import { withTlsAdvice } from "../client/node_client.ts";
+import { INVALID_CREDENTIALS, USER_VARIABLE } from "../client/connection_options.ts";
 
 const LOAD = "Load";
 const OUTPUT = "Output";

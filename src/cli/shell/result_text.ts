@@ -4,7 +4,13 @@
  * cannot control the terminal. `csv`, `line` and `json` are for programs; `json` is lossless.
  */
 import { escapeControls } from "../../telemetry/log_text.ts";
-import { elementsOf, formatExactJson, type Json, memberOf, plainText } from "./exact_json.ts";
+import {
+  elementsOf,
+  formatExactJson,
+  type Json,
+  memberOf,
+  plainText,
+} from "../client/exact_json.ts";
 
 /** The output formats of `.mode`. */
 export const RESULT_MODES = ["column", "csv", "json", "line"] as const;

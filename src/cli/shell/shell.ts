@@ -6,17 +6,14 @@
  */
 import { print } from "../print.ts";
 import { processVersion } from "../version.ts";
-import { ShellClient } from "./shell_client.ts";
-import { dotCommandNames, runDotCommand, withFile } from "./shell_commands.ts";
+import { ClientError, withFile } from "../client/client_error.ts";
+import { createClient, type NodeClient } from "../client/node_client.ts";
+import { ProgressLine } from "../client/progress_line.ts";
+import { dotCommandNames, runDotCommand } from "./shell_commands.ts";
 import { historyPath, readHistory, writeHistory } from "./shell_history.ts";
 import { type LineSource, PipeLines, TerminalLines } from "./shell_input.ts";
 import { parseShellOptions, type ShellOptions } from "./shell_options.ts";
-import { ShellError, ShellSession } from "./shell_session.ts";
-
-/** The progress line appears once a statement has run for this long. */
-const PROGRESS_DELAY_MS = 1_000;
-const PROGRESS_PERIOD_MS = 100;
-const CLEAR_LINE = "\r\u001b[K";
+import { ShellSession } from "./shell_session.ts";
 
 /** Runs the shell until end of input or an exit command. @returns the exit status. */
 export async function shell(
@@ -40,9 +37,8 @@ async function runShell(
   options: ShellOptions,
   environment: Readonly<Record<string, string>>,
 ): Promise<number> {
-  const http = createHttpClient(options);
-  if (typeof http === "string") return print(Deno.stderr, `ERR! ${http}\n`, 1);
-  const client = new ShellClient(options, http);
+  const client = createClient(options);
+  if (typeof client === "string") return print(Deno.stderr, `ERR! ${client}\n`, 1);
   const isTerminal = Deno.stdin.isTerminal() && Deno.stdout.isTerminal();
   const greeting = await greet(client);
   if (greeting.status !== 0) {
@@ -70,7 +66,7 @@ async function runShell(
       await readLines({ session, lines: new PipeLines(Deno.stdin.readable), progress });
       return session.hasBailed ? 1 : 0;
     } catch (error) {
-      if (!(error instanceof ShellError)) throw error;
+      if (!(error instanceof ClientError)) throw error;
       return print(Deno.stderr, `ERR! ${error.message}\n`, 1);
     }
   }
@@ -104,7 +100,7 @@ async function readLines(options: {
       continue;
     }
     if (line.trim() !== "") typed.push(line);
-    progress?.start();
+    progress?.start((seconds) => `running for ${seconds.toFixed(1)} s, Ctrl-C cancels`);
     const shouldContinue = await session.runLine(line, () => lines.peek());
     progress?.stop();
     if (!shouldContinue) break;
@@ -115,7 +111,7 @@ async function readLines(options: {
 }
 
 /** Fetches the node's version. If the node does not respond, the shell exits before its prompt. */
-async function greet(client: ShellClient): Promise<{ status: number; text: string }> {
+async function greet(client: NodeClient): Promise<{ status: number; text: string }> {
   try {
     const { headers, status } = await client.send({ method: "GET", path: "status" });
     if (status === 401) {
@@ -138,58 +134,7 @@ async function greet(client: ShellClient): Promise<{ status: number; text: strin
       text: `Connected to ${client.address}, version ${version}. Type .help for commands.\n`,
     };
   } catch (error) {
-    if (!(error instanceof Error) || error.name !== "ShellRequestError") throw error;
+    if (!(error instanceof ClientError)) throw error;
     return { status: 1, text: `ERR! ${error.message}\n` };
-  }
-}
-
-/**
- * Creates a client that opens a new connection per request. If a reused connection closes before
- * the response, Deno silently resends the POST, which would execute a write twice.
- * @returns an error message if a certificate or key file cannot be used.
- */
-function createHttpClient(
-  { caFile, certificateFile, keyFile }: ShellOptions,
-): Deno.HttpClient | string {
-  try {
-    return Deno.createHttpClient({
-      poolMaxIdlePerHost: 0,
-      ...(caFile === undefined ? {} : { caCerts: [Deno.readTextFileSync(caFile)] }),
-      ...(certificateFile === undefined || keyFile === undefined
-        ? {}
-        : { cert: Deno.readTextFileSync(certificateFile), key: Deno.readTextFileSync(keyFile) }),
-    });
-  } catch (error) {
-    if (error instanceof Deno.errors.InvalidData) {
-      return `Cannot use ${certificateFile} and ${keyFile}: ${error.message}`;
-    }
-    if (!(error instanceof Error && "code" in error)) throw error;
-    return `Cannot read certificates and keys: ${error.message}`;
-  }
-}
-
-/** Shows the elapsed seconds while a statement runs. Short statements show nothing. */
-class ProgressLine {
-  #timer: ReturnType<typeof setInterval> | undefined;
-  #shown = false;
-
-  start(): void {
-    const start = performance.now();
-    this.#timer = setInterval(() => {
-      const elapsedMs = performance.now() - start;
-      if (elapsedMs < PROGRESS_DELAY_MS) return;
-      this.#shown = true;
-      const text = `running for ${(elapsedMs / 1000).toFixed(1)} s, Ctrl-C cancels`;
-      // CLEAR_LINE erases only one row, so text that wraps in a narrow terminal would pile up.
-      const widthMax = Math.max(1, (Deno.consoleSize().columns || text.length + 1) - 1);
-      print(Deno.stderr, CLEAR_LINE + text.slice(0, widthMax));
-    }, PROGRESS_PERIOD_MS);
-  }
-
-  /** Must be called before anything else is printed. */
-  stop(): void {
-    clearInterval(this.#timer);
-    if (this.#shown) print(Deno.stderr, CLEAR_LINE);
-    this.#shown = false;
   }
 }

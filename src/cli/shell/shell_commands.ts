@@ -3,20 +3,20 @@
  * API; a node that does not implement an operation reports that itself. Names are case-insensitive.
  * The commands do their own file I/O; the session does none.
  */
-import { existsSync } from "node:fs";
-import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
-import { findLibrary } from "../../sqlite/loader.ts";
-import { checkRestorable, restoreParts } from "../../state_machine/backup/restore_parts.ts";
-import { formatExactJson, isJsonObject, type Json, memberOf, plainText } from "./exact_json.ts";
-import { RESULT_MODES } from "./result_text.ts";
-import { saveFile } from "./saved_file.ts";
+import { isDatabaseFile } from "../../command/parsing/file_head.ts";
+import { ClientError, fileError, PermissionError, withFile } from "../client/client_error.ts";
 import {
-  decodeSql,
-  SHELL_LEVELS,
-  ShellError,
-  ShellPermissionError,
-  type ShellSession,
-} from "./shell_session.ts";
+  formatExactJson,
+  isJsonObject,
+  type Json,
+  memberOf,
+  plainText,
+} from "../client/exact_json.ts";
+import { fetchJson, fetchOk } from "../client/responses.ts";
+import { inspectFile, loadInParts, loadWhole } from "../client/restored_file.ts";
+import { saveFile } from "../client/saved_file.ts";
+import { RESULT_MODES } from "./result_text.ts";
+import { decodeSql, SHELL_LEVELS, type ShellSession } from "./shell_session.ts";
 import { formatTree } from "./tree_text.ts";
 
 /** A command handler. `argument` is the trimmed text after the command name; "" for none. */
@@ -118,10 +118,10 @@ export async function runDotCommand(session: ShellSession, line: string): Promis
   const name = word.toLowerCase();
   if (name === "exit" || name === "quit") return false;
   const command = COMMANDS.get(name);
-  if (command === undefined) throw new ShellError(`unknown command .${word}, see .help`);
+  if (command === undefined) throw new ClientError(`unknown command .${word}, see .help`);
   const argument = rest.join(" ").trim();
   if (argument === "" && command.usage !== "" && !command.usage.startsWith("[")) {
-    throw new ShellError(`usage: .${name} ${command.usage}`);
+    throw new ClientError(`usage: .${name} ${command.usage}`);
   }
   await command.run(session, argument);
   return true;
@@ -145,7 +145,7 @@ function toggle(help: string, setting: Switch): DotCommand {
   const run: Run = (session, argument) => {
     const { settings } = session;
     const word = argument.toLowerCase();
-    if (word !== "" && word !== "on" && word !== "off") throw new ShellError("expected on or off");
+    if (word !== "" && word !== "on" && word !== "off") throw new ClientError("expected on or off");
     settings[setting] = word === "" ? !settings[setting] : word === "on";
     if (word === "") session.print(`${settings[setting] ? "on" : "off"}\n`);
   };
@@ -156,7 +156,7 @@ function setLevel(session: ShellSession, argument: string): void {
   const { settings } = session;
   if (argument === "") return session.print(`${settings.level}\n`);
   const level = SHELL_LEVELS.find((each) => each === argument.toLowerCase());
-  if (level === undefined) throw new ShellError(`level must be one of ${SHELL_LEVELS.join(", ")}`);
+  if (level === undefined) throw new ClientError(`level must be one of ${SHELL_LEVELS.join(", ")}`);
   settings.level = level;
 }
 
@@ -164,7 +164,7 @@ function setMode(session: ShellSession, argument: string): void {
   const { settings } = session;
   if (argument === "") return session.print(`${settings.mode}\n`);
   const mode = RESULT_MODES.find((each) => each === argument.toLowerCase());
-  if (mode === undefined) throw new ShellError(`mode must be one of ${RESULT_MODES.join(", ")}`);
+  if (mode === undefined) throw new ClientError(`mode must be one of ${RESULT_MODES.join(", ")}`);
   settings.mode = mode;
 }
 
@@ -198,25 +198,27 @@ function schemaQuery(sql: string): Run {
 function tree(path: string): Run {
   return async (session, key) => {
     const query = key === "" ? "" : `?key=${encodeURIComponent(key)}`;
-    session.printResult(formatTree(await session.fetchJson({ method: "GET", path: path + query })));
+    session.printResult(
+      formatTree(await fetchJson(session.client, { method: "GET", path: path + query })),
+    );
   };
 }
 
 async function nodes(session: ShellSession, argument: string): Promise<void> {
   const path = argument.toLowerCase() === "all" ? "nodes?nonvoters" : "nodes";
-  session.printResult(formatTree(await session.fetchJson({ method: "GET", path })));
+  session.printResult(formatTree(await fetchJson(session.client, { method: "GET", path })));
 }
 
 async function leader(session: ShellSession): Promise<void> {
-  const all = await session.fetchJson({ method: "GET", path: "nodes" });
+  const all = await fetchJson(session.client, { method: "GET", path: "nodes" });
   const entries = isJsonObject(all) ? Object.entries(all) : [];
   const found = entries.find(([, node]) => memberOf(node, "leader") === true);
-  if (found === undefined) throw new ShellError("no leader found");
+  if (found === undefined) throw new ClientError("no leader found");
   session.printResult(formatTree({ [found[0]]: found[1] }));
 }
 
 async function extensions(session: ShellSession): Promise<void> {
-  const status = await session.fetchJson({ method: "GET", path: "status?key=extensions" });
+  const status = await fetchJson(session.client, { method: "GET", path: "status?key=extensions" });
   const names = memberOf(status, "names");
   if (Array.isArray(names)) {
     for (const name of names) {
@@ -231,38 +233,41 @@ async function ready(session: ShellSession): Promise<void> {
 }
 
 async function reap(session: ShellSession): Promise<void> {
-  const response = await session.fetchJson({ method: "POST", path: "reap" });
+  const response = await fetchJson(session.client, { method: "POST", path: "reap" });
   const snapshots = plainText(memberOf(response, "snapshots_reaped")) || "0";
   const wals = plainText(memberOf(response, "wals_checkpointed")) || "0";
   session.print(`snapshots reaped: ${snapshots}, WALs checkpointed: ${wals}\n`);
 }
 
 async function remove(session: ShellSession, id: string): Promise<void> {
-  await session.fetch({ method: "DELETE", path: "remove", body: JSON.stringify({ id }) });
+  await fetchOk(session.client, { method: "DELETE", path: "remove", body: JSON.stringify({ id }) });
 }
 
 async function snapshot(session: ShellSession, trailing: string): Promise<void> {
-  if (!/^\d*$/.test(trailing)) throw new ShellError("TRAILING must be a number");
-  await session.fetch({ method: "POST", path: `snapshot?trailing_logs=${trailing || 0}` });
+  if (!/^\d*$/.test(trailing)) throw new ClientError("TRAILING must be a number");
+  await fetchOk(session.client, {
+    method: "POST",
+    path: `snapshot?trailing_logs=${trailing || 0}`,
+  });
 }
 
 async function setTime(session: ShellSession): Promise<void> {
-  await session.fetch({ method: "POST", path: "time" });
+  await fetchOk(session.client, { method: "POST", path: "time" });
 }
 
 async function runningWrite(session: ShellSession): Promise<void> {
-  const write = await session.fetchJson({ method: "GET", path: "running-write" });
+  const write = await fetchJson(session.client, { method: "GET", path: "running-write" });
   session.printResult(write === null ? "no long write is running\n" : formatTree(write));
 }
 
 async function cancelWrite(session: ShellSession, index: string): Promise<void> {
   const path = `running-write${index === "" ? "" : `?index=${encodeURIComponent(index)}`}`;
-  session.printResult(formatTree(await session.fetchJson({ method: "DELETE", path })));
+  session.printResult(formatTree(await fetchJson(session.client, { method: "DELETE", path })));
 }
 
 async function stepDown(session: ShellSession, id: string): Promise<void> {
   const body = id === "" ? {} : { body: JSON.stringify({ id }) };
-  await session.fetch({ method: "POST", path: "leader?wait=true", ...body });
+  await fetchOk(session.client, { method: "POST", path: "leader?wait=true", ...body });
 }
 
 async function backup(session: ShellSession, file: string): Promise<void> {
@@ -290,10 +295,10 @@ async function requireTables(session: ShellSession, names: readonly string[]): P
     const missing = names.map((name) => name.trim()).find((name) =>
       name !== "" && !known.has(name)
     );
-    if (missing !== undefined) throw new ShellError(`no such table: ${missing}`);
+    if (missing !== undefined) throw new ClientError(`no such table: ${missing}`);
   } catch (error) {
     // A user with the backup permission may lack the query permission.
-    if (!(error instanceof ShellPermissionError)) throw error;
+    if (!(error instanceof PermissionError)) throw error;
   }
 }
 
@@ -306,96 +311,43 @@ async function download(
     try {
       await saveFile(file, content);
     } catch (error) {
-      if (!(error instanceof Error)) throw error;
-      throw new ShellError(`${file}: ${error.message}`, { cause: error });
+      throw fileError(file, error);
     }
   };
-  await session.fetch({ method: "GET", path, unlimited: true, into });
+  await fetchOk(session.client, { method: "GET", path, unlimited: true, into });
 }
 
 async function boot(session: ShellSession, file: string): Promise<void> {
   const body = withFile(file, () => Deno.readFileSync(file));
-  if (!isSqliteFile(body)) throw new ShellError(`${file} is not an SQLite file`);
+  if (!isDatabaseFile(body)) throw new ClientError(`${file} is not an SQLite file`);
   await requireOpen(session);
   const contentType = "application/octet-stream";
-  await session.fetch({ method: "POST", path: "boot", body, contentType, unlimited: true });
-  session.print("Node booted successfully.\n");
-}
-
-/** A file that fits into one request is loaded atomically. Larger databases are sent in parts. */
-async function restore(session: ShellSession, file: string): Promise<void> {
-  const head = withFile(file, () => readHead(file));
-  // Automatic backups are gzipped by default.
-  if (head[0] === 0x1f && head[1] === 0x8b) {
-    throw new ShellError(`${file} is compressed; decompress it with gunzip first`);
-  }
-  // A failed backup can leave an empty file. Loading it would report success and restore nothing.
-  if (Deno.statSync(file).size === 0) throw new ShellError(`${file} is empty`);
-  const isDatabase = isSqliteFile(head);
-  if (isDatabase) requireNoJournal(file);
-  const isInParts = isDatabase &&
-    withFile(file, () => Deno.statSync(file).size) > BODY_BYTES_DEFAULT;
-  await requireOpen(session);
-  if (isInParts) return await restoreInParts(session, file);
-  const body = withFile(file, () => Deno.readFileSync(file));
-  const response = await load(session, body);
-  if (!isDatabase) reportLoad(session, response);
-  session.print("Database restored successfully.\n");
-}
-
-/**
- * Rejects a database with a non-empty WAL or rollback journal. If the file is in use, or was during
- * a crash, these hold its latest commits or the data to roll back a partial transaction.
- */
-function requireNoJournal(file: string): void {
-  for (const journal of [`${file}-wal`, `${file}-journal`]) {
-    if (!existsSync(journal) || Deno.statSync(journal).size === 0) continue;
-    throw new ShellError(
-      `${journal} is part of the database and would not be restored; restore a copy made with: sqlite3 ${file} ".backup COPY"`,
-    );
-  }
-}
-
-async function restoreInParts(session: ShellSession, file: string): Promise<void> {
-  session.print("The file is large; validating it first.\n");
-  const { library } = findLibrary();
-  withFile(file, () => {
-    checkRestorable(library, { path: file, partBytesMax: BODY_BYTES_DEFAULT });
-  });
-  session.print(
-    "Restoring in parts; the database is incomplete until the last part is loaded.\n",
-  );
-  let count = 0;
-  try {
-    for (const part of restoreParts(library, { path: file })) {
-      await load(session, part);
-      count += 1;
-    }
-  } catch (error) {
-    if (!(error instanceof Error)) throw error;
-    const state = count === 0
-      ? ""
-      : `; the database is incomplete after ${count} parts, run the restore again`;
-    throw new ShellError(`${file}: ${error.message}${state}`, { cause: error });
-  }
-  session.print(`Database restored successfully, in ${count} parts.\n`);
-}
-
-/** @throws {ShellError} with the node's error message. */
-async function load(session: ShellSession, body: Uint8Array<ArrayBuffer>): Promise<Json> {
-  const contentType = isSqliteFile(body) ? "application/octet-stream" : "text/plain";
-  const response = await session.fetchJson({
+  await fetchOk(session.client, {
     method: "POST",
-    path: "db/load",
+    path: "boot",
     body,
     contentType,
     unlimited: true,
   });
-  const results = memberOf(response, "results");
-  const first = Array.isArray(results) ? results[0] : undefined;
-  const error = memberOf(response, "error") ?? memberOf(first, "error");
-  if (error !== undefined) throw new ShellError(plainText(error));
-  return first;
+  session.print("Node booted successfully.\n");
+}
+
+async function restore(session: ShellSession, path: string): Promise<void> {
+  const file = inspectFile(path);
+  await requireOpen(session);
+  if (file.needsParts) {
+    session.print("The file is large; validating it first.\n");
+    const count = await loadInParts(session.client, file, (loaded) => {
+      if (loaded > 0) return;
+      session.print(
+        "Restoring in parts; the database is incomplete until the last part is loaded.\n",
+      );
+    });
+    return session.print(`Database restored successfully, in ${count} parts.\n`);
+  }
+  const result = await loadWhole(session.client, file);
+  if (!file.isDatabase) reportLoad(session, result);
+  session.print("Database restored successfully.\n");
 }
 
 function reportLoad(session: ShellSession, result: Json): void {
@@ -404,9 +356,9 @@ function reportLoad(session: ShellSession, result: Json): void {
 }
 
 async function requireOpen(session: ShellSession): Promise<void> {
-  const status = await session.fetchJson({ method: "GET", path: "status" });
+  const status = await fetchJson(session.client, { method: "GET", path: "status" });
   const store = memberOf(status, "store");
-  if (store === undefined) throw new ShellError("the node's store is not open yet");
+  if (store === undefined) throw new ClientError("the node's store is not open yet");
 }
 
 async function readFile(session: ShellSession, file: string): Promise<void> {
@@ -424,7 +376,7 @@ async function readFile(session: ShellSession, file: string): Promise<void> {
 }
 
 async function systemDump(session: ShellSession, file: string): Promise<void> {
-  const all = await session.fetchJson({ method: "GET", path: "nodes" });
+  const all = await fetchJson(session.client, { method: "GET", path: "nodes" });
   let text = "";
   for (const [id, node] of isJsonObject(all) ? Object.entries(all) : []) {
     const origin = plainText(memberOf(node, "api_addr"));
@@ -436,25 +388,4 @@ async function systemDump(session: ShellSession, file: string): Promise<void> {
     }
   }
   withFile(file, () => Deno.writeTextFileSync(file, text));
-}
-
-function readHead(file: string): Uint8Array {
-  using opened = Deno.openSync(file);
-  const head = new Uint8Array(16);
-  opened.readSync(head);
-  return head;
-}
-
-function isSqliteFile(bytes: Uint8Array): boolean {
-  return new TextDecoder().decode(bytes.subarray(0, 15)) === "SQLite format 3";
-}
-
-/** Runs a file operation. @throws {ShellError} with the file name and the OS error. */
-export function withFile<Result>(file: string, use: () => Result): Result {
-  try {
-    return use();
-  } catch (error) {
-    if (error instanceof Error) throw new ShellError(`${file}: ${error.message}`, { cause: error });
-    throw error;
-  }
 }

@@ -27,7 +27,7 @@ export class PipeLines implements LineSource {
     this.#reader = input.getReader();
   }
 
-  /** @throws {ShellError} for a line that is not UTF-8. */
+  /** @throws {ClientError} for a line that is not UTF-8. */
   async next(): Promise<string | undefined> {
     for (;;) {
       const end = this.#rest.indexOf("\n");

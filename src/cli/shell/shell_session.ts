@@ -3,9 +3,11 @@
  * a dot command (shell_commands.ts), `quit` or `exit`, or all or part of an SQL statement for
  * POST /db/request. A failure is printed and affects only that line, unless `--bail` is set.
  */
-import { elementsOf, type Json, memberOf, parseExactJson, plainText } from "./exact_json.ts";
+import { ClientError } from "../client/client_error.ts";
+import type { NodeResponse } from "../client/node_client.ts";
+import { fetchOk, type NodeConnection, parseResponse } from "../client/responses.ts";
+import { elementsOf, type Json, memberOf, plainText } from "../client/exact_json.ts";
 import { formatTable, type ResultMode, type ResultTable, tableOf } from "./result_text.ts";
-import { type ShellRequest, ShellRequestError, type ShellResponse } from "./shell_client.ts";
 import { ShellStatement } from "./shell_statement.ts";
 
 /** The read consistency levels that `.consistency` accepts. */
@@ -29,31 +31,17 @@ export interface ShellOutput {
   readonly appendFile: (path: string, text: string) => void;
 }
 
-/** The part of `ShellClient` that the session uses. */
-export interface ShellConnection {
-  readonly address: string;
-  send(request: ShellRequest): Promise<ShellResponse>;
-}
-
-/** An input line failed. The message is shown to the user. */
-export class ShellError extends Error {
-  override readonly name = "ShellError";
-}
-
-/** The node rejected the request with status 401. */
-export class ShellPermissionError extends ShellError {}
-
 /**
  * Decodes SQL strictly. A lenient decoder would turn invalid bytes into U+FFFD, which would then be
  * stored in the database.
- * @throws {ShellError} if the bytes are not UTF-8.
+ * @throws {ClientError} if the bytes are not UTF-8.
  */
 export function decodeSql(bytes: Uint8Array, source: string): string {
   try {
     return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
   } catch (error) {
     if (!(error instanceof TypeError)) throw error;
-    throw new ShellError(`${source} is not UTF-8 text; convert it with iconv`, { cause: error });
+    throw new ClientError(`${source} is not UTF-8 text; convert it with iconv`, { cause: error });
   }
 }
 
@@ -66,11 +54,11 @@ export type DotCommandRunner = (session: ShellSession, line: string) => Promise<
 /** SQLite's error for a truncated statement. No part of that statement has been executed. */
 const INCOMPLETE = "incomplete input";
 
-/** Maximum length of an input line or response that is quoted in an error message. */
+/** Maximum length of an input line that is quoted in an error message. */
 const QUOTED_CHARACTERS_MAX = 200;
 
 export class ShellSession {
-  readonly client: ShellConnection;
+  readonly client: NodeConnection;
   readonly settings: ShellSettings = {
     mode: "column",
     level: "weak",
@@ -89,7 +77,7 @@ export class ShellSession {
   #hasFailed = false;
 
   constructor(options: {
-    readonly client: ShellConnection;
+    readonly client: NodeConnection;
     readonly output: ShellOutput;
     readonly runDotCommand: DotCommandRunner;
     /** Whether to stop at the first failed line. */
@@ -129,7 +117,7 @@ export class ShellSession {
       }
       await this.runSqlLine(input, peek, { isInteractive: this.#isInteractive });
     } catch (error) {
-      if (!(error instanceof ShellRequestError || error instanceof ShellError)) throw error;
+      if (!(error instanceof ClientError)) throw error;
       this.#printFailure(`ERR! ${error.message}\n`);
     }
     return !this.hasBailed;
@@ -174,29 +162,15 @@ export class ShellSession {
   /** Runs a query for a dot command, at the session's consistency level. */
   async query(sql: string): Promise<ResultTable> {
     const { level, blobArray } = this.settings;
-    const response = await this.fetch({
+    const response = await fetchOk(this.client, {
       method: "POST",
       path: `db/query?level=${level}${blobArray ? "&blob_array" : ""}`,
       body: JSON.stringify([sql]),
     });
     const result = singleResult(response);
     const error = memberOf(result, "error");
-    if (error !== undefined) throw new ShellError(plainText(error));
+    if (error !== undefined) throw new ClientError(plainText(error));
     return tableOf(result) ?? { columns: [], rows: [] };
-  }
-
-  /** Sends a request. @throws {ShellError} with the response text unless the status is 2xx. */
-  async fetch(request: ShellRequest): Promise<ShellResponse> {
-    const response = await this.client.send(request);
-    if (response.status >= 200 && response.status < 300) return response;
-    const text = response.text.trim();
-    const message = `status ${response.status}${text === "" ? "" : `: ${text}`}`;
-    throw response.status === 401 ? new ShellPermissionError(message) : new ShellError(message);
-  }
-
-  /** Like `fetch`, but parses the body. @throws {ShellError} if it is not JSON. */
-  async fetchJson(request: ShellRequest): Promise<Json> {
-    return parseResponse((await this.fetch(request)).text);
   }
 
   /** Prints to standard output, regardless of `.output`. */
@@ -238,7 +212,7 @@ export class ShellSession {
     const path = `db/${forceWrites ? "execute" : "request"}`;
     const query = parameters.length === 0 ? "" : `?${parameters.join("&")}`;
     const body = JSON.stringify([sql]);
-    return singleResult(await this.fetch({ method: "POST", path: path + query, body }));
+    return singleResult(await fetchOk(this.client, { method: "POST", path: path + query, body }));
   }
 
   #printResult(result: Json): void {
@@ -262,28 +236,15 @@ export class ShellSession {
   }
 }
 
-/** @throws {ShellError} unless the response contains exactly one result. */
-function singleResult(response: ShellResponse): Json {
+/** @throws {ClientError} unless the response contains exactly one result. */
+function singleResult(response: NodeResponse): Json {
   const body = parseResponse(response.text);
   const error = memberOf(body, "error");
-  if (error !== undefined) throw new ShellError(plainText(error));
+  if (error !== undefined) throw new ClientError(plainText(error));
   const results = elementsOf(memberOf(body, "results"));
   const [result] = results;
   if (result === undefined || results.length !== 1) {
-    throw new ShellError(`expected one result, got ${results.length}`);
+    throw new ClientError(`expected one result, got ${results.length}`);
   }
   return result;
-}
-
-function parseResponse(text: string): Json {
-  try {
-    return parseExactJson(text);
-  } catch (error) {
-    if (error instanceof SyntaxError) {
-      throw new ShellError(`response is not JSON: ${text.slice(0, QUOTED_CHARACTERS_MAX)}`, {
-        cause: error,
-      });
-    }
-    throw error;
-  }
 }

@@ -2,7 +2,8 @@
  * Tests the requests and output of a shell session against a scripted node.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { type ShellRequest, ShellRequestError, type ShellResponse } from "./shell_client.ts";
+import { ClientError } from "../client/client_error.ts";
+import type { NodeRequest, NodeResponse } from "../client/node_client.ts";
 import { dotCommandNames, runDotCommand } from "./shell_commands.ts";
 import { ShellSession } from "./shell_session.ts";
 
@@ -20,15 +21,16 @@ function script(...responses: (string | readonly [number, string] | Error)[]): S
   const sent: string[] = [];
   const files = new Map<string, string>();
   let output = "";
-  const send = async (request: ShellRequest): Promise<ShellResponse> => {
+  const send = async (request: NodeRequest): Promise<NodeResponse> => {
     const { method, path, body = "" } = request;
+    ok(typeof body !== "function");
     const sentText = typeof body === "string" ? body : new TextDecoder().decode(body);
     sent.push(`${method} ${path} ${sentText}`.trimEnd());
     const next = responses.shift() ?? [500, "no more answers"] as const;
     if (next instanceof Error) throw next;
     const [status, text] = typeof next === "string" ? [200, next] as const : next;
     const bytes = new TextEncoder().encode(text);
-    if (status === 200) await request.into?.(new Blob([bytes]).stream());
+    if (status === 200) await request.into?.(new Blob([bytes]).stream(), new Headers());
     return { status, text, bytes, headers: new Headers() };
   };
   const session = new ShellSession({
@@ -89,7 +91,7 @@ Deno.test("runLine() distinguishes statement errors from request failures", asyn
     '{"results":[]}',
     '{"results":[{"columns":["a"]},{"columns":["a"]}]}',
     "<html>",
-    new ShellRequestError("Canceled"),
+    new ClientError("Canceled"),
   );
   for (let at = 0; at < 7; at++) ok(await session.runLine("SELECT 1"));
   strictEqual(

@@ -1,39 +1,36 @@
 /**
- * The shell's HTTP client: credentials, timeout, redirects, and failover to alternative nodes.
+ * The HTTP client of the commands: credentials, timeout, redirects, and failover to alternative nodes.
  * It runs one request at a time.
  *
  * Invariant: a request is retried on another node only if connecting failed, so a write is never
  * executed twice. If a response is lost, the error says that the write may still take effect.
  */
 import { formatAuthorization } from "../../auth/credentials.ts";
-import type { ShellOptions } from "./shell_options.ts";
+import { ClientError } from "./client_error.ts";
+import type { ConnectionOptions } from "./connection_options.ts";
 
 /** A request whose path is relative to `--prefix`. */
-export interface ShellRequest {
+export interface NodeRequest {
   readonly method: "GET" | "POST" | "DELETE";
   /** Without a leading slash: `db/request?level=weak`. */
   readonly path: string;
-  readonly body?: string | Uint8Array<ArrayBuffer>;
+  /** A function opens a stream, once for each node or redirect that is tried. */
+  readonly body?: string | Uint8Array<ArrayBuffer> | (() => ReadableStream<Uint8Array>);
   readonly contentType?: string;
   /** Sends to this node only, without failover. Example: `http://127.0.0.1:4001`. */
   readonly origin?: string;
   /** Disables the timeout, for backup, boot and restore. */
   readonly unlimited?: boolean;
   /** Consumes the body of a 2xx response as a stream. The returned body is then empty. */
-  readonly into?: (content: ReadableStream<Uint8Array>) => Promise<void>;
+  readonly into?: (content: ReadableStream<Uint8Array>, headers: Headers) => Promise<void>;
 }
 
 /** A response whose body has been read completely. */
-export interface ShellResponse {
+export interface NodeResponse {
   readonly status: number;
   readonly headers: Headers;
   readonly bytes: Uint8Array<ArrayBuffer>;
   readonly text: string;
-}
-
-/** A request got no usable response. The message is shown to the user. */
-export class ShellRequestError extends Error {
-  override readonly name = "ShellRequestError";
 }
 
 /** Explanations for the TLS error names that Deno reports. */
@@ -46,15 +43,40 @@ const TLS_ADVICE: ReadonlyMap<string, string> = new Map([
 /** Maximum number of redirects per request. */
 const REDIRECTS_MAX = 21;
 
+/**
+ * Creates a client that opens a new connection per request. If a reused connection closes before
+ * the response, Deno silently resends the POST, which would execute a write twice.
+ * @returns an error message if a certificate or key file cannot be used.
+ */
+export function createClient(options: ConnectionOptions): NodeClient | string {
+  const { caFile, certificateFile, keyFile } = options;
+  try {
+    const http = Deno.createHttpClient({
+      poolMaxIdlePerHost: 0,
+      ...(caFile === undefined ? {} : { caCerts: [Deno.readTextFileSync(caFile)] }),
+      ...(certificateFile === undefined || keyFile === undefined
+        ? {}
+        : { cert: Deno.readTextFileSync(certificateFile), key: Deno.readTextFileSync(keyFile) }),
+    });
+    return new NodeClient(options, http);
+  } catch (error) {
+    if (error instanceof Deno.errors.InvalidData) {
+      return `Cannot use ${certificateFile} and ${keyFile}: ${error.message}`;
+    }
+    if (!(error instanceof Error && "code" in error)) throw error;
+    return `Cannot read certificates and keys: ${error.message}`;
+  }
+}
+
 /** Sends requests to the current node, and moves to the next one if it is unreachable. */
-export class ShellClient {
-  readonly #options: ShellOptions;
+export class NodeClient {
+  readonly #options: ConnectionOptions;
   readonly #http: Deno.HttpClient;
   #originIndex = 0;
   #running: AbortController | undefined;
 
-  /** @param http holds the certificates and must not pool connections. The caller owns it. */
-  constructor(options: ShellOptions, http: Deno.HttpClient) {
+  /** @param http holds the certificates and must not pool connections. */
+  constructor(options: ConnectionOptions, http: Deno.HttpClient) {
     this.#options = options;
     this.#http = http;
   }
@@ -68,8 +90,8 @@ export class ShellClient {
     return this.#options.credentials !== undefined;
   }
 
-  /** @throws {ShellRequestError} if no node is reachable or no response arrives. */
-  async send(request: ShellRequest): Promise<ShellResponse> {
+  /** @throws {ClientError} if no node is reachable or no response arrives. */
+  async send(request: NodeRequest): Promise<NodeResponse> {
     const attempts = request.origin === undefined ? this.#options.origins.length : 1;
     let failure = "";
     for (let attempt = 0; attempt < attempts; attempt++) {
@@ -82,12 +104,12 @@ export class ShellClient {
       }
     }
     const tried = request.origin ?? this.#options.origins.join(", ");
-    throw new ShellRequestError(`Cannot reach ${tried}: ${withTlsAdvice(failure)}`);
+    throw new ClientError(`Cannot reach ${tried}: ${withTlsAdvice(failure)}`);
   }
 
   /** Aborts the request in flight. @returns whether there was one. */
   cancel(): boolean {
-    this.#running?.abort(new ShellRequestError("Canceled"));
+    this.#running?.abort(new ClientError("Canceled"));
     return this.#running !== undefined;
   }
 
@@ -95,7 +117,7 @@ export class ShellClient {
     return this.#options.origins[this.#originIndex] ?? "";
   }
 
-  async #sendTo(origin: string, request: ShellRequest): Promise<ShellResponse> {
+  async #sendTo(origin: string, request: NodeRequest): Promise<NodeResponse> {
     const controller = new AbortController();
     const { timeoutMs } = this.#options;
     const limit = request.unlimited || timeoutMs === 0 ? [] : [AbortSignal.timeout(timeoutMs)];
@@ -108,7 +130,7 @@ export class ShellClient {
         signal,
       );
       const isStreamed = request.into !== undefined && response.ok && response.body !== null;
-      if (isStreamed) await request.into(response.body);
+      if (isStreamed) await request.into(response.body, response.headers);
       const bytes = isStreamed ? new Uint8Array() : new Uint8Array(await response.arrayBuffer());
       const text = new TextDecoder().decode(bytes);
       return { status: response.status, headers: response.headers, bytes, text };
@@ -117,13 +139,13 @@ export class ShellClient {
     }
   }
 
-  async #follow(url: string, request: ShellRequest, signal: AbortSignal): Promise<Response> {
+  async #follow(url: string, request: NodeRequest, signal: AbortSignal): Promise<Response> {
     let target = url;
     for (let count = 0; count <= REDIRECTS_MAX; count++) {
       const response = await fetch(target, {
         method: request.method,
         headers: this.#headers(request),
-        body: request.body ?? null,
+        body: typeof request.body === "function" ? request.body() : request.body ?? null,
         redirect: "manual",
         signal,
         client: this.#http,
@@ -133,10 +155,10 @@ export class ShellClient {
       await response.body?.cancel();
       target = new URL(location, target).href;
     }
-    throw new ShellRequestError(`More than ${REDIRECTS_MAX} redirects`);
+    throw new ClientError(`More than ${REDIRECTS_MAX} redirects`);
   }
 
-  #headers(request: ShellRequest): Record<string, string> {
+  #headers(request: NodeRequest): Record<string, string> {
     const { credentials } = this.#options;
     const isJson = typeof request.body === "string";
     const type = request.contentType ?? (isJson ? "application/json" : undefined);
@@ -146,16 +168,16 @@ export class ShellClient {
     };
   }
 
-  #translate(error: unknown, request: ShellRequest): unknown {
+  #translate(error: unknown, request: NodeRequest): unknown {
     if (!(error instanceof Error)) return error;
     const mayHaveHappened = request.method === "GET" ? "" : "; a write may still take effect";
     if (error.name === "TimeoutError") {
       const seconds = this.#options.timeoutMs / 1000;
-      return new ShellRequestError(`No response within ${seconds} s${mayHaveHappened}`);
+      return new ClientError(`No response within ${seconds} s${mayHaveHappened}`);
     }
-    if (error.message === "Canceled") return new ShellRequestError(`Canceled${mayHaveHappened}`);
-    if (error instanceof ShellRequestError || !(error instanceof TypeError)) return error;
-    return new ShellRequestError(`No response: ${messageOf(error)}${mayHaveHappened}`);
+    if (error.message === "Canceled") return new ClientError(`Canceled${mayHaveHappened}`);
+    if (error instanceof ClientError || !(error instanceof TypeError)) return error;
+    return new ClientError(`No response: ${messageOf(error)}${mayHaveHappened}`);
   }
 }
 
@@ -172,7 +194,7 @@ function isConnectFailure(error: unknown): boolean {
 }
 
 /** Returns the message of the innermost cause, which is the specific one. */
-function messageOf(error: unknown): string {
+export function messageOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error ?? "");
   return error.cause instanceof Error
     ? messageOf(error.cause)

@@ -52,10 +52,25 @@ Deno.test("saveFile() syncs the directory after the rename", async () => {
   const path = folder.file("backup");
   const synced: string[] = [];
   await saveFile(path, new Blob(["today"]).stream(), {
-    syncDirectory: (directory) => {
-      synced.push(`${directory}: ${Deno.readTextFileSync(path)}`);
-      return Promise.resolve();
+    fileSystem: {
+      syncDirectory: (directory) => {
+        synced.push(`${directory}: ${Deno.readTextFileSync(path)}`);
+        return Promise.resolve();
+      },
     },
   });
   deepStrictEqual(synced, [`${folder.path}: today`]);
+});
+
+Deno.test("saveFile() keeps overlapping downloads apart", async () => {
+  using folder = new TemporaryFolder();
+  const path = folder.file("backup");
+  async function* slow(): AsyncGenerator<Uint8Array> {
+    yield new TextEncoder().encode("first ");
+    await saveFile(path, new Blob(["second download"]).stream());
+    strictEqual(Deno.readTextFileSync(path), "second download");
+    yield new TextEncoder().encode("download");
+  }
+  await saveFile(path, slow());
+  strictEqual(Deno.readTextFileSync(path), "first download");
 });

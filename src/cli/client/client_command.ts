@@ -1,0 +1,96 @@
+/**
+ * What `dust backup`, `dust restore` and `dust status` share: options, help, signals and the exit
+ * status, which is 0 for success, 1 for a failure and 2 for a usage error.
+ */
+import { formatFlags } from "../../config/flag_help.ts";
+import { type FlagTable, type FlagValues, parseFlags } from "../../config/flag_parser.ts";
+import { print } from "../print.ts";
+import { ClientError, PermissionError } from "./client_error.ts";
+import { CONNECTION_FLAGS, connectionOptions } from "./connection_options.ts";
+import { createClient, type NodeClient } from "./node_client.ts";
+import { ProgressLine } from "./progress_line.ts";
+
+/** As in shells: 128 plus the number of the signal. */
+const SIGNAL_STATUSES = [["SIGINT", 130], ["SIGTERM", 143]] as const;
+
+export interface ClientRun<Flags extends FlagTable> {
+  readonly client: NodeClient;
+  readonly values: FlagValues<Flags>;
+  /** The FILE argument; "" if the command takes none. */
+  readonly file: string;
+  readonly progress: ProgressLine;
+}
+
+export interface ClientCommand<Flags extends FlagTable> {
+  readonly name: string;
+  readonly takesFile: boolean;
+  readonly help: string;
+  /** Its own flags, besides those of the connection. */
+  readonly flags: Flags;
+  /** For the message about status 401, such as `the "load" permission`. */
+  readonly needs: string;
+  /** The message for SIGINT and SIGTERM. */
+  readonly interrupted: string;
+  /** @returns the exit status. @throws {ClientError} */
+  readonly run: (run: ClientRun<Flags>) => Promise<number>;
+}
+
+/** Parses the arguments and runs the command. @returns the exit status. */
+export async function runClientCommand<Flags extends FlagTable>(
+  command: ClientCommand<Flags>,
+  argv: readonly string[],
+  environment: Readonly<Record<string, string>>,
+): Promise<number> {
+  const { name, takesFile } = command;
+  const usage = `Usage: dust ${name} [options]${takesFile ? " FILE" : ""}`;
+  const refuse = (message: string): number =>
+    print(Deno.stderr, `${message}\n${usage}; see dust ${name} --help\n`, 2);
+  const flags = { ...command.flags, ...CONNECTION_FLAGS };
+  const parsed = parseFlags(flags, { argv, environment, environmentPrefix: undefined });
+  if (parsed.kind === "help") {
+    const host = "If no option selects the node, DUST_HOST does, for example https://db1:4001.";
+    return print(Deno.stdout, `${usage}\n\n${command.help}\n\n${host}\n\n${formatFlags(flags)}`);
+  }
+  if (parsed.kind === "wrong") return refuse(parsed.message);
+  const { given, operands } = parsed;
+  // The compiler cannot split the values of a table whose type is generic.
+  const values = parsed.values as FlagValues<Flags> & FlagValues<typeof CONNECTION_FLAGS>;
+  const [file = ""] = operands;
+  const excess = operands[takesFile ? 1 : 0];
+  if (excess !== undefined) {
+    return refuse(`Unexpected argument: ${excess}${takesFile ? "; FILE must come last" : ""}`);
+  }
+  if (takesFile && file === "") return refuse("No file given");
+  const options = connectionOptions({ values, given, environment });
+  if (typeof options === "string") return refuse(options);
+  const client = createClient(options);
+  if (typeof client === "string") return print(Deno.stderr, `dust ${name}: ${client}\n`, 1);
+  return await runReportingErrors(command, { client, values, file, progress: new ProgressLine() });
+}
+
+async function runReportingErrors<Flags extends FlagTable>(
+  command: ClientCommand<Flags>,
+  run: ClientRun<Flags>,
+): Promise<number> {
+  const { client, progress } = run;
+  const fail = (message: string, status: number): number => {
+    progress.stop();
+    return print(Deno.stderr, `dust ${command.name}: ${message}\n`, status);
+  };
+  // Unlike death by a signal, an exit removes the temporary files.
+  for (const [signal, status] of SIGNAL_STATUSES) {
+    Deno.addSignalListener(signal, () => Deno.exit(fail(command.interrupted, status)));
+  }
+  try {
+    return await command.run(run);
+  } catch (error) {
+    if (!(error instanceof ClientError)) throw error;
+    if (!(error instanceof PermissionError)) return fail(error.message, 1);
+    const cause = client.hasCredentials
+      ? `rejected the user or password, or the user lacks ${command.needs}`
+      : "requires credentials; set DUST_USER to NAME:PASSWORD";
+    return fail(`${client.address} ${cause}`, 1);
+  } finally {
+    progress.stop();
+  }
+}

@@ -1,0 +1,24 @@
+/** The expected failures of the shell and the other clients. */
+
+/** A request, a file operation or a line of input failed. The message is shown to the user. */
+export class ClientError extends Error {
+  override readonly name = "ClientError";
+}
+
+/** The node rejected the request with status 401. */
+export class PermissionError extends ClientError {}
+
+/** Runs a file operation. @throws {ClientError} with the file name and the OS error. */
+export function withFile<Result>(file: string, use: () => Result): Result {
+  try {
+    return use();
+  } catch (error) {
+    throw fileError(file, error);
+  }
+}
+
+/** Prefixes the error of a file operation with the file's name. */
+export function fileError(file: string, error: unknown): unknown {
+  if (!(error instanceof Error)) return error;
+  return new ClientError(`${file}: ${error.message}`, { cause: error });
+}

@@ -1,0 +1,163 @@
+/**
+ * The options with which a client selects a node and authenticates. Flag names match rqlite's
+ * shell. `RQLITE_HOST` is supported too, but `DUST_HOST` takes precedence.
+ */
+import { durationFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
+import type { FlagValues } from "../../config/flag_parser.ts";
+
+/** Supplies `NAME:PASSWORD` if `--user` is not given. */
+export const USER_VARIABLE = "DUST_USER";
+
+/** The error for credentials without a colon. */
+export const INVALID_CREDENTIALS =
+  `Flag --user and ${USER_VARIABLE} must have the form NAME:PASSWORD`;
+
+const HOST_VARIABLE = /^(?:([a-z]+):)?\/\/(\[[^\]/]+\]|[^:/]+)(?::(\d+))?\/?$/;
+
+const CONNECTION = "Connection";
+
+export const CONNECTION_FLAGS = {
+  "host": textFlag({
+    group: CONNECTION,
+    placeholder: "HOST",
+    initial: "127.0.0.1",
+    description: "Node to connect to",
+    aliases: ["H"],
+  }),
+  "port": textFlag({
+    group: CONNECTION,
+    placeholder: "PORT",
+    initial: "4001",
+    description: "HTTP port of the node",
+    aliases: ["p"],
+  }),
+  "scheme": textFlag({
+    group: CONNECTION,
+    placeholder: "SCHEME",
+    initial: "http",
+    description: "http or https",
+    aliases: ["s"],
+  }),
+  "prefix": textFlag({
+    group: CONNECTION,
+    placeholder: "PATH",
+    initial: "/",
+    description: "URL path prefix of the API, if it is behind a proxy",
+    aliases: ["P"],
+  }),
+  "alternatives": listFlag({
+    group: CONNECTION,
+    placeholder: "HOST:PORT,...",
+    description: "Nodes to try if the first is unreachable",
+    aliases: ["a"],
+  }),
+  "user": textFlag({
+    group: CONNECTION,
+    placeholder: "NAME:PASSWORD",
+    description: `Credentials; prefer ${USER_VARIABLE}, since other users can see the command line`,
+    aliases: ["u"],
+  }),
+  "http-timeout": durationFlag({
+    group: CONNECTION,
+    initial: "30s",
+    description: "Request timeout; 0s disables it. Does not apply to backup, boot and restore",
+    aliases: ["t"],
+  }),
+  "ca-cert": textFlag({
+    group: CONNECTION,
+    placeholder: "FILE",
+    description: "CA certificate for verifying the node",
+    aliases: ["c"],
+  }),
+  "client-cert": textFlag({
+    group: CONNECTION,
+    placeholder: "FILE",
+    description: "Client certificate for mutual TLS",
+    aliases: ["d"],
+  }),
+  "client-key": textFlag({
+    group: CONNECTION,
+    placeholder: "FILE",
+    description: "Private key of the client certificate",
+    aliases: ["k"],
+  }),
+  "insecure": switchFlag({
+    group: CONNECTION,
+    description: "Skip certificate verification (not available yet)",
+    aliases: ["i"],
+  }),
+} as const;
+
+export interface ConnectionOptions {
+  /** Nodes in the order in which they are tried, such as `http://127.0.0.1:4001`; at least one. */
+  readonly origins: readonly string[];
+  /** Begins and ends with `/`. */
+  readonly prefix: string;
+  /** `name:password`, or undefined. */
+  readonly credentials: string | undefined;
+  /** 0: no limit. */
+  readonly timeoutMs: number;
+  /** File paths. */
+  readonly caFile: string | undefined;
+  readonly certificateFile: string | undefined;
+  readonly keyFile: string | undefined;
+}
+
+interface Source {
+  readonly values: FlagValues<typeof CONNECTION_FLAGS>;
+  readonly given: ReadonlySet<string>;
+  readonly environment: Readonly<Record<string, string>>;
+}
+
+/** Validates the parsed flags and applies the environment. @returns a message if they are wrong. */
+export function connectionOptions(source: Source): ConnectionOptions | string {
+  const { values, environment } = source;
+  if (values.insecure) return "Not available yet: --insecure; use --ca-cert instead";
+  if ((values["client-cert"] === "") !== (values["client-key"] === "")) {
+    return "Flags --client-cert and --client-key must be given together";
+  }
+  const credentials = values.user || environment[USER_VARIABLE] || undefined;
+  if (credentials?.includes(":") === false) return INVALID_CREDENTIALS;
+  const target = targetOf(source);
+  if (typeof target === "string") return target;
+  return {
+    origins: [`${target.host}:${target.port}`, ...values.alternatives]
+      .map((address) => `${target.scheme}://${address}`),
+    prefix: `/${values.prefix.replace(/^\/+|\/+$/g, "")}/`.replace("//", "/"),
+    credentials,
+    timeoutMs: values["http-timeout"],
+    caFile: values["ca-cert"] || undefined,
+    certificateFile: values["client-cert"] || undefined,
+    keyFile: values["client-key"] || undefined,
+  };
+}
+
+interface Target {
+  readonly scheme: string;
+  readonly host: string;
+  readonly port: string;
+}
+
+/** The host variable applies only if none of --host, --port and --scheme is given. */
+function targetOf({ values, given, environment }: Source): Target | string {
+  let { scheme, host, port }: Target = values;
+  const name = environment["DUST_HOST"] ? "DUST_HOST" : "RQLITE_HOST";
+  const variable = environment[name] ?? "";
+  const isGiven = given.has("host") || given.has("port") || given.has("scheme");
+  if (variable !== "" && !isGiven) {
+    const match = HOST_VARIABLE.exec(variable);
+    if (match === null) return `Variable ${name} must look like http://host:4001, not ${variable}`;
+    scheme = match[1] ?? scheme;
+    host = match[2] ?? host;
+    port = match[3] ?? port;
+  }
+  if (scheme !== "http" && scheme !== "https") return `Scheme must be http or https, not ${scheme}`;
+  if (!/^\d{1,5}$/.test(port) || Number(port) > 65_535) {
+    return `Port must be a number up to 65535, not ${port}`;
+  }
+  // One colon means host:port. Two or more mean an IPv6 address.
+  if (/\/|^[^:]*:[^:]*$/.test(host)) {
+    return `Host must be a name or an address, not ${host}; use -p for the port, -s for the scheme`;
+  }
+  return { scheme, host: host.includes(":") && !host.startsWith("[") ? `[${host}]` : host, port };
+}

@@ -1,0 +1,39 @@
+/** Turns a node's error statuses and malformed responses into errors for the user. */
+import { ClientError, PermissionError } from "./client_error.ts";
+import { type Json, parseExactJson } from "./exact_json.ts";
+import type { NodeClient, NodeRequest, NodeResponse } from "./node_client.ts";
+
+export type NodeConnection = Pick<NodeClient, "address" | "send">;
+
+/** Maximum length of a response that is quoted in an error message. */
+const QUOTED_CHARACTERS_MAX = 200;
+
+/** Sends a request. @throws {ClientError} with the response text unless the status is 2xx. */
+export async function fetchOk(client: NodeConnection, request: NodeRequest): Promise<NodeResponse> {
+  const response = await client.send(request);
+  if (response.status >= 200 && response.status < 300) return response;
+  throw statusError(response);
+}
+
+/** Like `fetchOk`, but parses the body. @throws {ClientError} if it is not JSON. */
+export async function fetchJson(client: NodeConnection, request: NodeRequest): Promise<Json> {
+  return parseResponse((await fetchOk(client, request)).text);
+}
+
+/** The error for a response with an unexpected status. */
+export function statusError(response: NodeResponse): ClientError {
+  const text = response.text.trim();
+  const message = `status ${response.status}${text === "" ? "" : `: ${text}`}`;
+  return response.status === 401 ? new PermissionError(message) : new ClientError(message);
+}
+
+/** @throws {ClientError} if `text` is not JSON. */
+export function parseResponse(text: string): Json {
+  try {
+    return parseExactJson(text);
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+    const quoted = text.slice(0, QUOTED_CHARACTERS_MAX);
+    throw new ClientError(`response is not JSON: ${quoted}`, { cause: error });
+  }
+}

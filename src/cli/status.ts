@@ -1,0 +1,159 @@
+/** `dust status`: a summary of /readyz, /status and /nodes, for people or as JSON. */
+import { switchFlag } from "../config/flag.ts";
+import { type ClientRun, runClientCommand } from "./client/client_command.ts";
+import { ClientError } from "./client/client_error.ts";
+import { elementsOf, type Json, memberOf, plainText } from "./client/exact_json.ts";
+import type { NodeClient } from "./client/node_client.ts";
+import { megabytes } from "./client/progress_line.ts";
+import { fetchJson, statusError } from "./client/responses.ts";
+import { print } from "./print.ts";
+
+const FLAGS = {
+  "json": switchFlag({ group: "Output", description: "Print one line of JSON" }),
+} as const;
+
+const HELP = `Shows whether a node is ready, its role, and the members of its cluster.
+
+Exit status: 0 the node is ready, even if other members are unreachable, 1 it is not ready or its
+status cannot be read, 2 usage error.`;
+
+/** How long the node waits for each other member. */
+const MEMBER_TIMEOUT = "2s";
+
+/** The output of `--json`. Scripts depend on these keys. */
+interface Report {
+  readonly address: string;
+  readonly ready: boolean;
+  /** Why the node is not ready, or what could not be read; null if there is no such problem. */
+  readonly error: string | null;
+  /** Null if the node did not report it. */
+  readonly node: NodeReport | null;
+  readonly members: readonly MemberReport[];
+}
+
+interface NodeReport {
+  readonly id: string;
+  readonly state: string;
+  readonly version: string;
+  readonly uptime: string;
+  readonly storage: string;
+  readonly database_bytes: number;
+  readonly term: number;
+  readonly commit_index: number;
+  readonly applied_index: number;
+}
+
+interface MemberReport {
+  readonly id: string;
+  readonly role: "leader" | "voter" | "read replica";
+  readonly raft_address: string;
+  readonly api_url: string | null;
+  readonly reachable: boolean;
+  readonly error: string | null;
+}
+
+/** Runs the command. @returns the exit status. */
+export function status(
+  argv: readonly string[],
+  environment: Readonly<Record<string, string>>,
+): Promise<number> {
+  const command = {
+    name: "status",
+    takesFile: false,
+    help: HELP,
+    flags: FLAGS,
+    needs: 'the "ready" and "status" permissions',
+    interrupted: "interrupted",
+    run,
+  };
+  return runClientCommand(command, argv, environment);
+}
+
+async function run({ client, values }: ClientRun<typeof FLAGS>): Promise<number> {
+  let report: Report = { address: "", ready: false, error: null, node: null, members: [] };
+  try {
+    const error = await whyNotReady(client);
+    report = { ...report, address: client.address, ready: error === null, error };
+    report = { ...report, node: await fetchNode(client) };
+    report = { ...report, members: await fetchMembers(client) };
+  } catch (error) {
+    // A node that is still starting may answer only /readyz, and that answer is worth showing.
+    if (!(error instanceof ClientError) || (!values.json && report.error === null)) throw error;
+    report = { ...report, address: client.address, error: report.error ?? error.message };
+  }
+  const text = values.json ? `${JSON.stringify(report)}\n` : reportText(report);
+  return print(Deno.stdout, text, report.error === null ? 0 : 1);
+}
+
+/** @returns null if the node is ready. */
+async function whyNotReady(client: NodeClient): Promise<string | null> {
+  const response = await client.send({ method: "GET", path: "readyz" });
+  if (response.status !== 200 && response.status !== 503) throw statusError(response);
+  // Each line is one check, and the last one is the one that failed.
+  const last = response.text.trim().split("\n").at(-1) ?? "";
+  return response.status === 200 ? null : last.replace(/^\[\+\]/, "") || "status 503";
+}
+
+async function fetchNode(client: NodeClient): Promise<NodeReport> {
+  const tree = await fetchJson(client, { method: "GET", path: "status" });
+  const at = (path: string): string =>
+    plainText(path.split(".").reduce<Json | undefined>(memberOf, tree));
+  if (at("store.node_id") === "") throw new ClientError("the node's store is not open yet");
+  return {
+    id: at("store.node_id"),
+    state: at("store.raft.state").toLowerCase(),
+    version: at("build.version"),
+    uptime: at("node.uptime").replace(/\.\d+s$/, "s"),
+    storage: at("store.sqlite3.mode"),
+    database_bytes: Number(at("store.sqlite3.db_size")),
+    term: Number(at("store.raft.term")),
+    commit_index: Number(at("store.raft.commit_index")),
+    applied_index: Number(at("store.raft.applied_index")),
+  };
+}
+
+async function fetchMembers(client: NodeClient): Promise<MemberReport[]> {
+  const path = `nodes?nonvoters&ver=2&timeout=${MEMBER_TIMEOUT}`;
+  const response = await fetchJson(client, { method: "GET", path });
+  return elementsOf(memberOf(response, "nodes")).map((member) => {
+    const is = (name: string): boolean => memberOf(member, name) === true;
+    const text = (name: string): string => plainText(memberOf(member, name));
+    return {
+      id: text("id"),
+      role: is("leader") ? "leader" : is("voter") ? "voter" : "read replica",
+      raft_address: text("addr"),
+      api_url: text("api_addr") || null,
+      reachable: is("reachable"),
+      error: text("error") || null,
+    };
+  });
+}
+
+function reportText({ address, error, node, members }: Report): string {
+  const name = node === null ? "The node" : `Node ${node.id}`;
+  const lines = [`${name} at ${address} is ${error === null ? "ready" : `not ready: ${error}`}`];
+  if (node !== null) {
+    lines.push(
+      `Version ${node.version}, up ${node.uptime}, ${
+        megabytes(node.database_bytes)
+      } in ${node.storage} mode`,
+      `Raft: ${node.state} in term ${node.term}, applied ${node.applied_index} of ${node.commit_index} committed entries`,
+    );
+  }
+  if (members.length > 0) lines.push("", ...memberTable(members));
+  return `${lines.join("\n")}\n`;
+}
+
+function memberTable(members: readonly MemberReport[]): string[] {
+  const rows = [
+    ["MEMBER", "ROLE", "RAFT ADDRESS", "API"],
+    ...members.map((
+      { id, role, raft_address, api_url, error },
+    ) => [id, role, raft_address, api_url ?? `unreachable: ${error}`]),
+  ];
+  const widthOf = (column: number): number =>
+    Math.max(...rows.map((row) => row[column]?.length ?? 0));
+  return rows.map((row) =>
+    row.map((cell, column) => cell.padEnd(widthOf(column))).join("  ").trimEnd()
+  );
+}
