@@ -85,6 +85,7 @@ export const EXECUTABLE_TESTS: readonly string[] = [
   "tests/api/users_test.ts",
   "tests/cli/bench_test.ts",
   "tests/cli/main_test.ts",
+  "tests/cli/secure_cluster_test.ts",
   "tests/cli/shell_test.ts",
   "tests/cli/shutdown_test.ts",
   "tests/features/auto_restore_test.ts",

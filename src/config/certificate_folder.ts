@@ -20,7 +20,7 @@ export const CERTIFICATE_FILES = {
  */
 export function expandCertificateFolder(values: Values, given: ReadonlySet<string>): Values {
   if (values["cert-dir"] === "") return values;
-  const folder = values["cert-dir"].replace(/\/+$/, "");
+  const folder = values["cert-dir"].replace(/(?<=.)\/+$/, "");
   const certificate = `${folder}/${CERTIFICATE_FILES.certificate}`;
   const key = `${folder}/${CERTIFICATE_FILES.key}`;
   const defaults: readonly Partial<Values>[] = [
@@ -31,5 +31,14 @@ export function expandCertificateFolder(values: Values, given: ReadonlySet<strin
   ];
   return defaults
     .filter((flags) => !Object.keys(flags).some((name) => given.has(name)))
-    .reduce<Values>((all, flags) => ({ ...all, ...flags }), values);
+    .reduce<Values>((all, flags) => ({ ...all, ...flags }), { ...values, "cert-dir": folder });
+}
+
+/** Whether `path` is the certificate that `--cert-dir` supplies. */
+export function isFromCertificateFolder(
+  path: string | undefined,
+  { certificateFolder }: { readonly certificateFolder: string | undefined },
+): boolean {
+  return certificateFolder !== undefined &&
+    path === `${certificateFolder}/${CERTIFICATE_FILES.certificate}`;
 }

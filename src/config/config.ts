@@ -22,6 +22,8 @@ export interface Config {
   readonly dataDirectory: string;
   /** The node's name in the cluster; never empty. */
   readonly nodeId: string;
+  /** The folder of `--cert-dir`. The TLS settings below already name its files. */
+  readonly certificateFolder: string | undefined;
   readonly http: {
     readonly listen: Address;
     readonly advertised: Address;
@@ -274,6 +276,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
   return {
     dataDirectory,
     nodeId: values["node-id"] || addresses.raftAdvertised.text,
+    certificateFolder: values["cert-dir"] || undefined,
     http: {
       listen: addresses.http,
       advertised: addresses.httpAdvertised,

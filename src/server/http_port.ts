@@ -2,13 +2,11 @@
  * The client port: loads its TLS certificate and starts the HTTP server implementation that
  * supports the configured features.
  */
-import { FatalError } from "../base/errors.ts";
 import { isLoopback } from "../config/address.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
 import { HttpApi } from "../http/http_api.ts";
 import { type HttpServer, type ServerCertificate, startHttpServer } from "../http/server/server.ts";
-import type { Clock } from "../os/clock.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
 import type { TlsFiles, TlsMaterial } from "../transport/tls/tls_files.ts";
 import { crash } from "./crash.ts";
@@ -19,19 +17,14 @@ const SECRET_FLAG = /^--?(?:cdc|disco)-config$/;
 const SECRET_ARGUMENT = /^(--?(?:cdc|disco)-config=).*/s;
 const HIDDEN = "...";
 
-/** Loads the HTTPS certificate, if any. @throws {FatalError} (1) if it is invalid or expired. */
-export async function loadHttpTls({ http }: Config, clock: Clock): Promise<TlsFiles | undefined> {
+/** Loads the HTTPS certificate, if any. @throws {FatalError} (1) if it is invalid. */
+export async function loadHttpTls({ http }: Config): Promise<TlsFiles | undefined> {
   if (http.tls === undefined) return undefined;
   // Imported lazily: only HTTPS needs it.
   const { loadMaterial, TlsFiles } = await import("../transport/tls/tls_files.ts");
   const paths = { ...http.tls, caPath: http.clientCertificates?.caPath };
   const words = { name: "HTTP port", refusal: "clients will reject this node" };
-  const files = new TlsFiles({ paths, words, material: await loadMaterial(paths) });
-  if (Date.parse(files.validTo) > clock.wallMs()) return files;
-  throw new FatalError(
-    1,
-    `Cannot use ${paths.certificatePath}: the certificate expired on ${files.validTo}`,
-  );
+  return new TlsFiles({ paths, words, material: await loadMaterial(paths) });
 }
 
 /**

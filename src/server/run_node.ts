@@ -12,6 +12,8 @@
 import type { AutoBackup } from "../backup/auto_backup.ts";
 import type { ChangeFeed } from "../cdc/change_feed.ts";
 import { runInBackground } from "../base/background.ts";
+import { shellWord } from "../base/shell_word.ts";
+import { CERTIFICATE_FILES, isFromCertificateFolder } from "../config/certificate_folder.ts";
 import type { Config } from "../config/config.ts";
 import { FatalError } from "../base/errors.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
@@ -79,7 +81,13 @@ async function runUntilStopped(
   manager: ServiceManager,
 ): Promise<number> {
   const access = await loadAccess(config);
-  const tls = await loadHttpTls(config, clock);
+  const tls = await loadHttpTls(config);
+  if (tls !== undefined || config.cluster.tls !== undefined) {
+    // Imported lazily: only TLS needs it.
+    const { checkCertificates } = await import("./certificate_check.ts");
+    const options = { https: tls?.material, wallMs: clock.wallMs() };
+    for (const warning of await checkCertificates(config, options)) logger.warn(warning);
+  }
   const sqlite = await prepareLibrary({ path: config.storage.sqliteLibrary, signal: stop });
   if (sqlite === undefined) return 0;
   const registration = await openRegistration({ config, clock, logger, stop });
@@ -229,7 +237,10 @@ function stopSignal(logger: Logger): AbortSignal {
 
 function banner(config: Config, { stateMachine }: OpenedData): string {
   const { apiUrl } = nodeIdentity(config);
-  const curl = config.http.usersPath === undefined ? "curl -s" : "curl -s -u NAME:PASSWORD";
+  const ca = isFromCertificateFolder(config.http.tls?.certificatePath, config)
+    ? ` --cacert ${shellWord(`${config.certificateFolder}/${CERTIFICATE_FILES.ca}`)}`
+    : "";
+  const curl = `curl -s${ca}${config.http.usersPath === undefined ? "" : " -u NAME:PASSWORD"}`;
   const url = apiUrl.replace(/^http:\/\//, "");
   return [
     `Dust ${DUST_VERSION} is ready: ${apiUrl}, data in ${config.dataDirectory} (${config.storage.mode} mode)`,

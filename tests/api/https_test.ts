@@ -192,7 +192,10 @@ Deno.test("an unusable certificate fails startup with a one-sentence error", asy
   Deno.removeSync(key);
   match(await start(), /^fatal: Cannot read \/key.pem: No such file.*\n$/);
   folder.write(makeSigned(-1));
-  match(await start(), /^fatal: Cannot use \/cert.pem: the certificate expired on .* GMT\n$/);
+  match(
+    await start(),
+    /^fatal: Cannot use \/cert.pem: the certificate expired on .* GMT; renew it\n$/,
+  );
 });
 
 Deno.test("HttpServer.renew() lets in-flight requests finish, and keeps its certificate if the new one is invalid", async () => {

@@ -23,7 +23,7 @@ import {
   writeCertificates,
 } from "./cert_folder.ts";
 import { folderNameOf, type Names, parseNames } from "./host_names.ts";
-import { createAuthority, createKey, signCertificate } from "./signing.ts";
+import { createKey, Signer } from "./signer.ts";
 import { type CertifiedNode, startCommands } from "./start_commands.ts";
 
 const DAY_MS = 86_400_000;
@@ -95,7 +95,8 @@ async function certify(request: Request): Promise<void> {
   const nodes = (request.nodes.length > 0 ? request.nodes : present)
     .map((node) => plan(node, request, found));
   if (nodes.length === 0) throw new FatalError(1, `Cannot renew: ${directory} has no certificates`);
-  const authority = found ?? writeAuthority(directory, await createAuthority(daysFromNow(CA_DAYS)));
+  using signer = new Signer();
+  const authority = found ?? await createAuthority(directory, signer);
   const caPath = `${directory}/${CERTIFICATE_FILES.ca}`;
   const caEnd = endOf(authority.certificate);
   if (caEnd.getTime() < Date.now()) {
@@ -104,7 +105,7 @@ async function certify(request: Request): Promise<void> {
   }
   const lines = [`${found ? "Using" : "Created"} the CA ${caPath}, valid until ${dayOf(caEnd)}`];
   const notAfter = daysFromNow(days) < caEnd ? daysFromNow(days) : caEnd;
-  for (const node of nodes) lines.push(await issue(node, { authority, notAfter, renew }));
+  for (const node of nodes) lines.push(await issue(node, { signer, authority, notAfter, renew }));
   const others = present.filter(({ folder }) => !nodes.some((node) => node.folder === folder));
   lines.push("", renew ? RENEWED : nextSteps(directory, startCommands(nodes, others)));
   print(Deno.stdout, lines.join("\n"));
@@ -138,10 +139,17 @@ function plan(
   return { folder, names, old };
 }
 
+async function createAuthority(directory: string, signer: Signer): Promise<Authority> {
+  const key = createKey();
+  const certificate = await signer.sign({ kind: "authority", key, notAfter: daysFromNow(CA_DAYS) });
+  return writeAuthority(directory, { certificate, key });
+}
+
 /** Writes the node's files, if they are new or renewed. @returns a line for the report. */
 async function issue(
   { folder, names, old }: PlannedNode,
-  { authority, notAfter, renew }: {
+  { signer, authority, notAfter, renew }: {
+    readonly signer: Signer;
     readonly authority: Authority;
     readonly notAfter: Date;
     readonly renew: boolean;
@@ -151,7 +159,7 @@ async function issue(
     `${verb} ${folder} for ${names.join(", ")}, valid until ${dayOf(endOf(certificate))}`;
   if (old !== undefined && !renew) return report("Kept", old.certificate);
   const key = old?.key ?? createKey();
-  const certificate = await signCertificate(authority, { names, key, notAfter });
+  const certificate = await signer.sign({ kind: "node", authority, names, key, notAfter });
   if (old === undefined) createNode(folder, { certificate, key }, authority.trusted);
   else writeCertificates(folder, certificate, authority.trusted);
   return report(old === undefined ? "Created" : "Renewed", certificate);
@@ -192,12 +200,10 @@ node. A node that is started with --cert-dir DIR/NAME uses it for HTTPS and for 
 other nodes. A new CA is valid for ten years.
 
 NAME is the host name or IP address under which clients and other nodes reach the node. Join several
-names of one node with commas; the first one names the folder. A wildcard covers one level of names.
+names of one node with commas, as in a.example,10.0.0.1; the first one names the folder. A wildcard
+such as '*.db.example' covers one level of names, and its folder is DIR/_.db.example.
 
-  dust cert certs a.example b.example c.example    Three nodes
-  dust cert certs d.example,10.0.0.4,localhost     One more node, with three names
-  dust cert certs '*.db.example'                   One certificate for many nodes, in certs/_.db.example
-  dust cert --renew certs                          Renew all certificates
+To add a node, run the command again with its name. Only --renew replaces a certificate.
 
 Exit status: 0 done, 1 failed, 64 usage error.
 

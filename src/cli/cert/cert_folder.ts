@@ -14,14 +14,14 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { FatalError } from "../../base/errors.ts";
 import { CERTIFICATE_FILES } from "../../config/certificate_folder.ts";
 import { parentPath } from "../../os/files/file_system.ts";
+import { certificatesIn, namesOf } from "../../transport/tls/certificate_content.ts";
 import { attempt, exists, PRIVATE_MODE, syncFolder, writeAtomically } from "../setup_command.ts";
 import { canonicalName, type Names } from "./host_names.ts";
-import { type KeyPair, namesIn } from "./signing.ts";
+import type { KeyPair } from "./signing_worker.ts";
 
 export const CA_KEY_FILE = "ca-key.pem";
 
 const PUBLIC_MODE = 0o644;
-const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 const PEM_KEY = /-----BEGIN (\w+ )?PRIVATE KEY-----[^-]+-----END (\w+ )?PRIVATE KEY-----/;
 
 export interface Authority extends KeyPair {
@@ -77,7 +77,7 @@ export function readNode(folder: string): NodeFiles {
   const certificatePath = `${folder}/${CERTIFICATE_FILES.certificate}`;
   const keyPath = `${folder}/${CERTIFICATE_FILES.key}`;
   const certificate = certificateOfKey({ certificatePath, keyPath });
-  const [first, ...others] = namesIn(certificate).map(canonicalName);
+  const [first, ...others] = namesOf(new X509Certificate(certificate)).map(canonicalName);
   if (first === undefined) {
     throw new FatalError(1, `Cannot use ${certificatePath}: it has no names`);
   }
@@ -112,10 +112,9 @@ function certificateOfKey(
   const found = parse(
     certificatePath,
     "certificates",
-    (text) =>
-      text.match(PEM_CERTIFICATE)?.find((pem) => new X509Certificate(pem).checkPrivateKey(key)),
+    (text) => certificatesIn(text).find((each) => each.checkPrivateKey(key)),
   );
-  if (found !== undefined) return `${found}\n`;
+  if (found !== undefined) return `${found.toString().trim()}\n`;
   throw new FatalError(1, `Cannot use ${certificatePath}: it has no certificate for ${keyPath}`);
 }
 

@@ -20,7 +20,7 @@ export function startCommands(
 ): readonly string[] {
   const isShared = nodes.some(({ names }) => isWildcard(names[0]));
   const peers = (others.length > 0 ? others : nodes).map((node) => addressOf(node, 4002));
-  const join = ["--join", peers.join(",") + (isShared ? ",..." : "")];
+  const join = ["--join", peers.join(",") + (isShared && others.length === 0 ? ",..." : "")];
   const bootstrap = ["--bootstrap-expect", isShared ? "N" : String(nodes.length), ...join];
   const cluster = others.length > 0 ? join : nodes.length > 1 || isShared ? bootstrap : [];
   return nodes.map((node) =>

@@ -124,10 +124,7 @@ Adds the user NAME to FILE, the file that nodes read with --auth, or changes tha
 is asked for twice at a terminal, and otherwise read from standard input. It is stored as a bcrypt
 hash. A new file can be read only by its owner; an existing one keeps its owner and mode.
 
-  dust user users.json admin --perms all                     Add a user
-  dust user users.json app --perms query,execute < secret    Add one from a script
-  dust user users.json app                                   Change a password
-  dust user users.json '*' --perms ready                     Allow /readyz without a password
+The NAME '*' stands for every client, and has no password.
 
 Exit status: 0 done, 1 failed, 64 usage error.
 

@@ -1,13 +1,13 @@
 /**
- * Creates keys and signs certificates. Keys are ECDSA P-256, which every TLS client accepts. The
- * extensions are those that strict verifiers require (`openssl verify -x509_strict`, Python 3.13).
+ * The worker thread that builds and signs certificates (signer.ts). The extensions are those that
+ * strict verifiers require (`openssl verify -x509_strict`, Python 3.13).
  */
 // The X.509 library needs this polyfill to be loaded first.
 import "reflect-metadata";
 import * as x509 from "@peculiar/x509";
-import { createPrivateKey, createPublicKey, generateKeyPairSync } from "node:crypto";
+import { createPrivateKey, createPublicKey } from "node:crypto";
 import { isIP } from "node:net";
-import { FatalError } from "../../base/errors.ts";
+import { messageOf } from "../../base/errors.ts";
 import type { Names } from "./host_names.ts";
 
 /** A certificate and its private key, both PEM. */
@@ -15,6 +15,25 @@ export interface KeyPair {
   readonly certificate: string;
   readonly key: string;
 }
+
+interface AuthorityRequest {
+  readonly kind: "authority";
+  /** The private key, as PEM, of the certificate's holder. */
+  readonly key: string;
+  readonly notAfter: Date;
+}
+
+interface NodeRequest extends Omit<AuthorityRequest, "kind"> {
+  readonly kind: "node";
+  readonly authority: KeyPair;
+  readonly names: Names;
+}
+
+export type SigningRequest = AuthorityRequest | NodeRequest;
+
+export type SigningResponse =
+  | { readonly kind: "signed"; readonly certificate: string }
+  | { readonly kind: "failed"; readonly reason: string };
 
 /** Certificates are valid from a day ago, for machines whose clock is behind. */
 const BACKDATE_MS = 86_400_000;
@@ -25,18 +44,21 @@ const COMMON_NAME_LENGTH_MAX = 64;
 const CRITICAL = true;
 const IS_CA = true;
 
-/** Returns a new private key as PEM. */
-export function createKey(): string {
-  const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
-  return privateKey.export({ type: "pkcs8", format: "pem" }).toString();
-}
+self.onmessage = async ({ data }: MessageEvent<SigningRequest>) => {
+  const respond = (response: SigningResponse): void => self.postMessage(response);
+  try {
+    const certificate = await (data.kind === "node" ? signNode(data) : signAuthority(data));
+    respond({ kind: "signed", certificate: `${certificate.toString("pem")}\n` });
+  } catch (error) {
+    respond({ kind: "failed", reason: messageOf(error) });
+  }
+};
 
-/** Creates a CA. Its name is unique, so that an old and a new CA can be trusted side by side. */
-export async function createAuthority(notAfter: Date): Promise<KeyPair> {
-  const key = createKey();
+/** A CA's name is unique, so that an old and a new CA can be trusted side by side. */
+async function signAuthority({ key, notAfter }: AuthorityRequest): Promise<x509.X509Certificate> {
   const publicKey = publicKeyOf(key);
   const name = `CN=Dust CA ${crypto.getRandomValues(new Uint8Array(4)).toHex()}`;
-  const certificate = await x509.X509CertificateGenerator.create({
+  return await x509.X509CertificateGenerator.create({
     subject: name,
     issuer: name,
     notBefore: new Date(Date.now() - BACKDATE_MS),
@@ -52,26 +74,17 @@ export async function createAuthority(notAfter: Date): Promise<KeyPair> {
       await x509.SubjectKeyIdentifierExtension.create(publicKey),
     ],
   });
-  return { certificate: `${certificate.toString("pem")}\n`, key };
 }
 
-/**
- * Signs a certificate with which the holder of `key` can be both a TLS server and a TLS client.
- * @throws {FatalError} (1) if the CA's type of key is not supported.
- */
-export async function signCertificate(
-  authority: KeyPair,
-  { names, key, notAfter }: {
-    readonly names: Names;
-    readonly key: string;
-    readonly notAfter: Date;
-  },
-): Promise<string> {
+/** The holder of a node's certificate can be both a TLS server and a TLS client. */
+async function signNode(
+  { authority, names, key, notAfter }: NodeRequest,
+): Promise<x509.X509Certificate> {
   const issuer = new x509.X509Certificate(authority.certificate);
   const issuerKeyId = issuer.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
   const publicKey = publicKeyOf(key);
   const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
-  const certificate = await x509.X509CertificateGenerator.create({
+  return await x509.X509CertificateGenerator.create({
     subject: [{ CN: [names[0].slice(0, COMMON_NAME_LENGTH_MAX)] }],
     issuer: issuer.subjectName,
     notBefore: new Date(Date.now() - BACKDATE_MS),
@@ -89,16 +102,6 @@ export async function signCertificate(
       ...(issuerKeyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(issuerKeyId)]),
     ],
   });
-  return `${certificate.toString("pem")}\n`;
-}
-
-/** Returns the host names and IP addresses of a PEM certificate. */
-export function namesIn(certificate: string): readonly string[] {
-  const extension = new x509.X509Certificate(certificate)
-    .getExtension(x509.SubjectAlternativeNameExtension);
-  return (extension?.names.items ?? [])
-    .filter(({ type }) => type === "dns" || type === "ip")
-    .map(({ value }) => value);
 }
 
 function publicKeyOf(key: string): x509.PublicKey {
@@ -112,7 +115,7 @@ async function signerOf(
 ): Promise<{ readonly signingKey: CryptoKey; readonly signingAlgorithm: Algorithm }> {
   const { algorithm } = publicKeyOf(key);
   if (algorithm.name !== "ECDSA" && algorithm.name !== "RSASSA-PKCS1-v1_5") {
-    throw new FatalError(1, `Cannot sign: the CA's key is ${algorithm.name}, not ECDSA or RSA`);
+    throw new Error(`the CA's key is ${algorithm.name}, not ECDSA or RSA`);
   }
   const isP384 = "namedCurve" in algorithm && algorithm.namedCurve === "P-384";
   const signingAlgorithm = { ...algorithm, hash: isP384 ? "SHA-384" : "SHA-256" };
