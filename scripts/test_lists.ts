@@ -41,6 +41,8 @@ export const TEST_LISTS: TestLists = {
     "tests/released/rolling_upgrade_test.ts",
     "tests/cluster/upgrade_test.ts",
     "tests/api/clients_test.ts",
+    "tests/packaging/packages_test.ts",
+    "tests/packaging/git_install_test.ts",
     "tests/integrity/crash_loop_test.ts",
     "tests/heavy/heavy_statements_test.ts",
     "tests/cluster/cluster_members_test.ts",
