@@ -22,7 +22,7 @@ import {
   writeAuthority,
   writeCertificates,
 } from "./cert_folder.ts";
-import { folderNameOf, type Names, parseNames } from "./host_names.ts";
+import { folderNameOf, isSibling, type Names, parseNames } from "./host_names.ts";
 import { createKey, Signer } from "./signer.ts";
 import { type CertifiedNode, startCommands } from "./start_commands.ts";
 
@@ -75,6 +75,12 @@ export async function cert(argv: readonly string[]): Promise<number> {
       names,
       folder: `${directory}/${folderNameOf(names)}`,
     }));
+    if (isSibling(path, nodes[0]?.names[0]) && !exists(path)) {
+      throw new FatalError(
+        1,
+        `The folder comes first, but ${path} looks like a node; for a folder of that name: ./${path}`,
+      );
+    }
     const twice = nodes.find(({ folder }, at) => nodes.findIndex((n) => n.folder === folder) < at);
     if (twice !== undefined) {
       throw new FatalError(1, `Two nodes have the first name ${twice.names[0]}; give it once`);

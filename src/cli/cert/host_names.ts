@@ -53,6 +53,12 @@ export function isWildcard(name: string): boolean {
   return name.startsWith("*.");
 }
 
+/** Whether `text` looks like another host beside `name`: an IP address, or in the same domain. */
+export function isSibling(text: string, name = ""): boolean {
+  const domainOf = (host: string): string | undefined => /^[\w-]+\.(.+)/.exec(host)?.[1];
+  return isIP(text) !== 0 || (domainOf(text) !== undefined && domainOf(text) === domainOf(name));
+}
+
 /** The folder of a certificate, without characters that a shell or scp would interpret. */
 export function folderNameOf([name]: Names): string {
   return name.replace("*", "_").replaceAll(":", "_");

@@ -1,5 +1,5 @@
 import { deepStrictEqual, throws } from "node:assert/strict";
-import { folderNameOf, parseNames } from "./host_names.ts";
+import { folderNameOf, isSibling, parseNames } from "./host_names.ts";
 
 Deno.test("parseNames() gives each name one spelling, and a folder that needs no quotes", () => {
   deepStrictEqual(parseNames("DB.example., db.example,[0:0::1]"), ["db.example", "::1"]);
@@ -23,4 +23,9 @@ Deno.test("parseNames() says what is wrong with a name", () => {
       ["bücher.example", /ASCII letters/],
     ] as const
   ) throws(() => parseNames(operand), reason);
+});
+
+Deno.test("isSibling() tells a forgotten folder from a real one", () => {
+  const firsts = ["a.example", "10.0.0.1", "certs", "./a.example", "certs.d"];
+  deepStrictEqual(firsts.filter((text) => isSibling(text, "b.example")), ["a.example", "10.0.0.1"]);
 });
