@@ -1,8 +1,8 @@
 // Written by scripts/proto.ts. DO NOT EDIT.
 // SHA-256 of what it was made of and of what was made with it.
 export const DIGESTS: Readonly<Record<string, string>> = {
-  "proto/dust.proto": "3c8472f08500aa7e5fd9d6915e866484064886bfff2bfc5af9ade2643d7a7612",
-  "src/transport/generated/dust.ts": "5f4b9e89f89cb8c4f07442a1c5c5799113f445b5a1b4896ad1e8aa73a34b5b27",
+  "proto/dust.proto": "06e02a26bb90c3f1f750e2603e9be214f6bd985070566d6662244081359042fd",
+  "src/transport/generated/dust.ts": "6d56c26b98817d1024eb0f449d67d2408672f9f9737d788410bf21cc2d6d5b24",
   "proto/health.proto": "d71c36d8def3b7e85b436e626270b72f4bd9142d715a82accb048cff184063cd",
   "src/transport/generated/health.ts": "da66a6ac46d39b7b28d9aa0c5d9ce4c87c5b657b074c5325187ee6cb8919067c",
   "proto/reflection.proto": "3e574415a4fc1dfdb45630fdc95c85db0aa3b09b207991eb1346467aff0efb69",
