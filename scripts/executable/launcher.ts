@@ -12,6 +12,14 @@ const BOOTSTRAP = "scripts/executable/bootstrap.js";
 /** Where Deno begins. It leaves room for the launcher, and is a multiple of every page size. */
 const DENO_OFFSET = 1024 * 1024;
 
+/**
+ * CommonJS packages such as grpc-js load `node:` modules with `require`. `deno bundle` defines it
+ * for them, but not together with `--keep-names`; it then leaves a stub with this error message.
+ */
+const NEEDS_REQUIRE = "Dynamic require of";
+const DEFINE_REQUIRE = 'import { createRequire as __createRequire } from "node:module";' +
+  "const require = __createRequire(import.meta.url);";
+
 /** Writes the executable to `output`. `work` is an empty directory. @throws {BuildError} */
 export async function buildWithLauncher(
   parts: Parts,
@@ -61,7 +69,8 @@ async function bundle(source: string, work: string): Promise<Uint8Array<ArrayBuf
     path,
     source,
   ]);
-  return await Deno.readFile(path);
+  const text = await Deno.readTextFile(path);
+  return new TextEncoder().encode(text.includes(NEEDS_REQUIRE) ? DEFINE_REQUIRE + text : text);
 }
 
 /**
