@@ -56,6 +56,7 @@ function startRawServer(
   respond: () => { readonly head: string; readonly body: Uint8Array; readonly stalls?: boolean },
 ): AsyncDisposable & { readonly url: string } {
   const listener = Deno.listen({ hostname: "127.0.0.1", port: freePort() });
+  const closed = Promise.withResolvers<void>();
   const serve = async (): Promise<void> => {
     for await (const accepted of listener) {
       using connection = accepted;
@@ -64,13 +65,14 @@ function startRawServer(
       const writer = connection.writable.getWriter();
       await writer.write(new TextEncoder().encode(`HTTP/1.0 ${head}\r\n\r\n`));
       await writer.write(body);
-      if (stalls === true) await connection.read(new Uint8Array(1));
+      if (stalls === true) await closed.promise;
     }
   };
   const served = serve();
   return {
     url: `http://127.0.0.1:${listener.addr.port}`,
     [Symbol.asyncDispose]: async () => {
+      closed.resolve();
       listener.close();
       await served;
     },
