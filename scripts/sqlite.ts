@@ -21,7 +21,7 @@ const FOLDER = fileURLToPath(new URL("../lib/", import.meta.url));
 const WORK_PREFIX = ".build-";
 const EXCLUSIVE = true;
 const COMPILER_HINT = "install one (Debian and Ubuntu: apt-get install gcc libc6-dev; " +
-  "Fedora: dnf install gcc; Alpine: apk add gcc musl-dev; macOS: xcode-select --install)";
+  "Fedora: dnf install gcc; macOS: xcode-select --install)";
 
 /** The content of lib/libsqlite3.json, which describes the library next to it. */
 interface BuildRecord {
@@ -71,14 +71,14 @@ function compilerArguments(
   ];
 }
 
-/** Runs the C compiler and returns its status and stderr. @throws {FatalError} if there is none. */
+/** Runs the C compiler and returns its status and output. @throws {FatalError} if there is none. */
 async function runCompiler(args: readonly string[]): Promise<Deno.CommandOutput> {
   const compiler = Deno.env.get("CC") || "cc";
   try {
     return await new Deno.Command(compiler, {
       args: [...args],
       stdin: "null",
-      stdout: "null",
+      stdout: "piped",
       stderr: "piped",
     }).output();
   } catch (cause) {
@@ -90,8 +90,13 @@ async function runCompiler(args: readonly string[]): Promise<Deno.CommandOutput>
 }
 
 async function compile(
-  options: { readonly source: string; readonly output: string },
+  options: { readonly source: string; readonly output: string; readonly isGcc: boolean },
 ): Promise<void> {
+  // With this option GCC generates the code of the one source file on all cores. Before version 10
+  // it rejects the option at once.
+  if (options.isGcc && (await runCompiler(["-flto=auto", ...compilerArguments(options)])).success) {
+    return;
+  }
   const result = await runCompiler(compilerArguments(options));
   if (result.success) return;
   const text = new TextDecoder().decode(result.stderr).trim();
@@ -105,14 +110,15 @@ async function buildInto(work: string): Promise<void> {
   const name = libraryFileName();
   const started = performance.now();
   // Report a missing compiler before spending time on the download.
-  await runCompiler(["--version"]);
+  const { stdout } = await runCompiler(["--version"]);
+  const isGcc = new TextDecoder().decode(stdout).includes("Free Software Foundation");
   report(`SQLite ${SOURCE.sqliteVersion}: getting the source from npm:${SOURCE.package}`);
   await Deno.writeTextFile(`${work}/sqlite3.c`, await pinnedSource());
   const patches = patchNames();
   report(
     `SQLite ${SOURCE.sqliteVersion}: compiling with ${patches.length} patches, about a minute`,
   );
-  await compile({ source: `${work}/sqlite3.c`, output: `${work}/${name}` });
+  await compile({ source: `${work}/sqlite3.c`, output: `${work}/${name}`, isGcc });
   const record: BuildRecord = {
     recipe: BUILD.id,
     sqliteVersion: SOURCE.sqliteVersion,

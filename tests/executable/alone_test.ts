@@ -7,7 +7,7 @@ import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { waitUntil } from "../limits/process_figures.ts";
 import { parseExamples } from "../lint/readme_examples.ts";
 import { testExecutable } from "../support/executable.ts";
-import { freePort } from "../support/process.ts";
+import { freePort, isReady } from "../support/process.ts";
 
 const EXECUTABLE = await testExecutable();
 const BYTES = Buffer.from(Deno.readFileSync(EXECUTABLE).buffer);
@@ -31,17 +31,6 @@ function install() {
       new Deno.Command(folder.file("dust"), { ...options, args, ...more }),
     [Symbol.dispose]: () => folder[Symbol.dispose](),
   };
-}
-
-async function isReady(url: string): Promise<boolean> {
-  try {
-    const response = await fetch(`${url}/readyz`);
-    await response.body?.cancel();
-    return response.ok;
-  } catch (error) {
-    if (error instanceof TypeError) return false;
-    throw error;
-  }
 }
 
 async function startNode(place: ReturnType<typeof install>) {

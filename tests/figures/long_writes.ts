@@ -9,7 +9,7 @@
  */
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
-import { freePort, sleep, startNode } from "../support/process.ts";
+import { freePort, isReady, sleep, startNode } from "../support/process.ts";
 
 const TICKS_PER_SECOND = 100;
 const IDLE_MS = 500;
@@ -63,7 +63,9 @@ async function rqlited(program: string): Promise<Server> {
   const http = `127.0.0.1:${freePort()}`;
   const args = ["-http-addr", http, "-raft-addr", `127.0.0.1:${freePort()}`, folder.file("data")];
   const child = new Deno.Command(program, { args, stdout: "null", stderr: "null" }).spawn();
-  for (let polls = 0; polls < READY_POLLS_MAX && !await isReady(http); polls++) await sleep(100);
+  for (let polls = 0; polls < READY_POLLS_MAX && !await isReady(`http://${http}`); polls++) {
+    await sleep(100);
+  }
   return {
     pid: child.pid,
     execute: (sql) => executeAt(`http://${http}`, sql),
@@ -73,17 +75,6 @@ async function rqlited(program: string): Promise<Server> {
       folder[Symbol.dispose]();
     },
   };
-}
-
-async function isReady(address: string): Promise<boolean> {
-  try {
-    const response = await fetch(`http://${address}/readyz`);
-    await response.body?.cancel();
-    return response.ok;
-  } catch (error) {
-    if (error instanceof TypeError) return false;
-    throw error;
-  }
 }
 
 /** The pinned library in this process, in WAL mode and otherwise with SQLite's defaults. */

@@ -169,7 +169,8 @@ export async function waitUntilReady(node: TestNode, readyMsMax: number): Promis
   throw new Error(`Cannot start node: it ${how}\n${node.log()}`);
 }
 
-async function isReady(url: string): Promise<boolean> {
+/** Whether /readyz at `url` returns 200 now. */
+export async function isReady(url: string): Promise<boolean> {
   try {
     const response = await fetch(`${url}/readyz`);
     await response.body?.cancel();
