@@ -13,7 +13,7 @@ import { FatalError } from "../base/errors.ts";
 /** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */
 export const FEATURE_LEVEL = 2;
 
-/** The level of a new cluster. */
+/** The level of a new cluster whose genesis names none. */
 export const FEATURE_LEVEL_FIRST = 1;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */

@@ -52,9 +52,12 @@ Deno.test("decodeGenesis() reads what was written, and nothing else", () => {
     foreignKeys: true,
     softLimitSteps: 200_000_000,
   };
-  const bytes = encodeGenesis(genesis);
-  deepStrictEqual(decodeGenesis(bytes), genesis);
-  for (let size = 0; size < bytes.length; size++) {
-    strictEqual(decodeGenesis(bytes.subarray(0, size)), undefined, `${size} bytes`);
+  for (const [version, each] of [[1, genesis], [2, { ...genesis, featureLevel: 2 }]] as const) {
+    const bytes = encodeGenesis(each);
+    deepStrictEqual([bytes[0], decodeGenesis(bytes)], [version, each]);
+    for (let size = 0; size < bytes.length; size++) {
+      strictEqual(decodeGenesis(bytes.subarray(0, size)), undefined, `${size} bytes`);
+    }
+    strictEqual(decodeGenesis(bytes.with(0, 3)), undefined);
   }
 });

@@ -15,8 +15,19 @@ const IS_LAUNCHER = BYTES.includes("LAUNCHER_FILES=");
 const NO_NETWORK = ["--map-root-user", "--net"];
 const UTF8 = new TextDecoder();
 
+interface Installed extends Disposable {
+  readonly folder: TemporaryFolder;
+  command(args: string[], more?: Deno.CommandOptions): Deno.Command;
+}
+
+interface Running extends AsyncDisposable {
+  readonly url: string;
+  readonly pid: number;
+  stop(signal: Deno.Signal): Promise<Deno.CommandOutput>;
+}
+
 /** A folder with a copy of the executable, and an empty home. */
-function install() {
+function install(): Installed {
   const folder = new TemporaryFolder();
   for (const name of ["home", "ram"]) Deno.mkdirSync(folder.file(name), { mode: 0o700 });
   Deno.copyFileSync(EXECUTABLE, folder.file("dust"));
@@ -33,7 +44,7 @@ function install() {
   };
 }
 
-async function startNode(place: ReturnType<typeof install>) {
+async function startNode(place: Installed): Promise<Running> {
   const http = `127.0.0.1:${freePort()}`;
   const args = ["-http-addr", http, "-raft-addr", `127.0.0.1:${freePort()}`, "--ram-dir", "ram"];
   const child = place.command([...args, "data"], { stdout: "null", stderr: "piped" }).spawn();

@@ -36,6 +36,7 @@ import { encodeConfiguration, votersOnly } from "../../raft/membership/configura
 import type { Library } from "../../sqlite/library.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
 import { createInitialState } from "../../state_machine/storage/initial_state.ts";
+import { FEATURE_LEVEL } from "../../command/feature_level.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../../state_machine/determinism/replicated_limits.ts";
 import {
   type DamagedCopy,
@@ -351,6 +352,7 @@ export function singleNodeInitialization(
       members: { nextNodeId: FIRST_NODE_ID + 1, members: [row] },
       foreignKeys,
       softLimitSteps: SOFT_LIMIT_STEPS_DEFAULT,
+      featureLevel: FEATURE_LEVEL,
     },
   };
 }

@@ -38,7 +38,7 @@ export interface InitialStateOptions {
  */
 export function createInitialState(options: InitialStateOptions): Promise<SnapshotPoint> {
   const { dataDirectory, identity, genesis, index, term } = options;
-  const { configuration, members, foreignKeys, softLimitSteps } = genesis;
+  const { configuration, members, foreignKeys, softLimitSteps, featureLevel } = genesis;
   const place = { dataDirectory, generation: FIRST_GENERATION };
   const { library } = findLibrary({ path: options.sqliteLibrary });
   const first = { clusterId: identity.clusterId, configuration, members };
@@ -48,6 +48,7 @@ export function createInitialState(options: InitialStateOptions): Promise<Snapsh
       identity: { ...first, genesis: encodeGenesis(genesis) },
       foreignKeys,
       softLimitSteps,
+      featureLevel,
     }));
   assert(record.appliedIndex === index && record.appliedTerm === term, "genesis is not at 1");
   syncGeneration(place);

@@ -40,6 +40,8 @@ export function createStateFile(
     readonly foreignKeys: boolean;
     /** Defaults to SOFT_LIMIT_STEPS_DEFAULT. */
     readonly softLimitSteps?: number;
+    /** Defaults to FEATURE_LEVEL_FIRST. */
+    readonly featureLevel?: number | undefined;
   },
 ): StateRecord {
   const { identity } = options;
@@ -57,7 +59,7 @@ export function createStateFile(
     foreignKeys: options.foreignKeys,
     softLimitSteps: options.softLimitSteps ?? SOFT_LIMIT_STEPS_DEFAULT,
     logClockMs: 0,
-    featureLevel: FEATURE_LEVEL_FIRST,
+    featureLevel: options.featureLevel ?? FEATURE_LEVEL_FIRST,
     changesUntilMs: 0,
     extensions: NO_EXTENSIONS,
     nextExtensions: null,
