@@ -6,7 +6,7 @@ import { type PlantedBug, type PlantedRun, runPlanted } from "../sim/planted/pla
 /** The files that the fuzzer needs. */
 const COPIED = [
   "src",
-  "scripts/compile.ts",
+  "scripts/executable/parts.ts",
   "tests/diverge",
   "tests/support/campaign_options.ts",
   "tests/support/cluster.ts",
