@@ -39,17 +39,35 @@ Deno.test("A write that another replica may have committed waits for space (A3, 
   deepStrictEqual(test.apply([item]).answers, ['[{"last_insert_id":80,"rows_affected":80}]']);
 });
 
+/** A writer on a disk that has `sizeBytes` for its WAL. */
+function writerWith(sizeBytes: number): SupervisedWriter {
+  const test: SupervisedWriter = new SupervisedWriter({
+    freeBytes: () => sizeBytes - Deno.statSync(`${test.path}-wal`).size,
+  });
+  return test;
+}
+
+Deno.test("A long write that rewrites the same pages needs space for them only once (A3)", () => {
+  using test = writerWith(70 * MEGABYTE);
+  test.run([`WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM n LIMIT 3000)
+    INSERT INTO t SELECT zeroblob(3000) FROM n`]);
+  // Each statement writes 12 MB, which is more than the cache holds.
+  const updates = Array.from({ length: 12 }, () => "UPDATE t SET a = randomblob(3000)");
+  const { answers, blocked } = test.apply([entry(test.nextIndex, updates)]);
+  deepStrictEqual([answers.length, blocked], [1, undefined]);
+});
+
 Deno.test("A long write stops before it uses all free space, unless it is decided (A3)", () => {
   const shortage = (freeBytes: number, { isDecided = false } = {}): unknown => {
-    using test = new SupervisedWriter({ freeBytes: () => freeBytes });
+    using test = writerWith(freeBytes);
     if (isDecided) test.supervisor.respond = () => "run";
     const { answers, blocked } = test.apply([entry(test.nextIndex, [megabytes(80)])]);
     strictEqual(answers.length, blocked === undefined ? 1 : 0);
     return blocked?.shortage;
   };
-  // It is long after 34 MB, and needs 42 more besides the reserve of 34.
+  // It needs 76 MB besides its cache, and the reserve is 34.
   strictEqual(shortage(0), "disk");
-  strictEqual(shortage(65 * MEGABYTE), "disk");
-  strictEqual(shortage(85 * MEGABYTE), undefined);
+  strictEqual(shortage(100 * MEGABYTE), "disk");
+  strictEqual(shortage(120 * MEGABYTE), undefined);
   strictEqual(shortage(0, { isDecided: true }), undefined);
 });

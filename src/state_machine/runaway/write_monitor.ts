@@ -58,7 +58,7 @@ export interface WriteMonitorOptions {
   readonly supervisor: Supervisor;
   /** Receives heartbeats for the watchdog. */
   readonly watch?: WriterHeartbeat | undefined;
-  /** Free space for the database and its WAL. Read once per long write. */
+  /** Free space for the database and its WAL. Read only during a long write. */
   readonly freeBytes: () => number;
   readonly temporary: Pick<TemporaryStorage, "freeBytes">;
   /** For tests. */
@@ -68,7 +68,8 @@ export interface WriteMonitorOptions {
 /** What is known of a write once it is long. */
 interface Long {
   readonly cpuBeforeMs: number;
-  readonly writeLimitBytes: number;
+  /** Free space is checked again once this much has been written. */
+  uncheckedBytes: number;
   /** Temporary files must leave this much space, because they share it with the log. */
   readonly temporaryReserveBytes: number;
   spaceCheckedMs: number;
@@ -229,11 +230,21 @@ export class WriteMonitor {
       long.isDecided = true;
       return setMemoryLimit(this.#connection.library, Infinity);
     }
-    if (bytes > long.writeLimitBytes) this.#stop = "full";
+    if (bytes > long.uncheckedBytes) this.#checkSpace(long, bytes);
     if (long.isAbortable) return this.#checkTemporarySpace(long);
     long.isAbortable = steps > abort.steps || bytes > ABORT_WRITE_BYTES ||
       supervisor.cpuMs() - long.cpuBeforeMs > abort.cpuMs;
     if (long.isAbortable) this.#report(write, long, "running");
+  }
+
+  /**
+   * A long write must leave some space for the log, or for the process if the database is in memory.
+   * The bytes that it writes only bound what it uses: a page that is written again takes no more.
+   */
+  #checkSpace(long: Long, writtenBytes: number): void {
+    const spareBytes = this.#options.freeBytes() - FREE_BYTES_MIN;
+    if (spareBytes < 0) this.#stop = "full";
+    long.uncheckedBytes = writtenBytes + spareBytes;
   }
 
   #checkTemporarySpace(long: Long): void {
@@ -243,19 +254,13 @@ export class WriteMonitor {
     if (temporary.freeBytes() < long.temporaryReserveBytes) this.#stop = "full";
   }
 
-  /**
-   * The limits of a long write leave some space for the log, or for the process if the database is
-   * in memory. They are never so low that a replica could have used that much without a decision.
-   */
+  /** The limits of a long write are never so low that a replica could reach them without a decision. */
   #becomeLong(write: WatchedWrite, { stackBytes }: { readonly stackBytes: number }): Long {
-    const { supervisor, freeBytes, temporary } = this.#options;
+    const { supervisor, temporary } = this.#options;
     const isDecided = write.mode === "decided";
     const long = this.#long = {
       cpuBeforeMs: supervisor.cpuMs(),
-      writeLimitBytes: Math.max(
-        this.#writtenBytes() + freeBytes() - FREE_BYTES_MIN,
-        ABORT_WRITE_BYTES,
-      ),
+      uncheckedBytes: ABORT_WRITE_BYTES,
       temporaryReserveBytes: Math.min(FREE_BYTES_MIN, temporary.freeBytes() / 2),
       spaceCheckedMs: this.#startedMs,
       isDecided,
