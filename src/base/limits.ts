@@ -48,3 +48,6 @@ export const LARGE_PIECE_BYTES = 1024 * 1024;
  * for milliseconds.
  */
 export const LARGE_BODY_CHARACTERS = 64 * 1024;
+
+/** The JSON result of one statement of an interactive transaction. It is built in memory. */
+export const TRANSACTION_RESULT_BYTES_MAX = 16 * 1024 * 1024;

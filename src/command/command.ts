@@ -8,6 +8,7 @@
  * fixed offsets, because the leader sets them at the moment it proposes: replicated time (T1).
  */
 import type { EntryChain } from "../base/entry_chain.ts";
+import type { ConnectionState } from "./connection_state.ts";
 import type { DedupId } from "./deduplication.ts";
 import type { NamedValue, Value } from "./value.ts";
 
@@ -54,6 +55,8 @@ export interface ExecuteOptions {
   readonly lastWriteIndexMax?: number;
   /** Set when the statements are an interactive transaction whose results the client has seen. */
   readonly replay?: Replay;
+  /** Set when the client has a connection, whose state the statements begin with (F4). */
+  readonly connection?: ConnectionState;
 }
 
 /** Makes an interactive transaction commit with the results that its client saw, or not at all. */

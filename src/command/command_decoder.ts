@@ -63,7 +63,7 @@ function decodeCheckResult(reader: CommandReader): CheckResultCommand {
 
 function decodeExecute(reader: CommandReader): Command {
   const { nowMs, elapsedMs, lastWriteIndexMax, timeoutMs, flags } = reader;
-  const { replay } = reader;
+  const { replay, connection } = reader;
   const seed = reader.seed();
   const retry = decodeDedupId(reader);
   const statements: Statement[] = [];
@@ -76,6 +76,7 @@ function decodeExecute(reader: CommandReader): Command {
       timeoutMs,
       ...(lastWriteIndexMax === undefined ? {} : { lastWriteIndexMax }),
       ...(replay === undefined ? {} : { replay }),
+      ...(connection === undefined ? {} : { connection }),
     },
     nowMs,
     elapsedMs,

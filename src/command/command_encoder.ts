@@ -33,6 +33,7 @@ import {
   STATEMENT_BYTES_MIN,
   TAG,
 } from "./command_format.ts";
+import { CONNECTION_BYTES, type ConnectionState, writeConnection } from "./connection_state.ts";
 import { ENCODER_SHARED_BYTES_MAX, ENCODER_SLAB_BYTES } from "./limits.ts";
 import { dedupFlag, encodeDedupId, KEY_BYTES_MIN, SESSION_BYTES } from "./deduplication.ts";
 import { Real, type Value } from "./value.ts";
@@ -166,6 +167,7 @@ export class CommandEncoder {
     if (precondition !== undefined) flags |= FLAG.lastWriteIndexMax;
     if (retry !== undefined) flags |= dedupFlag(retry);
     if (options.replay !== undefined) flags |= FLAG.replay;
+    if (options.connection !== undefined) flags |= FLAG.connection;
     const from = this.#at;
     this.#header({ kind: KIND.execute, flags });
     setTimes(this.#view, from, command);
@@ -175,12 +177,19 @@ export class CommandEncoder {
     if (precondition !== undefined) this.#uint64(precondition);
     if (retry !== undefined) this.#raw(encodeDedupId(retry));
     if (options.replay !== undefined) this.#replay(options.replay);
+    if (options.connection !== undefined) this.#connection(options.connection);
     for (const statement of statements) this.#statement(statement);
   }
 
   #replay({ nowMs, seed: [low, high], digest }: Replay): void {
     this.#uint64(nowMs);
     for (const word of [low, high, digest.low, digest.high]) this.#uint32(word);
+  }
+
+  #connection(state: ConnectionState): void {
+    this.#reserve(CONNECTION_BYTES);
+    writeConnection(this.#view, this.#at, state);
+    this.#at += CONNECTION_BYTES;
   }
 
   #statement(statement: Statement): void {
@@ -373,6 +382,7 @@ function sizeOfAscii(command: Command): number {
   const { retry } = command;
   let size = HEADER_BYTES + (command.options.lastWriteIndexMax === undefined ? 0 : 8);
   if (command.options.replay !== undefined) size += REPLAY_BYTES;
+  if (command.options.connection !== undefined) size += CONNECTION_BYTES;
   if (retry?.kind === "session") size += SESSION_BYTES;
   if (retry?.kind === "key") size += KEY_BYTES_MIN + retry.user.length + retry.key.length;
   for (const { sql, positional, named } of command.statements) {

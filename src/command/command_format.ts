@@ -58,7 +58,7 @@ export const KIND = {
 /**
  * Bits of the byte at `OFFSET.flags`. Some add a section after the header: `lastWriteIndexMax` a
  * u64; `key` or `session` (never both) a deduplication id; `replay` u64 now, u64 seed and the
- * expected digest as a u64.
+ * expected digest as a u64; `connection` the state in connection_state.ts.
  */
 export const FLAG = {
   transaction: 1,
@@ -67,11 +67,13 @@ export const FLAG = {
   key: 8,
   session: 16,
   replay: 32,
+  /** From feature level 2 on. */
+  connection: 64,
 } as const;
 
 /** All flags that this build knows. */
 export const FLAGS_KNOWN = FLAG.transaction | FLAG.rows | FLAG.lastWriteIndexMax | FLAG.key |
-  FLAG.session | FLAG.replay;
+  FLAG.session | FLAG.replay | FLAG.connection;
 
 /** The type tag that precedes a value. */
 export const TAG = { null: 0, int32: 1, int64: 2, real: 3, text: 4, blob: 5 } as const;

@@ -26,6 +26,7 @@ import {
   STATEMENT_BYTES_MIN,
   TAG,
 } from "./command_format.ts";
+import { CONNECTION_BYTES, type ConnectionState, readConnection } from "./connection_state.ts";
 
 const TWO_TO_32 = 2 ** 32;
 
@@ -65,6 +66,8 @@ export class CommandReader {
   lastWriteIndexMax: number | undefined = undefined;
   /** Execute: set for the commit of an interactive transaction. */
   replay: Replay | undefined = undefined;
+  /** Execute: set if the client has a connection. */
+  connection: ConnectionState | undefined = undefined;
   /** Execute: the statements are the bytes `[bodyFrom, bodyTo)`. */
   bodyFrom = 0;
   bodyTo = 0;
@@ -203,6 +206,7 @@ export class CommandReader {
     }
     if ((this.flags & (FLAG.key | FLAG.session)) !== 0) this.#openDedupId();
     this.replay = (this.flags & FLAG.replay) === 0 ? undefined : this.#takeReplay();
+    this.connection = (this.flags & FLAG.connection) === 0 ? undefined : this.#takeConnection();
     this.bodyFrom = this.#at;
     this.bodyTo = this.#to;
     this.statementCount = view.getUint32(from + OFFSET.statementCount, LITTLE_ENDIAN);
@@ -217,6 +221,12 @@ export class CommandReader {
     const word = (): number => this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
     const seed = [word(), word()] as const;
     return { nowMs, seed, digest: { low: word(), high: word() } };
+  }
+
+  #takeConnection(): ConnectionState {
+    const state = readConnection(this.#view, this.#take(CONNECTION_BYTES));
+    if (state === undefined) throw undecodable("its connection state is not known");
+    return state;
   }
 
   #readTime(from: number): void {

@@ -6,7 +6,7 @@
  * (docs/upgrading.md).
  *
  *   1   version 0.1
- *   2   apply version 2
+ *   2   apply version 2; connections (F4); the write lock of interactive transactions (F2)
  */
 import { FatalError } from "../base/errors.ts";
 
@@ -15,6 +15,9 @@ export const FEATURE_LEVEL = 2;
 
 /** The level of a new cluster whose genesis names none. */
 export const FEATURE_LEVEL_FIRST = 1;
+
+/** The first level at which entries may carry a connection, and leaders have a write lock. */
+export const FEATURE_LEVEL_CONNECTIONS = 2;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {

@@ -2,6 +2,8 @@
  * Database requests and responses, as plain data that can be posted between threads: from src/http
  * to the node, and from the node to the threads that run SQL.
  */
+import type { Statement } from "./command.ts";
+import type { ConnectionState } from "./connection_state.ts";
 
 /**
  * The text of a request body. A large body stays UTF-8 until it reaches the thread that parses it.
@@ -18,6 +20,13 @@ export type RequestBody =
   | { readonly kind: "sql"; readonly text: BodyText }
   /** From libSQL clients (parsing/hrana_statements.ts). */
   | { readonly kind: "hrana"; readonly text: BodyText };
+
+/** The content of a `RequestBody`. */
+export interface ParsedRequest {
+  readonly statements: readonly Statement[];
+  /** Only libSQL clients have one. */
+  readonly connection: ConnectionState | undefined;
+}
 
 const UTF8 = new TextDecoder();
 
@@ -62,11 +71,6 @@ export interface ExecuteRequest {
   readonly isAcknowledged?: boolean;
   readonly body: RequestBody;
   readonly transaction: boolean;
-  /**
-   * Set to commit an interactive transaction. `body` then has all its statements, and a `conflict`
-   * error means that it did not commit.
-   */
-  readonly replay?: TransactionProgress | undefined;
   readonly format: ResultFormat;
   /** `db_timeout` in milliseconds; 0 for none. */
   readonly timeoutMs: number;
@@ -74,18 +78,6 @@ export interface ExecuteRequest {
   readonly leaderTimeoutMs?: number | undefined;
   /** The client's `Authorization` header, forwarded with the request. */
   readonly credentials?: string | undefined;
-}
-
-/** The progress of an interactive transaction. */
-export interface TransactionProgress {
-  /** The number of statements whose results the client has received. */
-  readonly answeredCount: number;
-  /** Unix time in milliseconds at which it began; its statements use this as the current time. */
-  readonly nowMs: number;
-  /** The seed of its random values, as two 32-bit words. */
-  readonly seed: readonly [low: number, high: number];
-  /** The digest of the results so far; empty before the first. */
-  readonly digest: string;
 }
 
 /** The error for a write sent as a query. The text is rqlite's. */
@@ -98,25 +90,52 @@ export const WRITE_REFUSED = "attempt to change database via query operation";
 export const TRANSACTION_CONFLICT_MESSAGE =
   "the data that this transaction has seen was changed meanwhile: begin it again";
 
-/** Runs an interactive transaction's statements so far, plus new ones, then rolls them back. */
-export interface SpeculateRequest {
-  /** All statements of the transaction, starting with BEGIN. */
+/** The error for a write that has waited too long for the write lock (F2). */
+export const LOCKED_MESSAGE = "database is locked: an interactive transaction holds the write lock";
+
+/** One SQL string of an interactive transaction. */
+export interface TransactionRequest {
   readonly body: RequestBody;
   readonly format: ResultFormat;
-  readonly mark: TransactionProgress;
-  /** Time limit in milliseconds for confirming that this node has all acknowledged writes. */
-  readonly leaderTimeoutMs: number;
+  /**
+   *   read     must not write, and fails if it would
+   *   write    needs the write lock
+   *   either   needs the write lock only if it writes
+   */
+  readonly access: "read" | "write" | "either";
+  /** The client's `Authorization` header. */
+  readonly credentials?: string | undefined;
 }
 
-/** The result of a `SpeculateRequest`. */
-export interface Speculation {
-  /** The results of the new statements, as the text of a JSON array. */
-  readonly results: string;
-  readonly mark: TransactionProgress;
-  /** False if a statement committed or rolled back the transaction. */
+/** An interactive transaction (F2). It runs one request at a time. */
+export interface Transaction {
+  /** False once a statement has committed it or rolled it back. */
   readonly isOpen: boolean;
-  /** Whether there is anything to commit. */
-  readonly hasWritten: boolean;
+  /** Whether it has run anything with write access. If not, it needs no COMMIT. */
+  readonly isWriting: boolean;
+  /** Waits for the write lock, as BEGIN IMMEDIATE does. @throws as `run`. */
+  lock(): Promise<void>;
+  /**
+   * Runs one SQL string. If that commits the transaction, resolves once the commit is durable.
+   * @returns the results, as the text of a JSON array.
+   * @throws {OperatingError} after rolling back. With `conflict` or `not_leader`, a new attempt at
+   * the transaction may succeed. With `outcome_unknown`, it may have committed.
+   */
+  run(request: TransactionRequest): Promise<string>;
+  /** Rolls it back, and stops its running request. Idempotent. */
+  rollback(): void;
+}
+
+/** A request of a libSQL stream that another node must serve. */
+export interface StreamCall {
+  /** A pipeline request in JSON. */
+  readonly body: string;
+  /** The client's `Authorization` header. */
+  readonly credentials: string | undefined;
+  /** How often it has been forwarded already. */
+  readonly hops: number;
+  /** Aborted when the client disconnects. */
+  readonly signal: AbortSignal;
 }
 
 /** The consistency level of a read. */

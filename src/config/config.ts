@@ -31,6 +31,7 @@ export interface Config {
     readonly allowOrigin: string | undefined;
     readonly bodyBytesMax: number;
     readonly requestsInFlightMax: number;
+    readonly streamIdleMsMax: number;
     /** The file of users and permissions; undefined disables authentication. */
     readonly usersPath: string | undefined;
     /** Undefined for plain HTTP. */
@@ -283,6 +284,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       allowOrigin: values["http-allow-origin"] || undefined,
       bodyBytesMax: values["http-max-body"],
       requestsInFlightMax: values["http-max-requests"],
+      streamIdleMsMax: values["transaction-idle-timeout"],
       usersPath: values.auth || undefined,
       tls: values["http-cert"] === ""
         ? undefined

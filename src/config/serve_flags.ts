@@ -77,6 +77,13 @@ const NODE_FLAGS = {
     max: REQUESTS_IN_FLIGHT_MAX,
     description: "Maximum number of concurrent HTTP requests; further requests get status 503",
   }),
+  "transaction-idle-timeout": durationFlag({
+    group: HTTP,
+    initial: "10s",
+    minMs: 1,
+    description:
+      "Time without a request after which an interactive transaction is rolled back and releases the write lock",
+  }),
 } as const;
 
 const STORAGE_FLAGS = {

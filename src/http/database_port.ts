@@ -1,7 +1,6 @@
 /**
  * The two interfaces through which the HTTP API calls the node: one for data requests, one for
- * status and administration. Arguments and results are plain data, so the API could run on its own
- * thread.
+ * status and administration. Except for streams, arguments and results are plain data.
  *
  * Expected failures are thrown as `OperatingError`. response/error_response.ts maps each code to a
  * response, and the client sees the message. Any other exception terminates the process.
@@ -18,9 +17,10 @@ import type {
   QueryRequest,
   ReadLevel,
   RunningWrite,
-  SpeculateRequest,
-  Speculation,
+  StreamCall,
+  Transaction,
 } from "../command/request.ts";
+import type { Entropy } from "../os/entropy.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
 
 /** Reads and writes. Implemented by the node's `Database`. */
@@ -31,13 +31,7 @@ export interface DatabasePort {
   query(request: QueryRequest): Promise<DatabaseResponse>;
   /** Runs a mix of reads and writes. */
   request(request: MixedRequest): Promise<DatabaseResponse>;
-  /**
-   * Runs an interactive transaction's statements so far, then rolls them back. To commit, call
-   * `execute` with `replay`.
-   * @throws {OperatingError} `conflict` if data that the transaction read has changed, or it cannot
-   *   continue.
-   */
-  speculate(request: SpeculateRequest): Promise<Speculation>;
+  readonly streams: StreamsPort;
   /**
    * Converts an uploaded database file or dump into SQL for `execute`. Changes nothing.
    * @throws {OperatingError}
@@ -48,6 +42,33 @@ export interface DatabasePort {
    * request may just have finished.
    */
   cancel(id: number): void;
+}
+
+/** What the streams of libSQL clients need. Its members throw `not_ready` during startup. */
+export interface StreamsPort {
+  readonly nodeId: number;
+  readonly clusterId: Uint8Array;
+  /** Whether requests may carry a connection (F4), which needs feature level 2. */
+  readonly hasConnections: boolean;
+  /** Whether transactions begin on this node. Otherwise their streams must move to the leader. */
+  readonly hostsTransactions: boolean;
+  begin(options: {
+    /** Whether the first statement opens the transaction, so that no BEGIN must be added. */
+    readonly beginsItself: boolean;
+    /** The limit on its statements that write. */
+    readonly sizeBytesMax: number;
+    readonly entropy: Entropy;
+  }): Transaction;
+  /**
+   * Has another node serve a pipeline.
+   * @throws {OperatingError} `not_leader` if the call cannot have reached that node;
+   * `outcome_unknown` if it may have, and no response came; or that node's error.
+   */
+  callNode(nodeId: number, call: StreamCall): Promise<string>;
+  /** Like `callNode`, and waits for a leader. @returns undefined if that is this node. */
+  callLeader(call: StreamCall): Promise<string | undefined>;
+  /** Sets the handler for the calls of other nodes. */
+  onCall(serve: (call: StreamCall) => Promise<string>): void;
 }
 
 /** Status, administration and leader lookup. Implemented by server/database_service.ts. */

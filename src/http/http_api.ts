@@ -34,8 +34,9 @@ import {
   splitUrl,
 } from "./exchange.ts";
 import { isCrossOrigin, isFromBrowser, isOwnName } from "./server/cross_origin_guard.ts";
-import { BODY_IDLE_MS_MAX } from "./limits.ts";
+import { BODY_IDLE_MS_MAX, STREAM_IDLE_MS_DEFAULT } from "./limits.ts";
 import { HranaEndpoint } from "./hrana/hrana_endpoint.ts";
+import { Pipelines } from "./hrana/pipelines.ts";
 import { LoadEndpoint } from "./endpoints/load_endpoint.ts";
 import { QueryStrings } from "./request/query_string.ts";
 import { BodyReader } from "./request/request_body.ts";
@@ -77,6 +78,8 @@ export interface HttpApiOptions {
   readonly writeQueue: WriteQueueSettings;
   /** Maximum body size, 1 to BODY_BYTES_MAX bytes; beyond it, 413. */
   readonly bodyBytesMax: number;
+  /** How long a libSQL stream with a transaction or stored SQL may be idle. */
+  readonly streamIdleMsMax?: number;
   /** Maximum concurrent requests, 1 to REQUESTS_IN_FLIGHT_MAX; beyond it, 503. */
   readonly requestsInFlightMax: number;
   /** The process's command line, for /debug/vars. */
@@ -103,7 +106,7 @@ export class HttpApi {
   #inFlight = 0;
 
   constructor(options: HttpApiOptions) {
-    const { database, admin, clock, entropy, crash, requestsInFlightMax } = options;
+    const { database, admin, clock, users, crash, requestsInFlightMax } = options;
     assert(
       requestsInFlightMax >= 1 && requestsInFlightMax <= REQUESTS_IN_FLIGHT_MAX,
       "HttpApi: requestsInFlightMax is out of bounds",
@@ -125,6 +128,8 @@ export class HttpApi {
     let lastId = 0;
     const nextId = (): number => lastId = lastId === Number.MAX_SAFE_INTEGER ? 1 : lastId + 1;
     const dataResponses = new DataResponses({ admin, clock, responses, counters, servedBy });
+    const { streamIdleMsMax: idleMsMax = STREAM_IDLE_MS_DEFAULT } = options;
+    const pipelines = new Pipelines({ ...options, nextId, idleMsMax });
     this.#clock = clock;
     this.#users = options.users;
     this.#allowOrigin = options.allowOrigin;
@@ -140,7 +145,7 @@ export class HttpApi {
       data: new DataEndpoints({
         ...{ database, admin, clock, responses, dataResponses, bodies, counters, queue, nextId },
       }),
-      hrana: new HranaEndpoint({ database, clock, counters, entropy, responses, bodies, nextId }),
+      hrana: new HranaEndpoint({ pipelines, clock, counters, responses, bodies, users }),
       load: new LoadEndpoint({ database, dataResponses, bodies, counters }),
       cluster: new ClusterEndpoints({ admin, responses, bodies, servedBy }),
       admin: new AdminEndpoints({

@@ -52,6 +52,9 @@ export const INDENTED_BYTES_MAX = 64 * 1024;
 /** How long a request runs before the API starts to watch for its client disconnecting. */
 export const DISCONNECT_WATCH_DELAY_MS = 25;
 
+/** How long a libSQL stream with a transaction or stored SQL may be idle, by default. */
+export const STREAM_IDLE_MS_DEFAULT = 10_000;
+
 /** Size of the cache of parsed query strings, and the longest string that is cached. */
 export const QUERY_STRINGS_CACHED_MAX = 64;
 export const QUERY_STRING_CACHED_LENGTH_MAX = 256;

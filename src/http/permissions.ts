@@ -33,10 +33,11 @@ const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   "/status*": ["status"],
   "/time": ["leader-ops"],
   "/v2": [],
-  "/v2/pipeline": ["query", "execute"],
+  // These check `execute` for each statement that writes.
+  "/v2/pipeline": ["query"],
   "/v3": [],
-  "/v3/cursor": ["query", "execute"],
-  "/v3/pipeline": ["query", "execute"],
+  "/v3/cursor": ["query"],
+  "/v3/pipeline": ["query"],
 };
 
 /** Routes on which DELETE needs other permissions than the table above gives. */

@@ -5,27 +5,21 @@
  * status/node_report.ts.
  */
 import { assert } from "../base/assert.ts";
-import { parseEntryChain } from "../base/entry_chain.ts";
 import { isCode, notLeader, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex } from "../base/ids.ts";
 import { InFlightMap } from "../base/in_flight_map.ts";
 import { LARGE_BODY_CHARACTERS } from "../base/limits.ts";
-import { FLAG, KIND, kindByteOf, LITTLE_ENDIAN, OFFSET } from "../command/command_format.ts";
+import { FLAG, KIND, kindByteOf, OFFSET } from "../command/command_format.ts";
 import { checkCommand } from "../command/command_reader.ts";
 import { encodeExecuteBody } from "../command/parsing/execute_body.ts";
-import {
-  type Backup,
-  type BackupRequest,
-  type DatabaseResponse,
-  type ExecuteRequest,
-  type LoadSource,
-  type MixedRequest,
-  type QueryRequest,
-  type RequestBody,
-  type SpeculateRequest,
-  type Speculation,
-  TRANSACTION_CONFLICT_MESSAGE,
-  type TransactionProgress,
+import type {
+  Backup,
+  BackupRequest,
+  DatabaseResponse,
+  ExecuteRequest,
+  LoadSource,
+  MixedRequest,
+  QueryRequest,
 } from "../command/request.ts";
 import { attachDedupId } from "../command/deduplication.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
@@ -37,6 +31,7 @@ import type { ClusterView } from "./membership/cluster_view.ts";
 import type { Node } from "./node.ts";
 import { STALLED } from "./read/stalled_reads.ts";
 import type { QueryPort } from "./ports.ts";
+import { StreamHost } from "./transaction/stream_host.ts";
 import type { WriteOutcome } from "./write/proposals.ts";
 
 /** The maximum number of attempts for a read while the leader changes. */
@@ -57,8 +52,6 @@ const FORWARDABLE_KINDS: ReadonlySet<number | undefined> = new Set([
 
 const QUARANTINED =
   "Cannot serve reads: this node has diverged from the other replicas and is being re-seeded";
-
-const NO_DIGEST = "0".repeat(16);
 
 const ENCODER = new TextEncoder();
 const UTF8 = new TextDecoder();
@@ -104,6 +97,11 @@ const UNCONFIRMED: ReadBasis = { raftIndex: 0, needsLeaderRecheck: true };
 
 /** One per process. Call `attach` once the node is open. */
 export class Database {
+  readonly streams: StreamHost = new StreamHost({
+    opened: () => this.require(),
+    catchUp: () => this.#catchUp(FORWARD_TIMEOUT_MS_DEFAULT),
+    propose: (payload, request) => this.#propose(payload, request),
+  });
   #opened: OpenedNode | undefined;
   #hasQueried = false;
   #lastForwardedId = FORWARDED_IDS_MIN;
@@ -130,33 +128,6 @@ export class Database {
     return this.#write(request, { rows: false });
   }
 
-  /**
-   * Runs part of an interactive transaction on this node's data and rolls it back.
-   * @throws {OperatingError} `conflict` if data that it has read has changed, or it cannot
-   * continue.
-   */
-  async speculate(request: SpeculateRequest): Promise<Speculation> {
-    const { stateMachine } = this.require();
-    const { mark, format } = request;
-    await this.#catchUp(request.leaderTimeoutMs);
-    const { timeMs = 0 } = stateMachine.applied;
-    const nowMs = mark.answeredCount === 0 ? Math.max(mark.nowMs, timeMs) : mark.nowMs;
-    const payload = encodeExecuteBody(replayOptions(request, { ...mark, nowMs }));
-    assert(payload !== undefined, "Database: a transaction without statements");
-    const { answeredCount, digest } = mark;
-    const before = { answeredCount, digest: digest || NO_DIGEST };
-    const outcome = await stateMachine.speculate({ payload: payload.slice(), format, ...before });
-    if (outcome.kind === "changed") {
-      throw new OperatingError("conflict", TRANSACTION_CONFLICT_MESSAGE);
-    }
-    if (outcome.kind === "refused") throw new OperatingError("conflict", outcome.reason);
-    const { results, isOpen, hasWritten } = outcome;
-    const count = new DataView(payload.buffer, payload.byteOffset)
-      .getUint32(OFFSET.statementCount, LITTLE_ENDIAN);
-    const next = { ...mark, nowMs, answeredCount: count, digest: outcome.digest };
-    return { results, isOpen, hasWritten, mark: next };
-  }
-
   async #write(
     request: ExecuteRequest,
     { rows }: { readonly rows: boolean },
@@ -165,10 +136,8 @@ export class Database {
     if (forwarding === undefined || node.isLeader) node.assertWritable();
     const { body, transaction, timeoutMs, format, idempotencyKey: key } = request;
     const { idempotencyUser: user = "" } = request;
-    const options = request.replay === undefined
-      ? { body, transaction, rows, timeoutMs }
-      : replayOptions(request, request.replay);
-    let payload = body.text.length > LARGE_BODY_CHARACTERS && request.replay === undefined
+    const options = { body, transaction, rows, timeoutMs };
+    let payload = body.text.length > LARGE_BODY_CHARACTERS
       ? await stateMachine.encodeExecute(options)
       : encodeExecuteBody(options);
     if (payload === undefined) {
@@ -212,13 +181,14 @@ export class Database {
 
   /**
    * Executes a request that another node has forwarded to this one as the leader.
-   * @param judge rejects writes of unauthorized clients; undefined if all clients may write.
+   * @param authorize rejects writes of unauthorized clients; undefined if all clients may write.
    */
   async executeForwarded(
     work: ForwardedWork,
     body: Uint8Array<ArrayBuffer>,
-    { signal, authorize }: {
+    { signal, authorize, credentials }: {
       readonly signal: AbortSignal;
+      readonly credentials?: string | undefined;
       readonly authorize?: WriteAuthorizer | undefined;
     },
   ): Promise<DatabaseResponse> {
@@ -228,6 +198,10 @@ export class Database {
       { format, credentials }: Pick<WriteInCall, "format" | "credentials">,
     ): Promise<WriteOutcome> =>
       this.#acceptForwardedWrite(payload, { format, credentials, authorize });
+    if (work.kind === "stream") {
+      const call = { body: UTF8.decode(body), credentials, hops: work.hops, signal };
+      return { results: await this.streams.serve(call), raftIndex: 0 };
+    }
     if (work.kind === "execute") return await write(body, work);
     if (work.kind === "executes") {
       const results = await executeWrites({ writes: work.writes, body }, write);
@@ -271,6 +245,9 @@ export class Database {
         "bad_request",
         "This kind of command cannot be forwarded by another node",
       );
+    }
+    if (kind === KIND.barrier && node.writeLock.isGranted) {
+      return { results: "[]", raftIndex: await node.barrier() };
     }
     return await node.write(payload, format);
   }
@@ -564,15 +541,6 @@ export class Database {
     if (this.#opened === undefined) throw new OperatingError("not_ready", "store not open");
     return this.#opened;
   }
-}
-
-/** The options that make each run of an interactive transaction repeat the earlier ones. */
-function replayOptions(
-  { body }: { readonly body: RequestBody },
-  { nowMs, seed, digest }: TransactionProgress,
-): Parameters<typeof encodeExecuteBody>[0] {
-  const replay = { nowMs, seed, digest: parseEntryChain(digest || NO_DIGEST) };
-  return { body, transaction: false, rows: true, timeoutMs: 0, replay };
 }
 
 /** Copies a large body, because it is transferred to the parser thread and lost to this one. */

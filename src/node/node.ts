@@ -7,6 +7,7 @@ import { notLeader, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../base/ids.ts";
 import { LARGE_ENTRY_BYTES } from "../base/limits.ts";
 import { encodeCommand } from "../command/command_encoder.ts";
+import { KIND, kindByteOf } from "../command/command_format.ts";
 import { FEATURE_LEVEL_FIRST } from "../command/feature_level.ts";
 import type { QueryRequest, ResultFormat } from "../command/request.ts";
 import type { Clock } from "../os/clock.ts";
@@ -36,6 +37,7 @@ import type { ReplicaHealth } from "./integrity/replica_health.ts";
 import { SharedBarrier } from "./read/shared_barrier.ts";
 import { Decisions } from "./runaway/decisions.ts";
 import { StalledReads } from "./read/stalled_reads.ts";
+import { type LockTicket, WriteLock } from "./transaction/write_lock.ts";
 import { AppliedWaiters } from "./read/applied_waiters.ts";
 
 /**
@@ -63,6 +65,8 @@ const NO_PAYLOAD = new Uint8Array(0);
 
 export interface NodeOptions {
   readonly config: RaftConfig;
+  /** Absent in tests that do not need it. */
+  readonly clusterId?: Uint8Array;
   readonly log: LogPort;
   readonly hardState: HardState;
   readonly stateMachine: ApplyPort & Pick<QueryPort, "isReading"> & CompactionSource;
@@ -109,6 +113,13 @@ export class Node {
   readonly #confirmedWaits = new AppliedWaiters(() => this.#loop.applyQueue.endDelay());
   readonly #confirmations: ReadConfirmations;
   readonly stalledReads = new StalledReads();
+  readonly writeLock: WriteLock = new WriteLock({
+    isLeading: () =>
+      this.isLeader && this.#loop.raft.state.transferee === NO_NODE && !this.isQuarantined &&
+      !this.#isStopping,
+    isDrained: () =>
+      !this.#loop.proposals.hasQueued && this.appliedIndex >= this.#loop.raft.state.log.lastIndex,
+  });
   readonly #barrier: SharedBarrier;
   #ready = false;
   readonly #missed: MissedEntries;
@@ -193,6 +204,14 @@ export class Node {
 
   get loop(): EventLoop {
     return this.#loop;
+  }
+
+  get clock(): Clock {
+    return this.#options.clock;
+  }
+
+  get clusterId(): Uint8Array {
+    return this.#options.clusterId ?? NO_PAYLOAD;
   }
 
   get compaction(): Compaction {
@@ -364,12 +383,46 @@ export class Node {
     // A quarantined leader is about to transfer leadership. Only a healthy successor can give the
     // right result.
     if (this.isQuarantined) return Promise.reject(notLeader());
-    const needsSpaceCheck = payload.length >= LARGE_ENTRY_BYTES &&
-      this.#options.log.freeBytes !== undefined;
     const proposal = { payload, format, isPatient: timeoutMs === undefined };
     const waitMs = Math.max(timeoutMs ?? 0, WRITE_WAIT_MS_MAX);
-    if (!needsSpaceCheck) return this.#propose(proposal, waitMs);
-    return this.#checkSpace(payload).then(() => this.#propose(proposal, waitMs));
+    if (!this.#needsSpaceCheck(payload)) return this.#proposeInTurn(proposal, waitMs);
+    return this.#checkSpace(payload).then(() => this.#proposeInTurn(proposal, waitMs));
+  }
+
+  /**
+   * Proposes the entry of the transaction that has the write lock, ahead of the writes that wait
+   * for the lock, and releases it.
+   * @throws as `write`.
+   */
+  async commit(
+    payload: Uint8Array,
+    { format, ticket }: { readonly format: ResultFormat; readonly ticket: LockTicket },
+  ): Promise<WriteOutcome> {
+    let outcome: Promise<WriteOutcome>;
+    try {
+      if (this.#needsSpaceCheck(payload)) await this.#checkSpace(payload);
+      outcome = this.#propose({ payload, format, isPatient: true });
+    } finally {
+      ticket.release();
+    }
+    return await outcome;
+  }
+
+  /** A barrier changes no data, so it need not wait for the write lock (F2). */
+  #proposeInTurn(
+    proposal: Pick<Proposal, "payload" | "format" | "isPatient">,
+    waitMs: number,
+  ): Promise<WriteOutcome> {
+    if (!this.writeLock.isClosed || kindByteOf(proposal.payload) === KIND.barrier) {
+      return this.#propose(proposal, waitMs);
+    }
+    return new Promise((resolve, reject) => {
+      this.writeLock.defer(() => resolve(this.#propose(proposal, waitMs)), reject);
+    });
+  }
+
+  #needsSpaceCheck(payload: Uint8Array): boolean {
+    return payload.length >= LARGE_ENTRY_BYTES && this.#options.log.freeBytes !== undefined;
   }
 
   /**
@@ -413,8 +466,16 @@ export class Node {
     await this.write(encodeCommand({ kind: "use_extensions", extensions }), 0);
   }
 
-  /** Waits for a strong-read barrier (A5): an empty entry shared by all reads that wait for it. */
+  /**
+   * Waits for a strong-read barrier (A5): an empty entry shared by all reads that wait for it. It
+   * would make the holder of the write lock start over, so the equally consistent ReadIndex
+   * replaces it then.
+   */
   async barrier(): Promise<LogIndex> {
+    if (this.writeLock.isGranted) {
+      await this.confirmRead(BARRIER_WAIT_MS_MAX);
+      return this.appliedIndex;
+    }
     const index = await this.#barrier.wait();
     this.#strongReadTerm = this.#loop.raft.term;
     return index;
@@ -535,6 +596,7 @@ export class Node {
    */
   async stop(): Promise<void> {
     this.#isStopping = true;
+    this.writeLock.poll();
     this.#leaderWaiters.poll();
     this.#loop.appendQueue.stop();
     await this.#compaction.stop();
@@ -598,6 +660,7 @@ export class Node {
     this.#updateTimeMs = this.#options.clock.wallMs();
     this.#waits.advance(index);
     this.#confirmedWaits.advance(index);
+    this.writeLock.poll();
     if (!this.#ready) this.#checkReady();
   }
 
@@ -619,6 +682,7 @@ export class Node {
       if (this.#ready) this.#loop.dataAge.onComplete(this.#ledUntilMs);
     }
     this.#wasLeader = this.isLeader;
+    this.writeLock.poll();
     if (this.isLeader) this.#options.stateMachine.crashes.onLeading(this.#loop.raft.term);
     this.#missed.poll(this.#options.clock.monotonicMs());
     this.#checkReady();
@@ -646,6 +710,7 @@ export class Node {
       this.stalledReads.wake();
     }
     this.#shareLimits();
+    this.writeLock.tick(nowMs);
     this.#confirmations.tick(nowMs);
     this.#missed.tick(nowMs);
     if (!this.#ready) this.#checkReady();

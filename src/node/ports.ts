@@ -163,22 +163,59 @@ export interface AppliedState {
   readonly timeMs?: number | undefined;
 }
 
-/** The result of running an interactive transaction's statements and rolling them back. */
-export type SpeculationOutcome =
+/** Statements of an interactive transaction (F2), to run on the writer without a commit. */
+export interface TransactionStep {
+  /** Identifies the transaction; above 0. */
+  readonly id: number;
+  /** Whether the transaction begins, or begins again, with this step. */
+  readonly isFirst: boolean;
+  /** An execute command with the options of the transaction's future entry, and the statements. */
+  readonly payload: Uint8Array;
+  /** `FORMAT.description` applies to the last statement only. */
+  readonly format: ResultFormat;
+  /** Whether queries become part of the entry too. */
+  readonly keepsReads: boolean;
+}
+
+export type StepOutcome =
   | {
     readonly kind: "ran";
-    /** The results of the new statements, as the text of a JSON array. */
-    readonly results: string;
-    /** A digest of the results of all statements so far. */
-    readonly digest: string;
-    /** False when a statement has ended the transaction. */
-    readonly isOpen: boolean;
-    /** Whether there is anything to commit. */
-    readonly hasWritten: boolean;
+    /** One JSON result for each statement. */
+    readonly results: readonly string[];
+    /** The connection's new state as a result (command/connection_state.ts), if it has changed. */
+    readonly connection: string | undefined;
+    /** Whether the last statement must be part of the entry. */
+    readonly isKept: boolean;
+    /** The last entry that changed the database before the transaction. */
+    readonly lastWriteIndex: number;
+    /** Set if a statement has ended the transaction. The writer has then rolled it back. */
+    readonly end: { readonly hasWritten: boolean; readonly digest: string } | undefined;
   }
-  /** The earlier statements now give different results. */
+  /** The writer has rolled the transaction back for other work, so it must begin again. */
+  | { readonly kind: "suspended" }
+  /** The command's precondition does not hold. */
   | { readonly kind: "changed" }
-  | { readonly kind: "refused"; readonly reason: string };
+  /** The transaction was rolled back and cannot go on. */
+  | { readonly kind: "ended"; readonly reason: string };
+
+/** A query in a read transaction. With `isUnified`, it may turn out to be a write. */
+export interface SnapshotQuery {
+  readonly body: RequestBody;
+  readonly format: ResultFormat;
+  readonly isUnified: boolean;
+}
+
+export type SnapshotAnswer =
+  | { readonly kind: "answer"; readonly results: string; readonly index: number }
+  | { readonly kind: "write" };
+
+/** The database as it was at the first query. Runs one query at a time. */
+export interface ReadSnapshot {
+  /** @throws {OperatingError} `conflict` if the snapshot had to be ended; `too_large`. */
+  query(query: SnapshotQuery): Promise<SnapshotAnswer>;
+  /** Also stops the running query. Idempotent. */
+  close(): void;
+}
 
 /** An entry to apply, with the data that the state machine needs for it. */
 export interface ApplyEntry extends LogEntry {
@@ -363,16 +400,12 @@ export interface QueryPort {
   query(request: QueryRequest, options: { readonly unified: boolean }): Promise<QueryOutcome>;
   /** Cancels a running or queued read. An unknown id is ignored: the read may have finished. */
   cancelQuery(id: number): void;
-  /**
-   * Runs the statements of an interactive transaction and rolls them back
-   * (state_machine/writer/speculator.ts).
-   */
-  speculate(request: {
-    readonly payload: Uint8Array;
-    readonly format: ResultFormat;
-    readonly answeredCount: number;
-    readonly digest: string;
-  }): Promise<SpeculationOutcome>;
+  /** Continues an interactive transaction (state_machine/writer/open_transaction.ts). */
+  runStep(step: TransactionStep): Promise<StepOutcome>;
+  /** Rolls back an interactive transaction, and stops its running step. */
+  rollback(transactionId: number): void;
+  /** Begins a read transaction. @throws {OperatingError} `overloaded`, `conflict`. */
+  openSnapshot(): Promise<ReadSnapshot>;
   /**
    * Reads change events, as comma-separated JSON objects. The result's `index` is the last entry
    * examined, or the request's index if no entry follows it.

@@ -334,6 +334,7 @@ function makeNode(
     },
     applyTimeoutMs: config.raft.applyTimeoutMs,
     maxWriteMs: config.raft.maxWriteMs,
+    clusterId: options.data.log.identity.clusterId,
     othersMemoryBytes: () =>
       Math.min(...port.peers().map(({ memoryBytes }) => memoryBytes ?? Infinity)),
     askEntryStatus: async (member, index) => {

@@ -73,6 +73,7 @@ async function startServer(
     tls: http.tls && { ...http.tls, verifiesClients: http.clientCertificates !== undefined },
     writeQueue: config.writeQueue,
     bodyBytesMax: http.bodyBytesMax,
+    streamIdleMsMax: http.streamIdleMsMax,
     requestsInFlightMax: http.requestsInFlightMax,
     commandLine: withoutSecrets(Deno.args),
     crash,

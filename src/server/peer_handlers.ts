@@ -349,6 +349,7 @@ export class PeerHandlers implements PeerServices {
     const answer = await database.executeForwarded(work, body as Uint8Array<ArrayBuffer>, {
       signal,
       authorize,
+      credentials: request.credentials,
     });
     return { kind: "forward", answer };
   }

@@ -67,6 +67,13 @@ export class StatementCache {
     cached?.statement?.finalize();
   }
 
+  /** Finalizes all statements. */
+  clear(): void {
+    finalizeAll(this.#young);
+    finalizeAll(this.#old);
+    this.#youngBytes = 0;
+  }
+
   /** Number of cached statements. */
   get count(): number {
     return this.#young.size + this.#old.size;

@@ -271,3 +271,13 @@ export const LOAD_MEMORY_BYTES = 512 * 1024 * 1024;
 /** Chunk size for writing or sending a backup, and bytes between checks of the free space. */
 export const BACKUP_CHUNK_BYTES = 256 * 1024;
 export const BACKUP_SPACE_CHECK_BYTES = 16 * 1024 * 1024;
+
+/** Read transactions that may be open on one node. Each has its own SQLite connection. */
+export const SNAPSHOTS_MAX = 256;
+
+/** Threads for read transactions. Another one starts when each has run one query for this long. */
+export const SNAPSHOT_THREADS_MAX = 4;
+export const SNAPSHOT_THREAD_BUSY_MS = 20;
+
+/** Connections that each of those threads keeps for later transactions. */
+export const SNAPSHOT_CONNECTIONS_IDLE_MAX = 8;

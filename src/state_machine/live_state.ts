@@ -22,7 +22,6 @@ export interface LiveState {
   readonly generation: number;
   /** RAM mode: the applied index of that generation's copy. Disk mode: 0; it is synced on open. */
   readonly durableIndex: number;
-  readonly foreignKeys: boolean;
   /** The file's state row, if it was just read. */
   readonly record?: StateRecord | undefined;
   /** The cluster's genesis record (command/genesis.ts). */

@@ -23,13 +23,15 @@ import type {
   LongWrite,
   LongWriteLimits,
   QueryOutcome,
+  ReadSnapshot,
   SnapshotOutcome,
-  SpeculationOutcome,
   StateDigest,
   StateExport,
   StateMachinePort,
   StateMachineStats,
   StateScan,
+  StepOutcome,
+  TransactionStep,
   UsedExtensions,
 } from "../node/ports.ts";
 import type { Timer } from "../os/clock.ts";
@@ -57,7 +59,7 @@ import {
 } from "./storage/state_folders.ts";
 import { type AppliedReply, unpackResults, type WriterState } from "./writer/writer_messages.ts";
 import type { LiveState } from "./live_state.ts";
-import { DISK_FULL_REASON, type SpeculationRequest } from "./writer/speculator.ts";
+import { DISK_FULL_REASON } from "./writer/open_transaction.ts";
 import { liveFileBytes, Spill } from "./storage/spill.ts";
 import { startThreads, type StateMachineOptions, type Threads } from "./state_threads.ts";
 import { startWriterWorker } from "./writer/writer_thread.ts";
@@ -301,14 +303,27 @@ export class StateMachine implements StateMachinePort {
     if (this.#switching === undefined) this.#threads.writer.notify({ kind: "retry", index });
   }
 
-  async speculate(request: SpeculationRequest): Promise<SpeculationOutcome> {
-    await this.#switching;
-    const { outcome } = await this.#threads.writer.ask(
-      "speculated",
-      (id) => ({ kind: "speculate", id, request }),
-    );
-    const isFull = outcome.kind === "refused" && outcome.reason === DISK_FULL_REASON;
-    return isFull && await this.#maybeSpill() ? await this.speculate(request) : outcome;
+  async runStep(step: TransactionStep): Promise<StepOutcome> {
+    while (this.#switching !== undefined) await this.#switching;
+    const { writer } = this.#threads;
+    const { outcome } = await writer.ask("stepped", (id) => ({ kind: "step", id, step }));
+    const isFull = outcome.kind === "ended" && outcome.reason === DISK_FULL_REASON;
+    return isFull && await this.#maybeSpill() ? { kind: "suspended" } : outcome;
+  }
+
+  rollback(transactionId: number): void {
+    this.#pending.signal.stopTransaction(transactionId);
+    // A writer that is being replaced may have closed, and may also turn out to stay.
+    const notify = (): void => {
+      if (!this.#isClosed) this.#threads.writer.notify({ kind: "rollback", transactionId });
+    };
+    if (this.#switching === undefined) notify();
+    else runInBackground(this.#switching.then(notify), this.#options.onFatal);
+  }
+
+  async openSnapshot(): Promise<ReadSnapshot> {
+    while (this.#switching !== undefined) await this.#switching;
+    return await this.#threads.snapshots.open();
   }
 
   decision(decision: Decision): void {
@@ -465,8 +480,9 @@ export class StateMachine implements StateMachinePort {
   }
 
   async #closeThreads(): Promise<void> {
-    const { scans, comparisons, shortReads, pool, writer } = this.#threads;
+    const { scans, comparisons, shortReads, snapshots, pool, writer } = this.#threads;
     shortReads.close();
+    await snapshots.close();
     await scans.close();
     await comparisons.close();
     await pool.close();
@@ -576,6 +592,7 @@ export class StateMachine implements StateMachinePort {
     this.#threads.scans.abandon();
     this.#threads.comparisons.abandon();
     this.#threads.shortReads.close();
+    await this.#threads.snapshots.close();
     await this.#threads.pool.close();
     this.#threads.writer.end();
     this.#live.hold?.release();

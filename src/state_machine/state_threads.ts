@@ -9,6 +9,7 @@ import { Comparisons } from "./integrity/comparisons.ts";
 import { NO_ENTRY, Watchdog, WriterHeartbeat } from "./runaway/watchdog.ts";
 import { type LoadedExtensions, loadExtensionsOf } from "./extensions/extensions.ts";
 import { ReadGate } from "./reader/read_gate.ts";
+import { ReadSnapshots } from "./reader/read_snapshots.ts";
 import { ReaderPool } from "./reader/reader_pool.ts";
 import { ShortReads } from "./reader/short_reads.ts";
 import type { CrashRecords } from "./runaway/crash_records.ts";
@@ -39,6 +40,7 @@ export interface Threads {
   readonly pool: ReaderPool;
   /** Runs on the main thread, in front of the pool. */
   readonly shortReads: ShortReads;
+  readonly snapshots: ReadSnapshots;
   /** Every read of the file must pass this gate first. */
   readonly gate: ReadGate;
   readonly comparisons: Comparisons;
@@ -56,10 +58,12 @@ export async function startThreads(
   },
 ): Promise<Threads> {
   const { live, crashes, readers, clock, files, pending, onFatal } = options;
-  const { library, location, path, foreignKeys, isRam } = live;
+  const { library, location, path, isRam } = live;
   const gate = ReadGate.allocate();
-  const setup = { library, location, path, foreignKeys, gate };
+  const setup = { library, location, path, gate };
   const pool = new ReaderPool({ setup, readers, clock, files, onFatal });
+  const readGate = new ReadGate(gate);
+  const snapshots = new ReadSnapshots({ location, path, gate: readGate, clock, files, onFatal });
   const comparisons = new Comparisons({ location, path, gate, files, onFatal });
   const { dataDirectory } = live;
   const extensions = await loadExtensionsOf(library, { ...live, library: location, crashes });
@@ -77,7 +81,10 @@ export async function startThreads(
   const timeLimitMs = (): number => pending.timeLimitMs;
   const watchdog = new Watchdog({ memory: watch, clock, timeLimitMs, onHung, ...options.watchdog });
   const listener = {
-    onBlockedByReaders: () => pool.interruptOldest(),
+    onBlockedByReaders: () => {
+      snapshots.interrupt();
+      pool.interruptOldest();
+    },
     onLongWrite: (report: LongWriteReport) => pending.onReport(report),
     onEntryAtFault: () => crashes.onWriterFailed(),
     onFatal,
@@ -93,8 +100,8 @@ export async function startThreads(
   const shortReads = new ShortReads({
     ...{ live, pool, clock, files, onFatal },
     extensions: extensions.list,
-    gate: new ReadGate(gate),
+    gate: readGate,
   });
-  const threads = { writer, pool, shortReads, gate: new ReadGate(gate), comparisons, scans };
+  const threads = { writer, pool, shortReads, snapshots, gate: readGate, comparisons, scans };
   return { ...threads, state, extensions };
 }

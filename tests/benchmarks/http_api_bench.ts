@@ -8,6 +8,7 @@ import { REQUESTS_IN_FLIGHT_MAX } from "../../src/base/limits.ts";
 import { DenoClock } from "../../src/os/deno_clock.ts";
 import { DenoEntropy } from "../../src/os/deno_entropy.ts";
 import type { AdminPort, DatabasePort } from "../../src/http/database_port.ts";
+import { FakeDatabase } from "../../src/http/testing/fake_database.ts";
 import { HttpApi } from "../../src/http/http_api.ts";
 import { BODY_BYTES_MAX } from "../../src/http/limits.ts";
 import { startHttpServer } from "../../src/http/server/server.ts";
@@ -22,7 +23,7 @@ function unused(): never {
 const database: DatabasePort & AdminPort = {
   execute: () => Promise.resolve({ results: RESULTS, raftIndex: 7 }),
   query: () => Promise.resolve({ results: RESULTS, raftIndex: 0 }),
-  speculate: unused,
+  streams: new FakeDatabase().streams,
   request: () => Promise.resolve({ results: RESULTS, raftIndex: 0 }),
   backup: unused,
   readLoad: unused,

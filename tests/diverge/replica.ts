@@ -127,7 +127,8 @@ export class Replica implements Disposable {
 
   /** Runs a payload speculatively. Whatever the result, it must leave no effect. */
   #speculate(payload: Uint8Array): void {
-    this.#writer.speculate({ payload, format: 0, answeredCount: 0, digest: "0".repeat(16) });
+    this.#writer.runStep({ id: 1, isFirst: true, payload, format: 0, keepsReads: false });
+    this.#writer.rollback(1);
   }
 
   /** Performs the actions between two batches. */

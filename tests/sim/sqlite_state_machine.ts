@@ -251,6 +251,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
       queriesInFlight: 0,
       lastWriteIndex: this.#writer.record.lastWriteIndex,
       foreignKeys: false,
+      connectionForeignKeys: false,
     });
   }
 

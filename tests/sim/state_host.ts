@@ -98,7 +98,15 @@ export abstract class UnsimulatedMembers {
     throw new Error("Poison entries are not simulated");
   }
 
-  speculate(): Promise<never> {
+  runStep(): Promise<never> {
+    throw new Error("Interactive transactions are not simulated");
+  }
+
+  rollback(): void {
+    throw new Error("Interactive transactions are not simulated");
+  }
+
+  openSnapshot(): Promise<never> {
     throw new Error("Interactive transactions are not simulated");
   }
 

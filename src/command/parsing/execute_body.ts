@@ -3,10 +3,9 @@
  * thread for small bodies and on a worker for large ones. Time and seed are left at zero; the
  * leader sets them when it proposes (`stampCommand`).
  */
-import type { Replay } from "../command.ts";
 import { CommandEncoder } from "../command_encoder.ts";
 import type { RequestBody } from "../request.ts";
-import { parseStatements } from "./statement_parser.ts";
+import { parseRequest } from "./statement_parser.ts";
 
 /** One encoder per thread, so that small commands share buffers. */
 const ENCODER = new CommandEncoder();
@@ -22,17 +21,16 @@ export function encodeExecuteBody(options: {
   readonly transaction: boolean;
   readonly rows: boolean;
   readonly timeoutMs: number;
-  readonly replay?: Replay | undefined;
 }): Uint8Array<ArrayBuffer> | undefined {
-  const { transaction, rows, timeoutMs, replay } = options;
-  let statements = parseStatements(options.body);
+  const { transaction, rows, timeoutMs } = options;
+  let { statements, connection } = parseRequest(options.body);
   if (statements.some((statement) => statement.sql === "")) {
     statements = statements.filter((statement) => statement.sql !== "");
   }
   if (statements.length === 0) return undefined;
   return ENCODER.encode({
     kind: "execute",
-    options: { transaction, rows, timeoutMs, ...(replay === undefined ? {} : { replay }) },
+    options: { transaction, rows, timeoutMs, ...(connection === undefined ? {} : { connection }) },
     nowMs: 0,
     elapsedMs: 0,
     seed: 0n,

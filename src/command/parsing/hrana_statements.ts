@@ -4,7 +4,9 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement } from "../command.ts";
+import { parseConnection } from "../connection_state.ts";
 import { BLOB_PARAMETERS, PARAMETERS_MAX, STATEMENTS_MAX } from "../limits.ts";
+import type { ParsedRequest } from "../request.ts";
 import { type NamedValue, Real, type Value } from "../value.ts";
 
 const INTEGER = /^-?\d{1,19}$/;
@@ -15,9 +17,20 @@ const PREFIX = /^[:@$]/;
 /** A JSON object or array whose members have not been validated. */
 type Unchecked = { readonly [name: string]: unknown };
 
-/** Parses `[{sql, args, named_args}]`. @throws {OperatingError} `bad_request` or `too_large`. */
-export function parseHranaStatements(text: string): Statement[] {
-  const statements = listOf(parse(text), "the list of statements");
+/**
+ * Parses `[{sql, args, named_args}]`, or `{connection, statements}` with such a list.
+ * @throws {OperatingError} `bad_request` or `too_large`.
+ */
+export function parseHranaRequest(text: string): ParsedRequest {
+  const body = parse(text);
+  const { connection, statements = body }: Unchecked = Object(body);
+  return {
+    statements: readStatements(listOf(statements, "the list of statements")),
+    connection: connection === undefined ? undefined : parseConnection(connection),
+  };
+}
+
+function readStatements(statements: readonly unknown[]): Statement[] {
   if (statements.length > STATEMENTS_MAX) throw tooMany(`${STATEMENTS_MAX} statements`);
   let count = 0;
   return statements.map((each) => {

@@ -1,9 +1,13 @@
 import { deepStrictEqual, throws } from "node:assert/strict";
 import { BLOB_PARAMETERS, PARAMETERS_MAX } from "../limits.ts";
-import { parseHranaStatements } from "./hrana_statements.ts";
+import { parseHranaRequest } from "./hrana_statements.ts";
 import { Real } from "../value.ts";
 
-Deno.test("parseHranaStatements() keeps the value types that the client declares", () => {
+function statementsOf(text: string): ReturnType<typeof parseHranaRequest>["statements"] {
+  return parseHranaRequest(text).statements;
+}
+
+Deno.test("statementsOf() keeps the value types that the client declares", () => {
   const args = [
     { type: "null" },
     { type: "integer", value: "1" },
@@ -18,7 +22,7 @@ Deno.test("parseHranaStatements() keeps the value types that the client declares
     sql: "B",
     args: null,
   }]);
-  deepStrictEqual(parseHranaStatements(text), [
+  deepStrictEqual(statementsOf(text), [
     {
       sql: "A",
       positional: [
@@ -31,7 +35,7 @@ Deno.test("parseHranaStatements() keeps the value types that the client declares
   ]);
 });
 
-Deno.test("parseHranaStatements() rejects malformed statements with a one-sentence error", () => {
+Deno.test("statementsOf() rejects malformed statements with a one-sentence error", () => {
   const value = (each: unknown): string => JSON.stringify([{ sql: "A", args: [each] }]);
   const cases: readonly (readonly [string, RegExp])[] = [
     ["{", /it is not valid JSON/],
@@ -48,12 +52,12 @@ Deno.test("parseHranaStatements() rejects malformed statements with a one-senten
     [value({ type: "blob", base64: "?" }), /needs base64/],
   ];
   for (const [text, message] of cases) {
-    throws(() => parseHranaStatements(text), { code: "bad_request", message }, text);
+    throws(() => statementsOf(text), { code: "bad_request", message }, text);
   }
 });
 
-Deno.test("parseHranaStatements() rejects too many blobs before allocating any", () => {
+Deno.test("statementsOf() rejects too many blobs before allocating any", () => {
   const blobs = '{"type":"blob"},'.repeat(PARAMETERS_MAX / BLOB_PARAMETERS);
   const text = `[{"sql":"A","args":[${blobs}{"type":"null"}]}]`;
-  throws(() => parseHranaStatements(text), { code: "too_large", message: /counts as 8/ });
+  throws(() => statementsOf(text), { code: "too_large", message: /counts as 8/ });
 });

@@ -13,7 +13,7 @@
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement } from "../command.ts";
 import { blobFromText } from "./hex_literal.ts";
-import { parseHranaStatements } from "./hrana_statements.ts";
+import { parseHranaRequest } from "./hrana_statements.ts";
 import {
   BLOB_PARAMETERS,
   PARAMETERS_MAX,
@@ -22,7 +22,7 @@ import {
   STATEMENTS_MAX,
 } from "../limits.ts";
 import { startsWithDisallowedPragma } from "./pragma_filter.ts";
-import { decodeBody, type RequestBody } from "../request.ts";
+import { decodeBody, type ParsedRequest, type RequestBody } from "../request.ts";
 import { type NamedValue, Real, type Value } from "../value.ts";
 
 /** Strings up to this length are scanned character by character; longer ones use indexOf. */
@@ -62,8 +62,9 @@ const NO_NAMED: readonly NamedValue[] = [];
  * @throws {OperatingError} `bad_request` with rqlite's text; `too_large` if a limit is exceeded;
  *   `internal` with `disallowed pragma`, which rqlite reports as an error of the whole request.
  */
-export function parseStatements(body: RequestBody): readonly Statement[] {
+export function parseRequest(body: RequestBody): ParsedRequest {
   const text = decodeBody(body.text);
+  if (body.kind === "hrana") return parseHranaRequest(text);
   const statements = readBody(body.kind, text);
   for (let at = 0; at < statements.length; at++) {
     const statement = statements[at];
@@ -71,11 +72,15 @@ export function parseStatements(body: RequestBody): readonly Statement[] {
       throw new OperatingError("internal", "disallowed pragma");
     }
   }
-  return statements;
+  return { statements, connection: undefined };
 }
 
-function readBody(kind: RequestBody["kind"], text: string): readonly Statement[] {
-  if (kind === "hrana") return parseHranaStatements(text);
+/** The statements of `parseRequest`. */
+export function parseStatements(body: RequestBody): readonly Statement[] {
+  return parseRequest(body).statements;
+}
+
+function readBody(kind: "json" | "sql", text: string): readonly Statement[] {
   if (kind === "json") return new StatementScanner(text).scan();
   return [{ sql: checkSql(text), positional: NO_VALUES, named: NO_NAMED }];
 }

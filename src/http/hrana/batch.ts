@@ -3,7 +3,7 @@
  * `BEGIN`, steps that each run if the previous one succeeded, `COMMIT`, and a `ROLLBACK` that runs
  * if the commit did not succeed. Such a sequence is executed as one log entry.
  */
-import { firstWord, transactionControlOf } from "./control.ts";
+import { firstWord, opensTransaction, transactionControlOf } from "./control.ts";
 import { validateStatement } from "./statement_validation.ts";
 import { type Condition, protocolError, type Step } from "./request.ts";
 
@@ -73,6 +73,16 @@ export function findCompleteTransaction(
     }
   }
   return undefined;
+}
+
+/** Whether a step may begin a transaction that the batch does not complete in the usual form. */
+export function mayBeginTransaction(steps: readonly Step[]): boolean {
+  for (let at = 0; at < steps.length; at++) {
+    const complete = findCompleteTransaction(steps, at);
+    if (complete !== undefined) at = complete.end - 1;
+    else if (opensTransaction(steps[at]?.stmt.sql ?? "")) return true;
+  }
+  return false;
 }
 
 function isAfter(condition: Condition | undefined, step: number): boolean {

@@ -3,6 +3,7 @@
  * time. A single regex for everything that may precede a keyword would backtrack exponentially on
  * comments.
  */
+import type { TransactionRequest } from "../../command/request.ts";
 
 /** One run of whitespace and semicolons, or one comment: what SQLite skips before a statement. */
 const SPACE = /[\s;]+|--[^\n]*|\/\*.*?(?:\*\/|$)/sy;
@@ -15,12 +16,32 @@ const TRIGGER = /\bTRIGGER\b/i;
 const ENDING = /\b(?:COMMIT|END|ROLLBACK|RELEASE)\b/i;
 const TO_SAVEPOINT = /\bTO\b/i;
 
+const IMMEDIATE = /\b(?:IMMEDIATE|EXCLUSIVE)\b/i;
+
 /** A libSQL extension of BEGIN. */
 const READ_ONLY = /\bREADONLY\b/i;
 
 /** Whether a BEGIN statement starts a read-only transaction. */
 export function isReadOnly(begin: string): boolean {
   return READ_ONLY.test(begin);
+}
+
+/** Whether a BEGIN statement takes the write lock at once. */
+export function isImmediate(begin: string): boolean {
+  return IMMEDIATE.test(begin.replace(COMMENT_OR_QUOTED, " "));
+}
+
+/** What one SQL string needs within a transaction. Savepoints and scripts exist only on the writer. */
+export function accessOf(sql: string): TransactionRequest["access"] {
+  if (isScript(sql)) return "write";
+  const word = firstWord(sql);
+  if (["SELECT", "VALUES", "EXPLAIN", ""].includes(word)) return "read";
+  return word === "WITH" || word === "PRAGMA" ? "either" : "write";
+}
+
+/** Whether `sql` may commit a transaction, or end it so that later statements commit. */
+export function mayEndTransaction(sql: string): boolean {
+  return ENDING.test(isScript(sql) ? sql : firstWord(sql));
 }
 
 /** A statement's first word, in upper case. */
@@ -57,4 +78,10 @@ export function transactionControlOf(
   if (!isSingle) return undefined;
   if (word !== "ROLLBACK") return "commit";
   return TO_SAVEPOINT.test(code) ? undefined : "rollback";
+}
+
+/** Whether `sql`, run outside a transaction, leaves one open. */
+export function opensTransaction(sql: string): boolean {
+  const control = transactionControlOf(sql);
+  return control === "begin" || control === "open";
 }

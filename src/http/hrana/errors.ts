@@ -3,12 +3,33 @@
  * SQLite errors use SQLite's code names; the other codes describe cluster failures.
  */
 import { OperatingError } from "../../base/errors.ts";
-import { TRANSACTION_CONFLICT_MESSAGE, WRITE_REFUSED } from "../../command/request.ts";
+import {
+  LOCKED_MESSAGE,
+  TRANSACTION_CONFLICT_MESSAGE,
+  WRITE_REFUSED,
+} from "../../command/request.ts";
 
 /** An error in the protocol's format. */
 export interface HranaError {
   readonly message: string;
   readonly code: string;
+}
+
+/** An error that ends the stream, and that the client gets in place of any results. */
+export class HranaProtocolError extends OperatingError {
+  readonly hranaCode: string;
+
+  constructor(message: string, hranaCode: string) {
+    super("bad_request", message);
+    this.hranaCode = hranaCode;
+  }
+}
+
+/** The protocol's form of an error that a pipeline has thrown; undefined if it has none. */
+export function protocolErrorOf(error: unknown): HranaError | undefined {
+  if (!(error instanceof OperatingError) || error.code !== "bad_request") return undefined;
+  const code = error instanceof HranaProtocolError ? error.hranaCode : "HRANA_PROTO_ERROR";
+  return { message: error.message, code };
 }
 
 /** The outcome of empty SQL. */
@@ -31,6 +52,21 @@ export const READ_ONLY = {
     code: "SQLITE_READONLY",
   },
 } as const;
+
+/** The outcome of a write by a user who may only read. */
+export const NOT_PERMITTED = {
+  kind: "error",
+  error: { message: "not authorized: writing needs the permission execute", code: "SQLITE_AUTH" },
+} as const;
+
+/** Such a user's statements all run as queries. This names the real cause of a refused write. */
+export function withPermission<Outcome extends { readonly kind: string }>(
+  outcome: Outcome,
+  { mayWrite }: { readonly mayWrite: boolean },
+): Outcome | typeof NOT_PERMITTED {
+  const isRefused = "error" in outcome && outcome.error === READ_ONLY.error;
+  return isRefused && !mayWrite ? NOT_PERMITTED : outcome;
+}
 
 /** The outcome of COMMIT outside a transaction. */
 export const NO_TRANSACTION = {
@@ -80,21 +116,22 @@ export function statementError(
 
 /** Converts the error of a whole request: `not_leader` becomes `NOT_LEADER`, and so on. */
 export function requestError({ code, message }: OperatingError): HranaError {
+  if (message === LOCKED_MESSAGE) return { message, code: "SQLITE_BUSY" };
   // Deferred foreign keys are checked after the last statement, so they fail the whole request.
   const isConstraint = code === "internal" && message.endsWith(" constraint failed");
   return { message, code: isConstraint ? "SQLITE_CONSTRAINT" : code.toUpperCase() };
 }
 
 /**
- * Converts the error that aborted an interactive transaction. A conflict becomes SQLITE_BUSY, on
- * which programs retry the transaction. No other error may get that code, least of all a commit
+ * Converts the error that aborted an interactive transaction. A conflict or a change of leader
+ * becomes SQLITE_BUSY, on which programs retry the transaction. No other error may get that code, least of all a commit
  * whose outcome is unknown.
  */
 export function transactionError(error: OperatingError): HranaError {
   if (error.code === "outcome_unknown") return requestError(error);
   // Match the message, because the result of a retried write carries no error code.
-  const code = error.message === TRANSACTION_CONFLICT_MESSAGE
-    ? "SQLITE_BUSY"
-    : requestError(error).code;
+  const isBusy = error.message === TRANSACTION_CONFLICT_MESSAGE || error.code === "conflict" ||
+    error.code === "not_leader";
+  const code = isBusy ? "SQLITE_BUSY" : requestError(error).code;
   return { message: `The transaction was rolled back: ${error.message}`, code };
 }

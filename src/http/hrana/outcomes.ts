@@ -14,13 +14,11 @@ export const RESULT_BYTES_MAX = 16 * 1024 * 1024;
 const ERROR = '{"error_v2":';
 const ERROR_AFTER_ROWS = '],"error_v2":';
 
-/** Splits a JSON array of results into one outcome per statement. */
-export function outcomesOf(text: string): readonly (StepOutcome & object)[] {
-  return membersOf(text).map((result) => {
-    const error = errorOf(result);
-    if (error === undefined) return { kind: "ok", result };
-    return { kind: "error", error: statementError(JSON.parse(error)) };
-  });
+/** Converts one statement's result. */
+export function outcomeOf(result: string): StepOutcome & object {
+  const error = errorOf(result);
+  if (error === undefined) return { kind: "ok", result };
+  return { kind: "error", error: statementError(JSON.parse(error)) };
 }
 
 /** Extracts a failed statement's error. It is the last member, and may follow rows already sent. */

@@ -12,17 +12,6 @@ const ITEMS_MAX = 100_000;
 /** Maximum nesting depth of conditions. */
 const CONDITION_DEPTH_MAX = 100;
 
-/** The HTTP request on whose behalf statements run. */
-export interface Caller {
-  readonly sender: { readonly credentials: string } | undefined;
-  /** Registers database request `id` as running, to be canceled if the client disconnects. */
-  begin(id: number): void;
-  /** @throws {OperatingError} `canceled` if the client has disconnected. */
-  assertConnected(): void;
-  /** Reserves space in the in-memory response. @throws {OperatingError} `too_large` */
-  reserveSpace(characters: number, about: { readonly isWritten: boolean }): void;
-}
-
 /** A statement's SQL and its unvalidated arguments. */
 export interface Stmt {
   readonly sql: string;
@@ -46,22 +35,21 @@ export interface Step {
 /** One request to a stream. */
 export type StreamRequest =
   | { readonly type: "execute"; readonly stmt: Stmt }
-  | { readonly type: "batch"; readonly steps: readonly Step[] }
+  | { readonly type: "batch" | "cursor"; readonly steps: readonly Step[] }
   | { readonly type: "sequence" | "describe"; readonly sql: string }
   | { readonly type: "store_sql"; readonly sqlId: number; readonly sql: string }
   | { readonly type: "close_sql"; readonly sqlId: number }
   | { readonly type: "get_autocommit" | "close" };
 
-/** The body of a pipeline or cursor request. */
-export interface HranaBody {
+/** Requests for one stream. */
+export interface Pipeline {
+  /** Undefined for a new stream. */
   readonly baton: string | undefined;
-  /** A cursor's batch, not validated yet. */
-  readonly batch: unknown;
   /**
-   * A pipeline's requests. `readRequest` validates them one at a time, because one may store an SQL
-   * text that the next one uses.
+   * A list in the protocol's JSON form, not validated yet. `readRequest` validates one request at a
+   * time, because one may store an SQL text that the next one uses.
    */
-  readonly requests: readonly unknown[];
+  readonly requests: unknown;
 }
 
 /** The SQL texts that a client has stored, by client-chosen id. */
@@ -74,8 +62,8 @@ export function protocolError(message: string): OperatingError {
   return new OperatingError("bad_request", message);
 }
 
-/** @throws {OperatingError} `bad_request`; `too_large` */
-export function readBody(text: string): HranaBody {
+/** Parses a body. A cursor's has `batch`. @throws {OperatingError} `bad_request`; `too_large` */
+export function readPipeline(text: string): Pipeline & { readonly batch: unknown } {
   assertShape(text);
   let body: Unchecked;
   try {
@@ -86,9 +74,12 @@ export function readBody(text: string): HranaBody {
   }
   const { baton = null } = body;
   if (baton !== null && typeof baton !== "string") throw protocolError("A baton must be a string");
-  const { batch } = body;
-  const requests = batch === undefined ? listOf(body, "requests") : [];
-  return { baton: baton ?? undefined, batch, requests };
+  return { baton: baton ?? undefined, batch: body.batch, requests: body.requests };
+}
+
+/** @throws {OperatingError} `bad_request` */
+export function readRequests({ requests }: Pipeline): readonly unknown[] {
+  return listOf({ requests }, "requests");
 }
 
 /** @throws {OperatingError} `bad_request` */
@@ -99,6 +90,7 @@ export function readRequest(value: unknown, texts: StoredTexts): StreamRequest {
     case "execute":
       return { type, stmt: readStmt(request.stmt, texts) };
     case "batch":
+    case "cursor":
       return {
         type,
         steps: listOf(Object(request.batch), "steps").map((each) => readStep(each, texts)),

@@ -1,70 +1,67 @@
 /** Connects Hrana streams to the database. */
 import { OperatingError } from "../../base/errors.ts";
-import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import { type DatabaseResponse, FORMAT, type QueryRequest } from "../../command/request.ts";
-import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import type { DatabasePort } from "../database_port.ts";
 import { LINEARIZABLE_TIMEOUT_MS_ON_REQUEST } from "../limits.ts";
-import { outcomesOf, textOf } from "./outcomes.ts";
 import type { StepOutcome } from "./batch.ts";
+import type { Caller } from "./caller.ts";
+import { HranaConnection } from "./connection.ts";
 import { isReadOnly } from "./control.ts";
-import { NO_STATEMENT, requestError } from "./errors.ts";
-import type { Caller, Stmt } from "./request.ts";
+import { NO_STATEMENT, requestError, withPermission } from "./errors.ts";
+import { textOf } from "./outcomes.ts";
+import type { Stmt } from "./request.ts";
 import { HranaTransaction } from "./transaction.ts";
-import { WriteTurns } from "./write_turns.ts";
 
-const DEFERRED = /\bDEFERRED\b/i;
+export interface HranaSqlOptions {
+  readonly database: DatabasePort;
+  readonly entropy: Entropy;
+  /** Generates the ids by which database requests can be canceled. */
+  readonly nextId: () => number;
+  /** The limit on the statements of one transaction. */
+  readonly bodyBytesMax: number;
+}
+
+/** On whose behalf statements run. */
+export interface Client {
+  readonly caller: Caller;
+  readonly connection: HranaConnection;
+}
 
 /**
  * Runs Hrana statements through `DatabasePort`, one database request per call. A read-only request
  * runs as a read; any other becomes one log entry.
  */
 export class HranaSql {
-  readonly #database: DatabasePort;
-  readonly #clock: Clock;
-  readonly #entropy: Entropy;
-  readonly #nextId: () => number;
-  readonly #turns: WriteTurns;
+  readonly #options: HranaSqlOptions;
 
-  constructor(options: {
-    readonly database: DatabasePort;
-    readonly clock: Clock;
-    readonly entropy: Entropy;
-    /** Generates the ids by which database requests can be canceled. */
-    readonly nextId: () => number;
-  }) {
-    this.#database = options.database;
-    this.#clock = options.clock;
-    this.#entropy = options.entropy;
-    this.#nextId = options.nextId;
-    this.#turns = new WriteTurns(options.clock);
+  constructor(options: HranaSqlOptions) {
+    this.#options = options;
+  }
+
+  connect(state: string): HranaConnection {
+    return new HranaConnection(this.#options.database.streams, state);
   }
 
   /**
-   * Starts an interactive transaction. It waits for a write turn unless it is READONLY or DEFERRED.
-   * `beginsItself` means that the caller will run `sql` as the transaction's first statement.
+   * Starts an interactive transaction without a lock. `beginsItself` means that the caller will run
+   * `sql` as the transaction's first statement.
    */
-  async begin(
+  begin(
     sql: string,
-    { beginsItself }: { readonly beginsItself: boolean },
-  ): Promise<HranaTransaction> {
-    const readsOnly = isReadOnly(sql);
-    const skipsTurn = readsOnly || DEFERRED.test(sql);
-    const endTurn = skipsTurn ? () => {} : await this.#turns.take();
-    const [low, high] = [this.#entropy.below(2 ** 32), this.#entropy.below(2 ** 32)];
-    const nowMs = this.#clock.wallMs();
-    const database = this.#database;
-    const mark = { nowMs, seed: [low, high] } as const;
-    return new HranaTransaction({
-      ...{ database, ...mark, endTurn, beginsItself },
-      isReadOnly: readsOnly,
-    });
+    { connection, beginsItself }: {
+      readonly connection: HranaConnection;
+      readonly beginsItself: boolean;
+    },
+  ): HranaTransaction {
+    const { database, entropy, bodyBytesMax: sizeBytesMax } = this.#options;
+    const transaction = database.streams.begin({ beginsItself, sizeBytesMax, entropy });
+    return new HranaTransaction({ transaction, connection, isReadOnly: isReadOnly(sql) });
   }
 
   /** Runs one statement. */
-  async one(stmt: Stmt, caller: Caller): Promise<StepOutcome & object> {
-    const [outcome] = await this.all([stmt], { caller, transaction: false });
+  async one(stmt: Stmt, client: Client): Promise<StepOutcome & object> {
+    const [outcome] = await this.all([stmt], { ...client, transaction: false });
     return outcome ?? NO_STATEMENT;
   }
 
@@ -75,62 +72,64 @@ export class HranaSql {
    */
   async all(
     stmts: readonly Stmt[],
-    { caller, transaction, readsOnly = false }: {
-      readonly caller: Caller;
-      readonly transaction: boolean;
-      readonly readsOnly?: boolean;
-    },
+    options: Client & { readonly transaction: boolean; readonly readsOnly?: boolean },
   ): Promise<readonly (StepOutcome & object)[]> {
+    const { database, bodyBytesMax } = this.#options;
+    const { caller, transaction, readsOnly = false } = options;
     // Statements can refer to stored texts, so their total can far exceed the size of the body.
     const characters = stmts.reduce((sum, { sql }) => sum + sql.length, 0);
-    if (transaction && characters > BODY_BYTES_DEFAULT) {
-      const message = `Request too large: a batch has over ${BODY_BYTES_DEFAULT} bytes of SQL`;
+    if (transaction && characters > bodyBytesMax) {
+      const message = `Request too large: a batch has over ${bodyBytesMax} bytes of SQL`;
       throw new OperatingError("too_large", message);
     }
-    const query = { ...this.#query(stmts, caller), transaction };
-    const send = (): Promise<DatabaseResponse> =>
-      this.#database[readsOnly ? "query" : "request"](query);
-    const outcomes = await this.#outcomes(send, caller);
+    const method = readsOnly || !caller.mayWrite ? "query" : "request";
+    const outcomes = await this.#outcomes(
+      stmts,
+      options,
+      (query) => database[method]({ ...query, transaction }),
+    );
     // Reads continue after an error, so drop the outcomes that follow it.
     const failedAt = transaction ? outcomes.findIndex(({ kind }) => kind === "error") : -1;
-    return failedAt === -1 ? outcomes : outcomes.slice(0, failedAt + 1);
+    return (failedAt === -1 ? outcomes : outcomes.slice(0, failedAt + 1))
+      .map((outcome) => withPermission(outcome, caller));
   }
 
   /** Describes a statement without running it. */
-  async describe(sql: string, caller: Caller): Promise<StepOutcome & object> {
-    const query = this.#query([{ sql }], caller);
-    const format = query.format | FORMAT.description;
-    const send = (): Promise<DatabaseResponse> => this.#database.query({ ...query, format });
-    const [outcome] = await this.#outcomes(send, caller);
+  async describe(sql: string, client: Client): Promise<StepOutcome & object> {
+    const { database } = this.#options;
+    const [outcome] = await this.#outcomes(
+      [{ sql }],
+      client,
+      (query) => database.query({ ...query, format: query.format | FORMAT.description }),
+    );
     return outcome ?? NO_STATEMENT;
   }
 
-  #query(stmts: readonly Stmt[], caller: Caller): QueryRequest {
-    const id = this.#nextId();
-    caller.begin(id);
-    return {
-      id,
-      body: { kind: "hrana", text: JSON.stringify(stmts) },
-      transaction: false,
-      format: FORMAT.hrana | FORMAT.errorCodes,
-      timeoutMs: 0,
-      level: "weak",
-      freshnessMs: 0,
-      freshnessStrict: false,
-      linearizableTimeoutMs: LINEARIZABLE_TIMEOUT_MS_ON_REQUEST,
-      ...caller.sender,
-    };
-  }
-
   async #outcomes(
-    send: () => Promise<DatabaseResponse>,
-    caller: Caller,
+    stmts: readonly Stmt[],
+    { caller, connection }: Client,
+    send: (query: QueryRequest) => Promise<DatabaseResponse>,
   ): Promise<readonly (StepOutcome & object)[]> {
+    const { database, nextId } = this.#options;
+    const id = nextId();
+    caller.begin(() => database.cancel(id));
     try {
-      const result = await send();
+      const result = await send({
+        id,
+        body: connection.bodyOf(stmts),
+        transaction: false,
+        format: FORMAT.hrana | FORMAT.errorCodes,
+        timeoutMs: 0,
+        level: "weak",
+        freshnessMs: 0,
+        freshnessStrict: false,
+        linearizableTimeoutMs: LINEARIZABLE_TIMEOUT_MS_ON_REQUEST,
+        credentials: caller.credentials,
+      });
       const text = await textOf(result);
+      const outcomes = connection.outcomesOf(text);
       caller.reserveSpace(text.length, { isWritten: result.raftIndex > 0 });
-      return outcomesOf(text);
+      return outcomes;
     } catch (error) {
       if (!(error instanceof OperatingError) || error.code === "bad_request") throw error;
       return [{ kind: "error", error: requestError(error) }];

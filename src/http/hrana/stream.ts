@@ -1,24 +1,26 @@
 /** Executes the requests of a Hrana stream. */
-import type { HranaTransaction } from "./transaction.ts";
-import { isReadOnly, transactionControlOf } from "./control.ts";
 import {
   type CompleteTransaction,
   evaluateCondition,
   findCompleteTransaction,
+  mayBeginTransaction,
   type StepOutcome,
 } from "./batch.ts";
-import { NO_STATEMENT, NO_TRANSACTION } from "./errors.ts";
-import { validateStatement } from "./statement_validation.ts";
+import type { Caller } from "./caller.ts";
+import type { HranaConnection } from "./connection.ts";
 import {
-  type Caller,
-  protocolError,
-  readRequest,
-  type Step,
-  type Stmt,
-  type StreamRequest,
-} from "./request.ts";
-import { membersOf } from "./outcomes.ts";
+  isImmediate,
+  isReadOnly,
+  mayEndTransaction,
+  opensTransaction,
+  transactionControlOf,
+} from "./control.ts";
+import { cursorMember } from "./cursor.ts";
+import { NO_STATEMENT, NO_TRANSACTION, NOT_PERMITTED } from "./errors.ts";
+import { protocolError, readRequest, type Step, type Stmt, type StreamRequest } from "./request.ts";
 import type { HranaSql } from "./sql.ts";
+import { validateStatement } from "./statement_validation.ts";
+import type { HranaTransaction } from "./transaction.ts";
 
 /** Limits on the number of SQL texts that a client may store, and on the length of each. */
 const TEXTS_MAX = 100;
@@ -28,18 +30,34 @@ const TEXT_LENGTH_MAX = 100_000;
 const EMPTY_RESULT = '{"cols":[],"rows":[],"affected_row_count":0,"last_insert_rowid":null}';
 const DONE = { kind: "ok", result: EMPTY_RESULT } as const;
 
+const NESTED = failed(
+  "SQLite error: cannot start a transaction within a transaction",
+  "SQLITE_UNKNOWN",
+);
+const TOO_MANY_STREAMS = failed(
+  "Too many streams with a transaction or stored SQL are open on this node: close unused ones",
+  "TOO_MANY_STREAMS",
+);
+
 /**
- * A Hrana stream, the equivalent of a database connection. It holds stored SQL texts and an open
- * transaction, and runs one request at a time.
+ * A Hrana stream, the equivalent of a database connection. It holds pragmas and counters, stored
+ * SQL texts and an open transaction, and runs one request at a time.
  */
 export class HranaStream {
+  /** If false, requests that would store SQL or begin a transaction fail. */
+  mayKeepState = true;
   readonly #sql: HranaSql;
+  readonly #connection: HranaConnection;
   readonly #texts = new Map<number, string>();
+  /** The ids of the texts that may commit a transaction. */
+  readonly #endingTexts = new Set<number>();
   #transaction: HranaTransaction | undefined;
   #isClosed = false;
 
-  constructor(sql: HranaSql) {
+  /** `connection` is the connection's state, in the form of `connectionText`. */
+  constructor(sql: HranaSql, connection: string) {
     this.#sql = sql;
+    this.#connection = sql.connect(connection);
   }
 
   /** Closes the stream and rolls back its transaction. Idempotent. */
@@ -48,33 +66,58 @@ export class HranaStream {
     this.#transaction?.rollback();
   }
 
-  /** Total length of the stored SQL texts and the transaction's statements. */
-  get characters(): number {
-    let characters = this.#transaction?.characters ?? 0;
-    for (const text of this.#texts.values()) characters += text.length;
-    return characters;
-  }
-
-  /** Whether the stream has no state, and so is equivalent to a new one. */
-  get isEmpty(): boolean {
-    return this.#isAutocommit && this.#texts.size === 0;
-  }
-
-  get #isAutocommit(): boolean {
-    return this.#transaction?.isOpen !== true;
-  }
-
   get isClosed(): boolean {
     return this.#isClosed;
   }
 
+  get connection(): string {
+    return this.#connection.state;
+  }
+
+  /** Total length of the stored SQL texts. */
+  get characters(): number {
+    let characters = 0;
+    for (const text of this.#texts.values()) characters += text.length;
+    return characters;
+  }
+
+  /** Whether `connection` is all its state. */
+  get isStateless(): boolean {
+    return !this.isInTransaction && this.#texts.size === 0;
+  }
+
+  get isInTransaction(): boolean {
+    return this.#transaction?.isOpen === true;
+  }
+
+  get hasTextThatMayCommit(): boolean {
+    return this.#endingTexts.size > 0;
+  }
+
+  /** The requests that give another stream the same SQL texts. */
+  storeRequests(): readonly unknown[] {
+    return [...this.#texts].map(([id, sql]) => ({ type: "store_sql", sql_id: id, sql }));
+  }
+
+  /** Validates the next request. @throws {OperatingError} `bad_request` */
+  read(value: unknown): StreamRequest {
+    if (this.#isClosed) throw protocolError("The stream was closed");
+    return readRequest(value, this.#texts);
+  }
+
+  /** Whether the request may begin an interactive transaction. */
+  wouldBegin(request: StreamRequest): boolean {
+    if (this.isInTransaction) return false;
+    if ("steps" in request) return mayBeginTransaction(request.steps);
+    if (request.type === "execute") return opensTransaction(request.stmt.sql);
+    return request.type === "sequence" && opensTransaction(request.sql);
+  }
+
   /**
    * Runs one request. @returns its Hrana result, as JSON.
-   * @throws {OperatingError} `bad_request`, after which the caller must close the stream.
+   * @throws {OperatingError} after which the caller must close the stream.
    */
-  async handle(value: unknown, caller: Caller): Promise<string> {
-    if (this.#isClosed) throw protocolError("The stream was closed");
-    const request = readRequest(value, this.#texts);
+  async handle(request: StreamRequest, caller: Caller): Promise<string> {
     const outcome = await this.#run(request, caller);
     if (outcome?.kind === "error") {
       return `{"type":"error","error":${JSON.stringify(outcome.error)}}`;
@@ -93,6 +136,8 @@ export class HranaStream {
           kind: "ok",
           result: batchResult(await this.#batch(request.steps, caller)),
         });
+      case "cursor":
+        return { kind: "ok", result: cursorMember(await this.#batch(request.steps, caller)) };
       case "sequence": {
         // An empty script is valid, unlike an empty statement.
         if (request.sql === "") return undefined;
@@ -103,14 +148,15 @@ export class HranaStream {
         return this.#store(request.sqlId, request.sql);
       case "close_sql":
         this.#texts.delete(request.sqlId);
+        this.#endingTexts.delete(request.sqlId);
         return undefined;
       case "get_autocommit":
-        return { kind: "ok", result: `"is_autocommit":${this.#isAutocommit}` };
+        return { kind: "ok", result: `"is_autocommit":${!this.isInTransaction}` };
       case "close":
         this.close();
         return undefined;
       case "describe":
-        return asResultMember(await this.#sql.describe(request.sql, caller));
+        return asResultMember(await this.#describe(request.sql, caller));
     }
   }
 
@@ -122,7 +168,9 @@ export class HranaStream {
     if (sql.length > TEXT_LENGTH_MAX) {
       return failed(`The SQL text exceeds ${TEXT_LENGTH_MAX} characters`, "SQL_STORE_TOO_LARGE");
     }
+    if (!this.mayKeepState) return TOO_MANY_STREAMS;
     this.#texts.set(id, sql);
+    if (mayEndTransaction(sql)) this.#endingTexts.add(id);
     return undefined;
   }
 
@@ -130,34 +178,45 @@ export class HranaStream {
     return validateStatement(stmt) ?? await this.#statement(stmt, caller);
   }
 
+  #describe(sql: string, caller: Caller): Promise<StepOutcome & object> {
+    const transaction = this.#transaction;
+    return transaction?.isOpen === true && transaction.isWriting
+      ? transaction.describe(sql, caller)
+      : this.#sql.describe(sql, { caller, connection: this.#connection });
+  }
+
   async #statement(stmt: Stmt, caller: Caller): Promise<StepOutcome & object> {
-    caller.assertConnected();
     if (stmt.sql === "") return NO_STATEMENT;
     const control = transactionControlOf(stmt.sql);
-    const transaction = this.#isAutocommit ? undefined : this.#transaction;
+    const transaction = this.isInTransaction ? this.#transaction : undefined;
     if (transaction === undefined) {
       if (control === "commit") return NO_TRANSACTION;
-      if (control !== "begin" && control !== "open") return await this.#sql.one(stmt, caller);
-      const begun = await this.#sql.begin(stmt.sql, { beginsItself: control === "open" });
-      this.#transaction = begun;
-      return control === "begin" ? DONE : await begun.run(stmt, caller);
+      if (control === "begin" || control === "open") {
+        return await this.#begin(stmt, control, caller);
+      }
+      return await this.#sql.one(stmt, { caller, connection: this.#connection });
     }
-    if (control === "commit") return await transaction.commit(caller) ?? DONE;
+    if (control === "begin") return NESTED;
+    if (control === "commit") return await transaction.commit(stmt, caller) ?? DONE;
     if (control !== "rollback") return await transaction.run(stmt, caller);
     transaction.rollback();
     return DONE;
   }
 
-  /**
-   * Runs a batch. @returns the cursor entries for the results of its steps, one per line.
-   * @throws {OperatingError} `bad_request`, after which the caller must close the stream.
-   */
-  async cursor(value: unknown, caller: Caller): Promise<string> {
-    if (this.#isClosed) throw protocolError("The stream was closed");
-    const request = readRequest({ type: "batch", batch: value }, this.#texts);
-    const steps = request.type === "batch" ? request.steps : [];
-    const outcomes = await this.#batch(steps, caller);
-    return outcomes.flatMap((outcome, step) => cursorLines(outcome, step)).join("");
+  async #begin(
+    stmt: Stmt,
+    control: "begin" | "open",
+    caller: Caller,
+  ): Promise<StepOutcome & object> {
+    if (!this.mayKeepState) return TOO_MANY_STREAMS;
+    const { sql } = stmt;
+    const beginsItself = control === "open";
+    const locks = !isReadOnly(sql) && (beginsItself || isImmediate(sql));
+    if (locks && !caller.mayWrite) return NOT_PERMITTED;
+    const transaction = this.#sql.begin(sql, { connection: this.#connection, beginsItself });
+    this.#transaction = transaction;
+    const failure = locks ? await transaction.lock(caller) : undefined;
+    return failure ?? (beginsItself ? await transaction.run(stmt, caller) : DONE);
   }
 
   async #batch(steps: readonly Step[], caller: Caller): Promise<readonly StepOutcome[]> {
@@ -165,10 +224,11 @@ export class HranaStream {
     while (outcomes.length < steps.length) {
       const at = outcomes.length;
       const step = steps[at] as Step;
-      if (!evaluateCondition(step.condition, at, { outcomes, isAutocommit: this.#isAutocommit })) {
+      const isAutocommit = !this.isInTransaction;
+      if (!evaluateCondition(step.condition, at, { outcomes, isAutocommit })) {
         outcomes.push(undefined);
       } else {
-        const complete = this.#isAutocommit ? findCompleteTransaction(steps, at) : undefined;
+        const complete = isAutocommit ? findCompleteTransaction(steps, at) : undefined;
         if (complete === undefined) outcomes.push(await this.#single(step.stmt, caller));
         else outcomes.push(...await this.#runCompleteTransaction(steps, complete, caller));
       }
@@ -183,10 +243,11 @@ export class HranaStream {
     caller: Caller,
   ): Promise<readonly StepOutcome[]> {
     const stmts = steps.slice(begin + 1, commit).map(({ stmt }) => stmt);
+    const connection = this.#connection;
     const readsOnly = isReadOnly(steps[begin]?.stmt.sql ?? "");
     const outcomes = stmts.length === 0
       ? []
-      : await this.#sql.all(stmts, { caller, transaction: true, readsOnly });
+      : await this.#sql.all(stmts, { caller, connection, transaction: true, readsOnly });
     const isDone = outcomes.length === stmts.length && outcomes.at(-1)?.kind !== "error";
     const all: StepOutcome[] = [DONE, ...outcomes];
     while (all.length < commit - begin) all.push(undefined);
@@ -209,25 +270,6 @@ function batchResult(outcomes: readonly StepOutcome[]): string {
   return `{"step_results":[${results.join()}],"step_errors":[${errors.join()}]}`;
 }
 
-/** Converts a step's outcome into cursor entries. A skipped step has none. */
-function cursorLines(outcome: StepOutcome, step: number): readonly string[] {
-  if (outcome === undefined) return [];
-  if (outcome.kind === "error") {
-    return [`{"type":"step_error","step":${step},"error":${JSON.stringify(outcome.error)}}\n`];
-  }
-  const { result } = outcome;
-  // These patterns cannot occur inside a JSON string, where quotes are escaped.
-  const rowsAt = result.indexOf('],"rows":[');
-  const endAt = result.lastIndexOf('],"affected_row_count":');
-  const cols = result.slice('{"cols":'.length, rowsAt + 1);
-  const rows = membersOf(result.slice(rowsAt + '],"rows":'.length, endAt + 1));
-  return [
-    `{"type":"step_begin","step":${step},"cols":${cols}}\n`,
-    ...rows.map((row) => `{"type":"row","row":${row}}\n`),
-    `{"type":"step_end",${result.slice(endAt + 2)}\n`,
-  ];
-}
-
-function failed(message: string, code: string): StepOutcome {
+function failed(message: string, code: string): StepOutcome & object {
   return { kind: "error", error: { message, code } };
 }

@@ -1,7 +1,7 @@
 /**
  * A fake database for the tests of src/http. Records calls and returns what the test configures.
  */
-import { OperatingError } from "../../base/errors.ts";
+import { notLeader, OperatingError } from "../../base/errors.ts";
 import {
   type Backup,
   type Cancellation,
@@ -12,10 +12,14 @@ import {
   type QueryRequest,
   type ReadLevel,
   type RunningWrite,
-  type Speculation,
-  TRANSACTION_CONFLICT_MESSAGE,
 } from "../../command/request.ts";
-import type { AdminPort, DatabasePort, NodesEntry, Readiness } from "../database_port.ts";
+import type {
+  AdminPort,
+  DatabasePort,
+  NodesEntry,
+  Readiness,
+  StreamsPort,
+} from "../database_port.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
 
 /** Each method returns the value of a public field, or rejects with it if it is an Error. */
@@ -24,6 +28,20 @@ export class FakeDatabase implements DatabasePort, AdminPort {
   answer: DatabaseResponse | Error | (() => Promise<DatabaseResponse>) = {
     results: "[]",
     raftIndex: 0,
+  };
+  /** A single node at feature level 1, on which every transaction fails. */
+  readonly streams: StreamsPort = {
+    nodeId: 1,
+    clusterId: new Uint8Array(16),
+    hasConnections: false,
+    hostsTransactions: true,
+    begin: () => {
+      const fail = (): Promise<never> => Promise.reject(new OperatingError("conflict", "fake"));
+      return { isOpen: true, isWriting: false, lock: fail, run: fail, rollback: () => {} };
+    },
+    callNode: () => Promise.reject(notLeader()),
+    callLeader: () => Promise.resolve(undefined),
+    onCall: () => {},
   };
   leaderKnown = true;
   /** The leader's API URL, if another node is the leader. */
@@ -50,10 +68,6 @@ export class FakeDatabase implements DatabasePort, AdminPort {
 
   request(request: MixedRequest): Promise<DatabaseResponse> {
     return this.#answer("request", request);
-  }
-
-  speculate(): Promise<Speculation> {
-    return Promise.reject(new OperatingError("conflict", TRANSACTION_CONFLICT_MESSAGE));
   }
 
   async backup(request: unknown, options: unknown): Promise<Backup> {

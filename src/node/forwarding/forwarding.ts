@@ -14,6 +14,7 @@ import type {
   ForwardedQuery,
   RequestBody,
   ResultFormat,
+  StreamCall,
 } from "../../command/request.ts";
 import { attachDedupId } from "../../command/deduplication.ts";
 import type { Clock } from "../../os/clock.ts";
@@ -46,6 +47,8 @@ export type ForwardedWork =
   | { readonly kind: "execute"; readonly format: ResultFormat }
   /** `body` is several encoded commands (forwarded_writes.ts). */
   | { readonly kind: "executes"; readonly writes: readonly WriteInCall[] }
+  /** `body` is a pipeline for a libSQL stream. Nodes of feature level 1 lack this. */
+  | { readonly kind: "stream"; readonly hops: number }
   /** `body` is the client's request body, in UTF-8. */
   | {
     readonly kind: "query" | "request";
@@ -229,6 +232,17 @@ export class Forwarding {
         return this.#whileLeading(leader, { call, deadlineMs });
       },
     });
+  }
+
+  /**
+   * Passes a libSQL pipeline on to any member, once.
+   * @throws {OperatingError} as `LeaderCalls.forward`.
+   */
+  stream(to: NodeId, call: StreamCall, timeoutMs: number): Promise<DatabaseResponse> {
+    const { hops, credentials, signal } = call;
+    const work = { kind: "stream", hops } as const;
+    const request = { work, body: new TextEncoder().encode(call.body), credentials };
+    return this.#calls.forward(to, request, { timeoutMs, signal });
   }
 
   async #send(write: {

@@ -23,6 +23,8 @@ export interface LongWriteThresholds {
 
 export interface ApplyRules {
   readonly version: number;
+  /** Whether pragmas such as `recursive_triggers` can be turned on (sql/connection_settings.ts). */
+  readonly hasSwitches: boolean;
   /**
    * `timeoutMs` is the client's `db_timeout`, 0 for none. `softLimitSteps` is the replicated
    * setting of that name, which only tests set below `DECISION_STEPS`.
@@ -45,6 +47,7 @@ const ABORT_CPU_MS = 3_000;
  */
 const VERSION_1: ApplyRules = {
   version: 1,
+  hasSwitches: false,
   longWrite: (timeoutMs, softLimitSteps) => {
     const byTimeout = timeoutMs === 0 ? Infinity : Math.max(timeoutMs * 10_000, DECISION_STEPS);
     return {
@@ -59,6 +62,7 @@ const VERSION_1: ApplyRules = {
 
 const VERSION_2: ApplyRules = {
   version: 2,
+  hasSwitches: true,
   longWrite: (_, softLimitSteps) => {
     const steps = Math.min(softLimitSteps, DECISION_STEPS);
     return {

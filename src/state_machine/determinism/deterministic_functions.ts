@@ -57,10 +57,10 @@ const REFUSED_ARGUMENT_COUNTS: Readonly<Record<string, readonly number[]>> = {
   sqlite_version: [0],
 };
 
-/** Names of all overridden functions. */
+/** Names of all overridden functions. sql/connection_settings.ts overrides the two counters. */
 export const OVERRIDDEN_FUNCTIONS: readonly string[] = [
   ...Object.keys(MATHEMATICS),
-  ..."atan2 pow power log/2 random randomblob total_changes".split(
+  ..."atan2 pow power log/2 random randomblob changes total_changes".split(
     " ",
   ),
 ];
@@ -79,22 +79,14 @@ export function installDeterministicMath(connection: Connection): void {
 }
 
 /** Installs the additional overrides that only the writer needs. */
-export function installWriterFunctions(
-  connection: Connection,
-  options: {
-    readonly random: RandomSource;
-    /** Rows changed since the entry began, for entry isolation (Q6). */
-    readonly totalChanges: () => number;
-  },
-): void {
+export function installWriterFunctions(connection: Connection, random: RandomSource): void {
   const define = definer(connection, { deterministic: false });
-  define("random", 0, () => options.random.int64());
+  define("random", 0, () => random.int64());
   define("randomblob", 1, (args) => {
     const size = Number(args.integer(0));
     if (size > VALUE_BYTES_MAX) throw new SqlFunctionError("string or blob too big");
-    return options.random.bytes(Math.max(1, size));
+    return random.bytes(Math.max(1, size));
   });
-  define("total_changes", 0, () => options.totalChanges());
   refuse(connection, "local");
 }
 

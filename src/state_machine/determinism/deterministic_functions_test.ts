@@ -19,7 +19,7 @@ function frozen(random = new RandomSource()): Connection {
   const connection = openMemory();
   setSwitches(connection, { trustedSchema: false });
   installDeterministicMath(connection);
-  installWriterFunctions(connection, { random, totalChanges: () => 42 });
+  installWriterFunctions(connection, random);
   return connection;
 }
 

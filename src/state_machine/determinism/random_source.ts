@@ -15,12 +15,24 @@ export class RandomSource {
   #counter = 1;
   /** Warm-up is deferred until the first draw, because most entries never draw. */
   #isReady = false;
+  #detachedCount = 0;
 
   /** Restarts the sequence from the two 32-bit halves of an entry's seed. */
   seed(low: number, high: number): void {
     this.#a = low | 0;
     this.#b = high | 0;
     this.#isReady = false;
+  }
+
+  /** Runs `work`, which is no part of the entry, with another sequence. The entry's is unchanged. */
+  detached(work: () => void): void {
+    const saved = [this.#a, this.#b, this.#c, this.#counter, this.#isReady] as const;
+    this.seed(~this.#a, this.#b + ++this.#detachedCount);
+    try {
+      work();
+    } finally {
+      [this.#a, this.#b, this.#c, this.#counter, this.#isReady] = saved;
+    }
   }
 
   /** Like SQLite's `random()`, never returns the smallest 64-bit integer, so that abs() works. */

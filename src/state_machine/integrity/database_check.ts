@@ -191,7 +191,7 @@ export function configureForChecks(connection: Connection): void {
   );
   setLimits(connection, SQL_LIMITS);
   installDeterministicMath(connection);
-  installWriterFunctions(connection, { random: new RandomSource(), totalChanges: () => 0 });
+  installWriterFunctions(connection, new RandomSource());
 }
 
 /**

@@ -9,18 +9,20 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement as RequestStatement } from "../../command/command.ts";
+import { connectionResult } from "../../command/connection_state.ts";
 import {
   type ChangesRequest,
   FORMAT,
+  type ParsedRequest,
   type ResultFormat,
   WRITE_REFUSED,
 } from "../../command/request.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_limit.ts";
-import { setSwitches } from "../../sqlite/settings.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { CdcReader } from "../system_tables/cdc_reader.ts";
+import { foreignKeyDefaults } from "../system_tables/state_record.ts";
 import { sqliteFailed } from "../fatal_reply.ts";
 import { hranaDescription } from "../results/hrana_result.ts";
 import type { JsonWriter } from "../results/json_writer.ts";
@@ -35,6 +37,7 @@ import {
   type RowSink,
   writeRows,
 } from "../results/result_encoder.ts";
+import { ConnectionSettings, isSetting, substituteOf } from "../sql/connection_settings.ts";
 import { DML_KEYWORDS } from "../sql/sql_keyword.ts";
 import type { InternalStatement, SqlSession, StatementInfo } from "../sql/sql_session.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";
@@ -87,6 +90,7 @@ export class QueryStopped extends Error {
 /** One instance per reader connection. */
 export class QueryRunner {
   readonly #session: SqlSession;
+  readonly #settings: ConnectionSettings;
   readonly #json: JsonWriter;
   readonly #host: QueryHost;
   readonly #begin: InternalStatement;
@@ -95,11 +99,14 @@ export class QueryRunner {
   readonly #foreignKeys: InternalStatement;
   #stateIndex = 0;
   #isSharing = false;
+  /** Whether the current request is part of a client's transaction. */
+  #isTransaction = false;
   /** Created lazily, because few nodes deliver change events. */
   #changes: CdcReader | undefined;
 
   constructor(session: SqlSession, json: JsonWriter, host: QueryHost) {
     this.#session = session;
+    this.#settings = new ConnectionSettings(session);
     this.#json = json;
     this.#host = host;
     this.#begin = session.own("BEGIN");
@@ -116,19 +123,20 @@ export class QueryRunner {
   /**
    * Whether all statements are reads. One that does not compile counts as a write.
    */
-  isRead(statements: readonly RequestStatement[]): boolean {
+  isRead({ statements, connection }: ParsedRequest): boolean {
+    const hasConnection = connection !== undefined;
     return this.#withMemoryLimit(() =>
       statements.every(({ sql }, at) => {
         if (at > 0) this.#host.onNext?.();
-        return this.#isReadString(sql);
+        return this.#isReadString(sql, { hasConnection });
       })
     );
   }
 
-  #isReadString(sql: string): boolean {
+  #isReadString(sql: string, client: { readonly hasConnection: boolean }): boolean {
     for (;;) {
       try {
-        return this.#everyStatement(sql, (statement, info) => isReading(statement, info));
+        return this.#everyStatement(sql, (statement, info) => isReading(statement, info, client));
       } catch (error) {
         if (error instanceof StatementError) return false;
         if (!(error instanceof SqliteError)) throw error;
@@ -144,10 +152,12 @@ export class QueryRunner {
 
   /** Writes the array of results. @throws {QueryStopped} @throws {FatalError} */
   run(
-    statements: readonly RequestStatement[],
-    options: { readonly format: ResultFormat },
+    { statements, connection }: ParsedRequest,
+    options: { readonly format: ResultFormat; readonly isTransaction?: boolean },
   ): void {
     const json = this.#json;
+    this.#isTransaction = options.isTransaction === true;
+    uninterrupted(() => this.#settings.begin(connection));
     json.byte(OPEN_BRACKET);
     try {
       // An error may have ended the shared read transaction.
@@ -156,19 +166,30 @@ export class QueryRunner {
     } finally {
       if (!this.#isSharing) this.#endSnapshot();
     }
+    const state = this.#settings.changedState;
+    if (state !== undefined) json.raw(`,${connectionResult(state)}`);
     json.byte(CLOSE_BRACKET);
   }
 
   /** Runs `work` in one read transaction, because starting one costs as much as a point read. */
   shareSnapshot<T>(work: () => T): T {
-    this.#isSharing = true;
     try {
-      this.#beginSnapshot();
+      this.holdSnapshot();
       return work();
     } finally {
-      this.#isSharing = false;
-      this.#endSnapshot();
+      this.releaseSnapshot();
     }
+  }
+
+  /** Makes all requests until `releaseSnapshot` see the database as it is now. */
+  holdSnapshot(): void {
+    this.#isSharing = true;
+    this.#beginSnapshot();
+  }
+
+  releaseSnapshot(): void {
+    this.#isSharing = false;
+    this.#endSnapshot();
   }
 
   /** Begins the transaction that covers all statements of a request and its `stateIndex`. */
@@ -315,6 +336,7 @@ export class QueryRunner {
         from = tail;
         if (statement === undefined) break;
         assertReading(last, this.#session.info(last));
+        this.#maybeSet(this.#session.info(last));
         // Each statement consumes its parameters, whether or not it runs.
         bindValues(last, this.#session.info(last), values);
         if (last !== first.statement) last.finalize();
@@ -335,23 +357,35 @@ export class QueryRunner {
     bindValues(statement, info, run.values);
     // Transaction control has no effect on pooled reads.
     if (info.control !== undefined) return this.#json.raw(emptyResult(run.format));
-    if (info.pragma?.name === "foreign_keys") this.#showForeignKeys();
-    const { nowMs } = this.#host;
-    const startedMs = (run.format & FORMAT.timings) === 0 ? 0 : nowMs();
-    const onChunk = (): void => this.#host.onChunk();
-    const sink: RowSink = (run.format & FORMAT.timings) === 0
-      ? { onChunk }
-      : { onChunk, elapsedSeconds: () => (nowMs() - startedMs) / 1000 };
-    writeRows(this.#json, statement, { format: run.format, sink });
+    this.#maybeSet(info);
+    const substitute = info.pragma && substituteOf(info.pragma, this.#settings);
+    if (substitute !== undefined) {
+      using other = this.#session.compileSubstitute(substitute);
+      return this.#one(other, this.#session.info(other), { ...run, values: NO_VALUES });
+    }
+    if (info.pragma?.name === "foreign_keys") return this.#showForeignKeys(statement, run.format);
+    this.#rows(statement, run.format);
   }
 
-  /**
-   * Updates this connection's `foreign_keys` flag, which is what the pragma reports. The replicated
-   * setting may have changed since the connection was opened.
-   */
-  #showForeignKeys(): void {
-    const foreignKeys = this.#numberOf(this.#foreignKeys) === 1;
-    setSwitches(this.#session.connection, { foreignKeys });
+  #rows(statement: Statement, format: ResultFormat): void {
+    const { nowMs } = this.#host;
+    const startedMs = (format & FORMAT.timings) === 0 ? 0 : nowMs();
+    const onChunk = (): void => this.#host.onChunk();
+    const sink: RowSink = (format & FORMAT.timings) === 0
+      ? { onChunk }
+      : { onChunk, elapsedSeconds: () => (nowMs() - startedMs) / 1000 };
+    writeRows(this.#json, statement, { format, sink });
+  }
+
+  #maybeSet({ pragma }: StatementInfo): void {
+    if (pragma === undefined || !isSetting(pragma)) return;
+    uninterrupted(() => this.#settings.set(pragma, { isInTransaction: this.#isTransaction }));
+  }
+
+  /** Only this pragma depends on the setting, which may have changed since the last request. */
+  #showForeignKeys(statement: Statement, format: ResultFormat): void {
+    this.#settings.applyForeignKeys(foreignKeyDefaults(this.#numberOf(this.#foreignKeys)));
+    this.#rows(statement, format);
   }
 
   /** Runs an internal query. It may need recompiling, which reloads the whole schema. */
@@ -422,13 +456,17 @@ function uninterrupted<T>(work: () => T, onInterrupted?: () => void): T {
 }
 
 /** EXPLAIN of a write is a read. So is a pragma without a value, whatever SQLite reports for it. */
-function isReading(statement: Statement, info: StatementInfo): boolean {
+function isReading(
+  statement: Statement,
+  info: StatementInfo,
+  { hasConnection }: { readonly hasConnection: boolean },
+): boolean {
   if (statement.explain !== 0) return true;
   const { pragma } = info;
   if (pragma === undefined) return statement.isReadonly;
   if (pragma.value === undefined) return true;
-  // `foreign_keys` is a replicated setting, so setting it must go through the log.
-  return statement.isReadonly && pragma.name !== "foreign_keys";
+  // Without a connection, `foreign_keys` is a replicated setting, which must go through the log.
+  return statement.isReadonly && (hasConnection || pragma.name !== "foreign_keys");
 }
 
 /**

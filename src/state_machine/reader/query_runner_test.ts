@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { FORMAT, WRITE_REFUSED } from "../../command/request.ts";
-import { parseStatements } from "../../command/parsing/statement_parser.ts";
+import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import {
   TemporaryFolder,
@@ -35,7 +35,7 @@ class ReadTest implements Disposable {
       "CREATE TABLE foo (id INTEGER NOT NULL PRIMARY KEY, name TEXT)",
       "INSERT INTO foo VALUES(1, 'fiona'), (2, 'declan')",
     ]);
-    this.#session = openReader(testLibrary(), { path, foreignKeys: false });
+    this.#session = openReader(testLibrary(), { path });
     this.#runner = new QueryRunner(this.#session, this.#json, {
       onChunk: () => this.chunks.push(this.#json.take().length),
       sentCount: 0,
@@ -51,7 +51,7 @@ class ReadTest implements Disposable {
 
   query(json: string, options: { readonly format?: number } = {}): string {
     this.#json.clear();
-    this.#runner.run(parseStatements({ kind: "json", text: json }), {
+    this.#runner.run(parseRequest({ kind: "json", text: json }), {
       format: options.format ?? 0,
     });
     return this.#json.text();
@@ -62,7 +62,7 @@ class ReadTest implements Disposable {
   }
 
   isRead(...sql: readonly string[]): boolean {
-    return this.#runner.isRead(parseStatements({ kind: "json", text: JSON.stringify(sql) }));
+    return this.#runner.isRead(parseRequest({ kind: "json", text: JSON.stringify(sql) }));
   }
 
   /** Runs `work` once, during the next statement that runs long enough. */

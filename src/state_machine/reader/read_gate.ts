@@ -3,8 +3,9 @@
  * (D3). The writer closes the gate when the WAL has grown too large, because a checkpoint can
  * truncate the WAL only while no read is running. Running reads are unaffected, and new ones wait.
  *
- * The same memory holds two more values. One tells whether a digest of the whole database is
- * running: that read must be able to finish, so the WAL may grow further meanwhile. The other
+ * The same memory holds three more values. One tells whether a digest of the whole database is
+ * running: that read must be able to finish, so the WAL may grow further meanwhile. It may also
+ * while read transactions are open, which the second counts. The third
  * counts running copies of the database: they cannot be interrupted, so reads are not made to wait
  * for them.
  */
@@ -14,7 +15,7 @@ const CLOSED = 1;
 
 /** A view of the gate. Each thread creates its own over the same shared memory. */
 export class ReadGate {
-  /** Three cells: gate closed, digest running, number of running copies. */
+  /** Gate closed, digest running, number of running copies, number of read transactions. */
   readonly #state: Int32Array<SharedArrayBuffer>;
 
   constructor(memory: SharedArrayBuffer) {
@@ -23,7 +24,7 @@ export class ReadGate {
 
   /** Allocates the shared memory for an open gate. */
   static allocate(): SharedArrayBuffer {
-    return new SharedArrayBuffer(12);
+    return new SharedArrayBuffer(16);
   }
 
   /** Makes new reads wait. */
@@ -62,6 +63,14 @@ export class ReadGate {
 
   get isCopying(): boolean {
     return Atomics.load(this.#state, 2) > 0;
+  }
+
+  setSnapshotCount(count: number): void {
+    Atomics.store(this.#state, 3, count);
+  }
+
+  get hasSnapshots(): boolean {
+    return Atomics.load(this.#state, 3) > 0;
   }
 
   /** Blocks the thread while the gate is closed, for at most `waitMsMax`. */

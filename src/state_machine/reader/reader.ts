@@ -3,18 +3,26 @@
  * the writer's, but uses the real clock and may read node-local information.
  */
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
+import { memoryBytesMax } from "../../os/deno_memory.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type ProgressHandler, setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
+import { shareMemoryBudget } from "../../sqlite/memory_limit.ts";
 import { setLimits, setSwitches } from "../../sqlite/settings.ts";
 import { installDeterministicMath } from "../determinism/deterministic_functions.ts";
-import { BUSY_TIMEOUT_MS, READER_CACHE_KIB, SHORT_READ_STEPS } from "../limits.ts";
+import {
+  BUSY_TIMEOUT_MS,
+  QUERIES_MEMORY_SHARE,
+  QUERY_MEMORY_BYTES_MIN,
+  QUERY_MEMORY_SHARE,
+  READER_CACHE_KIB,
+  SHORT_READ_STEPS,
+} from "../limits.ts";
 import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { SqlSession } from "../sql/sql_session.ts";
 
 interface ReaderOptions {
   readonly path: string;
-  readonly foreignKeys: boolean;
   /** For short reads: a progress handler that is polled constantly, even while the schema loads. */
   readonly shouldContinue?: ProgressHandler;
 }
@@ -37,6 +45,13 @@ export function openReader(library: Library, options: ReaderOptions): SqlSession
   }
 }
 
+/** Counts this thread's queries against the budget of all. @returns the limit for one request. */
+export function limitQueryMemory(library: Library): number {
+  const allBytes = memoryBytesMax();
+  shareMemoryBudget(library, allBytes * QUERIES_MEMORY_SHARE);
+  return Math.max(allBytes * QUERY_MEMORY_SHARE, QUERY_MEMORY_BYTES_MIN);
+}
+
 function setUp(connection: Connection, options: ReaderOptions): SqlSession {
   const { shouldContinue } = options;
   if (shouldContinue !== undefined) {
@@ -48,7 +63,6 @@ function setUp(connection: Connection, options: ReaderOptions): SqlSession {
   setLimits(connection, { ...SQL_LIMITS, attachedCount: 0 });
   const [[extensions] = []] = connection.query("SELECT extensions FROM sqlite_dust_state");
   setSwitches(connection, {
-    foreignKeys: options.foreignKeys,
     defensive: true,
     // The same setting as on the writer's connection.
     trustedSchema: extensions !== NO_EXTENSIONS,

@@ -58,7 +58,6 @@ export type ReaderRequest =
     readonly kind: "open";
     readonly library: LibraryLocation;
     readonly path: string;
-    readonly foreignKeys: boolean;
     readonly cells: SharedArrayBuffer;
     readonly gate: SharedArrayBuffer;
   }

@@ -66,7 +66,7 @@ class TestPool implements AsyncDisposable {
     createTestState(path);
     const location = testLibraryLocation();
     this.pool = new ReaderPool({
-      setup: { library: testLibrary(), location, path, foreignKeys: false, gate },
+      setup: { library: testLibrary(), location, path, gate },
       readers: 1,
       clock,
       files: this.#files,

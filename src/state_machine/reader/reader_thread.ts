@@ -16,7 +16,6 @@ export interface ReaderSetup {
   readonly library: Library;
   readonly location: LibraryLocation;
   readonly path: string;
-  readonly foreignKeys: boolean;
   readonly gate: SharedArrayBuffer;
 }
 
@@ -58,8 +57,8 @@ export class ReaderThread {
       event.preventDefault();
       listener.onFatal(new FatalError(74, `A reader thread failed: ${event.message}`));
     };
-    const { location: library, path, foreignKeys, gate } = setup;
-    this.#post({ kind: "open", library, path, foreignKeys, cells, gate });
+    const { location: library, path, gate } = setup;
+    this.#post({ kind: "open", library, path, cells, gate });
   }
 
   /** Resolves once it is ready for queries. */

@@ -17,17 +17,12 @@ import {
   type RequestBody,
 } from "../../command/request.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
-import { parseStatements } from "../../command/parsing/statement_parser.ts";
-import { memoryBytesMax } from "../../os/deno_memory.ts";
+import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
-import { shareMemoryBudget } from "../../sqlite/memory_limit.ts";
 import { fatalReply, sqliteFailed } from "../fatal_reply.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import {
-  QUERIES_MEMORY_SHARE,
-  QUERY_MEMORY_BYTES_MIN,
-  QUERY_MEMORY_SHARE,
   READ_GATE_MS_MAX,
   STREAM_BYTES_MIN,
   STREAM_CHUNKS_IN_FLIGHT_MAX,
@@ -35,7 +30,7 @@ import {
 } from "../limits.ts";
 import { type QueryHost, QueryRunner, QueryStopped } from "./query_runner.ts";
 import { ReadGate } from "./read_gate.ts";
-import { openReader } from "./reader.ts";
+import { limitQueryMemory, openReader } from "./reader.ts";
 import {
   CELL,
   creditsOf,
@@ -183,9 +178,7 @@ function handleOpen(request: ReaderRequest & { readonly kind: "open" }): void {
   const session = openReader(openLibrary(request.library), request);
   const runner = new QueryRunner(session, json, host);
   const cells = new Int32Array(request.cells);
-  const allBytes = memoryBytesMax();
-  shareMemoryBudget(session.connection.library, allBytes * QUERIES_MEMORY_SHARE);
-  const memoryBytes = Math.max(allBytes * QUERY_MEMORY_SHARE, QUERY_MEMORY_BYTES_MIN);
+  const memoryBytes = limitQueryMemory(session.connection.library);
   opened = { session, runner, cells, gate: new ReadGate(request.gate), memoryBytes };
   reply({ kind: "opened", address: session.connection.address });
 }
@@ -239,15 +232,15 @@ function handleQuery(query: {
   if ((flags & QUERY_FLAG.encode) !== 0) {
     return replyWrite(encodeExecuteBody({ body, transaction, rows, timeoutMs }));
   }
-  const statements = parseStatements(body);
-  if ((flags & QUERY_FLAG.unified) !== 0 && !runner.isRead(statements)) {
+  const parsed = parseRequest(body);
+  if ((flags & QUERY_FLAG.unified) !== 0 && !runner.isRead(parsed)) {
     return replyWrite(encodeExecuteBody({ body, transaction, rows: true, timeoutMs }));
   }
   // The wait limit applies to the whole batch, not to each query: the writer may be busy with a
   // long entry.
   gate.pass(Math.max(startedMs + READ_GATE_MS_MAX - performance.now(), 0));
   Atomics.store(cells, CELL.current, ticket);
-  runner.run(statements, { format: flags >> FORMAT_SHIFT });
+  runner.run(parsed, { format: flags >> FORMAT_SHIFT, isTransaction: transaction });
   replyResult();
 }
 

@@ -7,7 +7,7 @@ import { logIndex } from "../../base/ids.ts";
 import type { Statement } from "../../command/command.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import type { QueryRequest } from "../../command/request.ts";
-import { parseStatements } from "../../command/parsing/statement_parser.ts";
+import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import type { QueryOutcome } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
@@ -114,13 +114,13 @@ export class ShortReader {
    */
   #open(): Opened {
     const { live, clock, files } = this.#options;
-    const { library, path, foreignKeys } = live;
+    const { library, path } = live;
     const shouldContinue = (): boolean => {
       const isInTime = this.#freePolls-- > 0 || clock.monotonicMs() < this.#untilMs;
       if (!isInTime) this.#wasInterrupted = true;
       return isInTime;
     };
-    const open = (): SqlSession => openReader(library, { path, foreignKeys, shouldContinue });
+    const open = (): SqlSession => openReader(library, { path, shouldContinue });
     const session = files.lend(open, () => Promise.resolve());
     const passToPool = (): never => {
       // Lift the deadline, so that ending the read transaction is not interrupted.
@@ -165,16 +165,17 @@ export class ShortReader {
     nowMs: number,
   ): QueryOutcome | undefined {
     const { body, transaction, format, timeoutMs } = request;
-    const statements = parseStatements(body);
+    const parsed = parseRequest(body);
+    const { statements } = parsed;
     if (this.#isLong(statements, nowMs)) return undefined;
     this.#untilMs = nowMs + SHORT_READ_MS_MAX;
     this.#freePolls = SHORT_READ_EXEMPT_CHECKS;
     this.#wasInterrupted = false;
     let isWrite = false;
     try {
-      isWrite = isUnified && !runner.isRead(statements);
+      isWrite = isUnified && !runner.isRead(parsed);
       this.#json.clear();
-      if (!isWrite) runner.run(statements, { format });
+      if (!isWrite) runner.run(parsed, { format, isTransaction: transaction });
     } catch (error) {
       if (!(error instanceof QueryStopped)) throw error;
       this.#wasInterrupted = true;

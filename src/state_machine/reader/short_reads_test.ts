@@ -73,7 +73,6 @@ class Bench implements Disposable {
         dataDirectory: this.#folder.path,
         generation: 1,
         durableIndex: 1,
-        foreignKeys: false,
         ...options,
       },
       extensions: options.extensions ?? NO_EXTENSIONS,

@@ -23,6 +23,8 @@ export interface Supervisor {
   report(report: LongWriteReport): void;
   /** The signal for the entry. Blocks for up to `waitMs` while there is none. */
   signal(index: number, options: { readonly waitMs: number }): Signal;
+  /** `stop` once the interactive transaction has been ended. Absent if none is ever stopped. */
+  transactionSignal?(id: number): Signal;
   /** The memory that a long write may use, such that the smallest member has it too. */
   memoryBytes(): number;
   /** The CPU time of the calling thread. */
@@ -39,11 +41,12 @@ export const UNSUPERVISED: Supervisor = {
 
 const SIGNALS: readonly Signal[] = ["none", "run", "stop"];
 const SIGNAL_COUNT = 4n;
-const SIZE_BYTES = 16;
+const SIZE_BYTES = 24;
 
 /**
- * The shared memory, as two 64-bit integers: an entry's index together with its signal, and the
- * memory limit of the smallest other member (0 if there is none).
+ * The shared memory, as three 64-bit integers: an entry's index together with its signal, the
+ * memory limit of the smallest other member (0 if there is none), and the id of the interactive
+ * transaction that was ended last.
  */
 export class SharedSignal {
   readonly memory: SharedArrayBuffer;
@@ -67,6 +70,15 @@ export class SharedSignal {
     if (signal !== "none" || waitMs === 0) return signal;
     Atomics.wait(this.#slots, 0, value, waitMs);
     return this.receive(index, { waitMs: 0 });
+  }
+
+  stopTransaction(id: number): void {
+    Atomics.store(this.#slots, 2, BigInt(id));
+  }
+
+  /** @see Supervisor.transactionSignal */
+  transactionSignal(id: number): Signal {
+    return Number(Atomics.load(this.#slots, 2)) === id ? "stop" : "none";
   }
 
   get othersMemoryBytes(): number {

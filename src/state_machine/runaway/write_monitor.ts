@@ -24,7 +24,7 @@ import { FREE_BYTES_MIN, PROGRESS_STEPS } from "../limits.ts";
 import { Interruption } from "../writer/interruption.ts";
 import type { TemporaryStorage } from "../writer/temporary_storage.ts";
 import type { Supervisor } from "./supervisor.ts";
-import type { WriterHeartbeat } from "./watchdog.ts";
+import { NO_ENTRY, type WriterHeartbeat } from "./watchdog.ts";
 
 const RESET = { reset: true } as const;
 const PAGE_BYTES = 4096;
@@ -38,7 +38,7 @@ const WAIT_SLICE_MS = 500;
 
 /**
  *   first     the first entry of its batch, which may go on as a long write
- *   short     interrupted as soon as it is long: it follows other entries, or is not in the log
+ *   short     interrupted as soon as it is long: it follows other entries
  *   roomy     long from its start, with the higher memory limits
  *   decided   the log says that it runs, so it has no limits
  */
@@ -51,6 +51,14 @@ export interface WatchedWrite {
   /** The client's `db_timeout`; 0 for none. */
   readonly timeoutMs: number;
 }
+
+/** An interactive transaction has the limits of a long write, but is not reported. */
+const TRANSACTION: WatchedWrite = {
+  index: NO_ENTRY,
+  mode: "roomy",
+  thresholds: { decision: { steps: 0, ms: 0 }, abort: { steps: 0, cpuMs: 0 } },
+  timeoutMs: 0,
+};
 
 export interface WriteMonitorOptions {
   /** A monotonic clock. */
@@ -86,6 +94,7 @@ export class WriteMonitor {
   #write: WatchedWrite | undefined;
   #long: Long | undefined;
   #wasRoomy = false;
+  #transactionId = 0;
   #startedMs = 0;
   /** Steps of the write's finished statements. */
   #steps = 0;
@@ -137,6 +146,17 @@ export class WriteMonitor {
     const stackBytes = ENTRY_STACK_BYTES * (isRoomy ? ENTRY_STACK_FACTOR : 1);
     if (isRoomy || mode === "decided") this.#becomeLong(write, { stackBytes });
     else setMemoryLimit(this.#connection.library, this.#entryMemoryBytes, { stackBytes });
+  }
+
+  /** Watches an interactive transaction until `end`. Call `unwatch` while it waits for its client. */
+  beginTransaction(id: number): void {
+    this.#transactionId = id;
+    this.begin(TRANSACTION);
+  }
+
+  /** Call when the interactive transaction goes on. */
+  beginStep(): void {
+    this.#options.watch?.enter(NO_ENTRY, 0);
   }
 
   /** Stops the watchdog for the rest of the write, which is known to end but may show no progress. */
@@ -192,10 +212,17 @@ export class WriteMonitor {
     setMemoryLimit(this.#connection.library, Infinity);
   }
 
-  throwIfStopped(): void {
+  /** Why the running write must not go on, if it must not. */
+  get interruption(): Interruption | undefined {
+    if (this.#write === undefined) return undefined;
     // SQLite may carry on silently after a refused allocation, with another result.
     if (hasHitMemoryLimit(this.#connection.library)) this.#stop ??= "oversized";
-    if (this.#stop !== undefined) throw new Interruption({ kind: this.#stop });
+    return this.#stop && new Interruption({ kind: this.#stop });
+  }
+
+  throwIfStopped(): void {
+    const { interruption } = this;
+    if (interruption !== undefined) throw interruption;
   }
 
   #onProgress(): boolean {
@@ -223,7 +250,9 @@ export class WriteMonitor {
     }
     // The stack limit counts from the caller, which may be deep inside SQLite now.
     const long = this.#long ?? this.#becomeLong(write, { stackBytes: ENTRY_STACK_BYTES });
-    const signal = supervisor.signal(write.index, { waitMs: 0 });
+    const signal = write === TRANSACTION
+      ? supervisor.transactionSignal?.(this.#transactionId)
+      : supervisor.signal(write.index, { waitMs: 0 });
     if (signal === "stop") return void (this.#stop = "stopped");
     if (long.isDecided) return;
     if (signal === "run" && !hasHitMemoryLimit(this.#connection.library)) {
@@ -274,6 +303,7 @@ export class WriteMonitor {
   }
 
   #report({ index, timeoutMs }: WatchedWrite, long: Long, state: "running" | "finished"): void {
+    if (index === NO_ENTRY) return;
     const { supervisor, nowMs } = this.#options;
     const elapsedMs = nowMs() - this.#startedMs;
     supervisor.report({ index, timeoutMs, elapsedMs, state, isAbortable: long.isAbortable });

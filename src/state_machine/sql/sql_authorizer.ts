@@ -7,6 +7,7 @@
  * It also classifies statements where the text alone is not enough: pragmas, and transaction
  * control, which never reaches SQLite (one commit per entry, A2).
  */
+import { APPLY_VERSION } from "../../command/command_format.ts";
 import {
   Action,
   type Authorization,
@@ -21,6 +22,7 @@ import {
   EMPTYING_PRAGMA,
   type FunctionRule,
   functionRule,
+  HELD_VALUES,
   LOCAL_MODULES,
   PRAGMA_RULES,
   type PragmaRule,
@@ -58,6 +60,8 @@ const STORING_KEYWORDS: ReadonlySet<string> = new Set([...DML_KEYWORDS, "CREATE"
 export class SqlAuthorizer {
   /** Set while an internal statement runs, which bypasses all checks. */
   isTrusted = false;
+  /** Selects the policy (apply versions, F3). Set through `SqlSession.useApplyVersion`. */
+  applyVersion = APPLY_VERSION;
   /** The first keyword of the SQL being compiled, or being run, since SQLite may recompile it. */
   keyword: () => string = () => "";
   /**
@@ -123,7 +127,10 @@ export class SqlAuthorizer {
     }
     const pragma = name.startsWith(PRAGMA_PREFIX) ? name.substring(PRAGMA_PREFIX.length) : "";
     // Any other table with this prefix belongs to a client.
-    if (PRAGMA_RULES.has(pragma)) return this.#pragmaRule(pragma) === "refuse" ? "deny" : "allow";
+    if (PRAGMA_RULES.has(pragma)) {
+      const rule = this.#pragmaRule(pragma);
+      return rule === "refuse" || rule === "set" ? "deny" : "allow";
+    }
     return this.#isWriter && LOCAL_MODULES.has(name) ? "deny" : "allow";
   }
 
@@ -178,6 +185,11 @@ export class SqlAuthorizer {
       case "off":
         if (value === undefined) return "allow";
         return OFF.test(value) ? "ignore" : "deny";
+      case "same":
+        if (value === undefined) return "allow";
+        return (HELD_VALUES.get(name) ?? OFF).test(value) ? "ignore" : "deny";
+      case "set":
+        return value === undefined ? "deny" : "ignore";
       case "ignore":
         return value === undefined ? "allow" : "ignore";
       case "skip":
@@ -190,7 +202,7 @@ export class SqlAuthorizer {
   #pragmaRule(name: string): PragmaRule {
     // SQLite does not know this pragma and would ignore it. The writer implements it.
     if (name === EMPTYING_PRAGMA) return this.#isWriter ? "get" : "refuse";
-    const rules = pragmaRules(name);
+    const rules = pragmaRules(name, this.applyVersion);
     return this.#isWriter ? rules.write : rules.read;
   }
 

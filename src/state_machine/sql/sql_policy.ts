@@ -23,11 +23,14 @@ export type FunctionRule = "allow" | "freeze" | "local" | "refuse";
  *   any      allowed with or without a value
  *   get      allowed only without a value
  *   off      like `get`, but a value of "off", which is already in effect, is accepted
- *   ignore   a value is ignored, because it would only tune this connection
+ *   same     the value in `HELD_VALUES`, which is already in effect, is accepted
+ *   ignore   a value is ignored by SQLite: it would only tune this connection, or Dust implements
+ *            the pragma (connection_settings.ts)
+ *   set      like `ignore`, but not allowed without a value
  *   skip     ignored entirely, because it acts even without a value
  *   refuse   never allowed
  */
-export type PragmaRule = "any" | "get" | "off" | "ignore" | "skip" | "refuse";
+export type PragmaRule = "any" | "get" | "off" | "same" | "ignore" | "set" | "skip" | "refuse";
 
 /** The rules for a pragma in writes and in reads. */
 export interface PragmaRules {
@@ -130,7 +133,7 @@ const REFUSED_PRAGMAS = `case_sensitive_like empty_result_callbacks full_column_
   reverse_unordered_selects short_column_names temp_store_directory trusted_schema wal_checkpoint
   writable_schema`;
 
-/** Every pragma by name. */
+/** Every pragma by name, as of apply version 1. */
 export const PRAGMA_RULES: ReadonlyMap<string, PragmaRules> = new Map<string, PragmaRules>([
   ...words(SCHEMA_PRAGMAS, { write: "any", read: "any" } as const),
   ...words(FIXED_PRAGMAS, { write: "get", read: "get" } as const),
@@ -143,6 +146,29 @@ export const PRAGMA_RULES: ReadonlyMap<string, PragmaRules> = new Map<string, Pr
   ...words(WRITING_PRAGMAS, { write: "off", read: "ignore" } as const),
   ...words(SIZE_PRAGMAS, { write: "refuse", read: "ignore" } as const),
   ...words(REFUSED_PRAGMAS, { write: "refuse", read: "refuse" } as const),
+]);
+
+/** The pragmas whose rules differ from apply version 2 on. Reads always follow these. */
+export const PRAGMA_RULES_2: ReadonlyMap<string, PragmaRules> = new Map<string, PragmaRules>([
+  ...words(
+    "ignore_check_constraints legacy_alter_table recursive_triggers journal_mode query_only",
+    { write: "ignore", read: "ignore" } as const,
+  ),
+  // Durability comes from the Raft log, so no value changes anything for the client.
+  ...words("synchronous wal_autocheckpoint", { write: "set", read: "ignore" } as const),
+  ...words("wal_checkpoint", { write: "skip", read: "skip" } as const),
+  ...words(
+    `auto_vacuum case_sensitive_like empty_result_callbacks encoding full_column_names
+    reverse_unordered_selects short_column_names trusted_schema writable_schema`,
+    { write: "same", read: "same" } as const,
+  ),
+]);
+
+/** For the rule `same`. A pragma that is not listed is off. */
+export const HELD_VALUES: ReadonlyMap<string, RegExp> = new Map([
+  ["auto_vacuum", /^(?:0|none)$/i],
+  ["encoding", /^utf-?8$/i],
+  ["short_column_names", /^(?:1|on|yes|true)$/i],
 ]);
 
 /** Dust's own pragma, unknown to SQLite: drops all user objects (backup/empty_database.ts). */
@@ -227,8 +253,10 @@ export function functionRule(name: string): FunctionRule | undefined {
 }
 
 /** Unknown pragmas are ignored in reads, as in SQLite, and denied in writes. */
-export function pragmaRules(name: string): PragmaRules {
-  return PRAGMA_RULES.get(name.toLowerCase()) ?? { write: "refuse", read: "skip" };
+export function pragmaRules(name: string, applyVersion: number): PragmaRules {
+  const known = name.toLowerCase();
+  return (applyVersion >= 2 ? PRAGMA_RULES_2.get(known) : undefined) ??
+    PRAGMA_RULES.get(known) ?? { write: "refuse", read: "skip" };
 }
 
 function words<T>(list: string, rule: T): [string, T][] {

@@ -78,6 +78,6 @@ Deno.test("actionRule() denies attached files, temporary objects and unknown act
 Deno.test("functionRule() and pragmaRules() deny unknown names and ignore case", () => {
   strictEqual(functionRule("no_such"), undefined);
   strictEqual(functionRule("RANDOM"), "freeze");
-  deepStrictEqual(pragmaRules("no_such"), { write: "refuse", read: "skip" });
-  deepStrictEqual(pragmaRules("Table_Info"), { write: "any", read: "any" });
+  deepStrictEqual(pragmaRules("no_such", 1), { write: "refuse", read: "skip" });
+  deepStrictEqual(pragmaRules("Table_Info", 1), { write: "any", read: "any" });
 });

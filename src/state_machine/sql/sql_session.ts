@@ -125,6 +125,20 @@ export class SqlSession {
     this.authorizer = new SqlAuthorizer(connection, options);
   }
 
+  /** Follows the SQL policy of an apply version (F3). The cache was filled under another. */
+  useApplyVersion(version: number): void {
+    if (version === this.authorizer.applyVersion) return;
+    this.authorizer.applyVersion = version;
+    this.cache.clear();
+  }
+
+  /** Compiles a statement that Dust runs in place of a client's. The caller must finalize it. */
+  compileSubstitute(sql: string): Statement {
+    const { statement } = this.compileNext(new SqlText(sql), 0);
+    assert(statement !== undefined, "SqlSession.compileSubstitute: no statement");
+    return statement;
+  }
+
   /** Prepares an internal statement for reuse. */
   own(sql: string): InternalStatement {
     return new InternalStatement(this.trusted(() => this.connection.prepare(sql)), this.authorizer);

@@ -150,7 +150,6 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
     mode,
     dataDirectory,
     generation,
-    foreignKeys,
     genesis: identity.genesis,
     record,
     ...found,

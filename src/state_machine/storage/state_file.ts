@@ -9,7 +9,7 @@ import { assert } from "../../base/assert.ts";
 import { type EntryChain, nextEntryChain, startEntryChain } from "../../base/entry_chain.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
-import { FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
+import { FEATURE_LEVEL_CONNECTIONS, FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
 import { spaceOf } from "../../os/files/deno_disk_space.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { Backup } from "../../sqlite/backup.ts";
@@ -44,7 +44,7 @@ export function createStateFile(
     readonly featureLevel?: number | undefined;
   },
 ): StateRecord {
-  const { identity } = options;
+  const { identity, featureLevel = FEATURE_LEVEL_FIRST } = options;
   using connection = Connection.open(library, { path: options.path, mode: "create" });
   connection.exec("PRAGMA synchronous=FULL");
   const record: StateRecord = {
@@ -57,9 +57,10 @@ export function createStateFile(
     rowsAffected: 0,
     lastWriteIndex: 0,
     foreignKeys: options.foreignKeys,
+    connectionForeignKeys: featureLevel >= FEATURE_LEVEL_CONNECTIONS,
     softLimitSteps: options.softLimitSteps ?? SOFT_LIMIT_STEPS_DEFAULT,
     logClockMs: 0,
-    featureLevel: options.featureLevel ?? FEATURE_LEVEL_FIRST,
+    featureLevel,
     changesUntilMs: 0,
     extensions: NO_EXTENSIONS,
     nextExtensions: null,

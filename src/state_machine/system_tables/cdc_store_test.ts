@@ -59,7 +59,7 @@ class Setup implements Disposable {
 
   /** The JSON that would be sent for all stored events. */
   sent(request: Partial<ChangesRequest> = {}): string {
-    const session = openReader(testLibrary(), { path: this.path, foreignKeys: false });
+    const session = openReader(testLibrary(), { path: this.path });
     using _connection = session.connection;
     const json = new JsonWriter();
     const whole = { afterIndex: 0, countMax: 100, tableFilter: "", rowIdsOnly: false, ...request };

@@ -22,6 +22,7 @@ function makeState(): Connection {
     rowsAffected: 0,
     lastWriteIndex: 9,
     foreignKeys: false,
+    connectionForeignKeys: false,
     softLimitSteps: 1000,
     featureLevel: 1,
     changesUntilMs: 0,

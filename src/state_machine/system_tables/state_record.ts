@@ -16,6 +16,7 @@ import type { Connection } from "../../sqlite/connection.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { createMembers, MEMBER_TABLE, MemberWriter, readMembers } from "./member_record.ts";
 import { CDC_TABLE, DEDUP_TABLES } from "./table_schemas.ts";
+import type { ForeignKeyDefaults } from "../sql/connection_settings.ts";
 import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 
 const FORMAT_VERSION = 5;
@@ -52,8 +53,9 @@ export interface StateRecord {
   rowsAffected: number;
   /** Index of the last entry that may have changed the database. */
   lastWriteIndex: number;
-  /** Replicated settings. */
+  /** Replicated settings. The first two are `ForeignKeyDefaults`, and share a column. */
   foreignKeys: boolean;
+  connectionForeignKeys: boolean;
   softLimitSteps: number;
   /** The log clock: the sum of the time between entries, capped per entry (replicated time, T1). */
   logClockMs: number;
@@ -178,7 +180,7 @@ export function readState(
       lastInsertId: typeof insertId === "bigint" ? insertId : Number(insertId),
       rowsAffected: Number(rows),
       lastWriteIndex: Number(writeIndex),
-      foreignKeys: keys === 1,
+      ...foreignKeyDefaults(Number(keys)),
       softLimitSteps: Number(steps),
       logClockMs: Number(clock),
       featureLevel: Number(level),
@@ -188,6 +190,11 @@ export function readState(
       extensionsReplacedAt: Number(replacedAt),
     },
   };
+}
+
+/** Decodes the column `foreign_keys`. Bit 2 is set only in clusters founded at feature level 2. */
+export function foreignKeyDefaults(column: number): ForeignKeyDefaults {
+  return { foreignKeys: (column & 1) !== 0, connectionForeignKeys: (column & 2) !== 0 };
 }
 
 /** Writes the row within a batch's transaction; its statements are prepared once. */
@@ -233,7 +240,7 @@ function columnValues(record: StateRecord): (number | bigint | string | null)[] 
     record.lastInsertId,
     record.rowsAffected,
     record.lastWriteIndex,
-    record.foreignKeys ? 1 : 0,
+    (record.foreignKeys ? 1 : 0) | (record.connectionForeignKeys ? 2 : 0),
     record.softLimitSteps,
     record.logClockMs,
     record.featureLevel,

@@ -210,19 +210,14 @@ export class BatchRunner {
     return end;
   }
 
-  /** Opens a command as if it were the next entry, runs `work` on it, and rolls back. */
-  runAndRollBack<Result>(payload: Uint8Array, work: (command: CommandReader) => Result): Result {
-    try {
-      this.#start();
-      this.#reader.open(payload);
-      // The leader will stamp the transaction's entry with the cluster's version.
-      this.#reader.applyVersion = applyVersionAt(this.#committed.featureLevel);
-      this.#write.begin();
-      this.#changes.begin();
-      return work(this.#reader);
-    } finally {
-      this.#undo();
-    }
+  /** Opens a transaction as if the command were the next entry. It must end with `rollbackUnlogged`. */
+  beginUnlogged(payload: Uint8Array): void {
+    this.#start();
+    this.#reader.open(payload);
+    // The leader will stamp the transaction's entry with the cluster's version.
+    this.#reader.applyVersion = applyVersionAt(this.#committed.featureLevel);
+    this.#write.begin();
+    this.#changes.begin();
   }
 
   /**
@@ -301,18 +296,22 @@ export class BatchRunner {
     this.#nextMembers = undefined;
   }
 
+  /** Ends the transaction of `beginUnlogged`. Most leave the schema alone, which takes long to load. */
+  rollbackUnlogged(): void {
+    const mustReload = this.#mustReload || this.#context.session.schemaTouched;
+    this.#undo();
+    this.#mustReload = mustReload;
+  }
+
   #undo(): void {
-    const { session } = this.#context;
+    const { session, settings } = this.#context;
     // An aborted statement can leave SQLite's interrupt flag set, and only starting another
     // statement clears it. If SQLite has rolled back by itself, the flag would otherwise fail the
     // next checkpoint.
     (session.connection.isAutocommit ? this.#noOperation : this.#rollback).run();
     this.#dedup.forget();
-    const { foreignKeys } = this.#context.record;
     this.#context.record = { ...this.#committed };
-    if (foreignKeys !== this.#committed.foreignKeys) {
-      this.#context.setForeignKeys({ isOn: this.#committed.foreignKeys });
-    }
+    settings.end();
     this.#changes.follow();
     session.schemaTouched = false;
     this.#nextConfiguration = undefined;

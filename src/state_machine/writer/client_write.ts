@@ -137,6 +137,7 @@ export class ClientWrite {
     context.isDeduplicated = isDeduplicated || reader.replay !== undefined;
     const known = isDeduplicated ? this.#dedup.find(reader) : undefined;
     if (known !== undefined) {
+      context.settings.end();
       digest.notRun(JSON.stringify(known));
       record.resultChain = digest.close();
       return known;
@@ -230,9 +231,10 @@ export class ClientWrite {
     context.rules = applyRulesOf(reader.applyVersion);
     context.hasWritten = false;
     context.resultBytes = 0;
-    context.session.connection.setLastInsertRowid(0);
+    context.session.useApplyVersion(reader.applyVersion);
     this.#resetChanges.run();
-    context.setAnalysisLimit(0);
+    context.settings.begin(reader.connection);
+    context.settings.applyForeignKeys(record);
     context.totalChangesBefore = context.session.connection.totalChanges;
     if (reader.nowMs > record.lastTimeMs) {
       record.lastTimeMs = Math.min(reader.nowMs, UNIX_MS_MAX);
@@ -256,6 +258,7 @@ export class ClientWrite {
       context.savepoints.release("flush");
     }
     context.undeferKeys();
+    context.settings.end();
     if (session.schemaTouched) {
       session.schemaTouched = false;
       this.#host.reloadSchema();

@@ -9,10 +9,11 @@
  *
  * batch_runner.ts manages transactions and restarts; statement_runner.ts runs a single statement.
  */
-import { type EntryChain, isSameEntryChain } from "../../base/entry_chain.ts";
+import { isSameEntryChain } from "../../base/entry_chain.ts";
 import type { Replay } from "../../command/command.ts";
 import { FLAG } from "../../command/command_format.ts";
 import { CommandReader } from "../../command/command_reader.ts";
+import { connectionResult } from "../../command/connection_state.ts";
 import { FORMAT, type ResultFormat, TRANSACTION_CONFLICT_MESSAGE } from "../../command/request.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
@@ -21,10 +22,12 @@ import type { Statement } from "../../sqlite/statement.ts";
 import { emptyDatabase } from "../backup/empty_database.ts";
 import { hranaChanges, NO_CHANGES } from "../results/hrana_result.ts";
 import { Interruption, type KnownFailure } from "./interruption.ts";
+import { isSetting, isTrue, substituteOf } from "../sql/connection_settings.ts";
 import { bindFromCommand, bindValues, readValues } from "../sql/parameters.ts";
 import { emptyResult, errorResult, executeResult } from "../results/result_encoder.ts";
 import { JSON_BYTES_MAX } from "../determinism/replicated_limits.ts";
 import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
+import type { Pragma } from "../sql/sql_authorizer.ts";
 import { isVacuumInto } from "../sql/sql_keyword.ts";
 import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
 import type { StatementInfo } from "../sql/sql_session.ts";
@@ -41,17 +44,7 @@ export interface EntryOptions {
 
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** The outcome of one step of an interactive transaction. */
-export interface Speculated {
-  /** The results of the new statements, as a JSON array. */
-  readonly results: string;
-  /** The digest of the results of all statements so far. */
-  readonly digest: EntryChain;
-  /** False when a statement has ended the transaction. */
-  readonly isOpen: boolean;
-  /** Whether there is anything to commit. */
-  readonly hasWritten: boolean;
-}
+const READ_ONLY_MESSAGE = "attempt to write a readonly database";
 
 /** One per writer. */
 export class EntryRunner {
@@ -62,6 +55,7 @@ export class EntryRunner {
   #length = 0;
   /** Position of the result of the open BEGIN or outermost SAVEPOINT, and its error, if any. */
   #begun: { readonly at: number; readonly error: string | undefined } = { at: 0, error: undefined };
+  #stringCount = 0;
   #statementCount = 0;
   readonly #user: UserTransaction;
   #options: EntryOptions = { format: 0, failures: [] };
@@ -89,35 +83,33 @@ export class EntryRunner {
     return this.#isTransaction ? this.#transaction() : this.#statements();
   }
 
-  /**
-   * Runs an open interactive transaction, including statements whose results the client has seen.
-   * @returns undefined if those statements now give different results.
-   * @throws {Interruption}
-   */
-  speculate(
-    command: CommandReader,
-    options: EntryOptions,
-    before: { readonly answeredCount: number; readonly digest: EntryChain },
-  ): Speculated | undefined {
-    const { answeredCount } = before;
-    this.#begin(command, options);
+  /** Begins an interactive transaction. Its digest is the one that `#replay` will compute. */
+  beginSteps(command: CommandReader): void {
+    this.#begin(command, { format: undefined, failures: [] });
     this.#context.isDeduplicated = true;
-    const { digest } = this.#context;
-    digest.open({ high: 0, low: 0 }, 0);
-    digest.beginNested();
-    for (let count = 0; command.nextStatement(); count++) {
-      const isChanged = count === answeredCount && count > 0 &&
-        !isSameEntryChain(digest.own, before.digest);
-      if (isChanged) return undefined;
-      // Earlier statements run again, but their results are not encoded.
-      this.#options = count < answeredCount ? { ...options, format: undefined } : options;
-      this.#runString();
-    }
-    const results = `[${this.#results.slice(answeredCount).join()}]`;
-    return { results, digest: digest.own, isOpen: this.#user.isOpen, hasWritten: this.#hasWritten };
+    this.#context.digest.open({ high: 0, low: 0 }, 0);
+    this.#context.digest.beginNested();
   }
 
-  get #hasWritten(): boolean {
+  /**
+   * Runs the transaction's next SQL string, at which the command is positioned.
+   * @returns its result.
+   * @throws {Interruption}
+   */
+  step(format: ResultFormat): string {
+    this.#options = { format, failures: [] };
+    this.#length = 0;
+    this.#runString();
+    return this.#results.pop() ?? emptyResult(format);
+  }
+
+  /** Whether the client has a transaction open. */
+  get isInTransaction(): boolean {
+    return this.#isTransaction || this.#user.isOpen;
+  }
+
+  /** Whether the statements so far may have changed the database. */
+  get hasWritten(): boolean {
     const { hasWritten, session, totalChangesBefore } = this.#context;
     return hasWritten || session.schemaTouched ||
       session.connection.totalChanges !== totalChangesBefore;
@@ -127,11 +119,13 @@ export class EntryRunner {
     this.#options = options;
     this.#command = command;
     this.#results = [];
+    this.#stringCount = 0;
     this.#length = 0;
     this.#statementCount = 0;
     this.#isTransaction = (command.flags & FLAG.transaction) !== 0;
     this.#isRows = (command.flags & FLAG.rows) !== 0;
     this.#user.reset({ isEnclosed: this.#isTransaction });
+    if (this.#context.settings.isOn("defer_foreign_keys")) this.#context.deferKeys();
   }
 
   /** The result format. Any format will do when no client waits. */
@@ -196,12 +190,15 @@ export class EntryRunner {
   }
 
   #text(): string {
+    const state = this.#context.settings.changedState;
+    if (state !== undefined) this.#results.push(connectionResult(state));
     return this.#results.length === 1 ? `[${this.#results[0]}]` : `[${this.#results.join(",")}]`;
   }
 
   /** Runs one SQL string, which gives one result. @returns false if it failed. */
   #runString(): boolean {
     const { bytes, sqlFrom, sqlTo } = this.#command;
+    this.#stringCount++;
     if (sqlTo === sqlFrom) return true;
     const at = this.#results.length;
     const wasOpen = this.#user.isOpen;
@@ -348,6 +345,16 @@ export class EntryRunner {
     if (isSecond) {
       throw new StatementError("cannot begin a transaction in the string that ends another one");
     }
+    const { session, settings } = this.#context;
+    if (info.pragma === undefined) settings.onStatement();
+    const substitute = info.pragma && substituteOf(info.pragma, settings);
+    if (substitute !== undefined) {
+      using other = session.compileSubstitute(substitute);
+      return this.#runStatement(other, session.info(other), { number, kept, bind: () => {} });
+    }
+    if (settings.isOn("query_only") && !statement.isReadonly && isWrite(statement, info)) {
+      throw new StatementError(READ_ONLY_MESSAGE, { code: ResultCode.READONLY });
+    }
     if (this.#maybeEmulate(info, { isAutocommitted })) {
       this.#context.monitor.check();
       return this.#isRows ? this.#empty() : this.#counters(info, undefined);
@@ -369,22 +376,21 @@ export class EntryRunner {
    * @returns false for all other statements.
    */
   #maybeEmulate(
-    { control, pragma }: StatementInfo,
+    { control, pragma, isOnlyStatement }: StatementInfo,
     { isAutocommitted }: { readonly isAutocommitted: boolean },
   ): boolean {
     if (control !== undefined) {
       this.#user.run(control);
       return true;
     }
-    if (pragma?.name === "foreign_keys" && pragma.value !== undefined) {
+    const isShared = pragma?.name === "foreign_keys" && !this.#context.settings.hasConnection;
+    if (isShared && pragma.value !== undefined) {
       // As in SQLite, this has no effect inside a transaction.
       if (isAutocommitted) this.#context.setForeignKeys({ isOn: isTrue(pragma.value) });
       return true;
     }
-    if (pragma?.name === "analysis_limit" && /^\d{1,9}$/.test(pragma.value ?? "")) {
-      // SQLite applies this at compile time, which a cached statement skips.
-      this.#context.setAnalysisLimit(Number(pragma.value));
-      return true;
+    if (pragma !== undefined && isSetting(pragma)) {
+      return this.#set(pragma, { isOnlyStatement });
     }
     if (pragma?.name !== EMPTYING_PRAGMA) return false;
     if (isAutocommitted) {
@@ -392,6 +398,25 @@ export class EntryRunner {
     }
     emptyDatabase(this.#context.session);
     return true;
+  }
+
+  /** Changes a setting of the connection or the request. @returns false if SQLite must run it too. */
+  #set(pragma: Pragma, { isOnlyStatement }: { readonly isOnlyStatement: boolean }): boolean {
+    const { settings, record, rules } = this.#context;
+    const { name, value = "" } = pragma;
+    const isOwnSwitch = name !== "analysis_limit" && !name.endsWith("foreign_keys");
+    // In apply version 1 the authorizer passes these only with the value that they have anyway.
+    if (isOwnSwitch && !rules.hasSwitches) return false;
+    const isLast = isOnlyStatement && this.#stringCount === this.#command.statementCount &&
+      this.#command.replay === undefined;
+    if (isOwnSwitch && isLast && isTrue(value) && !settings.hasConnection) {
+      throw new StatementError(
+        `PRAGMA ${name} lasts only for its request: send it together with the statements that need it`,
+      );
+    }
+    settings.set(pragma, { isInTransaction: this.isInTransaction });
+    settings.applyForeignKeys(record);
+    return name !== "defer_foreign_keys";
   }
 
   #counters({ isDml }: Pick<StatementInfo, "isDml">, seconds: number | undefined): string {
@@ -437,7 +462,8 @@ function endsTransaction(error: unknown): boolean {
   return error instanceof SqliteError && error.extendedCode === ResultCode.CONSTRAINT_ROLLBACK;
 }
 
-/** Parses a pragma's boolean value as SQLite does. */
-function isTrue(value: string): boolean {
-  return /^(?:on|yes|true|extra|full|[1-9]\d*)$/i.test(value);
+/** For a statement that SQLite does not report as read-only. */
+function isWrite({ explain }: Statement, { control, pragma }: StatementInfo): boolean {
+  return explain === 0 && control === undefined &&
+    (pragma === undefined || pragma.value !== undefined);
 }

@@ -87,14 +87,14 @@ export class StatementRunner {
     this.#context.hasWritten = true;
     session.connection.setLastInsertRowid(known.lastInsertRowid);
     if (known.lastInsertRowid !== 0) record.lastInsertId = known.lastInsertRowid;
-    if (info.isDml) record.rowsAffected = known.changes;
+    if (info.isDml) this.#setChanges(known.changes);
     return new StatementError(known.message, { code: known.code });
   }
 
   /** A savepoint is needed where a statement that ran may have to be undone. */
   #isGuarded(statement: Statement, options: StatementOptions): boolean {
     if (statement.isReadonly) return false;
-    return options.isQuery || (options.isAutocommitted && this.#context.record.foreignKeys);
+    return options.isQuery || (options.isAutocommitted && this.#context.settings.foreignKeys);
   }
 
   #closeGuard(options: StatementOptions): void {
@@ -223,7 +223,12 @@ export class StatementRunner {
     const { connection } = session;
     const rowid = connection.lastInsertRowid;
     if (rowid !== 0) record.lastInsertId = rowid;
-    record.rowsAffected = connection.changes;
+    this.#setChanges(connection.changes);
+  }
+
+  #setChanges(count: number): void {
+    this.#context.record.rowsAffected = count;
+    this.#context.settings.onChanges(count);
   }
 
   #hasTimings(options: StatementOptions): boolean {

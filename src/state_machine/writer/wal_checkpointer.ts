@@ -4,8 +4,8 @@
  * the read gate is closed to new reads, and the WAL is truncated once those in flight finish. Slow
  * reads are reported, so that they can be interrupted. Special cases:
  *
- * - During a digest, which reads the whole database in one transaction, the limit depends on the
- *   free space.
+ * - During a digest, which reads the whole database in one transaction, and while read
+ *   transactions are open, the limit depends on the free space.
  * - When space is low, even a small WAL is truncated, because that may free just enough.
  * - During a copy of the database, which cannot be interrupted, the gate stays open. Otherwise
  *   reads would wait for minutes.
@@ -95,11 +95,16 @@ export class WalCheckpointer {
     this.#truncate();
   }
 
+  /** Lets reads go on while no checkpoint is possible. The next `maintain` continues. */
+  postpone(): void {
+    if (this.isWaiting) this.#options.gate.open();
+  }
+
   #isTooLarge(): boolean {
     const { gate, walBytes, digestWalBytesMax } = this.#options;
     const sizeBytes = walBytes();
     if (sizeBytes < WAL_GATE_BYTES) return false;
-    return !gate.isDigesting || sizeBytes >= digestWalBytesMax();
+    return !(gate.isDigesting || gate.hasSnapshots) || sizeBytes >= digestWalBytesMax();
   }
 
   #truncate(): void {

@@ -9,7 +9,7 @@
 import { assert } from "../../base/assert.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
-import type { Decision, SpeculationOutcome } from "../../node/ports.ts";
+import type { Decision, StepOutcome, TransactionStep } from "../../node/ports.ts";
 import { freeBytesOf } from "../../os/files/deno_disk_space.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -37,7 +37,7 @@ import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { RandomSource } from "../determinism/random_source.ts";
 import { DedupStore } from "../system_tables/dedup_store.ts";
 import { Savepoints } from "./savepoints.ts";
-import { type SpeculationRequest, Speculator } from "./speculator.ts";
+import { OpenTransaction } from "./open_transaction.ts";
 import { SqlSession } from "../sql/sql_session.ts";
 import { readState, type StateRecord, StateWriter } from "../system_tables/state_record.ts";
 import { StatementRunner } from "./statement_runner.ts";
@@ -86,7 +86,7 @@ export class Writer implements Disposable {
   readonly #session: SqlSession;
   readonly #context: WriterContext;
   readonly #batches: BatchRunner;
-  readonly #speculator: Speculator;
+  readonly #transaction: OpenTransaction;
   readonly #sleepMs: (durationMs: number) => void;
   #timeMs = -1;
   #synchronous: Synchronous;
@@ -113,12 +113,9 @@ export class Writer implements Disposable {
     this.clusterId = identity.clusterId;
     // Extensions rarely mark their functions and tables as innocuous, which triggers would require.
     const trustedSchema = record.extensions !== NO_EXTENSIONS;
-    setSwitches(this.connection, { foreignKeys: record.foreignKeys, trustedSchema });
+    setSwitches(this.connection, { trustedSchema });
     installDeterministicMath(this.connection);
-    installWriterFunctions(this.connection, {
-      random: this.#random,
-      totalChanges: () => this.connection.totalChanges - this.#context.totalChangesBefore,
-    });
+    installWriterFunctions(this.connection, this.#random);
     const { supervisor = UNSUPERVISED, poisonIndexes = [] } = options;
     const freeBytes = options.freeBytes ?? (() => freeBytesOf(parentPath(options.path)));
     this.#session = new SqlSession(this.connection, {
@@ -128,6 +125,7 @@ export class Writer implements Disposable {
     const temporary = new TemporaryStorage(this.#session, options.temporaryFolder);
     this.#context = new WriterContext({
       session: this.#session,
+      random: this.#random,
       savepoints: new Savepoints(this.#session),
       monitor: new WriteMonitor(this.connection, { ...options, supervisor, freeBytes, temporary }),
       nowMs: options.nowMs,
@@ -147,7 +145,7 @@ export class Writer implements Disposable {
       members: encodeMemberTable(identity.members),
       poisonIndexes,
     });
-    this.#speculator = new Speculator(this.#context, entries, this.#batches);
+    this.#transaction = new OpenTransaction(this.#context, entries, this.#batches);
   }
 
   /** The committed Raft configuration. A new array whenever it changes. */
@@ -167,6 +165,7 @@ export class Writer implements Disposable {
 
   /** Applies a batch that starts right after the applied index. @throws {FatalError} */
   apply(batch: ApplyBatch): BatchOutcome {
+    this.#transaction.rollback();
     return this.#batches.apply(batch);
   }
 
@@ -175,9 +174,19 @@ export class Writer implements Disposable {
     this.#batches.retry(index);
   }
 
-  /** @see Speculator.run */
-  speculate(request: SpeculationRequest): SpeculationOutcome {
-    return this.#speculator.run(request);
+  /** @see OpenTransaction.run */
+  runStep(step: TransactionStep): StepOutcome {
+    return this.#transaction.run(step);
+  }
+
+  /** Rolls back the interactive transaction `id`, if it is open. */
+  rollback(id: number): void {
+    this.#transaction.rollback(id);
+  }
+
+  /** Whether an interactive transaction is open, which rules out checkpoints. */
+  get isInTransaction(): boolean {
+    return this.#transaction.isOpen;
   }
 
   /** @see BatchRunner.setDecision */
@@ -191,6 +200,7 @@ export class Writer implements Disposable {
    * @returns the durable index, or undefined if the disk is full.
    */
   sync(): number | undefined {
+    this.#transaction.rollback();
     this.#setSynchronous("full");
     try {
       return this.#batches.touch() ? this.record.appliedIndex : undefined;
@@ -206,6 +216,7 @@ export class Writer implements Disposable {
 
   /** Closes the connection. Idempotent. */
   [Symbol.dispose](): void {
+    this.#transaction.rollback();
     this.connection.close();
     this.#clock.unregister();
   }

@@ -2,7 +2,8 @@
  * State shared by the parts of the writer while they apply entries. One per writer, used on one
  * thread. Invariant: `record` is what the state row will contain when the open transaction commits.
  */
-import { setSwitches } from "../../sqlite/settings.ts";
+import type { RandomSource } from "../determinism/random_source.ts";
+import { ConnectionSettings } from "../sql/connection_settings.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import { ResultDigest } from "../integrity/result_digest.ts";
 import type { Savepoints } from "./savepoints.ts";
@@ -14,6 +15,8 @@ import { APPLY_VERSION_FIRST } from "../../command/command_format.ts";
 
 export class WriterContext {
   readonly session: SqlSession;
+  readonly settings: ConnectionSettings;
+  readonly random: RandomSource;
   readonly savepoints: Savepoints;
   readonly monitor: WriteMonitor;
   readonly digest = new ResultDigest();
@@ -43,17 +46,18 @@ export class WriterContext {
    * isolation, Q6).
    */
   hasDeferredKeys = false;
-  /** Rows per index that ANALYZE examines, 0 for all. Reset per entry (entry isolation, Q6). */
-  #analysisLimit = 0;
 
   constructor(options: {
     readonly session: SqlSession;
+    readonly random: RandomSource;
     readonly savepoints: Savepoints;
     readonly monitor: WriteMonitor;
     readonly nowMs: () => number;
     readonly record: StateRecord;
   }) {
     this.session = options.session;
+    this.settings = new ConnectionSettings(options.session);
+    this.random = options.random;
     this.savepoints = options.savepoints;
     this.monitor = options.monitor;
     this.nowMs = options.nowMs;
@@ -64,7 +68,14 @@ export class WriterContext {
   setForeignKeys(options: { readonly isOn: boolean }): void {
     this.record.foreignKeys = options.isOn;
     this.hasWritten = true;
-    setSwitches(this.session.connection, { foreignKeys: options.isOn });
+    this.settings.applyForeignKeys(this.record);
+  }
+
+  /** Defers foreign keys until the current transaction or entry ends. */
+  deferKeys(): void {
+    this.hasDeferredKeys = true;
+    const { session } = this;
+    session.trusted(() => session.connection.exec("PRAGMA defer_foreign_keys=ON"));
   }
 
   /** Stops deferring foreign keys, as SQLite does at the end of a transaction. */
@@ -73,13 +84,5 @@ export class WriterContext {
     this.hasDeferredKeys = false;
     const { session } = this;
     session.trusted(() => session.connection.exec("PRAGMA defer_foreign_keys=OFF"));
-  }
-
-  /** Makes ANALYZE fast but approximate on large tables. 0 removes the limit. */
-  setAnalysisLimit(limit: number): void {
-    if (limit === this.#analysisLimit) return;
-    this.#analysisLimit = limit;
-    const { session } = this;
-    session.trusted(() => session.connection.exec(`PRAGMA analysis_limit=${limit}`));
   }
 }

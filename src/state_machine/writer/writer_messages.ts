@@ -5,11 +5,16 @@
  * Results are sent as one string with a table of lengths, because cloning many small strings costs
  * more than applying the entries.
  */
-import type { Blocked, Decision, EntryResult, SpeculationOutcome } from "../../node/ports.ts";
+import type {
+  Blocked,
+  Decision,
+  EntryResult,
+  StepOutcome,
+  TransactionStep,
+} from "../../node/ports.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { LongWriteReport } from "../runaway/supervisor.ts";
 import type { WriterFailure } from "../runaway/writer_failure.ts";
-import type { SpeculationRequest } from "./speculator.ts";
 import type { Synchronous } from "./writer.ts";
 
 /** To the writer. */
@@ -36,7 +41,8 @@ export type WriterRequest =
   }
   /** A packed batch, transferred. */
   | { readonly kind: "apply"; readonly id: number; readonly batch: ArrayBuffer }
-  | { readonly kind: "speculate"; readonly id: number; readonly request: SpeculationRequest }
+  | { readonly kind: "step"; readonly id: number; readonly step: TransactionStep }
+  | { readonly kind: "rollback"; readonly transactionId: number }
   | { readonly kind: "retry"; readonly index: number }
   | { readonly kind: "decision"; readonly decision: Decision }
   | { readonly kind: "sync"; readonly id: number }
@@ -74,7 +80,7 @@ export type WriterReply =
     readonly hasFreeSpace: boolean;
   }
   | { readonly kind: "long"; readonly report: LongWriteReport }
-  | { readonly kind: "speculated"; readonly id: number; readonly outcome: SpeculationOutcome }
+  | { readonly kind: "stepped"; readonly id: number; readonly outcome: StepOutcome }
   /** The durable index; undefined when the disk is full. */
   | { readonly kind: "synced"; readonly id: number; readonly index: number | undefined }
   | { readonly kind: "stats"; readonly id: number; readonly stats: WriterStats }

@@ -7,6 +7,7 @@
 import { assert, AssertionError, unreachable } from "../../base/assert.ts";
 import { entryChainText } from "../../base/entry_chain.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
+import type { TransactionStep } from "../../node/ports.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { memoryBytesMax } from "../../os/deno_memory.ts";
 import { joinPath, parentPath } from "../../os/files/file_system.ts";
@@ -28,7 +29,6 @@ import { NO_RUN, ProgressWriter } from "../runaway/progress_file.ts";
 import { ReadGate } from "../reader/read_gate.ts";
 import { FreeSpaceGuard, ramStateBytesMax } from "./free_space_guard.ts";
 import { WalCheckpointer } from "./wal_checkpointer.ts";
-import type { SpeculationRequest } from "./speculator.ts";
 import { Writer } from "./writer.ts";
 import { writerFailure } from "../runaway/writer_failure.ts";
 import { WriterMailbox } from "./writer_mailbox.ts";
@@ -87,8 +87,11 @@ function handle(request: WriterRequest): void {
       return handleOpen(request);
     case "apply":
       return handleBatches(request.id, new ApplyBatch(request.batch));
-    case "speculate":
-      return handleSpeculation(request.id, request.request);
+    case "step":
+      return handleStep(request.id, request.step);
+    case "rollback":
+      require().writer.rollback(request.transactionId);
+      return maintain();
     case "retry":
       return require().writer.retry(request.index);
     case "decision":
@@ -176,6 +179,7 @@ function supervisorOf(
       reply({ kind: "long", report });
     },
     signal: (index, wait) => shared.receive(index, wait),
+    transactionSignal: (id) => shared.transactionSignal(id),
     memoryBytes: () => {
       const smallestBytes = Math.min(memoryBytesMax(), shared.othersMemoryBytes);
       return Math.max(0, smallestBytes - options.ramStateBytes()) * LONG_WRITE_MEMORY_SHARE;
@@ -231,10 +235,11 @@ function handleApply(id: number, batch: ApplyBatch): AppliedReply {
   return appliedReply(id, outcome);
 }
 
-function handleSpeculation(id: number, request: SpeculationRequest): void {
-  const outcome = require().writer.speculate(request);
+function handleStep(id: number, step: TransactionStep): void {
+  const { writer, checkpointer } = require();
+  checkpointer.postpone();
+  reply({ kind: "stepped", id, outcome: writer.runStep(step) });
   maintain();
-  reply({ kind: "speculated", id, outcome });
 }
 
 function postApplied(applied: AppliedReply): void {
@@ -260,6 +265,7 @@ function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
 /** Maintains the WAL and the ballast. While reads block truncation, retries on a timer. */
 function maintain(): void {
   const { writer, checkpointer, spaceGuard, progress } = require();
+  if (writer.isInTransaction) return;
   const isLowOnSpace = !spaceGuard.hasFreeSpace();
   checkpointer.maintain({ isLowOnSpace });
   progress.note(writer.record.appliedIndex, NO_RUN);

@@ -84,12 +84,18 @@ const WORK: Readonly<Record<ForwardedWork["kind"], Reader<ForwardedWork>>> = {
     kind: oneOf("executes"),
     writes: list(object({ format: count, sizeBytes: count, credentials: optional(text) })),
   }),
+  stream: object<Extract<ForwardedWork, { readonly kind: "stream" }>>({
+    kind: oneOf("stream"),
+    hops: count,
+  }),
   query: queryWork("query"),
   request: queryWork("request"),
 };
 
 const work: Reader<ForwardedWork> = (value) => {
-  const { kind } = object({ kind: oneOf("execute", "executes", "query", "request") })(value);
+  const { kind } = object({ kind: oneOf("execute", "executes", "stream", "query", "request") })(
+    value,
+  );
   return WORK[kind](value);
 };
 

@@ -212,6 +212,8 @@ export type ForwardedWork =
       readonly credentials?: string | undefined;
     }[];
   }
+  /** `body` is a pipeline for a libSQL stream. Nodes of feature level 1 lack this. */
+  | { readonly kind: "stream"; readonly hops: number }
   /** `body` is the client's unparsed request body, in UTF-8. */
   | {
     readonly kind: "query" | "request";

@@ -1,0 +1,102 @@
+/**
+ * The state of a client's connection: its pragmas and counters. No node keeps it for the client. It
+ * travels with each request and log entry, and the results return it (connections, F4).
+ *
+ * In an entry, little-endian:
+ *
+ *   u32 switches | u32 analysis limit | i64 last insert rowid | f64 changes | f64 total changes
+ */
+import { OperatingError } from "../base/errors.ts";
+import { LITTLE_ENDIAN } from "./command_format.ts";
+
+/** Bits of `ConnectionState.switches`, by the name of their pragma. */
+export const SWITCH = {
+  foreign_keys: 1,
+  defer_foreign_keys: 2,
+  recursive_triggers: 4,
+  legacy_alter_table: 8,
+  ignore_check_constraints: 16,
+  query_only: 32,
+} as const;
+
+/** Set once the client has set `foreign_keys`. Until then the cluster's default applies. */
+export const FOREIGN_KEYS_CHOSEN = 64;
+
+const SWITCHES_KNOWN = 127;
+
+export interface ConnectionState {
+  readonly switches: number;
+  readonly analysisLimit: number;
+  readonly lastInsertRowid: bigint;
+  readonly changes: number;
+  readonly totalChanges: number;
+}
+
+export const NEW_CONNECTION: ConnectionState = {
+  switches: 0,
+  analysisLimit: 0,
+  lastInsertRowid: 0n,
+  changes: 0,
+  totalChanges: 0,
+};
+
+export const CONNECTION_BYTES = 32;
+
+const TEXT = /^(\d{1,3})_(\d{1,9})_(-?\d{1,19})_(\d{1,15})_(\d{1,15})$/;
+const RESULT_HEAD = '{"connection":"';
+const RESULT_TAIL = '"}';
+
+/** The form in request bodies, results and batons. */
+export function connectionText(state: ConnectionState): string {
+  const { switches, analysisLimit, lastInsertRowid, changes, totalChanges } = state;
+  return `${switches}_${analysisLimit}_${lastInsertRowid}_${changes}_${totalChanges}`;
+}
+
+/** @throws {OperatingError} `bad_request` */
+export function parseConnection(text: unknown): ConnectionState {
+  const found = typeof text === "string" ? TEXT.exec(text) : null;
+  const lastInsertRowid = BigInt(found?.[3] ?? 0);
+  const switches = Number(found?.[1]);
+  if (found === null || switches > SWITCHES_KNOWN || !isInt64(lastInsertRowid)) {
+    throw new OperatingError("bad_request", "Invalid request: the connection state is malformed");
+  }
+  const [changes, totalChanges] = [Number(found[4]), Number(found[5])];
+  return { switches, analysisLimit: Number(found[2]), lastInsertRowid, changes, totalChanges };
+}
+
+function isInt64(value: bigint): boolean {
+  return BigInt.asIntN(64, value) === value;
+}
+
+/** The element that follows the statements' results, if they have changed the state. */
+export function connectionResult(state: ConnectionState): string {
+  return RESULT_HEAD + connectionText(state) + RESULT_TAIL;
+}
+
+/** The state's text, if `result` came from `connectionResult`. */
+export function connectionIn(result: string | undefined): string | undefined {
+  if (result?.startsWith(RESULT_HEAD) !== true) return undefined;
+  return result.slice(RESULT_HEAD.length, -RESULT_TAIL.length);
+}
+
+export function writeConnection(view: DataView, at: number, state: ConnectionState): void {
+  view.setUint32(at, state.switches, LITTLE_ENDIAN);
+  view.setUint32(at + 4, state.analysisLimit, LITTLE_ENDIAN);
+  view.setBigInt64(at + 8, state.lastInsertRowid, LITTLE_ENDIAN);
+  view.setFloat64(at + 16, state.changes, LITTLE_ENDIAN);
+  view.setFloat64(at + 24, state.totalChanges, LITTLE_ENDIAN);
+}
+
+/** @returns undefined if it is malformed, or has a switch that only a newer build knows. */
+export function readConnection(view: DataView, at: number): ConnectionState | undefined {
+  const state = {
+    switches: view.getUint32(at, LITTLE_ENDIAN),
+    analysisLimit: view.getUint32(at + 4, LITTLE_ENDIAN),
+    lastInsertRowid: view.getBigInt64(at + 8, LITTLE_ENDIAN),
+    changes: view.getFloat64(at + 16, LITTLE_ENDIAN),
+    totalChanges: view.getFloat64(at + 24, LITTLE_ENDIAN),
+  };
+  const isValid = state.switches <= SWITCHES_KNOWN && Number.isSafeInteger(state.changes) &&
+    Number.isSafeInteger(state.totalChanges);
+  return isValid ? state : undefined;
+}

@@ -1,0 +1,50 @@
+/** The client on whose behalf a pipeline runs. */
+import { OperatingError } from "../../base/errors.ts";
+import { responseTooLarge, RESULT_BYTES_MAX } from "./outcomes.ts";
+
+export interface CallerOptions {
+  /** The client's `Authorization` value; undefined if it has none or authentication is off. */
+  readonly credentials: string | undefined;
+  /** Whether its user has the permission `execute`. */
+  readonly mayWrite: boolean;
+  /** How often other nodes have forwarded the pipeline. */
+  readonly hops?: number;
+}
+
+/** One per pipeline. */
+export class Caller {
+  readonly credentials: string | undefined;
+  readonly mayWrite: boolean;
+  readonly hops: number;
+  #isDisconnected = false;
+  #cancel: (() => void) | undefined;
+  #characters = 0;
+
+  constructor({ credentials, mayWrite, hops = 0 }: CallerOptions) {
+    this.credentials = credentials;
+    this.mayWrite = mayWrite;
+    this.hops = hops;
+  }
+
+  get isDisconnected(): boolean {
+    return this.#isDisconnected;
+  }
+
+  /** Stops the running work. May be called repeatedly, for work that was not cancelable yet. */
+  disconnect(): void {
+    this.#isDisconnected = true;
+    this.#cancel?.();
+  }
+
+  /** Call before each piece of work. @throws {OperatingError} `canceled` after a disconnect. */
+  begin(cancel: () => void): void {
+    if (this.#isDisconnected) throw new OperatingError("canceled", "The client has disconnected");
+    this.#cancel = cancel;
+  }
+
+  /** Reserves space in the in-memory response. @throws {OperatingError} `too_large` */
+  reserveSpace(characters: number, about: { readonly isWritten: boolean }): void {
+    if (this.#characters + characters > RESULT_BYTES_MAX) throw responseTooLarge(about);
+    this.#characters += characters;
+  }
+}

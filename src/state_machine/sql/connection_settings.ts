@@ -1,0 +1,186 @@
+/**
+ * Gives a SQLite connection, for the time of one request, the pragmas and counters of the client's
+ * connection (connections, F4). A request without a connection begins with the defaults, and its
+ * changes end with it (entry isolation, Q6).
+ *
+ * SQLite applies these pragmas when it compiles them, which a cached statement skips. The
+ * authorizer therefore turns them into no-ops, and the runners call `set`.
+ */
+import {
+  type ConnectionState,
+  FOREIGN_KEYS_CHOSEN,
+  NEW_CONNECTION,
+  SWITCH,
+} from "../../command/connection_state.ts";
+import { createFunction } from "../../sqlite/hooks/functions.ts";
+import { setSwitches } from "../../sqlite/settings.ts";
+import type { Pragma } from "./sql_authorizer.ts";
+import type { SqlSession } from "./sql_session.ts";
+
+/** The switches that SQLite itself implements, apart from those for foreign keys. */
+const FLAG_PRAGMAS = [
+  "recursive_triggers",
+  "legacy_alter_table",
+  "ignore_check_constraints",
+] as const;
+
+/** The replicated settings for foreign keys (system_tables/state_record.ts). */
+export interface ForeignKeyDefaults {
+  /** For requests without a connection, which share it. */
+  readonly foreignKeys: boolean;
+  /** Whether connections begin with them on even while the shared setting is off. */
+  readonly connectionForeignKeys: boolean;
+}
+
+/** One per session. Call `begin` for each request. */
+export class ConnectionSettings {
+  readonly #session: SqlSession;
+  /** Undefined for a request without a connection. */
+  #initial: ConnectionState | undefined;
+  #switches = 0;
+  #analysisLimit = 0;
+  /** The result of the request's last INSERT, UPDATE or DELETE; undefined before the first. */
+  #changes: number | undefined;
+  #totalChangesBefore = 0;
+  /** What SQLite has. Each change recompiles all statements, so none is made needlessly. */
+  readonly #applied: { switches: number; analysisLimit: number; foreignKeys?: boolean } = {
+    switches: 0,
+    analysisLimit: 0,
+  };
+
+  /** Overrides `changes()` and `total_changes()`, whose counters SQLite has no call to set. */
+  constructor(session: SqlSession) {
+    this.#session = session;
+    const { connection } = session;
+    const options = { argumentCount: 0, innocuous: true, deterministic: false };
+    createFunction(connection, { name: "total_changes", ...options }, () => this.#totalChanges);
+    createFunction(connection, { name: "changes", ...options }, () => {
+      const isFirst = this.#changes === undefined && this.#ownChanges === 0;
+      return isFirst && this.#initial !== undefined ? this.#initial.changes : connection.changes;
+    });
+  }
+
+  begin(state: ConnectionState | undefined): void {
+    const { connection } = this.#session;
+    this.#initial = state;
+    this.#switches = state?.switches ?? 0;
+    this.#analysisLimit = state?.analysisLimit ?? 0;
+    this.#changes = undefined;
+    this.#totalChangesBefore = connection.totalChanges;
+    connection.setLastInsertRowid(state?.lastInsertRowid ?? 0);
+    this.#apply(this.#switches, this.#analysisLimit);
+  }
+
+  /** Restores the defaults, on which internal statements rely. */
+  end(): void {
+    this.#apply(0, 0);
+  }
+
+  get hasConnection(): boolean {
+    return this.#initial !== undefined;
+  }
+
+  isOn(name: keyof typeof SWITCH): boolean {
+    return (this.#switches & SWITCH[name]) !== 0;
+  }
+
+  /** Whether foreign keys are enforced, as of the last `applyForeignKeys`. */
+  get foreignKeys(): boolean {
+    return this.#applied.foreignKeys === true;
+  }
+
+  applyForeignKeys(defaults: ForeignKeyDefaults): void {
+    const foreignKeys = (this.#switches & FOREIGN_KEYS_CHOSEN) !== 0
+      ? this.isOn("foreign_keys")
+      : defaults.foreignKeys || this.hasConnection && defaults.connectionForeignKeys;
+    if (foreignKeys === this.#applied.foreignKeys) return;
+    setSwitches(this.#session.connection, { foreignKeys });
+    this.#applied.foreignKeys = foreignKeys;
+  }
+
+  /** Sets a pragma for which `isSetting` holds. For foreign keys, call `applyForeignKeys` next. */
+  set({ name, value = "" }: Pragma, { isInTransaction }: { isInTransaction: boolean }): void {
+    const isForKeys = name === "foreign_keys" || name === "defer_foreign_keys";
+    // In a transaction, SQLite ignores the first of these, and resets the second at the end.
+    if (isForKeys && (isInTransaction || !this.hasConnection)) return;
+    if (name === "foreign_keys") this.#switches |= FOREIGN_KEYS_CHOSEN;
+    if (isSwitch(name)) {
+      this.#switches &= ~SWITCH[name];
+      if (isTrue(value)) this.#switches |= SWITCH[name];
+    } else this.#analysisLimit = Number(value);
+    this.#apply(this.#switches, this.#analysisLimit);
+  }
+
+  /** Call before a statement other than a pragma. Its transaction uses up `defer_foreign_keys`. */
+  onStatement(): void {
+    this.#switches &= ~SWITCH.defer_foreign_keys;
+  }
+
+  /** Call after an INSERT, UPDATE or DELETE. */
+  onChanges(count: number): void {
+    this.#changes = count;
+  }
+
+  /** The state for the connection's next request; undefined if it has not changed. */
+  get changedState(): ConnectionState | undefined {
+    const initial = this.#initial;
+    if (initial === undefined) return undefined;
+    const state: ConnectionState = {
+      switches: this.#switches,
+      analysisLimit: this.#analysisLimit,
+      lastInsertRowid: BigInt(this.#session.connection.lastInsertRowid),
+      changes: this.#changes ?? initial.changes,
+      totalChanges: this.#totalChanges,
+    };
+    return FIELDS.every((field) => state[field] === initial[field]) ? undefined : state;
+  }
+
+  get #ownChanges(): number {
+    return this.#session.connection.totalChanges - this.#totalChangesBefore;
+  }
+
+  get #totalChanges(): number {
+    return (this.#initial?.totalChanges ?? 0) + this.#ownChanges;
+  }
+
+  #apply(switches: number, analysisLimit: number): void {
+    const applied = this.#applied;
+    const changed = switches ^ applied.switches;
+    if (changed === 0 && analysisLimit === applied.analysisLimit) return;
+    const pragmas = FLAG_PRAGMAS.filter((name) => (changed & SWITCH[name]) !== 0)
+      .map((name) => `PRAGMA ${name}=${switches & SWITCH[name]};`);
+    if (analysisLimit !== applied.analysisLimit) {
+      pragmas.push(`PRAGMA analysis_limit=${analysisLimit};`);
+    }
+    const session = this.#session;
+    if (pragmas.length > 0) session.trusted(() => session.connection.exec(pragmas.join("")));
+    applied.switches = switches;
+    applied.analysisLimit = analysisLimit;
+  }
+}
+
+const FIELDS = Object.keys(NEW_CONNECTION) as readonly (keyof ConnectionState)[];
+
+/** Whether the pragma changes a setting of the connection. */
+export function isSetting({ name, value }: Pragma): boolean {
+  if (value === undefined) return false;
+  return isSwitch(name) || name === "analysis_limit" && /^\d{1,9}$/.test(value);
+}
+
+function isSwitch(name: string): name is keyof typeof SWITCH {
+  return Object.hasOwn(SWITCH, name);
+}
+
+/** Parses a pragma's boolean value as SQLite does. */
+export function isTrue(value: string): boolean {
+  return /^(?:on|yes|true|extra|full|[1-9]\d*)$/i.test(value);
+}
+
+/** The statement to run in place of a pragma for which SQLite would not give the client's result. */
+export function substituteOf(pragma: Pragma, settings: ConnectionSettings): string | undefined {
+  const { name, value } = pragma;
+  // As in SQLite, the result is the mode in effect afterward, which need not be the requested one.
+  if (name === "journal_mode" && value !== undefined) return "PRAGMA journal_mode";
+  if (name !== "query_only" || value !== undefined || !settings.hasConnection) return undefined;
+  return `SELECT ${settings.isOn(name) ? 1 : 0} AS query_only`;
+}
