@@ -9,13 +9,14 @@
 import { Buffer } from "node:buffer";
 import { assert } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
-import type { Connection } from "../../sqlite/connection.ts";
+import type { Connection, Prepared } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import type { BindValue, ReadValue } from "../../sqlite/values.ts";
 import { StatementCache } from "../../sqlite/statement_cache.ts";
 import { STATEMENTS_CACHED_MAX } from "../limits.ts";
+import { type AlterColumn, parseAlterColumn } from "./alter_column_syntax.ts";
 import { type Control, type Pragma, SqlAuthorizer, SYSTEM_TABLE_PREFIX } from "./sql_authorizer.ts";
 import { DML_KEYWORDS, firstKeyword, firstKeywordOf, isBlank } from "./sql_keyword.ts";
 import { StatementError } from "./statement_error.ts";
@@ -30,6 +31,8 @@ export interface StatementInfo {
   readonly touchesSchema: boolean;
   readonly control: Control | undefined;
   readonly pragma: Pragma | undefined;
+  /** Set for libSQL's ALTER COLUMN. The compiled statement is a placeholder that must not run. */
+  readonly alterColumn?: AlterColumn;
   /** No other statement follows in the string. */
   readonly isOnlyStatement: boolean;
   /** Parameter numbers by name, without the prefix. Built when named values are first bound. */
@@ -50,6 +53,10 @@ const HARMLESS = new Set([
   "PRAGMA",
   "",
 ]);
+
+/** A write without parameters or result columns. */
+const PLACEHOLDER = "DELETE FROM sqlite_dust_state WHERE 0";
+const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** The properties of every live statement. */
 const infoOf = new WeakMap<Statement, StatementInfo>();
@@ -189,7 +196,12 @@ export class SqlSession {
     readonly tail: number;
     readonly isCached: boolean;
   } {
-    const prepared = this.#guarded(() => firstKeyword(sql), () => this.cache.prepare(sql));
+    let prepared: ReturnType<StatementCache["prepare"]>;
+    try {
+      prepared = this.#guarded(() => firstKeyword(sql), () => this.cache.prepare(sql));
+    } catch (error) {
+      return { ...this.#compileAlterColumn(error, () => sql), isCached: false };
+    }
     const { statement, tail } = prepared;
     if (statement === undefined) return prepared;
     const info = infoOf.get(statement) ??
@@ -215,14 +227,42 @@ export class SqlSession {
     text: SqlText,
     from: number,
   ): { readonly statement: Statement | undefined; readonly tail: number } {
-    const prepared = this.#guarded(
-      () => firstKeywordOf(text.bytes.subarray(from, text.sizeBytes)),
-      () => this.connection.prepareNext(text, from),
-    );
+    const rest = (): Uint8Array => text.bytes.subarray(from, text.sizeBytes);
+    let prepared: Prepared;
+    try {
+      prepared = this.#guarded(
+        () => firstKeywordOf(rest()),
+        () => this.connection.prepareNext(text, from),
+      );
+    } catch (error) {
+      const { statement, tail } = this.#compileAlterColumn(error, () => UTF8.decode(rest()));
+      return { statement, tail: from + tail };
+    }
     if (prepared.statement === undefined) return prepared;
     const info = this.#learn(prepared.statement, prepared.tail >= text.sizeBytes);
     if (info.touchesSchema) this.schemaTouched = true;
     return prepared;
+  }
+
+  /**
+   * Called when SQLite has rejected a statement, which may be libSQL's ALTER COLUMN.
+   * @throws `error` if it is not.
+   */
+  #compileAlterColumn(error: unknown, sqlOf: () => string): Prepared {
+    const isCandidate = this.authorizer.applyVersion >= 2 && error instanceof SqliteError &&
+      /^near "to": syntax error/i.test(error.message);
+    const sql = isCandidate ? sqlOf() : "";
+    const parsed = parseAlterColumn(sql);
+    if (parsed === undefined) throw error;
+    const own = sql.slice(0, parsed.length);
+    if (own.toLowerCase().includes(SYSTEM_TABLE_PREFIX)) throw new StatementError("not authorized");
+    const statement = this.trusted(() => this.connection.prepare(PLACEHOLDER));
+    infoOf.set(statement, {
+      ...{ keyword: "ALTER", isDml: false, touchesSchema: true, alterColumn: parsed.alter },
+      ...{ control: undefined, pragma: undefined, parameters: undefined },
+      isOnlyStatement: isBlank(sql.slice(parsed.length)),
+    });
+    return { statement, tail: Buffer.byteLength(own) };
   }
 
   #guarded<T>(findKeyword: () => string, compile: () => T): T {

@@ -21,6 +21,7 @@ import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { emptyDatabase } from "../backup/empty_database.ts";
 import { hranaChanges, NO_CHANGES } from "../results/hrana_result.ts";
+import { runAlterColumn } from "./alter_column.ts";
 import { Interruption, type KnownFailure } from "./interruption.ts";
 import { isSetting, isTrue, substituteOf } from "../sql/connection_settings.ts";
 import { bindFromCommand, bindValues, readValues } from "../sql/parameters.ts";
@@ -376,11 +377,15 @@ export class EntryRunner {
    * @returns false for all other statements.
    */
   #maybeEmulate(
-    { control, pragma, isOnlyStatement }: StatementInfo,
+    { control, pragma, isOnlyStatement, alterColumn }: StatementInfo,
     { isAutocommitted }: { readonly isAutocommitted: boolean },
   ): boolean {
     if (control !== undefined) {
       this.#user.run(control);
+      return true;
+    }
+    if (alterColumn !== undefined) {
+      runAlterColumn(this.#context, alterColumn);
       return true;
     }
     const isShared = pragma?.name === "foreign_keys" && !this.#context.settings.hasConnection;

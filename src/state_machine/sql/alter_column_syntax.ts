@@ -1,0 +1,117 @@
+/**
+ * Parses libSQL's `ALTER TABLE t ALTER COLUMN c TO definition`, which SQLite does not know, and
+ * finds column definitions in CREATE TABLE. SQLite validates the definition later.
+ */
+
+const TOKEN =
+  /\s+|--[^\n]*|\/\*.*?(?:\*\/|$)|('(?:[^']|'')*'|"(?:[^"]|"")*"|`(?:[^`]|``)*`|\[[^\]]*\]|[\w$\x80-\uffff]+|.)/gsy;
+
+/** A token outside all parentheses but those that enclose the list that is being read. */
+interface Token {
+  readonly text: string;
+  readonly from: number;
+  /** For an opening parenthesis, this is after the closing one. */
+  readonly to: number;
+}
+
+export interface AlterColumn {
+  readonly schema: string | undefined;
+  readonly table: string;
+  readonly column: string;
+  readonly definition: ColumnDefinition;
+}
+
+export interface ColumnDefinition {
+  readonly name: string;
+  /** From the name to the last constraint. */
+  readonly text: string;
+  /** Its words after the name, in upper case, except those in parentheses. */
+  readonly words: readonly string[];
+}
+
+/**
+ * Parses the first statement of `sql`.
+ * @returns undefined if it is of another kind; otherwise also its length, with the semicolon.
+ */
+export function parseAlterColumn(
+  sql: string,
+): { readonly alter: AlterColumn; readonly length: number } | undefined {
+  const { tokens, end } = tokensOf(sql, Math.max(0, firstTokenAt(sql)));
+  const take = (word: string): boolean =>
+    tokens[0]?.text.toUpperCase() === word && tokens.shift() !== undefined;
+  const name = (): string => unquote(tokens.shift()?.text ?? "");
+  if (!take("ALTER") || !take("TABLE")) return undefined;
+  const first = name();
+  const [schema, table] = take(".") ? [first, name()] : [undefined, first];
+  if (!take("ALTER")) return undefined;
+  take("COLUMN");
+  const column = name();
+  const isWellFormed = take("TO") && tokens.length > 0 && sql[end] !== ")" &&
+    tokens.every(({ text }) => text !== ",");
+  if (!isWellFormed) return undefined;
+  const alter = { schema, table, column, definition: definitionOf(sql, tokens) };
+  return { alter, length: Math.min(end + 1, sql.length) };
+}
+
+/** Finds the definition of column number `position`, from 0, in a stored CREATE TABLE. */
+export function findColumn(
+  create: string,
+  position: number,
+): ColumnDefinition & { readonly from: number; readonly to: number } {
+  const { tokens } = tokensOf(create, bodyAt(create) + 1);
+  let number = 0;
+  const own = tokens.filter(({ text }) => text === "," ? number++ < 0 : number === position);
+  return { ...definitionOf(create, own), from: own[0]?.from ?? 0, to: own.at(-1)?.to ?? 0 };
+}
+
+/** The offset of the parenthesis that opens the column list of a CREATE TABLE. */
+export function bodyAt(create: string): number {
+  return tokensOf(create, 0).tokens.find(({ text }) => text === "(")?.from ?? 0;
+}
+
+function definitionOf(sql: string, tokens: readonly Token[]): ColumnDefinition {
+  return {
+    name: unquote(tokens[0]?.text ?? ""),
+    text: sql.slice(tokens[0]?.from, tokens.at(-1)?.to),
+    words: tokens.slice(1).map(({ text }) => text.toUpperCase()),
+  };
+}
+
+function firstTokenAt(sql: string): number {
+  for (const { 1: text, index } of matches(sql, 0)) {
+    if (text !== undefined && text !== ";") return index;
+  }
+  return -1;
+}
+
+/** Reads up to `end`: a semicolon, an unmatched closing parenthesis, or the end of the text. */
+function tokensOf(sql: string, from: number): { readonly tokens: Token[]; readonly end: number } {
+  const tokens: Token[] = [];
+  let depth = 0;
+  let opened = 0;
+  for (const { 1: text, index } of matches(sql, from)) {
+    if (text === undefined) continue;
+    if (depth === 0 && (text === ";" || text === ")")) return { tokens, end: index };
+    const to = index + text.length;
+    if (text === "(") opened = depth++ === 0 ? index : opened;
+    else if (text === ")") {
+      if (--depth === 0) tokens.push({ text: "(", from: opened, to });
+    } else if (depth === 0) tokens.push({ text, from: index, to });
+  }
+  // An unclosed parenthesis must reach SQLite, which reports it.
+  if (depth > 0) tokens.push({ text: "(", from: opened, to: sql.length });
+  return { tokens, end: sql.length };
+}
+
+function matches(sql: string, from: number): IterableIterator<RegExpExecArray> {
+  const pattern = new RegExp(TOKEN);
+  pattern.lastIndex = from;
+  return sql.matchAll(pattern);
+}
+
+function unquote(text: string): string {
+  const quote = text[0] ?? "";
+  if (quote === "[") return text.slice(1, -1);
+  if (text.length < 2 || !"'\"`".includes(quote)) return text;
+  return text.slice(1, -1).replaceAll(quote + quote, quote);
+}
