@@ -2,8 +2,6 @@
  * Database requests and responses, as plain data that can be posted between threads: from src/http
  * to the node, and from the node to the threads that run SQL.
  */
-import type { Statement } from "./command.ts";
-import type { ConnectionState } from "./connection_state.ts";
 
 /**
  * The text of a request body. A large body stays UTF-8 until it reaches the thread that parses it.
@@ -20,13 +18,6 @@ export type RequestBody =
   | { readonly kind: "sql"; readonly text: BodyText }
   /** From libSQL clients (parsing/hrana_statements.ts). */
   | { readonly kind: "hrana"; readonly text: BodyText };
-
-/** The content of a `RequestBody`. */
-export interface ParsedRequest {
-  readonly statements: readonly Statement[];
-  /** Only libSQL clients have one. */
-  readonly connection: ConnectionState | undefined;
-}
 
 const UTF8 = new TextDecoder();
 
@@ -105,25 +96,6 @@ export interface TransactionRequest {
   readonly access: "read" | "write" | "either";
   /** The client's `Authorization` header. */
   readonly credentials?: string | undefined;
-}
-
-/** An interactive transaction (F2). It runs one request at a time. */
-export interface Transaction {
-  /** False once a statement has committed it or rolled it back. */
-  readonly isOpen: boolean;
-  /** Whether it has run anything with write access. If not, it needs no COMMIT. */
-  readonly isWriting: boolean;
-  /** Waits for the write lock, as BEGIN IMMEDIATE does. @throws as `run`. */
-  lock(): Promise<void>;
-  /**
-   * Runs one SQL string. If that commits the transaction, resolves once the commit is durable.
-   * @returns the results, as the text of a JSON array.
-   * @throws {OperatingError} after rolling back. With `conflict` or `not_leader`, a new attempt at
-   * the transaction may succeed. With `outcome_unknown`, it may have committed.
-   */
-  run(request: TransactionRequest): Promise<string>;
-  /** Rolls it back, and stops its running request. Idempotent. */
-  rollback(): void;
 }
 
 /** A request of a libSQL stream that another node must serve. */

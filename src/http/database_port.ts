@@ -18,8 +18,8 @@ import type {
   ReadLevel,
   RunningWrite,
   StreamCall,
-  Transaction,
 } from "../command/request.ts";
+import type { Transaction } from "../node/transaction/transaction.ts";
 import type { Entropy } from "../os/entropy.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
 

@@ -192,29 +192,6 @@ Deno.test("Database.query() retries a large request after a leader change, unles
   await rejects(read(), { code: "not_leader" });
 });
 
-Deno.test("Database.speculate() waits for the next leader, so a transaction survives a failover", async () => {
-  let leaderId = NO_NODE;
-  const refusal = new OperatingError("not_leader", "leader not found");
-  const node = {
-    confirmRead: () => leaderId === NO_NODE ? Promise.reject(refusal) : Promise.resolve(),
-    leaderWaiters: { untilKnown: () => Promise.resolve(leaderId = nodeId(2)) },
-  } as unknown as Node;
-  const outcome = { kind: "ran", results: "[1]", digest: "", isOpen: true, hasWritten: false };
-  const stateMachine = {
-    applied: {},
-    speculate: () => Promise.resolve(outcome),
-  } as unknown as QueryPort;
-  const database = new Database();
-  database.attach({ node, stateMachine });
-  const { results } = await database.speculate({
-    body: WEAK.body,
-    format: 0,
-    mark: { answeredCount: 0, nowMs: 1, seed: [1, 2], digest: "" },
-    leaderTimeoutMs: 1000,
-  });
-  strictEqual(results, "[1]");
-});
-
 Deno.test("Database.execute() retries a queued write with its deduplication id during a long time without a leader (X1)", async () => {
   const clock = new FakeClock();
   const attempts: unknown[] = [];
@@ -306,6 +283,7 @@ Deno.test("Database.executeForwarded() accepts a forwarded strong-read barrier w
   const full = new OperatingError("disk_full", "Cannot accept write: the disk is full");
   const node = {
     isLeader: true,
+    writeLock: { isGranted: false },
     assertWritable: () => {
       throw full;
     },

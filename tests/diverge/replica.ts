@@ -230,7 +230,7 @@ export class Replica implements Disposable {
   /** Runs queries in a read transaction that stays open across several batches. */
   #read(chance: Chance): void {
     if (this.#reader !== undefined) return this.#closeReader();
-    this.#reader = openReader(testLibrary(), { path: this.path, foreignKeys: true });
+    this.#reader = openReader(testLibrary(), { path: this.path });
     const { connection } = this.#reader;
     this.#reader.trusted(() => {
       connection.exec("BEGIN");

@@ -251,7 +251,6 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
       queriesInFlight: 0,
       lastWriteIndex: this.#writer.record.lastWriteIndex,
       foreignKeys: false,
-      connectionForeignKeys: false,
     });
   }
 
@@ -287,6 +286,7 @@ export function firstCopy(state: ModelState, folder: string): Uint8Array {
         rowsAffected: 0,
         lastWriteIndex: 0,
         foreignKeys: true,
+        connectionForeignKeys: false,
         softLimitSteps: SOFT_LIMIT_STEPS_DEFAULT,
         featureLevel: 1,
         changesUntilMs: 0,

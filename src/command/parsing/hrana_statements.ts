@@ -6,7 +6,7 @@ import { OperatingError } from "../../base/errors.ts";
 import type { Statement } from "../command.ts";
 import { parseConnection } from "../connection_state.ts";
 import { BLOB_PARAMETERS, PARAMETERS_MAX, STATEMENTS_MAX } from "../limits.ts";
-import type { ParsedRequest } from "../request.ts";
+import type { ParsedRequest } from "./parsed_request.ts";
 import { type NamedValue, Real, type Value } from "../value.ts";
 
 const INTEGER = /^-?\d{1,19}$/;

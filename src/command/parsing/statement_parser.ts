@@ -22,7 +22,8 @@ import {
   STATEMENTS_MAX,
 } from "../limits.ts";
 import { startsWithDisallowedPragma } from "./pragma_filter.ts";
-import { decodeBody, type ParsedRequest, type RequestBody } from "../request.ts";
+import { decodeBody, type RequestBody } from "../request.ts";
+import type { ParsedRequest } from "./parsed_request.ts";
 import { type NamedValue, Real, type Value } from "../value.ts";
 
 /** Strings up to this length are scanned character by character; longer ones use indexOf. */

@@ -7,7 +7,9 @@ Deno.test("transactionError() returns SQLITE_BUSY only when a retry is safe", ()
   const cases = [
     ["conflict", TRANSACTION_CONFLICT_MESSAGE, "SQLITE_BUSY"],
     ["internal", TRANSACTION_CONFLICT_MESSAGE, "SQLITE_BUSY"],
-    ["conflict", "it takes too long", "CONFLICT"],
+    ["conflict", "the leader has changed", "SQLITE_BUSY"],
+    ["not_leader", "leader not found", "SQLITE_BUSY"],
+    ["timeout", "it held the write lock for too long", "TIMEOUT"],
     ["internal", "FOREIGN KEY constraint failed", "SQLITE_CONSTRAINT"],
   ] as const;
   for (const [code, message, shown] of cases) {

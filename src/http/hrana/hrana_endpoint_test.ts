@@ -5,9 +5,8 @@ import { REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
-import { STREAM_IDLE_MS_MAX } from "./streams.ts";
 import { HttpApi } from "../http_api.ts";
-import { BODY_BYTES_MAX, DISCONNECT_WATCH_DELAY_MS } from "../limits.ts";
+import { BODY_BYTES_MAX, DISCONNECT_WATCH_DELAY_MS, STREAM_IDLE_MS_DEFAULT } from "../limits.ts";
 
 const RESULT = '{"cols":[],"rows":[],"affected_row_count":0,"last_insert_rowid":null}';
 const SELECT = { type: "execute", stmt: { sql: "SELECT 1" } };
@@ -65,16 +64,16 @@ Deno.test("a pipeline returns a result per request, and keeps a transaction unti
     .json();
   deepStrictEqual([closed.baton, closed.results.length], [null, 1]);
   const idle = await (await setup.post({ requests: [BEGIN] })).json();
-  await setup.clock.advance(STREAM_IDLE_MS_MAX);
+  await setup.clock.advance(STREAM_IDLE_MS_DEFAULT);
   const { message, code } = await (await setup.post({ baton: idle.baton, requests: [] })).json();
-  match(message, /idle for 10 s/);
+  match(message, /idle for over 10s \(--transaction-idle-timeout\)/);
   strictEqual(code, "STREAM_EXPIRED");
 });
 
 Deno.test("a stream without a transaction continues after any pause and on any node, as the Go, Python and Rust clients require", async () => {
   const setup = new Setup();
   const { baton } = await (await setup.post({ requests: [SELECT] })).json();
-  await setup.clock.advance(100 * STREAM_IDLE_MS_MAX);
+  await setup.clock.advance(100 * STREAM_IDLE_MS_DEFAULT);
   for (const node of [setup, new Setup()]) {
     const { results } = await (await node.post({ baton, requests: [SELECT] })).json();
     strictEqual(results[0].type, "ok");
@@ -154,22 +153,6 @@ Deno.test("after a transaction is aborted, no statement autocommits until the cl
   deepStrictEqual(setup.database.calls.map(({ name }) => name), ["request"]);
 });
 
-Deno.test("a client that disconnects while waiting for its write turn does not block others", async () => {
-  const setup = new Setup();
-  const begin = { requests: [{ type: "execute", stmt: { sql: "BEGIN IMMEDIATE" } }] };
-  const { baton } = await (await setup.post(begin)).json();
-  const abort = new AbortController();
-  const gone = setup.post(begin, { signal: abort.signal });
-  // Once a later request has its response, the earlier one must be waiting.
-  await setup.post({ requests: [] });
-  abort.abort();
-  await setup.clock.advance(2 * DISCONNECT_WATCH_DELAY_MS);
-  await setup.post({ baton, requests: [{ type: "close" }] });
-  await (await gone).body?.cancel();
-  // The clock is stopped, so a request that had to wait would never finish.
-  strictEqual((await setup.post(begin)).status, 200);
-});
-
 Deno.test("many large results, or one stored text in many statements, are rejected without crashing the node", async () => {
   const setup = new Setup();
   const large = `{"cols":[],"rows":[[{"type":"text","value":"${"x".repeat(10 * 1024 * 1024)}"}]]}`;
@@ -189,7 +172,7 @@ Deno.test("many large results, or one stored text in many statements, are reject
   const response = await setup.post({ requests: [stored, { type: "batch", batch: { steps } }] });
   deepStrictEqual([response.status, await response.text()], [
     413,
-    "Request too large: a batch has over 33554432 bytes of SQL\n",
+    `Request too large: a batch has over ${BODY_BYTES_MAX} bytes of SQL\n`,
   ]);
 });
 

@@ -1,5 +1,5 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { outcomesOf } from "./outcomes.ts";
+import { membersOf, outcomeOf } from "./outcomes.ts";
 
 const VALUE = '[{"type":"text","value":"}],\\"error_v2\\":{[\\\\"}]';
 
@@ -7,15 +7,15 @@ function rows(end: string): string {
   return `{"cols":[{"name":"a]","decltype":null}],"rows":[${VALUE},${VALUE}]${end}`;
 }
 
-Deno.test("outcomesOf() preserves results and finds errors, including those after rows", () => {
+Deno.test("outcomeOf() preserves results and finds errors, including those after rows", () => {
   const whole = rows(',"affected_row_count":0,"last_insert_rowid":null}');
   const failed = '"error_v2":{"message":"no","sqlite":{"code":19,"extended_code":2067}}}';
   const error = { message: "SQLite error: no", code: "SQLITE_CONSTRAINT" };
-  deepStrictEqual(outcomesOf(`[${whole},{${failed},${rows(`,${failed}`)},{}]`), [
+  deepStrictEqual(membersOf(`[${whole},{${failed},${rows(`,${failed}`)},{}]`).map(outcomeOf), [
     { kind: "ok", result: whole },
     { kind: "error", error },
     { kind: "error", error },
     { kind: "ok", result: "{}" },
   ]);
-  deepStrictEqual(outcomesOf("[]"), []);
+  deepStrictEqual(membersOf("[]"), []);
 });

@@ -1,6 +1,7 @@
 /** Interactive transactions over Hrana. */
 import { OperatingError } from "../../base/errors.ts";
-import { FORMAT, type Transaction, type TransactionRequest } from "../../command/request.ts";
+import { FORMAT, type TransactionRequest } from "../../command/request.ts";
+import type { Transaction } from "../../node/transaction/transaction.ts";
 import type { StepOutcome } from "./batch.ts";
 import type { Caller } from "./caller.ts";
 import type { HranaConnection } from "./connection.ts";

@@ -7,13 +7,12 @@ import { assert, assertDefined } from "../../base/assert.ts";
 import { formatDuration } from "../../base/duration.ts";
 import { isCode, OperatingError } from "../../base/errors.ts";
 import type { Statement } from "../../command/command.ts";
+import type { ParsedRequest } from "../../command/parsing/parsed_request.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import {
   type DatabaseResponse,
   FORMAT,
-  type ParsedRequest,
   type ResultFormat,
-  type Transaction,
   TRANSACTION_CONFLICT_MESSAGE,
   type TransactionRequest,
 } from "../../command/request.ts";
@@ -22,6 +21,7 @@ import type { Entropy } from "../../os/entropy.ts";
 import type { Node } from "../node.ts";
 import type { QueryPort, ReadSnapshot } from "../ports.ts";
 import { SeenResults } from "./seen_results.ts";
+import type { Transaction } from "./transaction.ts";
 import type { LockTicket } from "./write_lock.ts";
 import { sizeOf, type StepResult, WriteTransaction } from "./write_transaction.ts";
 

@@ -6,7 +6,7 @@ import { assertDefined } from "../../base/assert.ts";
 import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { FEATURE_LEVEL_CONNECTIONS } from "../../command/feature_level.ts";
-import type { StreamCall, Transaction } from "../../command/request.ts";
+import type { StreamCall } from "../../command/request.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import { NO_NODE } from "../../raft/types.ts";
 import { FORWARD_RETRY_MS, type Forwarding } from "../forwarding/forwarding.ts";
@@ -17,6 +17,7 @@ import {
   InteractiveTransaction,
   type InteractiveTransactionOptions,
 } from "./interactive_transaction.ts";
+import type { Transaction } from "./transaction.ts";
 import { LOCK_WAIT_MS_MAX } from "./write_lock.ts";
 
 /** How long a call keeps looking for a leader that it can reach. */

@@ -13,10 +13,10 @@ import { connectionResult } from "../../command/connection_state.ts";
 import {
   type ChangesRequest,
   FORMAT,
-  type ParsedRequest,
   type ResultFormat,
   WRITE_REFUSED,
 } from "../../command/request.ts";
+import type { ParsedRequest } from "../../command/parsing/parsed_request.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_limit.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";

@@ -122,7 +122,7 @@ Deno.test("An uninterruptible interactive transaction leaves no record, which wo
   const stuck = await start(place, IMPATIENT);
   await applyOnThread(stuck, [entry(2, ["CREATE TABLE t(a)"])]);
   const { payload = new Uint8Array() } = entry(3, ["BEGIN", ONE_LONG_STEP]);
-  await stuck.speculate({ payload, format: 0, answeredCount: 0, digest: "0".repeat(16) });
+  await stuck.runStep({ id: 1, isFirst: true, payload, format: 0, keepsReads: false });
   await stuck.close();
   match(String(place.failures), /A statement of an interactive transaction hung/);
   const next = await start(place);

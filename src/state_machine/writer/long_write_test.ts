@@ -2,17 +2,13 @@
  * How a batch treats a long write (A4): it runs once, alone, and commits only on a decision.
  * runaway/write_monitor_test.ts tests when a write is long.
  */
-import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import type { ApplyEntry } from "../../node/ports.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { testLibrary } from "../../sqlite/testing/fixtures.ts";
+import type { Supervisor } from "../runaway/supervisor.ts";
 import { applyOnce, entry } from "../testing/fixtures.ts";
-import {
-  counting,
-  ENDLESS_WRITE,
-  stopIfAbortable,
-  SupervisedWriter,
-} from "../testing/long_writes.ts";
+import { counting, ENDLESS_WRITE, SupervisedWriter } from "../testing/long_writes.ts";
 
 const LONG = counting(1_500_000);
 const NOTHING = { answers: [], blocked: undefined, isDiskFull: false };
@@ -164,15 +160,16 @@ Deno.test("A poison entry is blocked; on a retry it runs once and needs a decisi
   deepStrictEqual(test.supervisor.take(), ["running", "finished"]);
 });
 
-Deno.test("An endless write in an interactive transaction is refused, and needs no decision (A4, F2)", () => {
+Deno.test("An endless write in an interactive transaction stops on its signal, and needs no decision (A4, F2)", () => {
   using test = new SupervisedWriter();
-  test.supervisor.respond = stopIfAbortable;
+  const supervisor: Supervisor = test.supervisor;
+  let pollsLeft = 20;
+  supervisor.transactionSignal = (id) => id === 7 && --pollsLeft < 0 ? "stop" : "none";
   const before = test.state;
-  const { payload } = entry(test.nextIndex, ["BEGIN", ENDLESS_WRITE]);
-  const request = { payload, format: 0, answeredCount: 0, digest: "0".repeat(16) };
-  const outcome = test.writer.speculate(request);
-  ok(outcome.kind === "refused");
-  match(outcome.reason, /takes too long for an interactive transaction/);
-  deepStrictEqual(test.supervisor.take(), []);
+  const { payload } = entry(test.nextIndex, ["BEGIN", noted("first"), ENDLESS_WRITE]);
+  const step = { id: 7, isFirst: true, payload, format: 0, keepsReads: false };
+  deepStrictEqual(test.writer.runStep(step), { kind: "ended", reason: "it was interrupted" });
+  deepStrictEqual([test.notes, test.supervisor.take()], [["first"], []]);
   strictEqual(test.state, before);
+  strictEqual(test.run(["INSERT INTO t VALUES(1)"]), ONE_ROW);
 });
