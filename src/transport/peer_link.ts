@@ -167,7 +167,7 @@ export class PeerLink {
   /** Sends a request over the Raft streams. Returns undefined if they are down or full. */
   ask(
     request: ForwardRequest,
-    options: { readonly timeoutMs: number },
+    options: { readonly timeoutMs: number; readonly signal?: AbortSignal },
   ): Promise<ForwardResponse> | undefined {
     const canReceiveResponse = this.#inbound.size >= Object.keys(this.#outbound).length;
     return canReceiveResponse ? this.#calls.ask(request, options) : undefined;

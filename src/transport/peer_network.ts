@@ -227,15 +227,16 @@ export class PeerNetwork {
   }
 
   /**
-   * Sends small forwarded writes over the Raft streams, because opening a stream for each would
-   * cost more than the write.
+   * Sends small forwarded writes and libSQL pipelines over the Raft streams, because opening a
+   * stream for each would cost more than the work.
    */
   #callOverRaftStream(
     address: string,
     request: PeerRequest,
-    options: { readonly timeoutMs: number },
+    options: { readonly timeoutMs: number; readonly signal?: AbortSignal },
   ): Promise<ForwardResponse> | undefined {
-    const isSmall = request.kind === "forward" && request.work.kind === "executes" &&
+    const isSmall = request.kind === "forward" &&
+      (request.work.kind === "executes" || request.work.kind === "stream") &&
       request.body.length <= STREAM_CALL_BYTES_MAX;
     if (!isSmall || this.#isClosed) return undefined;
     return this.#links.values().find((link) => link.address === address)?.ask(request, options);

@@ -1,6 +1,6 @@
 /**
  * RPC calls that are multiplexed on the Raft streams of one peer and share packets with Raft
- * messages. They carry writes forwarded to the leader, which are many and small. Requests go out on
+ * messages. They carry forwarded writes and libSQL pipelines, which are many and small. Requests go out on
  * this node's outbound stream. Responses return on the peer's, in pieces if they are large.
  *
  * Invariant: an accepted request either gets a response, or fails with `outcome_unknown` when it
@@ -35,8 +35,11 @@ const NO_BYTES = new Uint8Array(0);
 const DECODER = new TextDecoder();
 const ENCODER = new TextEncoder();
 
-/** These calls cannot be canceled. */
+/** The signal of forwarded writes, which cannot be canceled. */
 const NEVER = new AbortController().signal;
+
+/** The kind of the message that cancels a pipeline. It has the pipeline's number and no response. */
+const CANCEL = "cancel";
 
 /** The response to one request. */
 interface Reply {
@@ -65,6 +68,8 @@ export class StreamCalls {
    */
   #lastNumber: number;
   #answering = 0;
+  /** The pipelines that are being served, by number. */
+  readonly #cancelable = new Map<number, AbortController>();
   /** Responses produced while the stream was down, oldest first. At most STREAM_CALLS_MAX. */
   readonly #unsent: Reply[] = [];
 
@@ -87,7 +92,7 @@ export class StreamCalls {
    */
   ask(
     request: ForwardRequest,
-    { timeoutMs }: { readonly timeoutMs: number },
+    { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal?: AbortSignal },
   ): Promise<ForwardResponse> | undefined {
     if (this.#pending.size >= STREAM_CALLS_MAX) return undefined;
     const { document, body } = encodeRequest(request);
@@ -101,12 +106,21 @@ export class StreamCalls {
       reject(lost("timeout waiting for node to respond"));
     });
     this.#pending.set(number, { resolve, reject, timer, head: undefined, pieces: [] });
+    signal?.addEventListener("abort", () => this.#cancel(number), { once: true });
     return promise;
+  }
+
+  /** The peer still responds, with whatever the canceled work has come to. */
+  #cancel(number: number): void {
+    if (!this.#pending.has(number)) return;
+    const head = { ...emptyHead(), kind: CANCEL };
+    this.#send({ number, isAnswer: false, head, body: NO_BYTES, isLast: true });
   }
 
   /** Handles an incoming request or a piece of a response. @throws {WireError} */
   take(call: SmallCall, caller: RemoteIdentity): void {
     if (call.isAnswer) this.#handleResponse(call);
+    else if (call.head?.kind === CANCEL) this.#cancelable.get(call.number)?.abort();
     else runInBackground(this.#answer(call, caller), this.#services.onBug);
   }
 
@@ -121,6 +135,8 @@ export class StreamCalls {
 
   /** Fails all pending requests with `outcome_unknown`, because a stream with the peer ended. */
   fail(text: string): void {
+    // The peer gives up on its calls too.
+    for (const abort of this.#cancelable.values()) abort.abort();
     for (;;) {
       const { oldest } = this.#pending;
       if (oldest === undefined) return;
@@ -160,8 +176,10 @@ export class StreamCalls {
       if (request.kind !== "forward") {
         throw new WireError(`A ${kind} request is not allowed on a Raft stream`);
       }
+      const abort = request.work.kind === "stream" ? new AbortController() : undefined;
+      if (abort !== undefined) this.#cancelable.set(number, abort);
       const encoded = encodeResponse(
-        await this.#services.answer<"forward">(request, { caller, signal: NEVER }),
+        await this.#services.answer<"forward">(request, { caller, signal: abort?.signal ?? NEVER }),
       );
       if (typeof encoded.body !== "string") {
         throw new WireError("A streamed response is not allowed on a Raft stream");
@@ -172,6 +190,7 @@ export class StreamCalls {
       this.#reply({ number, head: { ...emptyHead(), ...this.#errorOf(error) }, text: "" });
     } finally {
       this.#answering -= 1;
+      this.#cancelable.delete(number);
     }
   }
 

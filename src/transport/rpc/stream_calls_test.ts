@@ -159,3 +159,41 @@ Deno.test("StreamCalls ignores the response to a request from an earlier process
   for (const { calls } of [before, after]) calls.fail("End of the test");
   await lost;
 });
+
+Deno.test("a pipeline on the Raft streams is canceled by its caller, or when the caller goes away", async () => {
+  await using networks = new TestNetworks();
+  const started = [Promise.withResolvers<AbortSignal>(), Promise.withResolvers<AbortSignal>()];
+  const untilAborted = (signal: AbortSignal): Promise<unknown> =>
+    new Promise((resolve) => signal.aborted ? resolve(0) : signal.onabort = resolve);
+  let count = 0;
+  const answer = (async (_: unknown, { signal }: { signal: AbortSignal }) => {
+    started[count++]?.resolve(signal);
+    await untilAborted(signal);
+    throw new OperatingError("canceled", "canceled");
+  }) as unknown as PeerServices["answer"];
+  const [one, two] = [
+    await networks.open(identityOf(1)),
+    await networks.open(identityOf(2), { answers: { answer } }),
+  ];
+  introduce(one, two);
+  await Promise.all([one, two].map(untilConnected));
+  const request = { ...writes(new Uint8Array(1)), work: { kind: "stream", hops: 1 } } as const;
+
+  const abort = new AbortController();
+  const canceled = one.network.call(two.peer.address, request, {
+    ...TIMEOUT,
+    signal: abort.signal,
+  });
+  await started[0]?.promise;
+  abort.abort();
+  await rejects(canceled, { code: "canceled" });
+  strictEqual(one.network.peers()[0]?.sentMessages.call, 2);
+
+  const lost = rejects(one.network.call(two.peer.address, request, TIMEOUT), {
+    code: "outcome_unknown",
+  });
+  const signal = await started[1]?.promise as AbortSignal;
+  const aborted = new Promise((resolve) => signal.addEventListener("abort", resolve));
+  await one.network.close();
+  await Promise.all([lost, aborted]);
+});
