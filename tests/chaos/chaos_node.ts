@@ -76,6 +76,8 @@ export class ChaosNode {
       ...["--ram-dir", ramDirectory, ...(isOnDisk ? ["--on-disk"] : [])],
       // Makes snapshots and catch-up by snapshot happen within minutes.
       ...["--raft-snap", "500", "--raft-snap-int", "1s"],
+      // A client whose request is lost leaves the write lock held for this long.
+      ...["--transaction-idle-timeout", "2s"],
       ...(options.join === undefined
         ? []
         : ["--join", options.join, "--join-attempts", JOIN_ATTEMPTS, "--join-interval", "1s"]),

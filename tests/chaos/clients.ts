@@ -6,9 +6,11 @@
 import { CRASH_REASON } from "../../src/command/command.ts";
 import { sleep } from "../support/process.ts";
 import type { ChaosCluster } from "./chaos_cluster.ts";
+import { runInteractive } from "./interactive.ts";
 import type { ListStep, ListTransaction } from "./list_checker.ts";
 import type { SeededRandom } from "../raft_chaos/random.ts";
 import type { RegisterOperation } from "./register_checker.ts";
+import type { SerialTransaction } from "./serial_checker.ts";
 
 /** Registers and lists in use at a time. They are rotated to keep histories short. */
 const KEYS = 4;
@@ -61,6 +63,10 @@ const UNKNOWN: Reply = { outcome: "unknown", results: [], index: 0 };
 export class History {
   readonly registers = new Map<number, RegisterOperation[]>();
   readonly lists: ListTransaction[] = [];
+  /** Interactive transactions on the same lists. */
+  readonly interactive: SerialTransaction[] = [];
+  /** How many interactive transactions ended in each way. */
+  readonly endings = new Map<string, number>();
   readonly rows: InsertedRow[] = [];
   readonly anomalies: string[] = [];
   readonly counts = {
@@ -73,6 +79,9 @@ export class History {
     waits: 0,
     longWrites: 0,
     aborts: 0,
+    writeCommits: 0,
+    deferredCommits: 0,
+    readCommits: 0,
   };
 }
 
@@ -108,6 +117,8 @@ export class Client {
       () => this.#register(),
       () => this.#register(),
       () => this.#transact(),
+      () => this.#transactInteractively(),
+      () => this.#transactInteractively(),
       () => this.#insert(),
       () => this.#waitForIndex(),
     ];
@@ -198,6 +209,28 @@ export class Client {
     this.#history.lists.push({ outcome: reply.outcome, index, steps, invokedMs, returnedMs });
   }
 
+  /** Like `#transact`, over several round trips. A deferred transaction reads before it writes. */
+  async #transactInteractively(): Promise<void> {
+    const mode = this.#random.pick(["write", "deferred", "read"] as const);
+    const read = (): ListStep => ({ kind: "read", list: this.#key(), elements: [] });
+    const append = (): ListStep => ({ kind: "append", list: this.#key(), element: this.#unique() });
+    const any = mode === "read" ? read : (): ListStep => this.#random.pick([read, append])();
+    const plan = [
+      mode === "write" ? any() : read(),
+      mode === "read" ? read() : append(),
+      ...Array.from({ length: this.#random.below(3) }, any),
+    ];
+    const { transaction, ending, anomaly } = await runInteractive(mode, plan, {
+      post: async (path, body) => (await this.#post(path, body))?.text,
+      random: this.#random,
+    });
+    const { interactive, endings, anomalies, counts } = this.#history;
+    interactive.push(transaction);
+    endings.set(ending, (endings.get(ending) ?? 0) + 1);
+    if (anomaly !== undefined) anomalies.push(anomaly);
+    if (transaction.outcome === "done") counts[`${mode}Commits`] += 1;
+  }
+
   /**
    * Inserts a unique row. With an idempotency key it retries until answered; without, it sends
    * once.
@@ -265,39 +298,52 @@ export class Client {
     statements: readonly unknown[],
     headers: Record<string, string> = {},
   ): Promise<Reply> {
+    const received = await this.#post(path, statements, headers);
+    if (received === undefined) return UNKNOWN;
+    const { nodeName, response, text } = received;
+    if (!response.ok) {
+      return { ...UNKNOWN, outcome: REFUSALS.has(response.status) ? "refused" : "unknown" };
+    }
+    const body: { results?: Record<string, unknown>[]; error?: string } = JSON.parse(text);
+    const results = body.results ?? [];
+    if (path.includes("db_timeout") && ABORTS.has(results[0]?.["error"])) {
+      this.#history.counts.aborts += 1;
+      return { ...UNKNOWN, outcome: "refused" };
+    }
+    if (body.error !== undefined || results.length < statements.length) return UNKNOWN;
+    const error = results.find((each) => "error" in each)?.["error"];
+    if (error !== undefined) {
+      this.#history.anomalies.push(`${nodeName} says to ${path}: ${error}`);
+      return UNKNOWN;
+    }
+    const index = Number(response.headers.get("dust-raft-index") ?? 0);
+    return { outcome: "done", results, index };
+  }
+
+  /** Posts to an arbitrary node. @returns undefined if the response is missing or partial. */
+  async #post(
+    path: string,
+    body: unknown,
+    headers: Record<string, string> = {},
+  ): Promise<{ nodeName: string; response: Response; text: string } | undefined> {
     const node = this.#random.pick(this.#cluster.nodes);
     try {
       const response = await fetch(`${node.url}${path}`, {
         client: CONNECTION_EACH,
         method: "POST",
         headers: { "content-type": "application/json", ...headers },
-        body: JSON.stringify(statements),
+        body: JSON.stringify(body),
         signal: AbortSignal.timeout(TIMEOUT_MS),
       });
       const text = await response.text();
-      if (!response.ok) {
-        return { ...UNKNOWN, outcome: REFUSALS.has(response.status) ? "refused" : "unknown" };
-      }
-      const body: { results?: Record<string, unknown>[]; error?: string } = JSON.parse(text);
-      const results = body.results ?? [];
-      if (path.includes("db_timeout") && ABORTS.has(results[0]?.["error"])) {
-        this.#history.counts.aborts += 1;
-        return { ...UNKNOWN, outcome: "refused" };
-      }
-      if (body.error !== undefined || results.length < statements.length) return UNKNOWN;
-      const error = results.find((each) => "error" in each)?.["error"];
-      if (error !== undefined) {
-        this.#history.anomalies.push(`${node.site.name} says to ${path}: ${error}`);
-        return UNKNOWN;
-      }
-      const index = Number(response.headers.get("dust-raft-index") ?? 0);
-      return { outcome: "done", results, index };
+      // Throws if the body was cut short.
+      if (response.ok) JSON.parse(text);
+      return { nodeName: node.site.name, response, text };
     } catch (error) {
-      // No response, or a partial one: the outcome is unknown.
       if (
         error instanceof TypeError || error instanceof DOMException || error instanceof SyntaxError
       ) {
-        return UNKNOWN;
+        return undefined;
       }
       throw error;
     }

@@ -5,8 +5,9 @@
  */
 import { type ChaosCluster, get } from "./chaos_cluster.ts";
 import type { History, InsertedRow } from "./clients.ts";
-import { checkLists } from "./list_checker.ts";
+import { checkLists, type ListTransaction } from "./list_checker.ts";
 import { checkRegister } from "./register_checker.ts";
+import { checkSerialOrder } from "./serial_checker.ts";
 
 const EQUAL_MS_MAX = 60_000;
 const TABLES = [
@@ -42,7 +43,7 @@ export async function judge(cluster: ChaosCluster, history: History): Promise<re
   return [
     ...anomalies,
     ...checkRegisters(history),
-    ...checkLists(history.lists, listsOf(list)),
+    ...checkTransactions(history, list),
     ...checkRows(history.rows, row),
   ];
 }
@@ -79,6 +80,29 @@ function checkRegisters({ registers }: History): readonly string[] {
     const verdict = checkRegister(operations);
     return verdict === "linearizable" ? [] : [`The history of register ${key} is ${verdict}`];
   });
+}
+
+/** Both checkers get all transactions, each without the facts that it cannot use. */
+function checkTransactions(
+  { lists, interactive }: History,
+  rows: readonly (readonly unknown[])[],
+): readonly string[] {
+  const withoutIndex = interactive.map((each): ListTransaction => (
+    { ...each, outcome: "unknown", index: 0 }
+  ));
+  // The reads of a failed request have no results.
+  const requests = lists.map((each) =>
+    each.outcome === "done"
+      ? each
+      : { ...each, steps: each.steps.filter(({ kind }) => kind === "append") }
+  );
+  const appends = rows.map(([, list, element]) => (
+    { list: Number(list), element: Number(element) }
+  ));
+  return [
+    ...checkLists([...lists, ...withoutIndex], listsOf(rows)),
+    ...checkSerialOrder([...requests, ...interactive], appends),
+  ];
 }
 
 function listsOf(rows: readonly (readonly unknown[])[]): ReadonlyMap<number, readonly number[]> {

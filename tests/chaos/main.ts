@@ -71,6 +71,8 @@ export async function runChaos(
     trace.close();
     const anomalies = await judge(cluster, history);
     print(summary(history, nemesis));
+    const endings = [...history.endings].map(([ending, count]) => `${ending} ${count}`);
+    print(`Interactive transactions ended with: ${endings.sort().join(", ")}`);
     const missing = tooFew(history, nemesis, { minutes, canTrace: reason === undefined });
     for (const text of anomalies.slice(0, ANOMALIES_SHOWN)) print(`ANOMALY: ${text}`);
     if (missing.length > 0) print(`Too few to mean anything: ${missing.join(", ")}`);
@@ -117,6 +119,9 @@ function tooFew(
     sets: run.minutes,
     waits: 5 * run.minutes,
     retries: run.minutes,
+    writeCommits: 5 * run.minutes,
+    deferredCommits: 5 * run.minutes,
+    readCommits: 5 * run.minutes,
     longWrites: Math.floor(rounds / 2),
     aborts: Math.floor(rounds / 2),
     // A round of faults takes a minute or two, and some operations that need a majority fail.
@@ -128,10 +133,10 @@ function tooFew(
 }
 
 function writeHistory(folder: string, history: History): void {
-  const { registers, lists, rows } = history;
+  const { registers, lists, interactive, rows } = history;
   Deno.writeTextFileSync(
     `${folder}/history.json`,
-    JSON.stringify({ registers: [...registers], lists, rows }),
+    JSON.stringify({ registers: [...registers], lists, interactive, rows }),
   );
 }
 

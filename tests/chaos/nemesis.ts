@@ -16,6 +16,8 @@ const SYNCS = "fdatasync,fsync";
 /** How often each fault has happened. */
 export interface FaultCounts {
   kills: number;
+  /** Those of `kills` that hit the leader. */
+  leaderKills: number;
   blackouts: number;
   gracefulStops: number;
   pauses: number;
@@ -33,6 +35,7 @@ export interface FaultCounts {
 export class Nemesis {
   readonly counts: FaultCounts = {
     kills: 0,
+    leaderKills: 0,
     blackouts: 0,
     gracefulStops: 0,
     pauses: 0,
@@ -104,8 +107,10 @@ export class Nemesis {
   async #kill(): Promise<void> {
     const victim = await this.#victim();
     if (victim.pid === undefined) return;
+    const isLeader = victim === await this.#cluster.leader();
     await victim.kill("SIGKILL");
     this.counts.kills += 1;
+    if (isLeader) this.counts.leaderKills += 1;
     await this.#sleep(100, 3000);
     this.#start(victim);
   }
