@@ -20,8 +20,8 @@ export interface Genesis {
   readonly foreignKeys: boolean;
   readonly softLimitSteps: number;
   /**
-   * The feature level (F1) of a cluster that one node founds. Several founders may run different
-   * builds, so they leave it out, and begin at the first level.
+   * The feature level (F1) at which the cluster was founded: the lowest among its founders' builds.
+   * The first level is left out, because builds of that level read only version 1.
    */
   readonly featureLevel?: number;
 }

@@ -15,6 +15,7 @@
  */
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
+import { FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
 import { INCARNATION_BYTES, isSameIdentity } from "../../command/member_table.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../os/clock.ts";
@@ -56,6 +57,16 @@ interface BootstrapPromise {
   readonly isOwn: boolean;
   /** Whether this is only a join request. No quorum depends on it, so another may replace it. */
   readonly isJoin: boolean;
+}
+
+/** The cluster that this node proposes. */
+interface Proposal {
+  readonly clusterId: Uint8Array;
+  readonly members: readonly InitialMember[];
+  /** This node's position in `members`. */
+  readonly own: number;
+  /** The lowest feature level (F1) among the members' builds. */
+  readonly featureLevel: number;
 }
 
 export interface ClusterBootstrapOptions {
@@ -296,10 +307,10 @@ export class ClusterBootstrap {
     const all = [port.identity, ...others.map(({ identity }) => identity)];
     // Keep an existing proposal even if a lower name has appeared: nodes may have promised to it.
     if (known === undefined) all.sort((left, right) => left.name < right.name ? -1 : 1);
-    const members = all.slice(0, config.cluster.bootstrapExpect)
-      .map(({ name, incarnation, raftAddress, apiUrl }) => {
-        return { name, incarnation, raftAddress, apiUrl };
-      });
+    const chosen = all.slice(0, config.cluster.bootstrapExpect);
+    const members = chosen.map(({ name, incarnation, raftAddress, apiUrl }) => {
+      return { name, incarnation, raftAddress, apiUrl };
+    });
     const own = members.findIndex(({ incarnation }) =>
       isSameIdentity(incarnation, port.identity.incarnation)
     );
@@ -309,7 +320,8 @@ export class ClusterBootstrap {
     const clusterId = known ?? entropy.bytes(INCARNATION_BYTES);
     const proposal = { clusterId, proposer: port.identity.name, isOwn: true, isJoin: false };
     if (await this.#promiseTo(proposal) !== undefined) return undefined;
-    return await this.#begin({ clusterId, members, own });
+    const featureLevel = Math.min(...chosen.map((identity) => identity.featureLevel));
+    return await this.#begin({ clusterId, members, own, featureLevel });
   }
 
   /**
@@ -325,14 +337,11 @@ export class ClusterBootstrap {
   }
 
   /** @returns undefined if a member has promised elsewhere or is unreachable. */
-  async #begin({ clusterId, members, own }: {
-    readonly clusterId: Uint8Array;
-    readonly members: readonly InitialMember[];
-    readonly own: number;
-  }): Promise<Initialization | undefined> {
+  async #begin(proposal: Proposal): Promise<Initialization | undefined> {
+    const { clusterId, members } = proposal;
     const { config, logger, port: { credentials } } = this.#options;
     const refusal = await this.#collect({ kind: "pledge", clusterId, members, credentials });
-    if (refusal === undefined) return proposerInitialization({ clusterId, members, own, config });
+    if (refusal === undefined) return proposerInitialization(proposal, config);
     if (refusal !== this.#refusal) {
       logger.warn("Cannot bootstrap the cluster yet", { reason: refusal });
     }
@@ -475,12 +484,10 @@ function promisePath(dataDirectory: string): string {
 }
 
 /** The proposer's initial state for the cluster that all members have promised to. */
-function proposerInitialization({ clusterId, members, own, config }: {
-  readonly clusterId: Uint8Array;
-  readonly members: readonly InitialMember[];
-  readonly own: number;
-  readonly config: Config;
-}): Initialization {
+function proposerInitialization(
+  { clusterId, members, own, featureLevel }: Proposal,
+  config: Config,
+): Initialization {
   // A backup is restored into this node's database only. The other nodes join and copy it.
   const isAlone = members.length === 1 || config.autoRestorePath !== undefined;
   const founders = isAlone ? members.slice(own, own + 1) : members;
@@ -497,6 +504,7 @@ function proposerInitialization({ clusterId, members, own, config }: {
       members: { nextNodeId: rows.length + 1, members: rows },
       foreignKeys: config.storage.foreignKeys,
       softLimitSteps: SOFT_LIMIT_STEPS_DEFAULT,
+      ...(featureLevel > FEATURE_LEVEL_FIRST ? { featureLevel } : {}),
     },
   };
 }

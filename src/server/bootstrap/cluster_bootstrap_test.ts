@@ -78,6 +78,7 @@ function node(
     /** Addresses returned by DNS discovery; the node then expects no other nodes. */
     readonly found?: readonly string[];
     readonly flags?: readonly string[];
+    readonly featureLevel?: number;
   } = {},
 ): ClusterBootstrap {
   const alone = ["--bootstrap-expect", "1", "--disco-mode", "dns", "--node-id", "b", "/data"];
@@ -93,7 +94,7 @@ function node(
   return new ClusterBootstrap({
     config: outcome.config,
     port: {
-      identity: identity("b"),
+      identity: { ...identity("b"), featureLevel: options.featureLevel ?? 1 },
       credentials: undefined,
       call: call as ClusterBootstrapOptions["port"]["call"],
       open: options.open ?? (() => Promise.resolve({} as PeerNetwork)),
@@ -235,6 +236,27 @@ Deno.test("ClusterBootstrap.form() creates the cluster alone when restoring a ba
   const { genesis, isAlone } = await bootstrap.form();
   deepStrictEqual(genesis.members.members.map(({ name }) => name), ["b"]);
   deepStrictEqual([promised, isAlone], [["c", "d"], true]);
+});
+
+Deno.test("ClusterBootstrap.form() founds the cluster at the lowest feature level of its members", async () => {
+  const found = async (levelOfD: number, flags: readonly string[]): Promise<number | undefined> => {
+    const bootstrap = node(await emptyDisk(), {
+      flags,
+      featureLevel: 3,
+      answer: (address, { kind }) => {
+        const name = address.replace(":1", "");
+        if (name === "a") return undefined;
+        if (kind !== "identify") return { kind, outcome: { kind: "pledged" } };
+        const featureLevel = name === "d" ? levelOfD : 3;
+        return { kind, identity: { ...identity(name), featureLevel }, hasData: false };
+      },
+    });
+    return (await bootstrap.form()).genesis.featureLevel;
+  };
+  for (const flags of [[], ["--auto-restore", "restore.json"]]) {
+    const levels = [await found(4, flags), await found(2, flags), await found(1, flags)];
+    deepStrictEqual(levels, [3, 2, undefined]);
+  }
 });
 
 Deno.test("ClusterBootstrap.form() fails if the proposer created the cluster without the backup", async () => {

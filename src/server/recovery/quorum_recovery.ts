@@ -249,12 +249,9 @@ export async function createRecoveredCluster(
   );
   const row = { nodeId: id, incarnation, name, raftAddress, apiUrl, isReadOnly: false };
   const configuration = encodeConfiguration(votersOnly([id]));
-  const genesis = {
-    configuration,
-    members: { nextNodeId: id + 1, members: [row] },
-    foreignKeys,
-    softLimitSteps: old.softLimitSteps,
-  };
+  // The founding level is kept: it decides whether streams begin with foreign keys on (F4).
+  const members = { nextNodeId: id + 1, members: [row] };
+  const genesis = { ...old, configuration, members, foreignKeys };
   const folder = joinPath(path, "recovery");
   await removeFolder(folder);
   await fileSystem.makeDirectory(folder);
