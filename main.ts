@@ -79,12 +79,13 @@ if (import.meta.main) {
   }
   const refusal = platformRefusal();
   if (refusal !== undefined) Deno.exit(print(Deno.stderr, `${refusal}\n`, 1));
+  const environment = Deno.env.toObject();
   // Time zones differ between machines, and replicas must compute identical results.
   Deno.env.set("TZ", "UTC");
   addEventListener("error", (event) => crash(event.error));
   addEventListener("unhandledrejection", (event) => crash(event.reason));
   try {
-    Deno.exit(await run({ argv: withoutDashes(Deno.args), environment: Deno.env.toObject() }));
+    Deno.exit(await run({ argv: withoutDashes(Deno.args), environment }));
   } catch (error) {
     crash(error);
   }

@@ -22,6 +22,7 @@ import { DenoClock } from "../os/deno_clock.ts";
 import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { DenoNameService } from "../discovery/deno_name_service.ts";
 import { ServiceManager } from "../os/deno_service_manager.ts";
+import { nonUtcZone } from "../os/deno_time_zone.ts";
 import type { Library } from "../sqlite/library.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
 import { Logger } from "../telemetry/logger.ts";
@@ -48,6 +49,9 @@ import { tryWrite } from "./output.ts";
 /** How often a joining node checks whether it has been promoted to voter. */
 const PROMOTION_POLL_MS = 50;
 
+const LOCALTIME_IS_UTC =
+  "This node's time zone is ignored: 'localtime' in SQL means UTC, so that all replicas compute the same results";
+
 /** Runs a node until SIGINT or SIGTERM. @returns the exit status. */
 export async function runNode(
   { config, notices }: { readonly config: Config; readonly notices: readonly string[] },
@@ -62,6 +66,8 @@ export async function runNode(
     wallClockMs: () => clock.wallMs(),
   });
   for (const notice of notices) logger.warn(notice);
+  const zone = nonUtcZone(environment["TZ"], clock.wallMs());
+  if (zone !== undefined) logger.warn(LOCALTIME_IS_UTC, { zone });
   const stop = stopSignal(logger);
   try {
     const manager = new ServiceManager({

@@ -78,7 +78,7 @@ export async function startNode(options: StartOptions = {}): Promise<TestNode> {
       ...(options.flags ?? []),
       dataDirectory,
     ],
-    env: { DENO_NO_UPDATE_CHECK: "1", ...options.environment },
+    env: { DENO_NO_UPDATE_CHECK: "1", TZ: "UTC", ...options.environment },
     stdin: "null",
     stdout: "null",
     stderr: "piped",
