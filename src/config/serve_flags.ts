@@ -113,8 +113,8 @@ const STORAGE_FLAGS = {
   }),
   "fk": switchFlag({
     group: STORAGE,
-    description: "Enforce foreign key constraints. The setting is fixed when the cluster is " +
-      "created",
+    description: "Enforce foreign key constraints for all clients. On an existing database, " +
+      "takes effect when this node first becomes the leader",
   }),
   "sqlite-lib": textFlag({
     group: STORAGE,

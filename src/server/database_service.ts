@@ -29,6 +29,7 @@ import { cancelRunningWrite } from "../node/runaway/cancellation.ts";
 import type { LongWrites } from "../node/status/long_writes.ts";
 import { type NodeIdentity, NodeReport } from "../node/status/node_report.ts";
 import { nodeMetricsText } from "../node/status/node_metrics.ts";
+import type { StreamStatus } from "../node/status/stream_status.ts";
 import type { Clock } from "../os/clock.ts";
 import type { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { MaintainedDatabase } from "./services/maintenance.ts";
@@ -57,6 +58,7 @@ export class DatabaseService implements AdminPort {
   #peers: (() => StatusTree) | undefined;
   #replicas: StatusSource | undefined;
   #longWrites: LongWrites | undefined;
+  #streams: StreamStatus | undefined;
   #autoBackup: StatusSource | undefined;
   #changeFeed: StatusSource | undefined;
   #maintenance: MaintenanceScheduler | undefined;
@@ -100,6 +102,11 @@ export class DatabaseService implements AdminPort {
   /** Adds long writes to /running-write, /status and /metrics. */
   setLongWrites(longWrites: LongWrites): void {
     this.#longWrites = longWrites;
+  }
+
+  /** Adds the write lock and the defaults of streams to /status and /metrics. */
+  setStreams(streams: StreamStatus): void {
+    this.#streams = streams;
   }
 
   /** Runs automatic backups until `stop`, and adds them to /status and /metrics. */
@@ -178,6 +185,7 @@ export class DatabaseService implements AdminPort {
 
   async status(): Promise<{ readonly [section: string]: StatusTree }> {
     const store = await this.#report.store() as { readonly [key: string]: StatusTree };
+    const stats = this.#report.lastStats;
     const { raftAddress, apiUrl } = this.#identity;
     const { opened } = this.database;
     const api = apiUrl.replace(/^https?:\/\//, "");
@@ -215,6 +223,7 @@ export class DatabaseService implements AdminPort {
       store: {
         ...store,
         ...(this.#longWrites === undefined ? {} : { long_writes: this.#longWrites.status() }),
+        ...(stats === undefined ? {} : this.#streams?.status(stats)),
         ...this.#scrubStatus(),
         ...this.#maintenance?.status(),
       },
@@ -308,7 +317,10 @@ export class DatabaseService implements AdminPort {
   }
 
   async metricsText(): Promise<string> {
-    return await nodeMetricsText(this.database.opened, this.#report) +
+    const nodeText = await nodeMetricsText(this.database.opened, this.#report);
+    const stats = this.#report.lastStats;
+    return nodeText +
+      (stats === undefined ? "" : this.#streams?.metricsText(stats) ?? "") +
       (this.#longWrites?.metricsText() ?? "") +
       (this.#replicas?.metricsText() ?? "") +
       (this.#autoBackup?.metricsText() ?? "") +

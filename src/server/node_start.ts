@@ -11,6 +11,7 @@ import { INCARNATION_BYTES, isSameIdentity } from "../command/member_table.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
 import type { NodeIdentity } from "../node/status/node_report.ts";
+import { StreamStatus } from "../node/status/stream_status.ts";
 import type { SnapshotPoint } from "../node/ports.ts";
 import type { DenoClock } from "../os/deno_clock.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
@@ -39,6 +40,7 @@ import { ClusterBootstrap, deletePromise, hasProposed } from "./bootstrap/cluste
 import { joinCluster } from "./bootstrap/join.ts";
 import { PeerHandlers } from "./peer_handlers.ts";
 import { PeerPort } from "./peer_port.ts";
+import { ForeignKeyActivation } from "./services/foreign_key_activation.ts";
 import type { OwnBuild } from "./sqlite_fingerprint.ts";
 import type { Registration } from "./bootstrap/registration.ts";
 import {
@@ -417,8 +419,15 @@ export class NodeStart {
     service.setPeers(() => port.peers().map(peerStatusTree));
     service.setReplicas(cluster.replicas);
     service.setLongWrites(cluster.longWrites);
+    service.setStreams(new StreamStatus({ node, genesis: cluster.genesis }));
     service.setScrubbers({ log: cluster.scrubber, state: cluster.stateScrubber });
     node.observe({ onTick: () => port.setServing({ isServing: service.isReady }) });
+    if (config.storage.foreignKeys) {
+      const { stateMachine } = data;
+      const activation = new ForeignKeyActivation({ node, stateMachine, logger, onFatal: crash });
+      await activation.check();
+      node.observe(activation);
+    }
     if (cluster.hasPeers || discovery.isConfigured) await port.open();
     else port.openOnFirstConnection();
     node.start();

@@ -114,6 +114,11 @@ export class NodeReport {
     return await promise.finally(() => timer.cancel());
   }
 
+  /** What `stats` last received from the state machine. */
+  get lastStats(): StateMachineStats | undefined {
+    return this.#lastStats;
+  }
+
   /** All members, or only the voters. @throws {OperatingError} `not_ready` while the node opens. */
   async nodes(
     options: { readonly timeoutMs: number; readonly nonVoters: boolean },

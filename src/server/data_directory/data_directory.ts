@@ -56,7 +56,6 @@ export interface OpenDataOptions {
   readonly mode: "ram" | "disk";
   readonly ramDirectory: string | undefined;
   readonly readers: number;
-  readonly foreignKeys: boolean;
   /** The index of the poison entry that the operator wants aborted; 0 for none. */
   readonly abortIndex: number;
   readonly sqliteLibrary: string | undefined;
@@ -425,7 +424,6 @@ async function openState(
     mode: options.mode,
     ramDirectory: options.ramDirectory,
     readers: options.readers,
-    foreignKeys: options.foreignKeys,
     sqliteLibrary: options.sqliteLibrary,
     clock: options.clock,
     logger,

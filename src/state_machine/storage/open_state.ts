@@ -67,8 +67,6 @@ export interface OpenOptions {
   readonly ramDirectory: string | undefined;
   /** Number of reader threads under normal load. */
   readonly readers: number;
-  /** The configured value. The replicated setting takes precedence. */
-  readonly foreignKeys: boolean;
   readonly sqliteLibrary: string | undefined;
   /** The writer thread, if it was started early. The caller terminates it if opening fails. */
   readonly writer?: Worker | undefined;
@@ -134,15 +132,6 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   }
   assertLevelIsKnown(record.featureLevel, `Cannot start on ${found.path}`);
   if (options.mode === "disk") await sweep(options);
-  const { foreignKeys } = record;
-  if (foreignKeys !== options.foreignKeys) {
-    options.logger.warn(
-      "The database's foreign key setting overrides the flag; change it with PRAGMA foreign_keys",
-      {
-        foreignKeys,
-      },
-    );
-  }
   const { mode } = options;
   const live: LiveState = {
     library,

@@ -71,7 +71,6 @@ class Place implements Disposable {
       mode: options.mode ?? "ram",
       ramDirectory: options.ramDirectory ?? this.ramDirectory,
       readers: 1,
-      foreignKeys: false,
       sqliteLibrary: undefined,
       clock: new DenoClock(),
       logger: new Logger({

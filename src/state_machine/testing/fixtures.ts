@@ -359,7 +359,6 @@ export async function openNode(
     mode,
     ramDirectory,
     readers: 1,
-    foreignKeys: false,
     sqliteLibrary: undefined,
     clock,
     logger: testLogger(),
