@@ -39,6 +39,7 @@ export const TEST_LISTS: TestLists = {
     "tests/long_writes/abort_test.ts",
     "tests/long_writes/finite_test.ts",
     "tests/released/rolling_upgrade_test.ts",
+    "tests/released/transactions_upgrade_test.ts",
     "tests/cluster/upgrade_test.ts",
     "tests/api/clients_test.ts",
     "tests/packaging/packages_test.ts",

@@ -4,6 +4,7 @@
  * outcome.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { FEATURE_LEVEL_CONNECTIONS } from "../../src/command/feature_level.ts";
 import type { TestNode } from "../support/process.ts";
 import { type Call, type Fixture, post, readContents, type Reply } from "./fixture.ts";
 
@@ -140,26 +141,33 @@ export class Workload {
 
   /**
    * Two interactive transactions that read the same row: the first commits, the second conflicts.
+   * With a write lock it fails at its first write. Without one it fails at its commit.
    */
   async #writeHrana(): Promise<void> {
     const pipeline = async (baton: string | null, ...sqls: string[]): Promise<string> => {
       const requests = sqls.map((sql) => ({ type: "execute", stmt: { sql } }));
       return (await post(this.#node, { path: "/v3/pipeline", body: { baton, requests } })).body;
     };
-    const begin = async (name: string): Promise<string> => {
-      const read = "SELECT balance FROM account WHERE name = 'ann'";
-      const opened = await pipeline(null, "BEGIN", read);
-      const written = await pipeline(
-        JSON.parse(opened).baton,
+    const batonOf = (response: string): string => {
+      doesNotMatch(response, /"error"/);
+      return JSON.parse(response).baton;
+    };
+    const begin = async (): Promise<string> =>
+      batonOf(await pipeline(null, "BEGIN", "SELECT balance FROM account WHERE name = 'ann'"));
+    const write = (baton: string, name: string): Promise<string> =>
+      pipeline(
+        baton,
         "UPDATE account SET balance = balance - 10 WHERE name = 'ann'",
         insert(name, "random() || ' ' || datetime('now')") + " RETURNING value",
       );
-      doesNotMatch(opened + written, /"error"/);
-      return JSON.parse(written).baton;
-    };
-    const [winner, loser] = [await begin("hrana committed"), await begin("hrana conflict")];
+    const level = await fetch(`${this.#node.url}/status?key=cluster.feature_level`);
+    const hasWriteLock = Number(await level.text()) >= FEATURE_LEVEL_CONNECTIONS;
+    const winner = batonOf(await write(await begin(), "hrana committed"));
+    let loser = await begin();
+    if (!hasWriteLock) loser = batonOf(await write(loser, "hrana conflict"));
     doesNotMatch(await pipeline(winner, "COMMIT"), /"error"/);
-    match(await pipeline(loser, "COMMIT"), /SQLITE_BUSY/);
+    const conflict = hasWriteLock ? write(loser, "hrana conflict") : pipeline(loser, "COMMIT");
+    match(await conflict, /SQLITE_BUSY/);
     doesNotMatch(await pipeline(null, insert("hrana autocommit", "random()")), /"error"/);
   }
 
