@@ -57,7 +57,13 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
       "changes(), last_insert_rowid() and total_changes() reset with each entry (Q6, S6)",
     ],
   },
-  S7: { what: "Temporary objects: refused", tests: [REFUSED] },
+  S7: {
+    what: "Temporary objects: dropped when their entry ends; refused in apply version 1",
+    tests: [
+      "Temporary objects leave nothing for the next entry, wherever the batch ends (Q6, S7)",
+      REFUSED,
+    ],
+  },
   S8: {
     what: "A client's BEGIN, COMMIT, SAVEPOINT: savepoints within the entry, closed at its end",
     tests: [

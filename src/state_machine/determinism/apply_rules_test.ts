@@ -6,29 +6,42 @@ import { applyVersionAt, FEATURE_LEVEL } from "../../command/feature_level.ts";
 import {
   ACTION_RULES,
   ALLOWED_MODULES,
+  allowsTemporaryObjects,
   FUNCTION_RULES,
+  HELD_VALUES,
   LOCAL_MODULES,
   PRAGMA_RULES,
+  pragmaRules,
+  sqliteVersionAt,
 } from "../sql/sql_policy.ts";
 import { applyRulesOf } from "./apply_rules.ts";
 import { OVERRIDDEN_FUNCTIONS } from "./deterministic_functions.ts";
 import * as limits from "./replicated_limits.ts";
 
-/** What all apply versions have in common. The property names are those that Dust 0.1.0 hashed. */
-const SHARED = {
-  elapsedMsMax: ELAPSED_MS_MAX,
-  // Includes every export, so that a new limit cannot be forgotten.
-  limits: { ...limits },
-  functions: Object.fromEntries(FUNCTION_RULES),
-  pragmas: Object.fromEntries(PRAGMA_RULES),
-  actions: ACTION_RULES,
-  allowedModules: [...ALLOWED_MODULES].sort(),
-  localModules: [...LOCAL_MODULES].sort(),
-  replaced: [...OVERRIDDEN_FUNCTIONS].sort(),
-};
+/** The limits and the policy of a version. The property names are those that Dust 0.1.0 hashed. */
+function policyOf(version: number): object {
+  const pragmas = [...PRAGMA_RULES.keys()].map((name) => [name, pragmaRules(name, version)]);
+  return {
+    elapsedMsMax: ELAPSED_MS_MAX,
+    // Includes every export, so that a new limit cannot be forgotten.
+    limits: { ...limits },
+    functions: Object.fromEntries(FUNCTION_RULES),
+    pragmas: Object.fromEntries(pragmas),
+    actions: ACTION_RULES,
+    allowedModules: [...ALLOWED_MODULES].sort(),
+    localModules: [...LOCAL_MODULES].sort(),
+    // `changes()` differs from SQLite's only with a connection (F4), which version 1 does not have.
+    replaced: OVERRIDDEN_FUNCTIONS.filter((name) => version > 1 || name !== "changes").sort(),
+    // What a version lacks is undefined, and so leaves its digest as it was.
+    hasSwitches: applyRulesOf(version).hasSwitches || undefined,
+    hasTemporaryObjects: allowsTemporaryObjects(version) || undefined,
+    sqliteVersion: sqliteVersionAt(version),
+    heldValues: version > 1 ? [...HELD_VALUES].map(String) : undefined,
+  };
+}
 
 /** The digest of each apply version, from version 1 on. */
-const DIGESTS = ["1e454e9695e6", "3a5588755c00"];
+const DIGESTS = ["1e454e9695e6", "61902dcfe4fb"];
 
 /** The digest that Dust 0.1.0 puts into its build fingerprint, and its limits that are gone. */
 const RELEASED_DIGEST = "01ffc6b24c3d";
@@ -59,7 +72,7 @@ Deno.test("No replicated limit, policy rule or overridden function changes witho
   const digests = VERSIONS.map((version) => {
     const rules = applyRulesOf(version);
     const longWrite = SETTINGS.map((settings) => rules.longWrite(...settings));
-    return digestOf({ ...SHARED, ...rules, longWrite });
+    return digestOf({ ...rules, ...policyOf(version), longWrite });
   });
   deepStrictEqual(
     digests,
@@ -74,7 +87,7 @@ Deno.test("No replicated limit, policy rule or overridden function changes witho
 Deno.test("Apply version 1 has the limits, the policy and the overridden functions of Dust 0.1.0 (F3)", () => {
   const released = { applyVersion: 1, revision: 4, limits: { ...limits, ...RELEASED_STEPS } };
   strictEqual(
-    digestOf({ ...SHARED, ...released }),
+    digestOf({ ...policyOf(1), ...released }),
     RELEASED_DIGEST,
     "Version 1 must keep the released values. If one has moved to ApplyRules, read it from there.",
   );

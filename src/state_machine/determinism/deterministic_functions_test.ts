@@ -145,13 +145,12 @@ Deno.test("Functions that reveal node-local details raise an error, even in a DE
     const argument = name.startsWith("sqlite_compileoption") ? "1" : "";
     throws(() => connection.query(`SELECT ${name}(${argument})`), /not authorized/, name);
   }
-  strictEqual(connection.query("SELECT total_changes()")[0]?.[0], 42);
 });
 
 Deno.test("OVERRIDDEN_FUNCTIONS covers every function that the policy makes deterministic, except date and time", () => {
   const clock = /^(?:current_|date|datetime|julianday|strftime|time|timediff|unixepoch)/;
-  // Connection counters that are reset and not overridden (entry isolation, Q6).
-  const reset = ["changes", "last_insert_rowid"];
+  // A connection counter that is set and not overridden (entry isolation, Q6).
+  const reset = ["last_insert_rowid"];
   const missing = [...FUNCTION_RULES]
     .filter(([name, rule]) => rule === "freeze" && !clock.test(name) && !reset.includes(name))
     .filter(([name]) => !OVERRIDDEN_FUNCTIONS.includes(name));

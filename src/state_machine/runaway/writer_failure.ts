@@ -59,6 +59,8 @@ function isSound({ writer, nowMs }: FailedWriter): boolean {
   try {
     return writer.trusted(() => {
       if (!connection.isAutocommit) connection.exec("ROLLBACK");
+      // Clients can store rows that fail a CHECK constraint, which is not corruption.
+      connection.exec("PRAGMA ignore_check_constraints=ON");
       return connection.query("PRAGMA integrity_check(1)")[0]?.[0] === "ok";
     });
   } catch (error) {

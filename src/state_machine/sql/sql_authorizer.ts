@@ -1,8 +1,8 @@
 /**
  * The authorizer: an allow-list of actions that SQLite consults while it compiles a statement
  * (faults S7, S22 to S24, S26 to S28). It denies all access to system tables (Q7), restricts writes
- * to planner statistics (A6), and denies temporary objects, attached files and settings that would
- * affect other clients' statements.
+ * to planner statistics (A6), and denies attached files and settings that would affect other
+ * clients' statements. It notes the use of temporary objects, which must end with their entry.
  *
  * It also classifies statements where the text alone is not enough: pragmas, and transaction
  * control, which never reaches SQLite (one commit per entry, A2).
@@ -19,6 +19,7 @@ import { DML_KEYWORDS } from "./sql_keyword.ts";
 import {
   actionRule,
   ALLOWED_MODULES,
+  allowsTemporaryObjects,
   EMPTYING_PRAGMA,
   type FunctionRule,
   functionRule,
@@ -27,6 +28,8 @@ import {
   PRAGMA_RULES,
   type PragmaRule,
   pragmaRules,
+  sqliteVersionAt,
+  TABLE_LIST_PRAGMA,
 } from "./sql_policy.ts";
 
 /** The name prefix of Dust's system tables, in lower case. */
@@ -56,6 +59,11 @@ const SCHEMA_TABLES: ReadonlySet<string> = new Set(["sqlite_master", "sqlite_sch
 /** Statements that can store what they read. ALTER and the like read the schema only internally. */
 const STORING_KEYWORDS: ReadonlySet<string> = new Set([...DML_KEYWORDS, "CREATE"]);
 
+const TEMPORARY_SCHEMA = "sqlite_temp_master";
+const TEMPORARY_ACTIONS: ReadonlySet<number> = new Set(
+  Object.entries(Action).filter(([name]) => name.includes("_TEMP_")).map(([, action]) => action),
+);
+
 /** One per connection. */
 export class SqlAuthorizer {
   /** Set while an internal statement runs, which bypasses all checks. */
@@ -72,6 +80,16 @@ export class SqlAuthorizer {
   isVacuum = false;
   /** Whether the statement compiled last writes statistics. Cleared by the caller. */
   touchesStatistics = false;
+  /** Whether the statement compiled last creates a temporary object. Cleared by the caller. */
+  createsTemporary = false;
+  /** Whether the statement compiled last reads `table_list`. Cleared by the caller. */
+  listsTables = false;
+  /** Set once a statement may have changed the temporary database. Cleared when that is closed. */
+  hasUsedTemporary = false;
+  /** Set while the writer runs a query that stays out of the log, and so may read node-local values. */
+  allowsLocal = false;
+  /** Whether `allowsLocal` has let something pass. Cleared by the caller. */
+  hasUsedLocal = false;
   /** Set if the statement compiled last is of this kind. Cleared by the caller. */
   control: Control | undefined;
   pragma: Pragma | undefined;
@@ -96,10 +114,16 @@ export class SqlAuthorizer {
       return action === Action.ATTACH && request.first !== "" ? "deny" : "allow";
     }
     const isRead = action === Action.READ || action === Action.SELECT || action === Action.FUNCTION;
-    if (!isRead && request.database === "temp") return this.#temporary(request);
+    return !isRead && request.database === "temp"
+      ? this.#temporary(request)
+      : this.#byAction(request);
+  }
+
+  #byAction(request: AuthorizationRequest): Authorization {
+    const { action } = request;
     switch (action) {
       case Action.READ:
-        return this.#read(request.first ?? "", request.second ?? "");
+        return this.#read(request);
       case Action.INSERT:
       case Action.UPDATE:
       case Action.DELETE:
@@ -114,36 +138,61 @@ export class SqlAuthorizer {
       case Action.CREATE_VTABLE:
         return this.#module(request.second ?? "");
       default:
-        if (actionRule(action) !== "allow") return "deny";
-        return isOwn(request.first ?? "") || isOwn(request.second ?? "") ? "deny" : "allow";
+        return actionRule(action) === "allow" ? unlessOwn(request) : "deny";
     }
   }
 
-  #read(table: string, column: string): Authorization {
-    const name = table.toLowerCase();
+  #read({ first, second, accessor }: AuthorizationRequest): Authorization {
+    const name = (first ?? "").toLowerCase();
     if (name.startsWith(SYSTEM_TABLE_PREFIX)) return "deny";
-    if (this.#isWriter && column.toLowerCase() === "rootpage" && SCHEMA_TABLES.has(name)) {
-      return STORING_KEYWORDS.has(this.keyword()) ? "deny" : "allow";
+    if (this.#isWriter && second?.toLowerCase() === "rootpage" && SCHEMA_TABLES.has(name)) {
+      return STORING_KEYWORDS.has(this.keyword()) ? this.#local() : "allow";
     }
     const pragma = name.startsWith(PRAGMA_PREFIX) ? name.substring(PRAGMA_PREFIX.length) : "";
     // Any other table with this prefix belongs to a client.
-    if (PRAGMA_RULES.has(pragma)) {
-      const rule = this.#pragmaRule(pragma);
-      return rule === "refuse" || rule === "set" ? "deny" : "allow";
-    }
-    return this.#isWriter && LOCAL_MODULES.has(name) ? "deny" : "allow";
+    if (!PRAGMA_RULES.has(pragma)) return LOCAL_MODULES.has(name) ? this.#local() : "allow";
+    const rule = this.#pragmaRule(pragma);
+    if (rule === "refuse" || rule === "set") return this.#localPragma(pragma);
+    if (pragma !== TABLE_LIST_PRAGMA) return "allow";
+    this.listsTables = true;
+    // A view or trigger could be added after the statement was cached without `listsTables`.
+    const isPlainQuery = accessor === undefined && !STORING_KEYWORDS.has(this.keyword());
+    return isPlainQuery ? "allow" : this.#local();
+  }
+
+  /** Decides on reading a value that may differ between replicas. */
+  #local(): Authorization {
+    if (!this.#isWriter) return "allow";
+    this.hasUsedLocal ||= this.allowsLocal;
+    return this.allowsLocal ? "allow" : "deny";
+  }
+
+  /** Decides on reading a pragma that its rule denies. */
+  #localPragma(name: string): Authorization {
+    const { read } = pragmaRules(name, this.applyVersion);
+    return this.#isWriter && read !== "refuse" && read !== "skip" ? this.#local() : "deny";
   }
 
   /**
-   * Temporary objects are denied, but ALTER TABLE also updates the temp schema when it renames, and
-   * clients check whether a table exists there.
+   * Even where temporary objects are denied, ALTER TABLE updates the temp schema when it renames,
+   * and clients check whether a table exists there.
    */
   #temporary(request: AuthorizationRequest): Authorization {
     const { action, first } = request;
     if (action === Action.PRAGMA && !this.#isWriter) return this.#pragma(request);
-    const isRename = action === Action.UPDATE && first === "sqlite_temp_master" &&
-      this.keyword() === "ALTER";
-    return isRename ? "allow" : "deny";
+    if (action === Action.UPDATE && first === TEMPORARY_SCHEMA && this.keyword() === "ALTER") {
+      return "allow";
+    }
+    if (!this.#isWriter || !allowsTemporaryObjects(this.applyVersion)) return "deny";
+    // The other pragmas would show whether this node keeps the temporary database in a file.
+    // Virtual tables run some of them.
+    if (action === Action.PRAGMA && this.#pragmaRule(first ?? "") !== "any") return "deny";
+    if (action === Action.CREATE_VTABLE) return "deny";
+    this.hasUsedTemporary = true;
+    // For `CREATE TABLE temp.t`, SQLite names the schema table as in the main database.
+    const isSchema = first === TEMPORARY_SCHEMA || SCHEMA_TABLES.has(first ?? "");
+    if (action === Action.INSERT && isSchema) this.createsTemporary = true;
+    return TEMPORARY_ACTIONS.has(action) ? unlessOwn(request) : this.#byAction(request);
   }
 
   #change(request: AuthorizationRequest): Authorization {
@@ -160,7 +209,10 @@ export class SqlAuthorizer {
   #function(name: string): Authorization {
     const rule = functionRule(name) ?? this.#unlistedRule;
     // Forbidden functions are overridden to raise an error; load_extension() raises its own.
-    if (rule === "local") return this.#isWriter ? "deny" : "allow";
+    if (rule === "local") {
+      const isFixed = name === "sqlite_version" && sqliteVersionAt(this.applyVersion) !== undefined;
+      return isFixed ? "allow" : this.#local();
+    }
     return rule === "refuse" && name !== "load_extension" ? "deny" : "allow";
   }
 
@@ -176,7 +228,9 @@ export class SqlAuthorizer {
     const value = request.second;
     // Not from a client: FTS5 checks whether another connection has changed the file.
     if (!this.isCompiling && name === "data_version") return "allow";
-    this.pragma = { name, value };
+    // Keep the first: a virtual table that a pragma opens runs pragmas of its own.
+    this.pragma ??= { name, value };
+    if (name === TABLE_LIST_PRAGMA) this.listsTables = true;
     switch (this.#pragmaRule(name)) {
       case "any":
         return "allow";
@@ -189,13 +243,13 @@ export class SqlAuthorizer {
         if (value === undefined) return "allow";
         return (HELD_VALUES.get(name) ?? OFF).test(value) ? "ignore" : "deny";
       case "set":
-        return value === undefined ? "deny" : "ignore";
+        return value === undefined ? this.#localPragma(name) : "ignore";
       case "ignore":
         return value === undefined ? "allow" : "ignore";
       case "skip":
         return "ignore";
       case "refuse":
-        return "deny";
+        return value === undefined ? this.#localPragma(name) : "deny";
     }
   }
 
@@ -222,6 +276,10 @@ export class SqlAuthorizer {
     }
     return "allow";
   }
+}
+
+function unlessOwn({ first, second }: AuthorizationRequest): Authorization {
+  return isOwn(first ?? "") || isOwn(second ?? "") ? "deny" : "allow";
 }
 
 function isOwn(name: string): boolean {

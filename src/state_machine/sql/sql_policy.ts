@@ -12,7 +12,7 @@ import { Action } from "../../sqlite/hooks/authorizer.ts";
  *   allow    deterministic and harmless
  *   freeze   made deterministic by an override (determinism/deterministic_functions.ts) or by the
  *            clock of the writer's VFS: randomness, CPU-dependent math, connection counters
- *   local    reveals details of this node or build; allowed in reads only
+ *   local    reveals details of this node or build; allowed only in reads outside the log
  *   refuse   never allowed
  */
 export type FunctionRule = "allow" | "freeze" | "local" | "refuse";
@@ -91,8 +91,11 @@ export const FUNCTION_RULES: ReadonlyMap<string, FunctionRule> = new Map([
 const SCHEMA_PRAGMAS = `collation_list foreign_key_check foreign_key_list index_info index_list
   index_xinfo integrity_check quick_check table_info table_xinfo application_id user_version`;
 
-/** Reports 0 columns for a virtual table that this connection has not used yet. */
-const CONNECTION_DEPENDENT_PRAGMAS = "table_list";
+/**
+ * May report 0 columns for a view or virtual table that this connection has not used yet. From apply
+ * version 2 on it is allowed in writes, where the schema is reloaded first.
+ */
+export const TABLE_LIST_PRAGMA = "table_list";
 
 /** The same on every replica, and read-only. */
 const FIXED_PRAGMAS = "auto_vacuum encoding journal_mode";
@@ -141,7 +144,7 @@ export const PRAGMA_RULES: ReadonlyMap<string, PragmaRules> = new Map<string, Pr
   ...words(LOCAL_PRAGMAS, { write: "refuse", read: "get" } as const),
   ...words(TUNING_PRAGMAS, { write: "ignore", read: "ignore" } as const),
   ...words(ANALYSIS_PRAGMAS, { write: "ignore", read: "ignore" } as const),
-  ...words(CONNECTION_DEPENDENT_PRAGMAS, { write: "refuse", read: "any" } as const),
+  ...words(TABLE_LIST_PRAGMA, { write: "refuse", read: "any" } as const),
   ...words(MAINTENANCE_PRAGMAS, { write: "skip", read: "skip" } as const),
   ...words(WRITING_PRAGMAS, { write: "off", read: "ignore" } as const),
   ...words(SIZE_PRAGMAS, { write: "refuse", read: "ignore" } as const),
@@ -156,6 +159,7 @@ export const PRAGMA_RULES_2: ReadonlyMap<string, PragmaRules> = new Map<string, 
   ),
   // Durability comes from the Raft log, so no value changes anything for the client.
   ...words("synchronous wal_autocheckpoint", { write: "set", read: "ignore" } as const),
+  ...words(TABLE_LIST_PRAGMA, { write: "any", read: "any" } as const),
   ...words("wal_checkpoint", { write: "skip", read: "skip" } as const),
   ...words(
     `auto_vacuum case_sensitive_like empty_result_callbacks encoding full_column_names
@@ -170,6 +174,19 @@ export const HELD_VALUES: ReadonlyMap<string, RegExp> = new Map([
   ["encoding", /^utf-?8$/i],
   ["short_column_names", /^(?:1|on|yes|true)$/i],
 ]);
+
+/** Whether a write may create temporary objects, which end with its entry. */
+export function allowsTemporaryObjects(applyVersion: number): boolean {
+  return applyVersion >= 2;
+}
+
+/**
+ * The value of `sqlite_version()` in writes; undefined if it is denied. Replicas may run different
+ * builds, so it is that of the first build with this apply version.
+ */
+export function sqliteVersionAt(applyVersion: number): string | undefined {
+  return applyVersion >= 2 ? "3.54.1" : undefined;
+}
 
 /** Dust's own pragma, unknown to SQLite: drops all user objects (backup/empty_database.ts). */
 export const EMPTYING_PRAGMA = "dust_empty";
@@ -196,7 +213,10 @@ export const LOCAL_MODULES: ReadonlySet<string> = new Set([
  */
 export type ActionRule = "allow" | "check" | "refuse";
 
-/** Every authorizer action. Together they cover all kinds of statements. */
+/**
+ * Every authorizer action. Together they cover all kinds of statements. Those for temporary objects
+ * are allowed where `allowsTemporaryObjects` holds.
+ */
 export const ACTION_RULES = {
   CREATE_INDEX: "allow",
   CREATE_TABLE: "allow",

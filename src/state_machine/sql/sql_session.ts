@@ -33,6 +33,9 @@ export interface StatementInfo {
   readonly pragma: Pragma | undefined;
   /** Set for libSQL's ALTER COLUMN. The compiled statement is a placeholder that must not run. */
   readonly alterColumn?: AlterColumn;
+  readonly createsTemporary: boolean;
+  /** Reads `table_list`, whose result depends on the tables that the connection has used. */
+  readonly listsTables: boolean;
   /** No other statement follows in the string. */
   readonly isOnlyStatement: boolean;
   /** Parameter numbers by name, without the prefix. Built when named values are first bound. */
@@ -239,7 +242,10 @@ export class SqlSession {
       return { statement, tail: from + tail };
     }
     if (prepared.statement === undefined) return prepared;
-    const info = this.#learn(prepared.statement, prepared.tail >= text.sizeBytes);
+    // A script often ends with a line break, which must not hide a useless temporary object.
+    const isLast = prepared.tail >= text.sizeBytes || this.authorizer.createsTemporary &&
+        firstKeywordOf(text.bytes.subarray(prepared.tail, text.sizeBytes)) === "";
+    const info = this.#learn(prepared.statement, isLast);
     if (info.touchesSchema) this.schemaTouched = true;
     return prepared;
   }
@@ -260,6 +266,7 @@ export class SqlSession {
     infoOf.set(statement, {
       ...{ keyword: "ALTER", isDml: false, touchesSchema: true, alterColumn: parsed.alter },
       ...{ control: undefined, pragma: undefined, parameters: undefined },
+      ...{ createsTemporary: false, listsTables: false },
       isOnlyStatement: isBlank(sql.slice(parsed.length)),
     });
     return { statement, tail: Buffer.byteLength(own) };
@@ -271,6 +278,8 @@ export class SqlSession {
     authorizer.control = undefined;
     authorizer.pragma = undefined;
     authorizer.touchesStatistics = false;
+    authorizer.createsTemporary = false;
+    authorizer.listsTables = false;
     // Memoized: needed for every reference to certain columns, and a statement can have a million
     // of those after megabytes of comment.
     authorizer.keyword = () => keyword ??= findKeyword();
@@ -290,7 +299,7 @@ export class SqlSession {
   #learn(statement: Statement, isOnlyStatement: boolean): StatementInfo {
     const { sql } = statement;
     const keyword = firstKeyword(sql);
-    const { control, pragma, touchesStatistics } = this.authorizer;
+    const { control, pragma, touchesStatistics, createsTemporary, listsTables } = this.authorizer;
     const touchesSchema = touchesStatistics || !HARMLESS.has(keyword);
     const info: StatementInfo = {
       keyword,
@@ -298,6 +307,8 @@ export class SqlSession {
       touchesSchema,
       control,
       pragma: keyword === "PRAGMA" ? pragma : undefined,
+      createsTemporary: createsTemporary && keyword === "CREATE",
+      listsTables,
       isOnlyStatement,
       parameters: undefined,
     };

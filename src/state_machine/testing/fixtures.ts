@@ -9,6 +9,7 @@ import { CommandEncoder, encodeCommand } from "../../command/command_encoder.ts"
 import { APPLY_VERSION, OFFSET } from "../../command/command_format.ts";
 import { NO_MEMBERS } from "../../command/member_table.ts";
 import type { Replay, Statement } from "../../command/command.ts";
+import type { ConnectionState } from "../../command/connection_state.ts";
 import type { DedupId } from "../../command/deduplication.ts";
 import type { NamedValue, Value } from "../../command/value.ts";
 import type { ApplyEntry, ApplyOutcome } from "../../node/ports.ts";
@@ -48,6 +49,7 @@ export interface EntrySettings {
   readonly lastWriteIndexMax?: number;
   readonly replay?: Replay;
   readonly retry?: DedupId;
+  readonly connection?: ConnectionState;
   /** By default the newest. */
   readonly applyVersion?: number;
 }
@@ -78,6 +80,7 @@ export function entry(
       timeoutMs,
       ...(lastWriteIndexMax === undefined ? {} : { lastWriteIndexMax }),
       ...(replay === undefined ? {} : { replay }),
+      ...(settings.connection === undefined ? {} : { connection: settings.connection }),
     },
     nowMs: settings.nowMs ?? EPOCH_MS + index * 1000,
     elapsedMs: settings.elapsedMs ?? 0,

@@ -107,6 +107,11 @@ function findTable({ connection }: SqlSession, { schema = "main", table }: Alter
   }
   if (typeof name !== "string") throw refused(`no such table: ${table}`);
   if (type !== "table" || /^sqlite_/i.test(name)) throw refused(`table ${name} may not be altered`);
+  // SQLite runs these even while triggers are switched off.
+  const triggers = "SELECT 1 FROM temp.sqlite_schema WHERE tbl_name=? COLLATE NOCASE";
+  if (connection.query(triggers, name).length > 0) {
+    throw refused("cannot alter a column of a table that has a temporary trigger");
+  }
   return name;
 }
 

@@ -10,6 +10,9 @@
  * A long write (A4) has a batch of its own, so that no other entry's result waits for its decision
  * and nothing makes it run again. The batch returns early, before or after it.
  *
+ * An entry that uses temporary objects is the last of its transaction. They are dropped after it
+ * (entry isolation, Q6), which is possible only outside one.
+ *
  * client_write.ts runs a client's write; writer.ts owns the connection and its files.
  */
 import { assert, unreachable } from "../../base/assert.ts";
@@ -29,6 +32,7 @@ import type { InternalStatement } from "../sql/sql_session.ts";
 import type { DedupStore } from "../system_tables/dedup_store.ts";
 import type { StateRecord, StateWriter } from "../system_tables/state_record.ts";
 import { causeOf } from "./statement_runner.ts";
+import type { TemporaryStorage } from "./temporary_storage.ts";
 import type { Vacuum } from "./vacuum.ts";
 import type { WriterContext } from "./writer_context.ts";
 
@@ -56,6 +60,7 @@ export class BatchRunner {
   readonly #changes: CdcStore;
   readonly #host: BatchHost;
   readonly #vacuum: Vacuum;
+  readonly #temporary: TemporaryStorage;
   readonly #stateWriter: StateWriter;
   readonly #begin: InternalStatement;
   readonly #commit: InternalStatement;
@@ -81,6 +86,7 @@ export class BatchRunner {
     readonly changes: CdcStore;
     readonly host: BatchHost;
     readonly vacuum: Vacuum;
+    readonly temporary: TemporaryStorage;
     readonly stateWriter: StateWriter;
     readonly configuration: Uint8Array;
     readonly members: Uint8Array;
@@ -93,6 +99,7 @@ export class BatchRunner {
     this.#changes = options.changes;
     this.#host = options.host;
     this.#vacuum = options.vacuum;
+    this.#temporary = options.temporary;
     this.#stateWriter = options.stateWriter;
     this.#committed = { ...options.context.record };
     this.#configuration = options.configuration;
@@ -148,6 +155,7 @@ export class BatchRunner {
     while (committed < end) {
       if (committed > 0 && this.#write.isLong(batch.index(0))) return outcome();
       const { at, cause } = this.#transaction(batch, { from: committed, to: target, answers });
+      this.#dropTemporaryObjects();
       if (cause === undefined) {
         committed = at;
         target = end;
@@ -245,7 +253,7 @@ export class BatchRunner {
   }
 
   /**
-   * Runs entries `[from, to)`, or only up to a long one, and commits.
+   * Runs entries `[from, to)`, or only up to one that is long or uses temporary objects, and commits.
    * @returns the position after the last committed entry; or the position and the cause of an
    * interruption, in which case everything was rolled back.
    */
@@ -268,6 +276,7 @@ export class BatchRunner {
       for (; at < to; at++) {
         run.answers[at] = shown(this.#entry(batch, at));
         if (at === 0 && this.#write.isLong(batch.index(0))) to = 1;
+        if (this.#temporary.hasObjects) to = at + 1;
       }
       this.#stateWriter.write(this.#context.record);
       this.#finish();
@@ -301,6 +310,13 @@ export class BatchRunner {
     const mustReload = this.#mustReload || this.#context.session.schemaTouched;
     this.#undo();
     this.#mustReload = mustReload;
+    this.#dropTemporaryObjects();
+  }
+
+  #dropTemporaryObjects(): void {
+    if (!this.#temporary.hasObjects) return;
+    this.#temporary.dropObjects();
+    this.#mustReload = true;
   }
 
   #undo(): void {

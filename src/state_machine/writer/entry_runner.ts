@@ -46,6 +46,8 @@ export interface EntryOptions {
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
 const READ_ONLY_MESSAGE = "attempt to write a readonly database";
+const TEMPORARY_MESSAGE = "a temporary object lasts only for its request or transaction: " +
+  "create it together with the statements that use it";
 
 /** One per writer. */
 export class EntryRunner {
@@ -356,6 +358,9 @@ export class EntryRunner {
     if (settings.isOn("query_only") && !statement.isReadonly && isWrite(statement, info)) {
       throw new StatementError(READ_ONLY_MESSAGE, { code: ResultCode.READONLY });
     }
+    if (info.createsTemporary && this.#isLast(info)) throw new StatementError(TEMPORARY_MESSAGE);
+    // Every replica then lists the tables as a new connection would (schema reload, Q5).
+    if (info.listsTables) session.reloadSchema();
     if (this.#maybeEmulate(info, { isAutocommitted })) {
       this.#context.monitor.check();
       return this.#isRows ? this.#empty() : this.#counters(info, undefined);
@@ -412,8 +417,7 @@ export class EntryRunner {
     const isOwnSwitch = name !== "analysis_limit" && !name.endsWith("foreign_keys");
     // In apply version 1 the authorizer passes these only with the value that they have anyway.
     if (isOwnSwitch && !rules.hasSwitches) return false;
-    const isLast = isOnlyStatement && this.#stringCount === this.#command.statementCount &&
-      this.#command.replay === undefined;
+    const isLast = this.#isLast({ isOnlyStatement });
     if (isOwnSwitch && isLast && isTrue(value) && !settings.hasConnection) {
       throw new StatementError(
         `PRAGMA ${name} lasts only for its request: send it together with the statements that need it`,
@@ -422,6 +426,12 @@ export class EntryRunner {
     settings.set(pragma, { isInTransaction: this.isInTransaction });
     settings.applyForeignKeys(record);
     return name !== "defer_foreign_keys";
+  }
+
+  /** Whether the statement ends its request. In an interactive transaction, more can follow. */
+  #isLast({ isOnlyStatement }: Pick<StatementInfo, "isOnlyStatement">): boolean {
+    const { statementCount, replay } = this.#command;
+    return isOnlyStatement && this.#stringCount === statementCount && replay === undefined;
   }
 
   #counters({ isDml }: Pick<StatementInfo, "isDml">, seconds: number | undefined): string {

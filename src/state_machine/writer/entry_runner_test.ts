@@ -427,7 +427,7 @@ Deno.test("VACUUM runs only when it is alone in its entry (A2)", () => {
       `[{"error":"${crowded}"}]`,
     ],
     [
-      "PRAGMA recursive_triggers=1; VACUUM INTO '/tmp/dust-must-not-exist'",
+      "PRAGMA writable_schema=1; VACUUM INTO '/tmp/dust-must-not-exist'",
       '[{"error":"not authorized"}]',
     ],
     ["SELECT 1; VACUUM", `[{"error":"${crowded}"}]`],

@@ -125,7 +125,8 @@ export class OpenTransaction {
   }
 
   /**
-   * Runs a query outside the future entry, so that no replica repeats it.
+   * Runs a query outside the future entry, so that no replica repeats it. It may therefore read
+   * values of this node. Pragmas that the entry can run stay in it, because some change settings.
    * @returns undefined for any other SQL, including SQL that does not compile.
    */
   #read(format: ResultFormat): string | undefined {
@@ -134,8 +135,10 @@ export class OpenTransaction {
     try {
       return this.#withStatement((statement) => {
         const info = session.info(statement);
-        isRead = info.isOnlyStatement && !info.touchesSchema && info.control === undefined &&
-          info.keyword !== "PRAGMA" && (statement.isReadonly || statement.explain !== 0);
+        const isQuery = info.keyword !== "PRAGMA" || info.listsTables ||
+          session.authorizer.hasUsedLocal;
+        isRead = isQuery && info.isOnlyStatement && !info.touchesSchema &&
+          info.control === undefined && (statement.isReadonly || statement.explain !== 0);
         if (!isRead) return undefined;
         bindFromCommand(statement, info, this.#command);
         json.clear();
@@ -160,9 +163,11 @@ export class OpenTransaction {
     const { session } = this.#context;
     const { bytes, sqlFrom, sqlTo } = this.#command;
     // Compiling must leave no trace, because the entry may not have this statement.
-    const { schemaTouched } = session;
+    const { schemaTouched, authorizer } = session;
+    const sql = UTF8.decode(bytes.subarray(sqlFrom, sqlTo));
+    authorizer.allowsLocal = true;
     try {
-      const { statement, isCached } = session.compile(UTF8.decode(bytes.subarray(sqlFrom, sqlTo)));
+      const { statement, isCached } = session.compile(sql);
       if (statement === undefined) return undefined;
       try {
         return work(statement);
@@ -172,6 +177,9 @@ export class OpenTransaction {
       }
     } finally {
       session.schemaTouched = schemaTouched;
+      // An entry would find it in the cache, and not be denied as on the other replicas.
+      if (authorizer.hasUsedLocal) session.cache.forget(sql);
+      authorizer.allowsLocal = authorizer.hasUsedLocal = false;
     }
   }
 }

@@ -235,7 +235,6 @@ Deno.test("PRAGMA table_list, which depends on which virtual tables were used, c
   using writer = new TestWriter(folder.file("db.sqlite"));
   writer.run(["CREATE TABLE t(a)", "CREATE VIRTUAL TABLE f USING fts5(a)"]);
   match(writer.run(["INSERT INTO t SELECT ncol FROM pragma_table_list"]), /prohibited/);
-  match(writer.run(["PRAGMA table_list"], { rows: true }), /not authorized/);
 });
 
 Deno.test("Rolled-back statistics affect no plan, whatever else is in the batch (Q5, A1)", () => {

@@ -52,6 +52,23 @@ export class TemporaryStorage {
     }
   }
 
+  /** Whether a client may have changed the temporary database since the last `dropObjects`. */
+  get hasObjects(): boolean {
+    return this.#session.authorizer.hasUsedTemporary;
+  }
+
+  /**
+   * Closes the temporary database, which SQLite does when `temp_store` changes. Dropping the objects
+   * one by one would run foreign key actions and leave its `sqlite_sequence` and its free pages.
+   * Call outside a transaction.
+   */
+  dropObjects(): void {
+    this.#session.cache.clear();
+    this.#pragma("temp_store=DEFAULT");
+    this.#useDefault();
+    this.#session.authorizer.hasUsedTemporary = false;
+  }
+
   #useDefault(): void {
     this.#pragma(`temp_store=${this.#folder === undefined ? "MEMORY" : "FILE"}`);
   }

@@ -38,6 +38,7 @@ import { RandomSource } from "../determinism/random_source.ts";
 import { DedupStore } from "../system_tables/dedup_store.ts";
 import { Savepoints } from "./savepoints.ts";
 import { OpenTransaction } from "./open_transaction.ts";
+import { installLocalFunctions } from "../sql/local_functions.ts";
 import { SqlSession } from "../sql/sql_session.ts";
 import { readState, type StateRecord, StateWriter } from "../system_tables/state_record.ts";
 import { StatementRunner } from "./statement_runner.ts";
@@ -122,6 +123,7 @@ export class Writer implements Disposable {
       isWriter: true,
       statementsCachedMax: options.statementsCachedMax,
     });
+    installLocalFunctions(this.#session);
     const temporary = new TemporaryStorage(this.#session, options.temporaryFolder);
     this.#context = new WriterContext({
       session: this.#session,
@@ -140,6 +142,7 @@ export class Writer implements Disposable {
       changes: new CdcStore(this.#context),
       host: this.#host(),
       vacuum: new Vacuum(this.#session, { freeBytes, temporary }),
+      temporary,
       stateWriter: new StateWriter(this.#session),
       configuration: identity.configuration,
       members: encodeMemberTable(identity.members),

@@ -24,6 +24,7 @@ import {
   CONFIGURATION,
   contentOf,
   entry,
+  type EntrySettings,
   EPOCH_MS,
   type ShortStatement,
   TestWriter,
@@ -38,9 +39,14 @@ function withWriter(work: (writer: TestWriter, path: string) => void): void {
   work(writer, path);
 }
 
-function refused(writer: TestWriter, sql: string, pattern: RegExp): void {
+function refused(
+  writer: TestWriter,
+  sql: string,
+  pattern: RegExp,
+  settings: EntrySettings = {},
+): void {
   for (const rows of [false, true]) {
-    const answer = writer.run([sql], { rows });
+    const answer = writer.run([sql], { rows, ...settings });
     match(answer, /^\[\{("rows":\[\],)?"error":/, `${sql} gave ${answer}`);
     match(answer, pattern, `${sql} gave ${answer}`);
   }
@@ -326,12 +332,7 @@ Deno.test("SQL that reaches outside the file, the node or the session is denied 
     const cases: readonly string[] = [
       "ATTACH ':memory:' AS x",
       "DETACH main",
-      "CREATE TEMP TABLE x(a)",
-      "CREATE TABLE temp.x(a)",
-      "CREATE TEMP VIEW x AS SELECT 1",
-      "CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN SELECT 1; END",
       "SELECT load_extension('x')",
-      "SELECT sqlite_version()",
       "INSERT INTO t SELECT sqlite_source_id()",
       "SELECT fts3_tokenizer('x')",
       "INSERT INTO t SELECT file FROM pragma_database_list",
@@ -341,16 +342,27 @@ Deno.test("SQL that reaches outside the file, the node or the session is denied 
       "CREATE VIRTUAL TABLE x USING dbstat",
       "PRAGMA writable_schema=ON",
       "PRAGMA main.writable_schema(1)",
-      '/*x*/pragma/**/"recursive_triggers"=on',
       "PRAGMA case_sensitive_like=1",
-      "PRAGMA ignore_check_constraints=1",
       "PRAGMA schema_version=9",
-      "PRAGMA journal_mode(delete)",
       "PRAGMA page_count",
       "PRAGMA no_such_pragma",
       "PRAGMA database_list",
     ];
-    for (const sql of cases) refused(writer, sql, /not authorized|prohibited/);
+    const inVersion1 = [
+      "CREATE TEMP TABLE x(a)",
+      "CREATE TABLE temp.x(a)",
+      "CREATE TEMP VIEW x AS SELECT 1",
+      "CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN SELECT 1; END",
+      "SELECT sqlite_version()",
+      '/*x*/pragma/**/"recursive_triggers"=on',
+      "PRAGMA ignore_check_constraints=1",
+      "PRAGMA journal_mode(delete)",
+      "PRAGMA temp.table_info(t)",
+      "PRAGMA table_list",
+    ];
+    const denied = /not authorized|prohibited/;
+    for (const sql of cases) refused(writer, sql, denied);
+    for (const sql of [...cases, ...inVersion1]) refused(writer, sql, denied, { applyVersion: 1 });
     strictEqual(writer.rows("SELECT count(*) AS n FROM t"), "[[0]]");
   });
 });
