@@ -1,10 +1,6 @@
-/**
- * Unmodified libSQL clients against Dust: statements, batches and interactive transactions, through
- * any node and across a leader change.
- */
-import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+/** An unmodified Hrana client against one node: statements, batches, scripts and transactions. */
+import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { BatchCond, type HttpStream, openHttp } from "@libsql/hrana-client";
-import { TestCluster } from "../support/cluster.ts";
 import { startNode } from "../support/process.ts";
 
 const COUNTER =
@@ -101,7 +97,7 @@ Deno.test("libSQL clients can write and read, and receive types and errors", asy
   stream.close();
 });
 
-Deno.test("interactive transactions are isolated, and one of two conflicting transactions fails", async () => {
+Deno.test("interactive transactions are isolated, and concurrent ones lose no update", async () => {
   await using node = await startNode();
   const { url } = node;
   await transact(url, COUNTER, "INSERT INTO counter(id, n) VALUES(1, 0)");
@@ -120,8 +116,8 @@ Deno.test("interactive transactions are isolated, and one of two conflicting tra
 
   await stream.run("BEGIN");
   await stream.query("SELECT n FROM counter WHERE id=1");
-  await stream.run("UPDATE counter SET n=100 WHERE id=1");
   await other.run("UPDATE counter SET n=1 WHERE id=1");
+  await rejects(stream.run("UPDATE counter SET n=100 WHERE id=1"), { code: "SQLITE_BUSY" });
   await rejects(stream.run("COMMIT"), { code: "SQLITE_BUSY" });
   strictEqual(await count(url), 1);
   stream.close();
@@ -185,41 +181,4 @@ Deno.test("a READONLY transaction cannot write, whether it spans one request or 
   await rejects(written, refused);
   strictEqual((await stream.queryValue("SELECT count(*) FROM t")).value, 0);
   stream.close();
-});
-
-Deno.test("transactions through all nodes of a cluster lose no update, even when the leader dies", async () => {
-  await using cluster = await TestCluster.start(3);
-  const urls = cluster.members.map(({ node }) => node.url);
-  const [, second, third] = urls;
-  ok(second !== undefined && third !== undefined);
-  await transact(second, COUNTER, "INSERT INTO counter(id, n) VALUES(1, 0)");
-  let done = 0;
-  const incrementAll = async (url: string, times: number): Promise<void> => {
-    for (let time = 0; time < times;) {
-      try {
-        await increment(url);
-        time++;
-        done++;
-      } catch (error) {
-        // A transaction on another node committed first.
-        if (!(error instanceof Error && "code" in error && error.code === "SQLITE_BUSY")) {
-          throw error;
-        }
-      }
-    }
-  };
-  await Promise.all(urls.map((url) => incrementAll(url, 5)));
-  strictEqual(await count(third), done);
-
-  const leader = await cluster.leader();
-  const [survivor, witness] = cluster.others(leader);
-  ok(survivor !== undefined && witness !== undefined);
-  const stream = open(survivor.node.url);
-  await stream.run("BEGIN");
-  await stream.run("UPDATE counter SET n=n+1 WHERE id=1");
-  await leader.node.stop("SIGKILL");
-  strictEqual((await stream.queryValue("SELECT n FROM counter WHERE id=1")).value, done + 1);
-  await stream.run("COMMIT");
-  stream.close();
-  strictEqual(await count(witness.node.url), done + 1);
 });

@@ -1,0 +1,41 @@
+import { strictEqual } from "node:assert/strict";
+import { beginsTransactionFirst, mayCommit } from "./retry_safety.ts";
+
+function execute(sql: string): unknown {
+  return { type: "execute", stmt: { sql } };
+}
+
+function batch(...steps: readonly unknown[]): unknown {
+  return { type: "batch", batch: { steps } };
+}
+
+Deno.test("mayCommit() finds every SQL text that may end a transaction, so that its loss is never reported as SQLITE_BUSY", () => {
+  const ending = [
+    execute("/* now */ commit"),
+    execute("RELEASE s"),
+    { type: "sequence", sql: "INSERT INTO t VALUES(1); END" },
+    { type: "store_sql", sql_id: 1, sql: "COMMIT" },
+    batch({ stmt: { sql: "SELECT 1" } }, { stmt: { sql: "COMMIT" } }),
+  ];
+  const harmless = [execute("SELECT CASE WHEN 1 THEN 'commit' END"), { type: "close" }, null];
+  strictEqual(mayCommit(harmless), false);
+  for (const request of ending) {
+    strictEqual(mayCommit([...harmless, request]), true, JSON.stringify(request));
+  }
+});
+
+Deno.test("beginsTransactionFirst() holds only if no statement can run before an unconditional BEGIN", () => {
+  const store = { type: "store_sql", sql_id: 1, sql: "DELETE FROM t" };
+  const begin = { stmt: { sql: "BEGIN IMMEDIATE" } };
+  const cases: readonly (readonly [readonly unknown[], boolean])[] = [
+    [[execute("BEGIN"), execute("DELETE FROM t")], true],
+    [[store, batch(begin, { stmt: { sql_id: 1 } })], true],
+    [[execute("DELETE FROM t"), execute("BEGIN")], false],
+    [[batch({ stmt: { sql_id: 1 } }, begin)], false],
+    [[batch({ ...begin, condition: { type: "is_autocommit" } })], false],
+    [[], false],
+  ];
+  for (const [requests, expected] of cases) {
+    strictEqual(beginsTransactionFirst(requests), expected, JSON.stringify(requests));
+  }
+});

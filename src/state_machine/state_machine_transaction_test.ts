@@ -1,0 +1,135 @@
+/**
+ * Interactive transactions (F2) on a real state machine: across a spill, and at feature level 1,
+ * which has no write lock.
+ */
+import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { OperatingError } from "../base/errors.ts";
+import { FORMAT, TRANSACTION_CONFLICT_MESSAGE } from "../command/request.ts";
+import type { Node } from "../node/node.ts";
+import { InteractiveTransaction } from "../node/transaction/interactive_transaction.ts";
+import { DenoClock } from "../os/deno_clock.ts";
+import { DenoEntropy } from "../os/deno_entropy.ts";
+import { TemporaryFolder, testLibrary } from "../sqlite/testing/fixtures.ts";
+import type { LiveState } from "./live_state.ts";
+import { StateMachine } from "./state_machine.ts";
+import { copyState } from "./storage/state_file.ts";
+import { applyOnThread, createTestState, entry, testState } from "./testing/fixtures.ts";
+import { megabytes } from "./testing/long_writes.ts";
+
+const CONFLICT = { message: TRANSACTION_CONFLICT_MESSAGE };
+
+/** A state machine with tables `t(a)` and `u(a)`, and a log that applies each proposal at once. */
+class Setup implements AsyncDisposable {
+  readonly machine: StateMachine;
+  #lastId = 0;
+
+  constructor(machine: StateMachine) {
+    this.machine = machine;
+  }
+
+  static async start(
+    folder: TemporaryFolder,
+    { live = {}, writer }: { readonly live?: Partial<LiveState>; readonly writer?: Worker } = {},
+  ): Promise<Setup> {
+    const path = live.path ?? folder.file("db.sqlite");
+    createTestState(path);
+    const state = await testState({ path, dataDirectory: folder.path, isSupervised: true });
+    const setup = new Setup(
+      await StateMachine.start({
+        ...{ ...state, live: { ...state.live, ...live }, writer, readers: 1 },
+        clock: new DenoClock(),
+        onFatal: (error) => {
+          throw error;
+        },
+      }),
+    );
+    await setup.write("CREATE TABLE t(a); CREATE TABLE u(a)");
+    return setup;
+  }
+
+  async write(sql: string): Promise<string> {
+    const item = entry(this.machine.applied.index + 1, [sql], { rows: true });
+    return String((await applyOnThread(this.machine, [item])).results[0]);
+  }
+
+  /** Begins a transaction without the lock. @returns a function that runs one statement in it. */
+  begin(): (sql: string) => Promise<string> {
+    const { machine } = this;
+    const transaction = new InteractiveTransaction({
+      ...{ id: ++this.#lastId, usesLock: false, beginsItself: false, sizeBytesMax: Infinity },
+      // It has no `writeLock`, so any use of the lock fails.
+      node: { loop: { raft: { term: 1 } } } as unknown as Node,
+      stateMachine: machine,
+      clock: new DenoClock(),
+      entropy: new DenoEntropy(),
+      catchUp: () => Promise.resolve(),
+      propose: async (payload, { format }) => {
+        const item = { ...entry(machine.applied.index + 1, [], { format }), payload };
+        const { results: [results] } = await applyOnThread(machine, [item]);
+        if (typeof results === "string") return { results, raftIndex: item.index };
+        ok(results !== undefined && "error" in results);
+        throw new OperatingError("internal", results.error);
+      },
+    });
+    return (sql) =>
+      transaction.run({
+        body: { kind: "hrana", text: JSON.stringify([{ sql }]) },
+        format: FORMAT.hrana | FORMAT.errorCodes,
+        access: sql.startsWith("SELECT") ? "read" : "write",
+      });
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.machine.close();
+  }
+}
+
+Deno.test("At feature level 1, transactions interleave without a lock, and only one that read changed data fails (F1, F2)", async () => {
+  using folder = new TemporaryFolder();
+  await using setup = await Setup.start(folder);
+  const [winner, loser, late, apart] = [setup.begin(), setup.begin(), setup.begin(), setup.begin()];
+  for (const run of [winner, loser, late]) await run("SELECT count(*) FROM t");
+  await apart("INSERT INTO u VALUES('apart')");
+  await winner("INSERT INTO t VALUES('winner')");
+  await loser("INSERT INTO t VALUES('loser')");
+  await winner("COMMIT");
+  await rejects(loser("COMMIT"), CONFLICT);
+  await rejects(late("INSERT INTO u VALUES('late')"), CONFLICT);
+  await rejects(late("COMMIT"), /the transaction has ended/);
+  match(await apart("SELECT a FROM t"), /"winner"/);
+  await apart("COMMIT");
+  match(await setup.write("SELECT t.a, u.a FROM t, u"), /"values":\[\["winner","apart"\]\]/);
+});
+
+Deno.test("At feature level 1, a transaction is limited to 1 MiB", async () => {
+  using folder = new TemporaryFolder();
+  await using setup = await Setup.start(folder);
+  const run = setup.begin();
+  const insert = `INSERT INTO t VALUES('${"x".repeat(600_000)}')`;
+  await run(insert);
+  await rejects(run(insert), { code: "too_large", message: /1048576 bytes/ });
+  match(await setup.write("SELECT count(*) FROM t"), /"values":\[\[0\]\]/);
+});
+
+Deno.test("A transaction that fills memory spills the database and goes on; a read transaction ends (A3, F2)", async () => {
+  using folder = new TemporaryFolder();
+  Deno.mkdirSync(folder.file("ram"));
+  const [from, to] = [folder.file("ram/db.sqlite"), folder.file("db.sqlite")];
+  const spillToDisk = (): Promise<Partial<LiveState>> => {
+    copyState(testLibrary(), { from, to, isDurable: false });
+    return Promise.resolve({ path: to, spillToDisk: undefined });
+  };
+  const url = new URL("testing/full_writer_worker.ts", import.meta.url);
+  const writer = new Worker(url, { type: "module" });
+  await using setup = await Setup.start(folder, { live: { path: from, spillToDisk }, writer });
+  const [writing, reading] = [setup.begin(), setup.begin()];
+  await reading("SELECT count(*) FROM t");
+  const seen = await writing("INSERT INTO u VALUES(hex(randomblob(8))) RETURNING a");
+  strictEqual((await setup.machine.stats()).path, from);
+  await writing(megabytes(60));
+  strictEqual((await setup.machine.stats()).path, to);
+  await writing("COMMIT");
+  const stored = await setup.write("SELECT count(*), (SELECT group_concat(a) FROM u) FROM t");
+  deepStrictEqual(JSON.parse(stored)[0].values, [[60, JSON.parse(seen)[0].rows[0][0].value]]);
+  await rejects(reading("SELECT count(*) FROM t"), { code: "conflict", message: /was replaced/ });
+});
