@@ -90,7 +90,8 @@ Deno.test("a violated deferred foreign key fails COMMIT and leaves the transacti
   deepStrictEqual(summaryOf(await pipeline(node, repair, failed)), ["ok", "ok", "ok", "ok"]);
   strictEqual(await valueOf(client, "SELECT group_concat(p) FROM child"), "1");
 
-  const deferred = await client.transaction("write");
+  // The pragma is the first statement, so the transaction has not taken the lock yet.
+  const deferred = await client.transaction("deferred");
   await deferred.execute("PRAGMA defer_foreign_keys=ON");
   await deferred.execute("INSERT INTO strict_child VALUES(3)");
   await rejects(deferred.commit(), { code: "SQLITE_CONSTRAINT" });

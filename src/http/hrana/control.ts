@@ -16,6 +16,7 @@ const TRIGGER = /\bTRIGGER\b/i;
 const ENDING = /\b(?:COMMIT|END|ROLLBACK|RELEASE)\b/i;
 const TO_SAVEPOINT = /\bTO\b/i;
 
+const DEFERS_KEYS = /\bdefer_foreign_keys\b/i;
 const IMMEDIATE = /\b(?:IMMEDIATE|EXCLUSIVE)\b/i;
 
 /** A libSQL extension of BEGIN. */
@@ -36,6 +37,8 @@ export function accessOf(sql: string): TransactionRequest["access"] {
   if (isScript(sql)) return "write";
   const word = firstWord(sql);
   if (["SELECT", "VALUES", "EXPLAIN", ""].includes(word)) return "read";
+  // Only the writer can keep this pragma until the commit.
+  if (word === "PRAGMA" && DEFERS_KEYS.test(sql)) return "write";
   return word === "WITH" || word === "PRAGMA" ? "either" : "write";
 }
 
