@@ -22,6 +22,7 @@ export const TEST_LISTS: TestLists = {
     "tests/cli/shutdown_test.ts",
     "tests/api/golden_status_test.ts",
     "tests/api/libsql_test.ts",
+    "tests/api/libsql_connections_test.ts",
     "tests/lint/readme_test.ts",
     "tests/cli/main_test.ts",
     "tests/api/rqlite_js_test.ts",

@@ -202,12 +202,33 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "a log in a newer format is refused with an error that says so",
     ],
   },
+  F2: {
+    what: "Interactive transactions: a lock prevents conflicts, and the commit's entry is verified",
+    tests: [
+      "A transaction's writes are visible only to itself, and the commit makes the same writes (F2)",
+      "A write that bypasses the lock fails the transaction, before its commit or in its entry (F2)",
+      "Without the lock, a commit takes effect only if nothing that the transaction read has changed (F2)",
+      "WriteLock serves transactions in order of arrival, with all waiting writes between two of them (F2)",
+      "a plain write waits for a write transaction, and reads of every level do not (F2, A5)",
+      "a read transaction keeps its snapshot, and may go on to write only if its results still hold (F2)",
+      "a leadership transfer and a killed leader end a transaction with SQLITE_BUSY, and nothing of it remains (F2)",
+    ],
+  },
   F3: {
     what: "Apply versions: every build applies an entry by the rules of the version stamped on it",
     tests: [
       "The leader stamps an entry with the apply version of the cluster's feature level (F3)",
       "CommandReader accepts apply versions 1 and 2, and refuses 0 and 3 (F3)",
       "WaitingFollower runs an entry under an old leader once the log has no decision up to a second barrier (A4, F3)",
+    ],
+  },
+  F4: {
+    what: "Connections: a stream's pragmas and counters travel with its requests and entries",
+    tests: [
+      "A connection's state is unchanged by its text, its result and its command (F4)",
+      "concurrent migrations do not turn on each other's foreign keys, which would delete rows (F4)",
+      "a connection begins with foreign keys on, and turns them off for itself alone (F4)",
+      "last_insert_rowid() and changes() carry over to the connection's next request (F4)",
     ],
   },
 };

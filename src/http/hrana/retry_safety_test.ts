@@ -1,4 +1,4 @@
-import { strictEqual } from "node:assert/strict";
+import { ok, strictEqual } from "node:assert/strict";
 import { beginsTransactionFirst, mayCommit } from "./retry_safety.ts";
 
 function execute(sql: string): unknown {
@@ -18,9 +18,9 @@ Deno.test("mayCommit() finds every SQL text that may end a transaction, so that 
     batch({ stmt: { sql: "SELECT 1" } }, { stmt: { sql: "COMMIT" } }),
   ];
   const harmless = [execute("SELECT CASE WHEN 1 THEN 'commit' END"), { type: "close" }, null];
-  strictEqual(mayCommit(harmless), false);
+  ok(!mayCommit(harmless));
   for (const request of ending) {
-    strictEqual(mayCommit([...harmless, request]), true, JSON.stringify(request));
+    ok(mayCommit([...harmless, request]), JSON.stringify(request));
   }
 });
 
