@@ -43,6 +43,8 @@ export const TEST_LISTS: TestLists = {
     "tests/released/transactions_upgrade_test.ts",
     "tests/cluster/upgrade_test.ts",
     "tests/api/clients_test.ts",
+    "tests/orms/drizzle_test.ts",
+    "tests/orms/prisma_test.ts",
     "tests/packaging/packages_test.ts",
     "tests/packaging/git_install_test.ts",
     "tests/integrity/crash_loop_test.ts",

@@ -3,18 +3,10 @@
  * directory, save the program, run it against a new node, and compare its output with the page.
  * Needs the npm, PyPI and Go registries. An example is skipped if its toolchain is not installed.
  */
-import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { readPage } from "../lint/readme_examples.ts";
 import { startNode } from "../support/process.ts";
-
-/** By language of the code block: a command that succeeds if the toolchain is installed. */
-const TOOLCHAIN_CHECKS: Readonly<Record<string, string>> = {
-  js: "node --version && npm --version",
-  python: "python3 -m pip --version",
-  go: "go version",
-};
-
-const COMMAND_MS_MAX = 300_000;
+import { findMissingToolchain, runScript, TOOLCHAIN_CHECKS } from "../support/toolchains.ts";
 
 /** The install commands, the program (whose first line names its file), its command and output. */
 const EXAMPLE =
@@ -39,35 +31,6 @@ function parseClientExamples(page: string): ClientExample[] {
     const title = section.slice(0, section.indexOf("\n"));
     return [{ title, install, language, program, fileName, command, output }];
   });
-}
-
-/** Returns the reason to skip examples in `language`, or undefined if they can run. */
-function findMissingToolchain(language: string): string | undefined {
-  const check = TOOLCHAIN_CHECKS[language];
-  ok(check !== undefined, `no toolchain check for ${language}`);
-  const { success } = new Deno.Command("sh", { args: ["-c", check], stdin: "null" }).outputSync();
-  return success ? undefined : `"${check}" fails on this machine`;
-}
-
-/** Runs a script in `directory`, where packages are installed too, and returns its stdout. */
-async function runScript(script: string, directory: string): Promise<string> {
-  const { success, stdout, stderr } = await new Deno.Command("sh", {
-    args: ["-ec", script],
-    cwd: directory,
-    env: {
-      npm_config_prefix: directory,
-      npm_config_audit: "false",
-      PIP_TARGET: directory,
-      GOMODCACHE: `${directory}/.modules`,
-      // Go's module cache is read-only by default, and could not be removed.
-      GOFLAGS: "-modcacherw",
-    },
-    stdin: "null",
-    signal: AbortSignal.timeout(COMMAND_MS_MAX),
-  }).output();
-  const decoder = new TextDecoder();
-  ok(success, `${script} failed:\n${decoder.decode(stdout)}${decoder.decode(stderr)}`);
-  return decoder.decode(stdout);
 }
 
 const page = readPage("docs/clients.md");

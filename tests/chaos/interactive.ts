@@ -143,7 +143,7 @@ class Stream {
     const body: PipelineBody = text?.startsWith("{") ? JSON.parse(text) : {};
     const [first] = body.results ?? [];
     if (first === undefined) {
-      const code = text === undefined ? NO_RESPONSE : body.code ?? "HTTP error";
+      const code = text === undefined ? NO_RESPONSE : body.code ?? text.trim().slice(0, 40);
       return { results: [], failure: { code, message: text ?? "" } };
     }
     this.#baton = body.baton ?? null;

@@ -1,0 +1,40 @@
+/** Runs the package managers and programs of other languages, for tests of published clients. */
+import { ok } from "node:assert/strict";
+
+/** By language: a command that succeeds if the toolchain is installed. */
+export const TOOLCHAIN_CHECKS: Readonly<Record<string, string>> = {
+  js: "node --version && npm --version",
+  python: "python3 -m pip --version",
+  go: "go version",
+};
+
+const COMMAND_MS_MAX = 300_000;
+
+/** Returns the reason to skip tests in `language`, or undefined if they can run. */
+export function findMissingToolchain(language: string): string | undefined {
+  const check = TOOLCHAIN_CHECKS[language];
+  ok(check !== undefined, `no toolchain check for ${language}`);
+  const { success } = new Deno.Command("sh", { args: ["-c", check], stdin: "null" }).outputSync();
+  return success ? undefined : `"${check}" fails on this machine`;
+}
+
+/** Runs a script in `directory`, where packages are installed too, and returns its stdout. */
+export async function runScript(script: string, directory: string): Promise<string> {
+  const { success, stdout, stderr } = await new Deno.Command("sh", {
+    args: ["-ec", script],
+    cwd: directory,
+    env: {
+      npm_config_prefix: directory,
+      npm_config_audit: "false",
+      PIP_TARGET: directory,
+      GOMODCACHE: `${directory}/.modules`,
+      // Go's module cache is read-only by default, and could not be removed.
+      GOFLAGS: "-modcacherw",
+    },
+    stdin: "null",
+    signal: AbortSignal.timeout(COMMAND_MS_MAX),
+  }).output();
+  const decoder = new TextDecoder();
+  ok(success, `${script} failed:\n${decoder.decode(stdout)}${decoder.decode(stderr)}`);
+  return decoder.decode(stdout);
+}
