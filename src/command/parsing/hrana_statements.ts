@@ -11,6 +11,9 @@ import { type NamedValue, Real, type Value } from "../value.ts";
 
 const INTEGER = /^-?\d{1,19}$/;
 
+/** The floats that Protobuf can carry and JSON.stringify cannot. */
+const FLOATS_AS_TEXT: readonly unknown[] = ["Infinity", "-Infinity", "-0"];
+
 /** The optional prefix of a parameter name. */
 const PREFIX = /^[:@$]/;
 
@@ -80,6 +83,7 @@ function readValue(each: unknown): Value {
       return readInteger(value);
     case "float":
       if (typeof value === "number" && Number.isFinite(value)) return new Real(value);
+      if (FLOATS_AS_TEXT.includes(value)) return new Real(Number(value));
       throw badRequest("a float needs a number");
     case "text":
       if (typeof value === "string") return value.toWellFormed();
