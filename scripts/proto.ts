@@ -1,5 +1,5 @@
 /**
- * `deno task proto`: generates src/transport/generated/ from proto/. Run it after changing a .proto
+ * `deno task proto`: generates the `generated/` folders from proto/. Run it after changing a .proto
  * file. It writes one module per file with ts-proto, and `descriptor.ts`, which holds the
  * descriptors for the reflection service and the digests that a test uses to detect stale output.
  * All tools come from npm. The compiler is buf instead of protoc, and it reads only these files.
@@ -9,8 +9,6 @@ import { createHash } from "node:crypto";
 const BUF = "npm:@bufbuild/buf@1.57.2/buf";
 const TS_PROTO = "npm:ts-proto@2.18.0/protoc-gen-ts_proto";
 const OPTIONS = [
-  // Decoding throws above 2^53; the Raft core's numbers are safe integers.
-  "forceLong=number",
   // Decoded byte fields are views of the received buffer, not copies.
   "env=browser",
   "oneof=unions-value",
@@ -23,8 +21,26 @@ const OPTIONS = [
   "outputServices=none",
   "useExactTypes=false",
 ];
-/** File names in proto/, without the extension. */
-const NAMES = ["dust", "health", "reflection"] as const;
+
+/** Files that are generated together. `names` are those in proto/, without the extension. */
+interface Group {
+  readonly names: readonly string[];
+  readonly target: string;
+  readonly options: readonly string[];
+}
+
+const PEERS: Group = {
+  names: ["dust", "health", "reflection"],
+  target: "src/transport/generated",
+  // Decoding throws above 2^53; the Raft core's numbers are safe integers.
+  options: ["forceLong=number"],
+};
+const HRANA: Group = {
+  names: ["hrana"],
+  target: "src/http/hrana/generated",
+  // As in the protocol's JSON form.
+  options: ["forceLong=string", "snakeToCamel=false"],
+};
 const PROJECT = new URL("..", import.meta.url).pathname;
 
 /** SHA-256 in hex of a file's text. */
@@ -41,39 +57,47 @@ async function run(directory: string, args: readonly string[]): Promise<void> {
   if (!success) throw new Error(`Cannot run buf ${args.join(" ")}`);
 }
 
-async function main(): Promise<void> {
-  const target = `${PROJECT}src/transport/generated`;
+/** Writes the group's modules. @returns its FileDescriptorSet. */
+async function generate({ names, target, options }: Group): Promise<Uint8Array> {
   const directory = await Deno.makeTempDir({ prefix: "dust-proto-" });
   try {
-    for (const name of NAMES) {
+    for (const name of names) {
       await Deno.copyFile(`${PROJECT}proto/${name}.proto`, `${directory}/${name}.proto`);
     }
-    const plugin = { local: ["deno", "run", "-A", "--quiet", TS_PROTO], out: ".", opt: OPTIONS };
+    const opt = [...options, ...OPTIONS];
+    const plugin = { local: ["deno", "run", "-A", "--quiet", TS_PROTO], out: ".", opt };
     const template = JSON.stringify({ version: "v2", plugins: [plugin] });
     await run(directory, ["generate", "--template", template]);
     await run(directory, ["build", "--exclude-source-info", "-o", "all.binpb"]);
-    await Deno.mkdir(target, { recursive: true });
-    for (const name of NAMES) {
-      await Deno.copyFile(`${directory}/${name}.ts`, `${target}/${name}.ts`);
+    await Deno.mkdir(PROJECT + target, { recursive: true });
+    for (const name of names) {
+      await Deno.copyFile(`${directory}/${name}.ts`, `${PROJECT}${target}/${name}.ts`);
     }
-    const descriptor = Deno.readFileSync(`${directory}/all.binpb`).toBase64();
-    await Deno.writeTextFile(
-      `${target}/descriptor.ts`,
-      [
-        "// Written by scripts/proto.ts. DO NOT EDIT.",
-        "// SHA-256 of what it was made of and of what was made with it.",
-        "export const DIGESTS: Readonly<Record<string, string>> = {",
-        ...NAMES.flatMap((name) => [`proto/${name}.proto`, `src/transport/generated/${name}.ts`])
-          .map((path) => `  "${path}": "${digestOf(PROJECT + path)}",`),
-        "};",
-        "// A FileDescriptorSet.",
-        `export const DESCRIPTOR_BASE64 = "${descriptor}";`,
-        "",
-      ].join("\n"),
-    );
+    return await Deno.readFile(`${directory}/all.binpb`);
   } finally {
     await Deno.remove(directory, { recursive: true });
   }
+}
+
+async function main(): Promise<void> {
+  const descriptor = (await generate(PEERS)).toBase64();
+  await generate(HRANA);
+  const paths = [PEERS, HRANA].flatMap(({ names, target }) =>
+    names.flatMap((name) => [`proto/${name}.proto`, `${target}/${name}.ts`])
+  );
+  await Deno.writeTextFile(
+    `${PROJECT}${PEERS.target}/descriptor.ts`,
+    [
+      "// Written by scripts/proto.ts. DO NOT EDIT.",
+      "// SHA-256 of what it was made of and of what was made with it.",
+      "export const DIGESTS: Readonly<Record<string, string>> = {",
+      ...paths.map((path) => `  "${path}": "${digestOf(PROJECT + path)}",`),
+      "};",
+      "// A FileDescriptorSet.",
+      `export const DESCRIPTOR_BASE64 = "${descriptor}";`,
+      "",
+    ].join("\n"),
+  );
 }
 
 if (import.meta.main) await main();

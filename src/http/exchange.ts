@@ -4,6 +4,7 @@
  */
 import type { Permission } from "../auth/permission.ts";
 import type { Origin } from "../auth/users.ts";
+import type { SocketUpgrade } from "../os/websocket.ts";
 import { deletePermissionsOf, permissionsOf } from "./permissions.ts";
 import type { RequestOptions } from "./request/query_string.ts";
 
@@ -23,6 +24,11 @@ export interface Client extends Origin {
    * if the server reports every disconnect through the request's signal.
    */
   readonly watch?: (onHangUp: () => void) => () => void;
+  /**
+   * Accepts the request as a WebSocket handshake. The endpoint must return the response unchanged.
+   * @throws {OperatingError} `bad_request`
+   */
+  readonly upgrade?: (upgrade: SocketUpgrade) => Response;
 }
 
 /** A routed request with a valid query string. */
@@ -85,6 +91,14 @@ export class Routes {
     return this.#exact.get(path) ??
       this.#prefixes.find((each) => path.startsWith(each.prefix))?.route;
   }
+}
+
+/** Whether a request with this method and `Upgrade` header is a WebSocket handshake. */
+export function asksForWebSocket(
+  method: string | undefined,
+  upgrade: string | null | undefined,
+): boolean {
+  return method === "GET" && upgrade?.toLowerCase() === "websocket";
 }
 
 /** Splits a URL into path and query string. `new URL()` would cost a sixth of a short request. */

@@ -25,6 +25,7 @@ import type { StatusTree } from "../telemetry/status_tree.ts";
 import { DelayedCalls } from "./server/delayed_calls.ts";
 import { adminErrorResponse } from "./response/error_response.ts";
 import {
+  asksForWebSocket,
   type Client,
   type ClientRequest,
   type Endpoint,
@@ -37,6 +38,8 @@ import { isCrossOrigin, isFromBrowser, isOwnName } from "./server/cross_origin_g
 import { BODY_IDLE_MS_MAX, STREAM_IDLE_MS_DEFAULT } from "./limits.ts";
 import { HranaEndpoint } from "./hrana/hrana_endpoint.ts";
 import { Pipelines } from "./hrana/pipelines.ts";
+import { SocketEndpoint } from "./hrana/socket_endpoint.ts";
+import { refuseReplica } from "./endpoints/replica_refusal.ts";
 import { LoadEndpoint } from "./endpoints/load_endpoint.ts";
 import { QueryStrings } from "./request/query_string.ts";
 import { BodyReader } from "./request/request_body.ts";
@@ -101,6 +104,7 @@ export class HttpApi {
   /** The last Host header that passed validation. Cached because clients repeat it. */
   #lastValidHost = "";
   readonly #bodies: BodyReader;
+  readonly #sockets: SocketEndpoint;
   readonly #crash: (error: unknown) => void;
   readonly #inFlightMax: number;
   #inFlight = 0;
@@ -138,8 +142,20 @@ export class HttpApi {
     this.#responses = responses;
     this.#crash = crash;
     this.#inFlightMax = requestsInFlightMax;
+    const { bodyBytesMax, version } = options;
+    this.#sockets = new SocketEndpoint({
+      pipelines,
+      clock,
+      counters,
+      bodies,
+      users,
+      bodyBytesMax,
+      crash,
+    });
     this.#routes = routeTable({
       responses,
+      version,
+      sockets: this.#sockets,
       backup: new BackupEndpoint({ admin, clock, responses, counters }),
       boot: new BootEndpoint({ database, admin, responses, counters, bodies }),
       data: new DataEndpoints({
@@ -176,9 +192,15 @@ export class HttpApi {
     }
   }
 
-  /** Must be called before the server shuts down. */
-  onShutdown(): void {
+  /** Must be called before the server shuts down. Resolves as `closeSockets` does. */
+  onShutdown(): Promise<void> {
     this.#bodies.onShutdown();
+    return this.#sockets.stop();
+  }
+
+  /** Closes each WebSocket after its running requests, and rolls back its transactions. */
+  closeSockets(reason: string): Promise<void> {
+    return this.#sockets.closeAll(reason);
   }
 
   #dispatch(request: ClientRequest, client: Client | undefined): Response | Promise<Response> {
@@ -272,6 +294,8 @@ function httpStatus(options: HttpApiOptions): { readonly [key: string]: StatusTr
 /** Builds the routing table of the whole API. */
 function routeTable(endpoints: {
   readonly responses: Responses;
+  readonly version: string;
+  readonly sockets: SocketEndpoint;
   readonly backup: BackupEndpoint;
   readonly boot: BootEndpoint;
   readonly data: DataEndpoints;
@@ -280,7 +304,8 @@ function routeTable(endpoints: {
   readonly admin: AdminEndpoints;
   readonly cluster: ClusterEndpoints;
 }): Routes {
-  const { responses, backup, boot, data, hrana, load, admin, cluster } = endpoints;
+  const { responses, version, sockets, backup, boot, data, hrana, load, admin, cluster } =
+    endpoints;
   const get = ["GET"];
   const post = ["POST"];
   const getAndPost = ["GET", "POST"];
@@ -298,6 +323,14 @@ function routeTable(endpoints: {
         ...(request.method === "GET" ? { html: '<a href="/console/">Found</a>.\n\n' } : {}),
       }),
   };
+  const root: Endpoint = {
+    methods: "any",
+    handle: (each) =>
+      asksForWebSocket(each.request.method, each.request.headers.get("upgrade"))
+        ? sockets.upgrade(each)
+        : toConsole.handle(each),
+  };
+  const replica: Endpoint = { methods: "any", handle: (each) => refuseReplica(each, responses) };
   return new Routes()
     .prefix("/db/execute", { methods: post, contentType, handle: (each) => data.execute(each) })
     .prefix("/db/query", { methods: getAndPost, contentType, handle: (each) => data.query(each) })
@@ -305,13 +338,22 @@ function routeTable(endpoints: {
     .prefix("/db/backup", { methods: get, handle: (each) => backup.handle(each) })
     .prefix("/db/load", { methods: post, contentType, handle: (each) => load.handle(each) })
     .prefix("/db/sql", { methods: getAndPost, contentType, handle: (each) => data.sql(each) })
-    .exact("/v2", { methods: get, handle: () => hrana.version() })
-    .exact("/v3", { methods: get, handle: () => hrana.version() })
+    .exact("/v1", { methods: get, handle: () => hrana.version("JSON") })
+    .exact("/v2", { methods: get, handle: () => hrana.version("JSON") })
+    .exact("/v3", { methods: get, handle: () => hrana.version("JSON") })
+    .exact("/v3-protobuf", { methods: get, handle: () => hrana.version("Protobuf") })
+    .exact("/v1/execute", { methods: post, handle: (each) => hrana.single(each, "execute") })
+    .exact("/v1/batch", { methods: post, handle: (each) => hrana.single(each, "batch") })
     .exact("/v2/pipeline", { methods: post, handle: (each) => hrana.pipeline(each) })
     .exact("/v3/pipeline", { methods: post, handle: (each) => hrana.pipeline(each) })
     .exact("/v3/cursor", { methods: post, handle: (each) => hrana.cursor(each) })
-    .exact("", toConsole)
-    .exact("/", toConsole)
+    .exact("/v3-protobuf/pipeline", { methods: post, handle: (each) => hrana.binaryPipeline(each) })
+    .exact("/v3-protobuf/cursor", { methods: post, handle: (each) => hrana.binaryCursor(each) })
+    .exact("/health", { methods: ["GET", "HEAD"], handle: () => responses.empty({ status: 200 }) })
+    .exact("/version", { methods: get, handle: () => responses.text(`dust ${version}`) })
+    .exact("/dump", { methods: get, handle: (each) => backup.dump(each) })
+    .exact("", root)
+    .exact("/", root)
     .exact("/console", {
       methods: "any",
       handle: () => responses.redirect({ status: 301, location: "/console/" }),
@@ -341,5 +383,10 @@ function routeTable(endpoints: {
     .prefix("/status", { methods: get, contentType, handle: (each) => admin.status(each) })
     .prefix("/nodes", { methods: get, contentType, handle: (each) => admin.nodes(each) })
     .prefix("/readyz", { methods: get, handle: (each) => admin.readyz(each) })
-    .prefix("/debug/pprof", profiler);
+    .prefix("/debug/pprof", profiler)
+    .exact("/info", replica)
+    .prefix("/export/", replica)
+    .prefix("/sync/", replica)
+    .prefix("/wal_log.ReplicationLog/", replica)
+    .prefix("/proxy.Proxy/", replica);
 }

@@ -55,6 +55,17 @@ export const DISCONNECT_WATCH_DELAY_MS = 25;
 /** How long a libSQL stream with a transaction or stored SQL may be idle, by default. */
 export const STREAM_IDLE_MS_DEFAULT = 10_000;
 
+/** Limits of one libSQL WebSocket: open streams, and requests that have no response yet. */
+export const SOCKET_STREAMS_MAX = 1024;
+export const SOCKET_REQUESTS_MAX = 4096;
+
+/** The number of SQL texts that a WebSocket may store, and their total length. */
+export const SOCKET_TEXTS_MAX = 1024;
+export const SOCKET_TEXTS_CHARACTERS_MAX = 4 * 1024 * 1024;
+
+/** Responses and cursor entries that a WebSocket's client may leave unread. */
+export const SOCKET_UNREAD_BYTES_MAX = 128 * 1024 * 1024;
+
 /** Size of the cache of parsed query strings, and the longest string that is cached. */
 export const QUERY_STRINGS_CACHED_MAX = 64;
 export const QUERY_STRING_CACHED_LENGTH_MAX = 256;

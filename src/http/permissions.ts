@@ -8,6 +8,7 @@ import type { Permission } from "../auth/permission.ts";
 /** Keys are exact paths, or prefixes if they end in `*`. */
 const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   "": [],
+  // A WebSocket is authorized by its `hello` message, like /v2/pipeline.
   "/": [],
   "/boot": ["load"],
   "/console": [],
@@ -20,10 +21,15 @@ const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   "/db/sql*": ["query"],
   "/debug/pprof*": ["status"],
   "/debug/vars": ["status"],
+  "/dump": ["backup"],
+  "/export/*": [],
+  "/health": [],
+  "/info": [],
   "/leader": ["leader-ops"],
   "/licenses": ["status"],
   "/metrics": ["status"],
   "/nodes*": ["status"],
+  "/proxy.Proxy/*": [],
   "/readyz*": ["ready"],
   "/reap": ["snapshot"],
   "/remove*": ["remove"],
@@ -31,13 +37,22 @@ const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   "/running-write": ["status", "query"],
   "/snapshot": ["snapshot"],
   "/status*": ["status"],
+  "/sync/*": [],
   "/time": ["leader-ops"],
+  "/v1": [],
+  // The libSQL routes that need `query` check `execute` for each statement that writes.
+  "/v1/batch": ["query"],
+  "/v1/execute": ["query"],
   "/v2": [],
-  // These check `execute` for each statement that writes.
   "/v2/pipeline": ["query"],
   "/v3": [],
   "/v3/cursor": ["query"],
   "/v3/pipeline": ["query"],
+  "/v3-protobuf": [],
+  "/v3-protobuf/cursor": ["query"],
+  "/v3-protobuf/pipeline": ["query"],
+  "/version": [],
+  "/wal_log.ReplicationLog/*": [],
 };
 
 /** Routes on which DELETE needs other permissions than the table above gives. */

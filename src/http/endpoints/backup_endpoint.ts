@@ -1,4 +1,4 @@
-/** The /db/backup endpoint. */
+/** The /db/backup endpoint, and /dump. */
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock } from "../../os/clock.ts";
 import { resultStream } from "../response/result_stream.ts";
@@ -34,6 +34,13 @@ export class BackupEndpoint {
     this.#responses = options.responses;
     this.#counters = options.counters;
     this.#stalls = new DelayedCalls({ clock: options.clock, delayMs: BACKUP_STALL_MS_MAX });
+  }
+
+  /** GET /dump, libSQL's route for `/db/backup?fmt=sql`. */
+  dump(exchange: Exchange): Promise<Response> {
+    const { options } = exchange;
+    const backup = { ...options.backup, format: "sql" } as const;
+    return this.handle({ ...exchange, options: { ...options, backup } });
   }
 
   /** @throws {OperatingError} which `adminErrorResponse` turns into a response. */

@@ -1,6 +1,6 @@
-/** Hrana over HTTP with JSON encoding, the protocol of libSQL clients. pipelines.ts runs it. */
+/** Hrana over HTTP, the protocol of libSQL clients. pipelines.ts runs it. */
 import type { Users } from "../../auth/users.ts";
-import { decodeBody } from "../../command/request.ts";
+import { type BodyText, decodeBody } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Counters } from "../counters.ts";
 import type { Exchange } from "../exchange.ts";
@@ -13,10 +13,14 @@ import { Caller } from "./caller.ts";
 import { cursorEntriesOf, cursorPipeline } from "./cursor.ts";
 import { protocolErrorOf } from "./errors.ts";
 import type { Pipelines } from "./pipelines.ts";
-import { readPipeline } from "./request.ts";
+import { parseJson, readPipeline } from "./request.ts";
 
 /** Clients show an error's body only if the content type is exactly this, without a charset. */
 const BARE_JSON_TYPE = "application/json";
+const PROTOBUF_TYPE = "application/x-protobuf";
+
+/** The error codes that blame the statement. For these /v1 responds with 400, else with 500. */
+const CLIENT_ERROR = /^(SQL_|SQLITE_(?!BUSY)|ARGS_|TOO_LARGE)/;
 
 export interface HranaEndpointOptions {
   readonly pipelines: Pipelines;
@@ -28,7 +32,7 @@ export interface HranaEndpointOptions {
   readonly users: Users | undefined;
 }
 
-/** Serves /v2, /v3, /v2/pipeline, /v3/pipeline and /v3/cursor. */
+/** Serves the routes under /v1, /v2, /v3 and /v3-protobuf. */
 export class HranaEndpoint {
   readonly #options: HranaEndpointOptions;
   readonly #disconnects: DelayedCalls;
@@ -39,16 +43,36 @@ export class HranaEndpoint {
     this.#disconnects = new DelayedCalls({ clock, delayMs: DISCONNECT_WATCH_DELAY_MS });
   }
 
-  /** GET /v2 and /v3, with which clients probe for a protocol version. */
-  version(): Response {
-    return this.#options.responses.text("Hrana over HTTP, in JSON\n");
+  /** GET /v2 and the like, with which clients probe for a protocol version. */
+  version(encoding: "JSON" | "Protobuf"): Response {
+    return this.#options.responses.text(`Hrana over HTTP, in ${encoding}\n`);
+  }
+
+  /** POST /v1/execute and /v1/batch: runs one request on a stream of its own. */
+  single(exchange: Exchange, type: "execute" | "batch"): Promise<Response> {
+    const { pipelines, responses } = this.#options;
+    return this.#serve(exchange, "JSON", async (body, caller) => {
+      const { stmt, batch } = parseJson(decodeBody(body), "body");
+      const requests = [{ type, stmt, batch }, { type: "close" }];
+      const { results: [result = ""] } = await pipelines.run(
+        { baton: undefined, requests },
+        caller,
+      );
+      const head = `{"type":"ok","response":{"type":"${type}",`;
+      if (result.startsWith(head)) {
+        return responses.text(`{${result.slice(head.length, -1)}`, { contentType: BARE_JSON_TYPE });
+      }
+      const { error } = JSON.parse(result);
+      const status = CLIENT_ERROR.test(error.code) ? 400 : 500;
+      return responses.text(JSON.stringify(error), { status, contentType: BARE_JSON_TYPE });
+    });
   }
 
   /** POST /v2/pipeline and /v3/pipeline: runs requests on one stream, with one result for each. */
   pipeline(exchange: Exchange): Promise<Response> {
     const { pipelines, responses } = this.#options;
-    return this.#serve(exchange, async (text, caller) => {
-      const { baton = null, results } = await pipelines.run(readPipeline(text), caller);
+    return this.#serve(exchange, "JSON", async (body, caller) => {
+      const { baton = null, results } = await pipelines.run(readPipeline(decodeBody(body)), caller);
       return responses.json(
         `{"baton":${JSON.stringify(baton)},"base_url":null,"results":[${results.join()}]}`,
       );
@@ -58,16 +82,46 @@ export class HranaEndpoint {
   /** POST /v3/cursor: runs one batch, and returns its results as JSON lines. */
   cursor(exchange: Exchange): Promise<Response> {
     const { pipelines, responses } = this.#options;
-    return this.#serve(exchange, async (text, caller) => {
-      const { baton = null, results } = await pipelines.run(cursorPipeline(text), caller);
+    return this.#serve(exchange, "JSON", async (body, caller) => {
+      const { baton = null, results } = await pipelines.run(
+        cursorPipeline(decodeBody(body)),
+        caller,
+      );
       const head = `{"baton":${JSON.stringify(baton)},"base_url":null}`;
       return responses.text(`${[head, ...cursorEntriesOf(results[0] ?? "")].join("\n")}\n`);
     });
   }
 
+  /** POST /v3-protobuf/pipeline. */
+  binaryPipeline(exchange: Exchange): Promise<Response> {
+    return this.#serve(exchange, "Protobuf", async (body, caller) => {
+      const { decodePipeline, encodePipeline } = await import("./protobuf.ts");
+      const response = await this.#options.pipelines.run(decodePipeline(bytesOf(body)), caller);
+      return this.#binary(encodePipeline(response));
+    });
+  }
+
+  /** POST /v3-protobuf/cursor. */
+  binaryCursor(exchange: Exchange): Promise<Response> {
+    const { pipelines } = this.#options;
+    return this.#serve(exchange, "Protobuf", async (body, caller) => {
+      const { decodeCursor, encodeCursor } = await import("./protobuf.ts");
+      const { baton, results } = await pipelines.run(decodeCursor(bytesOf(body)), caller);
+      return this.#binary(encodeCursor(baton, cursorEntriesOf(results[0] ?? "")));
+    });
+  }
+
+  #binary(bytes: Uint8Array): Response {
+    const response = this.#options.responses.bytes(ReadableStream.from([bytes]), PROTOBUF_TYPE);
+    // Protobuf does not mark its end, so a truncated response could look complete.
+    response.headers.append("Content-Length", String(bytes.length));
+    return response;
+  }
+
   async #serve(
     exchange: Exchange,
-    handle: (text: string, caller: Caller) => Promise<Response>,
+    encoding: "JSON" | "Protobuf",
+    handle: (body: BodyText, caller: Caller) => Promise<Response>,
   ): Promise<Response> {
     const { clock, counters, responses, bodies, users } = this.#options;
     const { request, client, startedMs } = exchange;
@@ -75,11 +129,14 @@ export class HranaEndpoint {
     counters.add("pipelines");
     const mayWrite = users === undefined || await users.allows(credentials, ["execute"], client);
     const caller = new Caller({ credentials, mayWrite });
-    const read = await bodies.read(request);
+    const read = await (encoding === "JSON"
+      ? bodies.read(request)
+      // With a callback for its chunks, the body stays bytes.
+      : bodies.readComplete(request, () => {}));
     const onDisconnect = (): void => caller.disconnect();
     const watch = new DisconnectWatch({ delays: this.#disconnects, exchange, onDisconnect });
     try {
-      return await handle(decodeBody(read.text), caller);
+      return await handle(read.text, caller);
     } catch (error) {
       const known = protocolErrorOf(error);
       if (known === undefined) throw error;
@@ -93,4 +150,9 @@ export class HranaEndpoint {
       bodies.release(read.sizeBytes);
     }
   }
+}
+
+/** A request without a body is read as empty text. */
+function bytesOf(body: BodyText): Uint8Array {
+  return typeof body === "string" ? new Uint8Array() : body;
 }

@@ -62,16 +62,20 @@ export function protocolError(message: string): OperatingError {
   return new OperatingError("bad_request", message);
 }
 
-/** Parses a body. A cursor's has `batch`. @throws {OperatingError} `bad_request`; `too_large` */
-export function readPipeline(text: string): Pipeline & { readonly batch: unknown } {
+/** Parses a client's JSON. @throws {OperatingError} `bad_request`; `too_large` */
+export function parseJson(text: string, what: "body" | "message"): Unchecked {
   assertShape(text);
-  let body: Unchecked;
   try {
-    body = Object(JSON.parse(text));
+    return Object(JSON.parse(text));
   } catch (error) {
-    if (error instanceof SyntaxError) throw protocolError("The body is not valid JSON");
+    if (error instanceof SyntaxError) throw protocolError(`The ${what} is not valid JSON`);
     throw error;
   }
+}
+
+/** Parses a body. A cursor's has `batch`. @throws {OperatingError} `bad_request`; `too_large` */
+export function readPipeline(text: string): Pipeline & { readonly batch: unknown } {
+  const body = parseJson(text, "body");
   const { baton = null } = body;
   if (baton !== null && typeof baton !== "string") throw protocolError("A baton must be a string");
   return { baton: baton ?? undefined, batch: body.batch, requests: body.requests };

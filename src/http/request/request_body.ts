@@ -106,6 +106,11 @@ export class BodyReader {
     return { text: onChunk === undefined ? decodeIfSmall(text) : text, sizeBytes };
   }
 
+  /** Reserves the shared budget for a WebSocket message. @throws {OperatingError} `overloaded` */
+  hold(sizeBytes: number): void {
+    this.#hold(sizeBytes, { bodyBytes: sizeBytes });
+  }
+
   /** Returns a body's bytes to the shared budget. */
   release(sizeBytes: number): void {
     assert(sizeBytes <= this.#heldBytes, "BodyReader.release: more than is held");

@@ -31,9 +31,12 @@ export function isFromBrowser({ headers }: ClientRequest): boolean {
     !/\bbr\b/.test(headers.get("accept-encoding") ?? "");
 }
 
-/** Whether a non-GET request comes from a page whose origin is not this node or `allowOrigin`. */
+/**
+ * Whether a request that can write, which is a WebSocket handshake or any method but GET, comes
+ * from a page whose origin is not this node or `allowOrigin`.
+ */
 export function isCrossOrigin(request: ClientRequest, allowOrigin: string | undefined): boolean {
-  if (request.method === "GET") return false;
+  if (request.method === "GET" && !request.headers.has("upgrade")) return false;
   const origin = request.headers.get("origin");
   if (origin === null || allowOrigin === "*" || origin === allowOrigin) return false;
   // Behind a proxy, only the browser knows whether the origins match. It sends this header only

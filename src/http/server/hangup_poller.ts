@@ -7,6 +7,8 @@
  */
 import type { Clock, Timer } from "../../os/clock.ts";
 import { hungUpPorts } from "../../os/deno_workarounds/deno_connections.ts";
+import { upgradeRequest } from "../../os/deno_websocket.ts";
+import type { SocketUpgrade } from "../../os/websocket.ts";
 import type { Client } from "../exchange.ts";
 
 /** Poll interval while any client is watched. A poll takes 1 ms, a bit more at 500 connections. */
@@ -52,10 +54,16 @@ export class HangUpPoller {
 
 /** The `Client` of a `Deno.serve` request. */
 export class WatchedClient implements Client {
+  readonly #request: Request;
   readonly #info: { readonly remoteAddr: Deno.NetAddr };
   readonly #hangUpPoller: HangUpPoller;
 
-  constructor(info: { readonly remoteAddr: Deno.NetAddr }, hangUpPoller: HangUpPoller) {
+  constructor(
+    request: Request,
+    info: { readonly remoteAddr: Deno.NetAddr },
+    hangUpPoller: HangUpPoller,
+  ) {
+    this.#request = request;
     this.#info = info;
     this.#hangUpPoller = hangUpPoller;
   }
@@ -66,5 +74,9 @@ export class WatchedClient implements Client {
 
   watch(onHangUp: () => void): () => void {
     return this.#hangUpPoller.watch(this.remoteAddr.port, onHangUp);
+  }
+
+  upgrade(upgrade: SocketUpgrade): Response {
+    return upgradeRequest(this.#request, upgrade);
   }
 }

@@ -3,7 +3,8 @@
  * than the rest of the handling, normalizes paths, and rejects methods such as TRACE.
  */
 import { Buffer } from "node:buffer";
-import type { IncomingMessage, ServerResponse } from "node:http";
+import type { IncomingMessage } from "node:http";
+import type { Writable } from "node:stream";
 import type { ClientRequest } from "../exchange.ts";
 
 const UTF8 = new TextDecoder();
@@ -14,10 +15,10 @@ export class NodejsRequest implements ClientRequest {
   readonly url: string;
   readonly headers: ClientRequest["headers"];
   readonly #incoming: IncomingMessage;
-  readonly #outgoing: ServerResponse;
+  readonly #outgoing: Writable;
   #closed: AbortController | undefined;
 
-  constructor(incoming: IncomingMessage, outgoing: ServerResponse) {
+  constructor(incoming: IncomingMessage, outgoing: Writable) {
     const { method = "GET", url = "/", headers } = incoming;
     this.method = method;
     // Build the same URL as Deno.serve does, also when the request target is an absolute URL.

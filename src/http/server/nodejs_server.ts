@@ -29,6 +29,7 @@ import { ResumedSessions } from "../../os/deno_workarounds/deno_resumed_sessions
 import type { HttpApi } from "../http_api.ts";
 import { HEAD_BYTES_MAX } from "../limits.ts";
 import { NodejsRequest } from "./nodejs_request.ts";
+import { isHandshake, serveHandshake } from "./nodejs_websocket.ts";
 import { StreamedResponse } from "../response/responses.ts";
 import type { HttpServer, ServerCertificate } from "./server.ts";
 
@@ -62,6 +63,7 @@ const SERVER_OPTIONS: ServerOptions = {
   maxHeaderSize: HEAD_BYTES_MAX,
   keepAliveTimeout: 0,
   requestTimeout: 0,
+  shouldUpgradeCallback: isHandshake,
 };
 
 /** Starts the server. @throws {Error} the system error, if it cannot listen. */
@@ -114,6 +116,11 @@ class NodejsServer implements HttpServer {
       if (outgoing.socket === null) this.#wait(incoming, outgoing);
       else this.#startRequest(incoming, outgoing);
     });
+    server.on("upgrade", (incoming: IncomingMessage, socket: Socket, head: Buffer) => {
+      // From here on the API closes the connection. One that is not in the set is being closed.
+      if (!this.#sockets.delete(socket)) socket.destroy();
+      else runInBackground(serveHandshake(options.api, { incoming, socket, head }), crash);
+    });
     server.on(isSecure ? "secureConnection" : "connection", (socket: Socket | TLSSocket) => {
       this.#sockets.add(socket);
       socket.once("close", () => this.#sockets.delete(socket));
@@ -130,11 +137,13 @@ class NodejsServer implements HttpServer {
       throw new OperatingError("conflict", `Cannot use the new certificate: ${error.message}`);
     }
     this.#closeConnections();
+    const { api, crash } = this.#options;
+    runInBackground(api.closeSockets("The certificate has changed"), crash);
   }
 
   async shutdown(): Promise<void> {
     this.#end = Promise.withResolvers<void>();
-    this.#options.api.onShutdown();
+    const sockets = this.#options.api.onShutdown();
     this.#watch.end();
     // http.Server.close() would also close connections that are still waiting for a response.
     NetServer.prototype.close.call(this.#server);
@@ -145,6 +154,7 @@ class NodejsServer implements HttpServer {
       if (!incoming.complete && isRead) incoming.emit("error", new Error("This node is stopping"));
     }
     if (this.#inFlight.size > 0) await this.#end.promise;
+    await sockets;
   }
 
   /** Closes idle connections now, and busy ones after their response. */

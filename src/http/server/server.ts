@@ -30,7 +30,7 @@ export interface HttpServer {
   readonly port: number;
   /**
    * Uses this certificate for new connections, and closes existing connections once they are idle.
-   * TLS only.
+   * WebSockets are closed too, which rolls back their transactions. TLS only.
    * @throws {OperatingError} `conflict` if Deno cannot use the certificate; the old one stays.
    */
   updateCertificates(certificate: ServerCertificate): void;
@@ -98,12 +98,15 @@ class RestartingServer implements HttpServer {
       this.#certificate = old.certificate;
       throw new OperatingError("conflict", `Cannot use the new certificate: ${error.message}`);
     }
-    this.#earlier = Promise.all([this.#earlier, old.server.shutdown()]);
+    const { server } = old;
+    const sockets = this.#options.api.closeSockets("The certificate has changed");
+    this.#earlier = Promise.all([this.#earlier, sockets.then(() => server.shutdown())]);
   }
 
   async shutdown(): Promise<void> {
     this.#isStopping = true;
-    this.#options.api.onShutdown();
+    // First, because Deno's shutdown cuts off WebSockets without waiting for their responses.
+    await this.#options.api.onShutdown();
     await Promise.all([this.#earlier, this.#server?.shutdown()]);
   }
 
@@ -130,7 +133,7 @@ class RestartingServer implements HttpServer {
         return new Response(null, { status: 500 });
       },
     }, (request, info) => {
-      const reply = api.handle(request, new WatchedClient(info, this.#hangUpPoller));
+      const reply = api.handle(request, new WatchedClient(request, info, this.#hangUpPoller));
       return request.method === "HEAD" ? withoutBody(reply) : reply;
     });
     this.#server = server;

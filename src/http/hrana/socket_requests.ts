@@ -1,0 +1,212 @@
+/** Runs the requests of one WebSocket, which owns streams, cursors and SQL texts. */
+import { OperatingError } from "../../base/errors.ts";
+import { SOCKET_STREAMS_MAX, SOCKET_TEXTS_CHARACTERS_MAX, SOCKET_TEXTS_MAX } from "../limits.ts";
+import type { CallerOptions } from "./caller.ts";
+import { cursorEntriesOf } from "./cursor.ts";
+import type { HranaError } from "./errors.ts";
+import { protocolError, readRequest } from "./request.ts";
+import {
+  errorResult,
+  integerOf,
+  isErrorResult,
+  okResult,
+  type Unchecked,
+} from "./socket_messages.ts";
+import { SocketStream, type SocketStreamOptions } from "./socket_stream.ts";
+
+const TOO_MANY_STREAMS = errorResult({
+  message: `A WebSocket can have at most ${SOCKET_STREAMS_MAX} open streams: close unused ones`,
+  code: "TOO_MANY_STREAMS",
+});
+const TOO_MANY_TEXTS = errorResult({
+  message: `A WebSocket can store at most ${SOCKET_TEXTS_MAX} SQL texts`,
+  code: "SQL_STORE_TOO_MANY",
+});
+const TEXTS_TOO_LARGE = errorResult({
+  message: `The SQL texts of a WebSocket can total ${SOCKET_TEXTS_CHARACTERS_MAX} characters`,
+  code: "SQL_STORE_TOO_LARGE",
+});
+/** These are no protocol errors: a client may use an id before it learns that opening failed. */
+const NO_STREAM = errorResult({ message: "The stream is not open", code: "STREAM_NOT_OPEN" });
+const NO_CURSOR = errorResult({ message: "The cursor is not open", code: "CURSOR_NOT_OPEN" });
+
+export interface SocketRequestsOptions extends SocketStreamOptions {
+  /** The limit on a message, and on the SQL of a request once its stored texts are filled in. */
+  readonly bodyBytesMax: number;
+}
+
+/** The batch of a cursor runs whole when the cursor is opened. */
+interface Cursor {
+  readonly stream: SocketStream;
+  /** The entries not fetched yet, last first; undefined unless the batch has run. */
+  entries: string[] | undefined;
+}
+
+export class SocketRequests {
+  readonly #options: SocketRequestsOptions;
+  readonly #streams = new Map<number, SocketStream>();
+  /** Also has the streams whose `close_stream` is still queued. */
+  readonly #unclosed = new Set<SocketStream>();
+  readonly #cursors = new Map<number, Cursor>();
+  readonly #cursorIds = new Map<SocketStream, number>();
+  readonly #texts = new Map<number, string>();
+  #textCharacters = 0;
+  #unfetchedCharacters = 0;
+
+  constructor(options: SocketRequestsOptions) {
+    this.#options = options;
+  }
+
+  /** Total length of the cursor entries that the client has not fetched. */
+  get unfetchedCharacters(): number {
+    return this.#unfetchedCharacters;
+  }
+
+  /**
+   * Starts a request. Ids are resolved at once, because the client may reuse them in its next one.
+   * @returns its StreamResult, in JSON.
+   * @throws {OperatingError} synchronously, after which the caller must close the socket.
+   */
+  start(request: Unchecked, user: CallerOptions): string | Promise<string> {
+    switch (request.type) {
+      case "open_stream":
+        return this.#openStream(integerOf(request, "stream_id"));
+      case "close_stream":
+        return this.#closeStream(integerOf(request, "stream_id"));
+      case "open_cursor":
+        return this.#openCursor(request, user);
+      case "fetch_cursor":
+        return this.#fetch(integerOf(request, "cursor_id"), integerOf(request, "max_count"));
+      case "close_cursor":
+        return this.#closeCursor(integerOf(request, "cursor_id"));
+      case "store_sql":
+        return this.#storeSql(integerOf(request, "sql_id"), request.sql);
+      case "close_sql":
+        return this.#closeSql(integerOf(request, "sql_id"));
+      case "close":
+      case "cursor":
+        throw protocolError(`Unknown type of request: "${request.type}"`);
+      default: {
+        const resolved = this.#resolve(request);
+        const stream = this.#streams.get(integerOf(request, "stream_id"));
+        return stream?.enqueue(() => stream.run(resolved, user)) ?? NO_STREAM;
+      }
+    }
+  }
+
+  /** Closes all streams. Queued requests fail with `error`; running ones finish first. */
+  async closeAll(error: HranaError): Promise<void> {
+    await Promise.all([...this.#unclosed].map((stream) => {
+      stream.refuse(error);
+      return stream.enqueue(() => stream.close());
+    }));
+  }
+
+  /** Cancels the running requests. */
+  cancelAll(): void {
+    for (const stream of this.#unclosed) stream.cancel();
+  }
+
+  /** The request in its JSON form, with SQL in place of each `sql_id`. */
+  #resolve(value: Unchecked): unknown {
+    const request = readRequest(value, this.#texts);
+    if (!("steps" in request)) return request;
+    const { type, steps } = request;
+    const { bodyBytesMax } = this.#options;
+    if (steps.reduce((sum, { stmt }) => sum + stmt.sql.length, 0) > bodyBytesMax) {
+      const message = `Request too large: a batch has over ${bodyBytesMax} bytes of SQL`;
+      throw new OperatingError("too_large", message);
+    }
+    return { type, batch: { steps } };
+  }
+
+  #openStream(id: number): string {
+    if (this.#streams.has(id)) throw protocolError(`Stream id ${id} is already in use`);
+    if (this.#streams.size >= SOCKET_STREAMS_MAX) return TOO_MANY_STREAMS;
+    const stream = new SocketStream(this.#options);
+    this.#streams.set(id, stream);
+    this.#unclosed.add(stream);
+    return okResult("open_stream");
+  }
+
+  #closeStream(id: number): string | Promise<string> {
+    const stream = this.#streams.get(id);
+    if (stream === undefined) return okResult("close_stream");
+    this.#streams.delete(id);
+    const cursor = this.#takeCursor(this.#cursorIds.get(stream));
+    return stream.enqueue(async () => {
+      this.#consume(cursor?.entries ?? [], Infinity);
+      await stream.close();
+      this.#unclosed.delete(stream);
+      return okResult("close_stream");
+    });
+  }
+
+  #openCursor(request: Unchecked, user: CallerOptions): string | Promise<string> {
+    const id = integerOf(request, "cursor_id");
+    if (this.#cursors.has(id)) throw protocolError(`Cursor id ${id} is already in use`);
+    const resolved = this.#resolve({ type: "cursor", batch: request.batch });
+    const stream = this.#streams.get(integerOf(request, "stream_id"));
+    if (stream === undefined) return NO_STREAM;
+    if (this.#cursorIds.has(stream)) throw protocolError("The stream already has an open cursor");
+    const cursor: Cursor = { stream, entries: undefined };
+    this.#cursors.set(id, cursor);
+    this.#cursorIds.set(stream, id);
+    return stream.enqueue(async () => {
+      const result = await stream.run(resolved, user);
+      if (isErrorResult(result)) return result;
+      cursor.entries = cursorEntriesOf(result).toReversed();
+      for (const entry of cursor.entries) this.#unfetchedCharacters += entry.length;
+      return okResult("open_cursor");
+    });
+  }
+
+  #fetch(id: number, countMax: number): string | Promise<string> {
+    const cursor = this.#cursors.get(id);
+    return cursor?.stream.enqueue(() => {
+      const { entries } = cursor;
+      if (entries === undefined) return NO_CURSOR;
+      const fetched = this.#consume(entries, countMax).join();
+      return okResult("fetch_cursor", `,"entries":[${fetched}],"done":${entries.length === 0}`);
+    }) ?? NO_CURSOR;
+  }
+
+  #closeCursor(id: number): string | Promise<string> {
+    const cursor = this.#takeCursor(id);
+    return cursor?.stream.enqueue(() => {
+      this.#consume(cursor.entries ?? [], Infinity);
+      return okResult("close_cursor");
+    }) ?? okResult("close_cursor");
+  }
+
+  #takeCursor(id: number | undefined): Cursor | undefined {
+    if (id === undefined) return undefined;
+    const cursor = this.#cursors.get(id);
+    this.#cursors.delete(id);
+    if (cursor !== undefined) this.#cursorIds.delete(cursor.stream);
+    return cursor;
+  }
+
+  /** Removes a cursor's next entries. @returns them in order. */
+  #consume(entries: string[], countMax: number): readonly string[] {
+    const taken = entries.splice(Math.max(0, entries.length - countMax)).reverse();
+    for (const entry of taken) this.#unfetchedCharacters -= entry.length;
+    return taken;
+  }
+
+  #storeSql(id: number, sql: unknown): string {
+    if (typeof sql !== "string") throw protocolError("store_sql needs sql");
+    if (this.#texts.has(id)) throw protocolError(`SQL text id ${id} is already in use`);
+    if (this.#texts.size >= SOCKET_TEXTS_MAX) return TOO_MANY_TEXTS;
+    if (this.#textCharacters + sql.length > SOCKET_TEXTS_CHARACTERS_MAX) return TEXTS_TOO_LARGE;
+    this.#texts.set(id, sql);
+    this.#textCharacters += sql.length;
+    return okResult("store_sql");
+  }
+
+  #closeSql(id: number): string {
+    this.#textCharacters -= this.#texts.get(id)?.length ?? 0;
+    this.#texts.delete(id);
+    return okResult("close_sql");
+  }
+}

@@ -1,0 +1,186 @@
+/**
+ * One WebSocket of a libSQL client: authenticates it, enforces its limits and closes it.
+ * socket_requests.ts runs its requests.
+ */
+import { Buffer } from "node:buffer";
+import type { Origin, Users } from "../../auth/users.ts";
+import { runInBackground } from "../../base/background.ts";
+import { type ErrorCode, OperatingError } from "../../base/errors.ts";
+import type { ServerSocket, SocketListener, SocketMessage } from "../../os/websocket.ts";
+import { SOCKET_REQUESTS_MAX, SOCKET_UNREAD_BYTES_MAX } from "../limits.ts";
+import type { BodyReader } from "../request/request_body.ts";
+import type { CallerOptions } from "./caller.ts";
+import { protocolErrorOf, requestError } from "./errors.ts";
+import { protocolError } from "./request.ts";
+import {
+  integerOf,
+  responseMessage,
+  type SocketEncoding,
+  type Unchecked,
+} from "./socket_messages.ts";
+import { SocketRequests, type SocketRequestsOptions } from "./socket_requests.ts";
+
+/** WebSocket close codes (RFC 6455), by the error that ends the session. */
+const CLOSE_CODES: { readonly [code in ErrorCode]?: number } = {
+  not_ready: 1001,
+  bad_request: 1002,
+  too_large: 1009,
+};
+const POLICY_VIOLATION = 1008;
+const REASON_BYTES_MAX = 123;
+
+/** How long a stopping server waits for the last responses and the close frame to be delivered. */
+const CLOSE_MS_MAX = 250;
+
+export interface SocketSessionOptions extends SocketRequestsOptions {
+  /** Undefined if authentication is off. */
+  readonly users: Users | undefined;
+  /** Messages in flight share the node's budget for request bodies. */
+  readonly bodies: BodyReader;
+  readonly crash: (error: unknown) => void;
+}
+
+export interface SocketPeer {
+  readonly socket: ServerSocket;
+  readonly encoding: SocketEncoding;
+  readonly origin: Origin;
+}
+
+export class SocketSession implements SocketListener {
+  readonly #options: SocketSessionOptions;
+  readonly #peer: SocketPeer;
+  readonly #requests: SocketRequests;
+  readonly #ended = Promise.withResolvers<void>();
+  readonly #disconnected = Promise.withResolvers<void>();
+  /** Undefined until `hello` has succeeded. */
+  #user: CallerOptions | undefined;
+  /** Messages start in order. Only `hello` makes the next one wait. */
+  #started: Promise<void> = Promise.resolve();
+  #inFlight = 0;
+  /** While `draining`, running requests still get their responses, and no other one starts. */
+  #state: "open" | "draining" | "closed" = "open";
+
+  constructor(options: SocketSessionOptions, peer: SocketPeer) {
+    this.#options = options;
+    this.#peer = peer;
+    this.#requests = new SocketRequests(options);
+  }
+
+  /** Resolves when the socket and all its streams are closed. */
+  get ended(): Promise<void> {
+    return this.#ended.promise;
+  }
+
+  onMessage(message: SocketMessage): void {
+    if (this.#state !== "open") return;
+    runInBackground(this.#serve(message), (error) => this.#fail(error));
+  }
+
+  onClose(): void {
+    this.#disconnected.resolve();
+    this.#abort(new OperatingError("canceled", "The WebSocket was closed"));
+  }
+
+  /** Closes the socket once its running requests are finished, so that their outcome is known. */
+  drain(cause: OperatingError): void {
+    if (this.#state !== "open") return;
+    this.#state = "draining";
+    runInBackground(this.#end(cause), this.#options.crash);
+  }
+
+  async #serve(message: SocketMessage): Promise<void> {
+    const { bodies, bodyBytesMax } = this.#options;
+    const sizeBytes = Buffer.byteLength(message);
+    if (sizeBytes > bodyBytesMax) {
+      const limit = `${bodyBytesMax} bytes (--http-max-body)`;
+      throw new OperatingError("too_large", `Request too large: its message is over ${limit}`);
+    }
+    if (this.#inFlight >= SOCKET_REQUESTS_MAX) {
+      const text = `Too many requests: ${SOCKET_REQUESTS_MAX} are in flight on this WebSocket`;
+      throw new OperatingError("overloaded", text);
+    }
+    bodies.hold(sizeBytes);
+    this.#inFlight++;
+    try {
+      let response: Promise<void> | undefined;
+      this.#started = this.#started.then(() => {
+        if (this.#state !== "open") return undefined;
+        const decoded: Unchecked = Object(this.#peer.encoding.decode(message));
+        if (decoded.type === "hello") return this.#hello(decoded);
+        response = this.#request(decoded);
+        return undefined;
+      });
+      await this.#started;
+      await response;
+    } finally {
+      this.#inFlight--;
+      bodies.release(sizeBytes);
+    }
+  }
+
+  async #hello({ jwt = null }: Unchecked): Promise<void> {
+    if (jwt !== null && typeof jwt !== "string") throw protocolError("jwt must be a string");
+    const { users, counters } = this.#options;
+    const { origin } = this.#peer;
+    const credentials = users === undefined || jwt === null ? undefined : `Bearer ${jwt}`;
+    if (users !== undefined && !await users.allows(credentials, ["query"], origin)) {
+      counters.add("auth_fail");
+      const message = "The token is missing or wrong, or its user lacks the permission query";
+      const refusal = new OperatingError("unauthorized", message);
+      this.#send(JSON.stringify({ type: "hello_error", error: requestError(refusal) }));
+      throw refusal;
+    }
+    if (users !== undefined) counters.add("auth_ok");
+    const mayWrite = await users?.allows(credentials, ["execute"], origin) ?? true;
+    this.#user = { credentials, mayWrite };
+    this.#send('{"type":"hello_ok"}');
+  }
+
+  /** Not `async`: a malformed request must throw before the next message starts. */
+  #request(message: Unchecked): Promise<void> {
+    if (message.type !== "request") throw protocolError("A message must be a hello or a request");
+    if (this.#user === undefined) throw protocolError("The first message must be a hello");
+    const id = integerOf(message, "request_id");
+    const result = this.#requests.start(Object(message.request), this.#user);
+    return Promise.resolve(result).then((text) => this.#send(responseMessage(id, text)));
+  }
+
+  #send(json: string): void {
+    if (this.#state === "closed") return;
+    const { socket, encoding } = this.#peer;
+    if (socket.bufferedAmount + this.#requests.unfetchedCharacters <= SOCKET_UNREAD_BYTES_MAX) {
+      return socket.send(encoding.encode(json));
+    }
+    const message = `The client has left over ${SOCKET_UNREAD_BYTES_MAX} bytes of results unread`;
+    this.#abort(new OperatingError("overloaded", message));
+  }
+
+  #fail(error: unknown): void {
+    if (!(error instanceof OperatingError)) return this.#options.crash(error);
+    if (error.code !== "overloaded") return this.#abort(error);
+    if (this.#state === "open") this.#options.counters.add("overloaded");
+    this.drain(error);
+  }
+
+  /** Closes the socket at once, and cancels its running requests. */
+  #abort(cause: OperatingError): void {
+    if (this.#state === "closed") return;
+    this.drain(cause);
+    this.#closeSocket(cause);
+    this.#requests.cancelAll();
+  }
+
+  async #end(cause: OperatingError): Promise<void> {
+    await this.#requests.closeAll(protocolErrorOf(cause) ?? requestError(cause));
+    this.#closeSocket(cause);
+    await Promise.race([this.#disconnected.promise, this.#options.clock.sleep(CLOSE_MS_MAX)]);
+    this.#ended.resolve();
+  }
+
+  #closeSocket({ code, message }: OperatingError): void {
+    if (this.#state === "closed") return;
+    this.#state = "closed";
+    const reason = message.slice(0, REASON_BYTES_MAX).replaceAll(/[^ -~]/g, "?");
+    this.#peer.socket.close(CLOSE_CODES[code] ?? POLICY_VIOLATION, reason);
+  }
+}

@@ -1,0 +1,41 @@
+/**
+ * WebSockets of `Deno.serve`. Deno has no setting for the size of a message: it drops the
+ * connection at a frame of 64 MiB, and otherwise delivers the message whole.
+ */
+import { OperatingError } from "../base/errors.ts";
+import type { SocketUpgrade } from "./websocket.ts";
+
+/** Deno pings a silent client, and closes the socket if no pong arrives within this time. */
+const IDLE_SECONDS_MAX = 120;
+
+/** Accepts a handshake. @throws {OperatingError} `bad_request` if it is malformed. */
+export function upgradeRequest(request: Request, { protocol, onOpen }: SocketUpgrade): Response {
+  const { socket, response } = accept(request);
+  // Deno's own `protocol` option fails on a list without spaces, which the `ws` package sends.
+  if (protocol !== undefined) response.headers.set("sec-websocket-protocol", protocol);
+  socket.binaryType = "arraybuffer";
+  socket.onopen = () => {
+    const listener = onOpen({
+      get bufferedAmount() {
+        return socket.bufferedAmount;
+      },
+      send: (message) => {
+        if (socket.readyState === WebSocket.OPEN) socket.send(message);
+      },
+      close: (code, reason) => socket.close(code, reason),
+    });
+    socket.onmessage = ({ data }) =>
+      listener.onMessage(typeof data === "string" ? data : new Uint8Array(data));
+    socket.onclose = socket.onerror = () => listener.onClose();
+  };
+  return response;
+}
+
+function accept(request: Request): Deno.WebSocketUpgrade {
+  try {
+    return Deno.upgradeWebSocket(request, { idleTimeout: IDLE_SECONDS_MAX });
+  } catch (error) {
+    if (!(error instanceof TypeError)) throw error;
+    throw new OperatingError("bad_request", `Invalid WebSocket handshake: ${error.message}`);
+  }
+}
