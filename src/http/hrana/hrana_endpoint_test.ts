@@ -183,3 +183,15 @@ Deno.test("pipelines are counted and timed like rqlite's requests", async () => 
   match(metrics, /^dust_http_pipelines_total 1$/m);
   match(metrics, /^dust_http_request_seconds_count\{endpoint="pipeline"\} 1$/m);
 });
+
+Deno.test("a pipeline that cannot reach the leader still reports the statements that it has run", async () => {
+  const setup = new Setup();
+  Object.assign(setup.database.streams, {
+    hostsTransactions: false,
+    callLeader: () => Promise.reject(new OperatingError("not_leader", "leader not found")),
+  });
+  const { baton, results } = await (await setup.post({ requests: [SELECT, BEGIN, SELECT] })).json();
+  const outcomes = results.map((each: { error?: { code: string } }) => each.error?.code ?? "ok");
+  deepStrictEqual([baton, outcomes], [null, ["ok", "SQLITE_BUSY", "SQLITE_BUSY"]]);
+  strictEqual((await (await setup.post({ requests: [BEGIN] })).json()).code, "SQLITE_BUSY");
+});

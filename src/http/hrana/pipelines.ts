@@ -92,12 +92,21 @@ export class Pipelines {
     caller: Caller,
   ): Promise<PipelineResponse> {
     const results: string[] = [];
+    let hasRunSql = false;
     for (const [at, each] of requests.entries()) {
       const request = stream.read(each);
       if (stream.wouldBegin(request) && !this.#host.hostsTransactions) {
-        const rest = await this.#moveToLeader(stream, requests.slice(at), caller);
+        const remaining = requests.slice(at);
+        const rest = await this.#moveToLeader(stream, remaining, caller).catch((error) => {
+          // An error of the whole pipeline would hide that its earlier statements have committed.
+          const failure = hasRunSql ? protocolErrorOf(error) : undefined;
+          if (failure === undefined) throw error;
+          const result = JSON.stringify({ type: "error", error: failure });
+          return { baton: undefined, results: remaining.map(() => result) };
+        });
         if (rest !== undefined) return { ...rest, results: [...results, ...rest.results] };
       }
+      hasRunSql ||= request.type !== "store_sql";
       results.push(await stream.handle(request, caller));
     }
     // The client will not return, and others may be waiting for its lock.
