@@ -29,6 +29,9 @@ export interface DecisionsOptions {
   readonly onWaiting: (index: number) => void;
 }
 
+/** Ends an interactive transaction with an endless statement, as its time limit would. */
+const TRANSACTION_POLLS_MAX = 1_000;
+
 /** One per replica. It outlives the writer, as the log does. */
 export class Decisions implements Supervisor {
   readonly #options: DecisionsOptions;
@@ -38,6 +41,7 @@ export class Decisions implements Supervisor {
   readonly #given = new Map<number, { readonly decision: Decision; readonly arrival: Arrival }>();
   #report: LongWriteReport | undefined;
   #nowMs = 0;
+  #transactionPolls = 0;
 
   constructor(options: DecisionsOptions) {
     this.#options = options;
@@ -73,6 +77,15 @@ export class Decisions implements Supervisor {
     this.#nowMs++;
     const decision = this.#given.get(index)?.decision ?? this.#arrived(index);
     return decision === undefined ? "none" : decision.decision === "run" ? "run" : "stop";
+  }
+
+  /** Call before an interactive transaction. */
+  onTransaction(): void {
+    this.#transactionPolls = 0;
+  }
+
+  transactionSignal(): Signal {
+    return ++this.#transactionPolls > TRANSACTION_POLLS_MAX ? "stop" : "none";
   }
 
   memoryBytes(): number {

@@ -5,8 +5,10 @@
  */
 import { CommandEncoder, stampCommand } from "../../src/command/command_encoder.ts";
 import { APPLY_VERSION } from "../../src/command/command_format.ts";
+import { type ConnectionState, connectionText } from "../../src/command/connection_state.ts";
 import { FORMAT } from "../../src/command/request.ts";
 import type { Value } from "../../src/command/value.ts";
+import { alterColumn, connectionState, localRead, setting, temporary } from "./connections.ts";
 import { Draw } from "./draw.ts";
 import { firstSchema, joining, planning, schemaChange } from "./schema.ts";
 import {
@@ -40,6 +42,9 @@ export interface GeneratedEntry {
   readonly applyVersion: number;
   readonly statements: readonly GeneratedStatement[];
   readonly isTransaction: boolean;
+  /** Whether the leader first runs it as an interactive transaction (interactive.ts). */
+  readonly isInteractive: boolean;
+  readonly connection: ConnectionState | undefined;
   readonly isRows: boolean;
   readonly nowMs: number;
   readonly elapsedMs: number;
@@ -53,6 +58,11 @@ const STATEMENTS_MAX = 5;
 const FIRST_MS = Date.UTC(2024, 1, 28, 23, 59, 0);
 const ENDLESS_SHARE = 0.0005;
 const VACUUM_SHARE = 0.002;
+/** Shares of the entries of apply version 2. */
+const CONNECTION_SHARE = 0.4;
+const INTERACTIVE_SHARE = 0.15;
+/** Share of entries that begin by creating a temporary object. */
+const TEMPORARY_SHARE = 0.08;
 const KEY_SHARE = 0.12;
 /** Share of entries with a key that are retried immediately. */
 const AGAIN_SHARE = 0.3;
@@ -96,13 +106,17 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
     } else if (seed % 2 === 1 && number % KEEP_CHANGES_TURN === 1) {
       entries.push(ownEntry("keep_changes", { number, nowMs }));
     }
+    const applyVersion = 1 + Math.floor(number / VERSION_TURN) % APPLY_VERSION;
+    const mayConnect = applyVersion >= 2 && number >= 2 * schema.length;
     entries.push({
       number: entries.length,
       own: undefined,
       timeoutMs: TIMEOUTS_MS[number % TIMEOUTS_MS.length] ?? 0,
-      applyVersion: 1 + Math.floor(number / VERSION_TURN) % APPLY_VERSION,
+      applyVersion,
       statements: number < 2 * schema.length ? statements : lengthened(statements, number),
       isTransaction: draw.happens(0.25),
+      isInteractive: mayConnect && key === undefined && draw.happens(INTERACTIVE_SHARE),
+      connection: mayConnect && draw.happens(CONNECTION_SHARE) ? connectionState(draw) : undefined,
       isRows: draw.happens(0.4),
       nowMs,
       elapsedMs: Math.max(0, Math.min(stepMs, 1000)),
@@ -156,6 +170,8 @@ function ownEntry(
     applyVersion: APPLY_VERSION,
     statements: [],
     isTransaction: false,
+    isInteractive: false,
+    connection: undefined,
     isRows: false,
     nowMs,
     elapsedMs: 0,
@@ -168,7 +184,8 @@ function ownEntry(
 function drawEntry(draw: Draw, recent: GeneratedStatement[]): GeneratedStatement[] {
   if (draw.happens(VACUUM_SHARE)) return [{ sql: draw.mark("VACUUM", "VACUUM"), ...draw.take() }];
   const count = draw.happens(0.4) ? 1 : 1 + draw.below(STATEMENTS_MAX);
-  return Array.from({ length: count }, () => {
+  const first = draw.happens(TEMPORARY_SHARE) ? [{ sql: temporary(draw), ...draw.take() }] : [];
+  const rest = Array.from({ length: count }, () => {
     if (recent.length > 0 && draw.happens(REPEATED_SHARE)) return draw.pick(recent);
     const sql = draw.happens(0.06) ? severalStatements(draw) : oneStatement(draw);
     const statement = { sql, ...draw.take() };
@@ -176,6 +193,7 @@ function drawEntry(draw: Draw, recent: GeneratedStatement[]): GeneratedStatement
     else recent[draw.below(REPEATED_COUNT)] = statement;
     return statement;
   });
+  return [...first, ...rest];
 }
 
 /**
@@ -218,6 +236,10 @@ function oneStatement(draw: Draw): string {
     [6, () => prune(draw)],
     [4, () => control(draw)],
     [3, () => pragma(draw)],
+    [3, () => setting(draw)],
+    [3, () => localRead(draw)],
+    [2, () => alterColumn(draw)],
+    [1, () => temporary(draw)],
     [4, () => hostile(draw)],
   ]);
 }
@@ -226,14 +248,19 @@ const encoder = new CommandEncoder();
 
 /** Encodes an entry's command, stamped as the leader would. The caller owns the bytes. */
 export function encodeEntry(entry: GeneratedEntry): Uint8Array<ArrayBuffer> {
-  const { nowMs, elapsedMs, seed, key, timeoutMs, applyVersion } = entry;
+  const { nowMs, elapsedMs, seed, key, timeoutMs, applyVersion, connection } = entry;
   const payload = encoder.encode(
     entry.own === "set_time" ? { kind: "set_time", nowMs: 0 } : entry.own === "keep_changes"
       // Change events of the latest entries are still in flight.
       ? { kind: "keep_changes", deliveredIndex: Math.max(0, entry.number - 20) }
       : {
         kind: "execute",
-        options: { transaction: entry.isTransaction, rows: entry.isRows, timeoutMs },
+        options: {
+          transaction: entry.isTransaction,
+          rows: entry.isRows,
+          timeoutMs,
+          ...connection && { connection },
+        },
         nowMs: 0,
         elapsedMs: 0,
         seed: 0n,
@@ -262,7 +289,8 @@ export function describeEntry(entry: GeneratedEntry): string {
     entry.own ?? "",
     `apply version ${entry.applyVersion}`,
     entry.timeoutMs > 0 ? `db_timeout ${entry.timeoutMs} ms` : "",
-    entry.isTransaction ? "transaction" : "",
+    entry.isInteractive ? "interactive" : entry.isTransaction ? "transaction" : "",
+    entry.connection === undefined ? "" : `connection ${connectionText(entry.connection)}`,
     entry.isRows ? "rows" : "",
     entry.key ?? "",
   ]

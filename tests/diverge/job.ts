@@ -21,7 +21,11 @@ export interface Job {
   readonly table?: string;
   /** The decisions of the first replica, for the others. */
   readonly decisions?: readonly Decision[];
+  readonly transactions?: Transactions;
 }
+
+/** The commands that the first replica's interactive transactions made, in hex, by entry number. */
+export type Transactions = Readonly<Record<number, string>>;
 
 /** What a replica did with long writes (A4). */
 export interface LongWrites {
@@ -57,5 +61,6 @@ export interface Report {
   /** The actions taken between entries, by kind. */
   readonly deeds: readonly string[];
   readonly longWrites: LongWrites;
+  readonly transactions: Transactions;
   readonly rows?: readonly string[];
 }

@@ -9,6 +9,8 @@ const BATCHES = "src/state_machine/writer/batch_runner.ts";
 const WRITES = "src/state_machine/writer/client_write.ts";
 const ENTRIES = "src/state_machine/writer/entry_runner.ts";
 const STATEMENTS = "src/state_machine/writer/statement_runner.ts";
+const SETTINGS = "src/state_machine/sql/connection_settings.ts";
+const TRANSACTION = "src/state_machine/writer/open_transaction.ts";
 const POLICY = "src/state_machine/sql/sql_policy.ts";
 
 const CHANCE_AND_TIME: readonly PlantedBug[] = [
@@ -19,7 +21,7 @@ const CHANCE_AND_TIME: readonly PlantedBug[] = [
   }),
   bug("chance_not_frozen", "random() is ours (rule Q4)", {
     in: "src/state_machine/determinism/deterministic_functions.ts",
-    find: '  define("random", 0, () => options.random.int64());\n',
+    find: '  define("random", 0, () => random.int64());\n',
     replace: "",
   }),
   bug("clock_not_frozen", "the clock stands still within an entry (rule Q9)", {
@@ -46,8 +48,8 @@ const CHANCE_AND_TIME: readonly PlantedBug[] = [
 
 const LEAKS: readonly PlantedBug[] = [
   bug("last_insert_rowid_leaks", "nothing leaks between entries (rule Q6)", {
-    in: WRITES,
-    find: "    context.session.connection.setLastInsertRowid(0);\n",
+    in: SETTINGS,
+    find: "    connection.setLastInsertRowid(state?.lastInsertRowid ?? 0);\n",
     replace: "",
   }),
   bug("changes_leaks", "nothing leaks between entries (rule Q6)", {
@@ -56,9 +58,9 @@ const LEAKS: readonly PlantedBug[] = [
     replace: "",
   }),
   bug("total_changes_leaks", "nothing leaks between entries (rule Q6)", {
-    in: WRITER,
-    find: "this.connection.totalChanges - this.#context.totalChangesBefore",
-    replace: "this.connection.totalChanges",
+    in: SETTINGS,
+    find: "    this.#totalChangesBefore = connection.totalChanges;\n",
+    replace: "",
   }),
   bug("deferred_keys_leak", "nothing leaks between entries (rule Q6)", {
     in: WRITES,
@@ -80,15 +82,36 @@ const LEAKS: readonly PlantedBug[] = [
     find: "    if (this.#session.schemaTouched) this.#session.reloadSchema();\n",
     replace: "",
   }),
-  bug("foreign_keys_of_the_node", "settings are replicated (fault S25)", {
-    in: WRITER,
-    find: "    setSwitches(this.connection, { foreignKeys: record.foreignKeys, trustedSchema });\n",
-    replace: "    setSwitches(this.connection, { foreignKeys: false, trustedSchema });\n",
+  bug("foreign_keys_of_the_last_entry", "settings are replicated (fault S25)", {
+    in: WRITES,
+    find: "    context.settings.applyForeignKeys(record);\n",
+    replace: "",
   }),
   bug("setting_survives_rollback", "a batch that starts over starts as it began (rule A4c)", {
     in: BATCHES,
-    find: "    if (foreignKeys !== this.#committed.foreignKeys) {",
-    replace: "    if (foreignKeys !== foreignKeys) {",
+    find: "    this.#context.record = { ...this.#committed };\n",
+    replace:
+      "    this.#context.record = { ...this.#committed, foreignKeys: this.#context.record.foreignKeys };\n",
+  }),
+  bug("switches_leak", "a connection's switches end with its entry (rule F4)", {
+    in: SETTINGS,
+    find: "    this.#switches = state?.switches ?? 0;\n",
+    replace: "    this.#switches = state?.switches ?? this.#switches;\n",
+  }),
+  bug("temporary_objects_leak", "temporary objects end with their entry (rule Q6)", {
+    in: BATCHES,
+    find: "        if (this.#temporary.hasObjects) to = at + 1;\n",
+    replace: "",
+  }),
+  bug("local_read_is_cached", "a transaction's queries leave no trace (rule F2)", {
+    in: TRANSACTION,
+    find: "      if (authorizer.hasUsedLocal) session.cache.forget(sql);\n",
+    replace: "",
+  }),
+  bug("table_list_of_the_connection", "results do not follow a replica's past (rule Q5)", {
+    in: ENTRIES,
+    find: "    if (info.listsTables) session.reloadSchema();\n",
+    replace: "",
   }),
 ];
 

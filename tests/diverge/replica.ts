@@ -14,12 +14,16 @@ import { copyState, createStateFile } from "../../src/state_machine/storage/stat
 import { applyOnce, CLUSTER_ID, CONFIGURATION } from "../../src/state_machine/testing/fixtures.ts";
 import { Writer } from "../../src/state_machine/writer/writer.ts";
 import type { BatchOutcome } from "../../src/state_machine/writer/batch_runner.ts";
+import { FEATURE_LEVEL } from "../../src/command/feature_level.ts";
+import { KIND, OFFSET } from "../../src/command/command_format.ts";
 import { FORMAT } from "../../src/command/request.ts";
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import type { ApplyEntry, Decision } from "../../src/node/ports.ts";
 import { stream } from "../sim/chance.ts";
 import type { Chance } from "../sim/chance.ts";
 import { Decisions } from "./decisions.ts";
+import type { GeneratedEntry } from "./generated_log.ts";
+import { type InteractiveOutcome, runInteractive } from "./interactive.ts";
 import { type Manner, placeOf } from "./manners.ts";
 
 /** Low, so that endless writes are cheap. */
@@ -73,6 +77,7 @@ export class Replica implements Disposable {
       identity: { clusterId: CLUSTER_ID, configuration: CONFIGURATION },
       foreignKeys: options.seed % 2 === 0,
       softLimitSteps: SOFT_LIMIT_STEPS,
+      featureLevel: FEATURE_LEVEL,
     });
     this.#writer = this.#open();
   }
@@ -120,6 +125,12 @@ export class Replica implements Disposable {
     }
   }
 
+  /** Runs an interactive transaction as the leader. */
+  transact(entry: GeneratedEntry): Promise<InteractiveOutcome> {
+    this.decisions.onTransaction();
+    return runInteractive(this.#writer, entry);
+  }
+
   #disarm(): void {
     this.#killAfter = Infinity;
     this.#killsWaiting = false;
@@ -127,6 +138,8 @@ export class Replica implements Disposable {
 
   /** Runs a payload speculatively. Whatever the result, it must leave no effect. */
   #speculate(payload: Uint8Array): void {
+    if (payload[OFFSET.kind] !== KIND.execute) return;
+    this.decisions.onTransaction();
     this.#writer.runStep({ id: 1, isFirst: true, payload, format: 0, keepsReads: false });
     this.#writer.rollback(1);
   }

@@ -66,6 +66,10 @@ class Counter {
   add(entry: GeneratedEntry, answer: EntryResult | undefined): void {
     const results = typeof answer === "string" ? JSON.parse(answer) : [];
     if (entry.key !== undefined) this.#one({ marks: ["idempotency key"] }, {});
+    if (entry.connection !== undefined) this.#one({ marks: ["connection"] }, {});
+    if (entry.isInteractive) {
+      this.#one({ marks: ["interactive"] }, results[entry.statements.length]);
+    }
     const run = entry.statements.filter(({ sql }) => sql !== "");
     run.forEach((statement, at) => this.#one(statement, results[at]));
   }
@@ -86,6 +90,7 @@ class Run {
   readonly #replica: Replica;
   readonly #checkpoints: Checkpoint[] = [];
   readonly #counter = new Counter();
+  readonly #transactions: Record<number, string>;
   #waiting: GeneratedEntry[] = [];
   #entryCount = 0;
   #statementCount = 0;
@@ -94,15 +99,16 @@ class Run {
     this.#job = job;
     this.#manner = manner;
     this.#replica = replica;
+    this.#transactions = { ...job.transactions };
   }
 
-  run(): Report {
+  async run(): Promise<Report> {
     const replica = this.#replica;
     let faults: readonly string[] = [];
     let error: string | undefined;
     let rows: readonly string[] | undefined;
     try {
-      this.#applyAll();
+      await this.#applyAll();
       faults = integrityFaults(replica.path);
       if (this.#job.table !== undefined) rows = contentRows(replica.path, this.#job.table);
     } catch (caught) {
@@ -117,21 +123,36 @@ class Run {
       counts: this.#counter.counts,
       deeds: [...replica.decisions.deeds, ...replica.deeds],
       longWrites: replica.decisions.summary,
+      transactions: this.#transactions,
       ...(rows === undefined ? {} : { rows }),
     };
   }
 
-  #applyAll(): void {
+  async #applyAll(): Promise<void> {
     const entries = entriesOf(this.#job);
-    entries.forEach((entry, number) => {
+    for (const [number, entry] of entries.entries()) {
+      if (entry?.isInteractive && this.#job.transactions === undefined) await this.#transact(entry);
       if (entry !== undefined) this.#waiting.push(entry);
       const isCheckpoint = (number + 1) % this.#job.every === 0 || number === entries.length - 1;
-      if (!isCheckpoint && !this.#replica.endsBatch(number)) return;
+      if (!isCheckpoint && !this.#replica.endsBatch(number)) continue;
       const isEmpty = this.#waiting.length === 0;
       this.#flush(number);
       if (!isEmpty) this.#replica.rest(number);
       if (isCheckpoint) this.#checkpoints.push(this.#checkpoint(number));
-    });
+    }
+  }
+
+  /** As under the write lock, all earlier entries are applied first. */
+  async #transact(entry: GeneratedEntry): Promise<void> {
+    this.#flush(entry.number - 1);
+    const { payload, results } = await this.#replica.transact(entry);
+    this.#transactions[entry.number] = payload.toHex();
+    this.#counter.add(entry, `[${results.join()}]`);
+  }
+
+  #payloadOf(entry: GeneratedEntry): Uint8Array {
+    const hex = this.#transactions[entry.number];
+    return hex === undefined ? encodeEntry(entry) : Uint8Array.fromHex(hex);
   }
 
   #flush(number: number): void {
@@ -143,7 +164,7 @@ class Run {
       index: logIndex(from + at),
       term: term(GENESIS),
       kind: "normal",
-      payload: encodeEntry(entry),
+      payload: this.#payloadOf(entry),
       format: formatOf(this.#manner),
       configuration: undefined,
     }));
@@ -151,7 +172,9 @@ class Run {
     this.#entryCount += batch.length;
     batch.forEach((entry, at) => {
       this.#statementCount += entry.statements.length;
-      if (this.#manner.answers === "plain") this.#counter.add(entry, answers[at]);
+      if (this.#manner.answers !== "plain") return;
+      if (entry.isInteractive) assertNoConflict(entry, answers[at]);
+      else this.#counter.add(entry, answers[at]);
     });
   }
 
@@ -167,14 +190,20 @@ class Run {
   }
 }
 
-function runJob(job: Job, manner: Manner): Report {
+/** Nothing came between the transaction and its entry, so the entry must give the same results. */
+function assertNoConflict({ number }: GeneratedEntry, answer: EntryResult | undefined): void {
+  if (typeof answer !== "object" || !("error" in answer)) return;
+  throw new Error(`The interactive transaction of entry ${number} did not commit: ${answer.error}`);
+}
+
+async function runJob(job: Job, manner: Manner): Promise<Report> {
   const folder = Deno.makeTempDirSync({
     dir: placeOf(manner, job.seed).parent,
     prefix: "dust-diverge-",
   });
   try {
     using replica = new Replica({ manner, folder, seed: job.seed, told: job.decisions });
-    return new Run(job, manner, replica).run();
+    return await new Run(job, manner, replica).run();
   } finally {
     Deno.removeSync(folder, { recursive: true });
   }
@@ -199,7 +228,7 @@ async function main(): Promise<void> {
   Deno.env.set("TZ", "UTC");
   skewDefaultClock(manner.clockOffsetMs);
   for await (const line of inputLines()) {
-    const report = JSON.stringify(runJob(JSON.parse(line) as Job, manner));
+    const report = JSON.stringify(await runJob(JSON.parse(line) as Job, manner));
     const bytes = new TextEncoder().encode(`${report}\n`);
     for (let at = 0; at < bytes.length;) at += Deno.stdout.writeSync(bytes.subarray(at));
   }

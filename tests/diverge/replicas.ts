@@ -118,6 +118,7 @@ const NOTHING: Report = {
   counts: {},
   deeds: [],
   longWrites: { decisions: [], abortable: [] },
+  transactions: {},
 };
 
 function readerOf(process: Deno.ChildProcess): ReadableStreamDefaultReader<string> {
@@ -150,7 +151,11 @@ export class Replicas implements AsyncDisposable {
     const first = await assertDefined(leader, "Replicas: no manners").run(job);
     // Without the leader's decisions, an endless write would hang the others.
     if (first.error !== undefined) return { reports: [first], failure: judge([first]) };
-    const told = { ...job, decisions: first.longWrites.decisions };
+    const told = {
+      ...job,
+      decisions: first.longWrites.decisions,
+      transactions: first.transactions,
+    };
     const reports = [first, ...await Promise.all(followers.map((process) => process.run(told)))];
     return { reports, failure: judge(reports) };
   }

@@ -22,7 +22,18 @@ const IN_SCHEMA: Place = { columns: [], isBound: false, depth: 2 };
 const PURE_IN_SCHEMA: Place = { columns: ["a", "b"], isBound: false, isPure: true, depth: 2 };
 const OF_ROW: Place = { columns: ["new.a", "new.b"], isBound: false, depth: 2 };
 
-const TYPES = ["", "", "INTEGER", "REAL", "TEXT", "BLOB", "NUMERIC", "DATETIME", "BOOLEAN"];
+/** Declared types of columns. */
+export const TYPES: readonly string[] = [
+  "",
+  "",
+  "INTEGER",
+  "REAL",
+  "TEXT",
+  "BLOB",
+  "NUMERIC",
+  "DATETIME",
+  "BOOLEAN",
+];
 const CONFLICTS = ["", "", "", " ON CONFLICT IGNORE", " ON CONFLICT REPLACE", " ON CONFLICT FAIL"];
 const KEY_ACTIONS = ["CASCADE", "SET NULL", "SET DEFAULT", "RESTRICT", "NO ACTION"];
 
