@@ -84,7 +84,7 @@ function migrationProgram(url: string, migrators: number): string {
     const results = await Promise.allSettled(
       engines.map((engine) => engine.applyMigrations({ migrationsList, filters })),
     );
-    // Prisma takes no lock here, and mistakes another instance's running migration for a failed one.
+    // The instances do not exclude each other, so one may take a running migration for a failed one.
     for (const { reason } of results) if (reason) assert.match(String(reason), /failed migrations/);`;
 }
 
