@@ -153,7 +153,8 @@ Deno.test("writerFailure() blames the entry for bugs, and the machine for disk e
   for (const error of [...machine, ...[IOERR_WRITE, CANTOPEN].map(sqlite)]) {
     deepStrictEqual(judge(error), [false, false], error.message);
   }
-  connection.exec(`CREATE TABLE t(a CHECK(a > 0));
-    PRAGMA ignore_check_constraints=ON; INSERT INTO t VALUES(0); PRAGMA ignore_check_constraints=OFF`);
+  connection.exec(`CREATE TABLE t(a, b); CREATE INDEX i ON t(a); INSERT INTO t VALUES(1, 2);
+    PRAGMA writable_schema=ON; UPDATE sqlite_schema SET sql='CREATE INDEX i ON t(b)' WHERE name='i';
+    PRAGMA writable_schema=RESET`);
   deepStrictEqual(judge(sqlite(CORRUPT)), [false, true], "the integrity check fails");
 });
