@@ -85,13 +85,13 @@ async function exercise(
   strictEqual(await rows(NAME_COLUMN), `[[1,"'x'"]]`);
   strictEqual(await rows(POSTS), ALL_POSTS);
 
-  // In the dialect sqlite, push sends PRAGMA foreign_keys=OFF on a stream of its own, and so
-  // rebuilds a table with foreign keys on. There it only has to recognize the migrated schema.
-  const value = dialect === "turso" ? "y" : "x";
-  project.write("schema.js", schema(`.notNull().default("${value}")`));
-  const pushed = await project.run("drizzle-kit push --force");
-  match(pushed, dialect === "turso" ? /Changes applied/ : /No changes detected/);
-  strictEqual(await rows(NAME_COLUMN), `[[1,"'${value}'"]]`);
+  // In the dialect sqlite, push turns foreign keys off on one stream, and drops the table on another.
+  // It also sends the CREATE INDEX of a rebuilt table twice, so the unique index goes first.
+  project.write("schema.js", schema('.notNull().default("x")').replace(".unique()", ""));
+  await project.run("drizzle-kit push --force");
+  project.write("schema.js", schema('.notNull().default("y")').replace(".unique()", ""));
+  match(await project.run("drizzle-kit push --force"), /Changes applied/);
+  strictEqual(await rows(NAME_COLUMN), `[[1,"'y'"]]`);
   strictEqual(await rows(POSTS), ALL_POSTS);
 
   await project.runModule(program(url, CASCADE));

@@ -98,6 +98,23 @@ export class ConnectionSettings {
     this.#applied.foreignKeys = foreignKeys;
   }
 
+  /**
+   * Runs a DROP. With foreign keys on, DROP TABLE first deletes all rows, which cascades. Tools that
+   * rebuild a table turn them off for that, but some do it on a stream of their own, where it has no
+   * effect. So DROP cascades only on a connection that has itself turned foreign keys on.
+   */
+  drop<Result>(run: () => Result): Result {
+    const isDefault = this.hasConnection && (this.#switches & FOREIGN_KEYS_CHOSEN) === 0;
+    if (!isDefault || !this.foreignKeys) return run();
+    const { connection } = this.#session;
+    setSwitches(connection, { foreignKeys: false });
+    try {
+      return run();
+    } finally {
+      setSwitches(connection, { foreignKeys: true });
+    }
+  }
+
   /** Sets a pragma for which `isSetting` holds. For foreign keys, call `applyForeignKeys` next. */
   set({ name, value = "" }: Pragma, { isInTransaction }: { isInTransaction: boolean }): void {
     const isForKeys = name === "foreign_keys" || name === "defer_foreign_keys";

@@ -172,3 +172,24 @@ Deno.test("Rows stored with CHECK constraints or foreign keys off are not report
   ok(writerFailure(corrupt, undefined).isStateDamaged);
   ok(!writerFailure(corrupt, failed).isStateDamaged);
 });
+
+Deno.test("DROP TABLE cascades only on a connection that has turned foreign keys on itself", () => {
+  for (const [pragmas, left] of [[[], 1], [["PRAGMA foreign_keys=ON"], 0]] as const) {
+    using database = open({ hasConnection: false });
+    database.write([
+      "PRAGMA foreign_keys=ON",
+      "INSERT INTO p VALUES(1)",
+      "INSERT INTO c VALUES(1)",
+    ]);
+    database.connection = NEW_CONNECTION;
+    const again = "CREATE TABLE p(a INTEGER PRIMARY KEY)";
+    const outcomes = database.write([
+      ...pragmas,
+      "DROP TABLE p",
+      again,
+      ORPHAN,
+      "SELECT count(*) FROM c",
+    ]);
+    deepStrictEqual(outcomes.slice(-2), [VIOLATED, [[left]]]);
+  }
+});

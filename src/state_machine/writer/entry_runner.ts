@@ -33,7 +33,7 @@ import { isVacuumInto } from "../sql/sql_keyword.ts";
 import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
 import type { StatementInfo } from "../sql/sql_session.ts";
 import type { EntryResult } from "../../node/ports.ts";
-import { resultMessage, type StatementRunner } from "./statement_runner.ts";
+import { resultMessage, type StatementOutcome, type StatementRunner } from "./statement_runner.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";
 import type { WriterContext } from "./writer_context.ts";
 
@@ -373,7 +373,9 @@ export class EntryRunner {
       this.#refuseVacuum({ isAutocommitted, isOnly: info.isOnlyStatement && number === 0 });
     }
     const { format } = this.#options;
-    const outcome = this.#runner.run(statement, info, { format, number, isAutocommitted, isQuery });
+    const run = (): StatementOutcome =>
+      this.#runner.run(statement, info, { format, number, isAutocommitted, isQuery });
+    const outcome = info.keyword === "DROP" ? settings.drop(run) : run();
     return outcome.rows ?? this.#counters(info, outcome.seconds);
   }
 
