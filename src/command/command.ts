@@ -17,6 +17,8 @@ export interface Statement {
   readonly sql: string;
   readonly positional: readonly Value[];
   readonly named: readonly NamedValue[];
+  /** The SQL of a load: all of it takes effect or none, and an error names its line. */
+  readonly isScript?: boolean;
 }
 
 /** Client SQL: the statements of one request, in order. */
@@ -57,6 +59,8 @@ export interface ExecuteOptions {
   readonly replay?: Replay;
   /** Set when the client has a connection, whose state the statements begin with (F4). */
   readonly connection?: ConnectionState;
+  /** The name of a file that replaces the database (loads, S6). The statements then do not run. */
+  readonly loadedFile?: string;
 }
 
 /** Makes an interactive transaction commit with the results that its client saw, or not at all. */

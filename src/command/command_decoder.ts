@@ -63,7 +63,7 @@ function decodeCheckResult(reader: CommandReader): CheckResultCommand {
 
 function decodeExecute(reader: CommandReader): Command {
   const { nowMs, elapsedMs, lastWriteIndexMax, timeoutMs, flags } = reader;
-  const { replay, connection } = reader;
+  const { replay, connection, loadedFile } = reader;
   const seed = reader.seed();
   const retry = decodeDedupId(reader);
   const statements: Statement[] = [];
@@ -77,6 +77,7 @@ function decodeExecute(reader: CommandReader): Command {
       ...(lastWriteIndexMax === undefined ? {} : { lastWriteIndexMax }),
       ...(replay === undefined ? {} : { replay }),
       ...(connection === undefined ? {} : { connection }),
+      ...(loadedFile === undefined ? {} : { loadedFile }),
     },
     nowMs,
     elapsedMs,
@@ -109,7 +110,7 @@ function decodeStatement(reader: CommandReader): Statement {
     const name = decodeText({ bytes, from: reader.nameFrom, to: reader.nameTo });
     named.push({ name, value: decodeValue(reader) });
   }
-  return { sql, positional, named };
+  return { sql, positional, named, ...(reader.isScript ? { isScript: true } : {}) };
 }
 
 function decodeValue(reader: CommandReader): Value {

@@ -31,6 +31,7 @@ import {
   OFFSET,
   REPLAY_BYTES,
   STATEMENT_BYTES_MIN,
+  STATEMENT_FLAG_SCRIPT,
   TAG,
 } from "./command_format.ts";
 import { CONNECTION_BYTES, type ConnectionState, writeConnection } from "./connection_state.ts";
@@ -168,6 +169,7 @@ export class CommandEncoder {
     if (retry !== undefined) flags |= dedupFlag(retry);
     if (options.replay !== undefined) flags |= FLAG.replay;
     if (options.connection !== undefined) flags |= FLAG.connection;
+    if (options.loadedFile !== undefined) flags |= FLAG.load;
     const from = this.#at;
     this.#header({ kind: KIND.execute, flags });
     setTimes(this.#view, from, command);
@@ -178,6 +180,7 @@ export class CommandEncoder {
     if (retry !== undefined) this.#raw(encodeDedupId(retry));
     if (options.replay !== undefined) this.#replay(options.replay);
     if (options.connection !== undefined) this.#connection(options.connection);
+    if (options.loadedFile !== undefined) this.#text(options.loadedFile);
     for (const statement of statements) this.#statement(statement);
   }
 
@@ -194,7 +197,7 @@ export class CommandEncoder {
 
   #statement(statement: Statement): void {
     const { positional, named } = statement;
-    this.#byte(0);
+    this.#byte(statement.isScript === true ? STATEMENT_FLAG_SCRIPT : 0);
     this.#text(statement.sql);
     this.#uint32(positional.length);
     this.#uint32(named.length);

@@ -9,7 +9,7 @@
  *    4  u32  database id         28  u32  count of statements
  *                                32  optional sections, in the order of their flag bits; the body
  *
- *   execute   per statement: u8 flags (0) | u32 length, SQL | u32 count of positional values |
+ *   execute   per statement: u8 flags | u32 length, SQL | u32 count of positional values |
  *             u32 count of named values | the values | per named value: u32 length, name | value
  *   value     u8 tag, then: null nothing | i32 | i64 | f64 | u32 length, UTF-8 | u32 length, bytes
  *   key, session   the optional section of a deduplicated write: see deduplication.ts
@@ -58,7 +58,8 @@ export const KIND = {
 /**
  * Bits of the byte at `OFFSET.flags`. Some add a section after the header: `lastWriteIndexMax` a
  * u64; `key` or `session` (never both) a deduplication id; `replay` u64 now, u64 seed and the
- * expected digest as a u64; `connection` the state in connection_state.ts.
+ * expected digest as a u64; `connection` the state in connection_state.ts; `load` a u32 length and the
+ * name of a file (load_name.ts).
  */
 export const FLAG = {
   transaction: 1,
@@ -67,13 +68,17 @@ export const FLAG = {
   key: 8,
   session: 16,
   replay: 32,
-  /** From feature level 2 on. */
+  /** These two exist from feature level 2 on. */
   connection: 64,
+  load: 128,
 } as const;
 
 /** All flags that this build knows. */
 export const FLAGS_KNOWN = FLAG.transaction | FLAG.rows | FLAG.lastWriteIndexMax | FLAG.key |
-  FLAG.session | FLAG.replay | FLAG.connection;
+  FLAG.session | FLAG.replay | FLAG.connection | FLAG.load;
+
+/** The only flag of a statement, from feature level 2 on: `Statement.isScript`. */
+export const STATEMENT_FLAG_SCRIPT = 1;
 
 /** The type tag that precedes a value. */
 export const TAG = { null: 0, int32: 1, int64: 2, real: 3, text: 4, blob: 5 } as const;

@@ -24,9 +24,11 @@ import {
   LITTLE_ENDIAN,
   OFFSET,
   STATEMENT_BYTES_MIN,
+  STATEMENT_FLAG_SCRIPT,
   TAG,
 } from "./command_format.ts";
 import { CONNECTION_BYTES, type ConnectionState, readConnection } from "./connection_state.ts";
+import { parseStagedName } from "./load_name.ts";
 
 const TWO_TO_32 = 2 ** 32;
 
@@ -68,6 +70,8 @@ export class CommandReader {
   replay: Replay | undefined = undefined;
   /** Execute: set if the client has a connection. */
   connection: ConnectionState | undefined = undefined;
+  /** Execute: the name of the file that replaces the database, if any. */
+  loadedFile: string | undefined = undefined;
   /** Execute: the statements are the bytes `[bodyFrom, bodyTo)`. */
   bodyFrom = 0;
   bodyTo = 0;
@@ -100,6 +104,7 @@ export class CommandReader {
   /** Statement: its SQL is the bytes `[sqlFrom, sqlTo)`; how many values it has. */
   sqlFrom = 0;
   sqlTo = 0;
+  isScript = false;
   positionalCount = 0;
   namedCount = 0;
   /** Named value: its name is the bytes `[nameFrom, nameTo)`. */
@@ -207,6 +212,7 @@ export class CommandReader {
     if ((this.flags & (FLAG.key | FLAG.session)) !== 0) this.#openDedupId();
     this.replay = (this.flags & FLAG.replay) === 0 ? undefined : this.#takeReplay();
     this.connection = (this.flags & FLAG.connection) === 0 ? undefined : this.#takeConnection();
+    this.loadedFile = (this.flags & FLAG.load) === 0 ? undefined : this.#takeFileName();
     this.bodyFrom = this.#at;
     this.bodyTo = this.#to;
     this.statementCount = view.getUint32(from + OFFSET.statementCount, LITTLE_ENDIAN);
@@ -227,6 +233,13 @@ export class CommandReader {
     const state = readConnection(this.#view, this.#take(CONNECTION_BYTES));
     if (state === undefined) throw undecodable("its connection state is not known");
     return state;
+  }
+
+  #takeFileName(): string {
+    this.#takeRange();
+    const name = new TextDecoder().decode(this.#bytes.subarray(this.from, this.to));
+    if (parseStagedName(name) === undefined) throw undecodable("its file name is not valid");
+    return name;
   }
 
   #readTime(from: number): void {
@@ -310,7 +323,8 @@ export class CommandReader {
     }
     this.#statementsLeft--;
     const flags = this.#view.getUint8(this.#take(1));
-    if (flags !== 0) throw undecodable(`statement flags ${flags} are not known`);
+    if (flags > STATEMENT_FLAG_SCRIPT) throw undecodable(`statement flags ${flags} are not known`);
+    this.isScript = flags === STATEMENT_FLAG_SCRIPT;
     this.#takeRange();
     this.sqlFrom = this.from;
     this.sqlTo = this.to;
@@ -421,6 +435,14 @@ export function checkCommand(payload: Uint8Array): void {
   reader.open(payload);
   while (reader.nextStatement());
   while (reader.nextDigest());
+}
+
+/** Sets `isScript` in the first statement of an encoded execute command, in place. */
+export function markAsScript(payload: Uint8Array): void {
+  const reader = new CommandReader();
+  reader.open(payload);
+  assert(reader.statementCount > 0, "markAsScript: no statement");
+  payload[reader.bodyFrom] = STATEMENT_FLAG_SCRIPT;
 }
 
 /** The error for a malformed command. */

@@ -6,7 +6,8 @@
  * (docs/upgrading.md).
  *
  *   1   version 0.1
- *   2   apply version 2; connections (F4); the write lock of interactive transactions (F2)
+ *   2   apply version 2; connections (F4); the write lock of interactive transactions (F2);
+ *       loads of files and of scripts (S6)
  */
 import { FatalError } from "../base/errors.ts";
 
@@ -18,6 +19,9 @@ export const FEATURE_LEVEL_FIRST = 1;
 
 /** The first level at which entries may carry a connection, and leaders have a write lock. */
 export const FEATURE_LEVEL_CONNECTIONS = 2;
+
+/** The first level at which an entry may load a file, or have a script that is all or nothing. */
+export const FEATURE_LEVEL_LOADS = 2;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {

@@ -62,6 +62,8 @@ export interface ExecuteRequest {
   readonly isAcknowledged?: boolean;
   readonly body: RequestBody;
   readonly transaction: boolean;
+  /** The body is the SQL of a load (`Statement.isScript`). Has no effect at feature level 1. */
+  readonly isScript?: boolean;
   readonly format: ResultFormat;
   /** `db_timeout` in milliseconds; 0 for none. */
   readonly timeoutMs: number;
@@ -82,7 +84,7 @@ export const TRANSACTION_CONFLICT_MESSAGE =
   "the data that this transaction has seen was changed meanwhile: begin it again";
 
 /** The error for a write that has waited too long for the write lock (F2). */
-export const LOCKED_MESSAGE = "database is locked: an interactive transaction holds the write lock";
+export const LOCKED_MESSAGE = "database is locked: a transaction or a load holds the write lock";
 
 /** One SQL string of an interactive transaction. */
 export interface TransactionRequest {
@@ -177,11 +179,20 @@ export interface BackupRequest {
   readonly isChecked?: boolean;
 }
 
-/** Input to a load other than plain SQL. The sender must not use `content` after passing it on. */
-export interface LoadSource {
-  /** A database file that replaces the current one, or a dump that writes to the schema table. */
-  readonly kind: "file" | "dump";
-  readonly content: Uint8Array<ArrayBuffer>;
+/** A load that does not fit one log entry (S6). */
+export interface LoadRequest extends
+  Pick<
+    ExecuteRequest,
+    "format" | "timeoutMs" | "credentials" | "idempotencyKey" | "idempotencyUser"
+  > {
+  /** A database file, which replaces the database, or SQL in UTF-8, which runs on it. */
+  readonly kind: "file" | "sql";
+  /** Not compressed. It must throw an `OperatingError` if it is incomplete. */
+  readonly content: AsyncIterable<Uint8Array>;
+  /** The size of the content; 0 if unknown. */
+  readonly expectedBytes: number;
+  /** Aborted, with an `OperatingError`, when the client disconnects. */
+  readonly signal: AbortSignal;
 }
 
 /** A backup file as a stream. The receiver must read the stream to its end or cancel it. */

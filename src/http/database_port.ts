@@ -12,7 +12,7 @@ import type {
   Cancellation,
   DatabaseResponse,
   ExecuteRequest,
-  LoadSource,
+  LoadRequest,
   MixedRequest,
   QueryRequest,
   ReadLevel,
@@ -33,10 +33,11 @@ export interface DatabasePort {
   request(request: MixedRequest): Promise<DatabaseResponse>;
   readonly streams: StreamsPort;
   /**
-   * Converts an uploaded database file or dump into SQL for `execute`. Changes nothing.
-   * @throws {OperatingError}
+   * Loads a database file, or SQL of any size, all or nothing. The results are `[]` for a file, and
+   * for SQL have its last statement's result or its error.
+   * @throws {OperatingError} only `outcome_unknown` if the load may have taken effect.
    */
-  readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>>;
+  load(request: LoadRequest): Promise<DatabaseResponse>;
   /**
    * Cancels a `query` or `request` whose client disconnected. Unknown ids are ignored, because the
    * request may just have finished.

@@ -4,20 +4,21 @@
  * HTTP port can respond from the start. The content of /status, /nodes and /readyz is in
  * status/node_report.ts.
  */
-import { assert } from "../base/assert.ts";
+import { assert, assertDefined } from "../base/assert.ts";
 import { isCode, notLeader, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex } from "../base/ids.ts";
 import { InFlightMap } from "../base/in_flight_map.ts";
 import { LARGE_BODY_CHARACTERS } from "../base/limits.ts";
 import { FLAG, KIND, kindByteOf, OFFSET } from "../command/command_format.ts";
-import { checkCommand } from "../command/command_reader.ts";
+import { checkCommand, markAsScript } from "../command/command_reader.ts";
+import { FEATURE_LEVEL_LOADS } from "../command/feature_level.ts";
 import { encodeExecuteBody } from "../command/parsing/execute_body.ts";
 import type {
   Backup,
   BackupRequest,
   DatabaseResponse,
   ExecuteRequest,
-  LoadSource,
+  LoadRequest,
   MixedRequest,
   QueryRequest,
 } from "../command/request.ts";
@@ -27,6 +28,7 @@ import { NO_NODE } from "../raft/types.ts";
 import { executeWrites, type WriteInCall } from "./forwarding/forwarded_writes.ts";
 import type { ForwardedWork, Forwarding } from "./forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
+import type { Loads } from "./load/loads.ts";
 import type { ClusterView } from "./membership/cluster_view.ts";
 import type { Node } from "./node.ts";
 import { STALLED } from "./read/stalled_reads.ts";
@@ -73,6 +75,8 @@ export interface OpenedNode {
   readonly forwarding?: Forwarding | undefined;
   /** Undefined for a node without peers. */
   readonly cluster?: ClusterView | undefined;
+  /** Undefined in tests that load nothing. */
+  readonly loads?: Loads | undefined;
 }
 
 /** The fields of a request that control how its write is proposed and its result returned. */
@@ -143,6 +147,9 @@ export class Database {
     if (payload === undefined) {
       return { results: "[]", raftIndex: 0, stateIndex: node.appliedIndex };
     }
+    if (request.isScript === true && node.featureLevel >= FEATURE_LEVEL_LOADS) {
+      markAsScript(payload);
+    }
     if (key !== undefined) {
       payload = attachDedupId(payload, { kind: "key", user, key, format });
     }
@@ -198,6 +205,7 @@ export class Database {
       { format, credentials }: Pick<WriteInCall, "format" | "credentials">,
     ): Promise<WriteOutcome> =>
       this.#acceptForwardedWrite(payload, { format, credentials, authorize });
+    if (work.kind === "load") return await this.#loads.serve(work.call, signal);
     if (work.kind === "stream") {
       const call = { body: UTF8.decode(body), credentials, hops: work.hops, signal };
       return { results: await this.streams.serve(call), raftIndex: 0 };
@@ -360,10 +368,13 @@ export class Database {
     return await stateMachine.backup(request);
   }
 
-  /** Converts a client's upload into SQL to execute. */
-  async readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>> {
-    const { stateMachine } = this.require();
-    return await stateMachine.readLoad(source);
+  /** Loads a database file, or SQL of any size. */
+  async load(request: LoadRequest): Promise<DatabaseResponse> {
+    return await this.#loads.load(request);
+  }
+
+  get #loads(): Loads {
+    return assertDefined(this.require().loads, "Database: loads are not configured");
   }
 
   /** Waits until all acknowledged writes are applied here. Retries if the leader changes. */

@@ -13,7 +13,6 @@ import type {
   BackupRequest,
   ChangesRequest,
   DatabaseResponse,
-  LoadSource,
   QueryRequest,
   RequestBody,
   ResultFormat,
@@ -295,6 +294,8 @@ export interface ApplyOutcome {
   readonly results: readonly (EntryResult | undefined)[];
   /** Set if the entry after `appliedIndex` must not be sent again before `decision` or `retry`. */
   readonly blocked: Blocked | undefined;
+  /** Set if the entry after `appliedIndex` loads this file (S6), which only `LoadPort.install` can. */
+  readonly awaitedFile?: string | undefined;
   /**
    * True if the disk is full. The entry after `appliedIndex` must be retried (error classes, A3).
    */
@@ -427,12 +428,6 @@ export interface QueryPort {
    * @throws {OperatingError} `disk_full`, `overloaded`, `bad_request`.
    */
   backup(request: BackupRequest): Promise<Backup>;
-  /**
-   * Converts a client's upload into the SQL of one entry.
-   * @throws {OperatingError} `bad_request` if it is invalid; `too_large`, `disk_full`,
-   * `overloaded`.
-   */
-  readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>>;
   /** Statistics for /status and /metrics. */
   stats(): Promise<StateMachineStats>;
 }

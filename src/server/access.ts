@@ -27,6 +27,7 @@ interface Requirement {
 }
 
 const EXECUTE: Requirement = { permissions: ["execute"], refusal: "remote Execute not authorized" };
+const LOAD: Requirement = { permissions: ["load"], refusal: "remote load not authorized" };
 const QUERY: Requirement = { permissions: ["query"], refusal: "remote query not authorized" };
 const REQUEST: Requirement = {
   permissions: ["query", "execute"],
@@ -62,8 +63,11 @@ export class Access {
     await this.users?.assertAllows(credentials, ADMIN_REQUESTS[kind]);
   }
 
-  /** Authorizes a forwarded read. Writes are authorized one by one, by `authorizeWrite`. */
+  /** Authorizes a forwarded read or load. Writes are authorized one by one, by `authorizeWrite`. */
   async authorizeRead({ work, credentials }: ForwardRequest): Promise<void> {
+    if (work.kind === "load" && work.call.step === "run") {
+      await this.users?.assertAllows(credentials, LOAD);
+    }
     if (work.kind !== "query" && work.kind !== "request") return;
     await this.users?.assertAllows(credentials, work.kind === "query" ? QUERY : REQUEST);
   }

@@ -17,6 +17,9 @@ import { ClusterView, type ClusterViewOptions } from "../node/membership/cluster
 import type { Database } from "../node/database.ts";
 import { TICK_MS } from "../node/event_loop.ts";
 import { FullDisk } from "../node/status/full_disk.ts";
+import { LoadProgress } from "../node/load/load_progress.ts";
+import type { Loads } from "../node/load/loads.ts";
+import { makeLoads } from "./services/loads.ts";
 import { type ForwardedWork, Forwarding, type LeaderCalls } from "../node/forwarding/forwarding.ts";
 import { LeaderChanges } from "../node/status/leader_changes.ts";
 import { LeaderlessAlarm } from "../node/status/leaderless_alarm.ts";
@@ -96,6 +99,8 @@ export class ClusterNode {
   readonly scrubber: LogScrubber;
   readonly stateScrubber: StateScrubber;
   readonly longWrites: LongWrites;
+  readonly loads: Loads;
+  readonly loadProgress = new LoadProgress();
   readonly database: Database;
   readonly port: PeerPort;
   /** The cluster's encoded initial state, which is sent to joining nodes. */
@@ -165,6 +170,7 @@ export class ClusterNode {
     this.longWrites = makeLongWrites(options, this.node);
     this.node.observe(this.longWrites);
     this.replicas = makeReplicaIntegrity(options, { node: this.node, peers: this.peers, health });
+    this.loads = makeLoads(options, { ...this, calls: leaderCalls(port) });
     this.scrubber = makeScrubber(options, this.node);
     this.stateScrubber = makeStateScrubber(options, this);
     const { membership, leaderWatch, peers, scrubber } = this;

@@ -24,6 +24,7 @@ import { notLeader } from "../base/errors.ts";
 import { NO_NODE } from "../raft/types.ts";
 import { Database, type OpenedNode } from "../node/database.ts";
 import type { Discovery } from "../discovery/discovery.ts";
+import type { LoadProgress } from "../node/load/load_progress.ts";
 import { LEADER_WAIT_MS_MAX } from "../node/limits.ts";
 import { cancelRunningWrite } from "../node/runaway/cancellation.ts";
 import type { LongWrites } from "../node/status/long_writes.ts";
@@ -59,6 +60,7 @@ export class DatabaseService implements AdminPort {
   #replicas: StatusSource | undefined;
   #longWrites: LongWrites | undefined;
   #streams: StreamStatus | undefined;
+  #loadProgress: LoadProgress | undefined;
   #autoBackup: StatusSource | undefined;
   #changeFeed: StatusSource | undefined;
   #maintenance: MaintenanceScheduler | undefined;
@@ -97,6 +99,11 @@ export class DatabaseService implements AdminPort {
   /** Adds the replica consistency checks to /status and /metrics. */
   setReplicas(replicas: StatusSource): void {
     this.#replicas = replicas;
+  }
+
+  /** Adds the load in progress to /status. */
+  setLoadProgress(progress: LoadProgress): void {
+    this.#loadProgress = progress;
   }
 
   /** Adds long writes to /running-write, /status and /metrics. */
@@ -190,6 +197,7 @@ export class DatabaseService implements AdminPort {
     const { opened } = this.database;
     const api = apiUrl.replace(/^https?:\/\//, "");
     const discovery = this.#discovery.status();
+    const load = this.#loadProgress?.status();
     return {
       ...(this.#autoBackup === undefined ? {} : { auto_backups: this.#autoBackup.status() }),
       build: {
@@ -224,6 +232,7 @@ export class DatabaseService implements AdminPort {
         ...store,
         ...(this.#longWrites === undefined ? {} : { long_writes: this.#longWrites.status() }),
         ...(stats === undefined ? {} : this.#streams?.status(stats)),
+        ...(load === undefined ? {} : { load }),
         ...this.#scrubStatus(),
         ...this.#maintenance?.status(),
       },

@@ -414,10 +414,17 @@ export class NodeStart {
     runInBackground(removed, crash);
     this.#cluster = cluster;
     this.#services.attach(cluster);
-    const { node, forwarding, view } = cluster;
-    await service.attach({ node, stateMachine: data.stateMachine, forwarding, cluster: view });
+    const { node, forwarding, view, loads } = cluster;
+    await service.attach({
+      node,
+      stateMachine: data.stateMachine,
+      forwarding,
+      cluster: view,
+      loads,
+    });
     service.setPeers(() => port.peers().map(peerStatusTree));
     service.setReplicas(cluster.replicas);
+    service.setLoadProgress(cluster.loadProgress);
     service.setLongWrites(cluster.longWrites);
     service.setStreams(new StreamStatus({ node, genesis: cluster.genesis }));
     service.setScrubbers({ log: cluster.scrubber, state: cluster.stateScrubber });

@@ -11,7 +11,6 @@ import type {
   Backup,
   BackupRequest,
   ChangesRequest,
-  LoadSource,
   QueryRequest,
   RequestBody,
 } from "../command/request.ts";
@@ -58,6 +57,7 @@ import {
   requireFile,
 } from "./storage/state_folders.ts";
 import { type AppliedReply, unpackResults, type WriterState } from "./writer/writer_messages.ts";
+import { LoadFiles } from "./load/load_files.ts";
 import type { LiveState } from "./live_state.ts";
 import { DISK_FULL_REASON } from "./writer/open_transaction.ts";
 import { liveFileBytes, Spill } from "./storage/spill.ts";
@@ -86,6 +86,7 @@ export class StateMachine implements StateMachinePort {
   readonly #copying = new Set<Promise<unknown>>();
   readonly #files: FileReserve;
   readonly #backups: Backups;
+  readonly loads: LoadFiles;
   readonly #pending: PendingWrite;
   readonly #spill: Spill;
   #batchesInFlight = 0;
@@ -111,6 +112,11 @@ export class StateMachine implements StateMachinePort {
     this.#backups = new Backups({ clock: options.clock, files: options.files, copy });
     this.#live = options.live;
     this.#threads = threads;
+    this.loads = new LoadFiles({
+      ...{ clock: options.clock, files: options.files, copy },
+      live: () => this.#live,
+      withGeneration: (work) => this.#whileInPlace(() => work(++this.#lastGeneration, this.#live)),
+    });
     if (hasRowDigest(options.live.library)) {
       this.comparison = (index) => this.#threads.comparisons.digest(index);
     }
@@ -277,6 +283,7 @@ export class StateMachine implements StateMachinePort {
       appliedIndex: this.#applied.index,
       results: unpackResults(reply.answers),
       blocked: spills ? undefined : blocked,
+      awaitedFile: reply.awaitedFile,
       ...this.#spill.outcome(this.#live, reply),
     };
   }
@@ -393,11 +400,6 @@ export class StateMachine implements StateMachinePort {
   async backup(request: BackupRequest): Promise<Backup> {
     await this.#switching;
     return await this.#backups.make(this.#live, request);
-  }
-
-  async readLoad(source: LoadSource): Promise<Uint8Array<ArrayBuffer>> {
-    await this.#switching;
-    return await this.#backups.read(this.#live, source);
   }
 
   dropExport(path: string): Promise<void> {
@@ -525,6 +527,18 @@ export class StateMachine implements StateMachinePort {
     } finally {
       gate.endCopy();
       this.#copying.delete(copy);
+    }
+  }
+
+  /** Runs `work`, during which the live file is not replaced. */
+  async #whileInPlace<Result>(work: () => Promise<Result>): Promise<Result> {
+    while (this.#switching !== undefined) await this.#switching;
+    const running = work();
+    this.#copying.add(running);
+    try {
+      return await running;
+    } finally {
+      this.#copying.delete(running);
     }
   }
 

@@ -26,7 +26,7 @@ const database: DatabasePort & AdminPort = {
   streams: new FakeDatabase().streams,
   request: () => Promise.resolve({ results: RESULTS, raftIndex: 0 }),
   backup: unused,
-  readLoad: unused,
+  load: unused,
   cancel: () => {},
   hasLeader: () => Promise.resolve(LEADER_KNOWN),
   status: unused,

@@ -117,10 +117,6 @@ export abstract class UnsimulatedMembers {
   backup(): Promise<never> {
     throw new Error("Backups are not simulated");
   }
-
-  readLoad(): Promise<never> {
-    throw new Error("Loads are not simulated");
-  }
 }
 
 /** Models the writer thread: runs jobs one at a time, each after a delay. */

@@ -2,9 +2,7 @@
 import { isDatabaseFile } from "../../command/parsing/file_head.ts";
 import type { AdminPort, DatabasePort } from "../database_port.ts";
 import type { Counters } from "../counters.ts";
-import { fileLoadResult } from "./dump_check.ts";
 import type { Exchange } from "../exchange.ts";
-import { loadWaitMs } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { Responses } from "../response/responses.ts";
 
@@ -55,18 +53,13 @@ export class BootEndpoint {
       if (notSingleNodeError !== undefined) {
         return this.#responses.error({ status: 503, message: notSingleNodeError });
       }
-      const text = await this.#database.readLoad({ kind: "file", content });
       const { format, dbTimeoutMs: timeoutMs } = exchange.options;
-      fileLoadResult(
-        await this.#database.execute({
-          body: { kind: "sql", text },
-          transaction: false,
-          format,
-          timeoutMs,
-          leaderTimeoutMs: loadWaitMs(timeoutMs),
-          ...exchange.sender,
-        }),
-      );
+      await this.#database.load({
+        ...{ kind: "file", format, timeoutMs, ...exchange.sender },
+        content: ReadableStream.from([content]),
+        expectedBytes: content.length,
+        signal: new AbortController().signal,
+      });
       return this.#responses.empty({ status: 200 });
     } finally {
       this.#bodies.release(body.sizeBytes);

@@ -5,7 +5,6 @@
 import { Buffer } from "node:buffer";
 import { OperatingError } from "../../base/errors.ts";
 import { FILE_HEAD_BYTES, isCompressed, isDatabaseFile } from "../../command/parsing/file_head.ts";
-import type { DatabaseResponse } from "../../command/request.ts";
 
 const MESSAGE =
   "Cannot load: the SQL contains bytes that are not UTF-8; write such values in hex, as in " +
@@ -56,17 +55,4 @@ export class DumpCheck {
 export function writesSchema(dump: Uint8Array<ArrayBuffer>): boolean {
   const { buffer, byteOffset, length } = dump;
   return Buffer.from(buffer, byteOffset, length).includes("\nPRAGMA writable_schema=ON;");
-}
-
-/**
- * Converts the result of loading a database file, which ran as SQL, into an empty result.
- * @throws {OperatingError} `internal` with the SQL error, if there was one.
- */
-export function fileLoadResult(result: DatabaseResponse): DatabaseResponse {
-  const results: unknown = typeof result.results === "string" ? JSON.parse(result.results) : [];
-  const [first] = Array.isArray(results) ? results : [];
-  if (typeof first?.error === "string") {
-    throw new OperatingError("internal", `Cannot load database: ${first.error}`);
-  }
-  return { ...result, results: "[]" };
 }

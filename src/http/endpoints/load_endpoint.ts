@@ -1,10 +1,9 @@
 /** The /db/load endpoint. */
 import { isCode, OperatingError } from "../../base/errors.ts";
-import type { BodyText } from "../../command/request.ts";
 import type { Counters } from "../counters.ts";
 import type { DataResponses } from "../response/data_responses.ts";
 import type { DatabasePort } from "../database_port.ts";
-import { DumpCheck, fileLoadResult, writesSchema } from "./dump_check.ts";
+import { DumpCheck, writesSchema } from "./dump_check.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";
 import { idempotencyKey } from "../request/idempotency_key.ts";
 import { loadWaitMs, TIMEOUT_MS_DEFAULT } from "../limits.ts";
@@ -48,17 +47,28 @@ export class LoadEndpoint {
       const work = { body: undefined, level: undefined };
       const redirected = redirect ? await this.#dataResponses.redirect(exchange, work) : undefined;
       if (redirected !== undefined) return redirected;
-      const text = await this.#sqlOf(body.text, check);
+      const { text } = body;
+      if (typeof text !== "string" && (check.isFile || writesSchema(text))) {
+        const result = await this.#database.load({
+          ...{ format, timeoutMs: dbTimeoutMs, ...exchange.sender, ...idempotency },
+          kind: check.isFile ? "file" : "sql",
+          content: ReadableStream.from([text]),
+          expectedBytes: text.length,
+          signal: new AbortController().signal,
+        });
+        return this.#dataResponses.respond(exchange, result);
+      }
       const result = await this.#database.execute({
         body: { kind: "sql", text },
         transaction: false,
+        isScript: true,
         format,
         timeoutMs: dbTimeoutMs,
         leaderTimeoutMs: timeoutMs === TIMEOUT_MS_DEFAULT ? loadWaitMs(dbTimeoutMs) : timeoutMs,
         ...exchange.sender,
         ...idempotency,
       });
-      return this.#dataResponses.respond(exchange, check.isFile ? fileLoadResult(result) : result);
+      return this.#dataResponses.respond(exchange, result);
     } catch (error) {
       if (check.isFile) throw error;
       return this.#dataResponses.respondWithError(exchange, error);
@@ -76,14 +86,5 @@ export class LoadEndpoint {
         cause: error,
       });
     }
-  }
-
-  /** Returns the SQL that loads `content`: the content itself, or equivalent statements. */
-  async #sqlOf(content: BodyText, check: DumpCheck): Promise<BodyText> {
-    if (typeof content === "string") return content;
-    if (check.isFile) return await this.#database.readLoad({ kind: "file", content });
-    return writesSchema(content)
-      ? await this.#database.readLoad({ kind: "dump", content })
-      : content;
   }
 }

@@ -7,7 +7,7 @@ import {
   type Cancellation,
   type DatabaseResponse,
   type ExecuteRequest,
-  type LoadSource,
+  type LoadRequest,
   type MixedRequest,
   type QueryRequest,
   type ReadLevel,
@@ -77,8 +77,9 @@ export class FakeDatabase implements DatabasePort, AdminPort {
     return { content: blob.stream(), sizeBytes: blob.size, stateIndex: 7 };
   }
 
-  readLoad({ kind }: LoadSource): Promise<Uint8Array<ArrayBuffer>> {
-    return this.#reply("readLoad", { argument: kind, reply: new TextEncoder().encode("SELECT 1") });
+  async load({ content, ...request }: LoadRequest): Promise<DatabaseResponse> {
+    const bytes = await new Response(ReadableStream.from(content)).bytes();
+    return await this.#answer("load", { ...request, content: bytes });
   }
 
   cancel(id: number): void {

@@ -6,12 +6,13 @@
  * (`applySizeBytesMax`) and hands out nothing past min(commit index, locally durable index) (apply
  * after fsync, D1).
  *
- * Two conditions stop the flow. An entry may need a decision (long writes, A4), which
+ * Three conditions stop the flow. An entry may load a file (S6), which load/load_switch.ts does.
+ * It may need a decision (long writes, A4), which
  * runaway/decision_search.ts finds in the log. Or the disk is full, and the same entries are
  * retried until they fit (error classes, A3). When no request waits for them, entries are also
  * delayed briefly to form larger batches (apply_delay.ts).
  */
-import { assert } from "../../base/assert.ts";
+import { assert, assertDefined } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import {
@@ -28,6 +29,7 @@ import type {
   ApplyEntry,
   ApplyOutcome,
   ApplyPort,
+  EntryResult,
   LogPort,
   LongWrite,
   PendingEntry,
@@ -58,6 +60,12 @@ export interface ApplyListener {
   onFatal(error: unknown): void;
 }
 
+/** The next entry, while it waits for the switch to the file that it loads. */
+export interface AwaitedLoad {
+  readonly entry: ApplyEntry;
+  readonly name: string;
+}
+
 /** One per node. All methods are called from the event loop. */
 export class ApplyQueue {
   readonly #stateMachine: ApplyPort;
@@ -79,6 +87,7 @@ export class ApplyQueue {
   readonly #delay: ApplyDelay;
   #isDiskFull = false;
   readonly #pending: PendingDecision;
+  #load: AwaitedLoad | undefined;
   /** A batch has returned early, so those after it return unapplied. */
   #mustResend = false;
   /** When the oldest batch in flight reached the head of the writer's queue. */
@@ -126,9 +135,26 @@ export class ApplyQueue {
     return this.#stateMachine.longWrite;
   }
 
+  /** Set once no batch is in flight. */
+  get awaitedLoad(): AwaitedLoad | undefined {
+    return this.#inFlight === 0 && !this.#stopped ? this.#load : undefined;
+  }
+
+  /** Continues after the database has been replaced by one that has applied `awaitedLoad`. */
+  finishLoad(result: EntryResult | undefined): void {
+    const { entry } = assertDefined(this.#load, "ApplyQueue.finishLoad: no load");
+    this.#load = undefined;
+    this.#applied = entry.index;
+    this.#backlog.shift();
+    const outcome = { appliedIndex: entry.index, results: [result], blocked: undefined };
+    this.#listener.onApplied([entry], { ...outcome, diskFull: false });
+    this.#finishItems();
+    this.#pump();
+  }
+
   /** Whether one write holds up all later entries. */
   get isStalled(): boolean {
-    return this.longWrite !== undefined ||
+    return this.longWrite !== undefined || this.#load !== undefined ||
       this.#inFlight > 0 && this.#clock.monotonicMs() - this.#busySinceMs >= STALLED_MS;
   }
 
@@ -191,6 +217,7 @@ export class ApplyQueue {
     this.#applied = Math.max(this.#applied, index);
     this.#backlog = this.#backlog.filter((entry) => entry.index > this.#applied);
     this.#sent = 0;
+    this.#load = undefined;
     this.#pending.end();
     this.#finishItems();
     this.#pump();
@@ -217,6 +244,7 @@ export class ApplyQueue {
     assert(index > this.#applied, "ApplyQueue.skipTo: the index is already applied");
     this.#isDraining = false;
     this.#sent = 0;
+    this.#load = undefined;
     this.#pending.end();
     this.#skipTo = index;
     this.#skip();
@@ -259,7 +287,7 @@ export class ApplyQueue {
     if (
       this.#stopped || this.#isDraining || this.#isHeld || this.#retry !== undefined ||
       this.#mustResend || this.#pending.isBlocked || this.longWrite !== undefined ||
-      this.#delay.isRunning
+      this.#delay.isRunning || this.#load !== undefined
     ) return false;
     if (this.#isAtBatchBoundary && this.#inFlight > 0) return false;
     const unsent = this.#backlog.length - this.#sent;
@@ -308,7 +336,9 @@ export class ApplyQueue {
       this.#listener.onApplied(batch, outcome);
       this.#finishItems();
     }
-    const { blocked } = outcome;
+    const { blocked, awaitedFile: name } = outcome;
+    const entry = batch[progress];
+    if (name !== undefined && entry !== undefined) this.#load = { entry, name };
     if (blocked !== undefined && !this.#stopped) {
       assert(blocked.index === this.#applied + 1, "ApplyQueue: the blocked entry is not the next");
       this.#pending.block(blocked);

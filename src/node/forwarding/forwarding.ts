@@ -22,6 +22,7 @@ import { NO_NODE } from "../../raft/types.ts";
 import { ForwardedWrites, type WriteInCall } from "./forwarded_writes.ts";
 import { ForwardingSession } from "./forwarding_session.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../limits.ts";
+import type { LoadCall } from "../load/load_calls.ts";
 import type { Node } from "../node.ts";
 
 /** The delay before retrying with the same leader. It ends early when another leader is known. */
@@ -49,6 +50,7 @@ export type ForwardedWork =
   | { readonly kind: "executes"; readonly writes: readonly WriteInCall[] }
   /** `body` is a pipeline for a libSQL stream. Nodes of feature level 1 lack this. */
   | { readonly kind: "stream"; readonly hops: number }
+  | { readonly kind: "load"; readonly call: LoadCall }
   /** `body` is the client's request body, in UTF-8. */
   | {
     readonly kind: "query" | "request";

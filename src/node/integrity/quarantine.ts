@@ -69,7 +69,7 @@ export interface QuarantineOptions {
 
 /** A quarantine event to report to the operator. */
 export type QuarantineChange =
-  | { readonly kind: "entered"; readonly index: LogIndex }
+  | { readonly kind: "entered" | "missed_load"; readonly index: LogIndex }
   /** The database was replaced by another node's copy as of `index`. */
   | { readonly kind: "left"; readonly index: LogIndex }
   /** The unchanged database serves again: so many members were removed that none can re-seed it. */
@@ -151,8 +151,11 @@ export class Quarantine implements NodeObserver {
     return this.#census.hasFreeReseedSource && !health.isQuarantined;
   }
 
-  /** Enters quarantine because this node's database is wrong. */
-  begin(found: { readonly index: LogIndex; readonly verdictIndex: LogIndex }): void {
+  /** Enters quarantine because this node's database is wrong, or lacks the file of a load (S6). */
+  begin(
+    found: { readonly index: LogIndex; readonly verdictIndex: LogIndex },
+    kind: "entered" | "missed_load" = "entered",
+  ): void {
     const { health, node, onChanged, clock } = this.#options;
     assert(!health.isQuarantined, "Quarantine.begin: already in quarantine");
     this.#leaderSeenMs = clock.monotonicMs();
@@ -161,7 +164,7 @@ export class Quarantine implements NodeObserver {
     this.#setRecord({ ...health.record, quarantine: found });
     node.loop.setAvoidsLeadership({ avoidsLeadership: true });
     node.healthChanged();
-    onChanged({ kind: "entered", index: found.index });
+    onChanged({ kind, index: found.index });
   }
 
   /**

@@ -40,10 +40,35 @@ export async function replayLog(options: ReplayOptions): Promise<void> {
     // The old cluster's membership is discarded.
     const batch = entries.slice(0, cut < 0 ? undefined : Math.max(cut, 1))
       .map((entry): ApplyEntry => ({ ...entry, format: undefined, configuration: undefined }));
-    const { blocked, diskFull } = await applyBatch(batch, options);
+    const { blocked, awaitedFile, appliedIndex, diskFull } = await applyBatch(batch, options);
     if (diskFull) throw new FatalError(74, "Cannot recover: the disk is full");
     if (blocked !== undefined) await unblock(blocked, options);
+    const next = batch[appliedIndex + 1 - from];
+    if (awaitedFile !== undefined && next !== undefined) await load(next, awaitedFile, options);
   }
+}
+
+/** Switches to the file of a load (S6), as node/load/load_switch.ts does. */
+async function load(
+  entry: ApplyEntry,
+  name: string,
+  { log, stateMachine }: ReplayOptions,
+): Promise<void> {
+  const { loads } = stateMachine;
+  if (!loads.stagedNames.includes(name)) {
+    throw new FatalError(
+      65,
+      `Cannot recover from this node: entry ${entry.index} loads a database file that it has not received; ` +
+        "recover from another node, or restore a backup",
+    );
+  }
+  const { index, term, entryChain, configuration, generation } =
+    (await loads.install(entry, name)).snapshot;
+  const commit = logIndex(Math.max(log.hardState.commit, index));
+  const snapshotPoint = { index, term, entryChain, configuration, generation };
+  await log.saveSnapshotRecord({ snapshotPoint, hardState: { ...log.hardState, commit } });
+  await loads.remove(name);
+  await stateMachine.activateGeneration(generation);
 }
 
 /** Applies a batch, and decides on its long write if it has one. */

@@ -45,6 +45,9 @@ const UNDECIDED_STOP =
 const QUARANTINED =
   "This node's database differs from the other replicas; it is quarantined and serves no reads until it is re-seeded";
 
+const MISSED_LOAD =
+  "This node did not receive the file of a load; it is quarantined until it has copied the leader's database";
+
 const MISSED =
   "This node has missed consistency checks for minutes: its database is too large for the current write rate " +
   "and the available free space";
@@ -251,6 +254,7 @@ export class ReplicaIntegrity {
       logger.warn("This node's database was re-seeded from a snapshot", status);
     } else if (change.kind === "given_up") logger.error(GIVEN_UP, status);
     else if (change.kind === "stranded") logger.error(NO_HEALTHY_REPLICA_ADVICE, status);
+    else if (change.kind === "missed_load") logger.warn(MISSED_LOAD, status);
     else logger.error(QUARANTINED, status);
   }
 

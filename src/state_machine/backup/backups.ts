@@ -1,5 +1,5 @@
 /**
- * Main-thread coordinator for client backups and for loads that are not plain SQL.
+ * Main-thread coordinator for client backups.
  *
  * A backup starts with a point-in-time copy of the live file, made like a snapshot for another
  * node. A worker thread converts the copy to the requested format, and the result is streamed to
@@ -7,19 +7,18 @@
  * the client has disconnected. Folders left by a crash are removed at the next startup.
  */
 import { OperatingError } from "../../base/errors.ts";
-import type { Backup, BackupRequest, LoadSource } from "../../command/request.ts";
+import type { Backup, BackupRequest } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import { joinPath } from "../../os/files/file_system.ts";
-import { callThread, type FailedReply } from "../thread_call.ts";
+import { callThread } from "../thread_call.ts";
 import { BackupDownloads } from "./backup_downloads.ts";
 import { assertBackupSpace } from "./backup_space.ts";
 import type { BackupJob, BackupReply } from "./backup_worker.ts";
 import type { CopiedState } from "../storage/copy_thread.ts";
 import { fileStream } from "./file_stream.ts";
 import { BACKUPS_AT_ONCE_MAX } from "../limits.ts";
-import type { LoadJob, LoadReply } from "./load_worker.ts";
 import { makeBackupFolder, removeUnused } from "../storage/state_folders.ts";
 import type { LiveState } from "../live_state.ts";
 
@@ -34,8 +33,7 @@ export class Backups {
   readonly #copy: (path: string) => Promise<CopiedState>;
   readonly #downloads: BackupDownloads;
   #lastNumber = 0;
-  /** Backups and loads have separate limits, so that slow loads cannot block backups. */
-  readonly #inFlight = { "back up": 0, load: 0 };
+  #inFlight = 0;
 
   constructor(options: {
     readonly clock: Clock;
@@ -53,8 +51,8 @@ export class Backups {
    * @throws {OperatingError} `overloaded`, `disk_full` or `bad_request`; no files are left behind.
    */
   async make(live: LiveState, request: BackupRequest): Promise<Backup> {
-    if (this.#inFlight["back up"] >= BACKUPS_AT_ONCE_MAX) await this.#downloads.cancelStalled();
-    const { folder, end } = this.#begin("back up", live);
+    if (this.#inFlight >= BACKUPS_AT_ONCE_MAX) await this.#downloads.cancelStalled();
+    const { folder, end } = this.#begin(live);
     try {
       const copyBytes = fileBytes(live.path) + fileBytes(`${live.path}-wal`);
       const isPlain = request.format !== "sql" && !request.vacuum && !request.compress;
@@ -63,7 +61,10 @@ export class Backups {
       const { index } = await this.#copy(path);
       const job: BackupJob = { library: live.location, path, request };
       const worker = new URL("./backup_worker.ts", import.meta.url);
-      const made = await this.#onThread<BackupReply>(worker, job);
+      const made = await this.#files.lend(
+        () => callThread<BackupReply>(worker, job),
+        (each) => each,
+      );
       const sizeBytes = fileBytes(made.path);
       const open = (): ReadableStream<Uint8Array> => fileStream(made.path, end);
       const content = this.#downloads.watch(this.#files.lend(open, () => Promise.resolve()));
@@ -74,55 +75,20 @@ export class Backups {
     }
   }
 
-  /**
-   * Converts a client's file or dump to SQL that every replica can run (load_worker.ts). `content`
-   * is transferred to the worker and is unusable afterwards.
-   * @throws {OperatingError} `overloaded`, `disk_full`, `too_large`, or `bad_request` with the
-   * reason why the content is invalid.
-   */
-  async read(
-    live: LiveState,
-    { kind, content }: LoadSource,
-  ): Promise<Uint8Array<ArrayBuffer>> {
-    const { folder, end } = this.#begin("load", live);
-    try {
-      assertBackupSpace(folder, content.length);
-      const job: LoadJob = {
-        library: live.location,
-        path: joinPath(folder, FILE_NAME),
-        kind,
-        content,
-      };
-      const worker = new URL("./load_worker.ts", import.meta.url);
-      return (await this.#onThread<LoadReply>(worker, job, [content.buffer])).sql;
-    } finally {
-      await end();
-    }
-  }
-
   #begin(
-    kind: "back up" | "load",
     { dataDirectory }: LiveState,
   ): { readonly folder: string; readonly end: () => Promise<void> } {
-    if (this.#inFlight[kind] >= BACKUPS_AT_ONCE_MAX) {
-      const message = `Cannot ${kind}: ${this.#inFlight[kind]} others are in progress`;
+    if (this.#inFlight >= BACKUPS_AT_ONCE_MAX) {
+      const message = `Cannot back up: ${this.#inFlight} others are in progress`;
       throw new OperatingError("overloaded", message);
     }
     const folder = makeBackupFolder(dataDirectory, ++this.#lastNumber);
-    this.#inFlight[kind] += 1;
+    this.#inFlight += 1;
     const end = async (): Promise<void> => {
-      this.#inFlight[kind] -= 1;
+      this.#inFlight -= 1;
       // Removing the folder lists it first, which needs a file descriptor.
       await this.#files.lend(() => removeUnused(folder), (removed) => removed);
     };
     return { folder, end };
-  }
-
-  #onThread<Reply extends BackupReply | LoadReply>(
-    url: URL,
-    job: BackupJob | LoadJob,
-    transfer: Transferable[] = [],
-  ): Promise<Exclude<Reply, FailedReply>> {
-    return this.#files.lend(() => callThread<Reply>(url, job, transfer), (thread) => thread);
   }
 }

@@ -55,7 +55,8 @@ export function isVacuumInto(sql: string): boolean {
   return false;
 }
 
-function skipBlank(sql: string, from = 0): number {
+/** The offset of the first character that is not whitespace, a comment or a semicolon. */
+export function skipBlank(sql: string, from = 0): number {
   let at = from;
   while (at < sql.length) {
     const code = sql.charCodeAt(at);

@@ -17,7 +17,8 @@
  *   DATA_DIR/state/live/db.sqlite         RAM mode without tmpfs: rebuilt at each startup
  *   DATA_DIR/state/outgoing/INDEX.sqlite  a snapshot being sent to another node
  *   DATA_DIR/state/outgoing/backup-N/     a backup being sent to a client
- *   DATA_DIR/state/incoming/              an incomplete incoming snapshot or restore
+ *   DATA_DIR/state/incoming/              an incomplete incoming snapshot, restore or load
+ *   DATA_DIR/state/loads/                 files that log entries may load (load/load_files.ts)
  *   DATA_DIR/state/incoming/recorded      marks DATA_DIR/state/sqlite as current
  *                                         (server/data_directory/build_record.ts)
  */
@@ -88,7 +89,7 @@ export function prepareGeneration(place: GenerationPlace): string {
  * @throws {OperatingError} `disk_full`: a folder needs a disk block, and a full disk must not stop
  * the node (error classes, A3).
  */
-function makeFolder(path: string): void {
+export function makeFolder(path: string): void {
   try {
     mkdirSync(path, { recursive: true, mode: PRIVATE_MODE });
   } catch (error) {
@@ -125,6 +126,11 @@ export function makeIncomingFolder(dataDirectory: string): string {
   const folder = joinPath(stateFolder(dataDirectory), INCOMING_NAME);
   makeFolder(folder);
   return folder;
+}
+
+/** The folder for the staged files of loads. It may not exist. */
+export function loadsFolder(dataDirectory: string): string {
+  return joinPath(stateFolder(dataDirectory), "loads");
 }
 
 /** Removes an unused file or folder recursively. A missing one is not an error. */

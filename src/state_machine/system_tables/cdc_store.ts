@@ -105,7 +105,15 @@ export class CdcStore {
   end(index: number): void {
     if (!this.#capture.isOn) return;
     const content = this.#capture.take();
-    if (content?.length === 0) return;
+    if (content?.length !== 0) this.#store(index, content);
+  }
+
+  /** Records that the entry has changed more than events can tell. @throws {SqliteError} */
+  recordGap(index: number): void {
+    if (this.#capture.isOn) this.#store(index, undefined);
+  }
+
+  #store(index: number, content: Uint8Array | undefined): void {
     const kind = content === undefined ? CHANGE_KIND.tooMany : CHANGE_KIND.changes;
     const sizeBytes = CHANGES_OVERHEAD_BYTES + (content?.length ?? 0);
     const [[before, last] = []] = this.#ends.rows();

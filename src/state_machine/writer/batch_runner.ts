@@ -41,6 +41,8 @@ export interface BatchOutcome {
   /** One per applied entry; undefined where no client waits. */
   readonly answers: readonly (EntryResult | undefined)[];
   readonly blocked: Blocked | undefined;
+  /** @see ApplyOutcome.awaitedFile */
+  readonly awaitedFile?: string | undefined;
   readonly isDiskFull: boolean;
 }
 
@@ -196,6 +198,8 @@ export class BatchRunner {
           committed = at + 1;
           break;
         }
+        case "load":
+          return outcome({ awaitedFile: cause.name });
         case "rolled_back":
           this.#write.learn(index, cause.failure);
           target = at + 1;

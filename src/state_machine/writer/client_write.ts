@@ -26,6 +26,8 @@ import type { WriterContext } from "./writer_context.ts";
 
 /** The services that a write needs from the writer. */
 export interface WriteHost {
+  /** Set if the writer's file is the staged file of this name (loads, S6). */
+  readonly loadedFile: string | undefined;
   /** Sets the clock and the random seed from the entry's command. */
   beginEntry(entry: { readonly nowMs: number; readonly seed: readonly [number, number] }): void;
   /** Forces a schema reload (Q5). Must be called inside a transaction. */
@@ -142,7 +144,9 @@ export class ClientWrite {
       record.resultChain = digest.close();
       return known;
     }
-    const answer = this.#complete(entry);
+    const answer = reader.loadedFile === undefined
+      ? this.#complete(entry)
+      : this.#load(index, reader.loadedFile);
     record.resultChain = digest.close();
     if (isDeduplicated) this.#dedup.remember(reader, { index, answer });
     return answer;
@@ -167,6 +171,20 @@ export class ClientWrite {
       const failure = { statement: WHOLE_ENTRY, message, code, lastInsertRowid: 0, changes: 0 };
       throw new Interruption({ kind: "rolled_back", failure });
     }
+  }
+
+  /** Nothing runs: the writer's file either is the loaded one, or must be replaced by it. */
+  #load(index: number, name: string): EntryResult {
+    const { record, digest, settings } = this.#context;
+    settings.end();
+    if (record.lastWriteIndex > (this.#reader.lastWriteIndexMax ?? Infinity)) {
+      return { error: "Cannot load: the database was changed meanwhile", code: "conflict" };
+    }
+    if (name !== this.#host.loadedFile) throw new Interruption({ kind: "load", name });
+    record.lastWriteIndex = index;
+    digest.end();
+    this.#changes.recordGap(index);
+    return "[]";
   }
 
   /** The error that fails the whole entry, if an earlier attempt found one. */

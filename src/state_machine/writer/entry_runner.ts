@@ -28,6 +28,7 @@ import { bindFromCommand, bindValues, readValues } from "../sql/parameters.ts";
 import { emptyResult, errorResult, executeResult } from "../results/result_encoder.ts";
 import { JSON_BYTES_MAX } from "../determinism/replicated_limits.ts";
 import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
+import { lineOfStatement, withLine } from "../sql/script_line.ts";
 import type { Pragma } from "../sql/sql_authorizer.ts";
 import { isVacuumInto } from "../sql/sql_keyword.ts";
 import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
@@ -60,6 +61,8 @@ export class EntryRunner {
   #begun: { readonly at: number; readonly error: string | undefined } = { at: 0, error: undefined };
   #stringCount = 0;
   #statementCount = 0;
+  /** Where the running statement begins in its SQL string, in bytes. */
+  #statementFrom = 0;
   readonly #user: UserTransaction;
   #options: EntryOptions = { format: 0, failures: [] };
   /** Positioned at the SQL string that is running. */
@@ -151,9 +154,24 @@ export class EntryRunner {
   }
 
   #statements(): EntryResult {
-    while (this.#command.nextStatement()) this.#runString();
+    while (this.#command.nextStatement()) {
+      if (this.#command.isScript) this.#runLoadedScript();
+      else this.#runString();
+    }
     if (this.#user.isOpen) this.#rollbackOpen();
     return this.#text();
+  }
+
+  /** All of it takes effect or none, whatever transactions it has of its own. */
+  #runLoadedScript(): void {
+    const context = this.#context;
+    const { savepoints, record: { foreignKeys } } = context;
+    savepoints.open("entry");
+    const isComplete = this.#runString() && !this.#user.isOpen;
+    if (isComplete) return savepoints.release("entry");
+    if (this.#user.isOpen) this.#rollbackOpen();
+    savepoints.rollback("entry");
+    if (context.record.foreignKeys !== foreignKeys) context.setForeignKeys({ isOn: foreignKeys });
   }
 
   /** Replays an interactive transaction, and commits only if its client saw the same results. */
@@ -228,6 +246,7 @@ export class EntryRunner {
     // Count it before compiling: the cache determines whether errors occur at compile or run time.
     const number = this.#statementCount++;
     let isQuery = false;
+    this.#statementFrom = 0;
     try {
       const { statement, tail, isCached } = session.compile(sql);
       if (statement === undefined) return { text: this.#empty(), error: undefined };
@@ -244,7 +263,7 @@ export class EntryRunner {
         if (!isCached) statement.finalize();
       }
     } catch (error) {
-      const message = resultMessage(error);
+      const message = this.#withLine(resultMessage(error));
       if (endsTransaction(error)) this.#user.rollback();
       const { monitor, digest, isDeduplicated } = this.#context;
       monitor.check();
@@ -254,6 +273,12 @@ export class EntryRunner {
       const text = errorResult(message, this.#format, options);
       return { text, error: message };
     }
+  }
+
+  #withLine(message: string): string {
+    const { isScript, bytes, sqlFrom, sqlTo } = this.#command;
+    if (!isScript) return message;
+    return withLine(message, lineOfStatement(bytes.subarray(sqlFrom, sqlTo), this.#statementFrom));
   }
 
   /** Dumps turn foreign keys off and never back on, so the setting is restored after the string. */
@@ -291,6 +316,7 @@ export class EntryRunner {
     const script = new SqlText(sql);
     for (let from = first.tail; from < script.sizeBytes;) {
       const number = this.#statementCount++;
+      this.#statementFrom = from;
       const { statement, tail } = session.compileNext(script, from);
       from = tail;
       if (statement === undefined) break;

@@ -26,6 +26,7 @@ export interface KnownFailure {
  *   stopped      the main thread has stopped a long write
  *   oversized    the entry has reached its memory limit
  *   outside      the entry is a VACUUM, which runs outside a transaction (one commit per entry, A2)
+ *   load         the entry loads a file (S6), so it cannot be applied to this one
  *   busy         another connection holds a lock; retry indefinitely
  *   full         the disk is full; retry later
  */
@@ -35,6 +36,7 @@ export type InterruptionCause =
   | { readonly kind: "stopped" }
   | { readonly kind: "oversized" }
   | { readonly kind: "outside" }
+  | { readonly kind: "load"; readonly name: string }
   | { readonly kind: "busy" }
   | { readonly kind: "full" };
 

@@ -197,6 +197,7 @@ function ended(cause: Exclude<InterruptionCause, { readonly kind: "busy" }>): St
 const REASONS = {
   long: "it was interrupted",
   stopped: "it was interrupted",
+  load: "it was interrupted",
   oversized: "it needs too much memory",
   outside: "cannot VACUUM from within a transaction",
   full: DISK_FULL_REASON,

@@ -68,6 +68,8 @@ export interface WriterOptions {
   readonly watch?: WriterHeartbeat | undefined;
   /** Entries that crashed or hung earlier processes. None is applied before its decision. */
   readonly poisonIndexes?: readonly number[] | undefined;
+  /** Set if `path` is the staged file of this name, so that its entry can be applied (S6). */
+  readonly loadedFile?: string;
   /** Overrides `ENTRY_MEMORY_BYTES`, for tests. */
   readonly entryMemoryBytes?: number;
   /** Free space for the database and its WAL. Defaults to that of the file system. */
@@ -76,7 +78,7 @@ export interface WriterOptions {
   readonly statementsCachedMax?: number;
 }
 
-/** The name of the clock's VFS must be unique in the process. */
+/** The name of the clock's VFS must be unique in the process. A load's writer is on another thread. */
 let clockCount = 0;
 
 export class Writer implements Disposable {
@@ -100,7 +102,10 @@ export class Writer implements Disposable {
   constructor(options: WriterOptions) {
     this.#sleepMs = options.sleepMs;
     this.#synchronous = options.synchronous;
-    this.#clock = new ClockVfs(options.library, `dust-clock-${++clockCount}`);
+    this.#clock = new ClockVfs(
+      options.library,
+      `dust-clock-${++clockCount}${options.loadedFile ?? ""}`,
+    );
     this.connection = Connection.open(options.library, {
       path: options.path,
       mode: "readwrite",
@@ -140,7 +145,7 @@ export class Writer implements Disposable {
       entries,
       dedup: new DedupStore(this.#context),
       changes: new CdcStore(this.#context),
-      host: this.#host(),
+      host: this.#host(options.loadedFile),
       vacuum: new Vacuum(this.#session, { freeBytes, temporary }),
       temporary,
       stateWriter: new StateWriter(this.#session),
@@ -228,8 +233,9 @@ export class Writer implements Disposable {
     this.#session.trusted(() => this.connection.exec(`PRAGMA synchronous=${mode}`));
   }
 
-  #host(): BatchHost {
+  #host(loadedFile: string | undefined): BatchHost {
     return {
+      loadedFile,
       beginEntry: ({ nowMs, seed }) => {
         if (nowMs !== this.#timeMs) this.#clock.setTimeMs(nowMs);
         this.#timeMs = nowMs;

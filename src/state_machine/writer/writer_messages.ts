@@ -73,6 +73,7 @@ export type WriterReply =
     readonly state: WriterState;
     readonly answers: PackedResults;
     readonly blocked: Blocked | undefined;
+    readonly awaitedFile?: string | undefined;
     /** Whether a `long` message was sent during the batch. */
     readonly wasLong: boolean;
     readonly isDiskFull: boolean;
@@ -166,7 +167,8 @@ export function writePlainReply(reply: AppliedReply): string | undefined {
   const { index, term, entryChain, timeMs, configuration, members, featureLevel } = state;
   const isPlain = configuration === undefined && members === undefined &&
     featureLevel === undefined && hasFreeSpace &&
-    answers.others.length === 0 && blocked === undefined && !wasLong && !isDiskFull;
+    answers.others.length === 0 && blocked === undefined && reply.awaitedFile === undefined &&
+    !wasLong && !isDiskFull;
   if (!isPlain) return undefined;
   const { text, lengths } = answers;
   const head: PlainHead = [index, term, entryChain, timeMs, [...lengths]];

@@ -249,13 +249,14 @@ function postApplied(applied: AppliedReply): void {
 function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
   const { writer, spaceGuard } = require();
   const answers = packResults(outcome.answers);
-  const { blocked, isDiskFull } = outcome;
+  const { blocked, awaitedFile, isDiskFull } = outcome;
   return {
     kind: "applied",
     id,
     state: state(writer),
     answers,
     blocked,
+    awaitedFile,
     wasLong,
     isDiskFull,
     hasFreeSpace: spaceGuard.hasFreeSpace(),

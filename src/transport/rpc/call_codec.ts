@@ -5,8 +5,10 @@
  */
 import { type ErrorCode, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
+import { parseStagedName } from "../../command/load_name.ts";
 import { LABEL_BYTES_MAX } from "../../command/member_table.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
+import type { LoadCall } from "../../node/load/load_calls.ts";
 import {
   bytes,
   count,
@@ -75,6 +77,32 @@ function queryWork<Kind extends "query" | "request">(
   });
 }
 
+const fileName: Reader<string> = (value) => {
+  if (parseStagedName(text(value)) === undefined) throw new WireError("Invalid name of a load");
+  return text(value);
+};
+
+type LoadStep<Step> = Extract<LoadCall, { readonly step: Step }>;
+
+const LOAD_CALLS: { readonly [Step in LoadCall["step"]]: Reader<LoadStep<Step>> } = {
+  run: object<LoadStep<"run">>({
+    step: oneOf("run"),
+    source: count,
+    uploadId: (value) => fileName(`0-${text(value)}`).slice(2),
+    sizeBytes: count,
+    content: oneOf("file", "sql"),
+    format: count,
+    timeoutMs: duration,
+    idempotency: optional(object({ user: text, key: text, checksum: text })),
+  }),
+  stage: object({ step: oneOf("stage"), name: fileName, source: count, sizeBytes: count }),
+  read: object({ step: oneOf("read"), name: fileName }),
+  status: object({ step: oneOf("status"), name: fileName }),
+};
+
+const loadCall: Reader<LoadCall> = (value) =>
+  LOAD_CALLS[object({ step: oneOf("run", "stage", "read", "status") })(value).step](value);
+
 const WORK: Readonly<Record<ForwardedWork["kind"], Reader<ForwardedWork>>> = {
   execute: object<Extract<ForwardedWork, { readonly kind: "execute" }>>({
     kind: oneOf("execute"),
@@ -88,12 +116,18 @@ const WORK: Readonly<Record<ForwardedWork["kind"], Reader<ForwardedWork>>> = {
     kind: oneOf("stream"),
     hops: count,
   }),
+  load: object<Extract<ForwardedWork, { readonly kind: "load" }>>({
+    kind: oneOf("load"),
+    call: loadCall,
+  }),
   query: queryWork("query"),
   request: queryWork("request"),
 };
 
 const work: Reader<ForwardedWork> = (value) => {
-  const { kind } = object({ kind: oneOf("execute", "executes", "stream", "query", "request") })(
+  const { kind } = object({
+    kind: oneOf("execute", "executes", "stream", "load", "query", "request"),
+  })(
     value,
   );
   return WORK[kind](value);

@@ -122,5 +122,5 @@ export class PeerCalls {
 /** Returns whether the response may be streamed. */
 function mayStream(request: PeerRequest): boolean {
   if (request.kind !== "forward") return false;
-  return request.work.kind === "query" || request.work.kind === "request";
+  return ["query", "request", "load"].includes(request.work.kind);
 }

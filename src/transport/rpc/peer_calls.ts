@@ -11,6 +11,7 @@ import type {
   RequestBody,
   ResultFormat,
 } from "../../command/request.ts";
+import type { LoadCall } from "../../node/load/load_calls.ts";
 import type { EntryStatus } from "../../node/ports.ts";
 import type { Build } from "../fingerprint.ts";
 import type { RemoteIdentity } from "../peer_identity.ts";
@@ -214,6 +215,7 @@ export type ForwardedWork =
   }
   /** `body` is a pipeline for a libSQL stream. Nodes of feature level 1 lack this. */
   | { readonly kind: "stream"; readonly hops: number }
+  | { readonly kind: "load"; readonly call: LoadCall }
   /** `body` is the client's unparsed request body, in UTF-8. */
   | {
     readonly kind: "query" | "request";

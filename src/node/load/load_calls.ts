@@ -1,0 +1,57 @@
+/** The calls between nodes during a load (S6). Nodes of feature level 1 lack them. */
+import type { NodeId } from "../../base/ids.ts";
+import type { DatabaseResponse, ResultFormat } from "../../command/request.ts";
+
+/** Asks the leader to load an upload that the node `source` has. */
+export interface RunLoad {
+  readonly step: "run";
+  readonly source: number;
+  readonly uploadId: string;
+  readonly sizeBytes: number;
+  /** A file has been prepared. */
+  readonly content: "file" | "sql";
+  readonly format: ResultFormat;
+  /** How long SQL may run; 0 for the default. */
+  readonly timeoutMs: number;
+  /** `checksum` identifies the content, so that a key is not reused for another. */
+  readonly idempotency:
+    | { readonly user: string; readonly key: string; readonly checksum: string }
+    | undefined;
+}
+
+export type LoadCall =
+  | RunLoad
+  /** From the leader: copy the file from `source`, unless it is here, and make it durable. */
+  | {
+    readonly step: "stage";
+    readonly name: string;
+    readonly source: number;
+    readonly sizeBytes: number;
+  }
+  /** The results are the file's content. */
+  | { readonly step: "read"; readonly name: string }
+  /**
+   * To the leader of the file's term. `raftIndex` is 0 while the load is in progress, and afterward
+   * an index that no entry with this file can come after.
+   */
+  | { readonly step: "status"; readonly name: string };
+
+/**
+ * Calls a member. `timeoutMs` applies to each part of the response.
+ * @throws {OperatingError} as `LeaderCalls.forward`.
+ */
+export type CallMember = (
+  member: NodeId,
+  call: LoadCall,
+  options: {
+    readonly timeoutMs: number;
+    readonly signal: AbortSignal;
+    readonly credentials?: string | undefined;
+  },
+) => Promise<DatabaseResponse>;
+
+/** The timeout of a call that takes as long as its file is large. Its signal ends it sooner. */
+export const LONG_CALL_MS = 24 * 60 * 60 * 1000;
+
+/** How long a member may be silent in any other call. */
+export const SILENCE_MS_MAX = 30_000;

@@ -1,0 +1,236 @@
+/**
+ * The leader's part of a load (S6): it has the members copy the file, and proposes the entry once a
+ * majority of the voters has it durably. Large SQL first becomes such a file: the leader runs it on
+ * a copy of the database, and holds the write lock (F2) from then until the entry is proposed.
+ */
+import { formatDuration } from "../../base/duration.ts";
+import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
+import { type NodeId, nodeId } from "../../base/ids.ts";
+import { encodeCommand } from "../../command/command_encoder.ts";
+import { parseStagedName, stagedName } from "../../command/load_name.ts";
+import type { DatabaseResponse } from "../../command/request.ts";
+import type { Timer } from "../../os/clock.ts";
+import type { Entropy } from "../../os/entropy.ts";
+import { jointVote } from "../../raft/membership/quorum.ts";
+import type { Node, NodeObserver } from "../node.ts";
+import { type CallMember, LONG_CALL_MS, type RunLoad } from "./load_calls.ts";
+import type { LoadPort, ScriptOutcome, Upload } from "./load_port.ts";
+import type { LoadProgress } from "./load_progress.ts";
+
+/**
+ * Once a majority has the file, the others get as much time again, and at least this. A member that
+ * is later needs a copy of the leader's database instead.
+ */
+const STRAGGLER_MS_MIN = 5_000;
+
+/** Without `db_timeout`, SQL may run for `--max-write-time`, or for this long per MB if that is more. */
+const SCRIPT_MS_PER_MB = 1_000;
+
+/** A file, and the member that has it. */
+interface Source {
+  readonly name: string;
+  readonly source: number;
+  readonly sizeBytes: number;
+}
+
+export interface LoadLeaderOptions {
+  readonly node: Node;
+  readonly files: LoadPort;
+  readonly entropy: Entropy;
+  readonly call: CallMember;
+  readonly progress: LoadProgress;
+  /** Copies another member's file to this node, as an upload. */
+  readonly fetch: (file: Source, signal: AbortSignal) => Promise<Upload>;
+  /** Stages a member's file on this node. */
+  readonly stage: (file: Source, signal: AbortSignal) => Promise<void>;
+}
+
+/** One per node. */
+export class LoadLeader implements NodeObserver {
+  readonly #options: LoadLeaderOptions;
+  /** The loads in progress, by the name of their file. */
+  readonly #running = new Map<string, AbortController>();
+
+  constructor(options: LoadLeaderOptions) {
+    this.#options = options;
+  }
+
+  onRoleChanged(): void {
+    if (this.#options.node.isLeader) return;
+    for (const abort of this.#running.values()) abort.abort(deposed());
+  }
+
+  /** @see LoadCall `status` @throws {OperatingError} `not_leader` */
+  endIndexOf(name: string): number {
+    const { node } = this.#options;
+    const { raft } = node.loop;
+    if (!node.isLeader || parseStagedName(name)?.term !== raft.term) throw notLeader();
+    return this.#running.has(name) ? 0 : raft.state.log.lastIndex;
+  }
+
+  /**
+   * `client` aborts when the client has gone, which stops the load unless it is already proposed.
+   * @throws {OperatingError} only `outcome_unknown` if the load may have taken effect.
+   */
+  async run(load: RunLoad, client: AbortSignal): Promise<DatabaseResponse> {
+    const { node } = this.#options;
+    node.assertWritable();
+    const name = stagedName(node.loop.raft.term, load.uploadId);
+    const abort = new AbortController();
+    const onGone = (): void =>
+      abort.abort(new OperatingError("canceled", "The client has disconnected"));
+    client.addEventListener("abort", onGone);
+    if (client.aborted) onGone();
+    this.#running.set(name, abort);
+    const file = { name, source: load.source, sizeBytes: load.sizeBytes };
+    try {
+      if (load.content === "sql") return await this.#loadSql(load, file, abort);
+      await this.#replicate(file, abort.signal);
+      return await node.write(entryOf(load, { name }), load.format);
+    } finally {
+      client.removeEventListener("abort", onGone);
+      this.#running.delete(name);
+    }
+  }
+
+  async #loadSql(load: RunLoad, sql: Source, abort: AbortController): Promise<DatabaseResponse> {
+    const { node, files, fetch, entropy } = this.#options;
+    const { signal } = abort;
+    const upload = load.source === node.id
+      ? { id: load.uploadId, sizeBytes: load.sizeBytes }
+      : await fetch(sql, signal);
+    // The result has an id of its own, so that the source keeps its SQL for another attempt.
+    const resultId = entropy.bytes(16).toHex();
+    const name = stagedName(node.loop.raft.term, resultId);
+    const ticket = node.writeLock.acquire(() => abort.abort(deposed()));
+    signal.addEventListener("abort", ticket.release);
+    this.#running.set(name, abort);
+    try {
+      signal.throwIfAborted();
+      await ticket.granted;
+      const outcome = await this.#runScript(load, { upload, resultId, abort });
+      if (outcome.kind === "failed") return { results: outcome.results, raftIndex: 0 };
+      await this.#replicate({ name, source: node.id, sizeBytes: outcome.sizeBytes }, signal);
+      const entry = entryOf(load, { name, lastWriteIndexMax: outcome.lastWriteIndex });
+      const { raftIndex } = await node.commit(entry, { format: load.format, ticket });
+      return { results: outcome.results, raftIndex };
+    } catch (error) {
+      throw isCode(error, "canceled") && signal.aborted ? signal.reason : error;
+    } finally {
+      ticket.release();
+      this.#running.delete(name);
+      await files.discard(resultId);
+      if (load.source !== node.id) await files.discard(upload.id);
+    }
+  }
+
+  async #runScript(
+    { format, timeoutMs }: RunLoad,
+    { upload, resultId, abort }: {
+      readonly upload: Upload;
+      readonly resultId: string;
+      readonly abort: AbortController;
+    },
+  ): Promise<ScriptOutcome> {
+    const { node, files, progress } = this.#options;
+    const limitMs = timeoutMs ||
+      Math.max(node.maxWriteMs, Math.ceil(upload.sizeBytes / 1e6) * SCRIPT_MS_PER_MB);
+    const timer = node.clock.startTimer(limitMs, () => {
+      const advice = "set db_timeout to allow it more time";
+      const text = `Cannot load: the SQL ran longer than ${formatDuration(limitMs)}; ${advice}`;
+      abort.abort(new OperatingError("timeout", text));
+    });
+    try {
+      const options = { resultId, format, signal: abort.signal };
+      return await progress.during(
+        "running",
+        upload.sizeBytes,
+        (onProgress) => files.runScript(upload, { ...options, onProgress }),
+      );
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  /**
+   * Resolves once this node and a majority of the voters have staged the file, and the other members
+   * have either done so, failed or taken too long.
+   */
+  async #replicate(file: Source, load: AbortSignal): Promise<void> {
+    const { node, call, stage, progress } = this.#options;
+    const { clock } = node;
+    const startedMs = clock.monotonicMs();
+    const stragglers = new AbortController();
+    const signal = AbortSignal.any([load, stragglers.signal]);
+    const staged = new Set<NodeId>();
+    const failures = new Map<NodeId, OperatingError>();
+    const vote = (): ReturnType<typeof jointVote> =>
+      failures.has(node.id) ? "lost" : jointVote(
+        node.loop.configuration,
+        (voter) => staged.has(voter) || (failures.has(voter) ? false : undefined),
+      );
+    let timer: Timer | undefined;
+    const stageOn = async (member: NodeId): Promise<void> => {
+      try {
+        if (member === node.id) await stage(file, signal);
+        else await call(member, { step: "stage", ...file }, { timeoutMs: LONG_CALL_MS, signal });
+        staged.add(member);
+      } catch (error) {
+        if (!(error instanceof OperatingError)) throw error;
+        if (!signal.aborted) failures.set(member, error);
+      }
+      const giveUp = (): void =>
+        stragglers.abort(new OperatingError("canceled", "The load goes on"));
+      if (vote() === "lost") giveUp();
+      if (vote() !== "won" || !staged.has(node.id)) return;
+      timer ??= clock.startTimer(
+        Math.max(clock.monotonicMs() - startedMs, STRAGGLER_MS_MIN),
+        giveUp,
+      );
+    };
+    const members = node.loop.members.members.map((row) => nodeId(row.nodeId));
+    await progress.during("replicating", file.sizeBytes, () => Promise.all(members.map(stageOn)));
+    timer?.cancel();
+    load.throwIfAborted();
+    if (vote() !== "won" || !staged.has(node.id)) throw this.#refusal(failures);
+  }
+
+  #refusal(failures: ReadonlyMap<NodeId, OperatingError>): OperatingError {
+    const { members } = this.#options.node.loop.members;
+    const causes = [...failures].map(([member, { code, message }]) => {
+      const name = members.find((row) => row.nodeId === member)?.name ?? member;
+      return `${name}: ${code === "not_leader" ? "a node is unreachable" : message}`;
+    });
+    const isFull = [...failures.values()].some(({ code }) => code === "disk_full");
+    return new OperatingError(
+      isFull ? "disk_full" : "overloaded",
+      `Cannot load: the leader and a majority must store the file, and nothing was changed (${
+        causes.join("; ") || "the members have changed"
+      })`,
+    );
+  }
+}
+
+function deposed(): OperatingError {
+  return new OperatingError(
+    "overloaded",
+    "Cannot load: the leader changed, and nothing was loaded",
+  );
+}
+
+function entryOf(
+  { idempotency, format }: RunLoad,
+  { name, ...precondition }: { readonly name: string; readonly lastWriteIndexMax?: number },
+): Uint8Array {
+  const { user = "", key, checksum } = idempotency ?? {};
+  return encodeCommand({
+    kind: "execute",
+    options: { transaction: false, rows: false, timeoutMs: 0, loadedFile: name, ...precondition },
+    ...{ nowMs: 0, elapsedMs: 0, seed: 0n },
+    // It never runs, but a retry with the same key is compared by it.
+    statements: checksum === undefined
+      ? []
+      : [{ sql: `-- ${checksum}`, positional: [], named: [] }],
+    ...(key === undefined ? {} : { retry: { kind: "key", user, key, format } }),
+  });
+}

@@ -1,0 +1,141 @@
+/**
+ * A replica's part of a load (S6). Apply stops before the load's entry. This class then applies the
+ * entry to the staged file, and switches to the result as to a snapshot (S2): one snapshot record in
+ * the log makes it the database, so a crash leaves the old one or the new one. A replica without
+ * the file needs a copy of the leader's database.
+ *
+ * It also deletes the staged files that no entry can need any more.
+ */
+import { runInBackground } from "../../base/background.ts";
+import { isCode, OperatingError } from "../../base/errors.ts";
+import { type LogIndex, logIndex } from "../../base/ids.ts";
+import { parseStagedName } from "../../command/load_name.ts";
+import { NO_NODE } from "../../raft/types.ts";
+import type { AwaitedLoad } from "../apply/apply_queue.ts";
+import type { Node, NodeObserver } from "../node.ts";
+import type { LogPort, PeersPort, SnapshotPort } from "../ports.ts";
+import type { LoadPort } from "./load_port.ts";
+import type { LoadProgress } from "./load_progress.ts";
+
+/** The delay before another attempt on a full disk, and between checks for unneeded files. */
+const PAUSE_MS = 1_000;
+
+/** How long the leader keeps a load's entry in its log for members that have not received it. */
+const ENTRY_KEPT_MS = 5_000;
+
+export interface LoadSwitchOptions {
+  readonly node: Node;
+  readonly files: LoadPort;
+  readonly log: LogPort;
+  readonly stateMachine: Pick<SnapshotPort, "applied">;
+  readonly peers: Pick<PeersPort, "activate">;
+  readonly progress: LoadProgress;
+  /** Asks the leader for the `status` of load_calls.ts. @throws {OperatingError} */
+  readonly endIndexOf: (name: string) => Promise<number>;
+  /** Takes a snapshot and deletes the log before it. */
+  readonly dropLog: () => Promise<void>;
+  readonly onSwitched: (index: LogIndex) => void;
+  /** The file of the entry at `index` is not here. Called until this node is in quarantine (V2). */
+  readonly onMissing: (index: LogIndex) => void;
+  /** Called repeatedly while the disk is too full for the switch. */
+  readonly onFull: (reason: string) => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** One per node. */
+export class LoadSwitch implements NodeObserver {
+  readonly #options: LoadSwitchOptions;
+  #isSwitching = false;
+  #retryMs = 0;
+  #cleanUpMs = 0;
+  /** For staged files whose load has ended: the index after which they are not needed. */
+  readonly #endIndexes = new Map<string, number>();
+  #last: { readonly index: number; readonly atMs: number } | undefined;
+
+  constructor(options: LoadSwitchOptions) {
+    this.#options = options;
+  }
+
+  onTick(nowMs: number): void {
+    const { node, files, onMissing, onFatal } = this.#options;
+    const load = node.loop.applyQueue.awaitedLoad;
+    if (this.#isSwitching) return;
+    if (load === undefined) {
+      if (nowMs < this.#cleanUpMs) return;
+      this.#cleanUpMs = Infinity;
+      const done = (): number => this.#cleanUpMs = node.clock.monotonicMs() + PAUSE_MS;
+      return runInBackground(this.#cleanUp(nowMs).then(done), onFatal);
+    }
+    // A quarantined node's own tables may be wrong, and it is getting a newer database anyway.
+    if (node.isQuarantined || nowMs < this.#retryMs) return;
+    if (!files.stagedNames.includes(load.name)) return onMissing(load.entry.index);
+    this.#isSwitching = true;
+    runInBackground(this.#switchTo(load).then(() => this.#isSwitching = false), onFatal);
+  }
+
+  async #switchTo(load: AwaitedLoad): Promise<void> {
+    const { node, progress, onFull } = this.#options;
+    const { appendQueue } = node.loop;
+    try {
+      // Exclusive, or a local snapshot could delete the new generation before the log names it.
+      await progress.during(
+        "switching",
+        0,
+        () => appendQueue.runExclusive(() => this.#switch(load), { mayFreeSpace: true }),
+      );
+    } catch (error) {
+      if (isCode(error, "disk_full")) onFull(error.message);
+      else if (!isCode(error, "not_ready")) throw error;
+      this.#retryMs = node.clock.monotonicMs() + PAUSE_MS;
+    }
+  }
+
+  async #switch(load: AwaitedLoad): Promise<void> {
+    const { node, files, log, peers, onSwitched } = this.#options;
+    const { applyQueue } = node.loop;
+    // A snapshot from the leader may have come first.
+    if (applyQueue.awaitedLoad !== load) return;
+    const { snapshot, result } = await files.install(load.entry, load.name);
+    const { index, term, entryChain, configuration, generation } = snapshot;
+    const snapshotPoint = { index, term, entryChain, configuration, generation };
+    // Use the log's hard state: the node's in-memory one may commit entries that are not written yet.
+    const commit = logIndex(Math.max(log.hardState.commit, index));
+    await log.saveSnapshotRecord({ snapshotPoint, hardState: { ...log.hardState, commit } });
+    await files.remove(load.name);
+    await peers.activate(snapshotPoint);
+    this.#last = { index, atMs: node.clock.monotonicMs() };
+    onSwitched(index);
+    applyQueue.finishLoad(result);
+  }
+
+  async #cleanUp(nowMs: number): Promise<void> {
+    const { node, files, log, dropLog } = this.#options;
+    for (const name of files.stagedNames) {
+      if (!await this.#isUnneeded(name)) continue;
+      this.#endIndexes.delete(name);
+      await files.remove(name);
+    }
+    // A new member must get a snapshot, because it could not apply the load's entry.
+    const last = this.#last;
+    if (last === undefined || log.firstIndex > last.index) return;
+    const isAwaited = node.isLeader && nowMs - last.atMs < ENTRY_KEPT_MS &&
+      node.loop.raft.status().members.some(({ isActive, match }) => isActive && match < last.index);
+    if (!isAwaited) await dropLog();
+  }
+
+  async #isUnneeded(name: string): Promise<boolean> {
+    const { node, stateMachine, endIndexOf } = this.#options;
+    const term = parseStagedName(name)?.term ?? 0;
+    if (stateMachine.applied.term > term) return true;
+    if (!this.#endIndexes.has(name) && node.leaderId !== NO_NODE) {
+      try {
+        const index = await endIndexOf(name);
+        if (index > 0) this.#endIndexes.set(name, index);
+      } catch (error) {
+        // The next check asks again.
+        if (!(error instanceof OperatingError)) throw error;
+      }
+    }
+    return stateMachine.applied.index >= (this.#endIndexes.get(name) ?? Infinity);
+  }
+}

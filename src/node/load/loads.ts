@@ -1,0 +1,207 @@
+/**
+ * Loads of any size (S6). The node that has the client stores the upload, and checks it if it is a
+ * database file. The leader (load_leader.ts) has a majority copy the file, and proposes an entry
+ * that names it. Each replica switches to its copy at that entry (load_switch.ts).
+ *
+ * This file has the part of the client's node, and answers the calls of the others.
+ */
+import { assert } from "../../base/assert.ts";
+import { crc32c } from "../../base/crc32c.ts";
+import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
+import { nodeId } from "../../base/ids.ts";
+import { FEATURE_LEVEL_LOADS } from "../../command/feature_level.ts";
+import { parseStagedName } from "../../command/load_name.ts";
+import type { DatabaseResponse, LoadRequest } from "../../command/request.ts";
+import type { Entropy } from "../../os/entropy.ts";
+import { NO_NODE } from "../../raft/types.ts";
+import { FORWARD_RETRY_MS } from "../forwarding/forwarding.ts";
+import { LEADER_WAIT_MS_MAX } from "../limits.ts";
+import type { Node } from "../node.ts";
+import {
+  type CallMember,
+  type LoadCall,
+  LONG_CALL_MS,
+  type RunLoad,
+  SILENCE_MS_MAX,
+} from "./load_calls.ts";
+import { LoadLeader } from "./load_leader.ts";
+import type { LoadPort, Upload } from "./load_port.ts";
+import type { LoadProgress } from "./load_progress.ts";
+
+/** Loads that one node accepts from clients at a time. */
+export const LOADS_MAX = 4;
+
+/** How many leaders a load is offered to, as long as it cannot have taken effect. */
+const ATTEMPTS_MAX = 4;
+
+const DONE: DatabaseResponse = { results: "[]", raftIndex: 0 };
+
+export interface LoadsOptions {
+  readonly node: Node;
+  readonly files: LoadPort;
+  readonly entropy: Entropy;
+  readonly call: CallMember;
+  readonly progress: LoadProgress;
+}
+
+/** One per node. */
+export class Loads {
+  readonly #options: LoadsOptions;
+  readonly #leader: LoadLeader;
+  #count = 0;
+
+  constructor(options: LoadsOptions) {
+    this.#options = options;
+    this.#leader = new LoadLeader({
+      ...options,
+      fetch: (file, signal) => this.#fetch(file, signal),
+      stage: (file, signal) => this.#stage(file, signal),
+    });
+    options.node.observe(this.#leader);
+  }
+
+  /** @see DatabasePort.load */
+  async load(request: LoadRequest): Promise<DatabaseResponse> {
+    const { node, files, entropy, progress } = this.#options;
+    const { kind, signal, expectedBytes, idempotencyKey: key, idempotencyUser: user = "" } =
+      request;
+    this.#assertPossible();
+    const id = entropy.bytes(16).toHex();
+    const checksum = { value: 0 };
+    const content = key === undefined ? request.content : withChecksum(request.content, checksum);
+    this.#count++;
+    try {
+      const received = await progress.during(
+        "receiving",
+        expectedBytes,
+        (onProgress) => files.receive(id, content, { expectedBytes, signal, onProgress }),
+      );
+      const { sizeBytes } = kind === "sql" ? received : await progress.during(
+        "checking",
+        received.sizeBytes,
+        (onProgress) => files.prepare(received, { signal, onProgress }),
+      );
+      const idempotency = key === undefined
+        ? undefined
+        : { user, key, checksum: `${received.sizeBytes} ${checksum.value}` };
+      const { format, timeoutMs } = request;
+      const run = { source: node.id, uploadId: id, sizeBytes, format, timeoutMs, idempotency };
+      return await this.#runOnLeader({ step: "run", content: kind, ...run }, request);
+    } finally {
+      this.#count--;
+      await files.discard(id);
+    }
+  }
+
+  #assertPossible(): void {
+    if (this.#options.node.featureLevel < FEATURE_LEVEL_LOADS) {
+      throw new OperatingError(
+        "conflict",
+        "Cannot load a database file or large SQL while the cluster has nodes of Dust 0.1: finish the upgrade first",
+      );
+    }
+    if (this.#count < LOADS_MAX) return;
+    throw new OperatingError("overloaded", `Cannot load: ${this.#count} others are in progress`);
+  }
+
+  async #runOnLeader(
+    run: RunLoad,
+    { signal, credentials }: LoadRequest,
+  ): Promise<DatabaseResponse> {
+    const { node, call, progress } = this.#options;
+    for (let attempt = 1;; attempt++) {
+      const leader = await node.leaderWaiters.untilKnown(LEADER_WAIT_MS_MAX);
+      if (leader === NO_NODE) throw notLeader();
+      const deposed = new AbortController();
+      const endWatch = node.leaderWaiters.whileLeading(leader, {
+        onOther: () => deposed.abort(),
+        onPoll: () => {},
+      });
+      try {
+        if (leader === node.id) return await this.#leader.run(run, signal);
+        const options = { signal: AbortSignal.any([signal, deposed.signal]), credentials };
+        return await progress.during(
+          "replicating",
+          run.sizeBytes,
+          () => call(leader, run, { ...options, timeoutMs: LONG_CALL_MS }),
+        );
+      } catch (error) {
+        const isLost = isCode(error, "canceled") && deposed.signal.aborted && !signal.aborted;
+        if (isLost || isCode(error, "outcome_unknown")) throw unknownOutcome(error);
+        if (!isCode(error, "not_leader") || attempt >= ATTEMPTS_MAX) throw error;
+      } finally {
+        endWatch();
+      }
+      await node.leaderWaiters.untilOther(leader, FORWARD_RETRY_MS);
+    }
+  }
+
+  /** Answers another node, or this one. @throws {OperatingError} */
+  async serve(call: LoadCall, signal: AbortSignal): Promise<DatabaseResponse> {
+    switch (call.step) {
+      case "run":
+        return await this.#leader.run(call, signal);
+      case "stage":
+        await this.#stage(call, signal);
+        return DONE;
+      case "read":
+        return { results: this.#options.files.read(call.name), raftIndex: 0 };
+      case "status":
+        return { ...DONE, raftIndex: this.#leader.endIndexOf(call.name) };
+    }
+  }
+
+  async #stage(
+    file: Omit<LoadCall & { step: "stage" }, "step">,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { node, files } = this.#options;
+    if (file.source === node.id) return await files.stage(file.name);
+    const { id } = await this.#fetch(file, signal);
+    try {
+      await files.stage(file.name);
+    } finally {
+      await files.discard(id);
+    }
+  }
+
+  /** Copies an upload or a staged file from `source`, as an upload with the same id. */
+  async #fetch(
+    { name, source, sizeBytes }: Omit<LoadCall & { step: "stage" }, "step">,
+    signal: AbortSignal,
+  ): Promise<Upload> {
+    const { files, call, progress } = this.#options;
+    const id = parseStagedName(name)?.uploadId;
+    if (id === undefined) {
+      throw new OperatingError("bad_request", `Invalid name of a load: ${name}`);
+    }
+    const read = { step: "read", name } as const;
+    const { results } = await call(nodeId(source), read, { timeoutMs: SILENCE_MS_MAX, signal });
+    assert(typeof results !== "string", "Loads: a file was not streamed");
+    const upload = await progress.during(
+      "copying",
+      sizeBytes,
+      (onProgress) => files.receive(id, results, { expectedBytes: sizeBytes, signal, onProgress }),
+    );
+    if (upload.sizeBytes === sizeBytes) return upload;
+    await files.discard(id);
+    throw new OperatingError("conflict", `The copy has ${upload.sizeBytes} of ${sizeBytes} bytes`);
+  }
+}
+
+async function* withChecksum(
+  content: AsyncIterable<Uint8Array>,
+  checksum: { value: number },
+): AsyncGenerator<Uint8Array> {
+  for await (const chunk of content) {
+    checksum.value = crc32c(chunk, checksum.value);
+    yield chunk;
+  }
+}
+
+function unknownOutcome(cause: unknown): OperatingError {
+  const text =
+    "The leader was lost during the load: the database is either the old or the new one, " +
+    "so check it or repeat the load";
+  return new OperatingError("outcome_unknown", text, { cause });
+}

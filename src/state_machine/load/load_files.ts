@@ -1,0 +1,249 @@
+/**
+ * The files of loads (S6), and the threads that work on them.
+ *
+ *   DATA_DIR/state/incoming/load-ID/db.sqlite   an upload, alone in its folder
+ *   DATA_DIR/state/loads/TERM-ID/db.sqlite      a staged file
+ *
+ * Invariant: a folder in `loads` has a complete, durable file, because it gets there by a rename.
+ */
+import { existsSync, readdirSync, renameSync } from "node:fs";
+import { assertDefined } from "../../base/assert.ts";
+import { OperatingError } from "../../base/errors.ts";
+import { parseStagedName } from "../../command/load_name.ts";
+import type { LoadControl, LoadPort, ScriptOutcome, Upload } from "../../node/load/load_port.ts";
+import type { ApplyEntry } from "../../node/ports.ts";
+import type { Clock } from "../../os/clock.ts";
+import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
+import { fileBytes } from "../../os/files/deno_disk_space.ts";
+import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
+import { joinPath } from "../../os/files/file_system.ts";
+import { appliedState } from "../applied_state.ts";
+import { fileStream } from "../backup/file_stream.ts";
+import type { LiveState } from "../live_state.ts";
+import {
+  loadsFolder,
+  makeFolder,
+  makeIncomingFolder,
+  removeUnused,
+  syncFolder,
+} from "../storage/state_folders.ts";
+import { callThread } from "../thread_call.ts";
+import type { InstallJob, InstallReply } from "./install_worker.ts";
+import { JobControl, type PrepareJob, type PrepareReply } from "./prepare_messages.ts";
+import { assertLoadSpace, writeUpload } from "./upload_file.ts";
+
+const FILE_NAME = "db.sqlite";
+
+/** How often a thread's progress is read. */
+const PROGRESS_POLL_MS = 200;
+
+export interface LoadFilesOptions {
+  readonly clock: Clock;
+  readonly files: FileReserve;
+  readonly live: () => LiveState;
+  /** Copies the current state of the live file to `path`, which must not exist. */
+  readonly copy: (path: string) => Promise<unknown>;
+  /** Runs `work` with a new generation's number, while the live file stays in place. */
+  readonly withGeneration: <Result>(
+    work: (generation: number, live: LiveState) => Promise<Result>,
+  ) => Promise<Result>;
+}
+
+/** One per state machine. */
+export class LoadFiles implements LoadPort {
+  readonly #options: LoadFilesOptions;
+  readonly #dataDirectory: string;
+  readonly #staged: Set<string>;
+  /** Ends each stream from `read`, with the name of its file. */
+  readonly #readers = new Map<() => Promise<void>, string>();
+
+  constructor(options: LoadFilesOptions) {
+    this.#options = options;
+    this.#dataDirectory = options.live().dataDirectory;
+    const folder = loadsFolder(this.#dataDirectory);
+    this.#staged = new Set(existsSync(folder) ? readdirSync(folder) : []);
+  }
+
+  get stagedNames(): readonly string[] {
+    return [...this.#staged];
+  }
+
+  async receive(
+    id: string,
+    content: AsyncIterable<Uint8Array>,
+    options: LoadControl & { readonly expectedBytes: number },
+  ): Promise<Upload> {
+    try {
+      const path = this.#newUpload(id);
+      return { id, sizeBytes: await writeUpload(path, content, options) };
+    } catch (error) {
+      if (content instanceof ReadableStream && !content.locked) await cancelQuietly(content);
+      await this.discard(id);
+      throw error;
+    }
+  }
+
+  async prepare({ id }: Upload, control: LoadControl): Promise<Upload> {
+    const path = this.#uploadPath(id);
+    await this.#prepare({ path, script: undefined }, control);
+    return { id, sizeBytes: fileBytes(path) };
+  }
+
+  async runScript(
+    upload: Upload,
+    options: LoadControl & { readonly format: number; readonly resultId: string },
+  ): Promise<ScriptOutcome> {
+    const { live, copy } = this.#options;
+    const path = this.#newUpload(options.resultId);
+    assertLoadSpace(this.#dataDirectory, fileBytes(live().path));
+    await copy(path);
+    const script = { path: this.#uploadPath(upload.id), format: options.format };
+    const reply = await this.#prepare({ path, script }, options);
+    const { results, lastWriteIndex } = reply;
+    if (reply.kind === "script_failed") return { kind: "failed", results };
+    return { kind: "ran", results, lastWriteIndex, sizeBytes: fileBytes(path) };
+  }
+
+  async #prepare(
+    job: Pick<PrepareJob, "path" | "script">,
+    { signal, onProgress }: LoadControl,
+  ): Promise<Exclude<PrepareReply, { readonly kind: "failed" }>> {
+    const { clock, live } = this.#options;
+    signal.throwIfAborted();
+    const control = new JobControl();
+    const poll = (): void => {
+      if (signal.aborted) control.stop();
+      onProgress(control.doneBytes);
+      timer = clock.startTimer(PROGRESS_POLL_MS, poll);
+    };
+    let timer = clock.startTimer(PROGRESS_POLL_MS, poll);
+    try {
+      const whole: PrepareJob = { ...job, library: live().location, control: control.memory };
+      return await this.#onThread<PrepareReply>(
+        new URL("./prepare_worker.ts", import.meta.url),
+        whole,
+      );
+    } catch (error) {
+      signal.throwIfAborted();
+      throw error;
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  discard(id: string): Promise<void> {
+    return this.#remove(this.#uploadFolder(id));
+  }
+
+  read(name: string): ReadableStream<Uint8Array> {
+    const path = this.#staged.has(name)
+      ? this.#stagedPath(name)
+      : this.#uploadPath(uploadIdOf(name));
+    if (!existsSync(path)) throw noSuchFile();
+    const open = (): ReadableStream<Uint8Array> => fileStream(path, () => Promise.resolve());
+    const reader = this.#options.files.lend(open, () => Promise.resolve()).getReader();
+    const end = (): Promise<void> => {
+      this.#readers.delete(end);
+      return cancelQuietly(reader);
+    };
+    this.#readers.set(end, name);
+    return new ReadableStream({
+      pull: async (controller) => {
+        const { done, value } = await reader.read();
+        if (!this.#readers.has(end)) throw noSuchFile();
+        if (!done) return controller.enqueue(value);
+        this.#readers.delete(end);
+        controller.close();
+      },
+      cancel: end,
+    }, { highWaterMark: 0 });
+  }
+
+  async stage(name: string): Promise<void> {
+    const id = uploadIdOf(name);
+    const [from, folder] = [this.#uploadFolder(id), loadsFolder(this.#dataDirectory)];
+    if (!existsSync(joinPath(from, FILE_NAME))) throw noSuchFile();
+    const { reseed, isRam } = this.#options.live();
+    // Without memory for it, the live file is a second copy in the data directory.
+    if (reseed !== undefined && !isRam) assertLoadSpace(from, fileBytes(joinPath(from, FILE_NAME)));
+    const file = new DenoFileSystem().openSync(joinPath(from, FILE_NAME), "write");
+    try {
+      await file.sync();
+    } finally {
+      file.close();
+    }
+    syncFolder(from);
+    makeFolder(folder);
+    renameSync(from, joinPath(folder, name));
+    this.#staged.add(name);
+    syncFolder(folder);
+    syncFolder(joinPath(folder, ".."));
+  }
+
+  async remove(name: string): Promise<void> {
+    if (!this.#staged.delete(name)) return;
+    // Renaming first keeps the invariant if the process ends in between.
+    const unused = joinPath(makeIncomingFolder(this.#dataDirectory), `unused-${name}`);
+    renameSync(joinPath(loadsFolder(this.#dataDirectory), name), unused);
+    await this.#remove(unused);
+  }
+
+  async install(entry: ApplyEntry, name: string): ReturnType<LoadPort["install"]> {
+    // The file is about to change, and only SQLite may have it open then (S1).
+    await Promise.all([...this.#readers].map(([end, each]) => each === name ? end() : undefined));
+    return await this.#options.withGeneration(async (generation, live) => {
+      const { location: library, dataDirectory, path: statePath } = live;
+      const job: InstallJob = {
+        ...{ library, dataDirectory, generation, statePath, name },
+        path: this.#stagedPath(name),
+        entry: { ...entry, payload: entry.payload.slice() },
+        isCopy: live.reseed !== undefined,
+      };
+      const url = new URL("./install_worker.ts", import.meta.url);
+      const { state, result } = await this.#onThread<InstallReply>(url, job);
+      return { snapshot: { ...appliedState(state, state), generation }, result };
+    });
+  }
+
+  #onThread<Reply extends PrepareReply | InstallReply>(
+    url: URL,
+    job: PrepareJob | InstallJob,
+  ): ReturnType<typeof callThread<Reply>> {
+    return this.#options.files.lend(() => callThread<Reply>(url, job), (thread) => thread);
+  }
+
+  /** Removing a folder lists it first, which needs a file descriptor. */
+  #remove(folder: string): Promise<void> {
+    return this.#options.files.lend(() => removeUnused(folder), (removed) => removed);
+  }
+
+  #newUpload(id: string): string {
+    makeFolder(this.#uploadFolder(id));
+    return this.#uploadPath(id);
+  }
+
+  #uploadFolder(id: string): string {
+    return joinPath(makeIncomingFolder(this.#dataDirectory), `load-${uploadIdOf(`0-${id}`)}`);
+  }
+
+  #uploadPath(id: string): string {
+    return joinPath(this.#uploadFolder(id), FILE_NAME);
+  }
+
+  #stagedPath(name: string): string {
+    return joinPath(joinPath(loadsFolder(this.#dataDirectory), name), FILE_NAME);
+  }
+}
+
+function uploadIdOf(name: string): string {
+  return assertDefined(parseStagedName(name), "LoadFiles: invalid name").uploadId;
+}
+
+function noSuchFile(): OperatingError {
+  return new OperatingError("conflict", "The file of the load is no longer on this node");
+}
+
+/** A stream that has already failed cannot be canceled, and does not need to be. */
+async function cancelQuietly(stream: { cancel(): Promise<void> }): Promise<void> {
+  await Promise.allSettled([stream.cancel()]);
+}
