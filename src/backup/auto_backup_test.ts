@@ -28,7 +28,7 @@ function open(
   const read = (): Promise<never> => Promise.reject(new Error("timestamped backups read nothing"));
   return new AutoBackup({
     settings: { ...SETTINGS, ...more },
-    storage: { place: "/backups/db", save, read },
+    storage: { place: "/backups/db", save, read, list: read, remove: read },
     clock,
     logger: new Logger({
       level: "ERROR",

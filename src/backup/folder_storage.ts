@@ -81,6 +81,16 @@ export class FolderStorage implements BackupStorage {
     return ReadableStream.from(this.#chunks(path, signal));
   }
 
+  async list(): Promise<readonly string[]> {
+    if (!(await this.#fileSystem.exists(this.#folder))) return [];
+    return await this.#fileSystem.listFiles(this.#folder);
+  }
+
+  /** The directory is not synced: a backup that reappears after a power cut does no harm. */
+  async remove({ name }: { readonly name: string }): Promise<void> {
+    await this.#removeIfExists(joinPath(this.#folder, name));
+  }
+
   async *#chunks(path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const file = this.#fileSystem.openSync(path, "read");
     try {

@@ -20,6 +20,7 @@ Deno.test("FolderStorage.save() creates the folder, and replaces a backup only w
     const storage = new FolderStorage(settings, NODE);
     const options = { name: "db", signal: SIGNAL };
     await rejects(storage.read(options), /no such file$/);
+    deepStrictEqual(await storage.list(), []);
     strictEqual(await storage.save(pieces("first", " one"), options), 9);
     strictEqual(await new Response(await storage.read(options)).text(), "first one");
     const broken = ReadableStream.from((function* (): Generator<Uint8Array> {
@@ -43,6 +44,9 @@ Deno.test("FolderStorage.save() creates the folder, and replaces a backup only w
     const files = [...Deno.readDirSync(folder)].map(({ name }) => name).sort();
     deepStrictEqual(files, ["2026_db", "db", "db.b.unfinished"]);
     strictEqual(await Deno.readTextFile(`${folder}/2026_db`), "2");
+    await storage.remove({ name: "2026_db" });
+    await storage.remove({ name: "2026_db" });
+    deepStrictEqual(await storage.list(), ["db", "db.b.unfinished"]);
   } finally {
     await Deno.remove(parent, { recursive: true });
   }

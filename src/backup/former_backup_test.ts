@@ -164,6 +164,8 @@ Deno.test("credentials limited to the backup's name need no mark, but cannot rep
   const limited: BackupStorage = {
     place: bucket.place,
     read: (options) => bucket.read(options),
+    list: (options) => bucket.list(options),
+    remove: (options) => bucket.remove(options),
     save: async (content, options) => {
       if (options.name === "db") return await bucket.save(content, options);
       await content.cancel();

@@ -20,8 +20,8 @@ import {
 const PART_BYTES = 16 * 1024 * 1024;
 /** Timeout of a request, and idle timeout of a download. Enough to upload a part at 60 kB/s. */
 const REQUEST_MS_MAX = 300_000;
-/** Limit for XML responses, which normally have a few hundred characters. */
-const RESPONSE_CHARACTERS_MAX = 65_536;
+/** Limit for XML responses, which are longest for a page of 1,000 keys of up to 1 KiB. */
+const RESPONSE_CHARACTERS_MAX = 4_000_000;
 /** Maximum length of the storage's error text in a message. */
 const REASON_CHARACTERS_MAX = 300;
 const INVALID_RESPONSE = "invalid S3 response";
@@ -46,6 +46,8 @@ interface Part {
 export class S3Storage implements BackupStorage {
   readonly place: string;
   readonly #client: AwsClient;
+  readonly #bucketUrl: string;
+  readonly #prefix: string;
   readonly #folder: string;
   readonly #clock: Clock;
 
@@ -61,6 +63,8 @@ export class S3Storage implements BackupStorage {
       ? `s3://${bucket}/${path}`
       : `${endpoint}/${bucket}/${path}`;
     this.#folder = `${url.href.replace(/\/$/, "")}/${folders.join("")}`;
+    this.#bucketUrl = url.href;
+    this.#prefix = path.slice(0, path.lastIndexOf("/") + 1);
     this.#client = new AwsClient({
       accessKeyId: settings.accessKeyId,
       secretAccessKey: settings.secretAccessKey,
@@ -112,6 +116,34 @@ export class S3Storage implements BackupStorage {
       return ReadableStream.from(bodyOf(response, idleTimeout));
     } finally {
       idleTimeout.stop();
+    }
+  }
+
+  async list({ signal }: { readonly signal: AbortSignal }): Promise<readonly string[]> {
+    const names: string[] = [];
+    const first = `list-type=2&delimiter=%2F&prefix=${encodeName(this.#prefix)}`;
+    for (let query = first;;) {
+      const { text } = await this.#call(this.#bucketUrl, { method: "GET", query, signal });
+      if (!text.includes("</ListBucketResult>")) throw new Error(reasonOf(text));
+      for (const [, key = ""] of text.matchAll(/<Key>([^<]*)<\/Key>/g)) {
+        const name = unescapeXml(key).slice(this.#prefix.length);
+        if (name !== "") names.push(name);
+      }
+      if (elementOf(text, "IsTruncated") !== "true") return names;
+      const token = unescapeXml(elementOf(text, "NextContinuationToken") ?? "");
+      const next = `${first}&continuation-token=${encodeName(token)}`;
+      if (token === "" || next === query) throw new Error(INVALID_RESPONSE);
+      query = next;
+    }
+  }
+
+  async remove(
+    { name, signal }: { readonly name: string; readonly signal: AbortSignal },
+  ): Promise<void> {
+    try {
+      await this.#call(this.#folder + encodeName(name), { method: "DELETE", signal });
+    } catch (error) {
+      if (!(error instanceof NotFoundError)) throw error;
     }
   }
 
@@ -333,6 +365,15 @@ function errorOf(status: number, text: string): Error {
 
 function elementOf(xml: string, name: string): string | undefined {
   return new RegExp(`<${name}>([^<]*)</${name}>`).exec(xml)?.[1];
+}
+
+function unescapeXml(text: string): string {
+  const named: Record<string, string> = { amp: "&", lt: "<", gt: ">", quot: '"', apos: "'" };
+  return text.replaceAll(
+    /&(?:#(\d+|x[\da-fA-F]+)|(\w+));/g,
+    (entity, code?: string, name = "") =>
+      code === undefined ? named[name] ?? entity : String.fromCodePoint(Number(`0${code}`)),
+  );
 }
 
 /** Extracts the reason for a failed fetch. Deno puts it in the error's cause, after the URL. */

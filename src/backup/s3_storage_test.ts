@@ -98,6 +98,19 @@ Deno.test("S3Storage.save() with ifAbsent overwrites nothing, in one request or 
   deepStrictEqual([server.objects.get("a folder/db.gz")?.length, server.uploads.size], [1, 0]);
 });
 
+Deno.test("S3Storage lists its folder across pages, and removes backups", async () => {
+  await using server = new FakeS3("backups");
+  const storage = storageAt(server.endpoint, "backups");
+  const names = ["1", "2 & it's+", "3", "4", "5"];
+  for (const name of [...names, "", "sub/6"]) {
+    server.objects.set(`a folder/${name}`, new Uint8Array(1));
+  }
+  server.objects.set("a folder 2/7", new Uint8Array(1));
+  deepStrictEqual(await storage.list({ signal: SIGNAL }), names);
+  for (const name of ["2 & it's+", "4", "none"]) await storage.remove({ name, signal: SIGNAL });
+  deepStrictEqual(await storage.list({ signal: SIGNAL }), ["1", "3", "5"]);
+});
+
 Deno.test("S3Storage reports its location without secrets", () => {
   strictEqual(storageAt("https://s.example", "b").place, "https://s.example/b/a folder/db.gz");
 });

@@ -47,4 +47,12 @@ export interface BackupStorage {
   read(
     options: { readonly name: string; readonly signal: AbortSignal },
   ): Promise<ReadableStream<Uint8Array>>;
+  /**
+   * Lists everything beside the backups, without subfolders and in no particular order. That
+   * includes owner marks and files of other programs. A folder that does not exist is empty.
+   * @returns names as `read` and `remove` take them.
+   */
+  list(options: { readonly signal: AbortSignal }): Promise<readonly string[]>;
+  /** Deletes the backup stored under `name`. Succeeds if the name does not exist. */
+  remove(options: { readonly name: string; readonly signal: AbortSignal }): Promise<void>;
 }

@@ -57,6 +57,7 @@ export class FakeS3 implements AsyncDisposable {
     }
     if (/[!'()*]|%2a/.test(pathname)) return refusal(403, "SignatureDoesNotMatch");
     if (bucket !== this.#bucket) return refusal(404, "NoSuchBucket");
+    if (searchParams.get("list-type") === "2") return this.#list(searchParams);
     if (request.method === "GET") return this.#read(name);
     const md5 = createHash("md5").update(body).digest("base64");
     if (request.method === "PUT" && request.headers.get("content-md5") !== md5) {
@@ -66,6 +67,10 @@ export class FakeS3 implements AsyncDisposable {
     if (searchParams.has("uploads")) return this.#begin();
     const isConditional = this.enforcesConditions && request.headers.get("if-none-match") === "*";
     if (isConditional && this.objects.has(name)) return refusal(412, "PreconditionFailed");
+    if (id === null && request.method === "DELETE") {
+      this.objects.delete(name);
+      return new Response(null, { status: 204 });
+    }
     if (id === null) {
       this.objects.set(name, body);
       return new Response(null, { headers: { etag: tagOf(body) } });
@@ -100,6 +105,21 @@ export class FakeS3 implements AsyncDisposable {
       yield object.slice(0, 1);
       await end;
     })()));
+  }
+
+  /** Pages are short, which S3 also allows itself. */
+  #list(query: URLSearchParams): Response {
+    if (!this.mayList) return refusal(403, "AccessDenied");
+    const prefix = query.get("prefix") ?? "";
+    const after = query.get("continuation-token") ?? "";
+    const keys = [...this.objects.keys()].sort().filter((key) =>
+      key > after && key.startsWith(prefix) &&
+      !(query.get("delimiter") === "/" && key.includes("/", prefix.length))
+    ).map((key) => key.replaceAll("&", "&amp;").replaceAll("'", "&#39;"));
+    const page = keys.slice(0, 2).map((key) => `<Contents><Key>${key}</Key></Contents>`).join("");
+    const next = keys.length > 2 ? `<NextContinuationToken>${keys[1]}</NextContinuationToken>` : "";
+    const isTruncated = `<IsTruncated>${next !== ""}</IsTruncated>`;
+    return new Response(`<ListBucketResult>${isTruncated}${next}${page}</ListBucketResult>`);
   }
 
   #begin(): Response {
