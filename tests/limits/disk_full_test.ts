@@ -316,7 +316,7 @@ diskTest(
 );
 
 diskTest(
-  "Validating a dump leaves free space for other writes, however many rows it generates",
+  "The SQL of a load leaves free space for other writes, however many rows it generates",
   async () => {
     await using disk = await LoopDisk.make(128);
     const machine = await openNode(disk.path, "disk");
@@ -327,7 +327,14 @@ diskTest(
     try {
       const content = new TextEncoder().encode(`CREATE TABLE t(a);
         WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n) INSERT INTO t SELECT zeroblob(9999) FROM n`);
-      await rejects(machine.readLoad({ kind: "dump", content }), { code: "disk_full" });
+      const { loads } = machine;
+      const control = { signal: new AbortController().signal, onProgress: () => {} };
+      const upload = await loads.receive("1".repeat(32), ReadableStream.from([content]), {
+        ...control,
+        expectedBytes: content.length,
+      });
+      const running = loads.runScript(upload, { ...control, format: 0, resultId: "2".repeat(32) });
+      await rejects(running, { code: "disk_full" });
     } finally {
       clearInterval(look);
       await machine.close();
