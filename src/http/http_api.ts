@@ -41,6 +41,7 @@ import { Pipelines } from "./hrana/pipelines.ts";
 import { SocketEndpoint } from "./hrana/socket_endpoint.ts";
 import { refuseReplica } from "./endpoints/replica_refusal.ts";
 import { LoadEndpoint } from "./endpoints/load_endpoint.ts";
+import { Uploads } from "./endpoints/uploads.ts";
 import { QueryStrings } from "./request/query_string.ts";
 import { BodyReader } from "./request/request_body.ts";
 import { JSON_TYPE, Responses } from "./response/responses.ts";
@@ -152,17 +153,18 @@ export class HttpApi {
       bodyBytesMax,
       crash,
     });
+    const uploads = new Uploads({ database, clock, responses, bodies });
     this.#routes = routeTable({
       responses,
       version,
       sockets: this.#sockets,
       backup: new BackupEndpoint({ admin, clock, responses, counters }),
-      boot: new BootEndpoint({ database, admin, responses, counters, bodies }),
+      boot: new BootEndpoint({ admin, responses, counters, uploads }),
       data: new DataEndpoints({
         ...{ database, admin, clock, responses, dataResponses, bodies, counters, queue, nextId },
       }),
       hrana: new HranaEndpoint({ pipelines, clock, counters, responses, bodies, users }),
-      load: new LoadEndpoint({ database, dataResponses, bodies, counters }),
+      load: new LoadEndpoint({ database, admin, dataResponses, bodies, uploads, counters }),
       cluster: new ClusterEndpoints({ admin, responses, bodies, servedBy }),
       admin: new AdminEndpoints({
         admin,

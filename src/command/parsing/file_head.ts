@@ -4,7 +4,18 @@
 
 const DATABASE_HEAD = new TextEncoder().encode("SQLite format 3\0");
 
-/** The number of bytes needed to detect the type. */
+const DATABASE_HEADER_BYTES = 100;
+
+const ARCHIVES = [
+  { name: "zip", magic: "PK\x03\x04", offset: 0 },
+  { name: "zstd", magic: "\x28\xb5\x2f\xfd", offset: 0 },
+  { name: "xz", magic: "\xfd7zXZ\0", offset: 0 },
+  { name: "bzip2", magic: "BZh", offset: 0 },
+  { name: "tar", magic: "ustar\0", offset: 257 },
+  { name: "tar", magic: "ustar  \0", offset: 257 },
+] as const;
+
+/** The number of bytes that `isDatabaseFile` and `isCompressed` need. */
 export const FILE_HEAD_BYTES = DATABASE_HEAD.length;
 
 /** Whether `head` starts with the SQLite database header. */
@@ -15,4 +26,33 @@ export function isDatabaseFile(head: ArrayLike<number>): boolean {
 /** Whether `head` starts with the gzip magic number. */
 export function isCompressed(head: ArrayLike<number>): boolean {
   return head[0] === 0x1f && head[1] === 0x8b;
+}
+
+/**
+ * The size of a database according to its header; 0 if the header does not say. SQLite trusts the
+ * page count (offset 28) only if the change counter (24) equals its copy (92).
+ */
+export function declaredDatabaseBytes(head: Uint8Array): number {
+  if (head.length < DATABASE_HEADER_BYTES) return 0;
+  const view = new DataView(head.buffer, head.byteOffset, head.length);
+  const pageBytes = view.getUint16(16) === 1 ? 65_536 : view.getUint16(16);
+  const isValid = pageBytes >= 512 && Number.isInteger(Math.log2(pageBytes)) &&
+    view.getUint32(24) === view.getUint32(92);
+  return isValid ? pageBytes * view.getUint32(28) : 0;
+}
+
+/** Without a byte order mark, UTF-16 is recognized because SQL begins with two ASCII characters. */
+export function textEncodingOf(head: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
+  const [a, b, c, d] = head;
+  if (a === 0xff && b === 0xfe && (c !== 0 || d !== 0)) return "utf-16le";
+  if (a === 0xfe && b === 0xff) return "utf-16be";
+  const isAscii = (byte = 0): boolean => byte >= 0x09 && byte < 0x7f;
+  if (isAscii(a) && b === 0 && isAscii(c) && d === 0) return "utf-16le";
+  return a === 0 && isAscii(b) && c === 0 && isAscii(d) ? "utf-16be" : "utf-8";
+}
+
+/** The name of an archive format other than gzip; undefined if `head` is none of them. */
+export function archiveFormatOf(head: Uint8Array): string | undefined {
+  const text = String.fromCharCode(...head);
+  return ARCHIVES.find(({ magic, offset }) => text.startsWith(magic, offset))?.name;
 }

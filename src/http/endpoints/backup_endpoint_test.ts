@@ -3,14 +3,16 @@
  * rejected.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { gzipSync } from "node:zlib";
 import { OperatingError } from "../../base/errors.ts";
 import { REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
-import { decodeBody, type ExecuteRequest } from "../../command/request.ts";
+import { decodeBody, type ExecuteRequest, type LoadRequest } from "../../command/request.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
 import { HttpApi } from "../http_api.ts";
-import { BODY_BYTES_MAX } from "../limits.ts";
+import { BODY_BYTES_MAX, BODY_IDLE_MS_MAX } from "../limits.ts";
 
 interface Setup {
   readonly api: HttpApi;
@@ -145,45 +147,133 @@ Deno.test("POST /db/load runs its whole body as one string, whatever the content
   }
 });
 
-Deno.test("POST /db/load rejects a body that it cannot load, and says what to do", async () => {
-  const setup = setUp({ bodyBytesMax: 100 });
-  const cases: [Uint8Array<ArrayBuffer>, number, RegExp][] = [
-    [
-      new Uint8Array(101),
-      413,
-      /over 100 bytes \(--http-max-body\); split the dump between statements/,
-    ],
-    [Uint8Array.of(0x27, 0xff, 0x27), 400, /not UTF-8; write such values in hex/],
-    [Uint8Array.of(0x1f, 0x8b, 8), 400, /the file is compressed; unpack it first/],
-    [Uint8Array.of(0x27, 0xc3), 400, /not UTF-8/],
-  ];
-  for (const [body, status, message] of cases) {
-    const response = await call(setup, "/db/load", post(body));
-    strictEqual(response.status, status);
-    match(await response.text(), message);
+const utf8 = (text: string): Uint8Array<ArrayBuffer> => new TextEncoder().encode(text);
+const utf16 = (text: string): Buffer<ArrayBuffer> => Buffer.from(text, "utf16le");
+const gzip = (bytes: Uint8Array): Uint8Array<ArrayBuffer> => new Uint8Array(gzipSync(bytes));
+
+function chunked(bytes: Uint8Array, chunkBytes: number): RequestInit {
+  function* chunks(): Generator<Uint8Array> {
+    for (let at = 0; at < bytes.length; at += chunkBytes) yield bytes.slice(at, at + chunkBytes);
   }
-  deepStrictEqual(setup.database.calls, []);
+  const headers = { "transfer-encoding": "chunked" };
+  return { method: "POST", body: ReadableStream.from(chunks()), headers };
+}
+
+/** `sizeBytes` bytes whose header says that they are `pages` pages of 512 bytes. */
+function fileOf(pages: number, sizeBytes: number): Uint8Array<ArrayBuffer> {
+  const file = Buffer.alloc(sizeBytes);
+  file.write("SQLite format 3\0");
+  file.writeUint16BE(512, 16);
+  file.writeUint32BE(pages, 28);
+  return new Uint8Array(file);
+}
+
+/** The last call to the database: how it was loaded, and what. */
+function lastLoad({ database }: Setup): readonly [string, Uint8Array] {
+  const { name, argument } = database.calls.at(-1) ?? {};
+  if (name === "execute") return [name, utf8(decodeBody((argument as ExecuteRequest).body.text))];
+  const { kind, content } = argument as { readonly kind: string; readonly content: Uint8Array };
+  return [kind, content];
+}
+
+Deno.test("POST /db/load takes SQL in every encoding and chunking, as one entry if it fits", async () => {
+  const sql = "INSERT INTO t VALUES('é€😀\x01');\r\n".repeat(30);
+  const { length } = utf8(sql);
+  const forms = [sql, `\ufeff${sql}`].flatMap((text) => [
+    utf8(text),
+    utf16(text),
+    utf16(text).swap16(),
+  ]).map((form) => new Uint8Array(form));
+  for (const [bodyBytesMax, way] of [[length, "execute"], [length - 1, "sql"]] as const) {
+    const setup = setUp({ bodyBytesMax });
+    for (const body of [...forms, ...forms.map(gzip)]) {
+      for (const init of [post(body), chunked(body, 1), chunked(body, 77)]) {
+        await expectText(call(setup, "/db/load", init), { status: 200, text: '{"results":[]}' });
+        deepStrictEqual(lastLoad(setup), [way, utf8(sql)]);
+        setup.database.calls.length = 0;
+      }
+    }
+  }
 });
 
-Deno.test("POST /db/load converts files and special dumps to SQL, and responds to a file as rqlite does", async () => {
+Deno.test("POST /db/load streams files, and dumps that write the schema table", async () => {
+  const setup = setUp({ bodyBytesMax: 100 });
+  const file = fileOf(2, 1024);
+  const dump = utf8("BEGIN;\nPRAGMA writable_schema=ON;\nCOMMIT;");
+  for (const [kind, content] of [["file", file], ["sql", dump]] as const) {
+    for (const init of [post(content), post(gzip(content)), chunked(content, 7)]) {
+      await expectText(call(setup, "/db/load", init), { status: 200, text: '{"results":[]}' });
+      deepStrictEqual(lastLoad(setup), [kind, content]);
+      setup.database.calls.length = 0;
+    }
+  }
+});
+
+Deno.test("POST /db/load rejects a body that it cannot load, and names the cause", async () => {
+  const lines = utf8("SELECT 'é';\n".repeat(100));
+  const cases: [Uint8Array, RegExp][] = [
+    [new Uint8Array(0), /the body is empty/],
+    [gzip(new Uint8Array(0)), /the body is empty/],
+    [utf8("\ufeff"), /the body is empty/],
+    [utf16("\ufeff"), /the body is empty/],
+    [Uint8Array.of(0x27, 0xff, 0x27), /not UTF-8 \(line 1\).*CAST/],
+    [Uint8Array.of(...lines, 0xe9, ...lines), /not UTF-8 \(line 101\)/],
+    [Uint8Array.of(...lines, 0xc3), /not UTF-8 \(line 101\)/],
+    [utf16("SELECT 1;").subarray(0, -1), /invalid or truncated UTF-16/],
+    [gzip(lines).subarray(0, -1), /gzip data is truncated or corrupt/],
+    [Uint8Array.from({ length: 4096 }, (_, at) => at * 167 + 13), /may be encrypted or corrupt\n$/],
+    [Uint8Array.of(...gzip(lines), ...gzip(lines)), /more data follows the end of the gzip/],
+    [new Uint8Array(4096), /may be encrypted or corrupt\n$/],
+    [utf8("PK\x03\x04..."), /is a zip archive/],
+    [fileOf(3, 1024), /truncated: it has 1024 bytes, and its header says 1536/],
+    [gzip(fileOf(3, 1024)), /truncated: it has 1024 bytes, and its header says 1536/],
+  ];
+  for (const setup of [setUp(), setUp({ bodyBytesMax: 100 })]) {
+    for (const [body, message] of cases) {
+      for (const init of [post(new Uint8Array(body)), chunked(body, 5)]) {
+        const response = await call(setup, "/db/load", init);
+        match(await response.text(), message);
+        strictEqual(response.status, 400);
+      }
+    }
+    deepStrictEqual(setup.database.calls, []);
+  }
+});
+
+Deno.test("POST /db/load gives up on a stalled upload", async () => {
   const setup = setUp();
-  const file = post(new TextEncoder().encode("SQLite format 3\0..."));
-  const dump = post(new TextEncoder().encode("BEGIN;\nPRAGMA writable_schema=ON;\nCOMMIT;"));
-  setup.database.answer = { results: '[{"rows_affected":1}]', raftIndex: 3 };
-  await expectText(call(setup, "/db/load", file), { status: 200, text: '{"results":[]}' });
-  await expectText(call(setup, "/db/load", dump), {
+  const body = new ReadableStream({ start: (controller) => controller.enqueue(fileOf(9, 1024)) });
+  const headers = { "content-length": "4608" };
+  const response = call(setup, "/db/load", { method: "POST", body, headers });
+  await new Promise((resolve) => setTimeout(resolve));
+  setup.clock.advance(2 * BODY_IDLE_MS_MAX);
+  const text = "Cannot read request: timed out waiting for the body\n";
+  await expectText(response, { status: 408, text });
+});
+
+Deno.test("POST /db/load aborts a load when the client disconnects, or a follower's timeout passes", async () => {
+  const setup = setUp();
+  setup.database.leaderUrl = "http://leader:4001";
+  setup.database.answer = async () => {
+    const { signal } = setup.database.calls.at(-1)?.argument as LoadRequest;
+    setup.clock.advance(1000);
+    if (!signal.aborted) return { results: "[]", raftIndex: 1 };
+    return await Promise.reject(new OperatingError("canceled", "The call was canceled"));
+  };
+  const init = post(fileOf(1, 512));
+  await expectText(call(setup, "/db/load?timeout=2s", init), {
     status: 200,
-    text: '{"results":[{"rows_affected":1}]}',
+    text: '{"results":[]}',
   });
-  const names = setup.database.calls.map(({ name, argument }) =>
-    name === "readLoad" ? argument : decodeBody((argument as ExecuteRequest).body.text)
-  );
-  deepStrictEqual(names, ["file", "SELECT 1", "dump", "SELECT 1"]);
-  setup.database.answer = { results: '[{"error":"no such module: x"}]', raftIndex: 3 };
-  await expectText(call(setup, "/db/load", file), {
+  await expectText(call(setup, "/db/load?timeout=500ms", init), {
     status: 500,
-    text: "Cannot load database: no such module: x\n",
+    text: "timeout waiting for the leader to respond; the load may still take effect\n",
   });
+  await expectText(call(setup, "/db/load", { ...init, signal: AbortSignal.abort() }), {
+    status: 408,
+    text: "The client has disconnected\n",
+  });
+  strictEqual((await call(setup, "/db/load?redirect", init)).status, 301);
 });
 
 Deno.test("POST /boot loads a file into a single-node cluster, and otherwise reports why not", async () => {
@@ -193,7 +283,7 @@ Deno.test("POST /boot loads a file into a single-node cluster, and otherwise rep
   const file = `SQLite format 3\0${"\0".repeat(500)}`;
   setup.database.answer = { results: '[{"rows_affected":1}]', raftIndex: 3 };
   await expectText(boot(file), { status: 200, text: "" });
-  deepStrictEqual(setup.database.calls.map(({ name }) => name), ["nodes", "readLoad", "execute"]);
+  deepStrictEqual(setup.database.calls.map(({ name }) => name), ["nodes", "load"]);
   await expectText(boot("SQLite format 3\0"), { status: 503, text: "EOF\n" });
   await expectText(boot("é".repeat(100)), { status: 400, text: "invalid SQLite data\n" });
   const contact = { reachable: false, error: "down" } as const;
@@ -202,5 +292,5 @@ Deno.test("POST /boot loads a file into a single-node cluster, and otherwise rep
   await expectText(boot(file), { status: 503, text: "not single-node\n" });
   setup.database.leaderUrl = "http://leader:4001";
   await expectText(boot(file), { status: 503, text: "not leader\n" });
-  strictEqual(setup.database.calls.filter(({ name }) => name === "execute").length, 1);
+  strictEqual(setup.database.calls.filter(({ name }) => name === "load").length, 1);
 });

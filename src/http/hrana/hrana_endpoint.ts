@@ -132,7 +132,7 @@ export class HranaEndpoint {
     const read = await (encoding === "JSON"
       ? bodies.read(request)
       // With a callback for its chunks, the body stays bytes.
-      : bodies.readComplete(request, () => {}));
+      : bodies.readBytes(request));
     const onDisconnect = (): void => caller.disconnect();
     const watch = new DisconnectWatch({ delays: this.#disconnects, exchange, onDisconnect });
     try {

@@ -18,9 +18,7 @@ import {
   LARGE_BODIES_IN_FLIGHT_BYTES_MAX,
   SMALL_BODY_BYTES_MAX,
 } from "../limits.ts";
-
-const WITHOUT_LENGTH =
-  "SQL or a file sent over HTTP/2 needs a Content-Length header, so that truncation can be detected";
+import { BodyStream, stalled, stopping, unreadable } from "./body_stream.ts";
 
 /** A body that was read. Pass its size to `release` when the request is finished. */
 export interface ReadBody {
@@ -30,6 +28,12 @@ export interface ReadBody {
 
 /** The parts of a request that `BodyReader` uses. */
 type BodySource = Pick<ClientRequest, "headers" | "text" | "body">;
+
+interface ReadOptions {
+  /** Rejects a body whose truncation could not be detected. */
+  readonly needsEnd: boolean;
+  readonly keepsBytes: boolean;
+}
 
 /** Reads the bodies of all requests, under shared limits. */
 export class BodyReader {
@@ -52,6 +56,11 @@ export class BodyReader {
     this.#bodyBytesMax = options.bodyBytesMax;
   }
 
+  /** The limit of a body that is read into memory. */
+  get bodyBytesMax(): number {
+    return this.#bodyBytesMax;
+  }
+
   /** Total bytes of the unreleased bodies. */
   get heldBytes(): number {
     return this.#heldBytes;
@@ -63,12 +72,15 @@ export class BodyReader {
   }
 
   /**
-   * Reads the whole body: as text if it is small, otherwise as bytes. If `onChunk` is given, it
-   * sees each chunk as it arrives and may throw to reject the body, and the result is always bytes.
+   * Reads the whole body: as text if it is small, otherwise as bytes.
    * @throws {OperatingError} `too_large`; `overloaded` if the total of all bodies is too large or
    *   the node is stopping; `canceled` if the client stalls; `bad_request` if it is malformed.
    */
-  read(request: BodySource, onChunk?: (chunk: Uint8Array) => void): Promise<ReadBody> {
+  read(request: BodySource): Promise<ReadBody> {
+    return this.#read(request, { needsEnd: false, keepsBytes: false });
+  }
+
+  #read(request: BodySource, options: ReadOptions): Promise<ReadBody> {
     const header = request.headers.get("content-length");
     // Deno has already rejected non-numeric and conflicting lengths. If a proxy has duplicated the
     // header, the value appears twice: "2, 2".
@@ -77,11 +89,8 @@ export class BodyReader {
       return Promise.reject(tooLarge(this.#bodyBytesMax));
     }
     const isSmall = header !== null && announcedBytes <= SMALL_BODY_BYTES_MAX;
-    if (isSmall && onChunk === undefined) return this.#readAtOnce(request, announcedBytes);
-    const { body } = request;
-    return body === null
-      ? Promise.resolve({ text: "", sizeBytes: 0 })
-      : this.#readChunks(body, { announcedBytes, onChunk });
+    if (isSmall && !options.keepsBytes) return this.#readAtOnce(request, announcedBytes);
+    return this.#readChunks(this.#open(request, options), options);
   }
 
   /**
@@ -89,21 +98,53 @@ export class BodyReader {
    * of Deno 2.9.6: over HTTP/2, a body that the client aborts looks complete. Truncated JSON
    * fails to parse anyway, but a truncated `DELETE FROM t WHERE id = 1` can delete every row.
    */
-  async readComplete(
-    request: ClientRequest,
-    onChunk?: (chunk: Uint8Array) => void,
-  ): Promise<ReadBody> {
-    const { headers } = request;
-    const hasLength = headers.has("content-length");
-    if (hasLength && onChunk === undefined) return await this.read(withLengthCheck(request));
-    // Chunked encoding, which exists only in HTTP/1.1, marks its own end.
-    const hasEnd = hasLength || headers.has("transfer-encoding");
-    const { text, sizeBytes } = await this.read(request, (chunk) => {
-      // Deno delivers an empty chunk for a request without a body.
-      if (!hasEnd && chunk.length > 0) throw new OperatingError("bad_request", WITHOUT_LENGTH);
-      onChunk?.(chunk);
-    });
-    return { text: onChunk === undefined ? decodeIfSmall(text) : text, sizeBytes };
+  readComplete(request: ClientRequest): Promise<ReadBody> {
+    return this.#read(withLengthCheck(request), { needsEnd: true, keepsBytes: false });
+  }
+
+  /** Like `readComplete`, but does not decode a small body. */
+  readBytes(request: ClientRequest): Promise<ReadBody> {
+    return this.#read(request, { needsEnd: true, keepsBytes: true });
+  }
+
+  /** Opens a body of any size, which fails if it is truncated. The caller must close it. */
+  stream(request: BodySource): BodyStream {
+    return this.#open(request, { needsEnd: true });
+  }
+
+  #open(request: BodySource, options: { readonly needsEnd: boolean }): BodyStream {
+    const isStopping = (): boolean => this.#isStopping;
+    return new BodyStream(request, { ...options, stalls: this.#stalls, isStopping });
+  }
+
+  /**
+   * Reads `chunks` into memory until they end or exceed the body size limit. Only received bytes
+   * count against the budget. If Content-Length counted, a slow sender could lock out all other
+   * clients. Pass the length of `bytes` to `release`.
+   * @param expectedBytes 0 if unknown.
+   * @returns `excess`, the chunk that did not fit, unless all did. Nothing is read beyond it.
+   * @throws {OperatingError} `overloaded`, or the error of `chunks`.
+   */
+  async collect(
+    chunks: AsyncIterator<Uint8Array>,
+    expectedBytes: number,
+  ): Promise<{ readonly bytes: Uint8Array<ArrayBuffer>; readonly excess: Uint8Array | undefined }> {
+    const bytesMax = Math.min(expectedBytes || Infinity, this.#bodyBytesMax);
+    const buffer = new ChunkBuffer(bytesMax);
+    let sizeBytes = 0;
+    try {
+      for (;;) {
+        const { done, value: chunk } = await chunks.next();
+        if (done === true) return { bytes: buffer.take(), excess: undefined };
+        if (sizeBytes + chunk.length > bytesMax) return { bytes: buffer.take(), excess: chunk };
+        this.#hold(chunk.length, { bodyBytes: sizeBytes + chunk.length });
+        sizeBytes += chunk.length;
+        buffer.add(chunk);
+      }
+    } catch (error) {
+      this.release(sizeBytes);
+      throw error;
+    }
   }
 
   /** Reserves the shared budget for a WebSocket message. @throws {OperatingError} `overloaded` */
@@ -152,44 +193,17 @@ export class BodyReader {
     });
   }
 
-  /**
-   * Reads chunk by chunk. Only received bytes count against the budget. If Content-Length counted,
-   * a slow sender could lock out all other clients.
-   */
-  async #readChunks(
-    body: ReadableStream<Uint8Array>,
-    options: {
-      readonly announcedBytes: number;
-      readonly onChunk: ((chunk: Uint8Array) => void) | undefined;
-    },
-  ): Promise<ReadBody> {
-    const reader = body.getReader();
-    const { announcedBytes, onChunk } = options;
-    const chunks = new ChunkBuffer(announcedBytes > 0 ? announcedBytes : this.#bodyBytesMax);
-    let sizeBytes = 0;
-    let heldBytes = 0;
-    const pace = new BodyPace(this.#stalls);
+  async #readChunks(body: BodyStream, { keepsBytes }: ReadOptions): Promise<ReadBody> {
     try {
-      for (;;) {
-        const chunk = await pace.read(reader);
-        if (chunk === undefined) {
-          if (announcedBytes > 0 && sizeBytes !== announcedBytes) throw unreadable(undefined);
-          const bytes = chunks.take();
-          return { text: onChunk === undefined ? decodeIfSmall(bytes) : bytes, sizeBytes };
-        }
-        sizeBytes += chunk.length;
-        if (sizeBytes > this.#bodyBytesMax) throw tooLarge(this.#bodyBytesMax);
-        this.#hold(chunk.length, { bodyBytes: sizeBytes });
-        heldBytes += chunk.length;
-        onChunk?.(chunk);
-        chunks.add(chunk);
+      const { bytes, excess } = await this.collect(body, body.announcedBytes);
+      const sizeBytes = bytes.length;
+      if (excess === undefined) {
+        return { text: keepsBytes ? bytes : decodeIfSmall(bytes), sizeBytes };
       }
-    } catch (error) {
-      this.release(heldBytes);
-      await cancelQuietly(reader);
-      throw this.#isStopping ? stopping(error) : error;
+      this.release(sizeBytes);
+      throw tooLarge(this.#bodyBytesMax);
     } finally {
-      pace.end();
+      await body.close();
     }
   }
 }
@@ -241,80 +255,9 @@ function decodeIfSmall(text: BodyText): BodyText {
   return text.length <= SMALL_BODY_BYTES_MAX ? decodeBody(text) : text;
 }
 
-/**
- * Enforces a minimum transfer rate on one body. The timeout restarts only after each
- * BODY_PACE_BYTES; otherwise a client could hold its memory for hours by sending a byte at a time.
- */
-class BodyPace {
-  readonly #stalls: DelayedCalls;
-  #stall: number;
-  #missingBytes = BODY_PACE_BYTES;
-  #isStalled = false;
-  #fail: ((error: OperatingError) => void) | undefined;
-
-  constructor(stalls: DelayedCalls) {
-    this.#stalls = stalls;
-    this.#stall = this.#start();
-  }
-
-  /** The next chunk, or undefined at the end. @throws {OperatingError} `canceled`, `bad_request` */
-  async read(
-    reader: ReadableStreamDefaultReader<Uint8Array>,
-  ): Promise<Uint8Array | undefined> {
-    if (this.#isStalled) throw stalled();
-    const { promise, resolve, reject } = Promise.withResolvers<Uint8Array | undefined>();
-    this.#fail = reject;
-    reader.read().then(
-      (result) => resolve(result.value),
-      (error) => reject(unreadable(error)),
-    );
-    const chunk = await promise;
-    this.#missingBytes -= chunk?.length ?? 0;
-    if (this.#missingBytes <= 0) {
-      this.end();
-      this.#missingBytes = BODY_PACE_BYTES;
-      this.#stall = this.#start();
-    }
-    return chunk;
-  }
-
-  /** Cancels the timeout. */
-  end(): void {
-    this.#stalls.cancel(this.#stall);
-  }
-
-  #start(): number {
-    return this.#stalls.add(() => {
-      this.#isStalled = true;
-      this.#fail?.(stalled());
-    });
-  }
-}
-
-async function cancelQuietly(reader: ReadableStreamDefaultReader<Uint8Array>): Promise<void> {
-  try {
-    await reader.cancel();
-  } catch (error) {
-    // A stream that has already failed cannot be canceled, and does not need to be.
-    if (!(error instanceof Error)) throw error;
-  }
-}
-
 function tooLarge(bodyBytesMax: number): OperatingError {
   return new OperatingError(
     "too_large",
     `Request too large: its body is over ${bodyBytesMax} bytes (--http-max-body)`,
   );
-}
-
-function stalled(): OperatingError {
-  return new OperatingError("canceled", "Cannot read request: timed out waiting for the body");
-}
-
-function stopping(cause: unknown): OperatingError {
-  return new OperatingError("overloaded", "Cannot read request: this node is stopping", { cause });
-}
-
-function unreadable(cause: unknown): OperatingError {
-  return new OperatingError("bad_request", "Cannot read request: incomplete body", { cause });
 }

@@ -1,0 +1,117 @@
+/** What /db/load and /boot share: the streamed body, its hand-off to the database, and refusals. */
+import { isCode, OperatingError } from "../../base/errors.ts";
+import { unpack, type UnpackedStream } from "../../command/parsing/unpacked_stream.ts";
+import type { DatabaseResponse, LoadRequest } from "../../command/request.ts";
+import type { Clock, Timer } from "../../os/clock.ts";
+import type { DatabasePort } from "../database_port.ts";
+import type { Exchange } from "../exchange.ts";
+import { DISCONNECT_WATCH_DELAY_MS } from "../limits.ts";
+import type { BodyStream } from "../request/body_stream.ts";
+import type { BodyReader } from "../request/request_body.ts";
+import { adminErrorResponse } from "../response/error_response.ts";
+import { type Responses, StreamedResponse } from "../response/responses.ts";
+import { DelayedCalls } from "../server/delayed_calls.ts";
+import { DisconnectWatch } from "../server/disconnect_watch.ts";
+
+export type UploadedLoad = Pick<
+  LoadRequest,
+  "kind" | "content" | "expectedBytes" | "idempotencyKey" | "idempotencyUser"
+>;
+
+export interface UploadsOptions {
+  readonly database: DatabasePort;
+  readonly clock: Clock;
+  readonly responses: Responses;
+  readonly bodies: BodyReader;
+}
+
+/** One per API. */
+export class Uploads {
+  readonly #options: UploadsOptions;
+  readonly #delays: DelayedCalls;
+
+  constructor(options: UploadsOptions) {
+    this.#options = options;
+    this.#delays = new DelayedCalls({ clock: options.clock, delayMs: DISCONNECT_WATCH_DELAY_MS });
+  }
+
+  /**
+   * Calls `respond` with the unpacked body and the Content-Length (0 if there is none). It may
+   * return, or throw an `OperatingError`, without having read the body.
+   */
+  async serve(
+    { request }: Exchange,
+    respond: (body: UnpackedStream, bodyBytes: number) => Promise<Response>,
+  ): Promise<Response> {
+    const { bodies, responses } = this.#options;
+    const body = bodies.stream(request);
+    let response: Response;
+    try {
+      response = await respond(await unpack(body), body.announcedBytes);
+    } catch (error) {
+      if (!(error instanceof OperatingError)) {
+        await body.close();
+        throw error;
+      }
+      response = responses.error(adminErrorResponse(error));
+    }
+    if (body.isArriving) return await lingering(response, body);
+    await body.close();
+    return response;
+  }
+
+  /**
+   * Runs a load, which is aborted if the client disconnects.
+   * @param waitMs the time limit from the end of the upload; undefined for none.
+   * @throws {OperatingError}
+   */
+  async load(exchange: Exchange, load: UploadedLoad, waitMs?: number): Promise<DatabaseResponse> {
+    const { database, clock } = this.#options;
+    const { format, dbTimeoutMs: timeoutMs } = exchange.options;
+    const abort = new AbortController();
+    const onDisconnect = (): void =>
+      abort.abort(new OperatingError("canceled", "The client has disconnected"));
+    const watch = new DisconnectWatch({ delays: this.#delays, exchange, onDisconnect });
+    let timer: Timer | undefined;
+    async function* content(): AsyncGenerator<Uint8Array> {
+      yield* load.content;
+      if (waitMs !== undefined) timer = clock.startTimer(waitMs, () => abort.abort(timedOut()));
+    }
+    try {
+      const { signal } = abort;
+      const options = { format, timeoutMs, signal, ...exchange.sender };
+      return await database.load({ ...load, ...options, content: content() });
+    } catch (error) {
+      throw isCode(error, "canceled") && abort.signal.aborted ? abort.signal.reason : error;
+    } finally {
+      timer?.cancel();
+      watch.end();
+    }
+  }
+}
+
+function timedOut(): OperatingError {
+  const text = "timeout waiting for the leader to respond; the load may still take effect";
+  return new OperatingError("outcome_unknown", text);
+}
+
+/**
+ * Sends a short response at once, but ends it only when the client has stopped sending. Closing a
+ * connection with unread data resets it, and a client that reads only after it has sent everything
+ * would never see the response.
+ */
+async function lingering(response: Response, body: BodyStream): Promise<Response> {
+  const bytes = await response.bytes();
+  const content = new ReadableStream<Uint8Array>({
+    start: (controller) => controller.enqueue(bytes),
+    pull: async (controller) => {
+      await body.drain();
+      await body.close();
+      controller.close();
+    },
+    cancel: () => body.close(),
+  });
+  const { status, headers } = response;
+  headers.set("content-length", String(bytes.length));
+  return new StreamedResponse(content, { status, headers });
+}
