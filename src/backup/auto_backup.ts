@@ -9,8 +9,10 @@ import type { Backup, BackupRequest } from "../command/request.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { type FormerBackup, keepFormerBackup, markOwner, type NewOwner } from "./former_backup.ts";
+import { Retention } from "./retention.ts";
 import { backupName, type BackupSettings } from "./settings.ts";
 import type { BackupStorage } from "./storage.ts";
+import { timestampedName } from "./timestamped_name.ts";
 import { gauge, metricText, outcomeSamples } from "../telemetry/prometheus.ts";
 
 /** Delay before retrying a failed backup, unless the interval is shorter. */
@@ -39,6 +41,7 @@ export class AutoBackup {
   readonly #storage: BackupStorage;
   readonly #clock: Clock;
   readonly #logger: Logger;
+  readonly #retention: Retention | undefined;
   /**
    * Index of the last saved backup. It starts at 0, so that the empty database of a recreated
    * cluster does not replace the lost cluster's backup.
@@ -63,6 +66,13 @@ export class AutoBackup {
     this.#storage = options.storage;
     this.#clock = options.clock;
     this.#logger = options.logger.forComponent("backup");
+    const { retention, storage } = options.settings;
+    this.#retention = retention && new Retention({
+      settings: retention,
+      name: backupName(storage),
+      storage: this.#storage,
+      logger: this.#logger,
+    });
   }
 
   /** Runs until `stop` aborts. */
@@ -75,8 +85,10 @@ export class AutoBackup {
     }
   }
 
-  /** Fields for /status, named as in rqlite. */
-  status(): { readonly [name: string]: string | number | boolean } {
+  /** Fields for /status, named as in rqlite, which has no `retention`. */
+  status(): {
+    readonly [name: string]: string | number | boolean | ReturnType<Retention["status"]>;
+  } {
     const { intervalMs, compress } = this.#settings;
     return {
       compress,
@@ -84,6 +96,7 @@ export class AutoBackup {
       last_upload_bytes: this.#lastBytes,
       last_upload_duration: formatDuration(this.#lastDurationMs),
       last_upload_time: this.#lastMs === 0 ? "" : new Date(this.#lastMs).toISOString(),
+      ...(this.#retention === undefined ? {} : { retention: this.#retention.status() }),
       upload_destination: this.#storage.place,
       upload_interval: formatDuration(intervalMs),
     };
@@ -102,7 +115,7 @@ export class AutoBackup {
         "dust_auto_backup_last_time_seconds",
         this.#lastMs / 1000,
         "Unix time of this node's last automatic backup; 0 if there was none",
-      );
+      ) + (this.#retention?.metricsText() ?? "");
   }
 
   async #sleep(durationMs: number, stop: AbortSignal): Promise<void> {
@@ -133,7 +146,7 @@ export class AutoBackup {
         ? this.#nameAt(wallMs)
         : backupName(this.#settings.storage);
       const owner = { name, clusterId: source.clusterId, signal };
-      const former = await this.#keepFormer(owner, wallMs).catch(async (error) => {
+      const former = await this.#claimName(owner, wallMs).catch(async (error) => {
         await content.cancel();
         throw error;
       });
@@ -152,6 +165,7 @@ export class AutoBackup {
         bytes: this.#lastBytes,
         index: stateIndex,
       });
+      await this.#retention?.prune(owner);
     } catch (error) {
       if (!(error instanceof Error) || error instanceof AssertionError) throw error;
       if (signal.aborted || isCode(error, "not_leader")) return;
@@ -162,8 +176,12 @@ export class AutoBackup {
     }
   }
 
-  /** Runs before every backup, not only the first: a volume mounted late may hold another one. */
-  async #keepFormer(owner: NewOwner, wallMs: number): Promise<FormerBackup> {
+  /**
+   * Copies another cluster's backup out of the way, and writes the owner mark. Runs before every
+   * backup, not only the first: a volume mounted late may hold another one.
+   */
+  async #claimName(owner: NewOwner, wallMs: number): Promise<FormerBackup> {
+    await this.#retention?.mark(owner);
     // A timestamped name is new. Without a mark, this node would copy its own backup every time.
     if (this.#settings.timestamp || (this.#lacksMark && this.#savedCount > 0)) return "own";
     const formerName = this.#nameAt(wallMs);
@@ -196,11 +214,8 @@ export class AutoBackup {
     }
   }
 
-  /** The backup name with a UTC timestamp prefix in rqlite's format: 20261222171500_NAME. */
   #nameAt(wallMs: number): string {
-    const name = backupName(this.#settings.storage);
-    const digits = new Date(wallMs).toISOString().replaceAll(/\D/g, "").slice(0, 14);
-    return `${digits}_${name}`;
+    return timestampedName(backupName(this.#settings.storage), wallMs);
   }
 }
 

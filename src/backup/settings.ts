@@ -20,7 +20,17 @@ export interface BackupSettings {
   readonly vacuum: boolean;
   /** Whether each backup's name gets a timestamp prefix, instead of replacing the previous one. */
   readonly timestamp: boolean;
+  /** Only with `timestamp`. Without it, no backup is deleted. */
+  readonly retention?: RetentionSettings;
   readonly storage: StorageSettings;
+}
+
+/** Which timestamped backups are kept: those that either rule keeps. At least one rule is set. */
+export interface RetentionSettings {
+  /** How many of the newest backups are kept. */
+  readonly keepLast: number | undefined;
+  /** Backups up to this much older than the newest are kept. */
+  readonly keepWithinMs: number | undefined;
 }
 
 /** The contents of the `--auto-restore` file. */
@@ -33,7 +43,7 @@ export interface RestoreSettings {
 }
 
 /** Where backups are stored. */
-export type StorageSettings = S3Settings | FolderSettings;
+export type StorageSettings = S3Settings | GcsSettings | FolderSettings;
 
 /** A bucket in Amazon S3 or an S3-compatible service. */
 export interface S3Settings {
@@ -49,6 +59,18 @@ export interface S3Settings {
   readonly path: string;
   /** Whether the bucket name goes in the URL's path instead of its host name. */
   readonly forcePathStyle: boolean;
+}
+
+/** A bucket in Google Cloud Storage. */
+export interface GcsSettings {
+  readonly type: "gcs";
+  /** A URL without a trailing slash; undefined for Google's. */
+  readonly endpoint: string | undefined;
+  readonly bucket: string;
+  /** The object name, which may contain slashes. */
+  readonly path: string;
+  /** The key file of a service account. */
+  readonly credentialsPath: string;
 }
 
 /** A local or mounted directory. */
@@ -77,11 +99,16 @@ export function parseBackupSettings(text: string, environment: Environment): Bac
     const storage = storageOf(file, environment);
     // With a timestamp prefix, even an empty name gives a valid object key.
     if (!timestamp) assertNamed(storage);
+    const retention = retentionOf(file);
+    if (retention !== undefined && !timestamp) {
+      throw new InvalidSettingsError('retention needs "timestamp": true');
+    }
     return {
       intervalMs,
       compress: !booleanField(file, "no_compress"),
       vacuum: booleanField(file, "vacuum"),
       timestamp,
+      ...(retention === undefined ? {} : { retention }),
       storage,
     };
   });
@@ -104,7 +131,7 @@ export function parseRestoreSettings(text: string, environment: Environment): Re
 
 /** The backup's file name within its folder, without any timestamp prefix. */
 export function backupName(storage: StorageSettings): string {
-  return storage.type === "s3" ? storage.path.replace(/^.*\//, "") : storage.name;
+  return storage.type === "file" ? storage.name : storage.path.replace(/^.*\//, "");
 }
 
 function fileOf(text: string, environment: Environment): JsonFields {
@@ -118,15 +145,42 @@ function fileOf(text: string, environment: Environment): JsonFields {
 /** A key that ends with a slash is a folder: SeaweedFS acknowledges the upload, but drops it. */
 function assertNamed(storage: StorageSettings): void {
   if (backupName(storage) !== "") return;
-  throw new InvalidSettingsError("sub.path must end with the backup's name, not with a slash");
+  const field = storage.type === "gcs" ? "sub.name" : "sub.path";
+  throw new InvalidSettingsError(`${field} must end with the backup's name, not with a slash`);
+}
+
+/** Unknown fields are rejected: ignoring a misspelled rule would delete what it is meant to keep. */
+function retentionOf(file: JsonFields): RetentionSettings | undefined {
+  if (file.retention === undefined || file.retention === null) return undefined;
+  const { keep_last: keepLast, keep_within: within, ...others } = asJsonFields(
+    file.retention,
+    "retention",
+  );
+  const [unknown] = Object.keys(others);
+  if (unknown !== undefined || (keepLast === undefined && within === undefined)) {
+    const found = unknown === undefined ? "" : `, not ${JSON.stringify(unknown)}`;
+    throw new InvalidSettingsError(`retention must have keep_last, keep_within or both${found}`);
+  }
+  const isCount = typeof keepLast === "number" && Number.isInteger(keepLast) && keepLast >= 1;
+  if (keepLast !== undefined && !isCount) {
+    throw new InvalidSettingsError("retention.keep_last must be a whole number, at least 1");
+  }
+  const keepWithinMs = typeof within === "string" ? parseDuration(within) : undefined;
+  if (within !== undefined && !((keepWithinMs ?? 0) > 0)) {
+    throw new InvalidSettingsError(
+      "retention.keep_within must be a duration in hours, minutes or seconds, such as 168h",
+    );
+  }
+  return { keepLast, keepWithinMs };
 }
 
 function storageOf(file: JsonFields, environment: Environment): StorageSettings {
   const type = stringField(file, "type");
   const sub = asJsonFields(file.sub, "sub");
   if (type === "s3") return s3Of(sub, environment);
+  if (type === "gcs") return gcsOf(sub);
   if (type !== "file") {
-    throw new InvalidSettingsError(`type must be s3 or file, not ${JSON.stringify(type)}`);
+    throw new InvalidSettingsError(`type must be s3, gcs or file, not ${JSON.stringify(type)}`);
   }
   const [folder, name] = [requiredText(sub, "dir"), requiredText(sub, "name")];
   if (!folder.startsWith("/")) throw new InvalidSettingsError("sub.dir must be an absolute path");
@@ -164,6 +218,21 @@ function s3Of(sub: JsonFields, environment: Environment): S3Settings {
     bucket: requiredText(sub, "bucket"),
     path: requiredText(sub, "path").replace(/^\/+/, ""),
     forcePathStyle: booleanField(sub, "force_path_style"),
+  };
+}
+
+/** rqlite's `project_id` is ignored: only the creation of a bucket would need it. */
+function gcsOf(sub: JsonFields): GcsSettings {
+  const endpoint = stringField(sub, "endpoint").replace(/\/+$/, "");
+  if (endpoint !== "" && !(/^https?:\/\/[^@?#]+$/.test(endpoint) && URL.canParse(endpoint))) {
+    throw new InvalidSettingsError("sub.endpoint must be an http or https URL, without a user");
+  }
+  return {
+    type: "gcs",
+    endpoint: endpoint || undefined,
+    bucket: requiredText(sub, "bucket"),
+    path: requiredText(sub, "name"),
+    credentialsPath: requiredText(sub, "credentials_path"),
   };
 }
 

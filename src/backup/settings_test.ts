@@ -68,7 +68,7 @@ Deno.test("parseBackupSettings() reports invalid settings without revealing secr
     ["[]", /the file must be a JSON object$/],
     [S3.replace("1,", "2,"), /version must be 1$/],
     [S3.replace("5m", "0s"), /interval must be a duration such as 5m$/],
-    [S3.replace('"s3"', '"gcs"'), /type must be s3 or file, not "gcs"$/],
+    [S3.replace('"s3"', '"ftp"'), /type must be s3, gcs or file, not "ftp"$/],
     [S3.replace("$KEY", "$NONE"), /sub.access_key_id and sub.secret_access_key are missing/],
     [S3.replace("$BUCKET", ""), /sub.bucket is missing$/],
     [S3.replace('"eu-central-1"', "1"), /region must be a string$/],

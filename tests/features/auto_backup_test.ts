@@ -85,8 +85,8 @@ async function valuesIn(path: string, folder: TemporaryFolder): Promise<unknown[
 Deno.test("a node refuses to start with an unusable backup configuration file", async () => {
   using folder = new TemporaryFolder();
   const settings = folder.file("backup.json");
-  await Deno.writeTextFile(settings, '{"version": 1, "type": "gcs", "interval": "1m", "sub": {}}');
+  await Deno.writeTextFile(settings, '{"version": 1, "type": "ftp", "interval": "1m", "sub": {}}');
   const { code, stderr } = await dust("serve", "--auto-backup", settings, folder.file("data"));
   ok(code === 1, stderr);
-  match(stderr, /Cannot use the file of -auto-backup: type must be s3 or file/);
+  match(stderr, /Cannot use the file of -auto-backup: type must be s3, gcs or file/);
 });

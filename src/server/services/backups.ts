@@ -7,6 +7,7 @@ import { parseBackupSettings, type StorageSettings } from "../../backup/settings
 import type { BackupStorage } from "../../backup/storage.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../os/clock.ts";
+import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { assertBackupSpace } from "../../state_machine/backup/backup_space.ts";
 import type { Logger } from "../../telemetry/logger.ts";
@@ -32,13 +33,24 @@ export async function openAutoBackup(
   return new AutoBackup({ ...tools, settings, storage });
 }
 
-/** Creates the storage client without opening any file or connection. */
+/**
+ * Creates the storage client without opening any connection.
+ * @throws {FatalError} (1) if the key file for GCS is unreadable or invalid.
+ */
 export async function storageFor(
   settings: StorageSettings,
   tools: Pick<FolderStorageOptions, "nodeId" | "assertFreeSpace"> & { readonly clock: Clock },
 ): Promise<BackupStorage> {
   if (settings.type === "file") {
     return new FolderStorage(settings, { ...tools, fileSystem: new DenoFileSystem() });
+  }
+  if (settings.type === "gcs") {
+    // Imported lazily: only GCS backups need them.
+    const { parseServiceAccount } = await import("../../backup/gcs_credentials.ts");
+    const { GcsStorage } = await import("../../backup/gcs_storage.ts");
+    const key = await readSettings(settings.credentialsPath, "sub.credentials_path");
+    const account = parseServiceAccount(key);
+    return new GcsStorage(settings, { account, clock: tools.clock, entropy: new DenoEntropy() });
   }
   // Imported lazily: only S3 backups need it.
   const { S3Storage } = await import("../../backup/s3_storage.ts");
