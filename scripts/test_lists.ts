@@ -76,7 +76,7 @@ export const TEST_LISTS: TestLists = {
     "src/sqlite/build/interrupts_test.ts",
     "src/sqlite/build/pinned_build_test.ts",
     "src/log/large_entry_test.ts",
-    "src/state_machine/backup/restore_state_test.ts",
+    "src/state_machine/load/prepare_worker_test.ts",
   ],
 };
 

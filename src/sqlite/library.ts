@@ -65,6 +65,7 @@ const SYMBOLS = {
   sqlite3_column_text: { parameters: [PTR, I32], result: PTR },
   sqlite3_column_type: { parameters: [PTR, I32], result: I32 },
   sqlite3_compileoption_get: { parameters: [I32], result: PTR },
+  sqlite3_create_collation: { parameters: [PTR, BUF, I32, PTR, FN], result: I32 },
   sqlite3_create_function_v2: {
     parameters: [PTR, BUF, I32, I32, PTR, FN, FN, FN, PTR],
     result: I32,

@@ -146,6 +146,11 @@ export function dropModulesExceptFts5(connection: Connection): void {
   connection.library.symbols.sqlite3_drop_modules?.(connection.pointer, KEPT_MODULES);
 }
 
+/** Drops all modules. The connection must not evaluate FTS5's functions afterward. */
+export function dropAllModules(connection: Connection): void {
+  connection.library.symbols.sqlite3_drop_modules?.(connection.pointer, null);
+}
+
 /** The current value of a counter. @throws {SqliteError} when this library does not know it. */
 export function readCounter(connection: Connection, name: Counter): number {
   const { symbols } = connection.library;

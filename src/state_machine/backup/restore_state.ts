@@ -2,13 +2,27 @@
  * Initializes a new cluster from a backup. The initial state is filled before any log refers to it.
  * A crash therefore leaves an unfinished initialization, which starts again from scratch, and no
  * client ever sees partial data.
+ *
+ * The file is prepared and installed like any load (S6), by a made-up entry after the genesis. That
+ * entry never appears in a log, so a joining node receives a snapshot instead.
  */
 import { logIndex, term } from "../../base/ids.ts";
-import type { SnapshotPoint } from "../../node/ports.ts";
+import { encodeCommand } from "../../command/command_encoder.ts";
+import { stagedName } from "../../command/load_name.ts";
+import type { ApplyEntry, SnapshotPoint } from "../../node/ports.ts";
+import { parentPath } from "../../os/files/file_system.ts";
+import { Connection } from "../../sqlite/connection.ts";
+import type { Library } from "../../sqlite/library.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
-import { callThread } from "../thread_call.ts";
 import { loadExtensionList } from "../extensions/extensions.ts";
-import type { FillJob, FillReply } from "./restore_worker.ts";
+import type { InstallJob, InstallReply } from "../load/install_worker.ts";
+import { JobControl, type PrepareJob, type PrepareReply } from "../load/prepare_messages.ts";
+import { generationFolder, generationPath } from "../storage/state_folders.ts";
+import { callThread } from "../thread_call.ts";
+import { textLiteral } from "./sql_literal.ts";
+
+/** The made-up entry's name for the file. */
+const NAME = stagedName(1, "0".repeat(32));
 
 export interface FillOptions {
   readonly dataDirectory: string;
@@ -16,7 +30,7 @@ export interface FillOptions {
   readonly sqliteLibrary: string | undefined;
   /** The snapshot record that `createInitialState` returned. */
   readonly snapshotPoint: SnapshotPoint;
-  /** Path of the database file to restore, which is untrusted. */
+  /** The untrusted database file to restore. It is changed in place, and the caller deletes it. */
   readonly from: string;
   /**
    * The cluster's initial SQLite extensions (command/extension_list.ts), which the data may need.
@@ -35,14 +49,44 @@ export async function fillState(
 ): Promise<SnapshotPoint> {
   const { library: opened, location: library } = findLibrary({ path: sqliteLibrary });
   loadExtensionList(opened, { dataDirectory, list: extensions });
-  const { generation } = snapshotPoint;
-  const job: FillJob = { library, from, extensions, dataDirectory, generation };
-  const url = new URL("./restore_worker.ts", import.meta.url);
-  const filled = await callThread<FillReply>(url, job);
+  const place = { dataDirectory, generation: snapshotPoint.generation };
+  const statePath = generationPath(place);
+  configure(opened, { statePath, extensions, sortFolder: parentPath(generationFolder(place)) });
+  const control = new JobControl().memory;
+  const prepare: PrepareJob = { library, path: from, script: undefined, control };
+  await callThread<PrepareReply>(new URL("../load/prepare_worker.ts", import.meta.url), prepare);
+  const install: InstallJob = {
+    ...{ ...place, library, statePath, path: from, name: NAME },
+    entry: loadEntry(snapshotPoint),
+    // In RAM mode this file stays the durable copy until the next snapshot.
+    isCopy: true,
+  };
+  const url = new URL("../load/install_worker.ts", import.meta.url);
+  const { state } = await callThread<InstallReply>(url, install);
   return {
     ...snapshotPoint,
-    index: logIndex(filled.index),
-    term: term(filled.term),
-    entryChain: filled.entryChain,
+    index: logIndex(state.index),
+    term: term(state.term),
+    entryChain: state.entryChain,
   };
+}
+
+/** Records the extensions, and sets the process's folder for sorts, as the writer will later. */
+function configure(
+  library: Library,
+  options: { readonly statePath: string; readonly extensions: string; readonly sortFolder: string },
+): void {
+  using state = Connection.open(library, { path: options.statePath, mode: "readwrite" });
+  state.query("UPDATE sqlite_dust_state SET extensions=?", options.extensions);
+  state.exec(`PRAGMA temp_store_directory=${textLiteral(options.sortFolder)}`);
+}
+
+function loadEntry(genesis: SnapshotPoint): ApplyEntry {
+  const payload = encodeCommand({
+    kind: "execute",
+    options: { transaction: false, rows: false, timeoutMs: 0, loadedFile: NAME },
+    ...{ nowMs: 0, elapsedMs: 0, seed: 0n, statements: [] },
+  });
+  const position = { index: logIndex(genesis.index + 1), term: genesis.term };
+  return { ...position, kind: "normal", payload, format: 0, configuration: undefined };
 }

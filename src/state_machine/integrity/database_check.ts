@@ -13,6 +13,7 @@ import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
+import { stubMissingCollations } from "../../sqlite/hooks/collations.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { dropModulesExceptFts5, setLimits, setSwitches } from "../../sqlite/settings.ts";
 import {
@@ -44,8 +45,10 @@ const HARMLESS_FINDING = /^(?:malformed|unable to validate the) inverted index f
 /** Captures the name of the index that a finding refers to. */
 const INDEX_FINDING = /\bindex (.*?)(?: stores an imprecise floating-point value for row -?\d+)?$/s;
 
+const KEY_ORDER_FINDING = "row not in PRIMARY KEY order";
+
 /** Maximum number of findings examined. Findings about pages precede those about rows. */
-const FINDINGS_MAX = 10_000;
+export const FINDINGS_MAX = 10_000;
 
 /**
  * Captures the first finding about pages. SQLite reports them as one text, with a line each below a
@@ -99,7 +102,12 @@ export function checkDatabase(
   const finding = findDamage(connection, { check, isForeign: origin === "foreign" });
   if (finding !== "ok") throw refusal(`it is corrupt or not a database: ${finding}`);
   if (origin === "state") return assertUtf8(connection);
-  using nothing = Connection.open(library, { path: ":memory:", mode: "create" });
+  checkForeignSchema(connection);
+}
+
+/** @throws {OperatingError} `bad_request` for a reserved name or a forbidden module. */
+export function checkForeignSchema(connection: Connection): void {
+  using nothing = Connection.open(connection.library, { path: ":memory:", mode: "create" });
   const empty = new SqlSession(nothing, { isWriter: true });
   for (const object of schemaOf(connection)) {
     checkName(object);
@@ -198,11 +206,14 @@ export function configureForChecks(connection: Connection): void {
  * Names of the indexes whose content depends on functions or whose order depends on a collation.
  * Indexes of WITHOUT ROWID tables also contain the primary key columns, which count too.
  */
-export function dependentIndexes(connection: Connection): readonly string[] {
+export function dependentIndexes(
+  connection: Connection,
+  tables: readonly string[] = tablesToScan(connection),
+): readonly string[] {
   // Use PRAGMA statements: user tables can shadow the table-valued pragma functions.
   const ask = (pragma: string, name: unknown): readonly (readonly unknown[])[] =>
     connection.query(`PRAGMA main.${pragma}(${quote(String(name))})`);
-  return tablesToScan(connection).flatMap((table) => {
+  return tables.flatMap((table) => {
     const columns = ask("table_xinfo", table).filter(([, , , , , , hidden]) => hidden === 2);
     const computed = new Set(columns.map(([id]) => id));
     return ask("index_list", table).filter(([, index, , , isPartial]) =>
@@ -259,7 +270,7 @@ function findDamage(
       const damage = scanTable(connection, table, { check, ignored });
       if (damage !== undefined) return damage;
     }
-    return "ok";
+    return findPageDamage(connection) ?? "ok";
   } catch (error) {
     if (!(error instanceof SqliteError)) throw error;
     if (error.class === "interrupted") return "ok";
@@ -267,6 +278,17 @@ function findDamage(
     if (code !== ResultCode.NOTADB && code !== ResultCode.CORRUPT) throw error;
     return error.message;
   }
+}
+
+/**
+ * Checks all pages, but compares no index with its table, and so needs none of the functions and
+ * collations that the schema names. Afterward the connection is unfit for other checks.
+ * @returns as `firstDamage`.
+ */
+export function findPageDamage(connection: Connection): string | undefined {
+  const hasStubs = stubMissingCollations(connection);
+  const finding = firstDamage(connection, `PRAGMA quick_check(${FINDINGS_MAX})`);
+  return hasStubs && finding?.startsWith(KEY_ORDER_FINDING) === true ? "ok" : finding;
 }
 
 /**
@@ -289,7 +311,7 @@ function limitCheck(connection: Connection, fileSizeBytes: number): void {
  * @returns the first finding that is corruption; `ok` if there is none; undefined if an error left
  * rows unchecked, as when an indexed generated column fails for a row or a table cannot be queried.
  */
-function firstDamage(
+export function firstDamage(
   connection: Connection,
   sql: string,
   ignored: ReadonlySet<string> = new Set(),
@@ -396,6 +418,6 @@ function quote(name: string): string {
   return `"${name.replaceAll('"', '""')}"`;
 }
 
-function refusal(reason: string): OperatingError {
+export function refusal(reason: string): OperatingError {
   return new OperatingError("bad_request", `Cannot use database: ${reason}`);
 }

@@ -11,6 +11,7 @@
  * pause or cancel it.
  */
 import type { Connection } from "../../sqlite/connection.ts";
+import { stubMissingCollations } from "../../sqlite/hooks/collations.ts";
 import { RowDigest } from "../../sqlite/row_digest.ts";
 import { rowidName } from "../backup/rowid_name.ts";
 import { quoteName } from "../backup/sql_literal.ts";
@@ -38,6 +39,7 @@ export function* digestState(
   connection: Connection,
   options: { readonly sliceBytes: number },
 ): Generator<void, string, void> {
+  stubMissingCollations(connection);
   const digest = new RowDigest(connection.library);
   yield* addRows(digest, connection, { sql: SCHEMA, ...options });
   for (const [value] of connection.query(TABLES)) {

@@ -1,21 +1,22 @@
 /**
  * Worker thread that makes an untrusted database file (fault S32) fit to become the replicated
- * database. It handles one job and exits.
+ * database, after running a script on it if the job has one. It handles one job and exits.
  */
-import { OperatingError } from "../../base/errors.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
-import { removeSystemTables } from "../backup/user_copy.ts";
-import { checkDatabase } from "../integrity/database_check.ts";
 import { failedReply } from "../thread_call.ts";
-import type { PrepareJob, PrepareReply } from "./prepare_messages.ts";
+import { prepareFile } from "./prepare_file.ts";
+import { JobControl, type PrepareJob, type PrepareReply } from "./prepare_messages.ts";
+import { runScript } from "./script_runner.ts";
+import { WorkFile } from "./work_file.ts";
 
-function runJob({ library: location, path, script }: PrepareJob): PrepareReply {
-  if (script !== undefined) throw new OperatingError("too_large", "Cannot load: too much SQL");
-  const library = openLibrary(location);
-  removeSystemTables(library, path);
-  checkDatabase(library, { path, origin: "foreign" });
-  return { kind: "prepared", results: "[]", lastWriteIndex: 0 };
+function runJob({ library, path, script, control }: PrepareJob): PrepareReply {
+  const file = new WorkFile(openLibrary(library), path, new JobControl(control));
+  const { isFailed, ...outcome } = script === undefined
+    ? { isFailed: false, results: "[]", lastWriteIndex: 0 }
+    : runScript(file, script);
+  if (!isFailed) prepareFile(file);
+  return { kind: isFailed ? "script_failed" : "prepared", ...outcome };
 }
 
 /** An invalid file is reported to the client and is never fatal to the node. */

@@ -33,7 +33,10 @@ interface Column {
 }
 
 /** Runs it atomically. @throws {SqliteError|StatementError} like any statement. */
-export function runAlterColumn(context: WriterContext, alter: AlterColumn): void {
+export function runAlterColumn(
+  context: Pick<WriterContext, "session" | "savepoints" | "settings">,
+  alter: AlterColumn,
+): void {
   const { session, savepoints, settings } = context;
   const { connection } = session;
   session.schemaTouched = true;
