@@ -27,8 +27,8 @@ export const SQL_BUGS: readonly PlantedBug[] = [
     replace: "if (this.#timeMs < 0) this.#clock.setTimeMs(nowMs);",
   }),
   bug("sql_last_rowid_leaks", "nothing leaks between entries (rule Q6)", {
-    in: "src/state_machine/writer/client_write.ts",
-    find: "    context.session.connection.setLastInsertRowid(0);\n",
+    in: "src/state_machine/sql/connection_settings.ts",
+    find: "    connection.setLastInsertRowid(state?.lastInsertRowid ?? 0);\n",
     replace: "",
   }),
   bug("sql_prefix_of_a_batch_lost", "a rolled-back transaction takes no others along (rule A4c)", {
