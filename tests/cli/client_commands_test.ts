@@ -156,18 +156,18 @@ Deno.test("dust restore fails with the cause, and changes nothing, if the input 
   const cases = [
     ["echo 'BEGIN; DELETE FROM t; DELETE FROM u; COMMIT;' | dust restore -", /no such table: u/],
     ["echo 'BEGIN; DELETE FROM t;' | dust restore -", /rolled back/],
-    ["echo 'DELETE FROM t;' | gzip | head -c -4 | dust restore -", /cannot unpack standard input/],
-    [`curl -s ${node.url}/db/backup > cut; truncate -s 8192 cut; dust restore cut`, /corrupt/],
+    ["echo 'DELETE FROM t;' | gzip | head -c -4 | dust restore -", /gzip data is truncated/],
+    [`curl -s ${node.url}/db/backup > cut; truncate -s 8192 cut; dust restore cut`, /truncated/],
     ["dust restore -", /standard input is empty/],
     ["dust restore missing", /missing: No such file/],
-    ["yes 'DELETE FROM t;' | head -c 40M | dust restore -", /status 413.*--http-max-body/],
+    ["head -c 40M /dev/urandom | (echo; cat) | dust restore -", /status 400.*may be encrypted/],
   ] as const;
   for (const [script, cause] of cases) assertFails(await run(script, node.url, folder), cause);
   deepStrictEqual(await sql(node.url, "SELECT count(*) FROM t"), [[200]]);
   deepStrictEqual(filesOf(folder), ["cut"]);
 });
 
-Deno.test("dust restore sends a database that exceeds a request in parts", async () => {
+Deno.test("dust restore sends a database that exceeds --http-max-body", async () => {
   await using node = await startNode();
   using folder = new TemporaryFolder();
   using made = Connection.open(testLibrary(), { path: folder.file("large"), mode: "create" });
@@ -188,6 +188,8 @@ Deno.test("each client needs only its own permission, and names it", async () =>
   const both = "DUST_USER=backup:p dust backup b && dust restore -u load:p b";
   deepStrictEqual(await run(both, node.url, folder), SILENT);
   assertFails(await run("dust backup -u load:p b", node.url, folder), /lacks the "backup" perm/);
+  const large = "head -c 40M /dev/zero | dust restore -u backup:p -";
+  assertFails(await run(large, node.url, folder), /lacks the "load" perm/);
   assertFails(await run("dust status", node.url, folder), /requires credentials; set DUST_USER/);
 });
 

@@ -470,7 +470,7 @@ Deno.test(".restore loads a file that exceeds the request size limit", async () 
   const { stdout, stderr } = await runShell(["-p", port], [`.restore ${path}`]);
   match(
     `${stdout}${stderr}`,
-    /^The file is large.*\nRestoring in parts.*\nDatabase restored successfully, in 5 parts\.\n$/,
+    /^Database restored successfully\.\n$/,
   );
   const sums = "SELECT count(*), sum(length(b)) FROM t";
   ok((await query(node.url, [sums])).includes("[[40,40000000]]"));

@@ -1,6 +1,6 @@
 /**
  * The HTTP client of the commands: credentials, timeout, redirects, and failover to alternative nodes.
- * It runs one request at a time.
+ * It runs one request at a time, besides background requests.
  *
  * Invariant: a request is retried on another node only if connecting failed, so a write is never
  * executed twice. If a response is lost, the error says that the write may still take effect.
@@ -21,6 +21,8 @@ export interface NodeRequest {
   readonly origin?: string;
   /** Disables the timeout, for backup, boot and restore. */
   readonly unlimited?: boolean;
+  /** Runs beside the request in flight, on the same node. This signal aborts it; `cancel` does not. */
+  readonly background?: AbortSignal;
   /** Consumes the body of a 2xx response as a stream. The returned body is then empty. */
   readonly into?: (content: ReadableStream<Uint8Array>, headers: Headers) => Promise<void>;
 }
@@ -45,7 +47,8 @@ const REDIRECTS_MAX = 21;
 
 /**
  * Creates a client that opens a new connection per request. If a reused connection closes before
- * the response, Deno silently resends the POST, which would execute a write twice.
+ * the response, Deno silently resends the POST, which would execute a write twice. It uses only
+ * HTTP/1.1: Deno sends a stream without Content-Length, which a node rejects over HTTP/2.
  * @returns an error message if a certificate or key file cannot be used.
  */
 export function createClient(options: ConnectionOptions): NodeClient | string {
@@ -53,6 +56,7 @@ export function createClient(options: ConnectionOptions): NodeClient | string {
   try {
     const http = Deno.createHttpClient({
       poolMaxIdlePerHost: 0,
+      http2: false,
       ...(caFile === undefined ? {} : { caCerts: [Deno.readTextFileSync(caFile)] }),
       ...(certificateFile === undefined || keyFile === undefined
         ? {}
@@ -92,18 +96,19 @@ export class NodeClient {
 
   /** @throws {ClientError} if no node is reachable or no response arrives. */
   async send(request: NodeRequest): Promise<NodeResponse> {
-    const attempts = request.origin === undefined ? this.#options.origins.length : 1;
+    const fixed = request.background === undefined ? request.origin : this.#origin();
+    const attempts = fixed === undefined ? this.#options.origins.length : 1;
     let failure = "";
     for (let attempt = 0; attempt < attempts; attempt++) {
       try {
-        return await this.#sendTo(request.origin ?? this.#origin(), request);
+        return await this.#sendTo(fixed ?? this.#origin(), request);
       } catch (error) {
         if (!isConnectFailure(error)) throw this.#translate(error, request);
         failure = messageOf(error);
-        if (request.origin === undefined) this.#originIndex = (this.#originIndex + 1) % attempts;
+        if (fixed === undefined) this.#originIndex = (this.#originIndex + 1) % attempts;
       }
     }
-    const tried = request.origin ?? this.#options.origins.join(", ");
+    const tried = fixed ?? this.#options.origins.join(", ");
     throw new ClientError(`Cannot reach ${tried}: ${withTlsAdvice(failure)}`);
   }
 
@@ -121,9 +126,10 @@ export class NodeClient {
     const controller = new AbortController();
     const { timeoutMs } = this.#options;
     const limit = request.unlimited || timeoutMs === 0 ? [] : [AbortSignal.timeout(timeoutMs)];
-    this.#running = controller;
+    const { background } = request;
+    if (background === undefined) this.#running = controller;
     try {
-      const signal = AbortSignal.any([controller.signal, ...limit]);
+      const signal = AbortSignal.any([background ?? controller.signal, ...limit]);
       const response = await this.#follow(
         origin + this.#options.prefix + request.path,
         request,
@@ -135,7 +141,7 @@ export class NodeClient {
       const text = new TextDecoder().decode(bytes);
       return { status: response.status, headers: response.headers, bytes, text };
     } finally {
-      this.#running = undefined;
+      if (background === undefined) this.#running = undefined;
     }
   }
 

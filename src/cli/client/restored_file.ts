@@ -1,41 +1,50 @@
-/**
- * Loads an SQLite file or SQL text through /db/load. A file that fits into one request is loaded
- * atomically; a larger database is sent in parts. Memory use does not grow beyond that of a request.
- */
+/** Uploads an SQLite file or SQL text as it is, in one streamed request. The node checks it. */
 import { existsSync } from "node:fs";
-import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import { FILE_HEAD_BYTES, isCompressed, isDatabaseFile } from "../../command/parsing/file_head.ts";
-import { ClientError, withFile } from "./client_error.ts";
+import { ClientError, fileError, withFile } from "./client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "./exact_json.ts";
-import type { NodeRequest } from "./node_client.ts";
-import { fetchJson, type NodeConnection } from "./responses.ts";
+import { LoadWatch } from "./load_watch.ts";
+import type { NodeResponse } from "./node_client.ts";
+import type { ProgressLine } from "./progress_line.ts";
+import { fetchOk, type NodeConnection, parseResponse } from "./responses.ts";
 import { readHead } from "./scratch_file.ts";
 
+const CHUNK_BYTES = 256 * 1024;
+
 export interface RestoredFile {
-  readonly path: string;
-  /** What messages call the file; `path` may be a temporary copy. */
+  /** What messages call the file. */
   readonly name: string;
+  /** A pipe can be read only once, so its kind is not known in advance. */
+  readonly kind: "database" | "compressed" | "text" | "pipe";
+  /** 0 for a pipe. */
   readonly sizeBytes: number;
-  /** False for SQL text. */
-  readonly isDatabase: boolean;
-  /** Whether it takes `loadInParts` instead of `loadWhole`. */
-  readonly needsParts: boolean;
+  readonly open: () => Pick<Deno.FsFile, "read" | "close">;
 }
 
+export const STANDARD_INPUT: RestoredFile = {
+  name: "standard input",
+  kind: "pipe",
+  sizeBytes: 0,
+  open: () => Deno.stdin,
+};
+
 /** @throws {ClientError} if the file is unreadable, or is not worth sending. */
-export function inspectFile(path: string, name = path): RestoredFile {
-  const head = withFile(name, () => readHead(path, FILE_HEAD_BYTES));
-  // Automatic backups are gzipped by default.
-  if (isCompressed(head)) {
-    throw new ClientError(`${name} is compressed; decompress it with gunzip first`);
+export function inspectFile(name: string): RestoredFile {
+  const open = (): Deno.FsFile => Deno.openSync(name);
+  const { isFile, isDirectory, size: sizeBytes } = withFile(name, () => Deno.statSync(name));
+  if (!isFile && !isDirectory) return { name, kind: "pipe", sizeBytes: 0, open };
+  const head = withFile(name, () => readHead(name, FILE_HEAD_BYTES));
+  if (sizeBytes === 0) throw emptyError(name);
+  if (!isDatabaseFile(head)) {
+    return { name, kind: isCompressed(head) ? "compressed" : "text", sizeBytes, open };
   }
-  const sizeBytes = withFile(name, () => Deno.statSync(path).size);
-  // A failed backup can leave an empty file. Loading it would report success and restore nothing.
-  if (sizeBytes === 0) throw new ClientError(`${name} is empty`);
-  const isDatabase = isDatabaseFile(head);
-  if (isDatabase) requireNoJournal(path);
-  const needsParts = isDatabase && sizeBytes > BODY_BYTES_DEFAULT;
-  return { path, name, sizeBytes, isDatabase, needsParts };
+  requireNoJournal(name);
+  return { name, kind: "database", sizeBytes, open };
+}
+
+/** A failed backup can leave an empty file, which a node of Dust 0.1 would accept. */
+function emptyError(name: string): ClientError {
+  return new ClientError(`${name} is empty`);
 }
 
 /**
@@ -51,67 +60,87 @@ function requireNoJournal(file: string): void {
   }
 }
 
-/** Loads the file with one request. @returns the result of SQL text. @throws {ClientError} */
-export async function loadWhole(client: NodeConnection, file: RestoredFile): Promise<Json> {
-  const { path, name, sizeBytes, isDatabase } = file;
-  // Longer SQL text is accepted by a node with a larger --http-max-body.
-  const body = sizeBytes > BODY_BYTES_DEFAULT
-    ? () => withFile(name, () => Deno.openSync(path).readable)
-    : withFile(name, () => Deno.readFileSync(path));
-  return await load(client, body, isDatabase ? "application/octet-stream" : "text/plain");
-}
-
 /**
- * Validates a database file, which blocks the thread, and then loads it in parts.
- * @param onProgress is given the number of loaded parts before each request.
- * @returns the number of parts.
- * @throws {ClientError}
+ * Sends the file to /db/load.
+ * @returns the result of SQL text; undefined for a database file.
+ * @throws {ClientError} with the node's error message. An SQL error comes with status 200.
  */
-export async function loadInParts(
+export async function loadFile(
   client: NodeConnection,
-  { path, name }: RestoredFile,
-  onProgress: (loaded: number) => void,
-): Promise<number> {
-  const { findLibrary } = await import("../../sqlite/loader.ts");
-  const { checkRestorable, restoreParts } = await import(
-    "../../state_machine/backup/restore_parts.ts"
-  );
-  let count = 0;
-  try {
-    const { library } = findLibrary();
-    checkRestorable(library, { path, partBytesMax: BODY_BYTES_DEFAULT });
-    for (const part of restoreParts(library, { path })) {
-      onProgress(count);
-      await load(client, part, "text/plain");
-      count += 1;
-    }
-    return count;
-  } catch (error) {
-    if (count === 0 && error instanceof ClientError || !(error instanceof Error)) throw error;
-    const state = count === 0
-      ? ""
-      : `; the database is incomplete after ${count} parts, run the restore again`;
-    throw new ClientError(`${name}: ${error.message}${state}`, { cause: error });
-  }
-}
-
-/** @throws {ClientError} with the node's error message. An SQL error comes with status 200. */
-async function load(
-  client: NodeConnection,
-  body: NonNullable<NodeRequest["body"]>,
-  contentType: string,
-): Promise<Json> {
-  const response = await fetchJson(client, {
-    method: "POST",
-    path: "db/load",
-    body,
-    contentType,
-    unlimited: true,
-  });
+  file: RestoredFile,
+  progress: ProgressLine | undefined,
+): Promise<Json | undefined> {
+  const response = parseResponse((await upload(client, file, { path: "db/load", progress })).text);
   const results = memberOf(response, "results");
   const error = [response, ...elementsOf(results)].map((each) => memberOf(each, "error"))
     .find((each) => each !== undefined);
   if (error !== undefined) throw new ClientError(plainText(error));
   if (!Array.isArray(results)) throw new ClientError("the response has no results");
-  return results[0] ?? null;
+  return results[0];
+}
+
+/** Posts the file, and shows the progress at a terminal. @throws {ClientError} */
+export async function upload(
+  client: NodeConnection,
+  file: RestoredFile,
+  { path, progress }: { readonly path: string; readonly progress: ProgressLine | undefined },
+): Promise<NodeResponse> {
+  using watch = new LoadWatch({ client, file, progress });
+  let isOpened = false;
+  let readError: unknown;
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    try {
+      yield* readChunks(file, watch);
+    } catch (error) {
+      readError = error instanceof ClientError ? error : fileError(file.name, error);
+      throw readError;
+    }
+  }
+  // A pipe may be silent for longer than a node waits for a body, as that of `dust backup -` is.
+  const piped = file.kind === "pipe" ? await afterFirstChunk(chunks()) : undefined;
+  // Selects a reachable node, because a pipe cannot be sent to a second one.
+  if (piped !== undefined) await client.send({ method: "GET", path: "readyz?noleader" });
+  const body = (): ReadableStream<Uint8Array> => {
+    if (isOpened && piped !== undefined) {
+      throw new ClientError(`${file.name} cannot be sent again after a redirect or a failure`);
+    }
+    isOpened = true;
+    return ReadableStream.from(piped ?? chunks());
+  };
+  const contentType = file.kind === "text" ? "text/plain" : "application/octet-stream";
+  try {
+    return await fetchOk(client, { method: "POST", path, body, contentType, unlimited: true });
+  } catch (error) {
+    throw readError ?? error;
+  }
+}
+
+/** Resolves to all of `chunks` once the first has arrived. */
+async function afterFirstChunk(
+  chunks: AsyncGenerator<Uint8Array>,
+): Promise<AsyncGenerator<Uint8Array>> {
+  const first = await chunks.next();
+  return (async function* (): AsyncGenerator<Uint8Array> {
+    if (first.done !== true) yield first.value;
+    yield* chunks;
+  })();
+}
+
+async function* readChunks(file: RestoredFile, watch: LoadWatch): AsyncGenerator<Uint8Array> {
+  const input = file.open();
+  let sentBytes = 0;
+  try {
+    for (;;) {
+      const buffer = new Uint8Array(CHUNK_BYTES);
+      const count = await input.read(buffer);
+      if (count === null) break;
+      yield buffer.subarray(0, count);
+      sentBytes += count;
+      watch.onSent(sentBytes);
+    }
+  } finally {
+    input.close();
+  }
+  if (sentBytes === 0) throw emptyError(file.name);
+  watch.onUploaded();
 }

@@ -48,6 +48,7 @@ async function runShell(
   const progress = isTerminal ? new ProgressLine() : undefined;
   const session = new ShellSession({
     client,
+    progress,
     runDotCommand,
     bails: options.bails,
     // Also when the output is redirected, as in `dust shell | tee log`.

@@ -3,7 +3,6 @@
  * API; a node that does not implement an operation reports that itself. Names are case-insensitive.
  * The commands do their own file I/O; the session does none.
  */
-import { isDatabaseFile } from "../../command/parsing/file_head.ts";
 import { ClientError, fileError, PermissionError, withFile } from "../client/client_error.ts";
 import {
   formatExactJson,
@@ -13,7 +12,7 @@ import {
   plainText,
 } from "../client/exact_json.ts";
 import { fetchJson, fetchOk } from "../client/responses.ts";
-import { inspectFile, loadInParts, loadWhole } from "../client/restored_file.ts";
+import { inspectFile, loadFile, upload } from "../client/restored_file.ts";
 import { saveFile } from "../client/saved_file.ts";
 import { RESULT_MODES } from "./result_text.ts";
 import { decodeSql, SHELL_LEVELS, type ShellSession } from "./shell_session.ts";
@@ -317,36 +316,19 @@ async function download(
   await fetchOk(session.client, { method: "GET", path, unlimited: true, into });
 }
 
-async function boot(session: ShellSession, file: string): Promise<void> {
-  const body = withFile(file, () => Deno.readFileSync(file));
-  if (!isDatabaseFile(body)) throw new ClientError(`${file} is not an SQLite file`);
+async function boot(session: ShellSession, path: string): Promise<void> {
+  const file = inspectFile(path);
+  if (file.kind === "text") throw new ClientError(`${path} is not an SQLite file`);
   await requireOpen(session);
-  const contentType = "application/octet-stream";
-  await fetchOk(session.client, {
-    method: "POST",
-    path: "boot",
-    body,
-    contentType,
-    unlimited: true,
-  });
+  await upload(session.client, file, { path: "boot", progress: session.progress });
   session.print("Node booted successfully.\n");
 }
 
 async function restore(session: ShellSession, path: string): Promise<void> {
   const file = inspectFile(path);
   await requireOpen(session);
-  if (file.needsParts) {
-    session.print("The file is large; validating it first.\n");
-    const count = await loadInParts(session.client, file, (loaded) => {
-      if (loaded > 0) return;
-      session.print(
-        "Restoring in parts; the database is incomplete until the last part is loaded.\n",
-      );
-    });
-    return session.print(`Database restored successfully, in ${count} parts.\n`);
-  }
-  const result = await loadWhole(session.client, file);
-  if (!file.isDatabase) reportLoad(session, result);
+  const result = await loadFile(session.client, file, session.progress);
+  if (file.kind === "text" || result !== undefined) reportLoad(session, result ?? null);
   session.print("Database restored successfully.\n");
 }
 

@@ -5,6 +5,7 @@
  */
 import { ClientError } from "../client/client_error.ts";
 import type { NodeResponse } from "../client/node_client.ts";
+import type { ProgressLine } from "../client/progress_line.ts";
 import { fetchOk, type NodeConnection, parseResponse } from "../client/responses.ts";
 import { elementsOf, type Json, memberOf, plainText } from "../client/exact_json.ts";
 import { formatTable, type ResultMode, type ResultTable, tableOf } from "./result_text.ts";
@@ -59,6 +60,8 @@ const QUOTED_CHARACTERS_MAX = 200;
 
 export class ShellSession {
   readonly client: NodeConnection;
+  /** Undefined unless the shell is at a terminal. */
+  readonly progress: ProgressLine | undefined;
   readonly settings: ShellSettings = {
     mode: "column",
     level: "weak",
@@ -78,6 +81,7 @@ export class ShellSession {
 
   constructor(options: {
     readonly client: NodeConnection;
+    readonly progress?: ProgressLine | undefined;
     readonly output: ShellOutput;
     readonly runDotCommand: DotCommandRunner;
     /** Whether to stop at the first failed line. */
@@ -88,6 +92,7 @@ export class ShellSession {
     this.#isInteractive = options.isInteractive;
     this.#bails = options.bails;
     this.client = options.client;
+    this.progress = options.progress;
     this.#output = options.output;
     this.#runDotCommand = options.runDotCommand;
   }

@@ -23,8 +23,7 @@ function script(...responses: (string | readonly [number, string] | Error)[]): S
   let output = "";
   const send = async (request: NodeRequest): Promise<NodeResponse> => {
     const { method, path, body = "" } = request;
-    ok(typeof body !== "function");
-    const sentText = typeof body === "string" ? body : new TextDecoder().decode(body);
+    const sentText = await new Response(typeof body === "function" ? body() : body).text();
     sent.push(`${method} ${path} ${sentText}`.trimEnd());
     const next = responses.shift() ?? [500, "no more answers"] as const;
     if (next instanceof Error) throw next;
@@ -298,8 +297,6 @@ Deno.test(".backup, .dump, .restore, .boot, .read and .output use files", async 
     await session.runLine(`.restore ${folder}/none`);
     await Deno.writeTextFile(`${folder}/b-wal`, "newest rows");
     await session.runLine(`.restore ${folder}/b`);
-    await Deno.writeFile(`${folder}/b.gz`, Uint8Array.of(0x1f, 0x8b, 8));
-    await session.runLine(`.restore ${folder}/b.gz`);
     await Deno.writeFile(`${folder}/empty`, new Uint8Array());
     await session.runLine(`.restore ${folder}/empty`);
     strictEqual(
@@ -310,7 +307,6 @@ Deno.test(".backup, .dump, .restore, .boot, .read and .output use files", async 
         "Database restored successfully.\nDatabase restored successfully.\n" +
         `ERR! ${folder}/d is not an SQLite file\nERR! ${folder}/none: ...\n` +
         `ERR! ${folder}/b-wal is part of the database and would not be restored; restore a copy made with: sqlite3 ${folder}/b ".backup COPY"\n` +
-        `ERR! ${folder}/b.gz is compressed; decompress it with gunzip first\n` +
         `ERR! ${folder}/empty is empty\n`,
     );
     strictEqual(sent[2], "GET db/backup?fmt=sql&tables=t%2Cu");

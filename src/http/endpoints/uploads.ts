@@ -102,14 +102,18 @@ function timedOut(): OperatingError {
  */
 async function lingering(response: Response, body: BodyStream): Promise<Response> {
   const bytes = await response.bytes();
+  let isCanceled = false;
   const content = new ReadableStream<Uint8Array>({
-    start: (controller) => controller.enqueue(bytes),
-    pull: async (controller) => {
+    start: async (controller) => {
+      controller.enqueue(bytes);
       await body.drain();
       await body.close();
-      controller.close();
+      if (!isCanceled) controller.close();
     },
-    cancel: () => body.close(),
+    // Deno.serve cancels once it has sent Content-Length bytes, and still delivers the request body.
+    cancel: () => {
+      isCanceled = true;
+    },
   });
   const { status, headers } = response;
   headers.set("content-length", String(bytes.length));
