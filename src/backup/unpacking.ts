@@ -3,7 +3,7 @@
  * database is rejected before the consumer receives any of it.
  */
 import { isDatabaseFile } from "../command/parsing/file_head.ts";
-import { unpack } from "../command/parsing/unpacked_stream.ts";
+import { unpack } from "../os/unpacked_stream.ts";
 
 /** The returned stream fails if `content` fails, is truncated gzip, or is not a database. */
 export function extractDatabase(content: ReadableStream<Uint8Array>): ReadableStream<Uint8Array> {

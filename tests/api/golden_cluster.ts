@@ -248,7 +248,8 @@ const ends = ({ leaderUrl, leaderRaft, leaderName }: Addresses): readonly Cluste
       all(step(`GET /db/backup?fmt=sql&tables=nope${who}`, NO_TABLES))
     ),
     all(text("GET /db/backup?fmt=sql&vacuum", 400, "invalid backup format")),
-    all(step("POST /db/load", '{"results":[]}', { body: "" })),
+    // rqlite answers 200, which hides a failed download.
+    all(step("POST /db/load", /^Cannot load: the body is empty/, { body: "", status: 400 })),
     all(step("POST /db/load", INSERTED, { body: DUMP, headers: SERVED })),
     all(step("POST /db/load", /^{"results":\[{"error":".*nowhere.*"}\]}$/, { body: BAD_DUMP })),
     all(step("HEAD /db/query", "", { status: 405 })),

@@ -1,6 +1,7 @@
 /** Uploads an SQLite file or SQL text as it is, in one streamed request. The node checks it. */
 import { existsSync } from "node:fs";
-import { FILE_HEAD_BYTES, isCompressed, isDatabaseFile } from "../../command/parsing/file_head.ts";
+import { FILE_HEAD_BYTES, isDatabaseFile } from "../../command/parsing/file_head.ts";
+import { isCompressed } from "../../os/unpacked_stream.ts";
 import { ClientError, fileError, withFile } from "./client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "./exact_json.ts";
 import { LoadWatch } from "./load_watch.ts";

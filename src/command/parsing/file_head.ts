@@ -15,17 +15,12 @@ const ARCHIVES = [
   { name: "tar", magic: "ustar  \0", offset: 257 },
 ] as const;
 
-/** The number of bytes that `isDatabaseFile` and `isCompressed` need. */
+/** The number of bytes that `isDatabaseFile` needs. */
 export const FILE_HEAD_BYTES = DATABASE_HEAD.length;
 
 /** Whether `head` starts with the SQLite database header. */
 export function isDatabaseFile(head: ArrayLike<number>): boolean {
   return DATABASE_HEAD.every((byte, at) => byte === head[at]);
-}
-
-/** Whether `head` starts with the gzip magic number. */
-export function isCompressed(head: ArrayLike<number>): boolean {
-  return head[0] === 0x1f && head[1] === 0x8b;
 }
 
 /**

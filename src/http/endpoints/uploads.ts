@@ -1,6 +1,6 @@
 /** What /db/load and /boot share: the streamed body, its hand-off to the database, and refusals. */
 import { isCode, OperatingError } from "../../base/errors.ts";
-import { unpack, type UnpackedStream } from "../../command/parsing/unpacked_stream.ts";
+import { unpack, type UnpackedStream } from "../../os/unpacked_stream.ts";
 import type { DatabaseResponse, LoadRequest } from "../../command/request.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { DatabasePort } from "../database_port.ts";

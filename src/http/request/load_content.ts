@@ -9,7 +9,7 @@ import {
   declaredDatabaseBytes,
   textEncodingOf,
 } from "../../command/parsing/file_head.ts";
-import type { UnpackedStream } from "../../command/parsing/unpacked_stream.ts";
+import type { UnpackedStream } from "../../os/unpacked_stream.ts";
 
 const NEWLINE = 0x0a;
 const UTF8_BOM = [0xef, 0xbb, 0xbf];

@@ -1,6 +1,5 @@
 /** Reads the first bytes of a stream, to detect its type, and removes gzip compression. */
-import { OperatingError } from "../../base/errors.ts";
-import { isCompressed } from "./file_head.ts";
+import { OperatingError } from "../base/errors.ts";
 
 /** Enough for SQLite's header, and to tell text from random bytes. */
 const HEAD_BYTES = 512;
@@ -14,6 +13,11 @@ export interface UnpackedStream {
   /** All bytes, including the head. */
   readonly content: AsyncIterableIterator<Uint8Array>;
   readonly wasCompressed: boolean;
+}
+
+/** Whether `head` starts with the gzip magic number. */
+export function isCompressed(head: ArrayLike<number>): boolean {
+  return head[0] === 0x1f && head[1] === 0x8b;
 }
 
 /**
