@@ -478,3 +478,45 @@ Deno.test("ApplyQueue.drain() and stop() roll back a long write, whenever it is 
     }
   }
 });
+
+/** Makes the state machine stop before the entry at `index`, as before one that loads a file. */
+function stopAtLoad(stateMachine: MemoryStateMachine, index: number): void {
+  const apply = stateMachine.apply.bind(stateMachine);
+  stateMachine.apply = async (entries) => {
+    const at = entries.findIndex((entry) => entry.index === index);
+    if (at < 0) return await apply(entries);
+    return { ...await apply(entries.slice(0, at)), awaitedFile: "file" };
+  };
+}
+
+Deno.test("ApplyQueue stops before a load's entry, and continues after the switch (S6)", async () => {
+  const { queue, stateMachine, events, give } = setUp();
+  stopAtLoad(stateMachine, 4);
+  await give(5);
+  await settle();
+  await give(6);
+  await settle();
+  deepStrictEqual([queue.awaitedLoad?.entry.index, queue.awaitedLoad?.name], [4, "file"]);
+  deepStrictEqual([queue.appliedIndex, queue.isStalled], [3, true]);
+  ok(!events.includes("item 5"));
+  stateMachine.applied = { ...stateMachine.applied, index: logIndex(4) };
+  queue.finishLoad("[]");
+  await settle();
+  deepStrictEqual(indexesOf(stateMachine), [2, 3, 5, 6]);
+  deepStrictEqual([queue.awaitedLoad, queue.isStalled], [undefined, false]);
+  ok(events.includes("applied 4") && events.includes("item 6"), events.join());
+});
+
+Deno.test("ApplyQueue forgets a load that a copy of the leader's database covers (S6)", async () => {
+  const { queue, stateMachine, give } = setUp();
+  stopAtLoad(stateMachine, 3);
+  await give(6);
+  await settle();
+  strictEqual(queue.awaitedLoad?.entry.index, 3);
+  await queue.drain();
+  stateMachine.applied = { ...stateMachine.applied, index: logIndex(4) };
+  queue.skipTo(logIndex(4));
+  await settle();
+  strictEqual(queue.awaitedLoad, undefined);
+  deepStrictEqual(indexesOf(stateMachine), [2, 5, 6]);
+});
