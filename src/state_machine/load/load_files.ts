@@ -54,6 +54,8 @@ export class LoadFiles implements LoadPort {
   readonly #options: LoadFilesOptions;
   readonly #dataDirectory: string;
   readonly #staged: Set<string>;
+  /** Staged files that `install` has begun to change. */
+  readonly #changed = new Set<string>();
   /** Ends each stream from `read`, with the name of its file. */
   readonly #readers = new Map<() => Promise<void>, string>();
 
@@ -139,7 +141,7 @@ export class LoadFiles implements LoadPort {
     const path = this.#staged.has(name)
       ? this.#stagedPath(name)
       : this.#uploadPath(uploadIdOf(name));
-    if (!existsSync(path)) throw noSuchFile();
+    if (!existsSync(path) || this.#changed.has(name)) throw noSuchFile();
     const open = (): ReadableStream<Uint8Array> => fileStream(path, () => Promise.resolve());
     const reader = this.#options.files.lend(open, () => Promise.resolve()).getReader();
     const end = (): Promise<void> => {
@@ -182,6 +184,7 @@ export class LoadFiles implements LoadPort {
 
   async remove(name: string): Promise<void> {
     if (!this.#staged.delete(name)) return;
+    this.#changed.delete(name);
     // Renaming first keeps the invariant if the process ends in between.
     const unused = joinPath(makeIncomingFolder(this.#dataDirectory), `unused-${name}`);
     renameSync(joinPath(loadsFolder(this.#dataDirectory), name), unused);
@@ -190,6 +193,7 @@ export class LoadFiles implements LoadPort {
 
   async install(entry: ApplyEntry, name: string): ReturnType<LoadPort["install"]> {
     // The file is about to change, and only SQLite may have it open then (S1).
+    this.#changed.add(name);
     await Promise.all([...this.#readers].map(([end, each]) => each === name ? end() : undefined));
     return await this.#options.withGeneration(async (generation, live) => {
       const { location: library, dataDirectory, path: statePath } = live;
