@@ -97,6 +97,8 @@ export class Quarantine implements NodeObserver {
   #leaderSeenMs = -Infinity;
   #step: QuarantineStep = "none";
   #lastError: string | undefined;
+  /** Only a copy can then end the quarantine, because apply cannot pass the load's entry. */
+  #hasMissedLoad = false;
 
   /**
    * Must be constructed before the node starts, so that no entry is applied to a quarantined
@@ -161,6 +163,7 @@ export class Quarantine implements NodeObserver {
     this.#leaderSeenMs = clock.monotonicMs();
     this.#step = "waiting_for_leader";
     this.#lastError = undefined;
+    this.#hasMissedLoad = kind === "missed_load";
     this.#setRecord({ ...health.record, quarantine: found });
     node.loop.setAvoidsLeadership({ avoidsLeadership: true });
     node.healthChanged();
@@ -206,7 +209,7 @@ export class Quarantine implements NodeObserver {
     // Retry a save that failed on a full disk.
     if (!this.#isSaved && nowMs >= this.#nextMs) this.#save();
     if (!health.isQuarantined) return;
-    if (!health.mayStayQuarantined(node.id, node.loop.configuration)) {
+    if (!this.#hasMissedLoad && !health.mayStayQuarantined(node.id, node.loop.configuration)) {
       return this.#leaveWithoutReseed();
     }
     if (nowMs >= this.#nextCensusMs) this.#pollVoters(nowMs);

@@ -483,3 +483,11 @@ Deno.test("A quarantine is kept in memory while the disk is full, and saved once
   await follower.pass(1_200);
   deepStrictEqual(follower.saved, [{ cleanIndex: 0, quarantine: { index: 2, verdictIndex: 3 } }]);
 });
+
+Deno.test("A node that has missed a load asks for a copy even while another voter has diverged (S6, V2)", async () => {
+  const follower = new Follower();
+  await follower.give(COMPARE, checkResult(2, "aba"));
+  follower.quarantine.begin({ index: logIndex(4), verdictIndex: logIndex(4) }, "missed_load");
+  await follower.pass(100);
+  deepStrictEqual([follower.said, follower.asked], [["alarm diverged", "missed_load 4"], [5]]);
+});
