@@ -5,7 +5,7 @@
  * The staged file is changed in place, but only by SQLite's transactions, and keeps its name until
  * the log refers to the generation. After a crash the job therefore simply runs again.
  */
-import { copyFileSync, linkSync } from "node:fs";
+import { copyFileSync, linkSync, realpathSync } from "node:fs";
 import { assert } from "../../base/assert.ts";
 import { entryChainText } from "../../base/entry_chain.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -78,7 +78,8 @@ function copySystemTables(library: Library, { path, statePath }: InstallJob): vo
   connection.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
   setSwitches(connection, { noCheckpointOnClose: true, foreignKeys: false, triggers: false });
   connection.exec("PRAGMA main.journal_mode=DELETE; PRAGMA main.synchronous=FULL");
-  connection.query("ATTACH ? AS state", statePath);
+  // `noFollow` applies to this path too, and the data directory may be a symbolic link.
+  connection.query("ATTACH ? AS state", realpathSync(statePath));
   connection.exec("BEGIN");
   const tables = connection.query(
     `SELECT name, sql, name IN (SELECT name FROM main.sqlite_schema) FROM state.sqlite_schema
