@@ -18,7 +18,7 @@ const COMMA = 0x2c;
 const COLON = 0x3a;
 const MIB = 1024 * 1024;
 
-const TOO_MANY = `the changes of this entry are missing: they have over ${
+const TOO_MANY = `the changes of this entry are missing: it is a load, or they have over ${
   ENTRY_CHANGES_BYTES_MAX / MIB
 } MiB`;
 const DROPPED = "changes up to this index are missing: they were not delivered in time, or over " +
