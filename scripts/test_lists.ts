@@ -95,6 +95,7 @@ export const EXECUTABLE_TESTS: readonly string[] = [
   "tests/cli/shell_test.ts",
   "tests/cli/shutdown_test.ts",
   "tests/features/auto_restore_test.ts",
+  "tests/features/aws_credentials_test.ts",
   "tests/features/backup_test.ts",
   "tests/features/extension_change_test.ts",
   "tests/integrity/divergence_test.ts",

@@ -8,8 +8,10 @@ import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { Logger } from "../telemetry/logger.ts";
 import { AutoBackup } from "./auto_backup.ts";
 import { FolderStorage } from "./folder_storage.ts";
-import { S3Storage } from "./s3_storage.ts";
+import { ATTEMPTS_MAX } from "./retry.ts";
+import type { S3Storage } from "./s3_storage.ts";
 import { AccessDeniedError, type BackupStorage } from "./storage.ts";
+import { testS3Storage } from "./testing/test_s3_storage.ts";
 
 /** Does not sleep, and advances one second per reading so that every copy gets its own name. */
 class SteppingClock extends DenoClock {
@@ -72,15 +74,7 @@ function leaderOf(clusterId: string, storage: BackupStorage): (text: string) => 
 }
 
 function bucketOf({ endpoint }: FakeS3): S3Storage {
-  const credentials = { accessKeyId: "KEY", secretAccessKey: "SECRET", sessionToken: undefined };
-  const place = {
-    endpoint,
-    region: "eu-west-1",
-    bucket: "backups",
-    path: "db",
-    forcePathStyle: true,
-  };
-  return new S3Storage({ type: "s3", ...credentials, ...place }, new DenoClock());
+  return testS3Storage({ endpoint, bucket: "backups", path: "db" });
 }
 
 /** The texts of the backups in the order of their names: the copies, oldest first, then "db". */
@@ -136,7 +130,10 @@ Deno.test("no S3 error is mistaken for a missing backup", async () => {
         await using server = new FakeS3("backups");
         server.enforcesConditions = enforcesConditions;
         server.objects.set("db", new TextEncoder().encode("old"));
-        server.readFaults = [failsMark ? fault() : undefined, fault()];
+        server.readFaults = [
+          failsMark ? fault() : undefined,
+          ...Array.from({ length: ATTEMPTS_MAX }, fault),
+        ];
         const backUp = leaderOf("b", bucketOf(server));
         ok(await backUp("new") !== "", name);
         deepStrictEqual(backupsIn(server), ["old"], name);

@@ -14,6 +14,8 @@ export interface RetryOptions {
   readonly clock: Pick<Clock, "sleep">;
   readonly entropy: Pick<Entropy, "below">;
   readonly signal: AbortSignal;
+  /** Called with each error that will be retried. */
+  readonly onRetry?: (error: TransientStorageError) => void;
 }
 
 /**
@@ -24,7 +26,7 @@ export interface RetryOptions {
  */
 export async function withRetries<Result>(
   request: (attempt: number) => Promise<Result>,
-  { clock, entropy, signal }: RetryOptions,
+  { clock, entropy, signal, onRetry }: RetryOptions,
 ): Promise<Result> {
   for (let attempt = 1;; attempt++) {
     signal.throwIfAborted();
@@ -32,6 +34,7 @@ export async function withRetries<Result>(
       return await request(attempt);
     } catch (error) {
       if (!(error instanceof TransientStorageError) || attempt === ATTEMPTS_MAX) throw error;
+      onRetry?.(error);
     }
     const halfMs = FIRST_BACKOFF_MS * 2 ** (attempt - 1) / 2;
     await clock.sleep(halfMs + entropy.below(halfMs), signal);

@@ -1,14 +1,15 @@
 /**
  * Tests backups in S3, as single and multipart uploads.
  */
-import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { FakeS3 } from "../../tests/support/fakes/fake_s3.ts";
-import type { Clock, Timer } from "../os/clock.ts";
-import { DenoClock } from "../os/deno_clock.ts";
-import { S3Storage } from "./s3_storage.ts";
-import type { S3Settings } from "./settings.ts";
+import { FakeS3, refusal } from "../../tests/support/fakes/fake_s3.ts";
+import type { Timer } from "../os/clock.ts";
+import { ATTEMPTS_MAX } from "./retry.ts";
+import { partBytes } from "./s3_parts.ts";
+import type { S3Storage } from "./s3_storage.ts";
 import { AlreadyExistsError, TransientStorageError } from "./storage.ts";
+import { NoBackoffClock, testS3Storage } from "./testing/test_s3_storage.ts";
 
 const SIGNAL = new AbortController().signal;
 const MIB = 1024 * 1024;
@@ -16,29 +17,15 @@ const MIB = 1024 * 1024;
 function storageAt(
   endpoint: string,
   bucket: string,
-  { forcePathStyle = true, clock = new DenoClock() }: {
-    readonly forcePathStyle?: boolean;
-    readonly clock?: Clock;
-  } = {},
+  options: Pick<Parameters<typeof testS3Storage>[0], "forcePathStyle" | "clock"> = {},
 ): S3Storage {
-  const settings: S3Settings = {
-    type: "s3",
-    endpoint,
-    region: "eu-west-1",
-    accessKeyId: "KEY",
-    secretAccessKey: "SECRET",
-    sessionToken: undefined,
-    bucket,
-    path: "a folder/db.gz",
-    forcePathStyle,
-  };
-  return new S3Storage(settings, clock);
+  return testS3Storage({ endpoint, bucket, path: "a folder/db.gz", ...options });
 }
 
-/** Every timer fires after one second, which is still long enough for a real response. */
-class FastTimerClock extends DenoClock {
+/** Every timer fires after 200 ms. */
+class FastTimerClock extends NoBackoffClock {
   override startTimer(_delayMs: number, callback: () => void): Timer {
-    return super.startTimer(1_000, callback);
+    return super.startTimer(200, callback);
   }
 }
 
@@ -144,8 +131,8 @@ Deno.test("S3Storage.read() times out on a stalled storage, which would silently
   const storage = storageAt(server.endpoint, "backups", { clock });
   server.objects.set("a folder/db.gz", new Uint8Array(2));
   server.isStuck = true;
-  const content = await storage.read({ name: "db.gz", signal: SIGNAL });
-  await rejects(new Response(content).bytes(), TransientStorageError);
+  const reading = storage.read({ name: "db.gz", signal: SIGNAL });
+  await rejects(reading.then((content) => new Response(content).bytes()), TransientStorageError);
   await server[Symbol.asyncDispose]();
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const silent = storageAt(`http://127.0.0.1:${listener.addr.port}`, "backups", { clock });
@@ -179,4 +166,40 @@ Deno.test("S3Storage.save() fails unless the response confirms that the backup w
   await rejects(save("moved"), { message: "status 303: invalid S3 response" });
   await rejects(save("b"), { message: "invalid S3 response" });
   await rejects(save("endless"), { message: "status 403: invalid S3 response" });
+});
+
+Deno.test("S3Storage repeats a request after a transient error, and after no other", async () => {
+  await using server = new FakeS3("backups");
+  const storage = storageAt(server.endpoint, "backups");
+  const attemptsFor = async (status: number, code: string): Promise<number> => {
+    server.readCount = 0;
+    server.readFaults = Array.from({ length: 20 }, () => refusal(status, code));
+    await rejects(storage.read({ name: "db.gz", signal: SIGNAL }), new RegExp(code));
+    return server.readCount;
+  };
+  const transient = { RequestTimeout: 400, OperationAborted: 409, SlowDown: 503, Proxy: 502 };
+  for (const [code, status] of Object.entries(transient)) {
+    strictEqual(await attemptsFor(status, code), ATTEMPTS_MAX, code);
+  }
+  const permanent = { ExpiredToken: 400, AccessDenied: 403, NoSuchKey: 404, NotImplemented: 501 };
+  for (const [code, status] of Object.entries(permanent)) {
+    strictEqual(await attemptsFor(status, code), 1, code);
+  }
+});
+
+Deno.test("S3Storage names the region of a bucket that redirects", async () => {
+  await using server = new FakeS3("backups");
+  const headers = { "x-amz-bucket-region": "ap-south-1" };
+  server.readFaults = [new Response(null, { status: 301, headers })];
+  await rejects(storageAt(server.endpoint, "backups").read({ name: "db.gz", signal: SIGNAL }), {
+    message: "the bucket is in region ap-south-1, not eu-west-1; set sub.region",
+  });
+});
+
+Deno.test("partBytes() fits more than a terabyte into S3's 10,000 parts", () => {
+  const sizes = Array.from({ length: 10_000 }, (_, at) => partBytes(at + 1));
+  ok(sizes.every((size) => size >= 5 * MIB && size <= 5 * 1024 * MIB));
+  ok(sizes.reduce((sum, size) => sum + size) > 1.2e12);
+  ok(sizes.filter((size) => size === 16 * MIB).length * 16 * MIB > 150e9);
+  throws(() => partBytes(10_001), /exceeds 1.2 TB/);
 });

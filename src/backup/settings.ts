@@ -50,15 +50,23 @@ export interface S3Settings {
   readonly type: "s3";
   /** A URL; undefined for Amazon S3. */
   readonly endpoint: string | undefined;
-  readonly region: string;
-  readonly accessKeyId: string;
-  readonly secretAccessKey: string;
-  readonly sessionToken: string | undefined;
+  /** Undefined if neither the file nor the environment names one. */
+  readonly region: string | undefined;
+  /** Undefined selects the standard chain of AWS credentials. */
+  readonly keys: AwsKeys | undefined;
+  /** A PEM file with further trusted CAs. */
+  readonly caBundlePath: string | undefined;
   readonly bucket: string;
   /** The object key, which may contain slashes. */
   readonly path: string;
   /** Whether the bucket name goes in the URL's path instead of its host name. */
   readonly forcePathStyle: boolean;
+}
+
+export interface AwsKeys {
+  readonly accessKeyId: string;
+  readonly secretAccessKey: string;
+  readonly sessionToken: string | undefined;
 }
 
 /** A bucket in Google Cloud Storage. */
@@ -87,7 +95,6 @@ const VERSION = 1;
 const TIMEOUT_DEFAULT = "10m";
 /** Stays below the longest delay that a timer supports, which is less than a month. */
 const TIMEOUT_MS_MAX = 14 * 86_400_000;
-const REGION_DEFAULT = "us-east-1";
 
 /** @throws {FatalError} (status 1) that names the invalid field. */
 export function parseBackupSettings(text: string, environment: Environment): BackupSettings {
@@ -191,34 +198,50 @@ function storageOf(file: JsonFields, environment: Environment): StorageSettings 
 }
 
 function s3Of(sub: JsonFields, environment: Environment): S3Settings {
-  const endpoint = stringField(sub, "endpoint");
-  const url = endpoint.includes("://") || endpoint === "" ? endpoint : `https://${endpoint}`;
-  // Credentials in the URL would appear in logs and /status.
-  if (url !== "" && (!URL.canParse(url) || new URL(url).username !== "")) {
-    throw new InvalidSettingsError("sub.endpoint must be a host or a URL, without a user");
-  }
-  const accessKeyId = stringField(sub, "access_key_id") || environment.AWS_ACCESS_KEY_ID;
-  const secretAccessKey = stringField(sub, "secret_access_key") ||
-    environment.AWS_SECRET_ACCESS_KEY;
-  if (!accessKeyId || !secretAccessKey) {
-    throw new InvalidSettingsError(
-      "sub.access_key_id and sub.secret_access_key are missing; set them or the AWS_ variables",
-    );
-  }
   return {
     type: "s3",
-    endpoint: url || undefined,
-    region: stringField(sub, "region") || REGION_DEFAULT,
-    accessKeyId,
-    secretAccessKey,
-    // The session token is valid only with the environment's key, and makes any other key fail.
-    sessionToken: accessKeyId === environment.AWS_ACCESS_KEY_ID
-      ? environment.AWS_SESSION_TOKEN || undefined
-      : undefined,
+    endpoint: s3EndpointOf(sub, environment),
+    region: stringField(sub, "region") || environment.AWS_REGION ||
+      environment.AWS_DEFAULT_REGION || undefined,
+    keys: awsKeysOf(sub, environment),
+    caBundlePath: environment.AWS_CA_BUNDLE || undefined,
     bucket: requiredText(sub, "bucket"),
     path: requiredText(sub, "path").replace(/^\/+/, ""),
     forcePathStyle: booleanField(sub, "force_path_style"),
   };
+}
+
+function s3EndpointOf(sub: JsonFields, environment: Environment): string | undefined {
+  const variables = environment.AWS_IGNORE_CONFIGURED_ENDPOINT_URLS?.toLowerCase() === "true"
+    ? []
+    : ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"];
+  const [source, endpoint] = [
+    ["sub.endpoint", stringField(sub, "endpoint")],
+    ...variables.map((name) => [name, environment[name]]),
+  ].find(([, value]) => value) ?? [];
+  if (endpoint === undefined) return undefined;
+  const url = endpoint.includes("://") ? endpoint : `https://${endpoint}`;
+  // Credentials in the URL would appear in logs and /status.
+  if (!URL.canParse(url) || new URL(url).username !== "") {
+    throw new InvalidSettingsError(`${source} must be a host or a URL, without a user`);
+  }
+  return url;
+}
+
+function awsKeysOf(sub: JsonFields, environment: Environment): AwsKeys | undefined {
+  const [id, secret] = [stringField(sub, "access_key_id"), stringField(sub, "secret_access_key")];
+  const accessKeyId = id || environment.AWS_ACCESS_KEY_ID;
+  const secretAccessKey = secret || environment.AWS_SECRET_ACCESS_KEY;
+  if (!accessKeyId || !secretAccessKey) {
+    if (id === "" && secret === "") return undefined;
+    // Half a pair is a mistake, which must not silently select another identity.
+    const missing = accessKeyId ? "secret_access_key" : "access_key_id";
+    throw new InvalidSettingsError(`sub.${missing} is missing; set both keys or neither`);
+  }
+  // The session token is valid only with the environment's key, and makes any other key fail.
+  const isFromEnvironment = accessKeyId === environment.AWS_ACCESS_KEY_ID;
+  const sessionToken = isFromEnvironment ? environment.AWS_SESSION_TOKEN || undefined : undefined;
+  return { accessKeyId, secretAccessKey, sessionToken };
 }
 
 /** rqlite's `project_id` is ignored: only the creation of a bucket would need it. */

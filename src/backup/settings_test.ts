@@ -32,9 +32,8 @@ Deno.test("parseBackupSettings() reads rqlite's files, and expands environment v
       type: "s3",
       endpoint: "https://storage.example",
       region: "eu-central-1",
-      accessKeyId: "AKIA",
-      secretAccessKey: 'a"b\\',
-      sessionToken: undefined,
+      keys: { accessKeyId: "AKIA", secretAccessKey: 'a"b\\', sessionToken: undefined },
+      caBundlePath: undefined,
       bucket: "backups",
       path: "a/db.sqlite3.gz",
       forcePathStyle: true,
@@ -55,11 +54,29 @@ Deno.test("parseBackupSettings() uses the environment's session token only with 
   const role = { AWS_ACCESS_KEY_ID: "ROLE", AWS_SECRET_ACCESS_KEY: "a", AWS_SESSION_TOKEN: "b" };
   const tokenFor = (key: string): unknown => {
     const { storage } = parseBackupSettings(S3.replace("$KEY", key), { ...ENVIRONMENT, ...role });
-    return "sessionToken" in storage ? storage.sessionToken : "none";
+    return storage.type === "s3" ? storage.keys?.sessionToken : "none";
   };
   deepStrictEqual(tokenFor("$KEY"), undefined);
   deepStrictEqual(tokenFor("$AWS_ACCESS_KEY_ID"), "b");
   deepStrictEqual(tokenFor(""), "b");
+});
+
+Deno.test("parseRestoreSettings() takes from the AWS variables what the file leaves out", () => {
+  const read = (members: object, environment: Record<string, string>): unknown => {
+    const sub = { bucket: "b", path: "p", ...members };
+    const text = JSON.stringify({ version: 1, type: "s3", sub });
+    const { storage } = parseRestoreSettings(text, environment);
+    return storage.type === "s3" && [storage.region, storage.endpoint, storage.keys];
+  };
+  const general = { AWS_DEFAULT_REGION: "r3", AWS_ENDPOINT_URL: "http://e3" };
+  const all = { ...general, AWS_REGION: "r2", AWS_ENDPOINT_URL_S3: "http://e2" };
+  deepStrictEqual(read({}, {}), [undefined, undefined, undefined]);
+  deepStrictEqual(read({}, general), ["r3", "http://e3", undefined]);
+  deepStrictEqual(read({}, all), ["r2", "http://e2", undefined]);
+  deepStrictEqual(read({ region: "r1", endpoint: "e1" }, all), ["r1", "https://e1", undefined]);
+  const ignoring = { ...all, AWS_IGNORE_CONFIGURED_ENDPOINT_URLS: "true" };
+  deepStrictEqual(read({}, ignoring), ["r2", undefined, undefined]);
+  throws(() => read({}, { AWS_ENDPOINT_URL: "a b" }), /: AWS_ENDPOINT_URL must be a host or a URL/);
 });
 
 Deno.test("parseBackupSettings() reports invalid settings without revealing secrets", () => {
@@ -69,7 +86,7 @@ Deno.test("parseBackupSettings() reports invalid settings without revealing secr
     [S3.replace("1,", "2,"), /version must be 1$/],
     [S3.replace("5m", "0s"), /interval must be a duration such as 5m$/],
     [S3.replace('"s3"', '"ftp"'), /type must be s3, gcs or file, not "ftp"$/],
-    [S3.replace("$KEY", "$NONE"), /sub.access_key_id and sub.secret_access_key are missing/],
+    [S3.replace("$KEY", "$NONE"), /sub.access_key_id is missing; set both keys or neither$/],
     [S3.replace("$BUCKET", ""), /sub.bucket is missing$/],
     [S3.replace('"eu-central-1"', "1"), /region must be a string$/],
     [S3.replace("storage.example", "a b"), /sub.endpoint must be a host or a URL, without a user$/],

@@ -14,6 +14,9 @@ export class NotFoundError extends Error {}
  */
 export class AccessDeniedError extends Error {}
 
+/** No source gave credentials. None may be configured, or the source may be down for a moment. */
+export class NoCredentialsError extends Error {}
+
 /** A save with `ifAbsent` found that the name exists, and changed nothing. */
 export class AlreadyExistsError extends Error {}
 

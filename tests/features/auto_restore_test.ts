@@ -185,7 +185,7 @@ Deno.test("a node that uses etcd discovery waits until the first node has restor
   ];
   await using first = await startNode({ nodeId: "a", flags, isNotAwaited: true });
   await eventually(
-    () => Promise.resolve(first.log().includes("the backup; retrying")),
+    () => Promise.resolve(first.log().includes("S3 request failed; retrying")),
     "a restore",
   );
   await using second = await startNode({ nodeId: "b", flags, isNotAwaited: true });
@@ -227,15 +227,14 @@ Deno.test("a cluster does not start empty because the storage service was busy",
   using folder = new TemporaryFolder();
   await using storage = new FakeS3("backups");
   storage.objects.set("db", databaseOf(folder, 1));
-  // One download makes four attempts in quick succession.
-  storage.busyCount = 5;
+  storage.busyCount = 4;
   const sub = { ...bucketAt(storage), path: "db", access_key_id: "KEY" };
   const flags = await flagsFor(folder, { type: "s3", continue_on_failure: true, sub });
   await using node = await startNode({ flags });
   deepStrictEqual(await valuesOf(node), [1]);
   match(
     node.log(),
-    /Cannot download the backup; retrying place=\S+ reason="status 503: SlowDown: No\."/,
+    /S3 request failed; retrying reason="status 503: SlowDown: No\."/,
   );
 });
 
@@ -270,12 +269,12 @@ Deno.test("a cluster that starts empty after a failed restore does not destroy t
   });
   await waitUntilReady(node, READY_MS_MAX);
   strictEqual(storage.readCount, 3);
-  storage.readFaults = [refusal(400, "RequestTimeout"), refusal(400, "RequestTimeout")];
+  storage.readFaults = [refusal(400, "RequestTimeout"), refusal(400, "InvalidRequest")];
   match(await execute(node, "CREATE TABLE t(a)"), /\{\}/);
   await eventually(() => Promise.resolve(storage.objects.get("db") !== backup), "a new backup");
   const copies = [...storage.objects].filter(([name]) => /^\d{14}_db$/.test(name));
   deepStrictEqual(copies.map(([, content]) => content), [backup]);
-  match(node.log(), /db is not overwritten: status 400: RequestTimeout/);
+  match(node.log(), /db is not overwritten: status 400: InvalidRequest/);
 });
 
 Deno.test({

@@ -76,7 +76,7 @@ Deno.test("the archive has the unchanged executable, the licenses and the servic
   await succeed(["diff", "-r", `${PROJECT}/scripts/systemd`, `${root}/systemd`]);
   const license = await Deno.readTextFile(`${root}/LICENSE`);
   // A direct import, an indirect one, and one that only a Worker has.
-  for (const name of ["@grpc/grpc-js", "protobufjs", "bcryptjs"]) {
+  for (const name of ["@grpc/grpc-js", "protobufjs", "bcryptjs", "@aws-sdk/core"]) {
     match(license, new RegExp(`^${name}@\\d`, "m"));
   }
   for (const holder of ["Dust", "Deno", "V8 project"]) ok(license.includes(`${holder} authors`));

@@ -4,7 +4,12 @@
  * write in the meantime. After a crash the restore starts over.
  */
 import { backupName, parseRestoreSettings, type RestoreSettings } from "../../backup/settings.ts";
-import { type BackupStorage, NotFoundError, TransientStorageError } from "../../backup/storage.ts";
+import {
+  type BackupStorage,
+  NoCredentialsError,
+  NotFoundError,
+  TransientStorageError,
+} from "../../backup/storage.ts";
 import { extractDatabase } from "../../backup/unpacking.ts";
 import { AssertionError } from "../../base/assert.ts";
 import { formatDuration } from "../../base/duration.ts";
@@ -51,7 +56,7 @@ export async function restoreBackup(
   const text = await readSettings(path, "-auto-restore");
   const settings = parseRestoreSettings(text, Deno.env.toObject());
   // Nothing else needs the disk yet, so no space is reserved.
-  const tools = { nodeId, clock, assertFreeSpace: () => undefined };
+  const tools = { nodeId, clock, logger, assertFreeSpace: () => undefined };
   const storage = await storageFor(settings.storage, tools);
   const { place } = storage;
   // A download left by a crash would take up the space that this one needs.
@@ -99,7 +104,10 @@ async function fetchBackup({ settings, storage, here }: {
       if (signal.aborted) throw timeoutError(settings, reason);
       if (!(error instanceof Error) || error instanceof AssertionError) throw error;
       if (error instanceof NotFoundError || isCode(error, "disk_full")) throw error;
-      if (!(error instanceof TransientStorageError)) attemptsLeft -= 1;
+      // A source of credentials that starts after the node must not result in an empty cluster.
+      const isTransient = error instanceof TransientStorageError ||
+        (error instanceof NoCredentialsError && settings.continuesOnFailure);
+      if (!isTransient) attemptsLeft -= 1;
       if (attemptsLeft === 0) throw error;
       reason = error.message;
       logger.warn("Cannot download the backup; retrying", { place: storage.place, reason });

@@ -28,7 +28,7 @@ export async function openAutoBackup(
   const storage = await storageFor(settings.storage, {
     nodeId,
     assertFreeSpace,
-    clock: tools.clock,
+    ...tools,
   });
   return new AutoBackup({ ...tools, settings, storage });
 }
@@ -39,7 +39,10 @@ export async function openAutoBackup(
  */
 export async function storageFor(
   settings: StorageSettings,
-  tools: Pick<FolderStorageOptions, "nodeId" | "assertFreeSpace"> & { readonly clock: Clock },
+  tools: Pick<FolderStorageOptions, "nodeId" | "assertFreeSpace"> & {
+    readonly clock: Clock;
+    readonly logger: Logger;
+  },
 ): Promise<BackupStorage> {
   if (settings.type === "file") {
     return new FolderStorage(settings, { ...tools, fileSystem: new DenoFileSystem() });
@@ -53,6 +56,6 @@ export async function storageFor(
     return new GcsStorage(settings, { account, clock: tools.clock, entropy: new DenoEntropy() });
   }
   // Imported lazily: only S3 backups need it.
-  const { S3Storage } = await import("../../backup/s3_storage.ts");
-  return new S3Storage(settings, tools.clock);
+  const { openS3Storage } = await import("./s3_access.ts");
+  return await openS3Storage(settings, tools);
 }

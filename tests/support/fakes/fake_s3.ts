@@ -26,20 +26,26 @@ export class FakeS3 implements AsyncDisposable {
   enforcesConditions = true;
   /** The number of object reads. */
   readCount = 0;
+  /** The region and the session token of each request. */
+  readonly signers: { readonly region: string; readonly token: string }[] = [];
+  /** Session tokens that are refused. */
+  readonly expiredTokens = new Set<string>();
+  readonly #scheme: string;
   readonly #end = Promise.withResolvers<void>();
   readonly #bucket: string;
   readonly #server: Deno.HttpServer<Deno.NetAddr>;
 
-  constructor(bucket: string) {
+  constructor(bucket: string, tls?: Deno.TlsCertifiedKeyPem) {
+    this.#scheme = tls === undefined ? "http" : "https";
     this.#bucket = bucket;
     this.#server = Deno.serve(
-      { hostname: "127.0.0.1", port: 0, onListen: () => {} },
+      { hostname: "127.0.0.1", port: 0, onListen: () => {}, ...tls },
       (request) => this.#answer(request),
     );
   }
 
   get endpoint(): string {
-    return `http://127.0.0.1:${this.#server.addr.port}`;
+    return `${this.#scheme}://127.0.0.1:${this.#server.addr.port}`;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -55,6 +61,9 @@ export class FakeS3 implements AsyncDisposable {
     if (!request.headers.get("authorization")?.startsWith("AWS4-HMAC-SHA256 Credential=KEY/")) {
       return refusal(403, "AccessDenied");
     }
+    const token = request.headers.get("x-amz-security-token") ?? "";
+    this.signers.push({ region: request.headers.get("authorization")?.split("/")[2] ?? "", token });
+    if (this.expiredTokens.has(token)) return refusal(400, "ExpiredToken");
     if (/[!'()*]|%2a/.test(pathname)) return refusal(403, "SignatureDoesNotMatch");
     if (bucket !== this.#bucket) return refusal(404, "NoSuchBucket");
     if (searchParams.get("list-type") === "2") return this.#list(searchParams);

@@ -1,0 +1,58 @@
+/**
+ * Builds the S3 storage for automatic backups and restore: its credentials, region and trusted CAs.
+ */
+import type { S3ClientOptions } from "../../backup/s3_client.ts";
+import { S3Storage } from "../../backup/s3_storage.ts";
+import type { S3Settings } from "../../backup/settings.ts";
+import type { Clock } from "../../os/clock.ts";
+import { DenoEntropy } from "../../os/deno_entropy.ts";
+import { tlsFetch } from "../../os/deno_tls_fetch.ts";
+import type { Fetch } from "../../os/fetch.ts";
+import type { Logger } from "../../telemetry/logger.ts";
+
+const REGION_DEFAULT = "us-east-1";
+
+/** Opens no connection. */
+export async function openS3Storage(
+  settings: S3Settings,
+  tools: { readonly clock: Clock; readonly logger: Logger },
+): Promise<S3Storage> {
+  const logger = tools.logger.forComponent("backup");
+  const { ca, fetch } = await trustOf(settings, logger);
+  const identity = await identityOf(settings, { ca, logger });
+  const entropy = new DenoEntropy();
+  return new S3Storage(settings, { ...identity, fetch, clock: tools.clock, entropy, logger });
+}
+
+async function identityOf(
+  { keys, region: given }: S3Settings,
+  tools: { readonly ca: string | undefined; readonly logger: Logger },
+): Promise<Pick<S3ClientOptions, "region" | "credentials">> {
+  if (keys !== undefined) {
+    return { region: given ?? REGION_DEFAULT, credentials: { keys: () => Promise.resolve(keys) } };
+  }
+  // Imported lazily: the SDK is large, and fixed keys do not need it.
+  const { credentialChain, profileRegion } = await import("../../backup/aws_credentials.ts");
+  const region = given ?? await profileRegion(REGION_DEFAULT);
+  return { region, credentials: credentialChain({ ...tools, region }) };
+}
+
+/**
+ * An unusable bundle does not stop the node: the variable may be meant for another program, and the
+ * bundle only adds to the CAs that are trusted anyway.
+ */
+async function trustOf(
+  { caBundlePath: path }: S3Settings,
+  logger: Logger,
+): Promise<{ readonly ca: string | undefined; readonly fetch: Fetch }> {
+  if (path === undefined) return { ca: undefined, fetch };
+  try {
+    const ca = await Deno.readTextFile(path);
+    if (!ca.includes("-----BEGIN CERTIFICATE-----")) throw new Error("it has no PEM certificate");
+    return { ca, fetch: await tlsFetch({ ca }) };
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    logger.warn("Cannot use AWS_CA_BUNDLE; ignoring it", { path, reason: error.message });
+    return { ca: undefined, fetch };
+  }
+}
