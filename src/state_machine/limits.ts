@@ -246,7 +246,7 @@ export const SCAN_PAUSE_FACTOR = 9;
 export const SCAN_STEPS = 10;
 export const SCAN_ATTEMPTS_MAX = 4;
 
-/** Backups being created or sent at once, and likewise loads. Further ones are rejected. */
+/** Backups being created or sent at once. Further ones are rejected. */
 export const BACKUPS_AT_ONCE_MAX = 4;
 
 /** A backup whose client has read nothing for this long is evicted if another needs its slot. */
@@ -260,13 +260,6 @@ export const BACKUP_RESERVE_SHARE = 1 / 8;
 
 /** Bytes of change events read at once. The events of one entry are never split. */
 export const CHANGES_READ_BYTES = 1024 * 1024;
-
-/**
- * Time and memory limits for running a dump before it is loaded. The memory limit also applies to a
- * database file.
- */
-export const LOAD_MS_MAX = 120_000;
-export const LOAD_MEMORY_BYTES = 512 * 1024 * 1024;
 
 /** Chunk size for writing or sending a backup, and bytes between checks of the free space. */
 export const BACKUP_CHUNK_BYTES = 256 * 1024;

@@ -36,7 +36,7 @@ const NOBODY = '{"id":"nobody"}';
 /** A database file that ends after its header. */
 const FILE_HEAD = `SQLite format 3\0${"\0".repeat(84)}`;
 
-const NO_TABLES = "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\nCOMMIT;\n";
+const NO_TABLE = "Cannot back up: no such table: nope";
 const DUMP = "BEGIN TRANSACTION;\nINSERT INTO foo(name) VALUES('dump');\nCOMMIT;\n";
 const BAD_DUMP = "BEGIN; INSERT INTO foo(name) VALUES('no'); INSERT INTO nowhere VALUES(1); COMMIT";
 const JSON_ONLY = "application/json";
@@ -244,8 +244,9 @@ const ends = ({ leaderUrl, leaderRaft, leaderName }: Addresses): readonly Cluste
     all(text("POST /boot", 503, "EOF")),
     only("leader", text("POST /boot", 503, "not single-node", FILE_HEAD)),
     only("follower", text("POST /boot", 503, "not leader", FILE_HEAD)),
+    // rqlite answers with an empty dump, which hides a mistyped name.
     ...["", "&noleader"].map((who) =>
-      all(step(`GET /db/backup?fmt=sql&tables=nope${who}`, NO_TABLES))
+      all(text(`GET /db/backup?fmt=sql&tables=nope${who}`, 400, NO_TABLE))
     ),
     all(text("GET /db/backup?fmt=sql&vacuum", 400, "invalid backup format")),
     // rqlite answers 200, which hides a failed download.
@@ -316,7 +317,7 @@ export function withoutLeader(): readonly ClusterStep[] {
     noLeader("GET /db/backup?timeout=1ms"),
     noLeader("GET /db/backup?redirect&timeout=1ms"),
     noLeader("POST /db/load?timeout=1ms", DUMP),
-    both(step("GET /db/backup?noleader&fmt=sql&tables=nope", NO_TABLES)),
+    both(text("GET /db/backup?noleader&fmt=sql&tables=nope", 400, NO_TABLE)),
     noLeader("DELETE /remove?redirect&timeout=1ms", NOBODY),
     both(step("DELETE /remove", "", { status: 400, body: "junk" })),
     noLeader("POST /db/execute?timeout=1ms", write),

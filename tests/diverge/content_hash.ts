@@ -52,7 +52,7 @@ export function contentRows(path: string, table: string): readonly string[] {
 /** The reasons why a node would reject the file as its state; empty if it would accept it. */
 export function integrityFaults(path: string): readonly string[] {
   try {
-    checkDatabase(testLibrary(), { path, origin: "state" });
+    checkDatabase(testLibrary(), { path });
     return [];
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;

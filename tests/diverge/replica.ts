@@ -231,7 +231,7 @@ export class Replica implements Disposable {
     const isDurable = placeOf(this.#manner, this.#seed).synchronous !== "off";
     copyState(library, { from, to: snapshot, isDurable });
     // A real node would exit if this threw.
-    checkDatabase(library, { path: snapshot, origin: "state" });
+    checkDatabase(library, { path: snapshot });
     this.#writer[Symbol.dispose]();
     removeDatabase(from);
     this.#fileNumber++;

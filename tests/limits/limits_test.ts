@@ -249,7 +249,7 @@ async function writeWithoutFiles(flags: readonly string[]): Promise<void> {
     await write(["INSERT INTO t VALUES(?)", "a".repeat(400_000)]);
     await sleep(300);
   }
-  await reader.send("GET /db/backup?fmt=sql&tables=none HTTP/1.1\r\nHost: x\r\n\r\n");
+  await reader.send("GET /db/backup?fmt=sql&tables=t HTTP/1.1\r\nHost: x\r\n\r\n");
   match(await reader.read(1), /^HTTP\/1\.1 200 /);
   await sleep(300);
   await write("DELETE FROM t");

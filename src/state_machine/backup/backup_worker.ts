@@ -15,6 +15,7 @@ import { type LibraryLocation, openLibrary } from "../../sqlite/library_location
 import { type FailedReply, failedReply } from "../thread_call.ts";
 import { assertBackupSpace } from "./backup_space.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
+import { installDeterministicMath } from "../determinism/deterministic_functions.ts";
 import { fileStream } from "./file_stream.ts";
 import { BACKUP_CHUNK_BYTES, BACKUP_SPACE_CHECK_BYTES } from "../limits.ts";
 import { dumpDatabase } from "./sql_dump.ts";
@@ -35,7 +36,7 @@ const ENCODER = new TextEncoder();
 
 async function runJob({ library: location, path, request }: BackupJob): Promise<string> {
   const library = openLibrary(location);
-  if (request.isChecked === true) checkDatabase(library, { path, origin: "state" });
+  if (request.isChecked === true) checkDatabase(library, { path });
   removeSystemTables(library, path);
   const made = transform(library, path, request);
   return request.compress ? await compress(made) : made;
@@ -50,6 +51,8 @@ function transform(library: Library, path: string, request: BackupRequest): stri
   using connection = Connection.open(library, { path, mode: "readwrite" });
   if (format === "sql") {
     const text = `${path}.sql`;
+    // The dump evaluates CHECK constraints and views.
+    installDeterministicMath(connection);
     using file = new BackupFile(text);
     for (const statement of dumpDatabase(connection, { tables })) file.writeText(statement);
     rmSync(path);

@@ -65,7 +65,7 @@ for (const mode of ["ram", "disk"] as const) {
       deepStrictEqual(readBackupContent(folder, bytes), rows);
     }
     const text = new TextDecoder().decode(await bytesOf(machine, { format: "sql" }));
-    match(text, /^PRAGMA .*INSERT INTO "t" VALUES\('x'\);.*COMMIT;\n$/s);
+    match(text, /^PRAGMA .*INSERT INTO "t"\(rowid,"a"\) VALUES\(5,'x'\);.*COMMIT;\n$/s);
     const compressed = await bytesOf(machine, { format: "sql", compress: true });
     const unpacked = new Blob([compressed as Uint8Array<ArrayBuffer>]).stream()
       .pipeThrough(new DecompressionStream("gzip"));
@@ -129,14 +129,12 @@ Deno.test("Canceled backups leave no files behind, and too many concurrent backu
     Array.from({ length: BACKUPS_AT_ONCE_MAX }, () => machine.backup(PLAIN)),
   );
   await rejects(machine.backup(PLAIN), { code: "overloaded" });
-  const content = new TextEncoder().encode("CREATE TABLE u(a)");
-  match(new TextDecoder().decode(await machine.readLoad({ kind: "dump", content })), /TABLE u/);
   const [first, ...others] = backups.map(({ content }) => content.getReader());
   ok((await first?.read())?.value !== undefined);
   for (const reader of [first, ...others]) await reader?.cancel();
   deepStrictEqual(leftOvers(folder), []);
-  await write(machine, "CREATE VIRTUAL TABLE bare USING fts5(a, content='')");
-  await rejects(machine.backup({ ...PLAIN, format: "sql" }), { code: "bad_request" });
+  const unknown = machine.backup({ ...PLAIN, format: "sql", tables: ["nope"] });
+  await rejects(unknown, { code: "bad_request", message: /no such table: nope/ });
   deepStrictEqual(leftOvers(folder), []);
   await machine.close();
 });

@@ -31,8 +31,8 @@ Deno.test({
     try {
       throws(() => made.query("SELECT * FROM v2000"), /out of memory/);
       doesNotThrow(() => [...digestState(made, { sliceBytes: 1 })]);
-      match([...dumpDatabase(made, { tables: [], isReplacing: true })].join(""), /VALUES\(1,1\);/);
-      doesNotThrow(() => checkDatabase(made.library, { path, origin: "foreign" }));
+      match([...dumpDatabase(made, { tables: [] })].join(""), /VALUES\(1\);/);
+      doesNotThrow(() => checkDatabase(made.library, { path }));
     } finally {
       setMemoryLimit(made.library, Infinity);
     }

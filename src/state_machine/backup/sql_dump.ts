@@ -2,18 +2,20 @@
  * Dumps a database as SQL text that recreates it in one transaction: first the tables with their
  * rows, then indexes, views and triggers. The dump loads into Dust, rqlite and the SQLite shell.
  *
- * Virtual tables are created and filled through their public interface, because clients may not
- * write to shadow tables. Dust's system tables are removed beforehand (user_copy.ts).
+ * Virtual tables are created and filled through their public interface, because a write may not
+ * change shadow tables. Some cannot be recreated that way, such as a contentless full-text index.
+ * Those are dumped verbatim, as the SQLite shell does: their shadow tables as ordinary tables, and
+ * their row of the schema table. Dust's system tables are removed beforehand (user_copy.ts).
  */
 import { OperatingError } from "../../base/errors.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
+import { stubMissingCollations } from "../../sqlite/hooks/collations.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
-import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
 import { PROGRESS_STEPS } from "../limits.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT, SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { rowidName } from "./rowid_name.ts";
-import { literalOf, quoteName } from "./sql_literal.ts";
+import { literalOf, quoteName, textLiteral } from "./sql_literal.ts";
 
 /** Values of the `hidden` column of `PRAGMA table_xinfo`. */
 const HIDDEN = { no: 0, virtual: 1 } as const;
@@ -60,19 +62,16 @@ const CLOSING_DELIMITERS: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * VM step budgets for testing whether the external content of a full-text index is readable. A
- * table is finite, so reading its beginning is enough. A view may be infinite or fail at its last
- * row, so views must be read completely. They share one budget, because a single log entry fills
- * all these indexes.
+ * VM step budget for comparing full-text indexes with the views that they index, which may be
+ * infinite. They share one budget, because a single log entry may fill all these indexes.
  */
-const TABLE_PROBE_STEPS = 1_000_000;
 const VIEWS_PROBE_STEPS = SOFT_LIMIT_STEPS_DEFAULT;
+
+/** Errors for a virtual table that needs code of the application from which the file came. */
+const MISSING_CODE = /^(?:no such (?:module|tokenizer)|unknown tokenizer)/;
 
 /** The default of `application_id` and `user_version`, which need not be dumped. */
 const NOT_SET = 0;
-
-/** Size at which a multi-row INSERT is closed. */
-const GROUP_CHARACTERS = 16 * 1024;
 
 interface Table {
   readonly name: string;
@@ -82,11 +81,6 @@ interface Table {
 export interface DumpOptions {
   /** Names of tables; empty for all. */
   readonly tables: readonly string[];
-  /**
-   * Makes a dump that only Dust can load: it replaces the current database and preserves implicit
-   * rowids.
-   */
-  readonly isReplacing?: boolean;
 }
 
 /** A dump is wrapped in a transaction, so that it loads atomically. */
@@ -95,22 +89,30 @@ export const DUMP_END = "COMMIT;\n";
 
 /**
  * Dumps a whole database, or selected tables with their indexes and triggers. Yields one
- * newline-terminated statement at a time. Unknown table names are ignored.
- * @throws {OperatingError} `bad_request` if a table cannot be dumped as SQL.
+ * newline-terminated statement at a time. The connection must be read-write, although nothing is
+ * changed, and is good for nothing else afterward.
+ * @throws {OperatingError} `bad_request` for an unknown table.
  */
-export function* dumpDatabase(
-  connection: Connection,
-  { tables, isReplacing = false }: DumpOptions,
-): Generator<string> {
-  const wanted = tables.length === 0 ? undefined : new Set(tables);
+export function* dumpDatabase(connection: Connection, { tables }: DumpOptions): Generator<string> {
+  stubMissingCollations(connection);
+  const wanted = tables.length === 0
+    ? undefined
+    : new Set(tables.map((name) => storedName(connection, name)));
   const isWanted = (name: string): boolean => wanted?.has(name) ?? true;
+  const all = allTables(connection);
+  const verbatim = verbatimTables(connection, all.filter(({ name }) => isWanted(name)));
+  const shadows = new Set(all.flatMap((table) => shadowsOf(connection, table)));
+  const copied = new Set(verbatim.flatMap((table) => verbatimShadows(table, all)));
+  const written = all.filter((table) =>
+    (copied.has(table.name) || isWanted(table.name) && !shadows.has(table.name)) &&
+    !verbatim.includes(table)
+  );
   yield DUMP_HEAD;
-  if (isReplacing) yield `PRAGMA ${EMPTYING_PRAGMA};\n`;
   if (wanted === undefined) yield* versions(connection);
-  const written = userTables(connection).filter(({ name }) => isWanted(name));
   for (const table of written) {
-    if (contentOption(table) === undefined) yield* dumpTable(connection, { ...table, isReplacing });
+    if (contentOption(table) === undefined) yield* dumpTable(connection, table);
   }
+  yield* declarations(verbatim);
   yield* sequences(connection, isWanted);
   if (wanted === undefined) yield* statistics(connection);
   const rest = restOfSchema(connection).filter(({ table }) => isWanted(table));
@@ -119,6 +121,15 @@ export function* dumpDatabase(
   // Triggers come last, so that they do not fire for the restored rows.
   for (const { type, sql } of rest) if (type === "trigger") yield terminated(sql);
   yield DUMP_END;
+}
+
+/** The spelling that the schema has for the name of a table or view. */
+function storedName(connection: Connection, name: string): string {
+  const sql =
+    "SELECT name FROM sqlite_schema WHERE name=? COLLATE NOCASE AND type IN ('table', 'view')";
+  const [[stored] = []] = connection.query(sql, name);
+  if (stored !== undefined) return String(stored);
+  throw new OperatingError("bad_request", `Cannot back up: no such table: ${name}`);
 }
 
 /**
@@ -170,14 +181,12 @@ function* versions(connection: Connection): Generator<string> {
   }
 }
 
-/** Tables ordered by name, excluding SQLite's internal tables and shadow tables. */
-function userTables(connection: Connection): readonly Table[] {
-  const tables = connection.query(
+/** Tables ordered by name, excluding SQLite's internal tables. */
+function allTables(connection: Connection): readonly Table[] {
+  return connection.query(
     `SELECT name, sql FROM sqlite_schema
       WHERE type='table' AND sql NOT NULL AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY name`,
   ).map(([name, sql]) => ({ name: String(name), sql: withoutComments(String(sql)) }));
-  const shadows = new Set(tables.flatMap((table) => shadowsOf(connection, table)));
-  return tables.filter(({ name }) => !shadows.has(name));
 }
 
 /**
@@ -223,16 +232,15 @@ function extensionShadows(connection: Connection, { name, sql }: Table): readonl
     .map(([shadow]) => String(shadow));
 }
 
-function* dumpTable(
-  connection: Connection,
-  table: Table & { readonly isReplacing: boolean },
-): Generator<string> {
+function* dumpTable(connection: Connection, table: Table): Generator<string> {
   yield terminated(table.sql);
   const module = moduleOf(table);
   if (module === undefined) {
-    const rowid = table.isReplacing ? hiddenRowid(connection, table.name) : undefined;
-    const rows = ordinaryRows(connection, table.name, rowid);
-    yield* table.isReplacing ? dumpGroups(connection, rows) : dumpRows(connection, rows);
+    const isUnchecked = failsCheck(connection, table);
+    if (isUnchecked) yield "PRAGMA ignore_check_constraints=ON;\n";
+    const rowid = neededRowid(connection, table.name);
+    yield* dumpRows(connection, ordinaryRows(connection, table.name, rowid));
+    if (isUnchecked) yield "PRAGMA ignore_check_constraints=OFF;\n";
   } else if (SPATIAL.test(module)) {
     yield* dumpRows(connection, spatialRows(connection, { name: table.name, module }));
   } else if (FULL_TEXT.test(module)) yield* dumpFullText(connection, { ...table, module });
@@ -243,6 +251,18 @@ function* dumpTable(
       namedRows(table.name, visibleColumns(connection, table.name)),
     );
   }
+}
+
+/** Whether a row may fail a CHECK constraint, because it was ignored then, or depends on chance. */
+function failsCheck(connection: Connection, { name, sql }: Table): boolean {
+  if (!/\bCHECK\b/i.test(sql)) return false;
+  // Elsewhere in a table's definition, only a DEFAULT can call these functions.
+  const checks = sql.split(/\bDEFAULT\b/i).flatMap((part) => part.split(/\bCHECK\b/i).slice(1));
+  if (checks.some((check) => /\brandom(?:blob)?\b/i.test(check))) return true;
+  return !succeeds(() => {
+    using findings = connection.prepare(`PRAGMA main.quick_check(${quoteName(name)})`);
+    return findings.step() && findings.columnText(0) === "ok";
+  });
 }
 
 /** The module of a virtual table in lower case; undefined for an ordinary table. */
@@ -295,17 +315,21 @@ function columnsOf(connection: Connection, table: string): readonly Column[] {
     }));
 }
 
-/** A name for the table's rowid, if it has one that is not aliased by a column. */
-function hiddenRowid(connection: Connection, table: string): string | undefined {
+/** A name for the table's rowid, unless inserting the rows in order gives them the same ones. */
+function neededRowid(connection: Connection, table: string): string | undefined {
   const columns = columnsOf(connection, table);
   const hasKeyIndex = connection.query(`PRAGMA main.index_list(${quoteName(table)})`)
     .some(([, , , origin]) => origin === "pk");
   const isShown = columns.some(({ isKey }) => isKey) && !hasKeyIndex;
   // At the column limit the rowid does not fit into a result, so these rows get new rowids.
   const isFull = columns.length >= SQL_LIMITS.columnCount;
-  return isShown || isFull
-    ? undefined
-    : rowidName(connection, table, columns.map(({ name }) => name));
+  if (isShown || isFull) return undefined;
+  const rowid = rowidName(connection, table, columns.map(({ name }) => name));
+  if (rowid === undefined) return undefined;
+  const [[hasGaps] = []] = connection.query(
+    `SELECT min(${rowid})<>1 OR max(${rowid})<>count(*) FROM ${quoteName(table)} NOT INDEXED`,
+  );
+  return hasGaps === 1 ? rowid : undefined;
 }
 
 /**
@@ -346,30 +370,12 @@ function namedRows(table: string, columns: readonly string[]): Rows {
   return { select: `SELECT ${list} FROM ${name}`, insert: `INSERT INTO ${name}(${list}) VALUES(` };
 }
 
-function* dumpRows(connection: Connection, rows: Rows): Generator<string> {
-  for (const values of valuesOf(connection, rows)) yield `${rows.insert}${values});\n`;
-}
-
-/** Dumps multi-row INSERTs: a statement costs a node several times as much as a small row. */
-function* dumpGroups(connection: Connection, rows: Rows): Generator<string> {
-  let group: string[] = [];
-  let size = 0;
-  for (const values of valuesOf(connection, rows)) {
-    group.push(values);
-    size += values.length;
-    if (size < GROUP_CHARACTERS) continue;
-    yield `${rows.insert}${group.join("),(")});\n`;
-    [group, size] = [[], 0];
-  }
-  if (group.length > 0) yield `${rows.insert}${group.join("),(")});\n`;
-}
-
-function* valuesOf(connection: Connection, { select }: Rows): Generator<string> {
+function* dumpRows(connection: Connection, { select, insert }: Rows): Generator<string> {
   using rows = connection.prepare(select);
   const values = new Array<string>(rows.columnCount);
   while (rows.step()) {
     for (let column = 0; column < values.length; column++) values[column] = literalOf(rows, column);
-    yield values.join(",");
+    yield `${insert}${values.join(",")});\n`;
   }
 }
 
@@ -378,12 +384,6 @@ function* dumpFullText(
   { name, sql, module }: Table & { readonly module: string },
 ): Generator<string> {
   const text = contentOption({ name, sql });
-  if (text === "") {
-    throw new OperatingError(
-      "bad_request",
-      `Cannot write table ${name} as SQL: it is a contentless full-text index`,
-    );
-  }
   const quoted = quoteName(name);
   if (module === "fts5") {
     yield* dumpRows(connection, {
@@ -416,38 +416,76 @@ function contentOption(table: Table): string | undefined {
 }
 
 /**
+ * The virtual tables that statements cannot recreate: those that need missing code, and full-text
+ * indexes without content or out of sync with it.
+ */
+function verbatimTables(connection: Connection, tables: readonly Table[]): readonly Table[] {
+  let stepsLeft = VIEWS_PROBE_STEPS;
+  let isCounting = false;
+  setProgressHandler(
+    connection,
+    PROGRESS_STEPS,
+    () => !isCounting || (stepsLeft -= PROGRESS_STEPS) > 0,
+  );
+  return tables.filter((table) => {
+    if (moduleOf(table) === undefined) return false;
+    const content = contentOption(table);
+    if (content === undefined) return needsMissingCode(connection, table);
+    if (content === "") return true;
+    const name = quoteName(table.name);
+    const check = moduleOf(table) === "fts5"
+      ? `INSERT INTO ${name}(${name},"rank") VALUES('integrity-check',1)`
+      : `INSERT INTO ${name}(${name}) VALUES('integrity-check')`;
+    isCounting = !isInTable(connection, table);
+    const isInSync = succeeds(() => connection.query(check).length === 0);
+    isCounting = false;
+    return !isInSync;
+  });
+}
+
+function needsMissingCode({ library }: Connection, { sql }: Table): boolean {
+  using empty = Connection.open(library, { path: ":memory:", mode: "create" });
+  try {
+    empty.exec(sql);
+    return false;
+  } catch (error) {
+    if (!(error instanceof SqliteError) || error.class !== "result") throw error;
+    return MISSING_CODE.test(error.message);
+  }
+}
+
+/** The tables that may hold a virtual table's data. For an unknown module only the names tell. */
+function verbatimShadows(table: Table, all: readonly Table[]): readonly string[] {
+  const [, suffixes] = SHADOWS.find(([pattern]) => pattern.test(moduleOf(table) ?? "")) ?? [];
+  const prefix = `${table.name}_`;
+  return all.map(({ name }) => name).filter((name) =>
+    name.startsWith(prefix) && (suffixes?.includes(name.slice(prefix.length)) ?? true)
+  );
+}
+
+/** Declares virtual tables whose shadow tables exist already. RESET makes SQLite see them. */
+function* declarations(tables: readonly Table[]): Generator<string> {
+  if (tables.length === 0) return;
+  yield "PRAGMA writable_schema=ON;\n";
+  for (const { name, sql } of tables) {
+    const values = `'table',${textLiteral(name)},${textLiteral(name)},0,${textLiteral(sql)}`;
+    yield `INSERT INTO sqlite_master(type,name,tbl_name,rootpage,sql) VALUES(${values});\n`;
+  }
+  yield "PRAGMA writable_schema=RESET;\n";
+}
+
+/**
  * Dumps the full-text indexes that have external content. They must follow their content, which may
- * be a view, because some take their columns from it. If a client has dropped the content, or a
- * table behind the view, the index is left empty.
+ * be a view, because some take their columns from it.
  */
 function* externalContentIndexes(
   connection: Connection,
   tables: readonly Table[],
 ): Generator<string> {
   const indexes = tables.filter((table) => contentOption(table) !== undefined);
-  if (indexes.length === 0) return;
-  let stepsLeft = Infinity;
-  let viewsStepsLeft = VIEWS_PROBE_STEPS;
-  setProgressHandler(connection, PROGRESS_STEPS, () => (stepsLeft -= PROGRESS_STEPS) > 0);
-  const filled: string[] = [];
-  for (const table of indexes) {
-    const name = quoteName(table.name);
-    // An index that cannot declare its columns can be neither read nor recreated.
-    if (outcomeOf(() => connection.prepare(`SELECT 1 FROM ${name}`).finalize()) !== "done") {
-      continue;
-    }
-    yield* dumpTable(connection, { ...table, isReplacing: false });
-    const isStored = isInTable(connection, table);
-    stepsLeft = isStored ? TABLE_PROBE_STEPS : viewsStepsLeft;
-    const outcome = outcomeOf(() => connection.query(`SELECT count(*) FROM ${name}`));
-    if (!isStored) viewsStepsLeft = stepsLeft;
-    stepsLeft = Infinity;
-    if (outcome === "done" || (outcome === "interrupted" && isStored)) {
-      filled.push(fillStatement(connection, { ...table, isStored }));
-    }
-  }
+  for (const table of indexes) yield* dumpTable(connection, table);
   // Fill after all are created: the content of one index can be a view over another.
-  yield* filled;
+  for (const table of indexes) yield fillStatement(connection, table);
 }
 
 /** Whether an index's external content is an ordinary table, not a view or a virtual table. */
@@ -460,27 +498,22 @@ function isInTable(connection: Connection, table: Table): boolean {
  * The statement that fills an external-content index. FTS5 refuses to 'rebuild' from a view or a
  * virtual table, which might read another virtual table, so those rows are inserted explicitly.
  */
-function fillStatement(
-  connection: Connection,
-  table: Table & { readonly isStored: boolean },
-): string {
+function fillStatement(connection: Connection, table: Table): string {
   const name = quoteName(table.name);
-  if (table.isStored || moduleOf(table) !== "fts5") {
+  if (isInTable(connection, table) || moduleOf(table) !== "fts5") {
     return `INSERT INTO ${name}(${name}) VALUES('rebuild');\n`;
   }
   const columns = ["rowid", ...declaredColumns(connection, table.name).map(quoteName)].join(",");
   return `INSERT INTO ${name}(${columns}) SELECT ${columns} FROM ${name};\n`;
 }
 
-/** Runs `work` and classifies the outcome. Errors caused by user SQL are not thrown. */
-function outcomeOf(work: () => void): "done" | "refused" | "interrupted" {
+/** The result of `test`; false if user SQL makes it fail or exceed its step budget. */
+function succeeds(test: () => boolean): boolean {
   try {
-    work();
-    return "done";
+    return test();
   } catch (error) {
     if (!(error instanceof SqliteError)) throw error;
-    if (error.class === "interrupted") return "interrupted";
-    if (error.class === "result") return "refused";
+    if (error.class === "interrupted" || error.class === "result") return false;
     throw error;
   }
 }

@@ -16,11 +16,6 @@ function dump(connection: Connection, tables: readonly string[] = []): string {
   return [...dumpDatabase(connection, { tables })].join("");
 }
 
-/** The form of dump that Dust uses to load a database file. */
-function replacingDump(connection: Connection): string {
-  return [...dumpDatabase(connection, { tables: [], isReplacing: true })].join("");
-}
-
 /** The schema and all values of all tables, with their exact bytes and types. */
 function contentOf(connection: Connection): unknown {
   const schema = connection.query(
@@ -85,19 +80,23 @@ Deno.test("dumpDatabase() round-trips every value bit for bit", () => {
       if (each instanceof Uint8Array) made.query("INSERT INTO t(a) VALUES(CAST(? AS TEXT))", each);
     }
     checkSame(made);
-    using loaded = openMemory();
-    loaded.exec(replacingDump(made));
-    deepStrictEqual(contentOf(loaded), contentOf(made));
   }));
 });
 
-Deno.test("dumpDatabase() groups small rows into multi-row INSERTs in a dump for Dust", () => {
+Deno.test("dumpDatabase() keeps implicit rowids and rows that fail a CHECK", () => {
   using made = openMemory();
-  made.exec(`CREATE TABLE t(a);
-    WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<50)
-      INSERT INTO t SELECT zeroblob(iif(i > 48, 20000, 500)) FROM n`);
-  const inserts = replacingDump(made).match(/^INSERT .*$/gm) ?? [];
-  deepStrictEqual(inserts.map((sql) => sql.split("),(").length), [17, 17, 15, 1]);
+  made.exec(
+    `CREATE TABLE t(a CHECK(a > 0)); CREATE TABLE u(a CHECK(a > 0)); INSERT INTO u VALUES(1);
+    PRAGMA ignore_check_constraints=ON; INSERT INTO t(rowid, a) VALUES(5, -1);
+    PRAGMA ignore_check_constraints=OFF`,
+  );
+  deepStrictEqual(checkSame(made).split("\n").slice(3, -2), [
+    "PRAGMA ignore_check_constraints=ON;",
+    'INSERT INTO "t"(rowid,"a") VALUES(5,-1);',
+    "PRAGMA ignore_check_constraints=OFF;",
+    "CREATE TABLE u(a CHECK(a > 0));",
+    'INSERT INTO "u" VALUES(1);',
+  ]);
 });
 
 Deno.test("dumpDatabase() creates objects in dependency order", () => {
@@ -156,7 +155,7 @@ Deno.test("dumpDatabase() keeps the rowids of a full-text index whose name begin
   }
 });
 
-Deno.test("dumpDatabase() creates full-text indexes after their content, and leaves them empty if it is gone", () => {
+Deno.test("dumpDatabase() creates full-text indexes after their content, even if that is gone", () => {
   using folder = new TemporaryFolder();
   const path = folder.file("made");
   {
@@ -165,7 +164,7 @@ Deno.test("dumpDatabase() creates full-text indexes after their content, and lea
       `CREATE TABLE "te xt"(a, b); INSERT INTO "te xt" VALUES('one', 'two'); CREATE TABLE gone(a);
       CREATE VIRTUAL TABLE a4 USING fts4(content="te xt"); CREATE VIRTUAL TABLE a5 USING fts5(a, content='TE xt');
       CREATE VIRTUAL TABLE b4 USING fts4(content="gone"); CREATE VIRTUAL TABLE b5 USING fts5(a, content=gone);
-      DROP TABLE gone`,
+      DROP TABLE gone; INSERT INTO a4(a4) VALUES('rebuild'); INSERT INTO a5(a5) VALUES('rebuild')`,
     );
   }
   // Index b4 took its columns from there, so it can no longer be used or even dropped.
@@ -174,7 +173,9 @@ Deno.test("dumpDatabase() creates full-text indexes after their content, and lea
   loaded.exec(dump(made));
   deepStrictEqual(loaded.query("SELECT docid FROM a4 WHERE a4 MATCH 'two'"), [[1]]);
   deepStrictEqual(loaded.query("SELECT rowid FROM a5 WHERE a5 MATCH 'one'"), [[1]]);
-  deepStrictEqual(loaded.query("SELECT name FROM sqlite_schema WHERE name LIKE 'b_'"), [["b5"]]);
+  deepStrictEqual(loaded.query("SELECT name FROM sqlite_schema WHERE name LIKE 'b_'"), [["b4"], [
+    "b5",
+  ]]);
 });
 
 Deno.test("dumpDatabase() does not fill a full-text index with unreadable content, which would fail to load", () => {
@@ -190,9 +191,10 @@ Deno.test("dumpDatabase() does not fill a full-text index with unreadable conten
     CREATE VIEW late AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 200000)
       SELECT i AS rowid, json(CASE i WHEN 200000 THEN 'x' ELSE 1 END) AS a FROM n;
     CREATE VIRTUAL TABLE d5 USING fts5(a, content='late');
+    INSERT INTO z5(z5) VALUES('rebuild'); INSERT INTO c5(rowid, a) SELECT rowid, a FROM t;
     DROP TABLE x`);
   const text = dump(made);
-  deepStrictEqual(text.match(/(?<=INSERT INTO ")\w5(?="\((?!"rank))/g), ["c5", "z5"]);
+  deepStrictEqual(text.match(/(?<=INSERT INTO ")\w5(?="\((?!"rank))/g), ["z5"]);
   using loaded = openMemory();
   loaded.exec(text);
   deepStrictEqual(loaded.query("SELECT rowid FROM c5 WHERE c5 MATCH 'one'"), [[1]]);
@@ -231,7 +233,7 @@ Deno.test("dumpDatabase() parses the content option as SQLite does and ignores l
     `CREATE TABLE y(a); INSERT INTO y VALUES('from y'); CREATE TABLE z(a); INSERT INTO z VALUES('from z');
     CREATE VIEW v AS SELECT 1 AS a;
     CREATE VIRTUAL TABLE twice USING fts4(a, content=v, content=z); INSERT INTO twice(twice) VALUES('rebuild');
-    CREATE VIRTUAL TABLE gone USING "fts4"(content="", a, content=y);
+    CREATE VIRTUAL TABLE gone USING "fts4"(content="", a, content=y); INSERT INTO gone(gone) VALUES('rebuild');
     CREATE VIRTUAL TABLE own USING fts5(a, tokenize="unicode61 tokenchars ',content=y'"); INSERT INTO own VALUES('kept')`,
   );
   using loaded = openMemory();
@@ -241,20 +243,48 @@ Deno.test("dumpDatabase() parses the content option as SQLite does and ignores l
   deepStrictEqual(loaded.query("SELECT a FROM own WHERE own MATCH 'kept'"), [["kept"]]);
 });
 
-Deno.test("dumpDatabase() refuses a contentless full-text index", () => {
-  for (const table of ["fts5(a, content='')", 'fts4(content="", a)', "fts5(a, content='' )"]) {
+Deno.test("dumpDatabase() copies a full-text index that is contentless or out of sync", () => {
+  for (
+    const table of [
+      ...[
+        "fts5(a, content='')",
+        'fts4(content="", a)',
+        "fts5(a, content='', contentless_delete=1)",
+      ],
+      ...["fts5(a, content=other)", "fts4(a, content=other)"],
+    ]
+  ) {
     using made = openMemory();
-    made.exec(`CREATE TABLE other(a); CREATE VIRTUAL TABLE bare USING ${table}`);
-    throws(() => dump(made), { code: "bad_request", message: /^Cannot write table bare as SQL: / });
-    match(dump(made, ["other"]), /CREATE TABLE other/);
+    made.exec(`CREATE TABLE other(a); INSERT INTO other VALUES('one'), ('one two');
+      CREATE VIRTUAL TABLE bare USING ${table}; INSERT INTO bare(rowid, a) VALUES(2, 'one two')`);
+    for (const tables of [[], ["bare", "other"]]) {
+      using loaded = openMemory();
+      loaded.exec(dump(made, tables));
+      deepStrictEqual(loaded.query("SELECT rowid FROM bare WHERE a MATCH 'one'"), [[2]], table);
+    }
+    ok(!dump(made, ["other"]).includes("bare"));
   }
+});
+
+Deno.test("dumpDatabase() copies virtual tables whose module or tokenizer is missing", () => {
+  using made = openMemory();
+  made.exec(`CREATE VIRTUAL TABLE w USING fts5(a, tokenize=porter); INSERT INTO w VALUES('x');
+    CREATE VIRTUAL TABLE m USING rtree(i, x, y); INSERT INTO m VALUES(1, 2, 3);
+    PRAGMA writable_schema=ON;
+    UPDATE sqlite_schema SET sql=replace(replace(sql, 'porter', 'mecab'), 'rtree', 'vec0');
+    PRAGMA writable_schema=RESET`);
+  using loaded = openMemory();
+  loaded.exec(dump(made, ["w", "m"]));
+  deepStrictEqual(loaded.query("SELECT c0, nodeno FROM w_content, m_rowid"), [["x", 1]]);
+  throws(() => loaded.query("SELECT * FROM m"), /no such module: vec0/);
 });
 
 Deno.test("dumpDatabase() dumps selected tables with their dependent objects", () => {
   using made = openMemory();
   made.exec(`CREATE TABLE a(x); CREATE TABLE b(x); CREATE INDEX ai ON a(x); CREATE INDEX bi ON b(x);
     CREATE VIEW v AS SELECT * FROM b; PRAGMA user_version=3`);
-  const text = dump(made, ["a", "nope", "'; DROP TABLE a; --"]);
+  throws(() => dump(made, ["a", "nope"]), { code: "bad_request", message: /no such table: nope$/ });
+  const text = dump(made, ["A"]);
   deepStrictEqual(text.split("\n").slice(2, -2), [
     "CREATE TABLE a(x);",
     "CREATE INDEX ai ON a(x);",
@@ -264,11 +294,11 @@ Deno.test("dumpDatabase() dumps selected tables with their dependent objects", (
 Deno.test("dumpDatabase() is not misled by tables named like pragma functions", () => {
   using made = openMemory();
   made.exec(
-    `CREATE TABLE t(a, b AS (a)); INSERT INTO t VALUES(1); CREATE TABLE pragma_table_list(a);
+    `CREATE TABLE t(a, b AS (a)); INSERT INTO t(rowid, a) VALUES(2, 1); CREATE TABLE pragma_table_list(a);
     CREATE TABLE pragma_table_xinfo(a); CREATE TABLE pragma_index_list(a); CREATE TABLE pragma_table_info(a)`,
   );
-  const text = replacingDump(made);
-  match(text, /INSERT INTO "t"\(rowid,"a"\) VALUES\(1,1\);/);
+  const text = dump(made);
+  match(text, /INSERT INTO "t"\(rowid,"a"\) VALUES\(2,1\);/);
 });
 
 Deno.test("dumpDatabase() puts the semicolon after a statement's trailing comment", () => {
@@ -317,9 +347,9 @@ Deno.test("dumpDatabase() prevents SQL injection through AUTOINCREMENT counters"
   checkSame(made);
 });
 
-Deno.test("dumpDatabase() dumps a table with the maximum number of columns, also in a replacing dump", () => {
+Deno.test("dumpDatabase() dumps a table with the maximum number of columns", () => {
   using made = openMemory();
   const columns = Array.from({ length: 2000 }, (_, at) => `c${at}`);
-  made.exec(`CREATE TABLE t(${columns}); INSERT INTO t(c0, c1999) VALUES(1, 2)`);
-  match(replacingDump(made), /INSERT INTO "t" VALUES\(1,(?:NULL,){1998}2\);/);
+  made.exec(`CREATE TABLE t(${columns}); INSERT INTO t(rowid, c0, c1999) VALUES(7, 1, 2)`);
+  match(dump(made), /INSERT INTO "t" VALUES\(1,(?:NULL,){1998}2\);/);
 });

@@ -1,7 +1,7 @@
 /**
- * Validates a database file without writing to it: either a snapshot copy, before it becomes the
- * replicated database, or an untrusted file (fault S32), before it is converted to SQL. Corruption,
- * reserved names and forbidden virtual table modules are rejected, and the error names the object.
+ * Validates a database file without writing to it: a state file, or an untrusted file (fault S32)
+ * for load/prepare_file.ts. Corruption is rejected, and in an untrusted file also reserved names and
+ * forbidden virtual table modules. The error names the object.
  *
  * Everything else that clients can create must pass, or their own backups could not be loaded. That
  * includes foreign key violations, views on dropped tables, and views that call functions allowed
@@ -26,13 +26,6 @@ import { RandomSource } from "../determinism/random_source.ts";
 import { SYSTEM_TABLE_PREFIX } from "../sql/sql_authorizer.ts";
 import { SqlSession } from "../sql/sql_session.ts";
 
-/** The source of a file, which determines the checks that it needs. */
-export type DatabaseOrigin =
-  /** A Dust state file. Its schema and keys were checked entry by entry, but its pages were not. */
-  | "state"
-  /** An untrusted file from any source. */
-  | "foreign";
-
 /** SQLite's checking pragmas. `quick_check` does not compare indexes with their tables. */
 type Check = "integrity_check" | "quick_check";
 
@@ -41,9 +34,6 @@ type Check = "integrity_check" | "quick_check";
  * full-text index that is out of sync with its external content.
  */
 const HARMLESS_FINDING = /^(?:malformed|unable to validate the) inverted index for FTS\d /;
-
-/** Captures the name of the index that a finding refers to. */
-const INDEX_FINDING = /\bindex (.*?)(?: stores an imprecise floating-point value for row -?\d+)?$/s;
 
 const KEY_ORDER_FINDING = "row not in PRIMARY KEY order";
 
@@ -74,7 +64,7 @@ interface SchemaObject {
 }
 
 /**
- * Checks a file that is not open elsewhere.
+ * Checks a state file that is not open elsewhere. Its schema was checked entry by entry.
  * @throws {OperatingError} `bad_request` describing the problem.
  * @throws {SqliteError} if the file cannot be read.
  */
@@ -82,7 +72,6 @@ export function checkDatabase(
   library: Library,
   options: {
     readonly path: string;
-    readonly origin: DatabaseOrigin;
     /**
      * True if its indexes were built with other extensions than those loaded. They cannot be
      * verified then.
@@ -90,19 +79,14 @@ export function checkDatabase(
     readonly usesOtherExtensions?: boolean;
   },
 ): void {
-  const { path, origin, usesOtherExtensions = false } = options;
-  // Unless it is opened as immutable, SQLite creates side files for a file in WAL mode.
-  const how = origin === "foreign"
-    ? { mode: "immutable" } as const
-    : { mode: "readonly", noFollow: true } as const;
-  using connection = Connection.open(library, { path, ...how });
+  const { path, usesOtherExtensions = false } = options;
+  using connection = Connection.open(library, { path, mode: "readonly", noFollow: true });
   configureForChecks(connection);
   limitCheck(connection, fileBytes(path));
   const check = usesOtherExtensions ? "quick_check" : "integrity_check";
-  const finding = findDamage(connection, { check, isForeign: origin === "foreign" });
+  const finding = findDamage(connection, check);
   if (finding !== "ok") throw refusal(`it is corrupt or not a database: ${finding}`);
-  if (origin === "state") return assertUtf8(connection);
-  checkForeignSchema(connection);
+  assertUtf8(connection);
 }
 
 /** @throws {OperatingError} `bad_request` for a reserved name or a forbidden module. */
@@ -134,8 +118,8 @@ export interface StateFindings {
 }
 
 /**
- * Checks the state file of a stopped node, as thoroughly as `checkDatabase` checks an untrusted
- * file, without writing to it. Foreign key violations and unreadable views are only notes, because
+ * Checks the state file of a stopped node, as thoroughly as an untrusted file,
+ * without writing to it. Foreign key violations and unreadable views are only notes, because
  * clients can cause them.
  * @throws {SqliteError} if the file cannot be read for a reason other than corruption.
  */
@@ -239,13 +223,9 @@ export function tablesToScan(connection: Connection): readonly string[] {
 export function scanTable(
   connection: Connection,
   table: string,
-  { check = "integrity_check", ignored }: {
-    readonly check?: Check;
-    /** Indexes that are allowed to differ from the table. */
-    readonly ignored?: ReadonlySet<string>;
-  } = {},
+  check: Check = "integrity_check",
 ): string | undefined {
-  const finding = firstDamage(connection, `PRAGMA ${check}(${quote(table)})`, ignored);
+  const finding = firstDamage(connection, `PRAGMA ${check}(${quote(table)})`);
   return finding === "ok" ? undefined : finding;
 }
 
@@ -255,19 +235,13 @@ export function scanTable(
  */
 function findDamage(
   connection: Connection,
-  { check = "integrity_check", isForeign = false }: {
-    readonly check?: Check;
-    readonly isForeign?: boolean;
-  } = {},
+  check: Check = "integrity_check",
 ): string {
   try {
-    // Only the tables of an untrusted file are read, and its dependent indexes may have been built
-    // with another sin() or another version of an extension.
-    const ignored = new Set(isForeign ? dependentIndexes(connection) : []);
-    const finding = firstDamage(connection, `PRAGMA ${check}(${FINDINGS_MAX})`, ignored);
+    const finding = firstDamage(connection, `PRAGMA ${check}(${FINDINGS_MAX})`);
     if (finding !== undefined) return finding;
     for (const table of tablesToScan(connection)) {
-      const damage = scanTable(connection, table, { check, ignored });
+      const damage = scanTable(connection, table, check);
       if (damage !== undefined) return damage;
     }
     return findPageDamage(connection) ?? "ok";
@@ -314,14 +288,12 @@ function limitCheck(connection: Connection, fileSizeBytes: number): void {
 export function firstDamage(
   connection: Connection,
   sql: string,
-  ignored: ReadonlySet<string> = new Set(),
 ): string | undefined {
   try {
     using statement = connection.prepare(sql);
     while (statement.step()) {
       const text = statement.columnText(0);
-      const [, index = ""] = INDEX_FINDING.exec(text) ?? [];
-      if (text === "ok" || HARMLESS_FINDING.test(text) || ignored.has(index)) continue;
+      if (text === "ok" || HARMLESS_FINDING.test(text)) continue;
       return PAGE_FINDINGS.exec(text)?.[1] ?? text;
     }
     return "ok";

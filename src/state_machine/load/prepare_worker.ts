@@ -4,6 +4,7 @@
  */
 import { SqliteError } from "../../sqlite/errors.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
+import { RandomSource } from "../determinism/random_source.ts";
 import { failedReply } from "../thread_call.ts";
 import { prepareFile } from "./prepare_file.ts";
 import { JobControl, type PrepareJob, type PrepareReply } from "./prepare_messages.ts";
@@ -11,12 +12,24 @@ import { runScript } from "./script_runner.ts";
 import { WorkFile } from "./work_file.ts";
 
 function runJob({ library, path, script, control }: PrepareJob): PrepareReply {
-  const file = new WorkFile(openLibrary(library), path, new JobControl(control));
+  const file = new WorkFile({
+    library: openLibrary(library),
+    path,
+    control: new JobControl(control),
+    nowMs: () => performance.now(),
+  });
   const { isFailed, ...outcome } = script === undefined
     ? { isFailed: false, results: "[]", lastWriteIndex: 0 }
-    : runScript(file, script);
+    : runScript(file, { ...script, random: newRandomSource() });
   if (!isFailed) prepareFile(file);
   return { kind: isFailed ? "script_failed" : "prepared", ...outcome };
+}
+
+function newRandomSource(): RandomSource {
+  const random = new RandomSource();
+  const [low = 0, high = 0] = crypto.getRandomValues(new Int32Array(2));
+  random.seed(low, high);
+  return random;
 }
 
 /** An invalid file is reported to the client and is never fatal to the node. */

@@ -81,7 +81,7 @@ for (const encoding of ["UTF-8", "UTF-16le", "UTF-16be"]) {
     match(write(path, "INSERT INTO s VALUES(NULL)"), /last_insert_id\\?":9/);
     deepStrictEqual(rowsOf(path, "SELECT rowid FROM f('öl OR new')"), [[4], [5]]);
     deepStrictEqual(rowsOf(path, "SELECT rowid FROM f4 WHERE a MATCH 'öl'"), [[6]]);
-    checkDatabase(testLibrary(), { path, origin: "state" });
+    checkDatabase(testLibrary(), { path });
   });
 }
 
@@ -113,7 +113,7 @@ Deno.test("A schema may name functions, collations and modules that Dust lacks",
       ["INSERT INTO plain VALUES(1)", /rows_affected\\?":1/],
     ] as const
   ) match(write(path, sql), result, sql);
-  checkDatabase(testLibrary(), { path, origin: "state" });
+  checkDatabase(testLibrary(), { path });
   {
     using state = Connection.open(testLibrary(), { path, mode: "readonly" });
     strictEqual(checkStateFile(state).damage, undefined);

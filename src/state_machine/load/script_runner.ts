@@ -24,7 +24,7 @@ import {
   installDeterministicMath,
   installWriterFunctions,
 } from "../determinism/deterministic_functions.ts";
-import { RandomSource } from "../determinism/random_source.ts";
+import type { RandomSource } from "../determinism/random_source.ts";
 import {
   ENTRY_MEMORY_BYTES,
   ENTRY_MEMORY_FACTOR,
@@ -68,12 +68,16 @@ export interface ScriptResult {
 /** @throws {OperatingError} `disk_full` or `canceled`. */
 export function runScript(
   file: WorkFile,
-  { path, format }: { readonly path: string; readonly format: ResultFormat },
+  { path, format, random }: {
+    readonly path: string;
+    readonly format: ResultFormat;
+    readonly random: RandomSource;
+  },
 ): ScriptResult {
   const record = takeRecord(file);
   const { lastWriteIndex } = record;
   using connection = file.open();
-  const runner = new ScriptRunner(file, connection, record);
+  const runner = new ScriptRunner(file, connection, { record, random });
   const descriptor = openSync(path, "r");
   const reader = new ScriptReader((target) => readSync(descriptor, target), STATEMENT_BYTES_MAX);
   try {
@@ -111,16 +115,17 @@ class ScriptRunner {
   #isSchemaWritable = false;
   #hasDeferredKeys = false;
 
-  constructor(file: WorkFile, connection: Connection, record: StateRecord) {
+  constructor(
+    file: WorkFile,
+    connection: Connection,
+    { record, random }: { readonly record: StateRecord; readonly random: RandomSource },
+  ) {
     this.#file = file;
     this.#record = record;
     setLookaside(connection, { slotBytes: WRITER_SLOT_BYTES, slotCount: WRITER_SLOTS });
     setLimits(connection, { sqlLength: STATEMENT_BYTES_MAX, attachedCount: 0 });
     limitGrowth(connection, file.availableBytes);
     setSwitches(connection, { defensive: true });
-    const random = new RandomSource();
-    const [low = 0, high = 0] = crypto.getRandomValues(new Int32Array(2));
-    random.seed(low, high);
     installDeterministicMath(connection);
     installWriterFunctions(connection, random);
     this.#session = new SqlSession(connection, { isWriter: true });
@@ -139,10 +144,10 @@ class ScriptRunner {
     this.#exec("BEGIN");
     for (let sql = reader.next(); sql !== undefined; sql = reader.next()) {
       if (!this.#user.isOpen) begunLine = reader.line;
-      const startedMs = performance.now();
+      const startedMs = file.nowMs();
       file.limitMemory(ENTRY_MEMORY_BYTES * ENTRY_MEMORY_FACTOR + sql.length * LITERAL_COPIES);
       this.#runText(sql);
-      seconds = (performance.now() - startedMs) / 1000;
+      seconds = (file.nowMs() - startedMs) / 1000;
       file.control.doneBytes = reader.doneBytes;
       file.poll();
     }

@@ -30,10 +30,18 @@ export class WorkFile {
   readonly library: Library;
   readonly path: string;
   readonly control: JobControl;
-  #spaceCheckedMs = performance.now();
+  readonly nowMs: () => number;
+  #spaceCheckedMs = -Infinity;
   #isDiskFull = false;
 
-  constructor(library: Library, path: string, control: JobControl) {
+  constructor({ library, path, control, nowMs }: {
+    readonly library: Library;
+    readonly path: string;
+    readonly control: JobControl;
+    /** A monotonic clock in milliseconds. */
+    readonly nowMs: () => number;
+  }) {
+    this.nowMs = nowMs;
     this.library = library;
     this.path = path;
     this.control = control;
@@ -85,7 +93,7 @@ export class WorkFile {
   }
 
   #mayContinue(): boolean {
-    const nowMs = performance.now();
+    const nowMs = this.nowMs();
     if (nowMs - this.#spaceCheckedMs >= SPACE_CHECK_MS) {
       this.#spaceCheckedMs = nowMs;
       this.#isDiskFull = this.availableBytes < 0;

@@ -158,7 +158,7 @@ Deno.test("Rows stored with CHECK constraints or foreign keys off are not report
     "CHECK constraint failed in checked",
   ]]]);
   const { path } = database;
-  checkDatabase(testLibrary(), { path, origin: "state" });
+  checkDatabase(testLibrary(), { path });
   using scanned = Connection.open(testLibrary(), { path, mode: "readonly" });
   configureForChecks(scanned);
   strictEqual(scanTable(scanned, "checked"), undefined);

@@ -118,7 +118,7 @@ function run(library: Library, request: CopyRequest): State {
       const to = prepareGeneration(request);
       const state = copyState(library, { from, to, isDurable: true });
       // Log entries will be discarded on the strength of this copy, so verify it.
-      checkDatabase(library, { path: to, origin: "state" });
+      checkDatabase(library, { path: to });
       writeCopyChecksum(request);
       syncGeneration(request);
       return state;
@@ -128,7 +128,7 @@ function run(library: Library, request: CopyRequest): State {
     case "nowhere": {
       const state = stateOf(library, from);
       const usesOtherExtensions = state.record.extensions !== request.extensions;
-      checkDatabase(library, { path: from, origin: "state", usesOtherExtensions });
+      checkDatabase(library, { path: from, usesOtherExtensions });
       if (request.isCopy) writeCopyChecksum(request);
       syncGeneration(request);
       return state;

@@ -67,7 +67,7 @@ export function rescueMemoryState(library: Library, from: string, place: Generat
   prepareGeneration(place);
   const to = generationPath(place);
   copyState(library, { from, to, isDurable: true });
-  checkDatabase(library, { path: to, origin: "state" });
+  checkDatabase(library, { path: to });
   writeCopyChecksum(place);
   syncGeneration(place);
 }
