@@ -72,6 +72,30 @@ Deno.test("a node that stops during a multipart upload aborts it, because stored
   strictEqual(storage.uploads.size, 0);
 });
 
+Deno.test("a node deletes its own old backups from S3, and no others", async () => {
+  using folder = new TemporaryFolder();
+  await using storage = new FakeS3("backups");
+  const others = ["a/20200101000000_db", "a/20200101000000_db.cluster"];
+  for (const name of others) storage.objects.set(name, new TextEncoder().encode("0".repeat(32)));
+  const keys = { access_key_id: "KEY", secret_access_key: "SECRET" };
+  const sub = { endpoint: storage.endpoint, bucket: "backups", path: "a/db", ...keys };
+  const schedule = { interval: "1s", timestamp: true, retention: { keep_last: 1 } };
+  const settings = folder.file("backup.json");
+  await Deno.writeTextFile(settings, JSON.stringify({ version: 1, type: "s3", ...schedule, sub }));
+  await using node = await startNode({ flags: ["--auto-backup", settings] });
+  const ownNames = (): string[] =>
+    [...storage.objects.keys()].filter((name) => !others.includes(name)).sort();
+  let previous: string | undefined;
+  for (const body of ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]) {
+    await (await fetch(`${node.url}/db/execute`, { method: "POST", body })).text();
+    const isReplaced = (): boolean => ownNames().length === 2 && ownNames()[0] !== previous;
+    await eventually(() => Promise.resolve(isReplaced()), "only the new backup");
+    [previous] = ownNames();
+  }
+  deepStrictEqual([...storage.objects.keys()].sort(), [...others, previous, `${previous}.cluster`]);
+  match(await (await fetch(`${node.url}/metrics`)).text(), /\ndust_auto_backups_deleted_total 1\n/);
+});
+
 /** Returns the rows of the table in a backup. */
 async function valuesIn(path: string, folder: TemporaryFolder): Promise<unknown[][]> {
   const content = await Deno.readFile(path);
