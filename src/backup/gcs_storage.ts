@@ -6,6 +6,7 @@
 import { crc32c } from "../base/crc32c.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
+import type { Logger } from "../telemetry/logger.ts";
 import { AccessTokens, type ServiceAccount } from "./gcs_credentials.ts";
 import {
   checksumText,
@@ -17,7 +18,7 @@ import {
   jsonOf,
   send,
 } from "./gcs_http.ts";
-import { uploadTo } from "./gcs_upload.ts";
+import { type UploadOptions, uploadTo } from "./gcs_upload.ts";
 import { withRetries } from "./retry.ts";
 import type { GcsSettings } from "./settings.ts";
 import {
@@ -36,6 +37,7 @@ export interface GcsStorageOptions {
   readonly account: ServiceAccount;
   readonly clock: Clock;
   readonly entropy: Entropy;
+  readonly logger: Logger;
 }
 
 export class GcsStorage implements BackupStorage {
@@ -45,11 +47,11 @@ export class GcsStorage implements BackupStorage {
   /** The start of every object name: empty, or ending with a slash. */
   readonly #folder: string;
   readonly #tokens: AccessTokens;
-  readonly #tools: Omit<GcsStorageOptions, "account">;
+  readonly #tools: Omit<UploadOptions, "signal">;
 
   constructor(
     { endpoint = ENDPOINT_DEFAULT, bucket, path }: GcsSettings,
-    { account, clock, entropy }: GcsStorageOptions,
+    { account, clock, entropy, logger }: GcsStorageOptions,
   ) {
     this.place = `gs://${bucket}/${path}`;
     const objects = `storage/v1/b/${encodeURIComponent(bucket)}/o`;
@@ -57,7 +59,9 @@ export class GcsStorage implements BackupStorage {
     this.#uploadsUrl = `${endpoint}/upload/${objects}`;
     this.#folder = path.slice(0, path.lastIndexOf("/") + 1);
     this.#tokens = new AccessTokens(account, clock);
-    this.#tools = { clock, entropy };
+    const onRetry = ({ message }: Error): void =>
+      logger.warn("GCS request failed; retrying", { reason: message });
+    this.#tools = { clock, entropy, onRetry };
   }
 
   async save(content: ReadableStream<Uint8Array>, options: SaveOptions): Promise<number> {

@@ -14,6 +14,7 @@ import { generateKeyPairSync, randomBytes } from "node:crypto";
 import { FakeGcs, gcsError, type GcsFault } from "../../tests/support/fakes/fake_gcs.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
+import { Logger } from "../telemetry/logger.ts";
 import { keepFormerBackup } from "./former_backup.ts";
 import { parseServiceAccount } from "./gcs_credentials.ts";
 import { GcsStorage } from "./gcs_storage.ts";
@@ -38,11 +39,20 @@ class TestClock extends FakeClock {
 
 function open(
   gcs: FakeGcs,
-  { bucket = "backups", keyFile = gcs.keyFile, clock = new TestClock() } = {},
+  { bucket = "backups", keyFile = gcs.keyFile, clock = new TestClock(), lines = [] as string[] } =
+    {},
 ): GcsStorage {
+  const sink = (line: string): void => void lines.push(line);
+  const logger = new Logger({
+    level: "WARN",
+    format: "text",
+    component: "test",
+    sink,
+    wallClockMs: () => 0,
+  });
   return new GcsStorage(
     { type: "gcs", endpoint: gcs.endpoint, bucket, path: "a b/db", credentialsPath: "unused" },
-    { account: parseServiceAccount(keyFile), clock, entropy: new DenoEntropy() },
+    { account: parseServiceAccount(keyFile), clock, entropy: new DenoEntropy(), logger },
   );
 }
 
@@ -103,7 +113,9 @@ Deno.test("GcsStorage.save() repeats only the failed request, and continues afte
     ],
   };
   const bytes = randomBytes(CHUNK_BYTES + 400_000);
-  strictEqual(await open(gcs).save(streamOf(bytes), DB), bytes.length);
+  const lines: string[] = [];
+  strictEqual(await open(gcs, { lines }).save(streamOf(bytes), DB), bytes.length);
+  strictEqual(lines.filter((line) => line.includes("GCS request failed; retrying")).length, 8);
   ok(bytes.equals(gcs.objects.get("a b/db") ?? OLD));
   const count = (call: string): number => gcs.calls.filter((each) => each === call).length;
   deepStrictEqual(["token", "start", "chunk"].map(count), [2, 3, 9]);

@@ -15,7 +15,7 @@ export const CHUNK_BYTES = 8 * 1024 * 1024;
 /** The status of a session that expects more bytes. */
 const RESUME_INCOMPLETE = 308;
 
-type UploadOptions = RetryOptions & { readonly clock: Clock };
+export type UploadOptions = RetryOptions & { readonly clock: Clock };
 
 /** The bytes of the object from `offset` on. */
 interface Chunk {

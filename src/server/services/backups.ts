@@ -53,7 +53,7 @@ export async function storageFor(
     const { GcsStorage } = await import("../../backup/gcs_storage.ts");
     const key = await readSettings(settings.credentialsPath, "sub.credentials_path");
     const account = parseServiceAccount(key);
-    return new GcsStorage(settings, { account, clock: tools.clock, entropy: new DenoEntropy() });
+    return new GcsStorage(settings, { ...tools, account, entropy: new DenoEntropy() });
   }
   // Imported lazily: only S3 backups need it.
   const { openS3Storage } = await import("./s3_access.ts");
