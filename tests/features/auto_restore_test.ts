@@ -285,14 +285,14 @@ Deno.test({
     await using disk = await LoopDisk.make(64);
     const path = folder.file("db");
     using made = Connection.open(testLibrary(), { path, mode: "create" });
-    made.exec("CREATE TABLE t(a); INSERT INTO t VALUES(zeroblob(48 * 1024 * 1024))");
+    made.exec("CREATE TABLE t(a); INSERT INTO t VALUES(zeroblob(72 * 1024 * 1024))");
     made.close();
     const sub = { dir: folder.path, name: "db" };
     const flags = await flagsFor(folder, { type: "file", continue_on_failure: true, sub });
     const dataDirectory = `${disk.path}/data`;
     await rejects(
       startNode({ flags, dataDirectory }),
-      /Cannot restore \S+: there is not enough disk space/,
+      /Cannot restore \S+: Cannot write \S+: No space left on device/,
     );
   },
 });
