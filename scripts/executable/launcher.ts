@@ -9,6 +9,12 @@ import { BuildError, type Parts, PROJECT, runTool } from "./parts.ts";
 const SOURCE = fileURLToPath(new URL("launcher.c", import.meta.url));
 const BOOTSTRAP = "scripts/executable/bootstrap.js";
 
+/**
+ * A module that is bundled by itself and imported on demand. Inside the program's bundle, the AWS
+ * SDK and the `node:` modules that it imports would cost every node about 10 MB of memory.
+ */
+const AWS_CREDENTIALS = "src/backup/aws_credentials.ts";
+
 /** Where Deno begins. It leaves room for the launcher, and is a multiple of every page size. */
 const DENO_OFFSET = 1024 * 1024;
 
@@ -33,7 +39,7 @@ export async function buildWithLauncher(
   const contents = [await Deno.readFile(Deno.execPath())];
   const table: string[] = [];
   let offset = DENO_OFFSET + (contents[0]?.length ?? 0);
-  for (const source of [BOOTSTRAP, "main.ts", ...parts.workers, parts.library]) {
+  for (const source of [BOOTSTRAP, "main.ts", ...parts.workers, AWS_CREDENTIALS, parts.library]) {
     const bytes = source.endsWith(".ts")
       ? await bundle(source, work)
       : await Deno.readFile(`${PROJECT}/${source}`);
@@ -65,6 +71,7 @@ async function bundle(source: string, work: string): Promise<Uint8Array<ArrayBuf
     "--quiet",
     "--minify",
     "--keep-names",
+    ...(source === "main.ts" ? [`--external=*/${basename(AWS_CREDENTIALS)}`] : []),
     "-o",
     path,
     source,

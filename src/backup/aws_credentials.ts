@@ -2,6 +2,9 @@
  * The standard chain of AWS credentials, from the AWS SDK: profiles, web identity, the container
  * endpoint of ECS and EKS, and the EC2 instance role. The SDK reads the process's environment,
  * caches the keys, and renews them before they expire.
+ *
+ * The launcher bundles this module by itself, so it must import only types from the rest of Dust: a
+ * class would exist twice.
  */
 import { rootCertificates } from "node:tls";
 import { defaultProvider } from "@aws-sdk/credential-provider-node";
@@ -13,7 +16,6 @@ import {
 import type { Logger } from "../telemetry/logger.ts";
 import type { AwsCredentials } from "./s3_client.ts";
 import type { AwsKeys } from "./settings.ts";
-import { NoCredentialsError } from "./storage.ts";
 
 /** Timeout of a request to STS, for which the SDK has no default. */
 const STS_MS_MAX = 30_000;
@@ -25,10 +27,12 @@ export function profileRegion(fallback: string): Promise<string> {
 }
 
 /** Contacts nothing until the first call of `keys`. `ca` has further trusted CAs, as PEM text. */
-export function credentialChain({ region, ca, logger }: {
+export function credentialChain({ region, ca, logger, errorOf }: {
   readonly region: string;
   readonly ca: string | undefined;
   readonly logger: Logger;
+  /** Converts the SDK's error when no source gives credentials. */
+  readonly errorOf: (cause: unknown) => unknown;
 }): AwsCredentials {
   const requestHandler = {
     requestTimeout: STS_MS_MAX,
@@ -53,12 +57,8 @@ export function credentialChain({ region, ca, logger }: {
         const { accessKeyId, secretAccessKey, sessionToken } = await provider();
         return { accessKeyId, secretAccessKey, sessionToken };
       } catch (cause) {
-        if (!(cause instanceof Error)) throw cause;
         provider = newProvider();
-        throw new NoCredentialsError(
-          `sub.access_key_id and sub.secret_access_key are missing, and no other AWS credentials were found: ${cause.message}`,
-          { cause },
-        );
+        throw errorOf(cause);
       }
     },
     discard(): void {

@@ -4,7 +4,9 @@
 import type { S3ClientOptions } from "../../backup/s3_client.ts";
 import { S3Storage } from "../../backup/s3_storage.ts";
 import type { S3Settings } from "../../backup/settings.ts";
+import { NoCredentialsError } from "../../backup/storage.ts";
 import type { Clock } from "../../os/clock.ts";
+import { embeddedPath } from "../../os/deno_embedded_files.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { tlsFetch } from "../../os/deno_tls_fetch.ts";
 import type { Fetch } from "../../os/fetch.ts";
@@ -32,9 +34,21 @@ async function identityOf(
     return { region: given ?? REGION_DEFAULT, credentials: { keys: () => Promise.resolve(keys) } };
   }
   // Imported lazily: the SDK is large, and fixed keys do not need it.
-  const { credentialChain, profileRegion } = await import("../../backup/aws_credentials.ts");
+  const embedded = embeddedPath("aws_credentials.ts");
+  const { credentialChain, profileRegion }: typeof import("../../backup/aws_credentials.ts") =
+    embedded === undefined
+      ? await import("../../backup/aws_credentials.ts")
+      : await import(`file://${embedded}`);
   const region = given ?? await profileRegion(REGION_DEFAULT);
-  return { region, credentials: credentialChain({ ...tools, region }) };
+  return { region, credentials: credentialChain({ ...tools, region, errorOf: asNoCredentials }) };
+}
+
+function asNoCredentials(cause: unknown): unknown {
+  if (!(cause instanceof Error)) return cause;
+  return new NoCredentialsError(
+    `sub.access_key_id and sub.secret_access_key are missing, and no other AWS credentials were found: ${cause.message}`,
+    { cause },
+  );
 }
 
 /**
