@@ -153,7 +153,7 @@ export class HttpApi {
       bodyBytesMax,
       crash,
     });
-    const uploads = new Uploads({ database, clock, responses, bodies });
+    const uploads = new Uploads({ database, clock, responses, bodies, crash });
     this.#routes = routeTable({
       responses,
       version,

@@ -1,4 +1,5 @@
 /** What /db/load and /boot share: the streamed body, its hand-off to the database, and refusals. */
+import { runInBackground } from "../../base/background.ts";
 import { isCode, OperatingError } from "../../base/errors.ts";
 import { unpack, type UnpackedStream } from "../../os/unpacked_stream.ts";
 import type { DatabaseResponse, LoadRequest } from "../../command/request.ts";
@@ -6,7 +7,6 @@ import type { Clock, Timer } from "../../os/clock.ts";
 import type { DatabasePort } from "../database_port.ts";
 import type { Exchange } from "../exchange.ts";
 import { DISCONNECT_WATCH_DELAY_MS } from "../limits.ts";
-import type { BodyStream } from "../request/body_stream.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import { type Responses, StreamedResponse } from "../response/responses.ts";
@@ -23,6 +23,7 @@ export interface UploadsOptions {
   readonly clock: Clock;
   readonly responses: Responses;
   readonly bodies: BodyReader;
+  readonly crash: (error: unknown) => void;
 }
 
 /** One per API. */
@@ -43,7 +44,7 @@ export class Uploads {
     { request }: Exchange,
     respond: (body: UnpackedStream, bodyBytes: number) => Promise<Response>,
   ): Promise<Response> {
-    const { bodies, responses } = this.#options;
+    const { bodies, responses, crash } = this.#options;
     const body = bodies.stream(request);
     let response: Response;
     try {
@@ -55,9 +56,13 @@ export class Uploads {
       }
       response = responses.error(adminErrorResponse(error));
     }
-    if (body.isArriving) return await lingering(response, body);
-    await body.close();
-    return response;
+    // Closing a connection with unread data resets it, and a client that reads only after it has
+    // sent everything would never see the response.
+    const { isOver } = body;
+    const drained = body.drain().then(() => body.close());
+    runInBackground(drained, crash);
+    // HTTP/2 has no Host header.
+    return isOver || request.headers.has("host") ? response : await heldOpen(response, drained);
   }
 
   /**
@@ -96,26 +101,17 @@ function timedOut(): OperatingError {
 }
 
 /**
- * Sends a short response at once, but ends it only when the client has stopped sending. Closing a
- * connection with unread data resets it, and a client that reads only after it has sent everything
- * would never see the response.
+ * Sends a short response at once, and ends it after `drained`. Deno resets an HTTP/2 stream as soon
+ * as its response ends, and curl 7.88 then loses a third of such responses. Over HTTP/1.1, Deno
+ * would stop reading the request meanwhile.
  */
-async function lingering(response: Response, body: BodyStream): Promise<Response> {
+async function heldOpen(response: Response, drained: Promise<void>): Promise<Response> {
   const bytes = await response.bytes();
-  let isCanceled = false;
-  const content = new ReadableStream<Uint8Array>({
-    start: async (controller) => {
-      controller.enqueue(bytes);
-      await body.drain();
-      await body.close();
-      if (!isCanceled) controller.close();
-    },
-    // Deno.serve cancels once it has sent Content-Length bytes, and still delivers the request body.
-    cancel: () => {
-      isCanceled = true;
-    },
-  });
+  async function* content(): AsyncGenerator<Uint8Array> {
+    yield bytes;
+    await drained;
+  }
   const { status, headers } = response;
   headers.set("content-length", String(bytes.length));
-  return new StreamedResponse(content, { status, headers });
+  return new StreamedResponse(ReadableStream.from(content()), { status, headers });
 }

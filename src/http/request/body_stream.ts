@@ -44,9 +44,9 @@ export class BodyStream implements AsyncIterator<Uint8Array> {
       !headers.has("transfer-encoding");
   }
 
-  /** Whether the client may still be sending. */
-  get isArriving(): boolean {
-    return !this.#isOver && (this.announcedBytes === 0 || this.#sizeBytes < this.announcedBytes);
+  /** Whether the body has ended or failed. */
+  get isOver(): boolean {
+    return this.#isOver;
   }
 
   /**
@@ -76,7 +76,7 @@ export class BodyStream implements AsyncIterator<Uint8Array> {
   /** Discards the rest of the body, until it ends or the client disconnects or stalls. */
   async drain(): Promise<void> {
     try {
-      while (this.isArriving) await this.next();
+      while (!this.#isOver) await this.next();
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
     }

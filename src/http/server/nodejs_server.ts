@@ -227,12 +227,16 @@ class NodejsServer implements HttpServer {
 
   /**
    * Drains the rest of a body, because some clients read the response only after sending all of it.
-   * Gives up after DRAIN_MS_MAX.
+   * Gives up after DRAIN_MS_MAX, unless the API itself drains a refused load and data still arrives.
    */
   #drainBody(incoming: IncomingMessage, socket: Socket): void {
     incoming.resume();
+    const { bytesRead } = socket;
     this.#options.clock.startTimer(DRAIN_MS_MAX, () => {
-      if (!incoming.complete) socket.destroy();
+      if (incoming.complete) return;
+      const isBeingRead = incoming.listenerCount("readable") > 0 && socket.bytesRead > bytesRead;
+      if (isBeingRead) this.#drainBody(incoming, socket);
+      else socket.destroy();
     });
   }
 }
