@@ -68,7 +68,7 @@ const NODE_FLAGS = {
     initial: BODY_BYTES_DEFAULT,
     min: 1024,
     max: ENTRY_SIZE_BYTES_MAX,
-    description: "Maximum size of a request body; larger requests get status 413",
+    description: "Maximum size of a request body, except for loads; larger ones get status 413",
   }),
   "http-max-requests": countFlag({
     group: HTTP,
