@@ -10,7 +10,6 @@
 import { OperatingError } from "../../base/errors.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
-import { stubMissingCollations } from "../../sqlite/hooks/collations.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { PROGRESS_STEPS } from "../limits.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT, SQL_LIMITS } from "../determinism/replicated_limits.ts";
@@ -70,6 +69,8 @@ const VIEWS_PROBE_STEPS = SOFT_LIMIT_STEPS_DEFAULT;
 /** Errors for a virtual table that needs code of the application from which the file came. */
 const MISSING_CODE = /^(?:no such (?:module|tokenizer)|unknown tokenizer)/;
 
+const MISSING_FUNCTION = /^(?:no such|unknown) (?:function|collation)/;
+
 /** The default of `application_id` and `user_version`, which need not be dumped. */
 const NOT_SET = 0;
 
@@ -91,10 +92,9 @@ export const DUMP_END = "COMMIT;\n";
  * Dumps a whole database, or selected tables with their indexes and triggers. Yields one
  * newline-terminated statement at a time. The connection must be read-write, although nothing is
  * changed, and is good for nothing else afterward.
- * @throws {OperatingError} `bad_request` for an unknown table.
+ * @throws {OperatingError} `bad_request` for an unknown table, or one that could not be loaded again.
  */
 export function* dumpDatabase(connection: Connection, { tables }: DumpOptions): Generator<string> {
-  stubMissingCollations(connection);
   const wanted = tables.length === 0
     ? undefined
     : new Set(tables.map((name) => storedName(connection, name)));
@@ -107,6 +107,7 @@ export function* dumpDatabase(connection: Connection, { tables }: DumpOptions): 
     (copied.has(table.name) || isWanted(table.name) && !shadows.has(table.name)) &&
     !verbatim.includes(table)
   );
+  assertLoadable(connection, written);
   yield DUMP_HEAD;
   if (wanted === undefined) yield* versions(connection);
   for (const table of written) {
@@ -121,6 +122,26 @@ export function* dumpDatabase(connection: Connection, { tables }: DumpOptions): 
   // Triggers come last, so that they do not fire for the restored rows.
   for (const { type, sql } of rest) if (type === "trigger") yield terminated(sql);
   yield DUMP_END;
+}
+
+/** A loaded file may have tables and indexes that only its application can create. */
+function assertLoadable(connection: Connection, tables: readonly Table[]): void {
+  using empty = Connection.open(connection.library, { path: ":memory:", mode: "create" });
+  for (const { name, sql } of tables) {
+    try {
+      empty.prepare(sql).finalize();
+      if (moduleOf({ name, sql }) !== undefined) continue;
+      for (const [, index] of connection.query(`PRAGMA main.index_list(${quoteName(name)})`)) {
+        connection.prepare(`REINDEX main.${quoteName(String(index))}`).finalize();
+      }
+    } catch (error) {
+      if (!(error instanceof SqliteError) || !MISSING_FUNCTION.test(error.message)) throw error;
+      throw new OperatingError(
+        "bad_request",
+        `Cannot write table ${name} as SQL that loads again (${error.message}): back up the database as a file`,
+      );
+    }
+  }
 }
 
 /** The spelling that the schema has for the name of a table or view. */

@@ -279,6 +279,28 @@ Deno.test("dumpDatabase() copies virtual tables whose module or tokenizer is mis
   throws(() => loaded.query("SELECT * FROM m"), /no such module: vec0/);
 });
 
+Deno.test("dumpDatabase() refuses a table that only its application could create again", () => {
+  for (
+    const sql of [
+      "CREATE TABLE t(a CHECK(lower(a)))",
+      "CREATE TABLE t(a COLLATE NOCASE)",
+      "CREATE TABLE t(a); CREATE INDEX i ON t(lower(a))",
+      "CREATE TABLE t(a); CREATE INDEX i ON t(a COLLATE NOCASE)",
+    ]
+  ) {
+    using made = openMemory();
+    made.exec(`${sql}; CREATE TABLE other(a); PRAGMA writable_schema=ON;
+      UPDATE sqlite_schema SET sql=replace(replace(sql, 'lower', 'slug'), 'NOCASE', 'german');
+      PRAGMA writable_schema=RESET`);
+    throws(
+      () => dump(made),
+      { code: "bad_request", message: /table t as SQL.*(slug|german)/ },
+      sql,
+    );
+    match(dump(made, ["other"]), /CREATE TABLE other/);
+  }
+});
+
 Deno.test("dumpDatabase() dumps selected tables with their dependent objects", () => {
   using made = openMemory();
   made.exec(`CREATE TABLE a(x); CREATE TABLE b(x); CREATE INDEX ai ON a(x); CREATE INDEX bi ON b(x);
