@@ -41,6 +41,8 @@ export const TEST_LISTS: TestLists = {
     "tests/long_writes/finite_test.ts",
     "tests/released/rolling_upgrade_test.ts",
     "tests/released/transactions_upgrade_test.ts",
+    "tests/released/loads_upgrade_test.ts",
+    "tests/loads/kill_test.ts",
     "tests/cluster/upgrade_test.ts",
     "tests/api/clients_test.ts",
     "tests/orms/drizzle_test.ts",

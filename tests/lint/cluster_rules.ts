@@ -1,6 +1,6 @@
 /**
- * The cluster rules (identity and membership, elections and reads, exactly-once writes, time,
- * transport and snapshots, formats), each with the tests that fail without it.
+ * The cluster rules (loads, identity and membership, elections and reads, exactly-once writes,
+ * time, transport and snapshots, formats), each with the tests that fail without it.
  * cluster_rules_test.ts checks that every rule is listed and that every cited test exists. `lacks`
  * describes any part of a rule that is not implemented.
  */
@@ -13,6 +13,18 @@ export interface ClusterRule {
 
 /** The rules, keyed by id. */
 export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
+  S6: {
+    what:
+      "Loads: a majority stores the file before its entry, and each replica switches atomically",
+    tests: [
+      "LoadLeader proposes a load only once it and a majority of the voters have the file (S6)",
+      "ApplyQueue stops before a load's entry, and continues after the switch (S6)",
+      "LoadSwitch keeps the staged file until the log names the new database (S6)",
+      "LoadSwitch deletes a staged file only once no entry can name it (S6)",
+      "A load whose SQL ran on an outdated copy is an error, not a switch (S6)",
+      "a paused voter and a paused read replica miss a load, and copy the leader's database (S6)",
+    ],
+  },
   M1: {
     what: "Unique node ids: they come from a replicated counter and are never reused",
     tests: [

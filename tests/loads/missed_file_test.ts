@@ -1,0 +1,85 @@
+/** Members that lack the file of a load (S6): paused ones, new ones, and survivors of a lost majority. */
+import { doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { execute, type Member, STEADY_LEADER, TestCluster, values } from "../support/cluster.ts";
+import { dust } from "../support/process.ts";
+import {
+  assertEqualReplicas,
+  interrupt,
+  load,
+  MISSED,
+  MODES,
+  mustLoad,
+  newFile,
+  roles,
+  settledVersion,
+  versionOn,
+  whilePaused,
+} from "./scene.ts";
+
+Deno.test("a paused voter and a paused read replica miss a load, and copy the leader's database (S6)", async () => {
+  const flags = [...MODES["in memory"], ...STEADY_LEADER];
+  await using cluster = await TestCluster.start(3, { flags });
+  const { leader, follower, other } = await roles(cluster);
+  const replica = await cluster.add("r", ["--raft-non-voter"]);
+  await mustLoad(leader);
+  await settledVersion(cluster.members);
+  for (const { node } of cluster.members) ok(!node.log().includes(MISSED), node.log());
+  const version = await whilePaused(other, () => whilePaused(replica, () => mustLoad(follower)));
+  match(await execute(follower, ["INSERT INTO w VALUES(1)"]), /"rows_affected":1/);
+  // Even before they have the new database, they do not answer from the old one.
+  for (const member of [other, replica]) strictEqual(await versionOn(member), version);
+  strictEqual(await settledVersion(cluster.members), version);
+  for (const member of cluster.members) {
+    strictEqual(await values(member, "SELECT * FROM w"), "[[1]]");
+  }
+  await assertEqualReplicas(cluster);
+});
+
+for (const [mode, flags] of Object.entries(MODES)) {
+  Deno.test(`a node that joins after /boot gets a snapshot, without quarantine, ${mode} (S6)`, async () => {
+    await using cluster = await TestCluster.start(1, { flags });
+    const file = newFile();
+    strictEqual((await load(await cluster.leader(), file.content, { path: "/boot" })).status, 200);
+    const joiner = await cluster.add("n2");
+    strictEqual(await versionOn(joiner, "none"), file.number);
+    doesNotMatch(joiner.node.log(), /quarantine/);
+    await assertEqualReplicas(cluster);
+  });
+}
+
+async function recoverAlone(cluster: TestCluster, member: Member): Promise<void> {
+  const peers = [{ id: member.name, address: member.node.raftAddress }];
+  await Deno.writeTextFile(`${member.dataDirectory}/raft/peers.json`, JSON.stringify(peers));
+  await cluster.restart(member);
+}
+
+for (const [mode, flags] of Object.entries(MODES)) {
+  Deno.test(`dust check and quorum recovery handle a load that is in the log but not applied, ${mode} (S6, M3)`, async () => {
+    await using cluster = await TestCluster.start(2, { flags: [...flags, ...STEADY_LEADER] });
+    const leader = await cluster.leader();
+    const [follower] = cluster.others(leader);
+    ok(follower !== undefined);
+    await mustLoad(leader);
+    const { after } = await interrupt(
+      { client: follower, member: leader, stage: "switching" },
+      () => Promise.all(cluster.members.map(({ node }) => node.stop("SIGKILL"))),
+    );
+    const { code, stdout } = await dust("check", leader.dataDirectory);
+    strictEqual(code, 0, stdout);
+    await recoverAlone(cluster, leader);
+    strictEqual(await settledVersion([leader]), after);
+    match(await execute(leader, ["INSERT INTO w VALUES(1)"]), /"rows_affected":1/);
+  });
+}
+
+Deno.test("quorum recovery refuses a node that has a load's entry without its file (S6, M3)", async () => {
+  await using cluster = await TestCluster.start(1, { flags: MODES["on disk"] });
+  const member = await cluster.leader();
+  await mustLoad(member);
+  await interrupt(
+    { client: member, member, stage: "switching" },
+    () => member.node.stop("SIGKILL"),
+  );
+  await Deno.remove(`${member.dataDirectory}/state/loads`, { recursive: true });
+  await rejects(recoverAlone(cluster, member), /loads a database file that it has not received/);
+});
