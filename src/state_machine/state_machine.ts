@@ -5,7 +5,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
-import { FatalError, OperatingError } from "../base/errors.ts";
+import { FatalError, isCode, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex } from "../base/ids.ts";
 import type {
   Backup,
@@ -343,9 +343,15 @@ export class StateMachine implements StateMachinePort {
     request: QueryRequest,
     options: { readonly unified: boolean },
   ): Promise<QueryOutcome> {
-    return this.#switching === undefined
-      ? this.#threads.shortReads.query(request, options)
-      : this.#switching.then(() => this.query(request, options));
+    if (this.#switching !== undefined) {
+      return this.#switching.then(() => this.query(request, options));
+    }
+    return this.#threads.shortReads.query(request, options).catch((error: unknown) => {
+      // A switch has aborted the query. It runs again, unless its body went to the old thread.
+      const isAborted = this.#switching !== undefined && isCode(error, "not_ready");
+      if (!isAborted || typeof request.body.text !== "string") throw error;
+      return this.query(request, options);
+    });
   }
 
   async changes(request: ChangesRequest): Promise<QueryOutcome> {

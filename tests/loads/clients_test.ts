@@ -69,7 +69,9 @@ for (const [mode, modeFlags] of Object.entries(MODES)) {
           isOver = true;
         }
       };
-      await Promise.all([...readers, writer(), loader()]);
+      const clients = [...readers, writer(), loader()];
+      await Promise.allSettled(clients);
+      await Promise.all(clients);
       strictEqual(await settledVersion(members), acknowledged);
     });
 
@@ -103,7 +105,7 @@ for (const [mode, modeFlags] of Object.entries(MODES)) {
       match(await execute(other, ["INSERT INTO w VALUES(7)"]), INSERTED);
       ok((await load(other, file.content, { headers })).isAcknowledged);
       const reused = await load(leader, newFile().content, { headers });
-      strictEqual(reused.isAcknowledged, false);
+      ok(!reused.isAcknowledged);
       match(reused.text, /key/i);
       strictEqual(await settledVersion(members), file.number);
       strictEqual(await values(leader, "SELECT id FROM w"), "[[7]]");

@@ -1,5 +1,5 @@
 /** SIGTERM at each stage of a load (S6) stops the node cleanly, within its time limit (D7). */
-import { doesNotMatch, strictEqual } from "node:assert/strict";
+import { doesNotMatch, ok, strictEqual } from "node:assert/strict";
 import type { LoadStage } from "../../src/node/load/load_progress.ts";
 import { type Member, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
 import {
@@ -53,6 +53,6 @@ Deno.test("SIGTERM stops a node that runs endless SQL of a load, and nothing is 
   const answered = load(member, newScript(-1).content);
   await untilStage(member, "running");
   await stopAndRestart(cluster, member);
-  strictEqual((await answered).isAcknowledged, false);
+  ok(!(await answered).isAcknowledged);
   strictEqual(await settledVersion([member]), before);
 });

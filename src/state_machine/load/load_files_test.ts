@@ -105,3 +105,27 @@ Deno.test("LoadFiles.receive() keeps nothing of an incomplete upload (S6)", asyn
     await machine.close();
   }
 });
+
+Deno.test("A query that is running at the switch runs again on the loaded database (S6)", async () => {
+  using folder = new TemporaryFolder();
+  const machine = await openNode(folder.path, "disk");
+  try {
+    await stage(machine, folder);
+    await machine.apply([entry(2, ["CREATE TABLE t AS SELECT 'old' AS a"])]);
+    const { snapshot } = await machine.loads.install(loadEntry(3), NAME);
+    const endlessIfOld = `WITH RECURSIVE c(a) AS
+      (SELECT a FROM t UNION ALL SELECT a FROM c WHERE a = 'old') SELECT max(a) FROM c`;
+    const answered = machine.query({
+      ...{ id: 1, body: { kind: "sql", text: endlessIfOld }, transaction: false, format: 0 },
+      ...{ timeoutMs: 60_000, level: "none", linearizableTimeoutMs: 0 },
+      ...{ freshnessMs: 0, freshnessStrict: false },
+    }, { unified: false });
+    const [outcome] = await Promise.all([
+      answered,
+      machine.activateGeneration(snapshot.generation),
+    ]);
+    match(outcome.kind === "answer" ? String(outcome.results) : "", /\[\["loaded"\]\]/);
+  } finally {
+    await machine.close();
+  }
+});
