@@ -20,7 +20,10 @@ const ROW_BYTES = 250;
 const ROWS_PER_CHUNK = 10_000;
 const POLL_MS = 50;
 const IDLE_MS = 2_000;
-const COMPLETE_MS_MAX = 1_800_000;
+
+/** A load fails after a minute and half a second per MB. */
+const LIMIT_SECONDS_MIN = 60;
+const LIMIT_SECONDS_PER_MB = 0.5;
 
 const TABLE = "CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT, body TEXT)";
 const INDEX = "CREATE INDEX t_name ON t(name)";
@@ -88,9 +91,14 @@ async function rqlited(nodeCount: number, program: string): Promise<Cluster> {
   for (let number = 1; number <= nodeCount; number++) {
     const [http, raft] = [`127.0.0.1:${freePort()}`, `127.0.0.1:${freePort()}`];
     const args = ["-http-addr", http, "-raft-addr", raft, ...join ?? [], folder.file(`${number}`)];
-    const child = stack.use(
-      new Deno.Command(program, { args, stdout: "null", stderr: "null" }).spawn(),
-    );
+    const child = new Deno.Command(program, { args, stdout: "null", stderr: "null" }).spawn();
+    let hasEnded = false;
+    const ended = child.status.then(() => hasEnded = true);
+    // After SIGTERM it would finish a load first.
+    stack.defer(async () => {
+      if (!hasEnded) child.kill("SIGKILL");
+      await ended;
+    });
     await eventually(() => isReady(`http://${http}`), "rqlited");
     servers.unshift({ url: `http://${http}`, pid: child.pid });
     join ??= ["-join", raft];
@@ -102,7 +110,10 @@ async function rqlited(nodeCount: number, program: string): Promise<Cluster> {
 async function upload(url: string, path: string): Promise<void> {
   const type = path.endsWith("sql") ? "text/plain" : "application/octet-stream";
   const { success, stdout, stderr } = await new Deno.Command("curl", {
-    args: ["-sS", "--fail-with-body", "-X", "POST", "-H", `Content-Type: ${type}`, "-T", path, url],
+    args: [
+      ...["-sS", "--fail-with-body", "--max-time", `${limitSeconds}`],
+      ...["-X", "POST", "-H", `Content-Type: ${type}`, "-T", path, url],
+    ],
   }).output();
   const text = new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
   if (!success || text.includes('"error"')) throw new Error(text.trim().slice(0, 200));
@@ -110,7 +121,7 @@ async function upload(url: string, path: string): Promise<void> {
 
 async function untilLoaded({ url }: Server, rows: number): Promise<void> {
   const query = `${url}/db/query?level=none&q=SELECT+max(id)+FROM+t`;
-  for (const untilMs = performance.now() + COMPLETE_MS_MAX; performance.now() < untilMs;) {
+  for (const untilMs = performance.now() + 1000 * limitSeconds; performance.now() < untilMs;) {
     if ((await (await fetch(query)).text()).includes(`[[${rows}]]`)) return;
     await sleep(POLL_MS);
   }
@@ -200,6 +211,7 @@ const [megabytes = "1000", program] = Deno.args.filter((word) => !(word in PARTS
 const chosen = Object.entries(PARTS).filter(([name]) => Deno.args.includes(name));
 const rows = Math.ceil(Number(megabytes) * 1e6 / ROW_BYTES);
 if (!(rows > 0)) throw new Error(`Invalid number of megabytes: ${megabytes}`);
+const limitSeconds = Math.ceil(LIMIT_SECONDS_MIN + Number(megabytes) * LIMIT_SECONDS_PER_MB);
 using inputs = new TemporaryFolder();
 writeInputs(inputs, rows);
 printRow(
