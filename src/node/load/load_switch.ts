@@ -104,6 +104,8 @@ export class LoadSwitch implements NodeObserver {
     await files.remove(load.name);
     await peers.activate(snapshotPoint);
     this.#last = { index, atMs: node.clock.monotonicMs() };
+    // A node may join right after the load, so the log is dropped at the next tick.
+    if (this.#cleanUpMs !== Infinity) this.#cleanUpMs = 0;
     onSwitched(index);
     applyQueue.finishLoad(result);
   }

@@ -72,9 +72,9 @@ class Scene {
     return Promise.resolve();
   }
 
-  /** Ticks once, a second later. @returns the calls that this has caused. */
-  async tick(): Promise<string[]> {
-    await this.node.clock.advance(1_000);
+  /** Ticks once, after a pause. @returns the calls that this has caused. */
+  async tick(pauseMs = 1_000): Promise<string[]> {
+    await this.node.clock.advance(pauseMs);
     this.#switch.onTick(this.node.clock.monotonicMs());
     await settle();
     return this.calls.splice(0);
@@ -117,4 +117,12 @@ Deno.test("LoadSwitch deletes the file of an earlier term without asking the lea
   scene.applied.term = 4;
   await scene.tick();
   strictEqual(scene.files.stagedNames.length, 0);
+});
+
+Deno.test("LoadSwitch drops the log at the first tick after the switch (S6)", async () => {
+  const scene = new Scene();
+  await scene.tick();
+  scene.applyQueue.awaitedLoad = LOAD;
+  await scene.tick(50);
+  deepStrictEqual(await scene.tick(50), ["drop log"]);
 });
