@@ -73,7 +73,7 @@ Deno.test("a dump is loaded once through any node, and every node returns the sa
   const first = await load(follower, SHELL_DUMP, "dump");
   match(first, /^\{"results":\[\{"last_insert_id":\d+,"rows_affected":1\}\]\}$/);
   strictEqual(await load(leader, SHELL_DUMP, "dump"), first);
-  match(await load(leader, SHELL_DUMP), /table child already exists; transaction was rolled back/);
+  match(await load(leader, SHELL_DUMP), /table child already exists \(line 3\); transaction was/);
   match(await execute(follower, ["INSERT INTO child(p) VALUES(77)"]), /FOREIGN KEY constraint/);
   match(await execute(follower, ["INSERT INTO child(p) VALUES(1)"]), /"last_insert_id":10/);
 
