@@ -23,6 +23,7 @@ import {
   refusal,
   tablesToScan,
 } from "../integrity/database_check.ts";
+import { areIndexesProven } from "./index_comparison.ts";
 import { convertToUtf8 } from "./utf8_conversion.ts";
 import type { WorkFile } from "./work_file.ts";
 
@@ -41,7 +42,7 @@ export function prepareFile(file: WorkFile): void {
         checkPages(file);
         convertToUtf8(file);
       }
-      checkAndReindex(file);
+      if (!isSound(file)) checkAndReindex(file);
       removeSystemTables(file.library, file.path);
       using connection = file.open();
       checkForeignSchema(connection);
@@ -95,9 +96,26 @@ function checkPages(file: WorkFile): void {
   assertSound(findPageDamage(connection) ?? "its pages cannot be checked");
 }
 
+/** Whether the file would pass `integrity_check`, which takes longer to find that out. */
+function isSound(file: WorkFile): boolean {
+  using connection = file.open();
+  configureForChecks(connection);
+  connection.exec("PRAGMA temp_store=FILE");
+  if (firstDamage(connection, `PRAGMA quick_check(${FINDINGS_MAX})`) !== "ok") return false;
+  try {
+    return tablesToScan(connection).every((table) =>
+      areIndexesProven(connection, table) ||
+      firstDamage(connection, `PRAGMA integrity_check(${quoteName(table)})`) === "ok"
+    );
+  } catch (error) {
+    if (error instanceof SqliteError && error.class === "result") return false;
+    throw error;
+  }
+}
+
 /**
- * An index may have been built with another sin() or another version of an extension. Most files
- * pass the first check, which proves that their indexes need no rebuild.
+ * Names the damage, or rebuilds the indexes that may have been built with another sin() or another
+ * version of an extension.
  */
 function checkAndReindex(file: WorkFile): void {
   using connection = file.open();
