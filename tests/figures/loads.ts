@@ -192,9 +192,9 @@ async function printPart({ title, nodeCount, path, input }: Part, file: string):
       firstSeconds ??= cost.completeSeconds;
       printRow(
         ...[load, name, cost.responseSeconds.toFixed(1), cost.completeSeconds.toFixed(1)],
-        (cost.completeSeconds / firstSeconds).toFixed(2),
+        Number.isNaN(firstSeconds) ? "" : (cost.completeSeconds / firstSeconds).toFixed(2),
         cost.peakMb.join(", "),
-        cost.stages.join("; "),
+        cost.stages.filter(Boolean).join("; "),
       );
     } catch (error) {
       firstSeconds ??= NaN;
