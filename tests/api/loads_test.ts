@@ -155,7 +155,8 @@ for (const [server, flags] of SERVERS) {
       const options = { origins: [node.url], prefix: "/", timeoutMs: 0, credentials: undefined };
       const tls = { caFile: undefined, certificateFile: undefined, keyFile: undefined };
       const client = new NodeClient({ ...options, ...tls }, http);
-      for (const isCanceled of [true, false]) {
+      const cases = [[true, 8e6], [false, 8e6], [true, 9e6], [false, 9e6]] as const;
+      for (const [isCanceled, sizeBytes] of cases) {
         const line = Buffer.from(`DELETE FROM old; -- ${"x".repeat(100_000)}\n`);
         let linesLeft = 20;
         const read = async (buffer: Uint8Array): Promise<number> => {
@@ -170,7 +171,7 @@ for (const [server, flags] of SERVERS) {
         const open = (): Pick<Deno.FsFile, "read" | "close"> => ({ read, close: () => {} });
         const loading = loadFile(
           client,
-          { name: "f", kind: "text", sizeBytes: 0, open },
+          { name: "f", kind: "text", sizeBytes, open },
           undefined,
         );
         await rejects(loading, (error) => {

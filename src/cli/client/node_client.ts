@@ -16,6 +16,8 @@ export interface NodeRequest {
   readonly path: string;
   /** A function opens a stream, once for each node or redirect that is tried. */
   readonly body?: string | Uint8Array<ArrayBuffer> | (() => ReadableStream<Uint8Array>);
+  /** The length of that stream, for the Content-Length of a POST. Without it the body is chunked. */
+  readonly streamBytes?: number | undefined;
   readonly contentType?: string;
   /** Sends to this node only, without failover. Example: `http://127.0.0.1:4001`. */
   readonly origin?: string;
@@ -148,20 +150,25 @@ export class NodeClient {
   async #follow(url: string, request: NodeRequest, signal: AbortSignal): Promise<Response> {
     let target = url;
     for (let count = 0; count <= REDIRECTS_MAX; count++) {
-      const response = await fetch(target, {
-        method: request.method,
-        headers: this.#headers(request),
-        body: typeof request.body === "function" ? request.body() : request.body ?? null,
-        redirect: "manual",
-        signal,
-        client: this.#http,
-      });
+      const response = await this.#fetch(target, request, signal);
       const location = response.headers.get("location");
       if (response.status !== 301 || location === null) return response;
       await response.body?.cancel();
       target = new URL(location, target).href;
     }
     throw new ClientError(`More than ${REDIRECTS_MAX} redirects`);
+  }
+
+  async #fetch(url: string, request: NodeRequest, signal: AbortSignal): Promise<Response> {
+    const { method, streamBytes: sizeBytes } = request;
+    const headers = this.#headers(request);
+    const body = typeof request.body === "function" ? request.body() : request.body ?? null;
+    if (sizeBytes !== undefined && body instanceof ReadableStream) {
+      const { postSized } = await import("./sized_post.ts");
+      return await postSized(url, { headers, body, sizeBytes, signal }, this.#options);
+    }
+    const client = this.#http;
+    return await fetch(url, { method, headers, body, redirect: "manual", signal, client });
   }
 
   #headers(request: NodeRequest): Record<string, string> {

@@ -12,6 +12,9 @@ import { readHead } from "./scratch_file.ts";
 
 const CHUNK_BYTES = 256 * 1024;
 
+/** A larger file is sent with its length (sized_post.ts), and a smaller one as any other request. */
+const CHUNKED_BYTES_MAX = 8 * 1024 * 1024;
+
 export interface RestoredFile {
   /** What messages call the file. */
   readonly name: string;
@@ -110,7 +113,9 @@ export async function upload(
   };
   const contentType = file.kind === "text" ? "text/plain" : "application/octet-stream";
   try {
-    return await fetchOk(client, { method: "POST", path, body, contentType, unlimited: true });
+    const streamBytes = file.sizeBytes > CHUNKED_BYTES_MAX ? file.sizeBytes : undefined;
+    const request = { method: "POST", path, body, streamBytes, contentType } as const;
+    return await fetchOk(client, { ...request, unlimited: true });
   } catch (error) {
     throw readError ?? error;
   }
@@ -135,13 +140,17 @@ async function* readChunks(file: RestoredFile, watch: LoadWatch): AsyncGenerator
       const buffer = new Uint8Array(CHUNK_BYTES);
       const count = await input.read(buffer);
       if (count === null) break;
-      yield buffer.subarray(0, count);
       sentBytes += count;
+      if (file.kind !== "pipe" && sentBytes > file.sizeBytes) break;
+      yield buffer.subarray(0, count);
       watch.onSent(sentBytes);
     }
   } finally {
     input.close();
   }
   if (sentBytes === 0) throw emptyError(file.name);
+  if (file.kind !== "pipe" && sentBytes !== file.sizeBytes) {
+    throw new ClientError(`${file.name} changed while it was being sent`);
+  }
   watch.onUploaded();
 }
