@@ -125,11 +125,16 @@ class ClientStream implements ByteStream {
     // The status event always follows and carries the same information as the error.
     call.on("error", () => undefined);
     call.on("status", (status: grpc.StatusObject) => {
-      if (this.#isOver) return;
-      this.#isOver = true;
-      events.onEnd(
-        this.#isClosed ? { kind: "closed", text: "Closed by this node" } : endOf(status),
-      );
+      const end = (): void => {
+        if (this.#isOver) return;
+        this.#isOver = true;
+        events.onEnd(
+          this.#isClosed ? { kind: "closed", text: "Closed by this node" } : endOf(status),
+        );
+      };
+      // The status overtakes the messages that a paused stream still holds.
+      if (status.code === grpc.status.OK && call.readableLength > 0) call.once("end", end);
+      else end();
     });
   }
 
@@ -148,6 +153,8 @@ class ClientStream implements ByteStream {
     if (this.#isOver || this.#isClosed) return;
     this.#isClosed = true;
     this.#call.cancel();
+    // If the status has already arrived, the stream ends only once it is empty.
+    this.#call.resume();
   }
 
   pause(): void {

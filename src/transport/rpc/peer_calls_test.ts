@@ -227,6 +227,18 @@ Deno.test("PeerNetwork.call(): the timeout applies to each part, not to the whol
   strictEqual((await new Response(answer.results).arrayBuffer()).byteLength, 100);
 });
 
+Deno.test("PeerNetwork.call(): a slow reader gets the end of a response that has already been sent", async () => {
+  await using networks = new TestNetworks();
+  const size = 7 * PIECE_BYTES;
+  const [one, two] = await pair(networks, () => {
+    const results = ReadableStream.from([new Uint8Array(size)]);
+    return Promise.resolve({ kind: "forward", answer: { results, raftIndex: 0 } });
+  });
+  const { answer } = await one.network.call(two.peer.address, READ, WAIT);
+  await new DenoClock().sleep(500);
+  strictEqual((await new Response(answer.results).arrayBuffer()).byteLength, size);
+});
+
 Deno.test("PeerNetwork.call(): a response that stalls in mid-stream times out", async () => {
   await using networks = new TestNetworks();
   const [one, two] = await pair(networks, () => {
