@@ -3,6 +3,7 @@
  * consumed. However the stream ends, the file is closed first and then `onEnd` is called, which may
  * delete it.
  */
+import { countGarbage } from "../../os/deno_workarounds/deno_buffer_garbage.ts";
 import type { File } from "../../os/files/file_system.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { BACKUP_CHUNK_BYTES } from "../limits.ts";
@@ -34,6 +35,7 @@ class FileSource {
   }
 
   async pull(controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>): Promise<void> {
+    countGarbage(BACKUP_CHUNK_BYTES);
     const piece = new Uint8Array(BACKUP_CHUNK_BYTES);
     try {
       this.#reading = this.#file.read(piece, this.#at);

@@ -1,12 +1,13 @@
 /** Writes an upload to disk in constant memory, and leaves space for the log and the database. */
 import { OperatingError } from "../../base/errors.ts";
 import type { LoadControl } from "../../node/load/load_port.ts";
+import { countGarbage } from "../../os/deno_workarounds/deno_buffer_garbage.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { availableBackupBytes } from "../backup/backup_space.ts";
 
-/** Chunks are collected up to this size, because each write costs a round trip to another thread. */
-const WRITE_BYTES = 1024 * 1024;
+/** How often the free space is checked. */
+const CHECK_BYTES = 1024 * 1024;
 
 /** Syncing in steps keeps the log's own fsyncs from waiting for gigabytes. */
 const SYNC_BYTES = 32 * 1024 * 1024;
@@ -33,32 +34,37 @@ export async function writeUpload(
 ): Promise<number> {
   const folder = parentPath(path);
   assertLoadSpace(folder, expectedBytes);
-  const file = new DenoFileSystem().createSync(path);
-  const buffer = new Uint8Array(WRITE_BYTES);
-  let filled = 0;
-  let sizeBytes = 0;
-  const flush = async (): Promise<void> => {
-    signal.throwIfAborted();
-    assertLoadSpace(folder, filled);
-    await file.write(buffer.subarray(0, filled), sizeBytes);
-    sizeBytes += filled;
-    filled = 0;
-    onProgress(sizeBytes);
-    if (sizeBytes % SYNC_BYTES === 0) await file.syncData();
+  const files = new DenoFileSystem();
+  const file = files.createSync(path);
+  // Neither writes nor syncs are awaited: Deno buffers a chunked body without limit while it waits.
+  const synced = files.openSync(path, "write");
+  let syncing: Promise<PromiseSettledResult<void>[]> = Promise.resolve([]);
+  let [sizeBytes, checkedBytes, syncedBytes] = [0, 0, 0];
+  const untilSynced = async (): Promise<void> => {
+    const [result] = await syncing;
+    if (result?.status === "rejected") throw result.reason;
   };
   try {
     for await (const chunk of content) {
-      for (let at = 0; at < chunk.length;) {
-        const part = chunk.subarray(at, at + WRITE_BYTES - filled);
-        buffer.set(part, filled);
-        filled += part.length;
-        at += part.length;
-        if (filled === WRITE_BYTES) await flush();
+      if (sizeBytes + chunk.length > checkedBytes) {
+        signal.throwIfAborted();
+        assertLoadSpace(folder, chunk.length);
+        checkedBytes = sizeBytes + CHECK_BYTES;
       }
+      file.writeSync(chunk, sizeBytes);
+      sizeBytes += chunk.length;
+      onProgress(sizeBytes);
+      countGarbage(chunk.length);
+      if (sizeBytes - syncedBytes < SYNC_BYTES) continue;
+      await untilSynced();
+      syncing = Promise.allSettled([synced.syncData()]);
+      syncedBytes = sizeBytes;
     }
-    if (filled > 0) await flush();
+    await untilSynced();
     return sizeBytes;
   } finally {
+    await syncing;
+    synced.close();
     file.close();
   }
 }

@@ -21,7 +21,7 @@ import { functionRule } from "../sql/sql_policy.ts";
 import type { JobControl } from "./prepare_messages.ts";
 
 /** The page cache, which also bounds how much is sorted in memory at a time. */
-const CACHE_KIB = 12 * 1024;
+const CACHE_KIB = 8 * 1024;
 
 const SPACE_CHECK_MS = 50;
 
