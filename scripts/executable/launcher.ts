@@ -26,6 +26,9 @@ const NEEDS_REQUIRE = "Dynamic require of";
 const DEFINE_REQUIRE = 'import { createRequire as __createRequire } from "node:module";' +
   "const require = __createRequire(import.meta.url);";
 
+/** How the bundler names a package's modules: by a path into the cache of whoever builds. */
+const CACHE_PATH = /(?<=^\s*(?:\/\/ |"))\.[^"\n]*?\/npm\/[^/]+\//gm;
+
 /** Writes the executable to `output`. `work` is an empty directory. @throws {BuildError} */
 export async function buildWithLauncher(
   parts: Parts,
@@ -65,18 +68,18 @@ export async function buildWithLauncher(
 
 async function bundle(source: string, work: string): Promise<Uint8Array<ArrayBuffer>> {
   const path = `${work}/bundle.js`;
-  // Names are kept for stack traces, and because errors are told apart by them.
+  // Names are kept for stack traces, and because errors are told apart by them. Never minify: that
+  // inlines a `using` variable with a single use, whose resource is then not released.
   await runTool(Deno.execPath(), [
     "bundle",
     "--quiet",
-    "--minify",
     "--keep-names",
     ...(source === "main.ts" ? [`--external=*/${basename(AWS_CREDENTIALS)}`] : []),
     "-o",
     path,
     source,
   ]);
-  const text = await Deno.readTextFile(path);
+  const text = (await Deno.readTextFile(path)).replaceAll(CACHE_PATH, "npm/");
   return new TextEncoder().encode(text.includes(NEEDS_REQUIRE) ? DEFINE_REQUIRE + text : text);
 }
 

@@ -111,7 +111,7 @@ export function readSwitch(connection: Connection, name: Switch): boolean {
 
 /**
  * Reserves lookaside memory for SQLite's small allocations during compilation, which is faster than
- * allocating each one. Call it before the first statement. @throws {SqliteError}
+ * allocating each one. No statement may exist. @throws {SqliteError}
  */
 export function setLookaside(
   connection: Connection,

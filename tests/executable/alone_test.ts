@@ -157,3 +157,12 @@ Deno.test({
     ]);
   },
 });
+
+// The load fails if the bundler has dropped a `using`, and a statement is still open.
+Deno.test("The executable releases SQLite's statements, and so can run a load on a copy", async () => {
+  using place = install();
+  await using node = await startNode(place);
+  const body = "CREATE TABLE t(a);\nPRAGMA writable_schema=ON;\nINSERT INTO t VALUES(7);\n";
+  const response = await fetch(`${node.url}/db/load`, { method: "POST", body });
+  strictEqual(await response.text(), '{"results":[{"last_insert_id":1,"rows_affected":1}]}');
+});
