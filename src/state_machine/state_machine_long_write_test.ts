@@ -12,7 +12,13 @@ import { applyOnThread, contentOf, createTestState, entry, testState } from "./t
 import { counting, ENDLESS_WRITE, megabytes } from "./testing/long_writes.ts";
 
 const LONG = counting(1_500_000);
-const UNAPPLIED = { appliedIndex: 2, results: [], blocked: undefined, diskFull: false };
+const UNAPPLIED = {
+  appliedIndex: 2,
+  results: [],
+  awaitedFile: undefined,
+  blocked: undefined,
+  diskFull: false,
+};
 const ONE_ROW = '[{"last_insert_id":1,"rows_affected":1}]';
 const TIMED_OUT = '[{"error":"execute timeout"}]';
 
