@@ -69,8 +69,8 @@ const LEAKS: readonly PlantedBug[] = [
   }),
   bug("transaction_left_open", "a client's transaction ends with its entry (rule A2)", {
     in: ENTRIES,
-    find: "    if (this.#user.isOpen) this.#rollbackOpen();\n",
-    replace: "",
+    find: "    if (this.#user.isOpen) this.#rollbackOpen();\n    return this.#text();\n",
+    replace: "    return this.#text();\n",
   }),
   bug("schema_not_forgotten", "plans do not follow a replica's past (rule Q5)", {
     in: WRITES,
