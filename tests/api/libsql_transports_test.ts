@@ -201,8 +201,12 @@ for (const [name, flags] of SERVERS) {
       ) {
         const raw = await (await RawSocket.open(node)).lock();
         raw.socket.send(message);
-        strictEqual(await raw.execute("COMMIT"), "closed");
         match(await raw.closed, expected);
+        await assertUnlocked(node);
+        // A message that the server never reads may reset the connection, and the close code is lost.
+        const eager = await (await RawSocket.open(node)).lock();
+        eager.socket.send(message);
+        strictEqual(await eager.execute("COMMIT"), "closed");
         await assertUnlocked(node);
       }
       for (
@@ -366,8 +370,9 @@ for (const [name, flags] of SERVERS) {
     const statusOf = async (path: string, user: string, method = "GET"): Promise<number> => {
       const headers = { authorization: `Bearer ${btoa(`${user}:secret`)}` };
       const url = `https://${node.httpAddress}${path}`;
-      const response = await fetch(url, { method, headers, client: http });
-      await response.body?.cancel();
+      const signal = AbortSignal.timeout(30_000);
+      const response = await fetch(url, { method, headers, client: http, signal });
+      await response.bytes();
       return response.status;
     };
     await eventually(async () => await statusOf("/readyz", "writer") === 200, "the node");
