@@ -60,6 +60,8 @@ export interface RaftConfig {
   readonly areVoteRequestsImmediate: boolean;
   /** Whether vote messages carry the commit index, so that it propagates without a leader. */
   readonly commitInVotes: boolean;
+  /** Whether a read asks no more peers than a quorum needs; see read/read_index.ts. */
+  readonly minimalReadQuorum: boolean;
   /** Whether a follower forwards proposals to the leader. Dust forwards outside the Raft core. */
   readonly forwardProposals: boolean;
   /** Whether a leader that is removed or demoted steps down immediately. */
@@ -97,6 +99,7 @@ export function productionConfig(id: NodeId, electionTicks = 16): RaftConfig {
     batchAppends: true,
     areVoteRequestsImmediate: false,
     commitInVotes: true,
+    minimalReadQuorum: true,
     forwardProposals: false,
     stepDownOnRemoval: true,
     validateConfChanges: true,

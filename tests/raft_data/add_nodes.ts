@@ -41,6 +41,7 @@ const SCRIPT_CONFIG: Omit<RaftConfig, "id"> = {
   batchAppends: false,
   areVoteRequestsImmediate: true,
   commitInVotes: false,
+  minimalReadQuorum: false,
   forwardProposals: true,
   stepDownOnRemoval: false,
   validateConfChanges: true,

@@ -57,6 +57,8 @@ function tickLeader(state: RaftState): void {
   }
   if (state.heartbeatElapsed < config.heartbeatTicks) return;
   state.heartbeatElapsed = 0;
+  // The next read asks all peers again, and so finds those that are now the fastest.
+  state.reads.takeResponders();
   broadcastHeartbeat(state);
 }
 

@@ -8,10 +8,16 @@
  *    durable.
  * 2. A quorum has responded to heartbeats sent after the read arrived.
  *
+ * With `minimalReadQuorum`, a round goes only to the peers that confirmed the previous one, and a
+ * follower's request counts as its response. The follower sent it after the read arrived, in a term
+ * that this node led, so it had not voted in any term above this node's by then. Among three voters
+ * a follower's read therefore needs no heartbeats.
+ *
  * There are no lease reads (E3).
  */
 import { assert } from "../../base/assert.ts";
-import type { LogIndex } from "../../base/ids.ts";
+import type { LogIndex, NodeId } from "../../base/ids.ts";
+import { jointVote } from "../membership/quorum.ts";
 import type { ReadIndexRequest, ReadIndexResponse } from "../message.ts";
 import type { ReadRequest } from "./read_queue.ts";
 import { broadcastHeartbeat, flushCommit } from "../replication/replication.ts";
@@ -60,9 +66,22 @@ function startRead(state: RaftState, request: ReadRequest): void {
     state.reads.postpone(request);
     return;
   }
-  const opensRound = state.reads.add({ request, index: state.log.commit });
-  if (opensRound) broadcastHeartbeat(state);
+  const read = { request, index: state.log.commit };
+  if (request.kind === "remote" && areEnough(state, [request.from])) {
+    return completeRead(state, read);
+  }
+  if (state.reads.add(read)) {
+    const responders = state.reads.takeResponders();
+    broadcastHeartbeat(state, areEnough(state, responders) ? responders : undefined);
+  }
   finishConfirmedReads(state);
+}
+
+/** Whether a read may rely on `peers` alone, because they form a quorum with this node. */
+function areEnough(state: RaftState, peers: readonly NodeId[]): boolean {
+  const isAsked = (voter: NodeId): boolean => voter === state.id || peers.includes(voter);
+  return state.config.minimalReadQuorum &&
+    jointVote(state.members.configuration, isAsked) === "won";
 }
 
 /** Whether the leader knows the commit index of all terms before its own. */

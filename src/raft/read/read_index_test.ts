@@ -251,3 +251,42 @@ Deno.test("readIndex() is refused without a leader, and when too many reads are 
   for (let i = 0; i < READS_PENDING_MAX; i++) made.raft(1).readIndex(i);
   strictEqual(made.raft(1).readIndex(0), "overloaded");
 });
+
+function asked(node: TestNode, context: number): readonly number[] {
+  node.raft.readIndex(context);
+  return heartbeats(node.drain()).map(({ to }) => to);
+}
+
+Deno.test("minimalReadQuorum: a round goes to the previous round's responders, or else to all peers", () => {
+  const node = cluster({ minimalReadQuorum: true }).node(1);
+  deepStrictEqual(asked(node, 1), [2, 3]);
+  node.step(answer(3, 1, 1));
+  node.step(answer(2, 1, 1));
+  deepStrictEqual(asked(node, 2), [3]);
+  deepStrictEqual(node.reads.map(({ context }) => context), [1]);
+  // Node 3 does not respond.
+  deepStrictEqual(asked(node, 3), [2, 3]);
+  node.step(answer(2, 1, 3));
+  deepStrictEqual(node.reads.map(({ context }) => context), [1, 2, 3]);
+  deepStrictEqual(asked(node, 4), [2]);
+  node.step(answer(2, 1, 4));
+  node.raft.tick();
+  node.drain();
+  deepStrictEqual(asked(node, 5), [2, 3]);
+});
+
+Deno.test("minimalReadQuorum: a follower's request needs no heartbeats if it completes a quorum", () => {
+  for (
+    const [added, from, isEnough] of [["l4", 2, true], ["l4", 4, false], ["v4", 2, false]] as const
+  ) {
+    const made = cluster({ minimalReadQuorum: true });
+    made.add({ id: 4, voters: [1, 2, 3] });
+    made.raft(1).proposeConfChange(change(added));
+    made.settle();
+    made.raft(from).readIndex(7);
+    made.settle((message) => message.kind === "heartbeat");
+    deepStrictEqual(made.node(from).reads, isEnough ? [{ context: 7, index: 2 }] : []);
+    made.heartbeat(1);
+    deepStrictEqual(made.node(from).reads, [{ context: 7, index: 2 }]);
+  }
+});

@@ -43,6 +43,8 @@ export class ReadQueue {
   #pending: PendingRead[] = [];
   #postponed: ReadRequest[] = [];
   #answeredRounds = new Map<NodeId, number>();
+  /** The peers that were first to confirm the latest round; empty until it is confirmed. */
+  #responders: readonly NodeId[] = [];
   /** Keyed by request id, in forwarding order. */
   #forwarded = new Map<number, ForwardedRead>();
   #ticks = 0;
@@ -112,8 +114,20 @@ export class ReadQueue {
       voters,
       (id) => id === self ? this.#round : this.#answeredRounds.get(id) ?? 0,
     );
+    if (confirmed === this.#round) {
+      this.#responders = [...this.#answeredRounds.keys()].filter((id) =>
+        this.#answeredRounds.get(id) === confirmed
+      );
+    }
     const count = this.#pending.findIndex((read) => read.round > confirmed);
     return this.#pending.splice(0, count < 0 ? this.#pending.length : count);
+  }
+
+  /** Returns the peers that confirmed the latest round, and forgets them. */
+  takeResponders(): readonly NodeId[] {
+    const responders = this.#responders;
+    this.#responders = [];
+    return responders;
   }
 
   /** Records a read that was forwarded to the leader. @returns its request id. */
@@ -157,6 +171,7 @@ export class ReadQueue {
     this.#pending = [];
     this.#postponed = [];
     this.#answeredRounds.clear();
+    this.#responders = [];
     this.#round = 0;
     this.#isRoundOpen = false;
   }

@@ -203,9 +203,9 @@ export function memberProgressText(state: RaftState, id: NodeId): string {
 }
 
 /** Sends heartbeats to all other members. They also confirm leadership for pending reads. */
-export function broadcastHeartbeat(state: RaftState): void {
+export function broadcastHeartbeat(state: RaftState, peers = state.members.ids): void {
   const readRound = state.reads.pendingRound;
-  for (const to of state.members.ids) {
+  for (const to of peers) {
     const progress = state.members.progress(to);
     if (to === state.id || progress === undefined) continue;
     const commit = heartbeatCommit(state, progress);

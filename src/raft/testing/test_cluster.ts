@@ -34,6 +34,7 @@ export const PLAIN: Partial<RaftConfig> = {
   checkQuorum: false,
   batchAppends: false,
   commitInVotes: false,
+  minimalReadQuorum: false,
   entryOverheadBytes: 0,
 };
 
