@@ -85,6 +85,21 @@ Deno.test("HttpApi.handle() sets the common headers on every response", async ()
   strictEqual(bare.headers.get("Access-Control-Allow-Origin"), null);
 });
 
+Deno.test("HttpApi.handle() adds CORS headers to results only if a browser may need them", async () => {
+  for (
+    const [options, headers, hasThem] of [
+      [{}, {}, false],
+      [{}, { origin: "https://example.org" }, true],
+      [{ allowOrigin: "*" }, {}, true],
+    ] as const
+  ) {
+    const response = await call(setUp(options), "/db/query?q=SELECT+1", { headers });
+    strictEqual(response.status, 200);
+    strictEqual(response.headers.get("X-RQLITE-VERSION"), "v1.2.3");
+    strictEqual(response.headers.has("Access-Control-Allow-Methods"), hasThem);
+  }
+});
+
 Deno.test("HttpApi.handle() rejects DNS rebinding against a node on localhost", async () => {
   const cases:
     readonly (readonly [host: string, ownHosts: readonly string[] | undefined, number])[] = [

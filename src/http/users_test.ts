@@ -150,7 +150,7 @@ Deno.test("permissions are checked after the query string and route, and before 
 Deno.test("responses advertise authentication, and a 401 reveals nothing else", async () => {
   const setup = setUp();
   for (const [user, status] of [["all", 200], [undefined, 401]] as const) {
-    const response = await ask(setup, ["POST", "/db/execute"], user);
+    const response = await ask(setup, ["POST", "/db/execute"], user, { origin: "http://a:1" });
     const { headers } = response;
     strictEqual(response.status, status);
     strictEqual(headers.get("WWW-Authenticate"), 'Basic realm="rqlite"');

@@ -102,7 +102,7 @@ export class DataResponses {
     const textLengthMax = pretty ? INDENTED_BYTES_MAX : RESPONSE_TEXT_CHARACTERS_MAX;
     if (typeof results === "string" && results.length <= textLengthMax) {
       const text = ENVELOPE_HEAD + results + tail;
-      return this.#responses.json(pretty ? prettyJson(text) : text);
+      return this.#responses.results(pretty ? prettyJson(text) : text, exchange.request);
     }
     const stalls = this.#stalls;
     const stream = typeof results === "string" ? this.#longTexts.stream(results) : results;

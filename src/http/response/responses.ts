@@ -5,6 +5,7 @@
  * Deno takes a fast path (0.1 µs), and each appended header costs another 0.15 µs. With six headers
  * at once, or with a status, it takes 3 to 6 µs, a third of the budget for a whole request.
  */
+import type { ClientRequest } from "../exchange.ts";
 
 export const JSON_TYPE = "application/json; charset=utf-8";
 
@@ -37,6 +38,17 @@ export class Responses {
   json(body: string | ReadableStream<Uint8Array>): Response {
     if (typeof body !== "string") return this.bytes(body, JSON_TYPE);
     return this.#withHeaders(
+      new Response(body, { headers: { "content-type": "application/json; charset=utf-8" } }),
+    );
+  }
+
+  /**
+   * Like `json`, but without the CORS headers unless a browser may need them. They would cost a sixth
+   * of a short request.
+   */
+  results(body: string, request: Pick<ClientRequest, "headers">): Response {
+    if (this.#allowOrigin !== undefined || request.headers.has("origin")) return this.json(body);
+    return this.#withIdentity(
       new Response(body, { headers: { "content-type": "application/json; charset=utf-8" } }),
     );
   }
@@ -99,14 +111,19 @@ export class Responses {
     return response;
   }
 
-  #withHeaders(response: Response): Response {
-    const headers = response.headers;
+  #withIdentity(response: Response): Response {
+    const { headers } = response;
     headers.append("X-RQLITE-VERSION", this.#version);
+    if (this.#hasUsers) headers.append("WWW-Authenticate", 'Basic realm="rqlite"');
+    return response;
+  }
+
+  #withHeaders(response: Response): Response {
+    const { headers } = this.#withIdentity(response);
     headers.append("Access-Control-Allow-Methods", "OPTIONS, GET, POST");
     if (this.#hasUsers) {
       headers.append("Access-Control-Allow-Headers", "Content-Type, Authorization");
       headers.append("Access-Control-Allow-Credentials", "true");
-      headers.append("WWW-Authenticate", 'Basic realm="rqlite"');
     } else headers.append("Access-Control-Allow-Headers", "Content-Type");
     if (this.#allowOrigin !== undefined) {
       headers.append("Access-Control-Allow-Origin", this.#allowOrigin);
