@@ -11,9 +11,10 @@
  */
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
-import { eventually, TestCluster } from "../support/cluster.ts";
-import { freePort, isReady, sleep } from "../support/process.ts";
+import { sleep } from "../support/process.ts";
 import { residentMb } from "./process_memory.ts";
+import { type Cluster, dust, rqlited, type Server } from "./servers.ts";
+import { printRow } from "./table.ts";
 
 /** The size of a row in the file, with its index entry. */
 const ROW_BYTES = 250;
@@ -35,16 +36,6 @@ const PARTS = {
 } as const;
 
 type Part = (typeof PARTS)[keyof typeof PARTS];
-
-interface Server {
-  readonly url: string;
-  readonly pid: number;
-}
-
-interface Cluster extends AsyncDisposable {
-  /** The client's node first, and the leader last. */
-  readonly servers: readonly Server[];
-}
 
 interface Cost {
   readonly responseSeconds: number;
@@ -71,39 +62,6 @@ function writeInputs(folder: TemporaryFolder, rows: number): void {
     append(`${lines.join("\n")}\n`);
   }
   append(`${INDEX};\nCOMMIT;\n`);
-}
-
-async function dust(nodeCount: number, flags: readonly string[]): Promise<Cluster> {
-  await using stack = new AsyncDisposableStack();
-  const ramFolder = await Deno.makeTempDir({ dir: "/dev/shm", prefix: "dust-figures-" });
-  stack.defer(() => Deno.remove(ramFolder, { recursive: true }));
-  const cluster = stack.use(await TestCluster.start(nodeCount, { flags, ramFolder }));
-  const leader = await cluster.leader();
-  const servers = [...cluster.others(leader), leader].map(({ node }) => node);
-  return Object.assign(stack.move(), { servers });
-}
-
-async function rqlited(nodeCount: number, program: string): Promise<Cluster> {
-  await using stack = new AsyncDisposableStack();
-  const folder = stack.use(new TemporaryFolder());
-  const servers: Server[] = [];
-  let join: readonly string[] | undefined;
-  for (let number = 1; number <= nodeCount; number++) {
-    const [http, raft] = [`127.0.0.1:${freePort()}`, `127.0.0.1:${freePort()}`];
-    const args = ["-http-addr", http, "-raft-addr", raft, ...join ?? [], folder.file(`${number}`)];
-    const child = new Deno.Command(program, { args, stdout: "null", stderr: "null" }).spawn();
-    let hasEnded = false;
-    const ended = child.status.then(() => hasEnded = true);
-    // After SIGTERM it would finish a load first.
-    stack.defer(async () => {
-      if (!hasEnded) child.kill("SIGKILL");
-      await ended;
-    });
-    await eventually(() => isReady(`http://${http}`), "rqlited");
-    servers.unshift({ url: `http://${http}`, pid: child.pid });
-    join ??= ["-join", raft];
-  }
-  return Object.assign(stack.move(), { servers });
 }
 
 /** curl streams the file, and uses little of the CPU that the servers need. */
@@ -201,10 +159,6 @@ async function printPart({ title, nodeCount, path, input }: Part, file: string):
       printRow(load, name, `fails: ${error instanceof Error ? error.message : error}`);
     }
   }
-}
-
-function printRow(...cells: readonly string[]): void {
-  Deno.stdout.writeSync(new TextEncoder().encode(`| ${cells.join(" | ")} |\n`));
 }
 
 const [megabytes = "1000", program] = Deno.args.filter((word) => !(word in PARTS));

@@ -7,6 +7,7 @@
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { freePort, isReady, sleep } from "../support/process.ts";
 import { residentMb } from "./process_memory.ts";
+import { median } from "./table.ts";
 
 const ROUNDS = 5;
 const POLL_MS = 10;
@@ -31,10 +32,6 @@ async function measure(program: string): Promise<{ readyMs: number; idleMb: numb
     child.kill("SIGTERM");
     await child.status;
   }
-}
-
-function median(values: number[]): number {
-  return values.sort((left, right) => left - right)[values.length >> 1] ?? NaN;
 }
 
 const runs = Deno.args.map((program) => ({

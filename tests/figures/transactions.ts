@@ -14,6 +14,7 @@ import { mainPath, sleep } from "../support/process.ts";
 import { RoundRobinProxy } from "../support/round_robin_proxy.ts";
 import { runTransfers } from "../support/transfers.ts";
 import { Writers } from "./writers.ts";
+import { median, printRow } from "./table.ts";
 
 const LOAD_TABLE = "CREATE TABLE load(id INTEGER PRIMARY KEY, a INTEGER, b TEXT)";
 const WRITER_COUNTS = [1, 64];
@@ -145,18 +146,8 @@ async function writes({ builds, seconds, rounds }: Run): Promise<void> {
   }
 }
 
-function median(numbers: readonly number[]): number {
-  const sorted = numbers.toSorted((left, right) => left - right);
-  const middle = (sorted.length - 1) / 2;
-  return ((sorted[Math.floor(middle)] ?? NaN) + (sorted[Math.ceil(middle)] ?? NaN)) / 2;
-}
-
 function print(line: string): void {
   Deno.stdout.writeSync(new TextEncoder().encode(`${line}\n`));
-}
-
-function printRow(...cells: readonly (string | number)[]): void {
-  print(`| ${cells.join(" | ")} |`);
 }
 
 const PARTS: Readonly<Record<string, (run: Run) => Promise<void>>> = {

@@ -1,0 +1,47 @@
+/** New clusters of Dust or rqlited with default settings, for figures that compare the two. */
+import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { eventually, TestCluster } from "../support/cluster.ts";
+import { freePort, isReady } from "../support/process.ts";
+
+export interface Server {
+  readonly url: string;
+  readonly pid: number;
+}
+
+export interface Cluster extends AsyncDisposable {
+  /** Followers first, and the leader last. */
+  readonly servers: readonly Server[];
+}
+
+export async function dust(nodeCount: number, flags: readonly string[]): Promise<Cluster> {
+  await using stack = new AsyncDisposableStack();
+  const ramFolder = await Deno.makeTempDir({ dir: "/dev/shm", prefix: "dust-figures-" });
+  stack.defer(() => Deno.remove(ramFolder, { recursive: true }));
+  const cluster = stack.use(await TestCluster.start(nodeCount, { flags, ramFolder }));
+  const leader = await cluster.leader();
+  const servers = [...cluster.others(leader), leader].map(({ node }) => node);
+  return Object.assign(stack.move(), { servers });
+}
+
+export async function rqlited(nodeCount: number, program: string): Promise<Cluster> {
+  await using stack = new AsyncDisposableStack();
+  const folder = stack.use(new TemporaryFolder());
+  const servers: Server[] = [];
+  let join: readonly string[] | undefined;
+  for (let number = 1; number <= nodeCount; number++) {
+    const [http, raft] = [`127.0.0.1:${freePort()}`, `127.0.0.1:${freePort()}`];
+    const args = ["-http-addr", http, "-raft-addr", raft, ...join ?? [], folder.file(`${number}`)];
+    const child = new Deno.Command(program, { args, stdout: "null", stderr: "null" }).spawn();
+    let hasEnded = false;
+    const ended = child.status.then(() => hasEnded = true);
+    // After SIGTERM it would finish a load first.
+    stack.defer(async () => {
+      if (!hasEnded) child.kill("SIGKILL");
+      await ended;
+    });
+    await eventually(() => isReady(`http://${http}`), "rqlited");
+    servers.unshift({ url: `http://${http}`, pid: child.pid });
+    join ??= ["-join", raft];
+  }
+  return Object.assign(stack.move(), { servers });
+}

@@ -1,0 +1,146 @@
+/**
+ * Prints the throughput of Dust and rqlited under the same loads. The two run in turn, in new
+ * clusters, and each figure is the median of the rounds. Linux only.
+ *
+ *   deno task compare -- PATH_OF_RQLITED [ROUNDS] [SECONDS]
+ */
+import { runLoad } from "../../src/cli/bench/bench_load.ts";
+import {
+  RequestGenerator,
+  setupBodies,
+  type Workload,
+} from "../../src/cli/bench/bench_workload.ts";
+import { residentMb } from "./process_memory.ts";
+import { type Cluster, dust, rqlited, type Server } from "./servers.ts";
+import { median, printRow } from "./table.ts";
+
+/** Of writes, and again of reads, on all nodes. A runtime with a JIT compiler starts slowly. */
+const WARM_UP_SECONDS = 4;
+
+const WRITE: Workload = {
+  mode: "write",
+  level: "none",
+  batch: 1,
+  rows: 10_000,
+  size: 20,
+  query: "",
+};
+
+function read(level: string): Workload {
+  return { ...WRITE, mode: "read", level };
+}
+
+interface Load {
+  readonly title: string;
+  readonly workload: Workload;
+  readonly clients: number;
+  readonly isAtFollower?: boolean;
+}
+
+interface Figure {
+  readonly perSecond: number;
+  readonly p99Ms: number;
+}
+
+interface Round {
+  readonly figures: readonly Figure[];
+  readonly leaderMb: number;
+}
+
+function forOneAndMany(load: Omit<Load, "clients">): readonly Load[] {
+  return [{ ...load, clients: 1 }, { ...load, clients: 64 }];
+}
+
+const LOADS_BY_NODE_COUNT: ReadonlyMap<number, readonly Load[]> = new Map([
+  [1, [
+    ...forOneAndMany({ title: "Write", workload: WRITE }),
+    { title: "Read, `none`", workload: read("none"), clients: 64 },
+  ]],
+  [3, [
+    ...forOneAndMany({ title: "Write at the leader", workload: WRITE }),
+    ...forOneAndMany({ title: "Write through a follower", workload: WRITE, isAtFollower: true }),
+    ...forOneAndMany({
+      title: "Read at the leader, `linearizable`",
+      workload: read("linearizable"),
+    }),
+    {
+      title: "Read through a follower, `weak`",
+      workload: read("weak"),
+      clients: 1,
+      isAtFollower: true,
+    },
+  ]],
+]);
+
+async function measure(
+  servers: readonly Server[],
+  { workload, clients }: Pick<Load, "workload" | "clients">,
+  seconds: number,
+): Promise<Figure> {
+  const { latencies, errors, firstError, ...result } = await runLoad({
+    ...{ clients, seconds, warmUpSeconds: 0 },
+    addresses: servers.map(({ url }) => new URL(url).host),
+    requests: (client, address) => new RequestGenerator({ workload, address, client }),
+  });
+  if (errors > 0) throw new Error(`${errors} requests failed, the first with: ${firstError}`);
+  return { perSecond: latencies.count / result.seconds, p99Ms: latencies.percentileMs(0.99) };
+}
+
+async function runRound({ servers }: Cluster, loads: readonly Load[]): Promise<Round> {
+  const [leader] = servers.slice(-1) as [Server];
+  for (const body of setupBodies(read("none"))) {
+    const headers = { "content-type": "application/json" };
+    const response = await fetch(`${leader.url}/db/execute`, { method: "POST", headers, body });
+    const text = await response.text();
+    if (!response.ok || text.includes('"error"')) throw new Error(`Setup failed: ${text}`);
+  }
+  for (const workload of [WRITE, read("linearizable")]) {
+    await measure(servers, { workload, clients: 16 }, WARM_UP_SECONDS);
+  }
+  const figures: Figure[] = [];
+  for (const load of loads) {
+    const targets = load.isAtFollower === true ? servers.slice(0, 1) : [leader];
+    figures.push(await measure(targets, load, Number(seconds)));
+  }
+  return { figures, leaderMb: residentMb(leader.pid).all };
+}
+
+/** The medians of both servers, and their ratio. */
+function cells(
+  results: readonly (readonly Round[])[],
+  pick: (round: Round) => number | undefined,
+  digits: number,
+): readonly string[] {
+  const [theirs = NaN, ours = NaN] = results.map((each) =>
+    median(each.map((round) => pick(round) ?? NaN))
+  );
+  return [theirs.toFixed(digits), ours.toFixed(digits), (ours / theirs).toFixed(1)];
+}
+
+const [program, rounds = "3", seconds = "3"] = Deno.args.filter((word) => word !== "--");
+if (program === undefined || !(Number(rounds) >= 1 && Number(seconds) > 0)) {
+  throw new Error("Usage: deno task compare -- PATH_OF_RQLITED [ROUNDS] [SECONDS]");
+}
+printRow("Nodes", "Workload", "Clients", "rqlite", "Dust", "Ratio", "p99 in ms, rqlite", "Dust");
+for (const [nodeCount, loads] of LOADS_BY_NODE_COUNT) {
+  const starts = [() => rqlited(nodeCount, program), () => dust(nodeCount, [])];
+  const results: Round[][] = [[], []];
+  for (let round = 0; round < Number(rounds); round++) {
+    for (const [at, start] of starts.entries()) {
+      await using cluster = await start();
+      results[at]?.push(await runRound(cluster, loads));
+    }
+  }
+  for (const [at, { title, clients }] of loads.entries()) {
+    printRow(
+      ...[nodeCount, title, clients],
+      ...cells(results, ({ figures }) => figures[at]?.perSecond, 0),
+      ...cells(results, ({ figures }) => figures[at]?.p99Ms, 1).slice(0, 2),
+    );
+  }
+  printRow(
+    ...[nodeCount, "Memory of the leader afterwards, MB", ""],
+    ...cells(results, ({ leaderMb }) => leaderMb, 0),
+    ...["", ""],
+  );
+}
