@@ -214,7 +214,8 @@ class NodejsServer implements HttpServer {
     const headers = Object.fromEntries(reply.headers);
     if (reply instanceof StreamedResponse && reply.body !== null) {
       outgoing.writeHead(reply.status, headers);
-      await send(reply.body, outgoing, request.signal);
+      const sizeBytes = Number(headers["content-length"] ?? Infinity);
+      await send(reply.body, outgoing, { closed: request.signal, sizeBytes });
     } else {
       const text = await reply.text();
       headers["content-length"] = `${Buffer.byteLength(text)}`;
@@ -244,20 +245,27 @@ class NodejsServer implements HttpServer {
 /**
  * Streams a response body. On failure the socket is destroyed, so the client sees an incomplete
  * response. `closed` is aborted when the client disconnects.
+ *
+ * The chunk that completes `sizeBytes` is sent with the end of the response. If the client had it
+ * earlier, its next request on the connection could arrive before that end, and get no response.
  */
 async function send(
   body: ReadableStream<Uint8Array>,
   outgoing: ServerResponse,
-  closed: AbortSignal,
+  { closed, sizeBytes }: { readonly closed: AbortSignal; readonly sizeBytes: number },
 ): Promise<void> {
+  let missingBytes = sizeBytes;
+  let last: Uint8Array | undefined;
   const sink = new WritableStream<Uint8Array>({
     write: async (chunk) => {
-      if (!outgoing.write(chunk)) await once(outgoing, "drain", { signal: closed });
+      missingBytes -= chunk.length;
+      if (missingBytes === 0) last ??= chunk;
+      else if (!outgoing.write(chunk)) await once(outgoing, "drain", { signal: closed });
     },
   });
   try {
     await body.pipeTo(sink, { signal: closed });
-    outgoing.end();
+    outgoing.end(last);
   } catch (error) {
     outgoing.destroy();
     if (!closed.aborted && !(error instanceof OperatingError)) throw error;
