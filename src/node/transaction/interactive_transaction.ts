@@ -67,7 +67,7 @@ export class InteractiveTransaction implements Transaction {
   #isLocked = false;
   #writes: WriteTransaction | undefined;
   #isOpen = true;
-  /** Why it was ended from outside. */
+  /** Why it was aborted, unless by its own statements. */
   #failure: OperatingError | undefined;
 
   constructor(options: InteractiveTransactionOptions) {

@@ -16,7 +16,7 @@ import { callThread } from "../thread_call.ts";
 import { BackupDownloads } from "./backup_downloads.ts";
 import { assertBackupSpace } from "./backup_space.ts";
 import type { BackupJob, BackupReply } from "./backup_worker.ts";
-import type { CopiedState } from "../storage/copy_thread.ts";
+import type { CopiedState } from "../storage/copied_state.ts";
 import { fileStream } from "./file_stream.ts";
 import { BACKUPS_AT_ONCE_MAX } from "../limits.ts";
 import { makeBackupFolder, removeUnused } from "../storage/state_folders.ts";

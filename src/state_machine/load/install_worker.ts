@@ -7,9 +7,7 @@
  */
 import { copyFileSync, linkSync, realpathSync } from "node:fs";
 import { assert } from "../../base/assert.ts";
-import { entryChainText } from "../../base/entry_chain.ts";
 import { OperatingError } from "../../base/errors.ts";
-import { encodeMemberTable } from "../../command/member_table.ts";
 import type { ApplyEntry, EntryResult } from "../../node/ports.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
@@ -18,8 +16,8 @@ import { setSwitches } from "../../sqlite/settings.ts";
 import { quoteName } from "../backup/sql_literal.ts";
 import { BUSY_TIMEOUT_MS } from "../limits.ts";
 import { SYSTEM_TABLE_PREFIX } from "../sql/sql_authorizer.ts";
+import { type CopiedState, copiedState } from "../storage/copied_state.ts";
 import { writeCopyChecksum } from "../storage/copy_checksum.ts";
-import type { CopiedState } from "../storage/copy_thread.ts";
 import {
   type GenerationPlace,
   prepareGeneration,
@@ -47,7 +45,7 @@ export interface InstallJob extends GenerationPlace {
 export type InstallReply =
   | {
     readonly kind: "installed";
-    readonly state: Omit<CopiedState, "kind">;
+    readonly state: CopiedState;
     readonly result: EntryResult | undefined;
   }
   | FailedReply;
@@ -108,22 +106,12 @@ function applyEntry(library: Library, { path, name, entry }: InstallJob): EntryR
 }
 
 /** Makes the file self-contained. @returns its position in the log. */
-function leaveWalMode(library: Library, path: string): Omit<CopiedState, "kind"> {
+function leaveWalMode(library: Library, path: string): CopiedState {
   using connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
   connection.exec("PRAGMA synchronous=FULL");
   const [[mode] = []] = connection.query("PRAGMA journal_mode=DELETE");
   assert(mode === "delete", "install_worker: the file is not in rollback mode");
-  const { record, identity } = readState(connection);
-  return {
-    index: record.appliedIndex,
-    term: record.appliedTerm,
-    entryChain: entryChainText(record.entryChain),
-    configuration: identity.configuration,
-    members: encodeMemberTable(identity.members),
-    featureLevel: record.featureLevel,
-    timeMs: record.lastTimeMs,
-    clusterId: identity.clusterId,
-  };
+  return copiedState(readState(connection));
 }
 
 self.onmessage = ({ data }: MessageEvent<InstallJob>) => {

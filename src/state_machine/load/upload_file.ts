@@ -36,7 +36,7 @@ export async function writeUpload(
   assertLoadSpace(folder, expectedBytes);
   const files = new DenoFileSystem();
   const file = files.createSync(path);
-  // Neither writes nor syncs are awaited: Deno buffers a chunked body without limit while it waits.
+  // A sync overlaps the next writes, because Deno buffers a chunked body while nothing reads it.
   const synced = files.openSync(path, "write");
   let syncing: Promise<PromiseSettledResult<void>[]> = Promise.resolve([]);
   let [sizeBytes, checkedBytes, syncedBytes] = [0, 0, 0];

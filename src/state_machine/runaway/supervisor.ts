@@ -46,7 +46,7 @@ const SIZE_BYTES = 24;
 /**
  * The shared memory, as three 64-bit integers: an entry's index together with its signal, the
  * memory limit of the smallest other member (0 if there is none), and the id of the interactive
- * transaction that was ended last.
+ * transaction that was aborted most recently.
  */
 export class SharedSignal {
   readonly memory: SharedArrayBuffer;

@@ -2,11 +2,9 @@
  * Copies or verifies a state file on a dedicated thread (copy_worker.ts).
  */
 import { FatalError, OperatingError } from "../../base/errors.ts";
+import type { CopiedState } from "./copied_state.ts";
 import type { CopyReply, CopyRequest } from "./copy_worker.ts";
 import { startWorker } from "../../os/deno_embedded_files.ts";
-
-/** Metadata of the copy that was made or verified. */
-export type CopiedState = Extract<CopyReply, { readonly kind: "copied" }>;
 
 /**
  * @throws {OperatingError} `disk_full`; nothing has changed.

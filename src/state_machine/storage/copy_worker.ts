@@ -4,14 +4,13 @@
  * their fsyncs must not block the writer or a reader. The thread handles one request and exits.
  */
 import { rmSync } from "node:fs";
-import { entryChainText } from "../../base/entry_chain.ts";
 import { messageOf, OperatingError } from "../../base/errors.ts";
-import { encodeMemberTable } from "../../command/member_table.ts";
 import { isOutOfFiles } from "../../os/deno_workarounds/deno_out_of_files.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
+import { type CopiedState, copiedState } from "./copied_state.ts";
 import { writeCopyChecksum } from "./copy_checksum.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
 import { isDiskFull } from "../disk_full.ts";
@@ -48,17 +47,7 @@ export type CopyTarget =
   } & GenerationPlace);
 
 export type CopyReply =
-  | {
-    readonly kind: "copied";
-    readonly index: number;
-    readonly term: number;
-    readonly entryChain: string;
-    readonly configuration: Uint8Array;
-    readonly members: Uint8Array;
-    readonly featureLevel: number;
-    readonly timeMs: number;
-    readonly clusterId: Uint8Array;
-  }
+  | CopiedState
   | { readonly kind: "disk_full"; readonly message: string }
   | {
     readonly kind: "failed";
@@ -73,18 +62,7 @@ interface State {
 }
 
 function runJob(request: CopyRequest): CopyReply {
-  const { record, identity } = runWithRetries(openLibrary(request.library), request);
-  return {
-    kind: "copied",
-    index: record.appliedIndex,
-    term: record.appliedTerm,
-    entryChain: entryChainText(record.entryChain),
-    configuration: identity.configuration,
-    members: encodeMemberTable(identity.members),
-    featureLevel: record.featureLevel,
-    timeMs: record.lastTimeMs,
-    clusterId: identity.clusterId,
-  };
+  return copiedState(runWithRetries(openLibrary(request.library), request));
 }
 
 /**
