@@ -17,14 +17,18 @@ export interface Origin {
   readonly remoteAddr: { readonly hostname: string };
 }
 
+/** Compares passwords with hashes, on this thread's behalf. */
+export type HashChecker = Pick<HashChecks, "check"> & Partial<Pick<HashChecks, "close">>;
+
 interface Hashes {
-  readonly checks: HashChecks;
+  readonly checks: HashChecker;
   /** Any hash from the file. It is computed for users without a hash, to equalize timing. */
   readonly any: string;
 }
 
 /** The users of one node. */
 export class Users {
+  readonly list: readonly User[];
   readonly #users: ReadonlyMap<string, User>;
   readonly #everybody: ReadonlySet<Permission>;
   /** Passwords known to be correct, by user name. */
@@ -32,7 +36,9 @@ export class Users {
   /** Undefined if the file contains no hashes. */
   readonly #hashes: Hashes | undefined;
 
-  constructor(users: readonly User[]) {
+  /** @param checker On an HTTP thread: the main thread's, so that its limits apply to all. */
+  constructor(users: readonly User[], checker?: HashChecker) {
+    this.list = users;
     this.#everybody = users.find(({ name }) => name === ALL_USERS)?.permissions ?? new Set();
     this.#users = new Map(
       users.filter(({ name }) => name !== ALL_USERS).map((user) => [user.name, user]),
@@ -42,7 +48,12 @@ export class Users {
       if (secret.kind === "plain") this.#verifiedPasswords.set(name, secret.password);
       else if (secret.kind === "hash") any ??= secret.hash;
     }
-    this.#hashes = any === undefined ? undefined : { checks: new HashChecks(), any };
+    this.#hashes = any === undefined ? undefined : { checks: checker ?? new HashChecks(), any };
+  }
+
+  /** Undefined if the file contains no hashes. */
+  get hashChecker(): HashChecker | undefined {
+    return this.#hashes?.checks;
   }
 
   /**
@@ -111,7 +122,7 @@ export class Users {
 
   /** Terminates the bcrypt thread. */
   close(): void {
-    this.#hashes?.checks.close();
+    this.#hashes?.checks.close?.();
   }
 
   /** Returns whether the password is correct for the named user. */

@@ -31,6 +31,8 @@ export interface Config {
     readonly allowOrigin: string | undefined;
     readonly bodyBytesMax: number;
     readonly requestsInFlightMax: number;
+    /** 0 chooses by the machine. */
+    readonly threads: number;
     readonly streamIdleMsMax: number;
     /** The file of users and permissions; undefined disables authentication. */
     readonly usersPath: string | undefined;
@@ -284,6 +286,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       allowOrigin: values["http-allow-origin"] || undefined,
       bodyBytesMax: values["http-max-body"],
       requestsInFlightMax: values["http-max-requests"],
+      threads: values["http-threads"],
       streamIdleMsMax: values["transaction-idle-timeout"],
       usersPath: values.auth || undefined,
       tls: values["http-cert"] === ""

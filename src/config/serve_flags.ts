@@ -77,6 +77,13 @@ const NODE_FLAGS = {
     max: REQUESTS_IN_FLIGHT_MAX,
     description: "Maximum number of concurrent HTTP requests; further requests get status 503",
   }),
+  "http-threads": countFlag({
+    group: HTTP,
+    initial: 0,
+    max: 64,
+    description: "Number of threads that serve HTTP; 0 for half of the cores, at most 16 and at " +
+      "most one per 512 MiB of memory",
+  }),
   "transaction-idle-timeout": durationFlag({
     group: HTTP,
     initial: "10s",

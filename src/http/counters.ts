@@ -1,7 +1,8 @@
 /**
  * Counters of the HTTP API since process start, for /debug/vars (with rqlite's names) and /metrics.
+ * Each thread counts in shared memory of its own, and the main thread reports the sums.
  */
-import { Histogram } from "../telemetry/histogram.ts";
+import { Histogram, HISTOGRAM_CELLS } from "../telemetry/histogram.ts";
 import { counter, metricText } from "../telemetry/prometheus.ts";
 
 /** In output order. */
@@ -29,48 +30,80 @@ const COUNTER_NAMES = [
   "auth_fail",
 ] as const;
 
-/** The endpoints that run SQL. */
-type SqlEndpoint = "execute" | "query" | "request" | "pipeline";
+const SQL_ENDPOINTS = ["execute", "query", "request", "pipeline"] as const;
+
+type SqlEndpoint = typeof SQL_ENDPOINTS[number];
 
 export type CounterName = typeof COUNTER_NAMES[number];
 
-export class Counters {
-  readonly #values = new Map<CounterName, number>(COUNTER_NAMES.map((name) => [name, 0]));
+/** The memory holds the counters, then one histogram for each endpoint that runs SQL. */
+const CELL_COUNT = COUNTER_NAMES.length + SQL_ENDPOINTS.length * HISTOGRAM_CELLS;
+const PLACES = new Map(COUNTER_NAMES.map((name, place) => [name, place]));
 
-  readonly #durations: Readonly<Record<SqlEndpoint, Histogram>> = {
-    execute: new Histogram(),
-    query: new Histogram(),
-    request: new Histogram(),
-    pipeline: new Histogram(),
-  };
+export class Counters {
+  readonly #cells: Float64Array;
+  readonly #durations: ReadonlyMap<SqlEndpoint, Histogram>;
+  readonly #threads: Float64Array[] = [];
+
+  /** @param memory from `addThread`, on an HTTP thread. */
+  constructor(memory: SharedArrayBuffer = allocate()) {
+    this.#cells = new Float64Array(memory);
+    this.#durations = histogramsIn(this.#cells);
+  }
+
+  /** Returns the memory for another thread's counters, which the reports then include. */
+  addThread(): SharedArrayBuffer {
+    const memory = allocate();
+    this.#threads.push(new Float64Array(memory));
+    return memory;
+  }
 
   /** Increments a counter. */
   add(name: CounterName): void {
-    this.#values.set(name, (this.#values.get(name) ?? 0) + 1);
+    const place = PLACES.get(name) ?? 0;
+    this.#cells[place] = (this.#cells[place] ?? 0) + 1;
   }
 
   /** Records the latency from receiving a request to the start of its response. */
   recordLatency(endpoint: SqlEndpoint, durationMs: number): void {
-    this.#durations[endpoint].observe(durationMs);
+    this.#durations.get(endpoint)?.observe(durationMs);
   }
 
   /** All counters by name. */
   stats(): { readonly [name: string]: number } {
-    return Object.fromEntries(this.#values);
+    const sums = this.#sums();
+    return Object.fromEntries(COUNTER_NAMES.map((name, place) => [name, sums[place] ?? 0]));
   }
 
   /** All counters and latency histograms, in Prometheus text format. */
   metricsText(): string {
-    const counters = [...this.#values].map(([name, value]) =>
+    const counters = Object.entries(this.stats()).map(([name, value]) =>
       counter(`dust_http_${name}_total`, value, `The ${name} counter of /debug/vars`)
     );
     return counters.join("") + metricText({
       name: "dust_http_request_seconds",
       type: "histogram",
       help: "Time from receiving a request to the start of its response",
-      samples: Object.entries(this.#durations).flatMap(([endpoint, histogram]) =>
+      samples: [...histogramsIn(this.#sums())].flatMap(([endpoint, histogram]) =>
         histogram.samples({ endpoint })
       ),
     });
   }
+
+  #sums(): Float64Array {
+    return this.#cells.map((own, place) =>
+      this.#threads.reduce((sum, cells) => sum + (cells[place] ?? 0), own)
+    );
+  }
+}
+
+function allocate(): SharedArrayBuffer {
+  return new SharedArrayBuffer(CELL_COUNT * Float64Array.BYTES_PER_ELEMENT);
+}
+
+function histogramsIn(cells: Float64Array): ReadonlyMap<SqlEndpoint, Histogram> {
+  return new Map(SQL_ENDPOINTS.map((endpoint, place) => {
+    const start = COUNTER_NAMES.length + place * HISTOGRAM_CELLS;
+    return [endpoint, new Histogram(cells.subarray(start, start + HISTOGRAM_CELLS))];
+  }));
 }

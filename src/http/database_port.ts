@@ -45,6 +45,9 @@ export interface DatabasePort {
   cancel(id: number): void;
 }
 
+/** The part that /db/execute, /db/query and /db/request need. */
+export type DataPort = Pick<DatabasePort, "execute" | "query" | "request" | "cancel">;
+
 /** What the streams of libSQL clients need. Its members throw `not_ready` during startup. */
 export interface StreamsPort {
   readonly nodeId: number;

@@ -104,6 +104,8 @@ export interface EventLoopListener extends ReplicaListener {
   onMembersChanged?(): void;
   /** Applied entries that a peer needs are unreadable; `damage` says why. Called repeatedly. */
   onLogDamaged?(damage: string): void;
+  /** The core has taken the input of a turn. Its messages have not been sent yet. */
+  onStepped?(): void;
   /** Called about every TICK_MS with the monotonic time, to expire deadlines. */
   onTick(nowMs: number): void;
   onFatal(error: unknown): void;
@@ -357,6 +359,7 @@ export class EventLoop {
     if (isTick) this.#tick();
     this.#membershipGate.proposeWaiting(this.proposals);
     if (isTick || this.#peers?.slowsWrites !== true) this.#proposeQueued({ isTick });
+    this.#listener.onStepped?.();
     while (this.#raft.hasReady()) this.#handle(this.#raft.ready());
     this.#commitNotice.onTurn();
     this.#fetchWanted();

@@ -97,6 +97,8 @@ export interface NodeObserver extends ReplicaListener {
   /** The known leader or this node's role has changed. */
   onRoleChanged?(): void;
   onMembersChanged?(): void;
+  /** Which reads need no confirmation may have changed. Other nodes cannot know that yet. */
+  onReadRulesChanged?(): void;
   /** This node obeys a decision on a long or blocked entry (A4). */
   onDecision?(decision: Decision): void;
   /** Applied entries that a peer needs are unreadable; `damage` says why. Called repeatedly. */
@@ -172,6 +174,7 @@ export class Node {
         onLogDamaged: (damage) => {
           for (const observer of this.#observers) observer.onLogDamaged?.(damage);
         },
+        onStepped: () => this.#onReadRulesChanged(),
         onTick: (nowMs) => this.#onTick(nowMs),
         onFatal,
       },
@@ -541,11 +544,19 @@ export class Node {
    * weak read.
    */
   get hasRecentQuorum(): boolean {
+    const untilMs = this.#quorumUntilMs;
+    return untilMs === Infinity || this.#options.clock.monotonicMs() < untilMs;
+  }
+
+  /** Until when, on the monotonic clock, `mayReadWeakly` holds unless something changes. */
+  get weakReadsUntilMs(): number {
+    return this.#ready ? this.#quorumUntilMs : -Infinity;
+  }
+
+  get #quorumUntilMs(): number {
     // The transferee campaigns immediately, and may already have committed writes.
-    if (this.#loop.raft.state.transferee !== NO_NODE) return false;
-    const confirmedMs = this.#loop.quorum.confirmedMs(this.#loop.configuration, this.id);
-    if (confirmedMs === Infinity) return this.isLeader;
-    return this.isLeader && this.#options.clock.monotonicMs() - confirmedMs < ELECTION_TIMEOUT_MS;
+    if (!this.isLeader || this.#loop.raft.state.transferee !== NO_NODE) return -Infinity;
+    return this.#loop.quorum.confirmedMs(this.#loop.configuration, this.id) + ELECTION_TIMEOUT_MS;
   }
 
   /**
@@ -670,6 +681,7 @@ export class Node {
       !this.isQuarantined;
     if (hasOwnTerm && this.isLeader) this.#missed.onLeading(this.#loop.raft.term);
     this.#ready = hasOwnTerm && this.#missed.isCaughtUp;
+    this.#onReadRulesChanged();
     if (hasOwnTerm && !this.#ready) this.#missed.ask();
     if (!this.#ready) return;
     for (const resolve of this.#onReady.splice(0)) resolve();
@@ -692,6 +704,10 @@ export class Node {
 
   #onMembersChanged(): void {
     for (const observer of this.#observers) observer.onMembersChanged?.();
+  }
+
+  #onReadRulesChanged(): void {
+    for (const observer of this.#observers) observer.onReadRulesChanged?.();
   }
 
   #shareLimits(): void {

@@ -9,11 +9,13 @@ import type { SocketUpgrade } from "./websocket.ts";
 const IDLE_SECONDS_MAX = 120;
 
 /** Accepts a handshake. @throws {OperatingError} `bad_request` if it is malformed. */
-export function upgradeRequest(request: Request, { protocol, onOpen }: SocketUpgrade): Response {
+export function upgradeRequest(request: Request, upgrade: SocketUpgrade): Response {
+  const { protocol, onOpen, onFailure } = upgrade;
   const { socket, response } = accept(request);
   // Deno's own `protocol` option fails on a list without spaces, which the `ws` package sends.
   if (protocol !== undefined) response.headers.set("sec-websocket-protocol", protocol);
   socket.binaryType = "arraybuffer";
+  socket.onclose = socket.onerror = () => onFailure?.();
   socket.onopen = () => {
     const listener = onOpen({
       get bufferedAmount() {

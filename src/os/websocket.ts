@@ -25,4 +25,6 @@ export interface SocketUpgrade {
   /** A server that can, stops reading a longer message. The listener must check the size too. */
   readonly messageBytesMax: number;
   readonly onOpen: (socket: ServerSocket) => SocketListener;
+  /** `Deno.serve` calls this instead of `onOpen` if the connection fails during the handshake. */
+  readonly onFailure?: () => void;
 }

@@ -5,17 +5,26 @@
 import { isLoopback } from "../config/address.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
-import { HttpApi } from "../http/http_api.ts";
+import { HttpApi, type HttpApiOptions } from "../http/http_api.ts";
 import { type HttpServer, type ServerCertificate, startHttpServer } from "../http/server/server.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
+import { memoryBytesMax } from "../os/deno_memory.ts";
 import type { TlsFiles, TlsMaterial } from "../transport/tls/tls_files.ts";
 import { crash } from "./crash.ts";
+import type { HttpThreads } from "./http_threads/http_threads.ts";
+import { httpThreadCount } from "./http_threads/thread_count.ts";
 import type { NodeParts } from "./node_start.ts";
 
 /** Flags whose value (a URL or inline settings) may contain a secret, and its replacement. */
 const SECRET_FLAG = /^--?(?:cdc|disco)-config$/;
 const SECRET_ARGUMENT = /^(--?(?:cdc|disco)-config=).*/s;
 const HIDDEN = "...";
+
+export interface HttpPort {
+  readonly server: HttpServer;
+  /** The same object as `server` if there are several HTTP threads. */
+  readonly threads?: HttpThreads;
+}
 
 /** Loads the HTTPS certificate, if any. @throws {FatalError} (1) if it is invalid. */
 export async function loadHttpTls({ http }: Config): Promise<TlsFiles | undefined> {
@@ -34,13 +43,13 @@ export async function loadHttpTls({ http }: Config): Promise<TlsFiles | undefine
 export async function listenForClients(
   parts: NodeParts,
   tls: TlsFiles | undefined,
-): Promise<HttpServer | undefined> {
+): Promise<HttpPort | undefined> {
   const { config: { http }, clock, logger } = parts;
   try {
-    const server = await startServer(parts, tls && pemOf(tls.material));
-    tls?.onChange((material) => server.updateCertificates(pemOf(material)));
+    const port = await startServer(parts, tls && pemOf(tls.material));
+    tls?.onChange((material) => port.server.updateCertificates(pemOf(material)));
     tls?.startReloading({ clock, logger, onBug: crash });
-    return server;
+    return port;
   } catch (error) {
     if (!(error instanceof Error)) throw error;
     logger.error("Cannot listen for clients", { address: http.listen.text, error });
@@ -56,10 +65,10 @@ export function withoutSecrets(args: readonly string[]): readonly string[] {
 }
 
 async function startServer(
-  { config: { http, ...config }, access, service, clock }: NodeParts,
+  { config: { http, ...config }, access, service, clock, logger }: NodeParts,
   certificate: ServerCertificate | undefined,
-): Promise<HttpServer> {
-  const api = new HttpApi({
+): Promise<HttpPort> {
+  const apiOptions: HttpApiOptions = {
     database: service.database,
     admin: service,
     clock,
@@ -77,15 +86,26 @@ async function startServer(
     requestsInFlightMax: http.requestsInFlightMax,
     commandLine: withoutSecrets(Deno.args),
     crash,
-  });
+  };
   const { host: hostname, port } = http.listen;
-  const options = { api, hostname, port, certificate, clock, crash };
+  const options = { api: new HttpApi(apiOptions), hostname, port, certificate, clock, crash };
+  const { count, warning } = httpThreadCount(http, {
+    os: Deno.build.os,
+    cores: navigator.hardwareConcurrency,
+    memoryBytes: memoryBytesMax(),
+  });
+  if (warning !== undefined) logger.warn(warning);
+  if (count > 1) {
+    const { HttpThreads } = await import("./http_threads/http_threads.ts");
+    const threads = await HttpThreads.start({ ...options, apiOptions, count });
+    return { server: threads, threads };
+  }
   if (http.clientCertificates === undefined && !http.acceptsUpgrades) {
-    return startHttpServer(options);
+    return { server: startHttpServer(options) };
   }
   // Imported lazily: only client certificates and protocol upgrades need it.
   const { startNodejsServer } = await import("../http/server/nodejs_server.ts");
-  return await startNodejsServer({ ...options, clients: http.clientCertificates });
+  return { server: await startNodejsServer({ ...options, clients: http.clientCertificates }) };
 }
 
 /** The host names that browsers may use. Undefined if the API is open to other hosts or origins. */

@@ -35,6 +35,7 @@ import {
   singleNodeInitialization,
 } from "./data_directory/data_directory.ts";
 import type { DatabaseService } from "./database_service.ts";
+import type { HttpThreads } from "./http_threads/http_threads.ts";
 import { type Discovery, fixedAddresses } from "../discovery/discovery.ts";
 import { ClusterBootstrap, deletePromise, hasProposed } from "./bootstrap/cluster_bootstrap.ts";
 import { joinCluster } from "./bootstrap/join.ts";
@@ -100,6 +101,8 @@ export interface NodeParts {
   readonly ownBuild: OwnBuild;
   /** The configured SQLite extensions, in the format of command/extension_list.ts. */
   readonly extensions: string;
+  /** Absent if the main thread serves HTTP. */
+  readonly httpThreads?: HttpThreads | undefined;
 }
 
 export interface RunningNode {
@@ -422,6 +425,12 @@ export class NodeStart {
       cluster: view,
       loads,
     });
+    const { httpThreads } = this.#parts;
+    if (httpThreads !== undefined) {
+      // The first read goes to the main thread, because /readyz depends on whether there was one.
+      httpThreads.permitReads(node, () => service.database.hasQueried);
+      data.stateMachine.shareReads(httpThreads);
+    }
     service.setPeers(() => port.peers().map(peerStatusTree));
     service.setReplicas(cluster.replicas);
     service.setLoadProgress(cluster.loadProgress);

@@ -122,13 +122,14 @@ async function runUntilStopped(
     ownBuild,
     extensions: await openExtensions(config, sqlite.library),
   };
-  const server = await listenForClients(parts, tls);
-  if (server === undefined) return 1;
-  let running = await new NodeStart(parts).run();
+  const port = await listenForClients(parts, tls);
+  if (port === undefined) return 1;
+  const { server, threads: httpThreads } = port;
+  let running = await new NodeStart({ ...parts, httpThreads }).run();
   if (running?.isRemoved === true && discovery.isConfigured) {
     // The node learned of its removal during startup. With -join it rejoins as a new member (M4).
     await closeNode(running, { logger, clock });
-    running = await new NodeStart(parts).run();
+    running = await new NodeStart({ ...parts, httpThreads }).run();
   }
   const maintenance = new MaintenanceScheduler({ ...config.maintenance, clock, logger });
   let [backups, changes, maintaining] = [Promise.resolve(), Promise.resolve(), Promise.resolve()];

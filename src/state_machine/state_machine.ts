@@ -61,6 +61,7 @@ import { type AppliedReply, unpackResults, type WriterState } from "./writer/wri
 import { LoadFiles } from "./load/load_files.ts";
 import type { LiveState } from "./live_state.ts";
 import { DISK_FULL_REASON } from "./writer/open_transaction.ts";
+import type { OutsideReaders } from "./reader/shared_file.ts";
 import { liveFileBytes, Spill } from "./storage/spill.ts";
 import { startThreads, type StateMachineOptions, type Threads } from "./state_threads.ts";
 import { startWriterWorker } from "./writer/writer_thread.ts";
@@ -90,6 +91,7 @@ export class StateMachine implements StateMachinePort {
   readonly loads: LoadFiles;
   readonly #pending: PendingWrite;
   readonly #spill: Spill;
+  #outsideReaders: OutsideReaders | undefined;
   #batchesInFlight = 0;
   /** Tail of the queue that keeps batches in order. Resolves once the last queued batch is sent. */
   #turn: Promise<void> | undefined;
@@ -178,6 +180,17 @@ export class StateMachine implements StateMachinePort {
   get isReading(): boolean {
     const { pool, shortReads } = this.#threads;
     return pool.inFlight + shortReads.waiting > 0;
+  }
+
+  /** Lets other threads read the live file. Call this before the first `apply`. */
+  shareReads(readers: OutsideReaders): void {
+    this.#outsideReaders = readers;
+    this.#openOutsideReaders();
+  }
+
+  #openOutsideReaders(): void {
+    const { sharedFile } = this.#threads;
+    if (sharedFile !== undefined) this.#outsideReaders?.open(sharedFile, this.#options.onFatal);
   }
 
   async apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome> {
@@ -491,6 +504,7 @@ export class StateMachine implements StateMachinePort {
   async #closeThreads(): Promise<void> {
     const { scans, comparisons, shortReads, snapshots, pool, writer } = this.#threads;
     shortReads.close();
+    await this.#outsideReaders?.close();
     await snapshots.close();
     await scans.close();
     await comparisons.close();
@@ -515,6 +529,7 @@ export class StateMachine implements StateMachinePort {
     const start = (): Promise<Threads> => startThreads({ ...options, writer: startWriterWorker() });
     this.#threads = await this.#files.lend(start, (started) => started);
     this.#applied = mergeWriterState(this.#applied, this.#threads.state);
+    this.#openOutsideReaders();
   }
 
   /** Copies the live file, which is not replaced until the copy finishes. */
@@ -613,6 +628,7 @@ export class StateMachine implements StateMachinePort {
     this.#threads.scans.abandon();
     this.#threads.comparisons.abandon();
     this.#threads.shortReads.close();
+    await this.#outsideReaders?.close();
     await this.#threads.snapshots.close();
     await this.#threads.pool.close();
     this.#threads.writer.end();

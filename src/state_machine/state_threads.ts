@@ -11,7 +11,8 @@ import { type LoadedExtensions, loadExtensionsOf } from "./extensions/extensions
 import { ReadGate } from "./reader/read_gate.ts";
 import { ReadSnapshots } from "./reader/read_snapshots.ts";
 import { ReaderPool } from "./reader/reader_pool.ts";
-import { ShortReads } from "./reader/short_reads.ts";
+import type { SharedFile } from "./reader/shared_file.ts";
+import { ShortReads, shortReadThreads } from "./reader/short_reads.ts";
 import type { CrashRecords } from "./runaway/crash_records.ts";
 import type { PendingWrite } from "./runaway/pending_write.ts";
 import type { LongWriteReport } from "./runaway/supervisor.ts";
@@ -40,6 +41,8 @@ export interface Threads {
   readonly pool: ReaderPool;
   /** Runs on the main thread, in front of the pool. */
   readonly shortReads: ShortReads;
+  /** Undefined if short reads are not possible. */
+  readonly sharedFile: SharedFile | undefined;
   readonly snapshots: ReadSnapshots;
   /** Every read of the file must pass this gate first. */
   readonly gate: ReadGate;
@@ -97,11 +100,13 @@ export async function startThreads(
   const signal = pending.signal.memory;
   const opening = { kind: "open", ...file, gate, watch, signal, mailbox, poisonIndexes } as const;
   const { state } = await writer.ask("opened", (id) => ({ ...opening, id }));
+  const readingThreads = shortReadThreads(live, extensions.list);
   const shortReads = new ShortReads({
     ...{ live, pool, clock, files, onFatal },
-    extensions: extensions.list,
+    isPossible: readingThreads === "all",
     gate: readGate,
   });
   const threads = { writer, pool, shortReads, snapshots, gate: readGate, comparisons, scans };
-  return { ...threads, state, extensions };
+  const sharedFile = readingThreads === "none" ? undefined : { location, path, gate };
+  return { ...threads, sharedFile, state, extensions };
 }

@@ -6,24 +6,30 @@ import type { Labels, Sample } from "./prometheus.ts";
 /** Upper bounds of the buckets: from an fsync on a fast disk to a request close to its timeout. */
 const BOUNDS_MS = [0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];
 
+/** The numbers in a histogram: a count per bound, one for longer durations, and the sum. */
+export const HISTOGRAM_CELLS = BOUNDS_MS.length + 2;
+const SUM = HISTOGRAM_CELLS - 1;
+
 /** Accumulates durations for the life of the process. */
 export class Histogram {
-  /** One count per bound, plus one for durations above all bounds. */
-  readonly #counts = new Array<number>(BOUNDS_MS.length + 1).fill(0);
-  #sumMs = 0;
+  readonly #cells: Float64Array;
+
+  constructor(cells: Float64Array = new Float64Array(HISTOGRAM_CELLS)) {
+    this.#cells = cells;
+  }
 
   /** `durationMs` must not be negative. */
   observe(durationMs: number): void {
     let place = 0;
     while (durationMs > (BOUNDS_MS[place] ?? Infinity)) place += 1;
-    this.#counts[place] = (this.#counts[place] ?? 0) + 1;
-    this.#sumMs += durationMs;
+    this.#cells[place] = (this.#cells[place] ?? 0) + 1;
+    this.#cells[SUM] = (this.#cells[SUM] ?? 0) + durationMs;
   }
 
   /** The cumulative buckets, the sum and the count, in seconds, each with `labels`. */
   samples(labels: Labels = {}): Sample[] {
     let count = 0;
-    const buckets = this.#counts.map((each, place) => {
+    const buckets = Array.from(this.#cells.subarray(0, SUM), (each, place) => {
       count += each;
       const bound = BOUNDS_MS[place];
       const le = bound === undefined ? "+Inf" : String(bound / 1000);
@@ -31,7 +37,7 @@ export class Histogram {
     });
     return [
       ...buckets,
-      { suffix: "_sum", labels, value: this.#sumMs / 1000 },
+      { suffix: "_sum", labels, value: (this.#cells[SUM] ?? 0) / 1000 },
       { suffix: "_count", labels, value: count },
     ];
   }

@@ -1,19 +1,19 @@
 /**
  * /db/execute, /db/query, /db/request and /db/sql. Turns the body and options into a call to
- * `DatabasePort`. Responses are built in response/data_responses.ts. Statements are parsed behind
- * the port, except for queued writes.
+ * `DataPort`. Responses are built in response/data_responses.ts. Statements are parsed behind the
+ * port.
  */
-import { notLeader, OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import type { BodyText, MixedRequest, QueryRequest, RequestBody } from "../../command/request.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Counters } from "../counters.ts";
 import type { DataResponses } from "../response/data_responses.ts";
-import type { AdminPort, DatabasePort } from "../database_port.ts";
+import type { DataPort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
-import type { ClientRequest, Exchange } from "../exchange.ts";
+import type { ClientRequest, Endpoint, Exchange, Routes } from "../exchange.ts";
 import { goString } from "../response/go_json.ts";
 import { idempotencyKey } from "../request/idempotency_key.ts";
 import {
@@ -23,58 +23,44 @@ import {
 } from "../limits.ts";
 import { READ_LEVELS, type RequestOptions } from "../request/query_string.ts";
 import type { BodyReader, ReadBody } from "../request/request_body.ts";
-import type { Responses } from "../response/responses.ts";
-import type { WriteQueue } from "../write_queue.ts";
+import { JSON_TYPE } from "../response/responses.ts";
 
 /** The endpoints that run a client's SQL. */
 export class DataEndpoints {
-  readonly #database: DatabasePort;
-  readonly #admin: AdminPort;
+  readonly #database: DataPort;
   readonly #clock: Clock;
-  readonly #responses: Responses;
   readonly #dataResponses: DataResponses;
   readonly #bodies: BodyReader;
   readonly #counters: Counters;
-  readonly #queue: WriteQueue;
   readonly #disconnects: DelayedCalls;
   readonly #nextId: () => number;
 
   constructor(options: {
-    readonly database: DatabasePort;
-    readonly admin: AdminPort;
+    readonly database: DataPort;
     readonly clock: Clock;
-    readonly responses: Responses;
     readonly dataResponses: DataResponses;
     readonly bodies: BodyReader;
     readonly counters: Counters;
-    readonly queue: WriteQueue;
     /** Generates the ids by which database requests can be canceled. */
     readonly nextId: () => number;
   }) {
     const { clock } = options;
     this.#nextId = options.nextId;
     this.#database = options.database;
-    this.#admin = options.admin;
     this.#clock = clock;
-    this.#responses = options.responses;
     this.#dataResponses = options.dataResponses;
     this.#bodies = options.bodies;
     this.#counters = options.counters;
-    this.#queue = options.queue;
     this.#disconnects = new DelayedCalls({ clock, delayMs: DISCONNECT_WATCH_DELAY_MS });
   }
 
-  /** POST /db/execute. */
+  /** POST /db/execute without `queue`. */
   async execute(exchange: Exchange): Promise<Response> {
     const { options, request } = exchange;
     this.#counters.add("executions");
     const idempotency = idempotencyKey(request);
-    if (options.queue && idempotency !== undefined) {
-      throw new OperatingError("bad_request", "Cannot queue a write that has an Idempotency-Key");
-    }
-    const body = await this.#readStatements(request);
+    const body = await readStatements(this.#bodies, request);
     try {
-      if (options.queue) return await this.#enqueue(exchange, body.text);
       const statements = statementsBody(request, body.text);
       const work = { body: statements, level: undefined };
       const redirected = options.redirect
@@ -131,11 +117,6 @@ export class DataEndpoints {
     }
   }
 
-  /** Reads the body of /db/execute or /db/query, which may be JSON or plain SQL. */
-  #readStatements(request: ClientRequest): Promise<ReadBody> {
-    return isPlainText(request) ? this.#bodies.readComplete(request) : this.#bodies.read(request);
-  }
-
   #echoStatements(exchange: Exchange, body: RequestBody): Response {
     try {
       if (body.text.length > LARGE_BODY_CHARACTERS) {
@@ -187,7 +168,7 @@ export class DataEndpoints {
     const read = request.method === "GET"
       ? { text: options.q ?? "", sizeBytes: 0 }
       : endpoint === "query"
-      ? await this.#readStatements(request)
+      ? await readStatements(this.#bodies, request)
       : await this.#bodies.read(request);
     const id = this.#nextId();
     const onDisconnect = (): void => this.#database.cancel(id);
@@ -218,25 +199,26 @@ export class DataEndpoints {
   #recordLatency(endpoint: "execute" | "query" | "request", { startedMs }: Exchange): void {
     this.#counters.recordLatency(endpoint, this.#clock.monotonicMs() - startedMs);
   }
+}
 
-  async #enqueue(exchange: Exchange, text: BodyText): Promise<Response> {
-    const { wait, noLeader, timeoutMs } = exchange.options;
-    this.#counters.add("queued_executions");
-    if (!noLeader && !(await this.#admin.hasLeader({ timeoutMs }))) {
-      throw notLeader();
-    }
-    const credentials = exchange.sender?.credentials;
-    const queued = await this.#queue.submit({ text, wait, timeoutMs, credentials });
-    if (wait) {
-      this.#counters.add("queued_executions_wait");
-      if (!(await this.#queue.written(queued, { timeoutMs }))) {
-        this.#counters.add("queued_executions_wait_timeout");
-        return this.#responses.error({ status: 408, message: "queue wait timeout" });
-      }
-    }
-    const { sequenceNumber } = queued;
-    return this.#dataResponses.envelope(exchange, { results: "[]", sequenceNumber });
-  }
+/** Adds the routes that every HTTP thread serves. `execute` handles /db/execute. */
+export function addDataRoutes(
+  routes: Routes,
+  data: DataEndpoints,
+  execute: Endpoint["handle"] = (each) => data.execute(each),
+): Routes {
+  const contentType = JSON_TYPE;
+  const post = ["POST"];
+  const getAndPost = ["GET", "POST"];
+  return routes
+    .prefix("/db/execute", { methods: post, contentType, handle: execute })
+    .prefix("/db/query", { methods: getAndPost, contentType, handle: (each) => data.query(each) })
+    .prefix("/db/request", { methods: post, contentType, handle: (each) => data.request(each) });
+}
+
+/** Reads the body of /db/execute or /db/query, which may be JSON or plain SQL. */
+export function readStatements(bodies: BodyReader, request: ClientRequest): Promise<ReadBody> {
+  return isPlainText(request) ? bodies.readComplete(request) : bodies.read(request);
 }
 
 function isPlainText(request: ClientRequest): boolean {

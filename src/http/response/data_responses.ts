@@ -24,7 +24,7 @@ import type { Responses } from "./responses.ts";
  * sent as an envelope with status 200 (error_response.ts).
  */
 export class DataResponses {
-  readonly #admin: AdminPort;
+  readonly #admin: Pick<AdminPort, "leaderUrlFor">;
   readonly #clock: Clock;
   readonly #responses: Responses;
   readonly #counters: Counters;
@@ -33,7 +33,7 @@ export class DataResponses {
   readonly #longTexts = new LongTexts();
 
   constructor(options: {
-    readonly admin: AdminPort;
+    readonly admin: Pick<AdminPort, "leaderUrlFor">;
     readonly clock: Clock;
     readonly responses: Responses;
     readonly counters: Counters;

@@ -12,7 +12,7 @@ import type { Clock } from "../../os/clock.ts";
 import { endConnections } from "../../os/deno_workarounds/deno_connections.ts";
 import { isOutOfFiles } from "../../os/deno_workarounds/deno_out_of_files.ts";
 import { HangUpPoller, WatchedClient } from "./hangup_poller.ts";
-import type { HttpApi } from "../http_api.ts";
+import type { Client } from "../exchange.ts";
 
 /** The server's certificate and its private key, PEM. */
 export interface ServerCertificate {
@@ -21,6 +21,13 @@ export interface ServerCertificate {
   readonly key: string;
   /** The CAs for client certificates, if those are required; undefined for Deno's trust store. */
   readonly clientAuthorities?: string | undefined;
+}
+
+/** What a server needs of `HttpApi`. */
+export interface ServedApi {
+  handle(request: Request, client: Required<Client>): Promise<Response>;
+  onShutdown(): Promise<void>;
+  closeSockets(reason: string): Promise<void>;
 }
 
 /** A running server. */
@@ -46,12 +53,14 @@ const LISTEN_RETRY_MS = 100;
  * @throws {Deno.errors.AddrInUse} or another system error, if it cannot listen.
  */
 export function startHttpServer(options: {
-  readonly api: HttpApi;
+  readonly api: ServedApi;
   readonly hostname: string;
   /** 0 picks a free port. */
   readonly port: number;
   /** Undefined for plain HTTP. */
   readonly certificate?: ServerCertificate | undefined;
+  /** Other threads listen on the same port. */
+  readonly sharesPort?: boolean;
   readonly clock: Clock;
   readonly crash: (error: unknown) => void;
 }): HttpServer {
@@ -111,18 +120,20 @@ class RestartingServer implements HttpServer {
   }
 
   #listen(port: number): Deno.HttpServer<Deno.NetAddr> {
-    const { hostname } = this.#options;
+    const { hostname, sharesPort = false } = this.#options;
     // With `reusePort`, Deno.serve would not fail if another process is using the port.
-    if (this.#certificate !== undefined && port !== 0) Deno.listen({ hostname, port }).close();
+    const needsProbe = this.#certificate !== undefined && port !== 0 && !sharesPort;
+    if (needsProbe) Deno.listen({ hostname, port }).close();
     return this.#serve(port);
   }
 
   #serve(port: number): Deno.HttpServer<Deno.NetAddr> {
-    const { api, hostname, crash } = this.#options;
+    const { api, hostname, sharesPort = false, crash } = this.#options;
     const connections = new AbortController();
     const server = Deno.serve({
       hostname,
       port,
+      reusePort: sharesPort,
       ...tlsOptions(this.#certificate),
       signal: connections.signal,
       onListen: () => {},

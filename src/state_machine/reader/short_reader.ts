@@ -1,6 +1,6 @@
 /**
- * Runs short reads on the main thread's own connection, under strict time limits, because all other
- * work of the node waits meanwhile. short_reads.ts decides which reads come here, and when.
+ * Runs short reads on the calling thread's own connection, under strict time limits, because its
+ * other work waits meanwhile. short_reads.ts decides which reads come here, and when.
  */
 import { OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
@@ -41,10 +41,10 @@ export interface ShortRead {
 export type ShortReadOutcome = QueryOutcome | OperatingError | undefined;
 
 interface ShortReaderOptions {
-  readonly live: LiveState;
+  readonly live: Pick<LiveState, "library" | "path">;
   readonly clock: Clock;
   /** Lends the file descriptors that opening the connection needs. */
-  readonly files: FileReserve;
+  readonly files?: FileReserve;
 }
 
 interface Opened {
@@ -121,7 +121,7 @@ export class ShortReader {
       return isInTime;
     };
     const open = (): SqlSession => openReader(library, { path, shouldContinue });
-    const session = files.lend(open, () => Promise.resolve());
+    const session = files?.lend(open, () => Promise.resolve()) ?? open();
     const passToPool = (): never => {
       // Lift the deadline, so that ending the read transaction is not interrupted.
       this.#untilMs = Infinity;

@@ -1,11 +1,8 @@
 /**
- * Serves short reads on the main thread, because a round trip to a reader thread costs more than a
- * point read. Reads that arrive in one turn of the event loop run together at its end, in one read
- * transaction. Running each on arrival, between requests, was measured to take twice as long.
- *
- * A read that turns out to be long restarts on a reader thread. All reads go to reader threads when
- * they might not be interruptible: with SQLite extensions, with an unpinned SQLite build, or when
- * the file is on disk.
+ * Serves short reads on the thread that received them, because a round trip to a reader thread costs
+ * more than a point read. Reads that arrive in one turn of the event loop run together at its end,
+ * in one read transaction. Running each on arrival, between requests, was measured to take twice as
+ * long. A read that turns out to be long restarts on a reader thread.
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -17,39 +14,47 @@ import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts
 import { SHORT_READ_CHARACTERS_MAX } from "../limits.ts";
 import type { LiveState } from "../live_state.ts";
 import type { ReadGate } from "./read_gate.ts";
-import type { ReaderPool } from "./reader_pool.ts";
 import type { ShortRead, ShortReader, ShortReadOutcome } from "./short_reader.ts";
 
-interface Waiting extends ShortRead {
-  readonly resolve: (outcome: QueryOutcome | Promise<QueryOutcome>) => void;
+interface Waiting<Other> extends ShortRead {
+  readonly resolve: (outcome: QueryOutcome | Promise<Other>) => void;
   readonly reject: (error: unknown) => void;
 }
 
-export interface ShortReadsOptions {
-  readonly live: LiveState;
-  /** The SQLite extensions that the database uses. */
-  readonly extensions: string;
+/** `Other` is the outcome of a read that is not short. */
+export interface ShortReadsOptions<Other> {
+  readonly live: Pick<LiveState, "library" | "path">;
+  /** If false, all reads go to `pool`. */
+  readonly isPossible: boolean;
   readonly gate: ReadGate;
   /** Runs the reads that are not short. */
-  readonly pool: Pick<ReaderPool, "query">;
+  readonly pool: {
+    query(request: QueryRequest, options: { readonly unified: boolean }): Promise<Other>;
+  };
   readonly clock: Clock;
   /** Lends the file descriptors that opening the connection needs. */
-  readonly files: FileReserve;
+  readonly files?: FileReserve;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** One instance per live file. */
-export class ShortReads {
-  readonly #options: ShortReadsOptions;
-  readonly #isPossible: boolean;
-  #waiting: Waiting[] = [];
+/** Which threads may run short reads, which must be interruptible. Raft must not wait for a disk. */
+export function shortReadThreads(
+  { library, isRam }: Pick<LiveState, "library" | "isRam">,
+  extensions: string,
+): "all" | "all_but_main" | "none" {
+  if (!library.isPinned || extensions !== NO_EXTENSIONS) return "none";
+  return isRam ? "all" : "all_but_main";
+}
+
+/** One instance per live file and thread. */
+export class ShortReads<Other = QueryOutcome> {
+  readonly #options: ShortReadsOptions<Other>;
+  #waiting: Waiting<Other>[] = [];
   #reader: ShortReader | undefined;
   #isClosed = false;
 
-  constructor(options: ShortReadsOptions) {
-    const { live: { library, isRam }, extensions } = options;
+  constructor(options: ShortReadsOptions<Other>) {
     this.#options = options;
-    this.#isPossible = library.isPinned && isRam && extensions === NO_EXTENSIONS;
   }
 
   /** Number of reads that have not run yet. */
@@ -61,11 +66,11 @@ export class ShortReads {
   query(
     request: QueryRequest,
     options: { readonly unified: boolean },
-  ): Promise<QueryOutcome> {
-    if (!this.#isPossible || request.body.text.length > SHORT_READ_CHARACTERS_MAX) {
+  ): Promise<QueryOutcome | Other> {
+    if (!this.#options.isPossible || request.body.text.length > SHORT_READ_CHARACTERS_MAX) {
       return this.#options.pool.query(request, options);
     }
-    return new Promise((resolve, reject) => {
+    return new Promise<QueryOutcome | Other>((resolve, reject) => {
       if (this.#waiting.length === 0) this.#begin();
       this.#waiting.push({ request, isUnified: options.unified, resolve, reject });
     });
@@ -117,7 +122,7 @@ export class ShortReads {
   }
 
   #settle(
-    { request, isUnified, resolve, reject }: Waiting,
+    { request, isUnified, resolve, reject }: Waiting<Other>,
     outcome: ShortReadOutcome,
   ): void {
     if (outcome instanceof OperatingError) return reject(outcome);

@@ -11,20 +11,15 @@ import type { RequestBody } from "../../command/request.ts";
 import type { QueryOutcome } from "../../node/ports.ts";
 import { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import {
-  TemporaryFolder,
-  testLibrary,
-  testLibraryLocation,
-} from "../../sqlite/testing/fixtures.ts";
+import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import {
   LONG_READS_CACHED_MS,
   SHORT_READ_CHARACTERS_MAX,
   SHORT_READ_MEMORY_BYTES,
   SHORT_READ_STEPS,
 } from "../limits.ts";
-import type { LiveState } from "../live_state.ts";
 import { ReadGate } from "./read_gate.ts";
-import { ShortReads, type ShortReadsOptions } from "./short_reads.ts";
+import { ShortReads, type ShortReadsOptions, shortReadThreads } from "./short_reads.ts";
 import { TestWriter } from "../testing/fixtures.ts";
 
 const ENDLESS =
@@ -58,24 +53,15 @@ class Bench implements Disposable {
   readonly writer: TestWriter;
 
   constructor(
-    options: Partial<LiveState & Pick<ShortReadsOptions, "extensions" | "onFatal">> = {},
+    options: Partial<{ path: string } & Pick<ShortReadsOptions<never>, "isPossible" | "onFatal">> =
+      {},
   ) {
     const path = this.#folder.file("db.sqlite");
     this.writer = new TestWriter(path);
     this.writer.run(["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
     this.reads = new ShortReads({
-      live: {
-        library: testLibrary(),
-        location: testLibraryLocation(),
-        path,
-        mode: "ram",
-        isRam: true,
-        dataDirectory: this.#folder.path,
-        generation: 1,
-        durableIndex: 1,
-        ...options,
-      },
-      extensions: options.extensions ?? NO_EXTENSIONS,
+      live: { library: testLibrary(), path: options.path ?? path },
+      isPossible: options.isPossible ?? true,
       gate: this.gate,
       clock: this.clock,
       files: this.#files,
@@ -291,11 +277,16 @@ Deno.test("ShortReads.query() runs nothing while the gate is closed (D3) or afte
   strictEqual(await last, ELSEWHERE);
 });
 
-Deno.test("ShortReads.query() runs nothing that might be uninterruptible: on disk, or with extensions", async () => {
-  for (const options of [{ isRam: false }, { extensions: "vec0.so" }]) {
-    using bench = new Bench(options);
-    strictEqual(await bench.query("SELECT 1"), ELSEWHERE);
-  }
+Deno.test("ShortReads.query() runs nothing where short reads are not possible", async () => {
+  using bench = new Bench({ isPossible: false });
+  strictEqual(await bench.query("SELECT 1"), ELSEWHERE);
+});
+
+Deno.test("shortReadThreads() keeps disk reads off the main thread, and extensions off all", () => {
+  const library = testLibrary();
+  strictEqual(shortReadThreads({ library, isRam: true }, NO_EXTENSIONS), "all");
+  strictEqual(shortReadThreads({ library, isRam: false }, NO_EXTENSIONS), "all_but_main");
+  strictEqual(shortReadThreads({ library, isRam: true }, "vec0.so"), "none");
 });
 
 Deno.test("ShortReads.query() reports a corrupt file, so that the next startup does not reuse it", async () => {

@@ -15,7 +15,7 @@ import { openLibrary } from "../../sqlite/library_location.ts";
 import { ApplyBatch } from "./apply_batch.ts";
 import type { BatchOutcome } from "./batch_runner.ts";
 import { SharedSignal, type Supervisor } from "../runaway/supervisor.ts";
-import { ThreadCpuClock } from "../../os/deno_thread_cpu.ts";
+import { SystemClock } from "../../os/deno_system_clock.ts";
 import { WriterHeartbeat } from "../runaway/watchdog.ts";
 import {
   LONG_WRITE_MEMORY_SHARE,
@@ -49,7 +49,7 @@ interface Opened {
   readonly spaceGuard: FreeSpaceGuard;
   readonly mailbox: WriterMailbox;
   readonly progress: ProgressWriter;
-  readonly cpuClock: ThreadCpuClock;
+  readonly cpuClock: SystemClock;
   readonly path: string;
 }
 
@@ -127,7 +127,7 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
     stateBytes: () => fileBytes(path) + walBytes(),
     stateBytesMax: isRam ? ramStateBytesMax() : Infinity,
   });
-  const cpuClock = new ThreadCpuClock();
+  const cpuClock = new SystemClock("thread_cpu");
   const writer = new Writer({
     library: openLibrary(request.library),
     path,
@@ -163,7 +163,7 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
 
 function supervisorOf(
   shared: SharedSignal,
-  options: { readonly cpuClock: ThreadCpuClock; readonly ramStateBytes: () => number },
+  options: { readonly cpuClock: SystemClock; readonly ramStateBytes: () => number },
 ): Supervisor {
   return {
     report: (report) => {

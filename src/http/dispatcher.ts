@@ -1,0 +1,179 @@
+/**
+ * Takes a request to its endpoint. The order of the steps is part of the API contract: common
+ * headers, OPTIONS, query string, route, permissions, method, endpoint.
+ *
+ * Expected failures become responses, here or in the endpoints. Any other exception goes to
+ * `crash`, because Deno would turn it into a 500 and keep running.
+ */
+import type { Users } from "../auth/users.ts";
+import { assert } from "../base/assert.ts";
+import { OperatingError } from "../base/errors.ts";
+import { REQUESTS_IN_FLIGHT_MAX } from "../base/limits.ts";
+import type { Clock } from "../os/clock.ts";
+import { isOutOfFiles } from "../os/deno_workarounds/deno_out_of_files.ts";
+import type { Counters } from "./counters.ts";
+import {
+  type Client,
+  type ClientRequest,
+  type Endpoint,
+  type Exchange,
+  type Route,
+  type Routes,
+  splitUrl,
+} from "./exchange.ts";
+import { QueryStrings } from "./request/query_string.ts";
+import { adminErrorResponse } from "./response/error_response.ts";
+import type { Responses } from "./response/responses.ts";
+import { isCrossOrigin, isFromBrowser, isOwnName } from "./server/cross_origin_guard.ts";
+
+const CROSS_ORIGIN_MESSAGE =
+  "Cross-origin request rejected: -http-allow-origin does not allow this origin";
+
+const UNKNOWN_HOST_MESSAGE =
+  "Browser request for an unknown host name rejected (possible DNS rebinding): use localhost, or allow the origin with " +
+  "-http-allow-origin";
+
+/** Can be sent to another thread. */
+export interface DispatcherSettings {
+  /** The value of `Access-Control-Allow-Origin`; undefined for none. */
+  readonly allowOrigin: string | undefined;
+  /** This node's host names in lower case, if it is loopback-only and unauthenticated. */
+  readonly ownHosts?: readonly string[] | undefined;
+  /** Maximum concurrent requests, 1 to REQUESTS_IN_FLIGHT_MAX; beyond it, 503. */
+  readonly requestsInFlightMax: number;
+  /** Its one element counts the requests in flight on all threads. */
+  readonly inFlight: Int32Array<SharedArrayBuffer>;
+}
+
+export interface DispatcherOptions extends DispatcherSettings {
+  readonly routes: Routes;
+  /** Undefined if authentication is off. */
+  readonly users: Users | undefined;
+  readonly responses: Responses;
+  readonly counters: Counters;
+  readonly clock: Clock;
+  /** Called with a bug or a fatal error; the process should exit. Must not throw. */
+  readonly crash: (error: unknown) => void;
+}
+
+/** One per thread that serves HTTP. */
+export class Dispatcher {
+  readonly #clock: Clock;
+  readonly #responses: Responses;
+  readonly #counters: Counters;
+  readonly #queryStrings = new QueryStrings();
+  readonly #routes: Routes;
+  readonly #users: Users | undefined;
+  readonly #allowOrigin: string | undefined;
+  readonly #ownHosts: readonly string[] | undefined;
+  /** The last Host header that passed validation. Cached because clients repeat it. */
+  #lastValidHost = "";
+  readonly #crash: (error: unknown) => void;
+  readonly #inFlightMax: number;
+  readonly #inFlight: Int32Array<SharedArrayBuffer>;
+
+  constructor(options: DispatcherOptions) {
+    const { requestsInFlightMax } = options;
+    assert(
+      requestsInFlightMax >= 1 && requestsInFlightMax <= REQUESTS_IN_FLIGHT_MAX,
+      "Dispatcher: requestsInFlightMax is out of bounds",
+    );
+    this.#clock = options.clock;
+    this.#responses = options.responses;
+    this.#counters = options.counters;
+    this.#routes = options.routes;
+    this.#users = options.users;
+    this.#allowOrigin = options.allowOrigin;
+    this.#ownHosts = options.ownHosts;
+    this.#crash = options.crash;
+    this.#inFlightMax = requestsInFlightMax;
+    this.#inFlight = options.inFlight;
+  }
+
+  /** Handles one request. Never rejects. Password checks are limited per `client` address. */
+  async handle(request: ClientRequest, client?: Client): Promise<Response> {
+    const inFlight = Atomics.add(this.#inFlight, 0, 1);
+    try {
+      if (inFlight < this.#inFlightMax) return await this.#dispatch(request, client);
+      this.#counters.add("overloaded");
+      const message = `Too many requests: ${inFlight} are in flight`;
+      return this.#responses.error({ status: 503, message });
+    } catch (error) {
+      return this.#fail(error);
+    } finally {
+      Atomics.sub(this.#inFlight, 0, 1);
+    }
+  }
+
+  #dispatch(request: ClientRequest, client: Client | undefined): Response | Promise<Response> {
+    const startedMs = this.#clock.monotonicMs();
+    const { method } = request;
+    if (method === "OPTIONS") return this.#responses.empty({ status: 200 });
+    const host = request.headers.get("host") ?? "";
+    if (host !== this.#lastValidHost && !this.#isValidHost(host, request)) {
+      return this.#responses.error({ status: 403, message: UNKNOWN_HOST_MESSAGE });
+    }
+    const { path, query } = splitUrl(request.url);
+    const options = this.#queryStrings.parse(query ?? "");
+    const route = this.#routes.find(path);
+    if (route === undefined) return this.#responses.empty({ status: 404 });
+    if (isCrossOrigin(request, this.#allowOrigin)) {
+      return this.#responses.error({ status: 403, message: CROSS_ORIGIN_MESSAGE });
+    }
+    const exchange = { request, client, path, query, options, startedMs, sender: undefined };
+    return this.#users === undefined
+      ? this.#serve(route.endpoint, method, exchange)
+      : this.#serveUser(this.#users, { route, exchange });
+  }
+
+  #isValidHost(host: string, request: ClientRequest): boolean {
+    // Deno concatenates host and path into the URL, so a slash in the host would change the path.
+    if (host.includes("/")) {
+      throw new OperatingError("bad_request", "Invalid request: the Host header contains a slash");
+    }
+    if (this.#ownHosts !== undefined && !isOwnName(host, this.#ownHosts)) {
+      return !isFromBrowser(request);
+    }
+    this.#lastValidHost = host;
+    return true;
+  }
+
+  /** Authorizes before checking the method. Rejects with an empty 401 of the endpoint's type. */
+  async #serveUser(users: Users, { route, exchange }: {
+    readonly route: Route;
+    readonly exchange: Exchange;
+  }): Promise<Response> {
+    const { endpoint } = route;
+    const { client, request: { method, headers } } = exchange;
+    const permissions = method === "DELETE" ? route.deletePermissions : route.permissions;
+    if (permissions.length === 0) return await this.#serve(endpoint, method, exchange);
+    const credentials = headers.get("authorization") ?? undefined;
+    // Idempotency keys (X2) are scoped to a user, so verify the user even if anyone may write.
+    const isAllowed = await users.allows(credentials, permissions, client) &&
+      (!headers.has("idempotency-key") || await users.hasValidCredentials(credentials, client));
+    if (!isAllowed) {
+      this.#counters.add("auth_fail");
+      return this.#responses.empty({ status: 401, contentType: endpoint.contentType });
+    }
+    this.#counters.add("auth_ok");
+    const sender = credentials === undefined ? undefined : { credentials };
+    return await this.#serve(endpoint, method, { ...exchange, sender });
+  }
+
+  #serve(endpoint: Endpoint, method: string, exchange: Exchange): Response | Promise<Response> {
+    if (endpoint.methods !== "any" && !endpoint.methods.includes(method)) {
+      return this.#responses.empty({ status: 405, contentType: endpoint.contentType });
+    }
+    return endpoint.handle(exchange);
+  }
+
+  #fail(error: unknown): Response {
+    if (error instanceof OperatingError) return this.#responses.error(adminErrorResponse(error));
+    // Connections have used up the file descriptors. server/server.ts closes them and recovers.
+    if (isOutOfFiles(error)) {
+      return this.#responses.error({ status: 503, message: "Request failed: too many open files" });
+    }
+    this.#crash(error);
+    return this.#responses.error({ status: 500, message: "Request failed: the node is stopping" });
+  }
+}

@@ -1,0 +1,140 @@
+/**
+ * The HTTP server of a node with several HTTP threads (`--http-threads`), as the main thread sees
+ * it. Each thread listens on the same port, and the kernel spreads connections over them. The main
+ * thread accepts none.
+ */
+import { assertDefined } from "../../base/assert.ts";
+import { FatalError, messageOf, OperatingError } from "../../base/errors.ts";
+import type { DatabaseResponse } from "../../command/request.ts";
+import type { HttpApi, HttpApiOptions } from "../../http/http_api.ts";
+import type { HttpServer, ServerCertificate } from "../../http/server/server.ts";
+import type { Node } from "../../node/node.ts";
+import { startWorker } from "../../os/deno_embedded_files.ts";
+import { ThreadChannel } from "../../os/thread_channel.ts";
+import { errorOfReply } from "../../state_machine/fatal_reply.ts";
+import type { OutsideReaders, SharedFile } from "../../state_machine/reader/shared_file.ts";
+import { ReadPermit } from "./read_permit.ts";
+import { RelayServer } from "./relay_server.ts";
+import type { ChannelToThread, MainService, Results, ThreadService } from "./services.ts";
+import { OfferedStreams } from "./streams.ts";
+
+export interface HttpThreadsOptions {
+  readonly count: number;
+  readonly api: HttpApi;
+  /** What `api` was built from. */
+  readonly apiOptions: HttpApiOptions;
+  readonly hostname: string;
+  /** 0 picks a free port. */
+  readonly port: number;
+  readonly certificate: ServerCertificate | undefined;
+}
+
+export class HttpThreads implements HttpServer, OutsideReaders {
+  readonly hostname: string;
+  readonly port: number;
+  readonly #options: HttpThreadsOptions;
+  readonly #threads: readonly ChannelToThread[];
+  readonly #permitMemory = ReadPermit.allocate();
+  readonly #permit = new ReadPermit(this.#permitMemory);
+  #onFatal: (error: unknown) => void;
+
+  /** Use `HttpThreads.start`. */
+  constructor(options: HttpThreadsOptions) {
+    // The threads share the port, and would as readily share it with another process.
+    using probe = Deno.listen({ hostname: options.hostname, port: options.port });
+    this.hostname = probe.addr.hostname;
+    this.port = probe.addr.port;
+    this.#options = options;
+    this.#onFatal = options.apiOptions.crash;
+    this.#threads = Array.from({ length: options.count }, () => this.#startThread());
+  }
+
+  /** Resolves once all threads listen. @throws {Error} if they cannot. */
+  static async start(options: HttpThreadsOptions): Promise<HttpThreads> {
+    const threads = new HttpThreads(options);
+    await threads.#listen();
+    return threads;
+  }
+
+  /** Lets the threads serve reads of `node` for as long as `isWanted`. */
+  permitReads(node: Node, isWanted: () => boolean): void {
+    const update = (): void => this.#permit.update(isWanted() ? node : undefined);
+    node.observe({ onReadRulesChanged: update });
+    update();
+  }
+
+  open(file: SharedFile, onFatal: (error: unknown) => void): void {
+    this.#onFatal = onFatal;
+    for (const thread of this.#threads) thread.notify("openFile", file);
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.#threads.map((thread) => thread.call("closeFile", undefined)));
+  }
+
+  updateCertificates(certificate: ServerCertificate): void {
+    try {
+      const { certificate: cert, key } = certificate;
+      Deno.listenTls({ hostname: this.hostname, port: 0, cert, key }).close();
+    } catch (error) {
+      throw new OperatingError("conflict", `Cannot use the new certificate: ${messageOf(error)}`);
+    }
+    for (const thread of this.#threads) thread.notify("updateCertificates", certificate);
+  }
+
+  async shutdown(): Promise<void> {
+    await this.#options.api.onShutdown();
+    await Promise.all(this.#threads.map((thread) => thread.call("shutdown", undefined)));
+  }
+
+  async #listen(): Promise<void> {
+    const { api, apiOptions, hostname, certificate } = this.#options;
+    const { version, advertisedAddress, allowOrigin, ownHosts, users } = apiOptions;
+    const { bodyBytesMax, requestsInFlightMax } = apiOptions;
+    await Promise.all(this.#threads.map((thread, place) =>
+      thread.call("listen", {
+        ...{ number: place + 1, hostname, port: this.port, certificate, users: users?.list },
+        ...{ version, advertisedAddress, allowOrigin, ownHosts, bodyBytesMax, requestsInFlightMax },
+        ...{ ...api.addThread(), permit: this.#permitMemory },
+      })
+    ));
+  }
+
+  #startThread(): ChannelToThread {
+    const { api, apiOptions: { database, admin, users, clock, crash } } = this.#options;
+    const worker = startWorker(new URL("./http_worker.ts", import.meta.url), "dust-http");
+    worker.onerror = (event) => {
+      event.preventDefault();
+      crash(new FatalError(74, `An HTTP thread failed: ${event.message}`));
+    };
+    const streams = new OfferedStreams();
+    const toResults = ({ results, raftIndex, stateIndex }: DatabaseResponse): Results => [
+      streams.offer(results),
+      raftIndex,
+      stateIndex,
+    ];
+    const service: MainService = {
+      execute: (request) => database.execute(request).then(toResults),
+      query: (request) => database.query(request).then(toResults),
+      request: (request) => database.request(request).then(toResults),
+      cancel: (id) => database.cancel(id),
+      leaderUrlFor: ({ level, timeoutMs }) => admin.leaderUrlFor(level, { timeoutMs }),
+      checkHash: ({ check, address }) =>
+        assertDefined(users?.hashChecker, "HttpThreads: no hashes").check(check, address),
+      readStream: (id) => streams.read(id),
+      cancelStream: (id) => streams.cancel(id),
+      relay: (head) => relay.handle(head),
+      onDisconnect: (id) => relay.onDisconnect(id),
+      onSocketOpen: (id) => relay.socket(id)?.onOpen(),
+      onSocketMessage: ({ id, message, unsentBytes }) =>
+        relay.socket(id)?.onMessage(message, unsentBytes),
+      onSocketClose: (id) => relay.onSocketClose(id),
+      closeSockets: (reason) => api.closeSockets(reason),
+      onFatal: (reply) => this.#onFatal(errorOfReply(reply)),
+    };
+    const options = { end: worker, service, clock, onFatal: crash };
+    const thread = new ThreadChannel<ThreadService, MainService>(options);
+    const relay = new RelayServer({ api, thread, streams, crash });
+    return thread;
+  }
+}

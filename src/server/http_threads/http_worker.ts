@@ -1,0 +1,63 @@
+/** Entry point of an HTTP thread. It listens on the client port together with its siblings. */
+import { assertDefined } from "../../base/assert.ts";
+import { messageOf, OperatingError } from "../../base/errors.ts";
+import { type HttpServer, startHttpServer } from "../../http/server/server.ts";
+import { DenoClock } from "../../os/deno_clock.ts";
+import { ThreadChannel } from "../../os/thread_channel.ts";
+import { fatalReply } from "../../state_machine/fatal_reply.ts";
+import { ReadPermit } from "./read_permit.ts";
+import type { ChannelToMain, MainService, ThreadService, ThreadSetup } from "./services.ts";
+import { ThreadApi } from "./thread_api.ts";
+import { ThreadDatabase } from "./thread_database.ts";
+
+interface Listening {
+  readonly server: HttpServer;
+  readonly api: ThreadApi;
+  readonly database: ThreadDatabase;
+}
+
+const clock = new DenoClock();
+let listening: Listening | undefined;
+
+const service: ThreadService = {
+  listen: (setup) => {
+    listening = listen(setup);
+  },
+  updateCertificates: (certificate) => require().server.updateCertificates(certificate),
+  shutdown: () => require().server.shutdown(),
+  openFile: (file) => require().database.openFile(file),
+  closeFile: () => require().database.closeFile(),
+  readBody: (id) => require().api.relay.readBody(id),
+  readChunk: (id) => require().api.relay.readChunk(id),
+  cancelBody: (id) => require().api.relay.cancelBody(id),
+  sendOnSocket: ({ id, message }) => require().api.relay.sendOnSocket(id, message),
+  closeSocket: ({ id, code, reason }) => require().api.relay.closeSocket(id, code, reason),
+};
+
+const main: ChannelToMain = new ThreadChannel<MainService, ThreadService>({
+  end: self,
+  service,
+  clock,
+  onFatal: crash,
+});
+
+function listen(setup: ThreadSetup): Listening {
+  const permit = new ReadPermit(setup.permit);
+  const database = new ThreadDatabase({ main, permit, clock, onFatal: crash });
+  const api = new ThreadApi(setup, { main, database, clock, crash });
+  try {
+    const server = startHttpServer({ ...setup, api, sharesPort: true, clock, crash });
+    return { server, api, database };
+  } catch (error) {
+    throw new OperatingError("conflict", messageOf(error));
+  }
+}
+
+function require(): Listening {
+  return assertDefined(listening, "HTTP thread: not listening");
+}
+
+/** `Deno.exit` would end only this thread. */
+function crash(error: unknown): void {
+  main.notify("onFatal", fatalReply(error));
+}

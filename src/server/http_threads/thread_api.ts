@@ -1,0 +1,87 @@
+/**
+ * The API of an HTTP thread. It serves the requests that clients send at a high rate with the same
+ * endpoints as the main thread, and relays the rest.
+ */
+import { Users } from "../../auth/users.ts";
+import { Counters } from "../../http/counters.ts";
+import type { DataPort } from "../../http/database_port.ts";
+import { Dispatcher } from "../../http/dispatcher.ts";
+import { addDataRoutes, DataEndpoints } from "../../http/endpoints/data_endpoints.ts";
+import { type Client, Routes, splitUrl } from "../../http/exchange.ts";
+import { BODY_IDLE_MS_MAX, SMALL_BODY_BYTES_MAX } from "../../http/limits.ts";
+import { BodyReader } from "../../http/request/request_body.ts";
+import { DataResponses } from "../../http/response/data_responses.ts";
+import { Responses } from "../../http/response/responses.ts";
+import { DelayedCalls } from "../../http/server/delayed_calls.ts";
+import type { ServedApi } from "../../http/server/server.ts";
+import type { Clock } from "../../os/clock.ts";
+import { RelayClient } from "./relay_client.ts";
+import type { ChannelToMain, ThreadSetup } from "./services.ts";
+
+/** Each thread takes the ids of its reads from a range of this size. The main thread's is first. */
+const IDS_PER_THREAD = 2 ** 45;
+
+/** Matches a query string that may have the key `queue`, which can also be spelled with escapes. */
+const MAY_QUEUE = /queue|%/;
+
+export class ThreadApi implements ServedApi {
+  readonly relay: RelayClient;
+  readonly #main: ChannelToMain;
+  readonly #bodies: BodyReader;
+  readonly #dispatcher: Dispatcher;
+
+  constructor(setup: ThreadSetup, { main, database, clock, crash }: {
+    readonly main: ChannelToMain;
+    readonly database: DataPort;
+    readonly clock: Clock;
+    readonly crash: (error: unknown) => void;
+  }) {
+    const users = setup.users && new Users(setup.users, {
+      check: (check, address) => main.call("checkHash", { check, address }),
+    });
+    const counters = new Counters(setup.counters);
+    const responses = new Responses({ ...setup, hasUsers: users !== undefined });
+    const stalls = new DelayedCalls({ clock, delayMs: BODY_IDLE_MS_MAX });
+    const bodies = new BodyReader({ stalls, bodyBytesMax: setup.bodyBytesMax });
+    const dataResponses = new DataResponses({
+      ...{ clock, responses, counters, servedBy: setup.advertisedAddress },
+      admin: { leaderUrlFor: (level, options) => main.call("leaderUrlFor", { level, ...options }) },
+    });
+    let count = 0;
+    const nextId = (): number => setup.number * IDS_PER_THREAD + count++ % IDS_PER_THREAD;
+    const data = new DataEndpoints({ database, clock, dataResponses, bodies, counters, nextId });
+    const routes = addDataRoutes(new Routes(), data);
+    this.relay = new RelayClient({ main, responses, clock });
+    this.#main = main;
+    this.#bodies = bodies;
+    this.#dispatcher = new Dispatcher({
+      ...setup,
+      ...{ routes, users, responses, counters, clock, crash },
+    });
+  }
+
+  handle(request: Request, client: Required<Client>): Promise<Response> {
+    return isServedHere(request)
+      ? this.#dispatcher.handle(request, client)
+      : this.relay.handle(request, client);
+  }
+
+  /** The main thread has closed the WebSockets by now. */
+  onShutdown(): Promise<void> {
+    this.#bodies.onShutdown();
+    return Promise.resolve();
+  }
+
+  closeSockets(reason: string): Promise<void> {
+    return this.#main.call("closeSockets", reason);
+  }
+}
+
+/** Large bodies are relayed, so that one budget limits them all. */
+function isServedHere(request: Request): boolean {
+  const { path, query = "" } = splitUrl(request.url);
+  const isData = path === "/db/query" || path === "/db/request" ||
+    path === "/db/execute" && !MAY_QUEUE.test(query);
+  if (!isData || request.method === "GET") return isData;
+  return Number(request.headers.get("content-length") ?? Infinity) <= SMALL_BODY_BYTES_MAX;
+}
