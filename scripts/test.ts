@@ -5,11 +5,11 @@
  * status. Further arguments replace the suite's files: they go to one `deno test`, for example a
  * folder or `--filter`.
  *
- * The long suite also builds the executable, and runs `EXECUTABLE_TESTS` against it. If
- * TEST_EXECUTABLE names one, all tests with real processes use that one.
+ * The long suite also builds the executable, and runs `EXECUTABLE_TESTS` and `THREADED_TESTS`
+ * against it. If TEST_EXECUTABLE names one, all tests with real processes use that one.
  */
 import { findTestFiles, select, splitTestFiles, type Suite } from "./test_files.ts";
-import { EXECUTABLE_TESTS, TEST_LISTS } from "./test_lists.ts";
+import { EXECUTABLE_TESTS, TEST_LISTS, THREADED_TESTS } from "./test_lists.ts";
 
 /** One run of `deno`. */
 interface Job {
@@ -135,9 +135,14 @@ async function runWithExecutable(): Promise<Outcome[]> {
         ...(chosen.includes(name) ? { environment } : {}),
       };
     });
+    const threaded = THREADED_TESTS.map((name) => ({
+      name: `${name} with HTTP threads`,
+      args: [...DENO_TEST, name],
+      environment: { ...environment, DUST_HTTP_THREADS: "2" },
+    }));
     const args = ["run", "-A", "--no-prompt", "scripts/compile.ts", "--output", `${folder}/dust`];
     const built = run({ name: "executable", args }, print);
-    const outcomes = [...await runAll(tests, built), await built];
+    const outcomes = [...await runAll([...tests, ...threaded], built), await built];
     printSlowest(outcomes);
     return outcomes;
   } finally {

@@ -104,3 +104,14 @@ export const EXECUTABLE_TESTS: readonly string[] = [
   "tests/integrity/divergence_test.ts",
   "tests/integrity/state_scrubbing_test.ts",
 ];
+
+/** What `deno task test:long` runs once more, against the executable with two HTTP threads. */
+export const THREADED_TESTS: readonly string[] = [
+  "tests/api/golden_test.ts",
+  "tests/api/https_test.ts",
+  "tests/api/libsql_transports_test.ts",
+  "tests/api/loads_test.ts",
+  "tests/api/streaming_test.ts",
+  "tests/api/users_test.ts",
+  "tests/cli/shutdown_test.ts",
+];

@@ -558,7 +558,10 @@ export class EventLoop {
 
   #prepareEntry(entry: Entry): ApplyEntry {
     const { format } = this.proposals.at(entry.index) ?? { format: undefined };
-    if (entry.kind === "normal") return { ...toLogEntry(entry), format, configuration: undefined };
+    if (entry.kind === "normal") {
+      const { index, term, kind, payload } = toLogEntry(entry);
+      return { index, term, kind, payload, format, configuration: undefined };
+    }
     return { ...toLogEntry(entry), format, ...this.#members.after(payloadOf(entry)) };
   }
 

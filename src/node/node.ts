@@ -649,9 +649,21 @@ export class Node {
       & Partial<Pick<Proposal, "format" | "isUrgent" | "isPatient" | "onProposed">>,
     waitMsMax = WRITE_WAIT_MS_MAX,
   ): Promise<WriteOutcome> {
-    const deadlines = this.#deadlines(waitMsMax);
+    const { payload, format = 0, isUrgent, isPatient, onProposed } = proposal;
+    const { queueDeadlineMs, deadlineMs } = this.#deadlines(waitMsMax);
     return new Promise((resolve, reject) => {
-      this.#loop.propose({ format: 0, ...proposal, ...deadlines, resolve, reject });
+      // Spelled out, because spreading the two objects costs 2% of a write.
+      this.#loop.propose({
+        payload,
+        format,
+        isUrgent,
+        isPatient,
+        onProposed,
+        queueDeadlineMs,
+        deadlineMs,
+        resolve,
+        reject,
+      });
     });
   }
 

@@ -78,7 +78,14 @@ export async function startNode(options: StartOptions = {}): Promise<TestNode> {
       ...(options.flags ?? []),
       dataDirectory,
     ],
-    env: { DENO_NO_UPDATE_CHECK: "1", TZ: "UTC", ...options.environment },
+    env: {
+      ...{ DENO_NO_UPDATE_CHECK: "1", TZ: "UTC" },
+      // The default depends on the machine.
+      ...(options.program === undefined
+        ? { DUST_HTTP_THREADS: Deno.env.get("DUST_HTTP_THREADS") ?? "1" }
+        : {}),
+      ...options.environment,
+    },
     stdin: "null",
     stdout: "null",
     stderr: "piped",

@@ -144,6 +144,8 @@ class RestartingServer implements HttpServer {
         return new Response(null, { status: 500 });
       },
     }, (request, info) => {
+      // Makes Deno fetch all headers at once. Each `get` would otherwise be a call into its runtime.
+      request.headers.has("host");
       const reply = api.handle(request, new WatchedClient(request, info, this.#hangUpPoller));
       return request.method === "HEAD" ? withoutBody(reply) : reply;
     });

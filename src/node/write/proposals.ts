@@ -30,16 +30,16 @@ export interface Proposal {
   /** The monotonic deadline for the result; not before `queueDeadlineMs`. */
   readonly deadlineMs: number;
   /** Whether that deadline is suspended while a long write (A4) runs, and for a while after it. */
-  readonly isPatient?: boolean;
+  readonly isPatient?: boolean | undefined;
   readonly resolve: (outcome: WriteOutcome) => void;
   readonly reject: (error: OperatingError) => void;
   /** Called when the write leaves the queue, whether it is proposed or rejected. */
-  readonly onProposed?: () => void;
+  readonly onProposed?: (() => void) | undefined;
   /**
    * Set for a small entry that all others wait for: a decision (long writes, A4). It is proposed
    * first, alone, and regardless of all limits.
    */
-  readonly isUrgent?: boolean;
+  readonly isUrgent?: boolean | undefined;
 }
 
 /** After a long write, the time in which those that waited behind it get their results. */

@@ -1,0 +1,56 @@
+import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
+import { OperatingError } from "../base/errors.ts";
+import { DenoClock } from "./deno_clock.ts";
+import { forSending, type MessageEnd, ThreadChannel } from "./thread_channel.ts";
+
+const BUG = new TypeError("a bug");
+
+// deno-lint-ignore explicit-function-return-type -- the type would repeat the service.
+function connect() {
+  const log: unknown[] = [];
+  const messages: unknown[] = [];
+  const fatal = Promise.withResolvers<unknown>();
+  const service = {
+    note: (value: string) => void log.push(value),
+    double: (value: number) => Promise.resolve(2 * value),
+    refuse: (message: string) => Promise.reject(new OperatingError("conflict", message)),
+    fail: (_: undefined) => {
+      throw BUG;
+    },
+  };
+  const endTo = (other: () => MessageEnd): MessageEnd => ({
+    onmessage: null,
+    postMessage: (data) => {
+      messages.push(data);
+      other().onmessage?.(new MessageEvent("message", { data: structuredClone(data) }));
+    },
+  });
+  const near: MessageEnd = endTo(() => far);
+  const far: MessageEnd = endTo(() => near);
+  const options = { service, clock: new DenoClock(), onFatal: fatal.resolve };
+  new ThreadChannel<typeof service, typeof service>({ ...options, end: far });
+  const channel = new ThreadChannel<typeof service, typeof service>({ ...options, end: near });
+  return { channel, log, messages, fatal: fatal.promise };
+}
+
+Deno.test("ThreadChannel sends the calls of one turn in order and as one message", async () => {
+  const { channel, log, messages } = connect();
+  channel.notify("note", "first");
+  const results = [channel.call("double", 1), channel.call("note", "second")];
+  deepStrictEqual(await Promise.all([...results, channel.call("double", 3)]), [2, undefined, 6]);
+  deepStrictEqual(log, ["first", "second"]);
+  strictEqual(messages.length, 2);
+});
+
+Deno.test("ThreadChannel returns an OperatingError to the caller, and treats others as fatal", async () => {
+  const { channel, fatal } = connect();
+  await rejects(channel.call("refuse", "No"), new OperatingError("conflict", "No"));
+  channel.notify("fail", undefined);
+  strictEqual(await fatal, BUG);
+});
+
+Deno.test("forSending() copies a partial view, and no whole buffer", () => {
+  const whole = Uint8Array.of(1, 2, 3);
+  strictEqual(forSending(whole), whole);
+  deepStrictEqual(new Uint8Array(forSending(whole.subarray(1)).buffer), Uint8Array.of(2, 3));
+});
