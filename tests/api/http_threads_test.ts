@@ -47,8 +47,9 @@ for (const mode of [[], ["--on-disk"]]) {
     const [during] = await Promise.all([read(node, "none"), post(node, "/db/load", backup)]);
     ok(during.every((value) => value === "5" || value === "0"), during.join());
     deepStrictEqual(await read(node, "none"), ["0"]);
+    deepStrictEqual(await read(node, "none&min_index=1000"), ["refused"]);
     const metrics = await (await fetch(`${node.url}/metrics`)).text();
-    match(metrics, /^dust_http_queries_total 210$/m);
+    match(metrics, /^dust_http_queries_total 240$/m);
     match(metrics, /^dust_http_request_seconds_count\{endpoint="execute"\} 6$/m);
     strictEqual((await node.stop("SIGTERM")).code, 0);
   });

@@ -17,7 +17,9 @@ export async function dust(nodeCount: number, flags: readonly string[]): Promise
   await using stack = new AsyncDisposableStack();
   const ramFolder = await Deno.makeTempDir({ dir: "/dev/shm", prefix: "dust-figures-" });
   stack.defer(() => Deno.remove(ramFolder, { recursive: true }));
-  const cluster = stack.use(await TestCluster.start(nodeCount, { flags, ramFolder }));
+  // Test nodes have one HTTP thread, whatever the machine.
+  const all = ["--http-threads=0", ...flags];
+  const cluster = stack.use(await TestCluster.start(nodeCount, { flags: all, ramFolder }));
   const leader = await cluster.leader();
   const servers = [...cluster.others(leader), leader].map(({ node }) => node);
   return Object.assign(stack.move(), { servers });

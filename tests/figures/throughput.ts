@@ -4,42 +4,20 @@
  *
  *   deno task compare -- PATH_OF_RQLITED [ROUNDS] [SECONDS]
  */
-import { runLoad } from "../../src/cli/bench/bench_load.ts";
-import {
-  RequestGenerator,
-  setupBodies,
-  type Workload,
-} from "../../src/cli/bench/bench_workload.ts";
+import type { Workload } from "../../src/cli/bench/bench_workload.ts";
 import { residentMb } from "./process_memory.ts";
 import { type Cluster, dust, rqlited, type Server } from "./servers.ts";
 import { median, printRow } from "./table.ts";
+import { type Figure, measure, read, setUp, WRITE } from "./workloads.ts";
 
 /** Of writes, and again of reads, on all nodes. A runtime with a JIT compiler starts slowly. */
 const WARM_UP_SECONDS = 4;
-
-const WRITE: Workload = {
-  mode: "write",
-  level: "none",
-  batch: 1,
-  rows: 10_000,
-  size: 20,
-  query: "",
-};
-
-function read(level: string): Workload {
-  return { ...WRITE, mode: "read", level };
-}
 
 interface Load {
   readonly title: string;
   readonly workload: Workload;
   readonly clients: number;
   readonly isAtFollower?: boolean;
-}
-
-interface Figure {
-  readonly perSecond: number;
-  readonly p99Ms: number;
 }
 
 interface Round {
@@ -72,28 +50,9 @@ const LOADS_BY_NODE_COUNT: ReadonlyMap<number, readonly Load[]> = new Map([
   ]],
 ]);
 
-async function measure(
-  servers: readonly Server[],
-  { workload, clients }: Pick<Load, "workload" | "clients">,
-  seconds: number,
-): Promise<Figure> {
-  const { latencies, errors, firstError, ...result } = await runLoad({
-    ...{ clients, seconds, warmUpSeconds: 0 },
-    addresses: servers.map(({ url }) => new URL(url).host),
-    requests: (client, address) => new RequestGenerator({ workload, address, client }),
-  });
-  if (errors > 0) throw new Error(`${errors} requests failed, the first with: ${firstError}`);
-  return { perSecond: latencies.count / result.seconds, p99Ms: latencies.percentileMs(0.99) };
-}
-
 async function runRound({ servers }: Cluster, loads: readonly Load[]): Promise<Round> {
   const [leader] = servers.slice(-1) as [Server];
-  for (const body of setupBodies(read("none"))) {
-    const headers = { "content-type": "application/json" };
-    const response = await fetch(`${leader.url}/db/execute`, { method: "POST", headers, body });
-    const text = await response.text();
-    if (!response.ok || text.includes('"error"')) throw new Error(`Setup failed: ${text}`);
-  }
+  await setUp(leader);
   for (const workload of [WRITE, read("linearizable")]) {
     await measure(servers, { workload, clients: 16 }, WARM_UP_SECONDS);
   }

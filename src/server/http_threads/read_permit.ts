@@ -47,10 +47,10 @@ export class ReadPermit {
     Atomics.store(this.#word, 0, node === undefined || node.isQuarantined ? 0n : this.#of(node));
   }
 
-  /** Must hold both before and after the read. */
-  permits({ level, freshnessMs, minIndex }: QueryRequest): boolean {
+  /** Must hold both before and after the read. The caller checks `minIndex` on the result. */
+  permits({ level, freshnessMs }: Pick<QueryRequest, "level" | "freshnessMs">): boolean {
     const word = Atomics.load(this.#word, 0);
-    if ((word & READS) === 0n || minIndex !== undefined || level === "strong") return false;
+    if ((word & READS) === 0n || level === "strong") return false;
     if (level === "linearizable" && (word & IS_ALONE) === 0n) return false;
     const isNone = level === "none" || level === "auto" && (word & AUTO_IS_NONE) !== 0n;
     // A leader satisfies any freshness bound.

@@ -10,7 +10,6 @@ const READS = {
   weak: { level: "weak" },
   linearizable: { level: "linearizable" },
   strong: { level: "strong" },
-  indexed: { level: "none", minIndex: { index: 1, timeoutMs: 1 } },
 };
 
 /** The reads that a thread may serve `laterMs` after the main thread has published `state`. */

@@ -74,7 +74,9 @@ export class ThreadDatabase implements DataPort {
     const reads = this.#reads;
     if (reads !== undefined && request.idempotencyKey === undefined && permit.permits(request)) {
       const outcome = await reads.query(request, { unified: kind === "request" });
-      if (outcome?.kind === "answer" && permit.permits(request)) {
+      const isAnswer = outcome?.kind === "answer" &&
+        outcome.index >= (request.minIndex?.index ?? 0);
+      if (isAnswer && permit.permits(request)) {
         return { results: outcome.results, raftIndex: 0, stateIndex: outcome.index };
       }
     }
