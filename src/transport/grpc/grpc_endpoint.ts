@@ -46,6 +46,8 @@ const OPTIONS: grpc.ChannelOptions = {
   "grpc.max_send_message_length": GRPC_MESSAGE_BYTES_MAX,
   "grpc-node.flow_control_window": HTTP2_WINDOW_BYTES,
   "grpc.enable_retries": 0,
+  // Its statistics are not served, and cost time for each message.
+  "grpc.enable_channelz": 0,
   // Only the channels for RPC calls reconnect automatically.
   "grpc.initial_reconnect_backoff_ms": CALL_RECONNECT_MS_MIN,
   "grpc.min_reconnect_backoff_ms": CALL_RECONNECT_MS_MIN,

@@ -13,16 +13,33 @@ import { WireError } from "./message_codec.ts";
 const CHECKSUM_TAG = 125;
 const CHECKSUM_BYTES = 5;
 
+const UINT32_MAX = 0xffff_ffff;
+
+/** Writes the common, small 64-bit values without converting them to a BigInt. */
+class PacketWriter extends BinaryWriter {
+  override uint64(value: string | number | bigint): this {
+    const isSmall = typeof value === "number" && value <= UINT32_MAX;
+    return isSmall ? this.uint32(value) : super.uint64(value);
+  }
+}
+
+/** Reused, because growing a new writer's buffer costs more than encoding a small message. */
+let idleWriter: PacketWriter | undefined;
+
 /** Encodes `value` with a checksum into a new buffer. `value.checksum` must be 0. */
 export function encodeChecked<T extends { readonly checksum: number }>(
   codec: MessageFns<T>,
   value: T,
 ): Uint8Array {
-  const bytes = codec.encode(value, new BinaryWriter()).uint32(CHECKSUM_TAG).fixed32(0).finish();
-  const end = bytes.length - CHECKSUM_BYTES + 1;
+  const writer = idleWriter ?? new PacketWriter();
+  // A writer that throws holds a partial message, and must not be used again.
+  idleWriter = undefined;
+  const bytes = codec.encode(value, writer).uint32(CHECKSUM_TAG).fixed32(0).finish();
+  idleWriter = writer;
+  const at = bytes.length - CHECKSUM_BYTES;
   new DataView(bytes.buffer, bytes.byteOffset).setUint32(
-    end,
-    crc32c(bytes, 0, 0, end - 1),
+    at + 1,
+    crc32c(bytes, 0, 0, at),
     LITTLE_ENDIAN,
   );
   return bytes;

@@ -24,8 +24,15 @@ import { splitPayloads } from "./payload_pieces.ts";
 const NO_BYTES = new Uint8Array(0);
 
 export function emptyPacket(): Packet {
-  const nothing = { hello: undefined, messages: [], payload: NO_BYTES, calls: [] };
-  return { ...nothing, ping: 0, pong: 0, checksum: 0 };
+  return {
+    hello: undefined,
+    messages: [],
+    payload: NO_BYTES,
+    calls: [],
+    ping: 0,
+    pong: 0,
+    checksum: 0,
+  };
 }
 
 /** An RPC call that is multiplexed with Raft messages (rpc/stream_calls.ts). */

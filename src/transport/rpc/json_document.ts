@@ -110,10 +110,13 @@ export function object<T>(members: Members<T>): Reader<T> {
   const readers = Object.entries<Reader<unknown>>(members);
   return (value) => {
     const found = membersOf(value);
-    const read = readers.map(([name, reader]) => [name, reader(found[name])] as const)
-      .filter(([, member]) => member !== undefined);
+    const read: Record<string, unknown> = {};
+    for (const [name, reader] of readers) {
+      const member = reader(found[name]);
+      if (member !== undefined) read[name] = member;
+    }
     // Safe cast: each property was validated by the reader that its type requires.
-    return Object.fromEntries(read) as T;
+    return read as T;
   };
 }
 
@@ -133,5 +136,5 @@ function membersOf(value: unknown): Readonly<Record<string, unknown>> {
   if (typeof value !== "object" || value === null) {
     throw new WireError("Invalid RPC document: expected an object");
   }
-  return { ...value };
+  return value as Record<string, unknown>;
 }
