@@ -6,11 +6,8 @@
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Entry } from "../../raft/types.ts";
 
-/** The delay ends when no entries have been committed for this long. */
+/** The delay ends when either the time limit or the size limit is reached. */
 export const APPLY_DELAY_MS = 10;
-
-/** While entries keep arriving, the delay ends at the first of these limits. */
-export const APPLY_DELAY_MS_MAX = 50;
 export const APPLY_DELAY_BYTES_MAX = 64 * 1024;
 
 /** One per node. */
@@ -19,8 +16,6 @@ export class ApplyDelay {
   readonly #onOver: () => void;
   #timer: Timer | undefined;
   #bytes = 0;
-  #startedMs = 0;
-  #lastAddedMs = 0;
 
   /** `onOver` is called when the delay expires. */
   constructor(clock: Clock, onOver: () => void) {
@@ -38,29 +33,17 @@ export class ApplyDelay {
    * changes may build on it (durable commit index, D2).
    */
   onAdded(entries: readonly Entry[]): void {
-    this.#lastAddedMs = this.#clock.monotonicMs();
     if (this.#timer === undefined) {
       this.#bytes = 0;
-      this.#startedMs = this.#lastAddedMs;
-      this.#wait(APPLY_DELAY_MS);
+      this.#timer = this.#clock.startTimer(APPLY_DELAY_MS, () => {
+        this.#timer = undefined;
+        this.#onOver();
+      });
     }
     for (const { size, kind } of entries) {
       this.#bytes += size;
       if (kind === "conf_change" || this.#bytes > APPLY_DELAY_BYTES_MAX) return this.end();
     }
-  }
-
-  #wait(delayMs: number): void {
-    this.#timer = this.#clock.startTimer(delayMs, () => {
-      const endMs = Math.min(
-        this.#lastAddedMs + APPLY_DELAY_MS,
-        this.#startedMs + APPLY_DELAY_MS_MAX,
-      );
-      const leftMs = Math.floor(endMs - this.#clock.monotonicMs());
-      if (leftMs > 0) return this.#wait(leftMs);
-      this.#timer = undefined;
-      this.#onOver();
-    });
   }
 
   /** Ends the delay and cancels its timer. */

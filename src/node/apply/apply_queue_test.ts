@@ -5,7 +5,7 @@ import { FakeClock } from "../../os/testing/fake_clock.ts";
 import type { StorageApply } from "../../raft/ready.ts";
 import type { Entry } from "../../raft/types.ts";
 import { ApplyQueue } from "./apply_queue.ts";
-import { APPLY_DELAY_BYTES_MAX, APPLY_DELAY_MS, APPLY_DELAY_MS_MAX } from "./apply_delay.ts";
+import { APPLY_DELAY_BYTES_MAX, APPLY_DELAY_MS } from "./apply_delay.ts";
 import {
   decisionPayload,
   memoryEntry,
@@ -156,27 +156,6 @@ Deno.test("ApplyQueue delays entries for a limited time while no request waits f
   awaited.is = true;
   await give(7);
   deepStrictEqual(stateMachine.batches, ["2-3", "4-4", "5-5", "6-6", "7-7"]);
-});
-
-Deno.test("ApplyQueue extends the delay while entries keep arriving, up to a limit", async () => {
-  const { stateMachine, clock, awaited, give } = setUp();
-  awaited.is = false;
-  const stepMs = APPLY_DELAY_MS / 2;
-  const last = 1 + APPLY_DELAY_MS_MAX / stepMs;
-  for (let index = 2; index <= last; index++) {
-    await give(index);
-    deepStrictEqual(stateMachine.batches, []);
-    clock.advance(stepMs);
-  }
-  deepStrictEqual(stateMachine.batches.splice(0), [`2-${last}`]);
-  await settle();
-  await give(last + 1);
-  clock.advance(stepMs);
-  await give(last + 2);
-  clock.advance(APPLY_DELAY_MS - 1);
-  deepStrictEqual(stateMachine.batches, []);
-  clock.advance(1);
-  deepStrictEqual(stateMachine.batches, [`${last + 1}-${last + 2}`]);
 });
 
 Deno.test("ApplyQueue limits a batch's size, but sends a larger entry alone", async () => {
