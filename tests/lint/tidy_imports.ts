@@ -32,7 +32,8 @@ const PARTS: readonly (readonly [string, readonly string[]])[] = [
 const FOLDERS: ReadonlyMap<string, readonly string[]> = new Map([
   ...PARTS,
   ["server", PARTS.map(([name]) => name)],
-  ["cli", [...PARTS.map(([name]) => name), "server"]],
+  ["import", ["base"]],
+  ["cli", [...PARTS.map(([name]) => name), "server", "import"]],
 ]);
 
 /** Adapters depend only on the node's interfaces. */
@@ -46,11 +47,12 @@ const PURE: ReadonlySet<string> = new Set([
   "config",
   "telemetry",
   "node",
+  "import",
 ]);
 
 /** Where `npm:` packages may be imported. */
 const PACKAGES_ALLOWED =
-  /^(scripts\/|main\.ts$|src\/((sqlite|transport|server|cli)\/|(auth\/bcrypt_worker|backup\/(s3_client|aws_credentials)|command\/table_filter|http\/hrana\/protobuf|http\/server\/nodejs_websocket)\.ts$))/;
+  /^(scripts\/|main\.ts$|src\/((sqlite|transport|import|server|cli)\/|(auth\/bcrypt_worker|backup\/(s3_client|aws_credentials)|command\/table_filter|http\/hrana\/protobuf|http\/server\/nodejs_websocket)\.ts$))/;
 
 /** Threads that run on every node. */
 const LASTING_THREADS = ["writer", "reader"].map((name) =>

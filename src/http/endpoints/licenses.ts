@@ -12,7 +12,7 @@ Deno runtime: MIT License
 V8: BSD 3-Clause License
 SQLite: in the public domain
 @grpc/grpc-js: Apache License 2.0
-@peculiar/x509, ws: MIT License
+@peculiar/x509, papaparse, ws: MIT License
 asn1js, bcryptjs: BSD 3-Clause License
 reflect-metadata: Apache License 2.0
 `;

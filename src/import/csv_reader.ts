@@ -1,0 +1,132 @@
+/** Finds the delimiter and the header of a CSV or TSV file, and checks its rows against them. */
+import {
+  type CsvRecord,
+  csvRecords,
+  type Dialect,
+  parseRecords,
+  quoteError,
+} from "./csv_records.ts";
+import { addName, plural, type Row, type TableReader } from "./table_reader.ts";
+import { FormatError } from "./text_chunks.ts";
+
+/** In order of preference: values contain commas more often than tabs or semicolons. */
+const FORMATS: ReadonlyMap<string, string> = new Map([
+  ["\t", "TSV"],
+  [";", "CSV with semicolons"],
+  [",", "CSV"],
+  ["|", "CSV with vertical bars"],
+]);
+
+/** Excel's declaration of the delimiter. A spreadsheet that saves it again pads the line. */
+const SEP_LINE = /^"?sep=([^\r\n"])"?[,;\t]*[\r\n]/i;
+
+/** @param head the start of the file's text; it ends with a line break if that is all of it. */
+export function csvReader(head: string): TableReader {
+  const newline = /^[^\r\n]*\r+[^\r\n]/.test(head.replace(/"[^"]*"/g, "x")) ? "\r" : "\n";
+  const declared = SEP_LINE.exec(head)?.[1];
+  const dialect: Dialect = { newline, delimiter: declared ?? detectDelimiter(head, newline) };
+  const parsed = parseRecords(head, dialect, 1);
+  const records = parsed.records.slice(declared === undefined ? 0 : 1);
+  const header = findHeader(records);
+  if (header === undefined) {
+    throw parsed.rest.includes('"') ? quoteError(parsed.line) : new FormatError("it has no header");
+  }
+  const titles = records.filter((each) => each.line < header.line && filledCount(each) > 0);
+  const invalid = [...titles, header].find((each) => each.hasInvalidQuote);
+  if (invalid !== undefined) throw quoteError(invalid.line);
+  const names = headerNames(header);
+  return {
+    format: FORMATS.get(dialect.delimiter) ?? `CSV with "${dialect.delimiter}"`,
+    delimiter: dialect.delimiter,
+    titleLines: titles.length,
+    names,
+    async *rows(chunks): AsyncGenerator<readonly Row[]> {
+      const namedCount = names.findLastIndex((name) => name !== "") + 1;
+      for await (const batch of csvRecords(chunks, dialect)) {
+        yield batch.filter((each) => each.line > header.line && each.fields.some(isFilled))
+          .map((each) => toRow(each, header, namedCount));
+      }
+    },
+  };
+}
+
+/**
+ * Picks the delimiter that splits the most records into the same number of fields. Papa Parse's
+ * own guess looks at ten records, and is misled by titles and decimal commas.
+ */
+function detectDelimiter(head: string, newline: Dialect["newline"]): string {
+  let best = { delimiter: ",", count: 0, width: 0 };
+  for (const delimiter of FORMATS.keys()) {
+    const widths = parseRecords(head, { delimiter, newline }, 1).records
+      .filter((each) => !each.hasInvalidQuote && filledCount(each) > 0)
+      .map((each) => each.fields.length);
+    const common = mostCommon(widths);
+    // If only the first line has the delimiter, the rows are short and must be reported.
+    const [width, count] = common.value > 1 ? [common.value, common.count] : [widths[0] ?? 0, 1];
+    if (width > 1 && (count > best.count || (count === best.count && width > best.width))) {
+      best = { delimiter, count, width };
+    }
+  }
+  return best.delimiter;
+}
+
+/**
+ * Skips titles: records above the first full one that have a single value, or that an empty row
+ * separates from it. Any other record is the header, even if it lacks names, so that a row of data
+ * does not take its place.
+ */
+function findHeader(records: readonly CsvRecord[]): CsvRecord | undefined {
+  const filled = records.filter((each) => filledCount(each) > 0);
+  if (mostCommon(filled.map((each) => each.fields.length)).value < 2) return filled[0];
+  const fullCount = Math.max(2, mostCommon(filled.map(filledCount)).value);
+  const full = records.findIndex((each) => filledCount(each) >= fullCount);
+  if (full < 0) return filled[0];
+  const start = records.slice(0, full).findLastIndex((each) => filledCount(each) === 0) + 1;
+  // `,name` is a header whose index column has no name, as pandas and R write it.
+  return records.slice(start).find((each) =>
+    filledCount(each) > 1 || (each.fields.length === 2 && !isFilled(each.fields[0] ?? ""))
+  );
+}
+
+function headerNames({ fields, line }: CsvRecord): readonly string[] {
+  // Later names may be numbers, as in `country,2023,2024`.
+  const first = fields.find(isFilled)?.trim() ?? "";
+  if (/^-?\d[\d.,:/-]*$/.test(first)) {
+    throw new FormatError(
+      `line ${line} starts with ${first}, not with a column name; add a header line`,
+    );
+  }
+  const names: string[] = [];
+  for (const field of fields) addName(names, field.trim(), line);
+  return names;
+}
+
+/** Empty fields beyond the last named column are optional. */
+function toRow(record: CsvRecord, header: CsvRecord, namedCount: number): Row {
+  const { fields, line } = record;
+  if (record.hasInvalidQuote) throw quoteError(line);
+  const width = header.fields.length;
+  if (fields.length < namedCount || (fields.length > width && fields.slice(width).some(isFilled))) {
+    throw new FormatError(
+      `line ${line} has ${plural(fields.length, "field")}, ` +
+        `but the header on line ${header.line} has ${width}`,
+    );
+  }
+  return { line, values: fields.map((field) => field === "" ? null : field) };
+}
+
+function isFilled(field: string): boolean {
+  return field.trim() !== "";
+}
+
+function filledCount({ fields }: CsvRecord): number {
+  return fields.filter(isFilled).length;
+}
+
+/** Of equally common values, the largest wins. */
+function mostCommon(values: readonly number[]): { value: number; count: number } {
+  const counts = new Map<number, number>();
+  for (const value of values) counts.set(value, (counts.get(value) ?? 0) + 1);
+  const [value, count] = [...counts].sort((a, b) => b[1] - a[1] || b[0] - a[0])[0] ?? [0, 0];
+  return { value, count };
+}
