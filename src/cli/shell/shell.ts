@@ -10,7 +10,7 @@ import { ClientError, withFile } from "../client/client_error.ts";
 import { createClient, type NodeClient } from "../client/node_client.ts";
 import { ProgressLine } from "../client/progress_line.ts";
 import { dotCommandNames, runDotCommand } from "./shell_commands.ts";
-import { historyPath, readHistory, writeHistory } from "./shell_history.ts";
+import { historyPath, ShellHistory } from "./shell_history.ts";
 import { type LineSource, PipeLines, TerminalLines } from "./shell_input.ts";
 import { parseShellOptions, type ShellOptions } from "./shell_options.ts";
 import { ShellSession } from "./shell_session.ts";
@@ -71,27 +71,23 @@ async function runShell(
       return print(Deno.stderr, `ERR! ${error.message}\n`, 1);
     }
   }
-  const path = historyPath(environment);
-  const history = readHistory(path, options.historyLinesMax);
   const lines = new TerminalLines({
-    history,
-    historyLinesMax: options.historyLinesMax,
+    history: new ShellHistory(historyPath(environment), options.historyLinesMax),
+    client,
+    isInStatement: () => session.isInStatement,
     completions: dotCommandNames(),
     onInterrupt: () => client.cancel(),
   });
-  const typed = await readLines({ session, lines, progress });
-  writeHistory(path, { lines: [...history, ...typed], linesMax: options.historyLinesMax });
+  await readLines({ session, lines, progress });
   return print(Deno.stdout, "bye~\n", session.hasBailed ? 1 : 0);
 }
 
-/** @returns the lines that were run. */
 async function readLines(options: {
   readonly session: ShellSession;
   readonly lines: LineSource;
   readonly progress: ProgressLine | undefined;
-}): Promise<string[]> {
+}): Promise<void> {
   const { session, lines, progress } = options;
-  const typed: string[] = [];
   for (;;) {
     const prompt = `${session.client.address}> `;
     const line = await lines.next(session.isInStatement ? "...> ".padStart(prompt.length) : prompt);
@@ -100,7 +96,6 @@ async function readLines(options: {
       session.dropStatement();
       continue;
     }
-    if (line.trim() !== "") typed.push(line);
     progress?.start((seconds) => `running for ${seconds.toFixed(1)} s, Ctrl-C cancels`);
     const shouldContinue = await session.runLine(line, () => lines.peek());
     progress?.stop();
@@ -108,7 +103,6 @@ async function readLines(options: {
   }
   session.endStatement();
   lines.close();
-  return typed;
 }
 
 /** Fetches the node's version. If the node does not respond, the shell exits before its prompt. */

@@ -4,7 +4,11 @@
  */
 import { Buffer } from "node:buffer";
 import process from "node:process";
-import { createInterface, type Interface } from "node:readline";
+import type { NodeClient } from "../client/node_client.ts";
+import { LineEditor } from "./line_editor.ts";
+import { SchemaCache } from "./schema_cache.ts";
+import { complete } from "./shell_completion.ts";
+import type { ShellHistory } from "./shell_history.ts";
 import { decodeSql } from "./shell_session.ts";
 
 /** A source of input lines for a single consumer. */
@@ -63,94 +67,114 @@ export class PipeLines implements LineSource {
 }
 
 export interface TerminalOptions {
-  /** Oldest line first. */
-  readonly history: readonly string[];
-  readonly historyLinesMax: number;
-  /** Words that the tab key completes at the start of a line. */
+  /** Gets each statement or command once it has ended, and is closed with the terminal. */
+  readonly history: ShellHistory;
+  /** The source of the tables and columns that Tab completes. */
+  readonly client: Pick<NodeClient, "address" | "send">;
+  /** The dot commands that Tab completes. */
   readonly completions: readonly string[];
+  /** Whether the next line continues a statement. */
+  readonly isInStatement: () => boolean;
   /** Called on Ctrl-C. @returns whether it canceled a running request. */
   readonly onInterrupt: () => boolean;
 }
 
 /** Reads from a terminal. Ctrl-D ends the input; Ctrl-C cancels the request or clears the line. */
 export class TerminalLines implements LineSource {
-  readonly #interface: Interface;
+  readonly #options: TerminalOptions;
+  readonly #editor: LineEditor;
+  readonly #schema: SchemaCache;
   #closed = false;
   #resolveLine: ((line: string | undefined | null) => void) | undefined;
   /** Input that arrived while the shell was busy, such as the rest of a paste; null is Ctrl-C. */
-  readonly #queued: (string | null)[] = [];
+  readonly #queued: { readonly line: string | null; readonly needsEcho: boolean }[] = [];
+  /** The lines of the current statement that `next` has returned. */
+  #statement: string[] = [];
   /** Handles Ctrl-C during the last statement after Ctrl-D, when it arrives as SIGINT again. */
   readonly #onSignal: () => void;
 
   constructor(options: TerminalOptions) {
+    this.#options = options;
+    this.#schema = new SchemaCache(options.client);
     this.#onSignal = () => {
       this.#queued.length = 0;
       options.onInterrupt();
     };
-    this.#interface = createInterface({
-      input: process.stdin,
-      output: process.stdout,
-      terminal: true,
-      history: [...options.history].reverse(),
-      historySize: options.historyLinesMax,
-      removeHistoryDuplicates: true,
-      completer: (line: string): [string[], string] => [
-        options.completions.filter((word) => line !== "" && word.startsWith(line)),
-        line,
-      ],
+    this.#editor = new LineEditor({
+      history: () => options.history.entries,
+      complete: (before, after) =>
+        complete({
+          before: [...this.#statement, before].join("\n"),
+          after,
+          commands: options.completions,
+          schema: () => this.#schema.get(),
+        }),
+      onInput: (text) => {
+        const needsEcho = this.#resolveLine === undefined;
+        for (const line of text.split("\n")) this.#deliver(line, { needsEcho });
+      },
+      onInterrupt: () => this.#interrupt(options.onInterrupt()),
+      onClose: () => {
+        this.#closed = true;
+        process.on("SIGINT", this.#onSignal);
+        this.#deliver(undefined);
+      },
     });
-    this.#interface.on("line", (line) => this.#deliver(line));
-    this.#interface.on("close", () => {
-      this.#closed = true;
-      process.on("SIGINT", this.#onSignal);
-      this.#deliver(undefined);
-    });
-    this.#interface.on("SIGINT", () => this.#interrupt(options.onInterrupt()));
-    // After Ctrl-Z, readline has paused its input and does not resume it by itself.
-    this.#interface.on("SIGCONT", () => this.#interface.resume());
   }
 
   async next(prompt: string): Promise<string | undefined | null> {
-    const queued = this.#queued.shift();
-    if (queued === null) return null;
-    if (queued !== undefined) {
-      // Echo the queued line, to show which statement the next result belongs to.
-      process.stdout.write(`${prompt}${queued}\n`);
-      return queued;
-    }
-    if (this.#closed) return undefined;
-    const { promise, resolve } = Promise.withResolvers<string | undefined | null>();
-    this.#resolveLine = resolve;
-    this.#interface.setPrompt(prompt);
-    this.#interface.prompt();
-    return await promise;
+    if (!this.#options.isInStatement()) this.#endStatement();
+    const line = await this.#read(prompt);
+    if (typeof line === "string") this.#statement.push(line);
+    return line;
   }
 
   /** Returns only what has already arrived, so it must not decide where a write ends. */
   peek(): string | undefined {
     // Pasted text often lacks a final newline.
-    return this.#queued[0] ?? (this.#interface.line || undefined);
+    return this.#queued[0]?.line ?? (this.#editor.line || undefined);
   }
 
   close(): void {
-    this.#interface.close();
+    this.#editor.close();
     process.off("SIGINT", this.#onSignal);
+    this.#endStatement();
+    this.#options.history.close();
   }
 
-  #deliver(line: string | undefined | null): void {
+  async #read(prompt: string): Promise<string | undefined | null> {
+    const queued = this.#queued.shift();
+    if (queued !== undefined) {
+      // Echo the queued line, to show which statement the next result belongs to.
+      if (queued.needsEcho) process.stdout.write(`${prompt}${queued.line}\n`);
+      return queued.line;
+    }
+    if (this.#closed) return undefined;
+    const { promise, resolve } = Promise.withResolvers<string | undefined | null>();
+    this.#resolveLine = resolve;
+    this.#editor.prompt(prompt);
+    return await promise;
+  }
+
+  /** Also records a statement that failed or was discarded, so that it can be corrected. */
+  #endStatement(): void {
+    this.#options.history.add(this.#statement.join("\n"));
+    this.#statement = [];
+    this.#schema.invalidate();
+  }
+
+  #deliver(line: string | undefined | null, { needsEcho } = { needsEcho: false }): void {
     const resolveLine = this.#resolveLine;
     this.#resolveLine = undefined;
     if (resolveLine !== undefined) resolveLine(line);
-    else if (line !== undefined) this.#queued.push(line);
+    else if (line !== undefined) this.#queued.push({ line, needsEcho });
   }
 
   /** Also discards queued lines, because they may depend on the canceled statement. */
   #interrupt(hasCanceled: boolean): void {
     this.#queued.length = 0;
     if (hasCanceled) return;
-    // Clear the line with readline's own key bindings: Ctrl-E, then Ctrl-U.
-    this.#interface.write(null, { ctrl: true, name: "e" });
-    this.#interface.write(null, { ctrl: true, name: "u" });
+    this.#editor.clear();
     this.#deliver(null);
   }
 }
