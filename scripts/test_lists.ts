@@ -14,6 +14,7 @@ export const TEST_LISTS: TestLists = {
     "tests/sim/sim_test.ts",
     "src/state_machine",
     "tests/cli/shell_test.ts",
+    "tests/cli/shell_terminal_test.ts",
     "tests/api/idempotency_test.ts",
     "tests/api/values_test.ts",
     "src/sqlite",

@@ -1,0 +1,285 @@
+/** `dust shell` in a pseudo-terminal against a real node: completion, history and Ctrl-R. */
+import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { stripVTControlCharacters } from "node:util";
+import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { query } from "../limits/client.ts";
+import { dustCommand, sleep, startNode, type TestNode } from "../support/process.ts";
+
+const OUTPUT_MS_MAX = 20_000;
+const TAB_RETRY_MS = 3_000;
+const UP = "\x1b[A";
+const LEFT = "\x1b[D";
+const CTRL_C = "\x03";
+const CTRL_D = "\x04";
+const CTRL_E = "\x05";
+const CTRL_G = "\x07";
+const CTRL_R = "\x12";
+/** The end of the output while the shell waits for a new statement. */
+const PROMPT = /:\d+> $/;
+
+/** A shell under script(1), which provides the pseudo-terminal. */
+class Terminal implements AsyncDisposable {
+  readonly #child: Deno.ChildProcess;
+  readonly #writer: WritableStreamDefaultWriter<Uint8Array<ArrayBuffer>>;
+  readonly #reading: Promise<void>;
+  #output = "";
+  #hasExited = false;
+
+  constructor(node: TestNode, environment: Record<string, string>) {
+    const shell = `${dustCommand().join(" ")} shell -H 127.0.0.1 -p ${new URL(node.url).port}`;
+    this.#child = new Deno.Command("script", {
+      args: ["--quiet", "--return", "--command", `stty cols 200; exec ${shell}`, "/dev/null"],
+      stdin: "piped",
+      stdout: "piped",
+      env: { HOME: "/nowhere", TERM: "xterm", ...cacheVariable(), ...environment },
+    }).spawn();
+    this.#writer = this.#child.stdin.getWriter();
+    this.#reading = this.#read();
+  }
+
+  static async open(node: TestNode, environment: Record<string, string> = {}): Promise<Terminal> {
+    const terminal = new Terminal(node, environment);
+    await terminal.#waitFor(PROMPT);
+    return terminal;
+  }
+
+  /** Sends keys. @returns the output since then, without escape sequences, once it matches. */
+  async type(keys: string, expected: RegExp | string): Promise<string> {
+    this.#output = "";
+    await this.#writer.write(new TextEncoder().encode(keys));
+    return await this.#waitFor(expected);
+  }
+
+  /** Sends keys and Tab, and waits for the completed text. */
+  async tab(keys: string, expected: string): Promise<void> {
+    // On a loaded machine, the schema may arrive after the first Tab has stopped waiting for it.
+    const retry = setInterval(() => this.#writer.write(Uint8Array.of(9)), TAB_RETRY_MS);
+    try {
+      await this.type(`${keys}\t`, expected);
+    } finally {
+      clearInterval(retry);
+    }
+  }
+
+  /** Sends keys and Enter, and waits for the prompt after the result. */
+  run(keys: string): Promise<string> {
+    return this.type(`${keys}\r`, /\n[^\n]*:\d+> $/);
+  }
+
+  /** Discards the statement, and waits until the shell has read everything sent so far. */
+  async discard(): Promise<void> {
+    await this.type(CTRL_C, PROMPT);
+    await this.run("");
+  }
+
+  async exit(): Promise<void> {
+    await this.type(CTRL_D, "bye~");
+    await this.#reading;
+    strictEqual((await this.#child.status).code, 0);
+  }
+
+  /** Hangs up, as closing the terminal's window does. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (!this.#hasExited) this.#child.kill("SIGKILL");
+    await this.#reading;
+    await this.#writer.close();
+  }
+
+  async #read(): Promise<void> {
+    for await (const piece of this.#child.stdout.pipeThrough(new TextDecoderStream())) {
+      this.#output += piece;
+    }
+    await this.#child.status;
+    this.#hasExited = true;
+  }
+
+  async #waitFor(expected: RegExp | string): Promise<string> {
+    const pattern = typeof expected === "string" ? new RegExp(RegExp.escape(expected)) : expected;
+    const text = (): string => stripVTControlCharacters(this.#output).replaceAll("\r", "");
+    const deadlineMs = performance.now() + OUTPUT_MS_MAX;
+    while (!pattern.test(text()) && !this.#hasExited && performance.now() < deadlineMs) {
+      await sleep(5);
+    }
+    match(text(), pattern);
+    return text();
+  }
+}
+
+/** Keeps Deno's module cache where it is, although the shell gets another home directory. */
+function cacheVariable(): Record<string, string> {
+  const cache = Deno.env.get("XDG_CACHE_HOME") ?? `${Deno.env.get("HOME")}/.cache`;
+  return { XDG_CACHE_HOME: cache };
+}
+
+async function execute(node: TestNode, ...statements: string[]): Promise<void> {
+  const response = await fetch(`${node.url}/db/execute`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify(statements),
+  });
+  const text = await response.text();
+  ok(response.ok && !text.includes('"error"'), text);
+}
+
+Deno.test("dust shell completes tables, columns and dot commands", async (test) => {
+  await using node = await startNode();
+  await execute(
+    node,
+    "CREATE TABLE customers(id, name, nation)",
+    `CREATE TABLE "order items"(id, "unit price", "group", "say ""hi""")`,
+    `INSERT INTO "order items" VALUES (1, 250, 'tools', 'hello')`,
+    "CREATE TABLE Users(Login)",
+    "CREATE TABLE user_roles(role)",
+    "CREATE VIEW recent AS SELECT name AS nickname FROM customers",
+    "CREATE TABLE gone(a)",
+    "CREATE VIEW broken AS SELECT a FROM gone",
+    "DROP TABLE gone",
+  );
+  await using terminal = await Terminal.open(node);
+
+  await test.step("by the place in the statement", async () => {
+    for (
+      const [keys, expected] of [
+        [".tab", ".tables"],
+        [".schema cu", ".schema customers"],
+        ["select * from CU", "select * from customers"],
+        ["SELECT * FROM customers, rec", "customers, recent"],
+        ["SELECT * FROM main.bro", "main.broken"],
+        ["CREATE INDEX i ON rec", "ON recent"],
+        ["SELECT nick", "SELECT nickname"],
+        ["SELECT * FROM recent WHERE n", "WHERE nickname"],
+        ["SELECT * FROM customers c JOIN recent AS r ON r.n", "r.nickname"],
+        ["INSERT INTO users(l", "users(Login"],
+        [`SELECT n FROM recent${LEFT.repeat(12)}`, "SELECT nickname FROM recent"],
+        ["SELECT * FROM [ord", "FROM [order items]"],
+      ] as const
+    ) {
+      await terminal.tab(keys, expected);
+      await terminal.discard();
+    }
+  });
+
+  await test.step("with the quotes that a name needs", async () => {
+    await terminal.tab("SELECT uni", 'SELECT "unit price"');
+    await terminal.tab(", gr", ', "group"');
+    await terminal.tab(', "say ', '"say ""hi"""');
+    await terminal.tab(" FROM ord", 'FROM "order items"');
+    match(await terminal.run(";"), /250.*tools.*hello/);
+  });
+
+  await test.step("from the table on an earlier line", async () => {
+    await terminal.type("UPDATE recent\r", "...> ");
+    await terminal.tab("SET n", "SET nickname");
+    await terminal.discard();
+  });
+
+  await test.step("and lists several at the second Tab, keeping what was typed", async () => {
+    await terminal.tab("SELECT * FROM us\t", "Users");
+    match(await terminal.run("ers;"), /Login/);
+  });
+
+  await test.step("after DDL of this shell and of another client", async () => {
+    await terminal.run("CREATE TABLE invoices(total);");
+    await terminal.tab("SELECT tot", "SELECT total");
+    await terminal.discard();
+    await execute(node, "DROP TABLE invoices", "CREATE TABLE invitations(guest)");
+    await terminal.tab("SELECT * FROM inv", "FROM invitations");
+    await terminal.discard();
+  });
+
+  await test.step("but keeps a tab that is pasted", async () => {
+    match(await terminal.run("SELECT\thex('cu\t');"), /637509/);
+  });
+
+  await test.step("from the last known schema while the node hangs or is down", async () => {
+    // This shell has never fetched the schema, so it completes nothing.
+    await using fresh = await Terminal.open(node);
+    Deno.kill(node.pid, "SIGSTOP");
+    await terminal.tab("SELECT * FROM cu", "FROM customers");
+    await terminal.discard();
+    await node.stop("SIGKILL");
+    await terminal.tab("SELECT * FROM rec", "FROM recent");
+    await terminal.discard();
+    await terminal.exit();
+    await fresh.type("SELECT * FROM cu\t", "FROM cu");
+    strictEqual(await fresh.type("!", "!"), "!");
+    await fresh.discard();
+    await fresh.exit();
+  });
+});
+
+Deno.test("dust shell keeps whole statements in its history", async (test) => {
+  await using node = await startNode();
+  await execute(node, "CREATE TABLE notes(text)");
+  using home = new TemporaryFolder();
+  const file = home.file(".dust_history");
+  const environment = { HOME: file.slice(0, file.lastIndexOf("/")) };
+  // As version 0.1.0 writes it: one line per entry, and a backslash means itself.
+  const oldEntries = ["SELECT hex('a\\nb');", "SELECT 40 + 2;", "SELECT 40 + 3;"];
+  Deno.writeTextFileSync(file, `${oldEntries.join("\n")}\n`, { mode: 0o600 });
+  const note = "one -- two\n\n  \\n;\n.three";
+  const insert = `INSERT INTO notes -- it's a comment\nVALUES ('${note}');`;
+  const checkNotes = async (count: number): Promise<void> => {
+    const { results } = JSON.parse(await query(node.url, ["SELECT text FROM notes"]));
+    deepStrictEqual(results[0].values, Array(count).fill([note]));
+  };
+  /** Sends keys and Enter, and waits until the INSERT has run. */
+  const runInsert = (terminal: Terminal, keys: string): Promise<string> =>
+    terminal.type(`${keys}\r`, /1 row affected[^]*> $/);
+
+  await test.step("Up recalls the lines of a file from version 0.1.0", async () => {
+    await using terminal = await Terminal.open(node, environment);
+    match(await terminal.run(UP.repeat(3)), /615C6E62/);
+    await terminal.exit();
+  });
+
+  await test.step("Up recalls comments and literals, also after a hangup", async () => {
+    {
+      await using terminal = await Terminal.open(node, environment);
+      await runInsert(terminal, insert.replaceAll("\n", "\r"));
+      doesNotMatch(await runInsert(terminal, UP), /\.\.\.> /);
+      await checkNotes(2);
+    }
+    await using terminal = await Terminal.open(node, environment);
+    await runInsert(terminal, UP);
+    await checkNotes(3);
+    await terminal.exit();
+  });
+
+  await test.step("Ctrl-R finds, edits, runs and cancels", async () => {
+    await using terminal = await Terminal.open(node, environment);
+    await terminal.type(`${CTRL_R}select 40`, "(reverse-i-search)'select 40': SELECT 40 + 3;");
+    await terminal.type(CTRL_R, "SELECT 40 + 2;");
+    await terminal.type(CTRL_R, "(failed reverse-i-search)");
+    match(await terminal.run(`${CTRL_E}${LEFT}00`), /240/);
+    await runInsert(terminal, `${CTRL_R}THREEx\x7f`);
+    await terminal.type(`${CTRL_R}insert`, "'insert': INSERT");
+    await terminal.discard();
+    match(await terminal.run(`SELECT 7 * ${CTRL_R}insert${CTRL_G}111;`), /777/);
+    await checkNotes(4);
+    await terminal.exit();
+  });
+
+  await test.step("a recalled write without a semicolon still waits for it", async () => {
+    await using terminal = await Terminal.open(node, environment);
+    await terminal.type("DELETE\rFROM notes\r", /FROM notes\n.*\.\.\.> /);
+    await terminal.discard();
+    await terminal.type(`${UP}\r`, /DELETE\nFROM notes\n.*\.\.\.> /);
+    await terminal.run("WHERE 0;");
+    await checkNotes(4);
+    await terminal.exit();
+  });
+
+  await test.step("two shells share the file, which keeps its limit and mode", async () => {
+    const limited = { ...environment, DUST_HISTFILESIZE: "3" };
+    await using first = await Terminal.open(node, limited);
+    await using second = await Terminal.open(node, limited);
+    await first.run("SELECT 1;");
+    await second.run("SELECT 2;");
+    await first.run("SELECT 3;");
+    await first.exit();
+    await second.exit();
+    strictEqual(Deno.readTextFileSync(file), "SELECT 1;\nSELECT 2;\nSELECT 3;\n");
+    strictEqual((Deno.statSync(file).mode ?? 0) & 0o777, 0o600);
+  });
+});
