@@ -20,6 +20,9 @@ const FORMATS: ReadonlyMap<string, string> = new Map([
 /** Excel's declaration of the delimiter. A spreadsheet that saves it again pads the line. */
 const SEP_LINE = /^"?sep=([^\r\n"])"?[,;\t]*[\r\n]/i;
 
+/** A number, date or time. */
+const NUMBER = /^-?\d[\d.,:/-]*$/;
+
 /** @param head the start of the file's text; it ends with a line break if that is all of it. */
 export function csvReader(head: string): TableReader {
   const newline = /^[^\r\n]*\r+[^\r\n]/.test(head.replace(/"[^"]*"/g, "x")) ? "\r" : "\n";
@@ -34,6 +37,7 @@ export function csvReader(head: string): TableReader {
   const titles = records.filter((each) => each.line < header.line && filledCount(each) > 0);
   const invalid = [...titles, header].find((each) => each.hasInvalidQuote);
   if (invalid !== undefined) throw quoteError(invalid.line);
+  requireOneHeaderRow(header, records);
   const names = headerNames(header);
   return {
     format: FORMATS.get(dialect.delimiter) ?? `CSV with "${dialect.delimiter}"`,
@@ -88,10 +92,23 @@ function findHeader(records: readonly CsvRecord[]): CsvRecord | undefined {
   );
 }
 
+/** Rejects a row of merged cells above the names, which would otherwise be imported as data. */
+function requireOneHeaderRow(header: CsvRecord, records: readonly CsvRecord[]): void {
+  const [next, ...rest] = records.filter((each) => each.line > header.line);
+  if (next === undefined || next.fields.length !== header.fields.length) return;
+  const hasNumber = ({ fields }: CsvRecord): boolean => fields.some((each) => NUMBER.test(each));
+  if (filledCount(next) - filledCount(header) < 2 || hasNumber(next) || !rest.some(hasNumber)) {
+    return;
+  }
+  throw new FormatError(
+    `lines ${header.line} and ${next.line} both look like a header; remove one, or name every column`,
+  );
+}
+
 function headerNames({ fields, line }: CsvRecord): readonly string[] {
   // Later names may be numbers, as in `country,2023,2024`.
   const first = fields.find(isFilled)?.trim() ?? "";
-  if (/^-?\d[\d.,:/-]*$/.test(first)) {
+  if (NUMBER.test(first)) {
     throw new FormatError(
       `line ${line} starts with ${first}, not with a column name; add a header line`,
     );

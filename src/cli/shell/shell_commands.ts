@@ -48,6 +48,12 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   ["extensions", { usage: "", help: "Show loaded SQLite extensions", run: extensions }],
   ["forcewrites", toggle("Send every statement to /db/execute", "forceWrites")],
   ["help", { usage: "", help: "Show this list", run: (session) => session.print(helpText()) }],
+  ["import", {
+    usage: "FILE TABLE",
+    help: "Import CSV, TSV or JSON lines into TABLE, which is created if missing",
+    run: async (session, argument) =>
+      await (await import("./import_command.ts")).importFile(session, argument),
+  }],
   ["indexes", {
     usage: "",
     help: "Show the indexes",
