@@ -13,6 +13,7 @@ export const TEST_LISTS: TestLists = {
     "tests/lint/tidy_test.ts",
     "tests/sim/sim_test.ts",
     "src/state_machine",
+    "tests/cli/shell_sql_test.ts",
     "tests/cli/shell_test.ts",
     "tests/cli/shell_terminal_test.ts",
     "tests/api/idempotency_test.ts",

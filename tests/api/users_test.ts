@@ -230,7 +230,7 @@ Deno.test("the shell and the load generator authenticate", async () => {
   match((await shell()).stderr, /requires credentials; use --user NAME:PASSWORD/);
   match(
     (await shell("-u", "admin:x")).stderr,
-    /wrong user or password, or missing "status" permission/,
+    /wrong user or password, or missing "query" permission/,
   );
   strictEqual((await shell("-u", "admin:secret-admin")).code, 0);
   const load = ["bench", "-a", node.httpAddress, "-c", "2", "-s", "1", "-w", "0", "--json"];

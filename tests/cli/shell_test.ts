@@ -192,7 +192,7 @@ Deno.test("dust shell --bail stops at the first failing line and exits with 1", 
     { lines: ["SELECT wrong;", "SELECT 2;"], code: 1, sentCount: 1 },
     { lines: [`.read ${file}`, "SELECT 3;"], code: 1, sentCount: 1 },
     { lines: [".nonsense", "SELECT 2;"], code: 1, sentCount: 0 },
-    { lines: ["BEGIN;", "SELECT 2;"], code: 1, sentCount: 0 },
+    { lines: ["COMMIT;", "SELECT 2;"], code: 1, sentCount: 0 },
     { lines: ["SELECT 'no end"], code: 1, sentCount: 0 },
   ];
   for (const { lines, ...expected } of cases) {

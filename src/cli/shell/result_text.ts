@@ -1,5 +1,5 @@
 /**
- * Formats a query result in the shell's four output modes. `column` is a human-readable table:
+ * Formats a query result in the shell's output modes. `column` and `box` are tables for people:
  * cells with line breaks span several lines, and other control characters are escaped so that data
  * cannot control the terminal. `csv`, `line` and `json` are for programs; `json` is lossless.
  */
@@ -13,7 +13,7 @@ import {
 } from "../client/exact_json.ts";
 
 /** The output formats of `.mode`. */
-export const RESULT_MODES = ["column", "csv", "json", "line"] as const;
+export const RESULT_MODES = ["box", "column", "csv", "json", "line"] as const;
 
 export type ResultMode = typeof RESULT_MODES[number];
 
@@ -21,6 +21,19 @@ export interface ResultTable {
   readonly columns: readonly string[];
   readonly rows: readonly (readonly Json[])[];
 }
+
+/** The settings of `.headers` and `.nullvalue`. */
+export interface TableStyle {
+  readonly headers: boolean;
+  /** Undefined for the mode's default. */
+  readonly nullValue: string | undefined;
+}
+
+/** Each rule has its left, inner and right joint. */
+const BORDERS = {
+  column: { across: "-", down: "|", top: "+++", middle: "+++", bottom: "+++", nullValue: "<nil>" },
+  box: { across: "─", down: "│", top: "┌┬┐", middle: "├┼┤", bottom: "└┴┘", nullValue: "NULL" },
+} as const;
 
 /** Extracts `columns` and `values` from a result. Returns undefined if it is not a query result. */
 export function tableOf(result: Json): ResultTable | undefined {
@@ -32,46 +45,57 @@ export function tableOf(result: Json): ResultTable | undefined {
   };
 }
 
-/** Returns newline-terminated lines. `column` and `csv` print the header even without rows. */
-export function formatTable(table: ResultTable, mode: ResultMode): string {
+/** Returns newline-terminated lines. Tables and `csv` have a header even without rows. */
+export function formatTable(
+  table: ResultTable,
+  mode: ResultMode,
+  style: TableStyle = { headers: true, nullValue: undefined },
+): string {
   switch (mode) {
+    case "box":
     case "column":
-      return columnText(table);
+      return gridText(table, BORDERS[mode], style);
     case "csv":
-      return csvText(table);
+      return csvText(table, style);
     case "line":
-      return lineText(table);
+      return lineText(table, style);
     case "json":
       return jsonText(table);
   }
 }
 
-function columnText({ columns, rows }: ResultTable): string {
-  const header = columns.map((name) => cellLines(name));
+function gridText(
+  { columns, rows }: ResultTable,
+  border: typeof BORDERS[keyof typeof BORDERS],
+  { headers, nullValue = border.nullValue }: TableStyle,
+): string {
+  const cellLines = (value: Json): readonly string[] =>
+    valueText(value, nullValue).split("\n").map(escapeControls);
+  const header = headers ? [columns.map(cellLines)] : [];
   const body = rows.map((row) => columns.map((_, at) => cellLines(row[at] ?? null)));
   const widths = columns.map((_, at) =>
-    [header, ...body].reduce((width, row) => Math.max(width, ...(row[at] ?? []).map(widthOf)), 0)
+    [...header, ...body].reduce((width, row) => Math.max(width, ...(row[at] ?? []).map(widthOf)), 0)
   );
-  const rule = `+${widths.map((width) => "-".repeat(width + 2)).join("+")}+\n`;
+  const rule = ([left, inner, right]: string): string =>
+    `${left}${widths.map((width) => border.across.repeat(width + 2)).join(inner)}${right}\n`;
   const text = (row: readonly (readonly string[])[]): string => {
     const height = Math.max(1, ...row.map((cell) => cell.length));
     return Array.from({ length: height }, (_, line) =>
-      `|${
+      `${border.down}${
         widths.map((width, at) => {
           const part = row[at]?.[line] ?? "";
           return ` ${part}${" ".repeat(width - widthOf(part))} `;
-        }).join("|")
-      }|\n`).join("");
+        }).join(border.down)
+      }${border.down}\n`).join("");
   };
-  return rule + text(header) + rule + body.map(text).join("") + (rows.length > 0 ? rule : "");
-}
-
-function cellLines(value: Json): readonly string[] {
-  return (value === null ? "<nil>" : plainText(value)).split("\n").map(escapeControls);
+  const sections = [header, body].filter((section) => section.length > 0)
+    .map((section) => section.map(text).join(""));
+  if (sections.length === 0) return "";
+  return rule(border.top) + sections.join(rule(border.middle)) + rule(border.bottom);
 }
 
 /** Approximate display width: East Asian characters and emoji take two terminal columns. */
-function widthOf(text: string): number {
+export function widthOf(text: string): number {
   let width = 0;
   for (const character of text) {
     const point = character.codePointAt(0) ?? 0;
@@ -84,20 +108,24 @@ function widthOf(text: string): number {
   return width;
 }
 
-/** RFC 4180, except that lines end with LF instead of CRLF. */
-function csvText({ columns, rows }: ResultTable): string {
-  const field = (text: string): string =>
-    /[",\n\r]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
-  const lines = [columns, ...rows.map((row) => row.map(valueText))];
-  return lines.map((line) => `${line.map(field).join(",")}\n`).join("");
+/** RFC 4180, except that lines end with LF. Text that equals a chosen `nullValue` is quoted. */
+function csvText({ columns, rows }: ResultTable, { headers, nullValue }: TableStyle): string {
+  const field = (value: Json): string => {
+    const text = valueText(value, nullValue);
+    const isQuoted = /[",\n\r]/.test(text) || (value !== null && text === nullValue);
+    return isQuoted ? `"${text.replaceAll('"', '""')}"` : text;
+  };
+  return (headers ? [columns, ...rows] : rows).map((row) => `${row.map(field).join(",")}\n`).join(
+    "",
+  );
 }
 
-function lineText({ columns, rows }: ResultTable): string {
+function lineText({ columns, rows }: ResultTable, { nullValue }: TableStyle): string {
   const width = Math.max(0, ...columns.map(widthOf));
   const record = (row: readonly Json[]): string =>
     columns.map((name, at) =>
       `${" ".repeat(width - widthOf(name))}${escapeControls(name)} = ${
-        escapeControls(valueText(row[at] ?? null))
+        escapeControls(valueText(row[at] ?? null, nullValue))
       }\n`
     ).join("");
   return rows.map(record).join("\n");
@@ -114,6 +142,6 @@ function jsonText({ columns, rows }: ResultTable): string {
   return rows.length === 0 ? "[]\n" : `[${rows.map(record).join(",\n ")}]\n`;
 }
 
-function valueText(value: Json): string {
-  return value === null ? "NULL" : plainText(value);
+function valueText(value: Json, nullValue = "NULL"): string {
+  return value === null ? nullValue : plainText(value);
 }

@@ -2,7 +2,7 @@
  * `dust shell`: wires up the shell and runs its read loop. At a terminal it shows the node's
  * address, a prompt and the elapsed time of a running statement. Otherwise it runs the lines of
  * standard input in order and prints only results. As in rqlite's shell, a failed line leaves the
- * exit status at 0, unless `--bail` is given.
+ * exit status at 0, unless `--bail` is given or the lines are arguments.
  */
 import { print } from "../print.ts";
 import { processVersion } from "../version.ts";
@@ -39,35 +39,47 @@ async function runShell(
 ): Promise<number> {
   const client = createClient(options);
   if (typeof client === "string") return print(Deno.stderr, `ERR! ${client}\n`, 1);
-  const isTerminal = Deno.stdin.isTerminal() && Deno.stdout.isTerminal();
+  const hasCommands = options.commands.length > 0;
+  const isInteractive = !hasCommands && Deno.stdin.isTerminal();
+  const isTerminal = isInteractive && Deno.stdout.isTerminal();
   const greeting = await greet(client);
   if (greeting.status !== 0) {
     return print(Deno.stderr, greeting.text, greeting.status);
   }
   if (isTerminal) print(Deno.stdout, greeting.text);
-  const progress = isTerminal ? new ProgressLine() : undefined;
+  const progress = isTerminal || (hasCommands && Deno.stderr.isTerminal())
+    ? new ProgressLine()
+    : undefined;
   const session = new ShellSession({
     client,
     progress,
     runDotCommand,
     bails: options.bails,
     // Also when the output is redirected, as in `dust shell | tee log`.
-    isInteractive: Deno.stdin.isTerminal(),
+    isInteractive,
+    hasErrorsOnStderr: hasCommands,
     output: {
       print: (text) => {
         progress?.stop();
         print(Deno.stdout, text);
       },
+      printError: (text) => {
+        progress?.stop();
+        print(Deno.stderr, text);
+      },
       appendFile: (path, text) =>
         withFile(path, () => Deno.writeTextFileSync(path, text, { append: true })),
     },
   });
+  if (hasCommands) return await runCommands(session, options.commands);
   if (!isTerminal) {
     try {
       await readLines({ session, lines: new PipeLines(Deno.stdin.readable), progress });
       return session.hasBailed ? 1 : 0;
     } catch (error) {
       if (!(error instanceof ClientError)) throw error;
+      session.dropStatement();
+      await session.close();
       return print(Deno.stderr, `ERR! ${error.message}\n`, 1);
     }
   }
@@ -82,6 +94,24 @@ async function runShell(
   return print(Deno.stdout, "bye~\n", session.hasBailed ? 1 : 0);
 }
 
+/** Runs the arguments. A statement cannot span two of them, but a transaction can. */
+async function runCommands(session: ShellSession, commands: readonly string[]): Promise<number> {
+  commands: for (const command of commands) {
+    const lines = command.split("\n");
+    for (const [at, line] of lines.entries()) {
+      if (!await session.runLine(line, () => lines[at + 1])) break commands;
+    }
+    session.endStatement();
+    if (session.hasBailed) break;
+  }
+  await session.close();
+  session.progress?.stop();
+  return session.hasBailed ? 1 : 0;
+}
+
+/** Follows the node's address in the prompt. */
+const TRANSACTION_MARKS = { none: "", open: " (transaction)", failed: " (failed)" } as const;
+
 async function readLines(options: {
   readonly session: ShellSession;
   readonly lines: LineSource;
@@ -89,7 +119,7 @@ async function readLines(options: {
 }): Promise<void> {
   const { session, lines, progress } = options;
   for (;;) {
-    const prompt = `${session.client.address}> `;
+    const prompt = `${session.client.address}${TRANSACTION_MARKS[session.transactionState]}> `;
     const line = await lines.next(session.isInStatement ? "...> ".padStart(prompt.length) : prompt);
     if (line === undefined) break;
     if (line === null) {
@@ -101,19 +131,23 @@ async function readLines(options: {
     progress?.stop();
     if (!shouldContinue) break;
   }
-  session.endStatement();
+  await session.close();
   lines.close();
 }
 
 /** Fetches the node's version. If the node does not respond, the shell exits before its prompt. */
 async function greet(client: NodeClient): Promise<{ status: number; text: string }> {
   try {
-    const { headers, status } = await client.send({ method: "GET", path: "status" });
+    let response = await client.send({ method: "GET", path: "status" });
+    if (response.status === 401) {
+      response = await client.send({ method: "GET", path: "db/query?level=none&q=SELECT%201" });
+    }
+    const { headers, status } = response;
     if (status === 401) {
       return {
         status: 1,
         text: client.hasCredentials
-          ? `ERR! ${client.address}: wrong user or password, or missing "status" permission\n`
+          ? `ERR! ${client.address}: wrong user or password, or missing "query" permission\n`
           : `ERR! ${client.address} requires credentials; use --user NAME:PASSWORD\n`,
       };
     }

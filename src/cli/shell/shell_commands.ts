@@ -14,11 +14,16 @@ import {
 import { fetchJson, fetchOk } from "../client/responses.ts";
 import { inspectFile, loadFile, upload } from "../client/restored_file.ts";
 import { saveFile } from "../client/saved_file.ts";
+import { expandHome, fileArgument, singleArgument, splitArguments } from "./command_arguments.ts";
+import { readFile } from "./read_command.ts";
 import { RESULT_MODES } from "./result_text.ts";
-import { decodeSql, SHELL_LEVELS, type ShellSession } from "./shell_session.ts";
+import { SHELL_LEVELS, type ShellSession } from "./shell_session.ts";
 import { formatTree } from "./tree_text.ts";
 
-/** A command handler. `argument` is the trimmed text after the command name; "" for none. */
+/**
+ * A command handler. `argument` is the trimmed text after the command name; "" for none.
+ * If the usage is just FILE, it is the file's path, without quotes.
+ */
 type Run = (session: ShellSession, argument: string) => Promise<void> | void;
 
 interface DotCommand {
@@ -47,6 +52,7 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   ["expvar", { usage: "[KEY]", help: "Show the node's variables", run: tree("debug/vars") }],
   ["extensions", { usage: "", help: "Show loaded SQLite extensions", run: extensions }],
   ["forcewrites", toggle("Send every statement to /db/execute", "forceWrites")],
+  ["headers", toggle("Show column names in the modes box, column and csv", "headers")],
   ["help", { usage: "", help: "Show this list", run: (session) => session.print(helpText()) }],
   ["import", {
     usage: "FILE TABLE",
@@ -70,13 +76,15 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
     help: "Show the cluster's nodes; with all, include read replicas",
     run: nodes,
   }],
+  ["nullvalue", { usage: "TEXT", help: "Show NULL as TEXT, which may be ''", run: setNullValue }],
+  ["once", { usage: "FILE", help: "Send the next result to FILE", run: setOnce }],
   ["output", {
     usage: "[FILE]",
     help: "Send results to FILE, or back to the terminal",
     run: setOutput,
   }],
   ["quit", { usage: "", help: "Exit the shell", run: () => undefined }],
-  ["read", { usage: "FILE", help: "Run the SQL statements in FILE", run: readFile }],
+  ["read", { usage: "FILE", help: "Run the SQL and dot commands in FILE", run: readFile }],
   ["ready", { usage: "", help: "Show whether the node is ready", run: ready }],
   ["reap", { usage: "", help: "Remove obsolete snapshots", run: reap }],
   ["remove", { usage: "NODEID", help: "Remove a node from the cluster", run: remove }],
@@ -87,9 +95,9 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   }],
   ["running", { usage: "", help: "Show the running long write", run: runningWrite }],
   ["schema", {
-    usage: "",
-    help: "Show the schema",
-    run: schemaQuery("SELECT sql FROM sqlite_master WHERE sql IS NOT NULL ORDER BY rowid ASC"),
+    usage: "[NAME]",
+    help: "Show the schema, or that of one table; % in NAME matches any text",
+    run: schema,
   }],
   ["show", { usage: "", help: "Show the settings of this shell", run: show }],
   ["settime", {
@@ -111,24 +119,33 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   }],
   ["tables", {
     usage: "",
-    help: "Show the tables",
-    run: schemaQuery('SELECT name FROM sqlite_master WHERE type="table" ORDER BY name ASC'),
+    help: "Show the tables and views",
+    run: schemaQuery(
+      "SELECT name FROM sqlite_master WHERE type IN ('table','view') ORDER BY name ASC",
+    ),
   }],
   ["timer", toggle("Show how long statements took", "timer")],
 ]);
 
+/** Commands that write outside the shell's transaction, and would wait for its lock. */
+const OUTSIDE_TRANSACTION: ReadonlySet<string> = new Set(["boot", "import", "restore"]);
+
 /** Runs a line that starts with a dot. @returns false for `.exit` and `.quit`. */
 export async function runDotCommand(session: ShellSession, line: string): Promise<boolean> {
-  const [word = "", ...rest] = line.slice(1).split(/\s+/);
+  const [word = ""] = line.slice(1).split(/\s/, 1);
   const name = word.toLowerCase();
   if (name === "exit" || name === "quit") return false;
   const command = COMMANDS.get(name);
   if (command === undefined) throw new ClientError(`unknown command .${word}, see .help`);
-  const argument = rest.join(" ").trim();
+  const argument = line.slice(1 + word.length).trim();
   if (argument === "" && command.usage !== "" && !command.usage.startsWith("[")) {
     throw new ClientError(`usage: .${name} ${command.usage}`);
   }
-  await command.run(session, argument);
+  if (OUTSIDE_TRANSACTION.has(name) && session.transactionState !== "none") {
+    throw new ClientError(`.${name} cannot run inside a transaction; COMMIT or ROLLBACK first`);
+  }
+  const takesFile = /^\[?FILE\]?$/.test(command.usage);
+  await command.run(session, takesFile ? fileArgument(argument) : argument);
   return true;
 }
 
@@ -144,7 +161,7 @@ function helpText(): string {
   return lines.join("");
 }
 
-type Switch = "blobArray" | "changes" | "forceWrites" | "timer";
+type Switch = "blobArray" | "changes" | "forceWrites" | "headers" | "timer";
 
 function toggle(help: string, setting: Switch): DotCommand {
   const run: Run = (session, argument) => {
@@ -182,6 +199,15 @@ function setOutput({ settings }: ShellSession, argument: string): void {
   settings.outputFile = argument;
 }
 
+function setOnce({ settings }: ShellSession, file: string): void {
+  withFile(file, () => Deno.writeTextFileSync(file, ""));
+  settings.onceFile = file;
+}
+
+function setNullValue({ settings }: ShellSession, argument: string): void {
+  settings.nullValue = singleArgument(argument);
+}
+
 function show(session: ShellSession): void {
   const onOff = (on: boolean): string => on ? "on" : "off";
   const { settings } = session;
@@ -198,6 +224,15 @@ function show(session: ShellSession): void {
 
 function schemaQuery(sql: string): Run {
   return async (session) => session.printTable(await session.query(sql));
+}
+
+/** A table's schema includes its indexes and triggers. */
+async function schema(session: ShellSession, argument: string): Promise<void> {
+  const name = singleArgument(argument.replace(/;$/, ""));
+  const pattern = `'${name.replaceAll("'", "''").replace(/[_\\]/g, "\\$&")}' ESCAPE '\\'`;
+  const only = name === "" ? "" : ` AND (name LIKE ${pattern} OR tbl_name LIKE ${pattern})`;
+  const sql = `SELECT sql FROM sqlite_master WHERE sql IS NOT NULL${only} ORDER BY rowid ASC`;
+  session.printTable(await session.query(sql));
 }
 
 function tree(path: string): Run {
@@ -281,7 +316,8 @@ async function backup(session: ShellSession, file: string): Promise<void> {
 }
 
 async function dump(session: ShellSession, argument: string): Promise<void> {
-  const [file = "", ...words] = argument.split(/\s+/);
+  const [name = "", ...words] = splitArguments(argument);
+  const file = expandHome(name);
   const tables = words.join(" ");
   if (tables !== "") await requireTables(session, tables.split(","));
   const only = tables === "" ? "" : `&tables=${encodeURIComponent(tables)}`;
@@ -344,22 +380,13 @@ function reportLoad(session: ShellSession, result: Json): void {
 }
 
 async function requireOpen(session: ShellSession): Promise<void> {
-  const status = await fetchJson(session.client, { method: "GET", path: "status" });
-  const store = memberOf(status, "store");
-  if (store === undefined) throw new ClientError("the node's store is not open yet");
-}
-
-async function readFile(session: ShellSession, file: string): Promise<void> {
-  const text = decodeSql(withFile(file, () => Deno.readFileSync(file)), file);
-  const lines = text.split(/\r?\n/);
   try {
-    for (const [at, line] of lines.entries()) {
-      await session.runSqlLine(line, () => lines[at + 1]);
-      if (session.hasBailed) return;
-    }
-    session.endStatement();
-  } finally {
-    session.dropStatement();
+    const status = await fetchJson(session.client, { method: "GET", path: "status" });
+    const store = memberOf(status, "store");
+    if (store === undefined) throw new ClientError("the node's store is not open yet");
+  } catch (error) {
+    // A user with the load permission may lack the status permission.
+    if (!(error instanceof PermissionError)) throw error;
   }
 }
 

@@ -26,6 +26,8 @@ const SHELL_FLAGS = {
 export interface ShellOptions extends ConnectionOptions {
   /** Whether the shell exits at the first failure (`--bail`). */
   readonly bails: boolean;
+  /** SQL and dot commands to run in place of standard input. */
+  readonly commands: readonly string[];
   /** Lines of history to keep. */
   readonly historyLinesMax: number;
 }
@@ -50,7 +52,9 @@ export function parseShellOptions(source: {
   if (parsed.kind === "wrong") return refused(parsed.message);
   const { values, given, operands } = parsed;
   if (values.version) return { kind: "version" };
-  if (operands.length > 0) return refused(`Unexpected argument: ${operands[0]}`);
+  // Otherwise the SQL would run on the default node, and the option would be an SQL comment.
+  const late = operands.find((operand) => /^--?[a-z][^\n]*$/i.test(operand));
+  if (late !== undefined) return refused(`Options must come before the SQL: ${late}`);
   const { environment } = source;
   const connection = connectionOptions({ values, given, environment });
   if (typeof connection === "string") return refused(connection);
@@ -58,7 +62,8 @@ export function parseShellOptions(source: {
   const historyLinesMax = /^\d+$/.test(history)
     ? Math.min(Number(history), HISTORY_LINES_MAX)
     : HISTORY_LINES_DEFAULT;
-  return { kind: "run", options: { ...connection, bails: values.bail, historyLinesMax } };
+  const bails = values.bail || operands.length > 0;
+  return { kind: "run", options: { ...connection, bails, commands: operands, historyLinesMax } };
 }
 
 function refused(message: string): ShellOptionsOutcome {
@@ -69,12 +74,15 @@ function refused(message: string): ShellOptionsOutcome {
 }
 
 function shellHelp(): string {
-  return `Usage: dust shell [options]
+  return `Usage: dust shell [options] [SQL ...]
 
 An SQL shell for a running node. If no option selects the node, DUST_HOST (or RQLITE_HOST) does, for
 example //db1:4001. At a terminal, only SELECT, VALUES and EXPLAIN run without a semicolon; any
 other statement waits for it, and Ctrl-C discards it. In a pipe, a statement without a semicolon
 runs when the next line starts another statement or the input ends.
+
+With arguments, the shell runs each as SQL or a dot command, and exits. The first error goes to
+standard error and stops it with status 1.
 
 ${formatFlags(SHELL_FLAGS)}  --help                                Print this text
 `;

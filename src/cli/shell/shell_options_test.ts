@@ -22,6 +22,7 @@ Deno.test("parseShellOptions() has rqlite's defaults", () => {
     certificateFile: undefined,
     keyFile: undefined,
     bails: false,
+    commands: [],
     historyLinesMax: 100,
   });
 });
@@ -61,7 +62,7 @@ Deno.test("parseShellOptions() reads RQLITE_HOST unless the command line names t
 
 Deno.test("parseShellOptions() rejects invalid options with a one-sentence error", () => {
   strictEqual(refusalOf("-x"), "Unknown flag: -x");
-  strictEqual(refusalOf("SELECT"), "Unexpected argument: SELECT");
+  strictEqual(refusalOf("SELECT -p 1"), "Options must come before the SQL: -p");
   strictEqual(refusalOf("-s ftp"), "Scheme must be http or https, not ftp");
   for (const host of ["db1:4001", "http://db1"]) {
     const text =

@@ -1,15 +1,19 @@
 /**
  * A shell session: holds the settings, interprets input lines and prints their results. A line is
- * a dot command (shell_commands.ts), `quit` or `exit`, or all or part of an SQL statement for
- * POST /db/request. A failure is printed and affects only that line, unless `--bail` is set.
+ * a dot command (shell_commands.ts), `quit` or `exit`, or all or part of an SQL statement
+ * (sql_runner.ts). A failure is printed and affects only that line, unless `--bail` is set or a
+ * script has a transaction open.
  */
 import { ClientError } from "../client/client_error.ts";
-import type { NodeResponse } from "../client/node_client.ts";
 import type { ProgressLine } from "../client/progress_line.ts";
-import { fetchOk, type NodeConnection, parseResponse } from "../client/responses.ts";
-import { elementsOf, type Json, memberOf, plainText } from "../client/exact_json.ts";
+import type { NodeConnection } from "../client/responses.ts";
+import { type Json, memberOf, plainText } from "../client/exact_json.ts";
+import { findErrorOffset, formatLocation } from "./error_location.ts";
 import { formatTable, type ResultMode, type ResultTable, tableOf } from "./result_text.ts";
-import { ShellStatement } from "./shell_statement.ts";
+import { ShellStatement, type StatementPart } from "./shell_statement.ts";
+import type { TransactionState } from "./shell_transaction.ts";
+import { errorOf, SqlRunner } from "./sql_runner.ts";
+import { controlOf } from "./transaction_scope.ts";
 
 /** The read consistency levels that `.consistency` accepts. */
 export const SHELL_LEVELS = ["none", "weak", "linearizable", "strong"] as const;
@@ -22,6 +26,10 @@ export interface ShellSettings {
   changes: boolean;
   forceWrites: boolean;
   blobArray: boolean;
+  headers: boolean;
+  nullValue: string | undefined;
+  /** The `.once` file, which takes the next result in place of `outputFile`. */
+  onceFile: string | undefined;
   /** The `.output` file; undefined for standard output. */
   outputFile: string | undefined;
 }
@@ -29,6 +37,8 @@ export interface ShellSettings {
 /** Output sinks: `print` writes to standard output, `appendFile` to the `.output` file. */
 export interface ShellOutput {
   readonly print: (text: string) => void;
+  /** Writes to standard error. */
+  readonly printError: (text: string) => void;
   readonly appendFile: (path: string, text: string) => void;
 }
 
@@ -58,6 +68,18 @@ const INCOMPLETE = "incomplete input";
 /** Maximum length of an input line that is quoted in an error message. */
 const QUOTED_CHARACTERS_MAX = 200;
 
+/** Limit on nested `.read` commands, which stops a file that reads itself. */
+const SCRIPT_DEPTH_MAX = 16;
+
+/** The source of the current line. */
+interface Input {
+  /** Undefined for standard input and arguments. */
+  readonly file: string | undefined;
+  readonly isInteractive: boolean;
+  readonly depth: number;
+  lineNumber: number;
+}
+
 export class ShellSession {
   readonly client: NodeConnection;
   /** Undefined unless the shell is at a terminal. */
@@ -69,6 +91,9 @@ export class ShellSession {
     changes: false,
     forceWrites: false,
     blobArray: false,
+    headers: true,
+    nullValue: undefined,
+    onceFile: undefined,
     outputFile: undefined,
   };
   readonly #output: ShellOutput;
@@ -76,7 +101,11 @@ export class ShellSession {
   /** The statement that is waiting for more lines; undefined between statements. */
   #unfinished: ShellStatement | undefined;
   readonly #bails: boolean;
-  readonly #isInteractive: boolean;
+  readonly #hasErrorsOnStderr: boolean;
+  readonly #sql: SqlRunner;
+  #input: Input;
+  #hasExited = false;
+  #hasUsedOnceFile = false;
   #hasFailed = false;
 
   constructor(options: {
@@ -88,8 +117,13 @@ export class ShellSession {
     readonly bails: boolean;
     /** Whether `runLine` gets its lines from a terminal, where a write needs a semicolon to run. */
     readonly isInteractive: boolean;
+    /** By default errors go to standard output, as in rqlite's shell, except in the mode `csv`. */
+    readonly hasErrorsOnStderr?: boolean;
   }) {
-    this.#isInteractive = options.isInteractive;
+    const { isInteractive } = options;
+    this.#input = { file: undefined, isInteractive, depth: 0, lineNumber: 0 };
+    this.#hasErrorsOnStderr = options.hasErrorsOnStderr ?? false;
+    this.#sql = new SqlRunner(options.client, this.settings);
     this.#bails = options.bails;
     this.client = options.client;
     this.progress = options.progress;
@@ -100,6 +134,10 @@ export class ShellSession {
   /** Whether the next line continues a statement. */
   get isInStatement(): boolean {
     return this.#unfinished !== undefined;
+  }
+
+  get transactionState(): TransactionState {
+    return this.#sql.transaction.state;
   }
 
   /** Whether a failure has stopped the session (`--bail`). */
@@ -113,44 +151,44 @@ export class ShellSession {
    * @returns false if the shell should exit.
    */
   async runLine(input: string, peek: PeekLine = () => undefined): Promise<boolean> {
-    const line = input.trim();
-    try {
-      if (!this.isInStatement) {
-        if (line === "") return true;
-        if (/^(quit|exit)$/i.test(line)) return false;
-        if (line.startsWith(".")) return await this.#runDotCommand(this, line) && !this.hasBailed;
-      }
-      await this.runSqlLine(input, peek, { isInteractive: this.#isInteractive });
-    } catch (error) {
-      if (!(error instanceof ClientError)) throw error;
-      this.#printFailure(`ERR! ${error.message}\n`);
+    await this.#reportingFailure(() => this.#runLine(input, peek));
+    return !this.#isStopped;
+  }
+
+  /**
+   * Runs the lines of a file. A transaction that the file begins and does not end is rolled back.
+   * @throws {ClientError} for a failed request or dot command, which ends the file.
+   */
+  async runScript(text: string, file: string): Promise<void> {
+    const outer = this.#input;
+    if (outer.depth >= SCRIPT_DEPTH_MAX) {
+      throw new ClientError(`${file}: .read is nested more than ${SCRIPT_DEPTH_MAX} deep`);
     }
-    return !this.hasBailed;
+    const ownsTransaction = this.transactionState === "none";
+    this.#input = { file, isInteractive: false, depth: outer.depth + 1, lineNumber: 0 };
+    const lines = text.split("\n");
+    try {
+      for (const [at, line] of lines.entries()) {
+        await this.#runLine(line, () => lines[at + 1]);
+        if (this.#isStopped) return;
+      }
+      if (this.#unfinished?.isEmpty === false) await this.#abortScriptTransaction(undefined);
+      this.endStatement();
+    } finally {
+      this.dropStatement();
+      this.#input = outer;
+      if (ownsTransaction) await this.#endTransaction(file);
+    }
   }
 
-  /** Like `runLine`, but for SQL only. By default the line is part of a script, as in `.read`. */
-  async runSqlLine(
-    line: string,
-    peek: PeekLine,
-    { isInteractive }: { readonly isInteractive: boolean } = { isInteractive: false },
-  ): Promise<void> {
-    const statement = this.#unfinished ?? new ShellStatement();
-    statement.add(line);
-    this.#unfinished = statement;
-    // The user may still be about to type a WHERE clause.
-    if (isInteractive && statement.mayContinue && statement.mayWrite) return;
-    if (!statement.isDone(statement.mayContinue ? await peek() : undefined)) return;
-    this.#unfinished = undefined;
-    if (statement.isEmpty) return;
-    const control = statement.transactionControl;
-    if (control !== undefined) return this.#printNoTransaction(control);
-    const result = await this.#execute(statement.text);
-    const isIncomplete = memberOf(result, "error") === INCOMPLETE && !statement.hasTerminator;
-    if (isIncomplete) this.#unfinished = statement;
-    else this.#printResult(result);
+  /** Called at end of input and at exit. Rolls back an open transaction. */
+  async close(): Promise<void> {
+    this.endStatement();
+    await this.#endTransaction("the input");
+    await this.#reportingFailure(() => this.#sql.sendHeldPragma());
   }
 
-  /** Called at end of input. Reports an incomplete statement, which would be unsafe to run. */
+  /** Reports and discards an incomplete statement, which would be unsafe to run. */
   endStatement(): void {
     if (this.#unfinished?.isEmpty === false) {
       const [line] = this.#unfinished.text.slice(0, QUOTED_CHARACTERS_MAX).split("\n");
@@ -164,18 +202,9 @@ export class ShellSession {
     this.#unfinished = undefined;
   }
 
-  /** Runs a query for a dot command, at the session's consistency level. */
-  async query(sql: string): Promise<ResultTable> {
-    const { level, blobArray } = this.settings;
-    const response = await fetchOk(this.client, {
-      method: "POST",
-      path: `db/query?level=${level}${blobArray ? "&blob_array" : ""}`,
-      body: JSON.stringify([sql]),
-    });
-    const result = singleResult(response);
-    const error = memberOf(result, "error");
-    if (error !== undefined) throw new ClientError(plainText(error));
-    return tableOf(result) ?? { columns: [], rows: [] };
+  /** Runs a query for a dot command: in the open transaction, or at the session's level. */
+  query(sql: string): Promise<ResultTable> {
+    return this.#sql.query(sql);
   }
 
   /** Prints to standard output, regardless of `.output`. */
@@ -183,46 +212,164 @@ export class ShellSession {
     this.#output.print(text);
   }
 
-  /** Prints to the `.output` file if one is set, otherwise to standard output. */
+  /** Prints to the `.once` or `.output` file if one is set, otherwise to standard output. */
   printResult(text: string): void {
-    const { outputFile } = this.settings;
+    const outputFile = this.settings.onceFile ?? this.settings.outputFile;
+    this.#hasUsedOnceFile = this.settings.onceFile !== undefined;
     if (outputFile === undefined) this.print(text);
     else this.#output.appendFile(outputFile, text);
   }
 
   /** Prints a table in the session's mode. */
   printTable(table: ResultTable): void {
-    this.printResult(formatTable(table, this.settings.mode));
+    this.printResult(formatTable(table, this.settings.mode, this.settings));
+  }
+
+  get #isStopped(): boolean {
+    return this.#hasExited || this.hasBailed;
+  }
+
+  async #runLine(input: string, peek: PeekLine): Promise<void> {
+    this.#input.lineNumber += 1;
+    const line = input.trim();
+    try {
+      if (this.isInStatement || !/^(?:$|\.|(?:quit|exit)$)/i.test(line)) {
+        await this.#runSqlLine(input, peek);
+      } else if (line.startsWith(".")) {
+        await this.#sql.sendHeldPragma();
+        if (!await this.#runDotCommand(this, line)) this.#hasExited = true;
+      } else if (line !== "") this.#hasExited = true;
+    } finally {
+      if (this.#hasUsedOnceFile) this.settings.onceFile = undefined;
+      this.#hasUsedOnceFile = false;
+    }
+  }
+
+  async #runSqlLine(line: string, peek: PeekLine): Promise<void> {
+    const statement = this.#unfinished ?? new ShellStatement();
+    statement.add(line);
+    this.#unfinished = statement;
+    // The user may still be about to type a WHERE clause.
+    if (this.#input.isInteractive && statement.mayContinue && statement.mayWrite) return;
+    if (!statement.isDone(statement.mayContinue ? await peek() : undefined)) return;
+    this.#unfinished = undefined;
+    const { parts } = statement;
+    if (this.#sql.isOneRequest(parts)) {
+      await this.#report(await this.#sql.request(statement.text), statement, undefined);
+    } else await this.#runParts(statement, parts);
+    this.#hasUsedOnceFile ||= parts.length > 0 && !this.isInStatement;
+  }
+
+  /** Runs the statements one by one, up to the first that fails. */
+  async #runParts(statement: ShellStatement, parts: readonly StatementPart[]): Promise<void> {
+    const { transaction } = this.#sql;
+    let next = 0;
+    try {
+      for (const part of parts) {
+        next += 1;
+        if (transaction.state === "failed") {
+          this.#skip(part);
+          continue;
+        }
+        const result = await this.#sql.run(part, parts.length === 1 ? statement.text : part.sql);
+        if (!await this.#report(result, statement, part)) break;
+      }
+    } finally {
+      // Later lines must not run as if a BEGIN or ROLLBACK that was left out had taken effect.
+      const controls = parts.slice(next).filter(({ sql }) => controlOf(sql) !== undefined);
+      if (controls.length > 0) await transaction.abort();
+      for (const { sql } of controls) transaction.skip(sql);
+    }
+  }
+
+  /** Handles a statement of a failed transaction. A script gets one error, at its COMMIT. */
+  #skip({ sql }: StatementPart): void {
+    this.#sql.transaction.skip(sql);
+    if (this.transactionState === "failed") {
+      if (!this.#input.isInteractive) return;
+      this.#printFailure("Error: not run, because the transaction has failed; enter ROLLBACK;\n");
+    } else if (controlOf(sql)?.kind !== "rollback") {
+      this.#printFailure("Error: the transaction has failed; none of it was committed\n");
+    }
+  }
+
+  /**
+   * Prints the result of `part`, or of the whole statement if that is undefined.
+   * @returns whether it succeeded.
+   */
+  async #report(
+    result: Json,
+    statement: ShellStatement,
+    part: StatementPart | undefined,
+  ): Promise<boolean> {
+    const message = errorOf(result);
+    if (message === undefined) {
+      if (part === undefined || controlOf(part.sql) === undefined) this.#printResult(result);
+    } else if (message === INCOMPLETE && !statement.hasTerminator) this.#unfinished = statement;
+    else {
+      this.#printFailure(`Error: ${message}\n`);
+      await this.#abortScriptTransaction(part);
+      await this.#printLocation(message, statement, part);
+    }
+    return message === undefined;
+  }
+
+  /** Goes to standard error, so that a script's output has only the error's first line. */
+  async #printLocation(
+    message: string,
+    statement: ShellStatement,
+    part: StatementPart | undefined,
+  ): Promise<void> {
+    const { file, isInteractive, lineNumber } = this.#input;
+    const start = (part ?? statement.parts[0])?.offset ?? 0;
+    const offset = await findErrorOffset(
+      { sql: part?.sql ?? statement.source.slice(start), message },
+      part === undefined ? undefined : (prefix) => this.#sql.compileError(prefix),
+    );
+    if (offset === undefined && isInteractive) return;
+    this.#output.printError(formatLocation({
+      text: statement.source,
+      offset: start + (offset ?? 0),
+      hasCaret: offset !== undefined,
+      firstLine: isInteractive ? 1 : lineNumber - statement.lineCount + 1,
+      file,
+    }));
+  }
+
+  async #reportingFailure(run: () => Promise<void> | void): Promise<void> {
+    try {
+      await run();
+    } catch (error) {
+      if (!(error instanceof ClientError)) throw error;
+      this.#printFailure(`ERR! ${error.message}\n`);
+      await this.#abortScriptTransaction(undefined);
+    }
+  }
+
+  /** A script cannot react to an error, so it would commit the rest of its transaction. */
+  async #abortScriptTransaction(failed: StatementPart | undefined): Promise<void> {
+    const { transaction } = this.#sql;
+    if (this.#input.isInteractive || transaction.state !== "open") return;
+    await transaction.abort();
+    const kind = failed === undefined ? undefined : controlOf(failed.sql)?.kind;
+    if (failed !== undefined && (kind === "commit" || kind === "release")) {
+      transaction.skip(failed.sql);
+    }
+  }
+
+  async #endTransaction(source: string): Promise<void> {
+    if (this.transactionState === "none") return;
+    await this.#sql.transaction.end();
+    this.#printFailure(`Error: ${source} ended inside a transaction, which was rolled back\n`);
   }
 
   #printFailure(text: string): void {
     this.#hasFailed = true;
-    this.print(text);
-  }
-
-  /**
-   * Rejects a lone BEGIN, COMMIT or similar. The node would report success, although the lines
-   * before and after it are committed separately.
-   */
-  #printNoTransaction(control: string): void {
-    this.#printFailure(
-      `Error: ${control.toUpperCase()} has no effect on its own, because each line is a ` +
-        "separate transaction; to group statements, write BEGIN; ...; COMMIT; on one line\n",
-    );
-  }
-
-  async #execute(sql: string): Promise<Json> {
-    const { forceWrites, timer, level } = this.settings;
-    const parameters = [...(forceWrites ? [] : [`level=${level}`]), ...(timer ? ["timings"] : [])];
-    const path = `db/${forceWrites ? "execute" : "request"}`;
-    const query = parameters.length === 0 ? "" : `?${parameters.join("&")}`;
-    const body = JSON.stringify([sql]);
-    return singleResult(await fetchOk(this.client, { method: "POST", path: path + query, body }));
+    if (this.#hasErrorsOnStderr || this.settings.mode === "csv") this.#output.printError(text);
+    else this.print(text);
   }
 
   #printResult(result: Json): void {
-    const error = memberOf(result, "error");
-    if (error !== undefined) return this.#printFailure(`Error: ${plainText(error)}\n`);
     const seconds = this.settings.timer
       ? Number(plainText(memberOf(result, "time"))) || 0
       : undefined;
@@ -239,17 +386,4 @@ export class ShellSession {
       this.printResult(`last insert ID: ${plainText(memberOf(result, "last_insert_id")) || "0"}\n`);
     }
   }
-}
-
-/** @throws {ClientError} unless the response contains exactly one result. */
-function singleResult(response: NodeResponse): Json {
-  const body = parseResponse(response.text);
-  const error = memberOf(body, "error");
-  if (error !== undefined) throw new ClientError(plainText(error));
-  const results = elementsOf(memberOf(body, "results"));
-  const [result] = results;
-  if (result === undefined || results.length !== 1) {
-    throw new ClientError(`expected one result, got ${results.length}`);
-  }
-  return result;
 }

@@ -39,6 +39,7 @@ function script(...responses: (string | readonly [number, string] | Error)[]): S
     isInteractive: false,
     output: {
       print: (text) => void (output += text),
+      printError: () => {},
       appendFile: (path, text) => void files.set(path, (files.get(path) ?? "") + text),
     },
   });
@@ -128,25 +129,13 @@ Deno.test("runLine() buffers lines until the node accepts them as a complete sta
   ok(!session.isInStatement);
 });
 
-Deno.test("runLine() rejects a lone BEGIN, COMMIT or ROLLBACK", async () => {
-  const { session, sent, printed } = script('{"results":[{}]}');
-  const commented = ["BEGIN; -- all; or nothing", "/* undo */ ROLLBACK;;"];
-  for (
-    const line of ["BEGIN", "begin immediate;", "ROLLBACK;", "END", "SAVEPOINT a;", ...commented]
-  ) {
-    await session.runLine(line);
-    match(printed(), /^Error: [A-Z]+ has no effect on its own/, line);
-  }
-  deepStrictEqual(sent, []);
-  await session.runLine("BEGIN; INSERT; COMMIT;");
-  strictEqual(sent.length, 1);
-});
-
 Deno.test("runLine() exits on exit and quit, with or without a dot", async () => {
   const { session, sent } = script();
-  for (const line of ["exit", "QUIT", ".exit", ".Quit"]) ok(!(await session.runLine(line)), line);
   ok(await session.runLine(""));
   ok(await session.runLine("   "));
+  for (const line of ["exit", "QUIT", ".exit", ".Quit"]) {
+    ok(!(await script().session.runLine(line)), line);
+  }
   deepStrictEqual(sent, []);
 });
 
@@ -175,7 +164,7 @@ Deno.test(".tables, .indexes and .schema query at the session's level", async ()
   await session.runLine(".schema");
   deepStrictEqual(sent, [
     'POST db/query?level=strong&blob_array ["SELECT name FROM sqlite_master WHERE ' +
-    'type=\\"table\\" ORDER BY name ASC"]',
+    `type IN ('table','view') ORDER BY name ASC"]`,
     'POST db/query?level=strong&blob_array ["SELECT sql FROM sqlite_master WHERE type=\\"index\\""]',
     'POST db/query?level=strong&blob_array ["SELECT sql FROM sqlite_master WHERE sql IS NOT ' +
     'NULL ORDER BY rowid ASC"]',
@@ -194,7 +183,7 @@ Deno.test("settings can be shown and set, and invalid values are rejected", asyn
   strictEqual(
     printed(),
     "ERR! level must be one of none, weak, linearizable, strong\n" +
-      "ERR! mode must be one of column, csv, json, line\n" +
+      "ERR! mode must be one of box, column, csv, json, line\n" +
       "ERR! expected on or off\nERR! TRAILING must be a number\n",
   );
   await session.runLine(".mode CSV");

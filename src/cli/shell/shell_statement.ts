@@ -18,7 +18,6 @@ const CLOSING: ReadonlyMap<string, string> = new Map([
 /** As in SQLite, a byte order mark before a word counts as whitespace. */
 const TOKEN = /--.*|\/\*|['"`[;]|(?!\ufeff)[\w$\u0080-\uffff]+|[^\s\w]/g;
 const TRIGGER = /^(explain (query plan )?)?create (temp |temporary )?trigger /;
-const TRANSACTION_CONTROL = /^(begin|commit|end|rollback|savepoint|release)$/;
 /** Number of leading words needed to recognize CREATE TRIGGER. */
 const FIRST_WORDS_MAX = 6;
 
@@ -32,6 +31,16 @@ const STARTS_NEW_STATEMENT =
   /^\s*(?:\.[a-z]|(?:alter|analyze|attach|begin|commit|create|delete|detach|drop|end|exit|explain|insert|pragma|quit|reindex|release|replace|rollback|savepoint|select|update|vacuum|with)\b)/i;
 const LEADING_COMMENTS = /\s*\/\*.*?\*\//gy;
 
+/** One of the statements that were entered together. */
+export interface StatementPart {
+  /** From its first keyword to its semicolon. */
+  readonly sql: string;
+  /** Where it starts in `ShellStatement.source`. */
+  readonly offset: number;
+  /** Whether it is a SELECT, VALUES or EXPLAIN. */
+  readonly isQuery: boolean;
+}
+
 /** Accumulates lines until `isDone` returns true. */
 export class ShellStatement {
   readonly #lines: string[] = [];
@@ -43,15 +52,33 @@ export class ShellStatement {
   /** The last two tokens: a trigger ends with `; END`. */
   #last: readonly [string, string] = ["", ""];
   #terminatorCount = 0;
-  /** The first word of each statement so far, in lower case. */
-  readonly #keywords: string[] = [];
+  readonly #parts: { readonly from: number; to?: number; mayWrite: boolean }[] = [];
+  /** Where the current line starts in `source`. */
+  #lineOffset = 0;
   /** Set inside a WITH clause that precedes a statement's verb: the number of open parentheses. */
   #withDepth: number | undefined;
-  #mayWrite = false;
 
   /** The accumulated text, with its original line breaks. */
   get text(): string {
-    return this.#lines.join("\n").trim();
+    return this.source.trim();
+  }
+
+  /** Like `text`, but not trimmed. */
+  get source(): string {
+    return this.#lines.join("\n");
+  }
+
+  get lineCount(): number {
+    return this.#lines.length;
+  }
+
+  get parts(): readonly StatementPart[] {
+    const { source } = this;
+    return this.#parts.map(({ from, to, mayWrite }) => ({
+      sql: source.slice(from, to).trimEnd(),
+      offset: from,
+      isQuery: !mayWrite,
+    }));
   }
 
   /** Whether the text contains only comments and whitespace. */
@@ -66,7 +93,7 @@ export class ShellStatement {
 
   /** Whether it has anything but SELECT, VALUES and EXPLAIN. Unknown statements count as writes. */
   get mayWrite(): boolean {
-    return this.#mayWrite || this.#withDepth !== undefined;
+    return this.#parts.some(({ mayWrite }) => mayWrite) || this.#withDepth !== undefined;
   }
 
   /** Whether the text contains a terminated statement, which must not be executed twice. */
@@ -74,14 +101,15 @@ export class ShellStatement {
     return this.#terminatorCount > 0;
   }
 
-  /** The keyword, if the text is a single transaction control statement such as BEGIN or COMMIT. */
-  get transactionControl(): string | undefined {
-    const [keyword = ""] = this.#keywords;
-    return this.#keywords.length === 1 && TRANSACTION_CONTROL.test(keyword) ? keyword : undefined;
+  /** The CR of a CRLF is dropped, except inside a string literal, where it is data. */
+  add(line: string): void {
+    this.#scan(line);
+    const kept = this.#closing === "'" ? line : line.replace(/\r$/, "");
+    this.#lines.push(kept);
+    this.#lineOffset += kept.length + 1;
   }
 
-  add(line: string): void {
-    this.#lines.push(line);
+  #scan(line: string): void {
     for (let at = 0; at < line.length;) {
       if (this.#closing !== "") {
         const end = line.indexOf(this.#closing, at);
@@ -94,7 +122,7 @@ export class ShellStatement {
       const token = TOKEN.exec(line)?.[0];
       if (token === undefined) return;
       at = TOKEN.lastIndex;
-      this.#addToken(token);
+      this.#addToken(token, this.#lineOffset + at - token.length);
     }
   }
 
@@ -112,7 +140,7 @@ export class ShellStatement {
     return STARTS_NEW_STATEMENT.test(nextLine.replace(LEADING_COMMENTS, ""));
   }
 
-  #addToken(token: string): void {
+  #addToken(token: string, offset: number): void {
     if (token.startsWith("--")) return;
     this.#closing = CLOSING.get(token) ?? "";
     if (token === "/*") return;
@@ -120,32 +148,35 @@ export class ShellStatement {
     const isEnd = word === ";" &&
       (!this.#isTrigger() || (this.#last[0] === ";" && this.#last[1] === "end"));
     this.#last = [this.#last[1], word];
-    this.#classify(word);
+    if (!isEnd && !this.mayContinue) this.#parts.push({ from: offset, mayWrite: false });
+    const part = this.#parts.at(-1);
+    if (this.#isWriteVerb(word) && part !== undefined) part.mayWrite = true;
     if (isEnd) {
+      if (part !== undefined) part.to ??= offset + 1;
       this.#withDepth = undefined;
       this.#terminatorCount += 1;
       this.#firstWords = "";
       this.#firstWordCount = 0;
     } else if (this.#firstWordCount < FIRST_WORDS_MAX) {
-      if (this.#firstWordCount === 0) this.#keywords.push(word);
       this.#firstWords += `${word} `;
       this.#firstWordCount += 1;
     }
   }
 
   /** Finds the verb of the current statement. Called before `word` is added to `#firstWords`. */
-  #classify(word: string): void {
+  #isWriteVerb(word: string): boolean {
     const isFirst = this.#firstWords === "";
     if (word === "with" && (isFirst || EXPLAIN_PREFIX.test(this.#firstWords))) {
       this.#withDepth = 0;
     } else if (this.#withDepth === undefined) {
-      this.#mayWrite ||= isFirst && !READ_ONLY.test(word);
+      return isFirst && !READ_ONLY.test(word);
     } else if (word === "(" || word === ")") {
       this.#withDepth += word === "(" ? 1 : -1;
     } else if (this.#withDepth === 0 && VERB_AFTER_WITH.test(word)) {
       this.#withDepth = undefined;
-      this.#mayWrite ||= !READ_ONLY.test(word) && !this.#firstWords.startsWith("explain ");
+      return !READ_ONLY.test(word) && !this.#firstWords.startsWith("explain ");
     }
+    return false;
   }
 
   #isTrigger(): boolean {

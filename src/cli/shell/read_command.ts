@@ -1,0 +1,50 @@
+/** `.read`: runs a file of SQL and dot commands. A dump goes to /db/load, which takes any size. */
+import { Buffer } from "node:buffer";
+import { ClientError, PermissionError, withFile } from "../client/client_error.ts";
+import { inspectFile, loadFile } from "../client/restored_file.ts";
+import { decodeSql, type ShellSession } from "./shell_session.ts";
+
+/** How the dumps of Dust, rqlite and the sqlite3 shell begin. */
+const DUMP_START = /^(?:\/\*.*\*\/\s*)?PRAGMA foreign_keys=OFF;\s*BEGIN TRANSACTION;/;
+/** Marks a script that only begins like a dump: a dot command, a query, or SQL after the end. */
+const NOT_IN_DUMP = /^(?:\.[a-z]|SELECT\b|ROLLBACK\b|PRAGMA foreign_key_check|COMMIT;\s*\S)/im;
+/** A larger file that begins like a dump is taken for one. */
+const SCRIPT_BYTES_MAX = 1024 * 1024;
+
+export async function readFile(session: ShellSession, file: string): Promise<void> {
+  if (session.transactionState === "none" && withFile(file, () => isDump(file))) {
+    try {
+      await loadFile(session.client, inspectFile(file), session.progress);
+      return session.print("Dump loaded successfully.\n");
+    } catch (error) {
+      // Without the permission `load`, the dump runs as an interactive transaction.
+      if (!(error instanceof PermissionError)) throw error;
+    }
+  }
+  const bytes = withFile(file, () => Deno.readFileSync(file));
+  await session.runScript(decodeScript(bytes, file), file);
+}
+
+function isDump(path: string): boolean {
+  // Reading the start of a pipe would consume it.
+  const { isFile, size } = Deno.statSync(path);
+  if (!isFile) return false;
+  using file = Deno.openSync(path);
+  const head = Buffer.alloc(Math.min(size, SCRIPT_BYTES_MAX));
+  const text = new TextDecoder().decode(head.subarray(0, file.readSync(head) ?? 0));
+  return DUMP_START.test(text) && (size > SCRIPT_BYTES_MAX || !NOT_IN_DUMP.test(text));
+}
+
+/** Windows PowerShell saves text as UTF-16 with a byte order mark. */
+function decodeScript(bytes: Uint8Array, file: string): string {
+  const mark = Buffer.from(bytes.subarray(0, 2)).toString("hex");
+  if (mark !== "fffe" && mark !== "feff") return decodeSql(bytes, file);
+  try {
+    return new TextDecoder(mark === "fffe" ? "utf-16le" : "utf-16be", { fatal: true }).decode(
+      bytes,
+    );
+  } catch (error) {
+    if (!(error instanceof TypeError)) throw error;
+    throw new ClientError(`${file} is not valid UTF-16 text`, { cause: error });
+  }
+}

@@ -1,0 +1,133 @@
+/**
+ * Sends the shell's SQL to the node: to /db/request outside a transaction, and to the transaction's
+ * stream inside one. It prints nothing.
+ */
+import { ClientError } from "../client/client_error.ts";
+import { elementsOf, type Json, memberOf, plainText } from "../client/exact_json.ts";
+import { fetchJson, type NodeConnection } from "../client/responses.ts";
+import { type ResultTable, tableOf } from "./result_text.ts";
+import type { StatementPart } from "./shell_statement.ts";
+import { ShellTransaction } from "./shell_transaction.ts";
+import { controlOf, type Scope, scopeAfter } from "./transaction_scope.ts";
+
+/** The settings that affect requests. */
+export interface RequestSettings {
+  readonly level: string;
+  readonly timer: boolean;
+  readonly forceWrites: boolean;
+  readonly blobArray: boolean;
+}
+
+const FOREIGN_KEYS_OFF = /^PRAGMA\s+foreign_keys\s*=\s*(?:OFF|0|false|no)\s*;?\s*$/i;
+/** SQL that sets or reads state which lasts for one request. */
+const REQUEST_STATE =
+  /\b(?:(?:last_insert_rowid|changes|total_changes)\s*\(|create\s+temp)|^pragma\b/i;
+
+export class SqlRunner {
+  readonly transaction: ShellTransaction;
+  readonly #client: NodeConnection;
+  readonly #settings: RequestSettings;
+  /**
+   * A `PRAGMA foreign_keys=OFF` that waits for the next statement. Before BEGIN, as in a dump, it
+   * holds for that transaction only. Otherwise it changes the setting that all clients share.
+   */
+  #heldPragma: string | undefined;
+
+  constructor(client: NodeConnection, settings: RequestSettings) {
+    this.#client = client;
+    this.#settings = settings;
+    this.transaction = new ShellTransaction(client);
+  }
+
+  /**
+   * Whether statements that were entered together go to the node as one string, which gives one
+   * result. They do unless that would hide a query's rows or cut a transaction short.
+   */
+  isOneRequest(parts: readonly StatementPart[]): boolean {
+    if (parts.length < 2 || this.transaction.state !== "none") return false;
+    const scope = parts.reduce<Scope>((open, { sql }) => scopeAfter(open, controlOf(sql)), []);
+    if (scope.length > 0) return false;
+    return !parts.slice(0, -1).some(({ isQuery }) => isQuery) ||
+      parts.some(({ sql }) => REQUEST_STATE.test(sql));
+  }
+
+  /** Runs one statement, unless the transaction has failed. @returns its result or SQL error. */
+  async run({ sql }: StatementPart, text: string): Promise<Json> {
+    if (this.transaction.state !== "none") return await this.transaction.run(sql);
+    const kind = controlOf(sql)?.kind;
+    if (kind === "begin" || kind === "savepoint") {
+      const isOff = this.#heldPragma !== undefined;
+      this.#heldPragma = undefined;
+      return await this.transaction.begin(sql, async () => !isOff && await this.#hasForeignKeys());
+    }
+    if (kind === "commit" || kind === "rollback") {
+      return { error: `cannot ${kind} - no transaction is active` };
+    }
+    if (!FOREIGN_KEYS_OFF.test(sql)) return await this.request(text);
+    this.#heldPragma = sql;
+    return {};
+  }
+
+  /** Runs a string outside a transaction. @returns its last result or first SQL error. */
+  async request(sql: string): Promise<Json> {
+    await this.sendHeldPragma();
+    const { forceWrites, timer, level } = this.#settings;
+    const parameters = [...(forceWrites ? [] : [`level=${level}`]), ...(timer ? ["timings"] : [])];
+    const query = parameters.length === 0 ? "" : `?${parameters.join("&")}`;
+    return await this.#post(`db/${forceWrites ? "execute" : "request"}${query}`, sql);
+  }
+
+  async sendHeldPragma(): Promise<void> {
+    const pragma = this.#heldPragma;
+    this.#heldPragma = undefined;
+    if (pragma !== undefined) requireSuccess(await this.request(pragma));
+  }
+
+  /** Runs a query, which sees the changes of an open transaction. @throws {ClientError} */
+  async query(sql: string): Promise<ResultTable> {
+    const result = this.transaction.state === "open"
+      ? await this.transaction.run(sql)
+      : await this.#read(sql);
+    return tableOf(requireSuccess(result)) ?? { columns: [], rows: [] };
+  }
+
+  /** Compiles one statement without running it. @returns the error, if any. */
+  async compileError(sql: string): Promise<string | undefined> {
+    return errorOf(await this.#read(/^explain\b/i.test(sql) ? sql : `EXPLAIN ${sql}`));
+  }
+
+  /** A stream has its own default, so a transaction copies the setting that applies outside it. */
+  async #hasForeignKeys(): Promise<boolean> {
+    const result = requireSuccess(await this.#post("db/query?level=weak", "PRAGMA foreign_keys"));
+    return plainText(tableOf(result)?.rows[0]?.[0]) === "1";
+  }
+
+  #read(sql: string): Promise<Json> {
+    const { level, blobArray } = this.#settings;
+    return this.#post(`db/query?level=${level}${blobArray ? "&blob_array" : ""}`, sql);
+  }
+
+  /** @throws {ClientError} unless the response contains exactly one result. */
+  async #post(path: string, sql: string): Promise<Json> {
+    const request = { method: "POST", path, body: JSON.stringify([sql]) } as const;
+    const body = requireSuccess(await fetchJson(this.#client, request));
+    const results = elementsOf(memberOf(body, "results"));
+    const [result] = results;
+    if (result === undefined || results.length !== 1) {
+      throw new ClientError(`expected one result, got ${results.length}`);
+    }
+    return result;
+  }
+}
+
+/** The error message of a result or response, if it has one. */
+export function errorOf(result: Json): string | undefined {
+  const error = memberOf(result, "error");
+  return error === undefined ? undefined : plainText(error);
+}
+
+function requireSuccess(result: Json): Json {
+  const error = errorOf(result);
+  if (error !== undefined) throw new ClientError(error);
+  return result;
+}
