@@ -159,6 +159,7 @@ async function waitsAtTerminal(client: Client): Promise<void> {
     await type("BEGIN;");
     match(await type("INSERT OR ROLLBACK INTO k VALUES(1);"), /\(failed\)> /);
     await type("ROLLBACK;");
+    match(await type("SELECT wrong;"), /line 1: SELECT wrong;\s+\^/);
     await type("BEGIN;");
     await type("DELETE FROM k;");
     match(await type(".quit"), ROLLED_BACK);

@@ -272,7 +272,8 @@ Deno.test("dust shell at a terminal runs a write only at its semicolon", async (
   ];
   const lines = statements.flatMap((sql) => sql.split("\n")).map((line) => `${line}\r`);
   await typeWith({ port: server.port, columns: 200 }, ...lines, "exit\r");
-  deepStrictEqual(bodies, statements.map((sql) => JSON.stringify([sql])));
+  const sent = statements.flatMap((sql) => sql.split(/(?<=;) /));
+  deepStrictEqual(bodies, sent.map((sql) => JSON.stringify([sql])));
 });
 
 Deno.test("dust shell at a terminal discards an unfinished write at Ctrl-C and Ctrl-D", async () => {

@@ -75,9 +75,9 @@ export class HranaStream {
   /** The next `execute` reports a failure. */
   #keepAlive(): void {
     if (this.#isClosed) return;
-    void this.#enqueue(() =>
+    this.#previous = this.#enqueue(() =>
       this.#send([GET_AUTOCOMMIT], AbortSignal.timeout(BACKGROUND_TIMEOUT_MS))
-    );
+    ).catch((error) => this.#failure = error);
   }
 
   async #send(requests: readonly object[], background?: AbortSignal): Promise<readonly Json[]> {

@@ -58,6 +58,8 @@ async function runShell(
     // Also when the output is redirected, as in `dust shell | tee log`.
     isInteractive,
     hasErrorsOnStderr: hasCommands,
+    // A program that runs a script may take any text on standard error for a failure.
+    showsErrorLines: options.bails || Deno.stderr.isTerminal(),
     output: {
       print: (text) => {
         progress?.stop();

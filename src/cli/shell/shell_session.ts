@@ -102,6 +102,7 @@ export class ShellSession {
   #unfinished: ShellStatement | undefined;
   readonly #bails: boolean;
   readonly #hasErrorsOnStderr: boolean;
+  readonly #showsErrorLines: boolean;
   readonly #sql: SqlRunner;
   #input: Input;
   #hasExited = false;
@@ -119,10 +120,13 @@ export class ShellSession {
     readonly isInteractive: boolean;
     /** By default errors go to standard output, as in rqlite's shell, except in the mode `csv`. */
     readonly hasErrorsOnStderr?: boolean;
+    /** Whether to show the line of an SQL error even if the error goes to standard output. */
+    readonly showsErrorLines?: boolean;
   }) {
     const { isInteractive } = options;
     this.#input = { file: undefined, isInteractive, depth: 0, lineNumber: 0 };
     this.#hasErrorsOnStderr = options.hasErrorsOnStderr ?? false;
+    this.#showsErrorLines = options.showsErrorLines ?? false;
     this.#sql = new SqlRunner(options.client, this.settings);
     this.#bails = options.bails;
     this.client = options.client;
@@ -229,6 +233,10 @@ export class ShellSession {
     return this.#hasExited || this.hasBailed;
   }
 
+  get #printsErrorsToStderr(): boolean {
+    return this.#hasErrorsOnStderr || this.settings.mode === "csv";
+  }
+
   async #runLine(input: string, peek: PeekLine): Promise<void> {
     this.#input.lineNumber += 1;
     const line = input.trim();
@@ -320,6 +328,7 @@ export class ShellSession {
     statement: ShellStatement,
     part: StatementPart | undefined,
   ): Promise<void> {
+    if (!this.#showsErrorLines && !this.#printsErrorsToStderr) return;
     const { file, isInteractive, lineNumber } = this.#input;
     const start = (part ?? statement.parts[0])?.offset ?? 0;
     const offset = await findErrorOffset(
@@ -365,7 +374,7 @@ export class ShellSession {
 
   #printFailure(text: string): void {
     this.#hasFailed = true;
-    if (this.#hasErrorsOnStderr || this.settings.mode === "csv") this.#output.printError(text);
+    if (this.#printsErrorsToStderr) this.#output.printError(text);
     else this.print(text);
   }
 
