@@ -108,6 +108,12 @@ Deno.test("dust shell .import", async (test) => {
     deepStrictEqual([...Deno.readDirSync(folder.file("tmp"))], []);
   });
 
+  await test.step("is refused inside a transaction", async () => {
+    const output = await shell("admin", "BEGIN;", ".import more.jsonl absent", "COMMIT;");
+    match(output, /\.import cannot run inside a transaction/);
+    strictEqual(await rows("SELECT * FROM absent"), "no such table: absent");
+  });
+
   await test.step("reads a pipe", async () => {
     const { stdout } = await new Deno.Command("bash", {
       ...options,
