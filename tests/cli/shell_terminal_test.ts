@@ -142,6 +142,7 @@ Deno.test("dust shell completes tables, columns and dot commands", async (test) 
       const [keys, expected] of [
         [".tab", ".tables"],
         [".schema cu", ".schema customers"],
+        [".import 'my file.csv' cu", "csv' customers"],
         ["select * from CU", "select * from customers"],
         ["SELECT * FROM customers, rec", "customers, recent"],
         ["SELECT * FROM main.bro", "main.broken"],
@@ -184,6 +185,16 @@ Deno.test("dust shell completes tables, columns and dot commands", async (test) 
     await terminal.discard();
     await execute(node, "DROP TABLE invoices", "CREATE TABLE invitations(guest)");
     await terminal.tab("SELECT * FROM inv", "FROM invitations");
+    await terminal.discard();
+  });
+
+  await test.step("in a transaction, which stays open", async () => {
+    await terminal.type("BEGIN;\r", "(transaction)> ");
+    await terminal.type("CREATE TABLE drafts(body);\r", /affected[^]*> $/);
+    await terminal.tab("SELECT * FROM cu", "FROM customers");
+    await terminal.type(";\r", /nation[^]*\(transaction\)> $/);
+    await terminal.run("COMMIT;");
+    await terminal.tab("SELECT * FROM dra", "FROM drafts");
     await terminal.discard();
   });
 
