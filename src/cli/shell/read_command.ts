@@ -38,6 +38,7 @@ function isDump(path: string): boolean {
 /** Windows PowerShell saves text as UTF-16 with a byte order mark. */
 function decodeScript(bytes: Uint8Array, file: string): string {
   const mark = Buffer.from(bytes.subarray(0, 2)).toString("hex");
+  if (mark === "1f8b") throw new ClientError(`${file} is compressed; load it with .restore`);
   if (mark !== "fffe" && mark !== "feff") return decodeSql(bytes, file);
   try {
     return new TextDecoder(mark === "fffe" ? "utf-16le" : "utf-16be", { fatal: true }).decode(

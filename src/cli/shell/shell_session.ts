@@ -261,11 +261,12 @@ export class ShellSession {
     if (this.#input.isInteractive && statement.mayContinue && statement.mayWrite) return;
     if (!statement.isDone(statement.mayContinue ? await peek() : undefined)) return;
     this.#unfinished = undefined;
+    if (statement.isEmpty) return;
     const { parts } = statement;
     if (this.#sql.isOneRequest(parts)) {
       await this.#report(await this.#sql.request(statement.text), statement, undefined);
     } else await this.#runParts(statement, parts);
-    this.#hasUsedOnceFile ||= parts.length > 0 && !this.isInStatement;
+    this.#hasUsedOnceFile ||= !this.isInStatement;
   }
 
   /** Runs the statements one by one, up to the first that fails. */

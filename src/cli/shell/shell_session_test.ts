@@ -129,6 +129,14 @@ Deno.test("runLine() buffers lines until the node accepts them as a complete sta
   ok(!session.isInStatement);
 });
 
+Deno.test("runLine() sends a line of writes, or a lone semicolon, as one request", async () => {
+  const lines = [";", "INSERT 1; INSERT 2;", "BEGIN; DELETE; COMMIT;", "INSERT; SELECT changes();"];
+  const { session, sent, printed } = script(...lines.map(() => '{"results":[{}]}'));
+  for (const line of lines) await session.runLine(line);
+  deepStrictEqual(sent, lines.map((line) => `POST db/request?level=weak ["${line}"]`));
+  strictEqual(printed(), "0 row affected\n".repeat(lines.length));
+});
+
 Deno.test("runLine() exits on exit and quit, with or without a dot", async () => {
   const { session, sent } = script();
   ok(await session.runLine(""));
@@ -308,6 +316,9 @@ Deno.test(".backup, .dump, .restore, .boot, .read and .output use files", async 
     await Deno.writeFile(`${folder}/latin`, Uint8Array.of(0x27, 0xfc, 0x27));
     await session.runLine(`.read ${folder}/latin`);
     match(printed(), /latin is not UTF-8 text/);
+    await Deno.writeFile(`${folder}/gz`, Uint8Array.of(0x1f, 0x8b, 8));
+    await session.runLine(`.read ${folder}/gz`);
+    match(printed(), /gz is compressed; load it with \.restore/);
     strictEqual(sent.at(-1), 'POST db/request?level=weak ["SELECT 2"]');
   } finally {
     await Deno.remove(folder, { recursive: true });

@@ -44,7 +44,7 @@ export class SqlRunner {
    * result. They do unless that would hide a query's rows or cut a transaction short.
    */
   isOneRequest(parts: readonly StatementPart[]): boolean {
-    if (parts.length < 2 || this.transaction.state !== "none") return false;
+    if (parts.length === 1 || this.transaction.state !== "none") return false;
     const scope = parts.reduce<Scope>((open, { sql }) => scopeAfter(open, controlOf(sql)), []);
     if (scope.length > 0) return false;
     return !parts.slice(0, -1).some(({ isQuery }) => isQuery) ||
