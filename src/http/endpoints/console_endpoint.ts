@@ -1,28 +1,17 @@
-/**
- * GET /console/: a web page that runs SQL and shows the leader. Its files are in the executable.
- */
-import script from "../console/app.js" with { type: "text" };
-import page from "../console/index.html" with { type: "text" };
-import sqlText from "../console/sql_text.js" with { type: "text" };
-import style from "../console/style.css" with { type: "text" };
+/** /console/: the files of the web console (src/console/), and what it must know of its user. */
+import { PERMISSIONS } from "../../auth/permission.ts";
+import type { Users } from "../../auth/users.ts";
+import { embeddedPath } from "../../os/deno_embedded_files.ts";
+import type { AdminPort } from "../database_port.ts";
 import type { Exchange } from "../exchange.ts";
 import type { Responses } from "../response/responses.ts";
-
-const SCRIPT_TYPE = "text/javascript; charset=utf-8";
-
-/** Keyed by URL path. The paths are the same as rqlite's. */
-const FILES = new Map([
-  ["/console/", { text: page, contentType: "text/html; charset=utf-8" }],
-  ["/console/static/css/style.css", { text: style, contentType: "text/css; charset=utf-8" }],
-  ["/console/static/js/app.js", { text: script, contentType: SCRIPT_TYPE }],
-  ["/console/static/js/sql_text.js", { text: sqlText, contentType: SCRIPT_TYPE }],
-]);
 
 /** The page may load only its own files and call only its own node, and must not be framed. */
 const POLICY = [
   "default-src 'none'",
   "script-src 'self'",
-  "style-src 'self'",
+  // CodeMirror adds its styles to the page.
+  "style-src 'self' 'unsafe-inline'",
   "connect-src 'self'",
   "img-src data:",
   "base-uri 'none'",
@@ -30,9 +19,25 @@ const POLICY = [
   "frame-ancestors 'none'",
 ].join("; ");
 
+export interface ConsoleOptions {
+  readonly admin: Pick<AdminPort, "nodeId" | "readiness">;
+  readonly responses: Responses;
+  readonly users: Users | undefined;
+  readonly version: string;
+}
+
 /** Handles GET and HEAD. */
-export function serveConsole({ path }: Exchange, responses: Responses): Response {
-  const file = FILES.get(path);
+export async function serveConsole(exchange: Exchange, options: ConsoleOptions): Promise<Response> {
+  const { path, sender, client } = exchange;
+  const { responses, users } = options;
+  if (path === "/console/session") return await session(exchange, options);
+  if (path === "/console/sign-in") {
+    // The 401 makes the browser ask for a name and password.
+    const isUser = sender !== undefined &&
+      await users?.hasValidCredentials(sender.credentials, client);
+    return responses.empty({ status: isUser === true || users === undefined ? 200 : 401 });
+  }
+  const file = (await loadFiles()).CONSOLE_FILES.get(path);
   if (file === undefined) return responses.error({ status: 404, message: "404 page not found" });
   const response = responses.text(file.text, { contentType: file.contentType });
   response.headers.append("Content-Security-Policy", POLICY);
@@ -40,4 +45,30 @@ export function serveConsole({ path }: Exchange, responses: Responses): Response
   // After an upgrade, the browser must not combine a new page with a cached script.
   response.headers.append("Cache-Control", "no-cache");
   return response;
+}
+
+/** The page asks for nothing that its user may not do: a 401 would open the browser's login box. */
+async function session(
+  { sender, client }: Exchange,
+  { admin, responses, users, version }: ConsoleOptions,
+): Promise<Response> {
+  const isUser = sender !== undefined &&
+    await users?.hasValidCredentials(sender.credentials, client) === true;
+  const credentials = isUser ? sender.credentials : undefined;
+  const permissions: string[] = [];
+  for (const each of PERMISSIONS) {
+    if (await users?.allows(credentials, [each], client) ?? true) permissions.push(each);
+  }
+  const { state } = await admin.readiness({ sync: false, timeoutMs: 0 });
+  const may_sign_in = users !== undefined && !isUser;
+  return responses.json(
+    JSON.stringify({ node: admin.nodeId, version, state, permissions, may_sign_in }),
+  );
+}
+
+function loadFiles(): Promise<typeof import("../console/console_files.ts")> {
+  const embedded = embeddedPath("console_files.ts");
+  return embedded === undefined
+    ? import("../console/console_files.ts")
+    : import(`file://${embedded}`);
 }

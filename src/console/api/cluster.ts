@@ -1,0 +1,58 @@
+/** The session and the members, as the node reports them. */
+import { request } from "./http.ts";
+
+/** A node that stays silent this long counts as lost. */
+const RESPONSE_MS_MAX = 5_000;
+
+export interface Session {
+  readonly node: string;
+  readonly version: string;
+  readonly state: string;
+  readonly permissions: readonly string[];
+  readonly may_sign_in: boolean;
+}
+
+export interface Member {
+  readonly id: string;
+  readonly addr: string;
+  readonly api_addr?: string;
+  readonly version: string;
+  readonly voter: boolean;
+  readonly reachable: boolean;
+  readonly leader: boolean;
+  readonly error?: string;
+  /** Absent for an unreachable node, and for Dust 0.1.0. */
+  readonly health?: {
+    readonly applied_index: number;
+    readonly commit_index: number;
+    readonly reads: number;
+    readonly requests: number;
+    readonly request_microseconds: number;
+    readonly alarms: readonly string[];
+    readonly backup?: {
+      readonly destination: string;
+      readonly interval: string;
+      readonly last_time: string;
+      readonly last_error: string;
+    };
+  };
+}
+
+export interface RunningWrite {
+  readonly index: number;
+  readonly sql: string;
+  readonly elapsed_seconds: number;
+}
+
+export async function getJson<T>(path: string): Promise<T> {
+  return JSON.parse(await request(path, { signal: AbortSignal.timeout(RESPONSE_MS_MAX) }));
+}
+
+export async function readMembers(): Promise<readonly Member[]> {
+  return (await getJson<{ nodes: Member[] }>("/nodes?ver=2&nonvoters&health&timeout=1s")).nodes;
+}
+
+/** The highest index that any member knows to be committed. */
+export function commitIndexOf(members: readonly Member[]): number {
+  return Math.max(0, ...members.map(({ health }) => health?.commit_index ?? 0));
+}

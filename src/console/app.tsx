@@ -1,0 +1,110 @@
+/**
+ * Entry point of the web console: navigation, and the notices about the node and the transaction.
+ * `deno task console` bundles it. All data is rendered as text, never as HTML.
+ */
+import { render, type VNode } from "preact";
+import { useEffect, useMemo, useState } from "preact/hooks";
+import { getJson, type Session } from "./api/cluster.ts";
+import { Connection, type TransactionState } from "./api/connection.ts";
+import { request } from "./api/http.ts";
+import { readSchema } from "./api/schema.ts";
+import { BackupPage } from "./pages/backup_page.tsx";
+import { ClusterPage } from "./pages/cluster_page.tsx";
+import { SqlPage } from "./pages/sql_page.tsx";
+import { TablesPage } from "./pages/tables_page.tsx";
+import { useLoaded } from "./parts/hooks.ts";
+import { ErrorText } from "./parts/notices.tsx";
+
+const PAGES = [
+  { hash: "#cluster", title: "Cluster", Page: ClusterPage },
+  { hash: "#sql", title: "SQL", Page: SqlPage },
+  { hash: "#tables", title: "Tables", Page: TablesPage },
+  { hash: "#backup", title: "Backup", Page: BackupPage },
+] as const;
+
+const SESSION_POLL_MS = 1_000;
+
+const NO_LEADER = "The cluster has no leader. Reads and writes wait until it has elected one.";
+const STATE_TEXTS: Readonly<Record<string, string>> = {
+  no_leader: NO_LEADER,
+  leader_not_contactable: "This node has lost contact with the leader.",
+  store_not_ready: "This node is not ready: it is starting, catching up or stopping.",
+  stranded: "No node has a healthy database. An operator must choose one.",
+  database_failed: "This node cannot read its database.",
+};
+
+function App(): VNode {
+  const { value: session, error } = useLoaded(
+    () => getJson<Session>("/console/session"),
+    [],
+    SESSION_POLL_MS,
+  );
+  if (session === undefined) return <main>{error ?? "Loading…"}</main>;
+  const trouble = error === undefined ? STATE_TEXTS[session.state] : `${error}. Trying again…`;
+  return <Console session={session} trouble={trouble} />;
+}
+
+function Console({ session, trouble }: {
+  readonly session: Session;
+  readonly trouble: string | undefined;
+}): VNode {
+  const may = (permission: string): boolean => session.permissions.includes(permission);
+  const hash = useHash();
+  const shown = PAGES.find((page) => page.hash === hash) ?? PAGES[may("status") ? 0 : 1];
+  const [transaction, setTransaction] = useState<TransactionState>("none");
+  const connection = useMemo(() => new Connection(setTransaction), []);
+  const [changeCount, setChangeCount] = useState(0);
+  const schema = useLoaded(
+    async () => may("query") ? await readSchema() : [],
+    [changeCount, shown, trouble === undefined, may("query")],
+  );
+  useEffect(() => {
+    // Makes the browser ask before the page closes.
+    globalThis.onbeforeunload = transaction === "open" ? (event) => event.preventDefault() : null;
+    globalThis.onpagehide = () => connection.close();
+  }, [transaction]);
+  const onChanged = (): void => setChangeCount((count) => count + 1);
+  const shared = { session, may, schema, onChanged, transaction, connection };
+  const signIn = (): Promise<unknown> => Promise.allSettled([request("/console/sign-in")]);
+  return (
+    <>
+      <header>
+        <h1>Dust</h1>
+        <nav>
+          {PAGES.map((page) => (
+            <a key={page.hash} href={page.hash} aria-current={page === shown && "page"}>
+              {page.title}
+            </a>
+          ))}
+        </nav>
+        <small>Node {session.node}, version {session.version}</small>
+        {session.may_sign_in && <button type="button" onClick={signIn}>Sign in</button>}
+      </header>
+      <main>
+        <ErrorText text={trouble} />
+        {transaction === "open" && (
+          <p class="notice warning" role="status">
+            A transaction is open on the SQL page. Once it has written, all other writes wait until
+            you commit or roll back.
+          </p>
+        )}
+        {transaction === "lost" && (
+          <ErrorText text="The transaction has ended early, and its changes are undone. Roll back on the SQL page to continue." />
+        )}
+        {PAGES.map((page) => (
+          <div key={page.hash} hidden={page !== shown}>
+            <page.Page {...shared} isShown={page === shown} />
+          </div>
+        ))}
+      </main>
+    </>
+  );
+}
+
+function useHash(): string {
+  const [hash, setHash] = useState(location.hash);
+  globalThis.onhashchange = () => setHash(location.hash);
+  return hash;
+}
+
+render(<App />, document.body);

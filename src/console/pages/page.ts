@@ -1,0 +1,17 @@
+/** What the application gives each page. */
+import type { Session } from "../api/cluster.ts";
+import type { TransactionState } from "../api/connection.ts";
+import type { SchemaEntry } from "../api/schema.ts";
+import type { Loaded } from "../parts/hooks.ts";
+
+export interface PageProps {
+  readonly session: Session;
+  readonly may: (permission: string) => boolean;
+  /** Pages stay in the document while hidden, so that they keep their state. */
+  readonly isShown: boolean;
+  readonly schema: Loaded<readonly SchemaEntry[]>;
+  /** Has the schema, and what depends on it, read again. */
+  readonly onChanged: () => void;
+  /** That of the SQL page. While it is open, other writes may wait for it. */
+  readonly transaction: TransactionState;
+}

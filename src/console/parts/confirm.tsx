@@ -1,0 +1,53 @@
+/** A modal dialog that asks before an action, and stays open to show its error. */
+import type { ComponentChildren, VNode } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { messageOf } from "../../base/errors.ts";
+import { ErrorText } from "./notices.tsx";
+
+export function Confirm({ title, verb, action, onClose, children }: {
+  readonly title: string;
+  /** The label of the button that confirms. */
+  readonly verb: string;
+  readonly action: () => unknown;
+  readonly onClose: () => void;
+  readonly children: ComponentChildren;
+}): VNode {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const [isBusy, setBusy] = useState(false);
+  const [error, setError] = useState<string>();
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  const submit = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    if (isBusy) return;
+    setBusy(true);
+    try {
+      await action();
+      dialog.current?.close();
+    } catch (caught) {
+      setError(messageOf(caught));
+      setBusy(false);
+    }
+  };
+  return (
+    <dialog
+      ref={dialog}
+      aria-label={title}
+      onClose={onClose}
+      onCancel={(event) => isBusy && event.preventDefault()}
+    >
+      <form onSubmit={submit}>
+        <h2>{title}</h2>
+        {children}
+        <ErrorText text={error} />
+        <div class="bar end">
+          <button type="button" disabled={isBusy} onClick={() => dialog.current?.close()}>
+            Back
+          </button>
+          <button type="submit" class="primary" aria-disabled={isBusy}>
+            {isBusy ? "Working…" : verb}
+          </button>
+        </div>
+      </form>
+    </dialog>
+  );
+}

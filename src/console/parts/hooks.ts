@@ -1,0 +1,60 @@
+/** State that comes from requests, or that outlasts the page. */
+import { useEffect, useState } from "preact/hooks";
+import { messageOf } from "../../base/errors.ts";
+
+export interface Loaded<T> {
+  /** After an error, the last value that was read. */
+  readonly value?: T | undefined;
+  readonly error?: string;
+}
+
+/** Calls `read` when `inputs` change, and with `everyMs` also that long after each result. */
+export function useLoaded<T>(
+  read: () => Promise<T>,
+  inputs: readonly unknown[],
+  everyMs?: number,
+): Loaded<T> {
+  const [loaded, setLoaded] = useState<Loaded<T>>({});
+  useEffect(() => {
+    let isCurrent = true;
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    const finish = (update: (old: Loaded<T>) => Loaded<T>): void => {
+      if (!isCurrent) return;
+      setLoaded(update);
+      if (everyMs !== undefined) timer = setTimeout(start, everyMs);
+    };
+    const start = (): void => {
+      read().then(
+        (value) => finish(() => ({ value })),
+        (error) => finish(({ value }) => ({ value, error: messageOf(error) })),
+      );
+    };
+    start();
+    return () => {
+      isCurrent = false;
+      clearTimeout(timer);
+    };
+  }, inputs);
+  return loaded;
+}
+
+/** Undefined also if the browser forbids storage. */
+export function readStored(key: string): unknown {
+  try {
+    return JSON.parse(localStorage.getItem(`dust.${key}`) ?? "null") ?? undefined;
+  } catch (error) {
+    if (error instanceof DOMException || error instanceof SyntaxError) return undefined;
+    throw error;
+  }
+}
+
+/** @returns false if the browser's storage is full or forbidden. */
+export function store(key: string, value: unknown): boolean {
+  try {
+    localStorage.setItem(`dust.${key}`, JSON.stringify(value));
+    return true;
+  } catch (error) {
+    if (error instanceof DOMException) return false;
+    throw error;
+  }
+}

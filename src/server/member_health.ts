@@ -1,0 +1,41 @@
+/** Builds this node's `MemberHealth` from the status of its parts. */
+import type { Node } from "../node/node.ts";
+import type { MemberHealth, Traffic } from "../node/status/member_health.ts";
+import type { StatusTree } from "../telemetry/status_tree.ts";
+
+/** Sections of /status; undefined for a part that this node does not have. */
+export interface HealthSources {
+  readonly node: Pick<Node, "appliedIndex" | "hasFreeSpace" | "isQuarantined" | "isLeader">;
+  readonly commitIndex: number;
+  readonly traffic: Traffic;
+  readonly replicas: StatusTree | undefined;
+  readonly logScrub: StatusTree | undefined;
+  readonly stateScan: StatusTree | undefined;
+  readonly backups: StatusTree | undefined;
+}
+
+export function memberHealth(sources: HealthSources): MemberHealth {
+  const { node, commitIndex, traffic, replicas, logScrub, stateScan, backups } = sources;
+  const backup = backups === undefined ? undefined : {
+    destination: textIn(backups, "upload_destination"),
+    interval: textIn(backups, "upload_interval"),
+    lastTime: textIn(backups, "last_upload_time"),
+    lastError: textIn(backups, "last_error"),
+  };
+  const withCause = (text: string, cause = ""): string | false => cause !== "" && `${text}: ${cause}`;
+  const alarms = [
+    !node.hasFreeSpace && "its disk is full, or its database has reached the memory limit",
+    node.isQuarantined && "its database differs from the others, and must be replaced by a copy",
+    textIn(replicas, "state") === "undecided" && "the replicas differ, and no majority agrees",
+    withCause("its Raft log is damaged", textIn(logScrub, "damage")),
+    withCause("its database file is damaged", textIn(stateScan, "damage")),
+    // Only the leader tries again, so another node's last error would stay for ever.
+    node.isLeader && withCause("the last automatic backup failed", backup?.lastError),
+  ].filter((alarm) => alarm !== false);
+  return { ...traffic, appliedIndex: node.appliedIndex, commitIndex, alarms, backup };
+}
+
+function textIn(section: StatusTree | undefined, key: string): string {
+  const value = (section as Readonly<Record<string, StatusTree>> | undefined)?.[key];
+  return typeof value === "string" ? value : "";
+}
