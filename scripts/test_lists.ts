@@ -91,7 +91,7 @@ export const TEST_LISTS: TestLists = {
  */
 export const EXECUTABLE_TESTS: readonly string[] = [
   "tests/executable",
-  "tests/api/console_test.ts",
+  "tests/console",
   "tests/api/https_test.ts",
   "tests/api/users_test.ts",
   "tests/cli/bench_test.ts",

@@ -10,10 +10,10 @@ const SOURCE = fileURLToPath(new URL("launcher.c", import.meta.url));
 const BOOTSTRAP = "scripts/executable/bootstrap.js";
 
 /**
- * A module that is bundled by itself and imported on demand. Inside the program's bundle, the AWS
- * SDK and the `node:` modules that it imports would cost every node about 10 MB of memory.
+ * Modules that are bundled by themselves and imported on demand. Inside the program's bundle they
+ * would cost every node memory: the AWS SDK and the `node:` modules that it imports about 10 MB.
  */
-const AWS_CREDENTIALS = "src/backup/aws_credentials.ts";
+const ON_DEMAND = ["src/backup/aws_credentials.ts", "src/http/console/console_files.ts"];
 
 /** Where Deno begins. It leaves room for the launcher, and is a multiple of every page size. */
 const DENO_OFFSET = 1024 * 1024;
@@ -42,7 +42,7 @@ export async function buildWithLauncher(
   const contents = [await Deno.readFile(Deno.execPath())];
   const table: string[] = [];
   let offset = DENO_OFFSET + (contents[0]?.length ?? 0);
-  for (const source of [BOOTSTRAP, "main.ts", ...parts.workers, AWS_CREDENTIALS, parts.library]) {
+  for (const source of [BOOTSTRAP, "main.ts", ...parts.workers, ...ON_DEMAND, parts.library]) {
     const bytes = source.endsWith(".ts")
       ? await bundle(source, work)
       : await Deno.readFile(`${PROJECT}/${source}`);
@@ -74,7 +74,7 @@ async function bundle(source: string, work: string): Promise<Uint8Array<ArrayBuf
     "bundle",
     "--quiet",
     "--keep-names",
-    ...(source === "main.ts" ? [`--external=*/${basename(AWS_CREDENTIALS)}`] : []),
+    ...(source === "main.ts" ? ON_DEMAND.map((each) => `--external=*/${basename(each)}`) : []),
     "-o",
     path,
     source,

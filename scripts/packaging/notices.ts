@@ -2,6 +2,7 @@
  * The license file of the packages: Dust's license, then the notices for what the executable embeds.
  * The npm packages are those of the program's module graph, so a new dependency cannot be forgotten.
  */
+import { CONSOLE_ENTRY } from "../console.ts";
 import { BuildError, findParts, PROJECT } from "../executable/parts.ts";
 import { outputOf } from "./tools.ts";
 
@@ -30,9 +31,9 @@ export async function licenseText(): Promise<string> {
   ].map((section) => section.trimEnd()).join("\n\n\n") + "\n";
 }
 
-/** The folder of each package that the program or a Worker imports, directly or not. */
+/** The folder of each package that the program, the console or a Worker imports, directly or not. */
 async function embeddedPackages(): Promise<Map<string, string>> {
-  const imports = ["main.ts", ...findParts(PROJECT).workers]
+  const imports = ["main.ts", CONSOLE_ENTRY, ...findParts(PROJECT).workers]
     .map((path) => `import ${JSON.stringify(new URL(`../../${path}`, import.meta.url))};`);
   const root = `data:text/javascript,${encodeURIComponent(imports.join(""))}`;
   const graph: Graph = JSON.parse(await outputOf(Deno.execPath(), ["info", "--json", root]));

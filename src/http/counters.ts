@@ -4,6 +4,7 @@
  */
 import { Histogram, HISTOGRAM_CELLS } from "../telemetry/histogram.ts";
 import { counter, metricText } from "../telemetry/prometheus.ts";
+import type { Traffic } from "../node/status/member_health.ts";
 
 /** In output order. */
 const COUNTER_NAMES = [
@@ -28,6 +29,7 @@ const COUNTER_NAMES = [
   "clients_gone",
   "auth_ok",
   "auth_fail",
+  "thread_reads",
 ] as const;
 
 const SQL_ENDPOINTS = ["execute", "query", "request", "pipeline"] as const;
@@ -88,6 +90,16 @@ export class Counters {
         histogram.samples({ endpoint })
       ),
     });
+  }
+
+  traffic(): Traffic {
+    const histograms = [...histogramsIn(this.#sums()).values()];
+    const sumMs = histograms.reduce((sum, each) => sum + each.sumMs, 0);
+    return {
+      reads: this.stats()["thread_reads"] ?? 0,
+      requests: histograms.reduce((sum, each) => sum + each.count, 0),
+      requestMicroseconds: Math.round(sumMs * 1000),
+    };
   }
 
   #sums(): Float64Array {

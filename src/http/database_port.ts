@@ -22,6 +22,7 @@ import type {
 import type { Transaction } from "../node/transaction/transaction.ts";
 import type { Entropy } from "../os/entropy.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
+import type { MemberHealth } from "../node/status/member_health.ts";
 
 /** Reads and writes. Implemented by the node's `Database`. */
 export interface DatabasePort {
@@ -77,6 +78,8 @@ export interface StreamsPort {
 
 /** Status, administration and leader lookup. Implemented by server/database_service.ts. */
 export interface AdminPort {
+  /** This node's name. */
+  readonly nodeId: string;
   /** Makes a point-in-time backup of the user database. @throws {OperatingError} */
   backup(request: BackupRequest, options: {
     /** Whether to use this node's data as it is, without consulting the leader. */
@@ -161,6 +164,8 @@ export interface NodesEntry {
       readonly leader: boolean;
       /** Round-trip time of the probe, above 0 even for this node. Milliseconds. */
       readonly durationMs: number;
+      /** Absent for a node of 0.1.0, and for one that is not open. */
+      readonly health?: MemberHealth | undefined;
     }
     | { readonly reachable: false; readonly error: string };
 }

@@ -5,7 +5,7 @@ import type { Entropy } from "../os/entropy.ts";
 import { AdminEndpoints } from "./endpoints/admin_endpoints.ts";
 import { BackupEndpoint } from "./endpoints/backup_endpoint.ts";
 import { BootEndpoint } from "./endpoints/boot_endpoint.ts";
-import { serveConsole } from "./endpoints/console_endpoint.ts";
+import { type ConsoleOptions, serveConsole } from "./endpoints/console_endpoint.ts";
 import { Counters } from "./counters.ts";
 import { DataResponses } from "./response/data_responses.ts";
 import { addDataRoutes, DataEndpoints } from "./endpoints/data_endpoints.ts";
@@ -32,6 +32,7 @@ import { Uploads } from "./endpoints/uploads.ts";
 import { BodyReader } from "./request/request_body.ts";
 import { JSON_TYPE, Responses } from "./response/responses.ts";
 import { WriteQueue, type WriteQueueSettings } from "./write_queue.ts";
+import type { Traffic } from "../node/status/member_health.ts";
 
 /** The API's dependencies and settings. */
 export interface HttpApiOptions extends Omit<DispatcherSettings, "inFlight"> {
@@ -109,6 +110,7 @@ export class HttpApi {
     const routes = routeTable({
       responses,
       version,
+      page: { admin, responses, users, version },
       sockets: this.#sockets,
       backup: new BackupEndpoint({ admin, clock, responses, counters }),
       boot: new BootEndpoint({ admin, responses, counters, uploads }),
@@ -146,6 +148,11 @@ export class HttpApi {
     return this.#sockets.closeAll(reason);
   }
 
+  /** `reads` has only those that HTTP threads have run themselves. */
+  traffic(): Traffic {
+    return this.#counters.traffic();
+  }
+
   /** Returns the shared memory through which a new HTTP thread counts its requests. */
   addThread(): Pick<DispatcherSettings, "inFlight"> & { readonly counters: SharedArrayBuffer } {
     return { inFlight: this.#inFlight, counters: this.#counters.addThread() };
@@ -171,6 +178,7 @@ function httpStatus(options: HttpApiOptions): { readonly [key: string]: StatusTr
 function routeTable(endpoints: {
   readonly responses: Responses;
   readonly version: string;
+  readonly page: ConsoleOptions;
   readonly sockets: SocketEndpoint;
   readonly backup: BackupEndpoint;
   readonly boot: BootEndpoint;
@@ -236,7 +244,7 @@ function routeTable(endpoints: {
     })
     .prefix("/console", {
       methods: ["GET", "HEAD"],
-      handle: (each) => serveConsole(each, responses),
+      handle: (each) => serveConsole(each, endpoints.page),
     })
     .exact("/boot", { methods: post, handle: (each) => boot.handle(each) })
     .exact("/snapshot", { methods: post, handle: (each) => admin.snapshot(each) })

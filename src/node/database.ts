@@ -108,6 +108,7 @@ export class Database {
   });
   #opened: OpenedNode | undefined;
   #hasQueried = false;
+  #readCount = 0;
   #lastForwardedId = FORWARDED_IDS_MIN;
   /** Reads that wait for another node or for an index, by query id, so they can be canceled. */
   readonly #waiting = new InFlightMap<AbortController>();
@@ -125,6 +126,11 @@ export class Database {
   /** Whether any client has queried this node. */
   get hasQueried(): boolean {
     return this.#hasQueried;
+  }
+
+  /** The reads that have run here, outside transactions. */
+  get readCount(): number {
+    return this.#readCount;
   }
 
   /** Runs a write as one log entry. Resolves once the entry is durable and applied. */
@@ -331,6 +337,7 @@ export class Database {
       assert(unified, "Database: a query turned into a write");
       return await this.#propose(outcome.payload, request);
     }
+    this.#readCount += 1;
     return { results: outcome.results, raftIndex, stateIndex: outcome.index };
   }
 

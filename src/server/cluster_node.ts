@@ -159,7 +159,8 @@ export class ClusterNode {
           const text = `${port.addressOf(row)} is ${name} with a different data directory`;
           throw new OperatingError("conflict", text);
         }
-        return { apiUrl, version, leader: response.leader?.nodeId === row.nodeId };
+        const { health } = response;
+        return { apiUrl, version, leader: response.leader?.nodeId === row.nodeId, health };
       },
       order: async (leader, order, { timeoutMs, credentials }) => {
         const request = { ...order, credentials };

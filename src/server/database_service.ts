@@ -35,6 +35,8 @@ import type { Clock } from "../os/clock.ts";
 import type { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { MaintainedDatabase } from "./services/maintenance.ts";
 import { gauge } from "../telemetry/prometheus.ts";
+import type { MemberHealth, Traffic } from "../node/status/member_health.ts";
+import { memberHealth } from "./member_health.ts";
 
 /** How long an automatic backup waits for this node to apply all acknowledged writes. */
 const CATCH_UP_MS_MAX = 30_000;
@@ -57,6 +59,7 @@ export class DatabaseService implements AdminPort {
   /** When the last backup was made; undefined if there was none. */
   #backupMs: number | undefined;
   #peers: (() => StatusTree) | undefined;
+  #traffic: (() => Traffic) | undefined;
   #replicas: StatusSource | undefined;
   #longWrites: LongWrites | undefined;
   #streams: StreamStatus | undefined;
@@ -88,6 +91,31 @@ export class DatabaseService implements AdminPort {
       hasQueried: () => this.database.hasQueried,
       clock: options.clock,
       stop: options.stop,
+    });
+  }
+
+  get nodeId(): string {
+    return this.#identity.nodeId;
+  }
+
+  /** Adds the HTTP API's requests to `health`. */
+  setTraffic(traffic: () => Traffic): void {
+    this.#traffic = traffic;
+  }
+
+  /** Undefined while the node opens. */
+  health(): MemberHealth | undefined {
+    const node = this.database.opened?.node;
+    const traffic = this.#traffic?.();
+    if (node === undefined || traffic === undefined) return undefined;
+    return memberHealth({
+      node,
+      commitIndex: node.loop.hardState.commit,
+      traffic: { ...traffic, reads: traffic.reads + this.database.readCount },
+      replicas: this.#replicas?.status(),
+      logScrub: this.#scrubbers?.log.status(),
+      stateScan: this.#scrubbers?.state.status(),
+      backups: this.#autoBackup?.status(),
     });
   }
 
@@ -239,10 +267,14 @@ export class DatabaseService implements AdminPort {
     };
   }
 
-  nodes(
+  async nodes(
     options: { readonly timeoutMs: number; readonly nonVoters: boolean },
   ): Promise<readonly NodesEntry[]> {
-    return this.#report.nodes(options);
+    // Taken first, like those of the others, so that the indexes are comparable.
+    const health = this.health();
+    return (await this.#report.nodes(options)).map((entry) =>
+      entry.id === this.nodeId ? { ...entry, contact: { ...entry.contact, health } } : entry
+    );
   }
 
   leader(options: { readonly timeoutMs: number }): Promise<NodesEntry | undefined> {

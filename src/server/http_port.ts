@@ -89,6 +89,7 @@ async function startServer(
   };
   const { host: hostname, port } = http.listen;
   const options = { api: new HttpApi(apiOptions), hostname, port, certificate, clock, crash };
+  service.setTraffic(() => options.api.traffic());
   const { count, warning } = httpThreadCount(http, {
     os: Deno.build.os,
     cores: navigator.hardwareConcurrency,

@@ -22,7 +22,8 @@ export function memberHealth(sources: HealthSources): MemberHealth {
     lastTime: textIn(backups, "last_upload_time"),
     lastError: textIn(backups, "last_error"),
   };
-  const withCause = (text: string, cause = ""): string | false => cause !== "" && `${text}: ${cause}`;
+  const withCause = (text: string, cause = ""): string | false =>
+    cause !== "" && `${text}: ${cause}`;
   const alarms = [
     !node.hasFreeSpace && "its disk is full, or its database has reached the memory limit",
     node.isQuarantined && "its database differs from the others, and must be replaced by a copy",

@@ -138,6 +138,7 @@ export class NodeStart {
       logger,
       fileSystem: this.#fileSystem,
       monotonicMs: () => clock.monotonicMs(),
+      health: () => parts.service.health(),
       onRemoved: () => this.#removal.resolve(),
       crash,
     });

@@ -40,6 +40,7 @@ import type { ClusterBootstrap } from "./bootstrap/cluster_bootstrap.ts";
 import type { Access } from "./access.ts";
 import type { PeerPort } from "./peer_port.ts";
 import type { RecoveryRound } from "./recovery/quorum_recovery.ts";
+import type { MemberHealth } from "../node/status/member_health.ts";
 
 /** Timeout of a join request that is forwarded to the leader. */
 const FORWARD_JOIN_TIMEOUT_MS = 10_000;
@@ -62,6 +63,7 @@ export class PeerHandlers implements PeerServices {
   readonly onBug: (error: unknown) => void;
   readonly #onRemoved: () => void;
   readonly #access: Access;
+  readonly #health: () => MemberHealth | undefined;
   readonly #loggedMs = new Map<string, number>();
   #port: PeerPort | undefined;
   #cluster: ClusterNode | undefined;
@@ -74,12 +76,14 @@ export class PeerHandlers implements PeerServices {
     readonly fileSystem: FileSystem;
     readonly monotonicMs: () => number;
     readonly access: Access;
+    readonly health: () => MemberHealth | undefined;
     /** Called when a peer reports that this node was removed. */
     readonly onRemoved: () => void;
     readonly crash: (error: unknown) => void;
   }) {
     this.#onRemoved = options.onRemoved;
     this.#access = options.access;
+    this.#health = options.health;
     this.#config = options.config;
     this.#logger = options.logger;
     this.#fileSystem = options.fileSystem;
@@ -197,7 +201,7 @@ export class PeerHandlers implements PeerServices {
     const { caller } = context;
     switch (request.kind) {
       case "identify":
-        return this.#identify();
+        return this.#identify(context);
       case "join":
         return await this.#join(request, context);
       case "remove":
@@ -259,7 +263,7 @@ export class PeerHandlers implements PeerServices {
     return await this.#bootstrap.promise(request);
   }
 
-  #identify(): IdentifyResponse {
+  #identify({ caller }: CallContext): IdentifyResponse {
     const port = this.#requirePort();
     const row = this.#cluster?.membership.leader;
     const leader = row === undefined
@@ -271,6 +275,7 @@ export class PeerHandlers implements PeerServices {
       leader,
       hasData: port.identity.clusterId !== undefined,
       isQuarantined: this.#cluster?.node.isQuarantined === true,
+      health: caller.nodeId === NO_NODE ? undefined : this.#health(),
     };
   }
 

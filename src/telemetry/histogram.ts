@@ -18,6 +18,14 @@ export class Histogram {
     this.#cells = cells;
   }
 
+  get count(): number {
+    return this.#cells.subarray(0, SUM).reduce((sum, each) => sum + each, 0);
+  }
+
+  get sumMs(): number {
+    return this.#cells[SUM] ?? 0;
+  }
+
   /** `durationMs` must not be negative. */
   observe(durationMs: number): void {
     let place = 0;
@@ -37,7 +45,7 @@ export class Histogram {
     });
     return [
       ...buckets,
-      { suffix: "_sum", labels, value: (this.#cells[SUM] ?? 0) / 1000 },
+      { suffix: "_sum", labels, value: this.sumMs / 1000 },
       { suffix: "_count", labels, value: count },
     ];
   }

@@ -50,6 +50,7 @@ for (const mode of [[], ["--on-disk"]]) {
     deepStrictEqual(await read(node, "none&min_index=1000"), ["refused"]);
     const metrics = await (await fetch(`${node.url}/metrics`)).text();
     match(metrics, /^dust_http_queries_total 240$/m);
+    match(metrics, /^dust_http_thread_reads_total [1-9]/m);
     match(metrics, /^dust_http_request_seconds_count\{endpoint="execute"\} 6$/m);
     strictEqual((await node.stop("SIGTERM")).code, 0);
   });

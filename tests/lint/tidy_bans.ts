@@ -31,7 +31,7 @@ const IMPURE_NAMES: ReadonlySet<string> = new Set([
 
 /** Where `Deno.*` may be used. */
 const MACHINE_ALLOWED = new RegExp(
-  "^(src/os/(\\w+/)?deno_[a-z_]+\\.ts|src/(sqlite|transport|discovery|server|cli)/.*|" +
+  "^(src/os/(\\w+/)?deno_[a-z_]+\\.ts|src/(sqlite|transport|discovery|server|cli|console)/.*|" +
     "src/state_machine/\\w+/[a-z_]*worker\\.ts|src/http/server/server\\.ts|scripts/.*|main\\.ts)$",
 );
 

@@ -31,6 +31,7 @@ const PARTS: readonly (readonly [string, readonly string[]])[] = [
 /** Each folder of src/, and the folders that it may import. */
 const FOLDERS: ReadonlyMap<string, readonly string[]> = new Map([
   ...PARTS,
+  ["console", ["base", "import"]],
   ["server", PARTS.map(([name]) => name)],
   ["import", ["base"]],
   ["cli", [...PARTS.map(([name]) => name), "server", "import"]],

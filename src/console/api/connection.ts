@@ -15,17 +15,19 @@ export interface Result extends Rows {
 
 export type TransactionState = "none" | "open" | "lost";
 
+interface WireResult {
+  readonly cols: readonly { readonly name: string | null }[];
+  readonly rows: readonly (readonly Value[])[];
+  readonly affected_row_count: number;
+}
+
 type Outcome =
   | { readonly type: "error"; readonly error: { readonly message: string } }
   | {
     readonly type: "ok";
     readonly response: {
       readonly is_autocommit?: boolean;
-      readonly result?: {
-        readonly cols: readonly { readonly name: string | null }[];
-        readonly rows: readonly (readonly Value[])[];
-        readonly affected_row_count: number;
-      };
+      readonly result?: WireResult;
     };
   };
 
@@ -34,6 +36,7 @@ const KEEP_ALIVE_MS = 2_000;
 
 const COMMIT = /^(COMMIT|END)\b/;
 const ROLLBACK = /^ROLLBACK( TRANSACTION)?$/;
+const TOO_LARGE = /^The response exceeds/;
 const ROLLED_BACK = "The transaction was rolled back";
 const LOST = `${ROLLED_BACK}, so this did not run. Run ROLLBACK to continue`;
 const UNKNOWN = "If this was a write, check whether it took effect";
@@ -41,7 +44,7 @@ const UNKNOWN = "If this was a write, check whether it took effect";
 /** Runs one statement outside any transaction. @throws {Error} */
 export async function query(sql: string): Promise<Result> {
   const { results } = await pipeline(null, [{ type: "execute", stmt: { sql } }, { type: "close" }]);
-  return resultOf(results[0]);
+  return await wholeResultOf(results[0], sql);
 }
 
 /** The connection of the SQL page. */
@@ -88,7 +91,7 @@ export class Connection {
     if (outcome?.type === "error" && wasOpen && !isEnd) {
       if (this.#state === "none" || outcome.error.message.startsWith(ROLLED_BACK)) this.#lose();
     }
-    return resultOf(outcome);
+    return wasOpen ? resultOf(outcome) : await wholeResultOf(outcome, sql, signal);
   }
 
   async #send(requests: readonly object[], signal?: AbortSignal): Promise<readonly Outcome[]> {
@@ -137,6 +140,21 @@ async function pipeline(
 ): Promise<{ readonly baton: string | null; readonly results: readonly Outcome[] }> {
   const json = { baton, requests };
   return JSON.parse(await request("/v3/pipeline", { ...init, method: "POST", json }));
+}
+
+/** A pipeline's response is limited to 16 MiB. /db/query has no limit, and refuses to write. */
+async function wholeResultOf(
+  outcome: Outcome | undefined,
+  sql: string,
+  signal: AbortSignal | null = null,
+): Promise<Result> {
+  if (outcome?.type !== "error" || !TOO_LARGE.test(outcome.error.message)) return resultOf(outcome);
+  const text = await request("/db/query?typed", { method: "POST", json: [sql], signal });
+  const body: { results: [WireResult & { error?: string }]; error?: string } = JSON.parse(text);
+  const [result] = body.results;
+  const error = body.error ?? result.error;
+  if (error !== undefined) throw new Error(error);
+  return resultOf({ type: "ok", response: { result } });
 }
 
 function resultOf(outcome: Outcome | undefined): Result {

@@ -41,9 +41,15 @@ function Download(): VNode {
   const download = (): void =>
     job.start(async (report) => {
       report("Making the backup");
-      const options = [isSql && "fmt=sql", isCompressed && "compress", !isSql && isVacuumed && "vacuum"];
+      const options = [
+        isSql && "fmt=sql",
+        isCompressed && "compress",
+        !isSql && isVacuumed && "vacuum",
+      ];
       const onProgress = (share: number): void => report("Downloading", share);
-      const blob = await transfer(`/db/backup?${options.filter(Boolean).join("&")}`, { onProgress });
+      const blob = await transfer(`/db/backup?${options.filter(Boolean).join("&")}`, {
+        onProgress,
+      });
       const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
       const name = `dust-${time}.${isSql ? "sql" : "sqlite"}${isCompressed ? ".gz" : ""}`;
       saveFile(name, blob);
@@ -52,7 +58,10 @@ function Download(): VNode {
   return (
     <>
       <div class="bar">
-        <select aria-label="Format" onChange={(event) => setSql(event.currentTarget.value === "sql")}>
+        <select
+          aria-label="Format"
+          onChange={(event) => setSql(event.currentTarget.value === "sql")}
+        >
           <option value="binary">SQLite file</option>
           <option value="sql">SQL text</option>
         </select>
@@ -113,7 +122,8 @@ function Restore({ may, onChanged }: PageProps): VNode {
       {job.isRunning && status && (
         <p>
           The node is {status.stage}
-          {status.total_bytes > 0 && `: ${Math.floor(100 * status.done_bytes / status.total_bytes)}%`}
+          {status.total_bytes > 0 &&
+            `: ${Math.floor(100 * status.done_bytes / status.total_bytes)}%`}
         </p>
       )}
       {isAsking && file && (
@@ -151,9 +161,13 @@ function Automatic({ isShown }: Pick<PageProps, "isShown">): VNode {
     <>
       <p>
         Every {backup.interval}, if the data has changed, to <code>{backup.destination}</code>.{" "}
-        {time ? `The last one was made at ${time}.` : `Node ${leader.id} has made none since its start.`}
+        {time
+          ? `The last one was made at ${time}.`
+          : `Node ${leader.id} has made none since its start.`}
       </p>
-      <ErrorText text={backup.last_error ? `The last attempt failed: ${backup.last_error}` : undefined} />
+      <ErrorText
+        text={backup.last_error ? `The last attempt failed: ${backup.last_error}` : undefined}
+      />
     </>
   );
 }

@@ -47,6 +47,9 @@ export function sampleOf(before: Reading, now: Reading): Sample {
     writes: Math.max(0, commit - (commitIndexOf(before.members) || commit)) / elapsed,
     reads: growth("reads") / elapsed,
     latencyMs: requests === 0 ? null : growth("request_microseconds") / requests / 1000,
-    lag: Math.max(0, ...now.members.map(({ health }) => commit - (health?.applied_index ?? commit))),
+    lag: Math.max(
+      0,
+      ...now.members.map(({ health }) => commit - (health?.applied_index ?? commit)),
+    ),
   };
 }

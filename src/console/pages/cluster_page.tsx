@@ -41,7 +41,8 @@ function Cluster({ session, may, isShown }: PageProps): VNode {
     isShown ? POLL_MS : 5 * POLL_MS,
   );
   const { value: write } = useLoaded(
-    async () => isShown && may("query") ? await getJson<RunningWrite | null>("/running-write") : null,
+    async () =>
+      isShown && may("query") ? await getJson<RunningWrite | null>("/running-write") : null,
     [isShown],
     POLL_MS,
   );
@@ -65,7 +66,10 @@ function Cluster({ session, may, isShown }: PageProps): VNode {
             <code>{write.sql}</code>
           </span>
           {may("leader-ops") && (
-            <button type="button" onClick={() => setOperation({ kind: "cancel", write })}>
+            <button
+              type="button"
+              onClick={() => setOperation({ kind: "cancel", write })}
+            >
               Cancel write
             </button>
           )}
@@ -86,7 +90,9 @@ function Cluster({ session, may, isShown }: PageProps): VNode {
                 <th scope="row">
                   {member.id} {member.id === session.node && <span class="tag">this node</span>}
                 </th>
-                <td>{member.leader ? <b>Leader</b> : member.voter ? "Follower" : "Read replica"}</td>
+                <td>
+                  {member.leader ? <b>Leader</b> : member.voter ? "Follower" : "Read replica"}
+                </td>
                 <td class={member.reachable ? "up" : "down"}>
                   {member.reachable ? "Reachable" : "Unreachable"}
                 </td>
@@ -95,12 +101,18 @@ function Cluster({ session, may, isShown }: PageProps): VNode {
                 <td>{member.api_addr ?? member.addr}</td>
                 <td class="actions">
                   {may("leader-ops") && member.voter && member.reachable && !member.leader && (
-                    <button type="button" onClick={() => setOperation({ kind: "lead", member })}>
+                    <button
+                      type="button"
+                      onClick={() => setOperation({ kind: "lead", member })}
+                    >
                       Make leader
                     </button>
                   )}
                   {may("remove") && members.length > 1 && (
-                    <button type="button" onClick={() => setOperation({ kind: "remove", member })}>
+                    <button
+                      type="button"
+                      onClick={() => setOperation({ kind: "remove", member })}
+                    >
                       Remove
                     </button>
                   )}
@@ -112,7 +124,11 @@ function Cluster({ session, may, isShown }: PageProps): VNode {
       </div>
       <div class="plots">
         {PLOTS.map(([key, title, unit]) => (
-          <Plot key={key} {...{ title, unit, times }} values={samples.map((each) => each[key])} />
+          <Plot
+            key={key}
+            {...{ title, unit, times }}
+            values={samples.map((each) => each[key])}
+          />
         ))}
       </div>
       {operation && <Ask operation={operation} onClose={() => setOperation(undefined)} />}
@@ -167,7 +183,12 @@ function Ask({ operation, onClose }: {
   }
   const remove = (): unknown => request("/remove", { method: "DELETE", json: { id } });
   return (
-    <Confirm title={`Remove ${id} from the cluster?`} verb="Remove" action={remove} onClose={onClose}>
+    <Confirm
+      title={`Remove ${id} from the cluster?`}
+      verb="Remove"
+      action={remove}
+      onClose={onClose}
+    >
       <p>
         It gets no more data, and can return only by joining as a new member. With fewer voters, the
         cluster survives fewer failures.

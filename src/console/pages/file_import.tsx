@@ -75,7 +75,9 @@ export function FileImport({ may, schema, onChanged }: PageProps): VNode {
             >
               Import
             </button>
-            <small>{schema.value?.some(isNamed) ? "Adds to this table" : "Creates this table"}</small>
+            <small>
+              {schema.value?.some(isNamed) ? "Adds to this table" : "Creates this table"}
+            </small>
           </div>
         </>
       )}

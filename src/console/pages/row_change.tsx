@@ -53,7 +53,9 @@ export function ChangeDialog({ change, onDone, onClose }: {
     const fields = table.columns.map(({ name, type, defaultValue, isGenerated }, at) =>
       !isGenerated && (
         <label key={name}>
-          <span>{name} <small>{type}</small></span>
+          <span>
+            {name} <small>{type}</small>
+          </span>
           <input
             aria-label={name}
             placeholder={defaultValue ?? "NULL"}

@@ -65,7 +65,11 @@ export function SqlPage(props: PageProps & { readonly connection: Connection }):
       ),
     );
   const control = (label: string, sql: string): VNode => (
-    <button type="button" disabled={!!running} onClick={() => run(splitStatements(sql))}>
+    <button
+      type="button"
+      disabled={!!running}
+      onClick={() => run(splitStatements(sql))}
+    >
       {label}
     </button>
   );

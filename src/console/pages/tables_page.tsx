@@ -17,7 +17,9 @@ export function TablesPage({ may, schema, transaction, isShown }: PageProps): VN
   const { value: tables, error } = schema;
   const table = tables?.find(({ name }) => name === chosen) ?? tables?.[0];
   if (tables === undefined || table === undefined) {
-    const text = tables ? "There are no tables yet. Create one in SQL, or import a file." : "Loading…";
+    const text = tables
+      ? "There are no tables yet. Create one in SQL, or import a file."
+      : "Loading…";
     return error === undefined ? <p>{text}</p> : <ErrorText text={error} />;
   }
   const mayEdit = may("execute") && transaction !== "open";
@@ -40,7 +42,12 @@ export function TablesPage({ may, schema, transaction, isShown }: PageProps): VN
         <div class="bar">
           <h2 class="grow">{table.name}</h2>
           {(["Rows", "Structure"] as const).map((name) => (
-            <button key={name} type="button" aria-pressed={part === name} onClick={() => setPart(name)}>
+            <button
+              key={name}
+              type="button"
+              aria-pressed={part === name}
+              onClick={() => setPart(name)}
+            >
               {name}
             </button>
           ))}
@@ -79,7 +86,11 @@ function Structure({ table }: { readonly table: Table }): VNode {
     <>
       <ErrorText text={error} />
       <List title="Columns" heads={["Name", "Type", "Key", "Not null", "Default"]} rows={columns} />
-      <List title="Foreign keys" heads={["Columns", "References", "On update", "On delete"]} rows={keys} />
+      <List
+        title="Foreign keys"
+        heads={["Columns", "References", "On update", "On delete"]}
+        rows={keys}
+      />
       <List title="Indexes" heads={["Name", "Columns", "Unique"]} rows={indexes} />
       <pre class="card" aria-label="Definition">{texts.join("\n")}</pre>
     </>

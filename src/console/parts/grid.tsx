@@ -77,7 +77,11 @@ export function Grid({ data, label, sort, onSort, onSelect, onOpen }: {
     >
       <div role="row" class="head">
         {columns.map((name, at) => {
-          const order = sort?.column !== at ? "none" : sort.isDescending ? "descending" : "ascending";
+          const order = sort?.column !== at
+            ? "none"
+            : sort.isDescending
+            ? "descending"
+            : "ascending";
           return (
             <div key={at} role="columnheader" aria-sort={order} title={name}>
               {onSort ? <button type="button" onClick={() => onSort(at)}>{name}</button> : name}

@@ -15,6 +15,7 @@ import { LICENSES_TEXT } from "./licenses.ts";
 import { prettyJson } from "../response/pretty_json.ts";
 import type { Responses } from "../response/responses.ts";
 import type { WriteQueue } from "../write_queue.ts";
+import type { MemberHealth } from "../../node/status/member_health.ts";
 
 /** The endpoints that run no SQL. */
 export class AdminEndpoints {
@@ -57,7 +58,7 @@ export class AdminEndpoints {
 
   /** GET /nodes. */
   async nodes(exchange: Exchange): Promise<Response> {
-    const { timeoutMs, nonVoters, pretty, version } = exchange.options;
+    const { timeoutMs, nonVoters, pretty, version, health } = exchange.options;
     let nodes: readonly NodesEntry[];
     try {
       nodes = await this.#admin.nodes({ timeoutMs, nonVoters });
@@ -66,9 +67,10 @@ export class AdminEndpoints {
       const { status, message } = adminErrorResponse(error);
       return this.#responses.error({ status, message: `store nodes: ${message}` });
     }
+    const json = (node: NodesEntry): string => nodeJson(node, { health });
     const text = version === "2"
-      ? `{"nodes":[${nodes.map(nodeJson).join()}]}`
-      : `{${nodes.map((node) => `${goString(node.id)}:${nodeJson(node)}`).join()}}`;
+      ? `{"nodes":[${nodes.map(json).join()}]}`
+      : `{${nodes.map((node) => `${goString(node.id)}:${json(node)}`).join()}}`;
     return this.#responses.json(pretty ? prettyJson(text) : text);
   }
 
@@ -165,7 +167,7 @@ function select(tree: StatusTree, keys: readonly string[]): StatusTree {
 }
 
 /** Encodes one node as JSON, with members in rqlite's order. */
-function nodeJson(node: NodesEntry): string {
+function nodeJson(node: NodesEntry, { health } = { health: false }): string {
   const { contact } = node;
   const members: (readonly [name: string, json: string])[] = [];
   if (node.id !== "") members.push(["id", goString(node.id)]);
@@ -182,10 +184,30 @@ function nodeJson(node: NodesEntry): string {
       ["time", goSeconds(contact.durationMs)],
       ["time_s", goString(formatDuration(contact.durationMs))],
     );
+    if (health && contact.health !== undefined) {
+      members.push(["health", healthJson(contact.health)]);
+    }
   } else {
     members.push(["error", goString(contact.error)]);
   }
   return `{${members.map(([name, json]) => `"${name}":${json}`).join()}}`;
+}
+
+function healthJson({ backup, ...health }: MemberHealth): string {
+  return JSON.stringify({
+    applied_index: health.appliedIndex,
+    commit_index: health.commitIndex,
+    reads: health.reads,
+    requests: health.requests,
+    request_microseconds: health.requestMicroseconds,
+    alarms: health.alarms,
+    backup: backup && {
+      destination: backup.destination,
+      interval: backup.interval,
+      last_time: backup.lastTime,
+      last_error: backup.lastError,
+    },
+  });
 }
 
 /** Formats the /readyz body as rqlite does: every line starts with `[+]`, even for a failure. */

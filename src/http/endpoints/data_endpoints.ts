@@ -5,7 +5,13 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
-import type { BodyText, MixedRequest, QueryRequest, RequestBody } from "../../command/request.ts";
+import {
+  type BodyText,
+  FORMAT,
+  type MixedRequest,
+  type QueryRequest,
+  type RequestBody,
+} from "../../command/request.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Counters } from "../counters.ts";
@@ -146,7 +152,7 @@ export class DataEndpoints {
       id,
       body,
       transaction: options.transaction,
-      format: options.format,
+      format: options.typed ? options.format | FORMAT.hrana : options.format,
       timeoutMs: options.dbTimeoutMs,
       level: options.level,
       freshnessMs: options.freshnessMs,
@@ -179,6 +185,7 @@ export class DataEndpoints {
         : {
           ...this.#queryRequest(exchange, id, jsonBody(read.text)),
           ...idempotency,
+          format: options.format,
           linearizableTimeoutMs: LINEARIZABLE_TIMEOUT_MS_ON_REQUEST,
         };
       const redirected = options.redirect

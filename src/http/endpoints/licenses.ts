@@ -14,5 +14,6 @@ SQLite: in the public domain
 @grpc/grpc-js: Apache License 2.0
 @peculiar/x509, papaparse, ws: MIT License
 asn1js, bcryptjs: BSD 3-Clause License
+CodeMirror, Lezer, Preact, uPlot: MIT License
 reflect-metadata: Apache License 2.0
 `;

@@ -30,6 +30,8 @@ export interface RequestOptions {
   readonly raftIndex: boolean;
   /** Combines `associative`, `timings`, `blob_array`, `qualify_columns` and `errors`. */
   readonly format: ResultFormat;
+  /** For /db/query: results in the form of libSQL's protocol. */
+  readonly typed: boolean;
   /** Undefined if the requested level is unknown. */
   readonly level: ReadLevel | undefined;
   readonly freshnessMs: number;
@@ -47,6 +49,7 @@ export interface RequestOptions {
   /** Not validated, because only DELETE /running-write uses it and other routes ignore it. */
   readonly index: string | undefined;
   readonly nonVoters: boolean;
+  readonly health: boolean;
   readonly version: string | undefined;
   readonly sync: boolean;
   /** Never empty: an empty `key` selects everything, so it becomes undefined. */
@@ -105,6 +108,7 @@ export function parseQueryString(query: string): RequestOptions {
     transaction: values.has("transaction"),
     raftIndex: values.has("raft_index"),
     format: resultFormat(values),
+    typed: values.has("typed"),
     level: readLevel(values.get("level")),
     freshnessMs,
     freshnessStrict: values.has("freshness_strict"),
@@ -119,6 +123,7 @@ export function parseQueryString(query: string): RequestOptions {
     minIndex,
     index: values.get("index"),
     nonVoters: values.has("nonvoters"),
+    health: values.has("health"),
     version: values.get("ver"),
     sync: values.has("sync"),
     key: values.get("key") || undefined,

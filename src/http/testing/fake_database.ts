@@ -24,6 +24,7 @@ import type { StatusTree } from "../../telemetry/status_tree.ts";
 
 /** Each method returns the value of a public field, or rejects with it if it is an Error. */
 export class FakeDatabase implements DatabasePort, AdminPort {
+  readonly nodeId = "1";
   readonly calls: { readonly name: string; readonly argument: unknown }[] = [];
   answer: DatabaseResponse | Error | (() => Promise<DatabaseResponse>) = {
     results: "[]",

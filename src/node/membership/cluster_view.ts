@@ -13,12 +13,14 @@ import { LEADER_WAIT_MS_MAX } from "../limits.ts";
 import type { Membership } from "./membership.ts";
 import type { Node } from "../node.ts";
 import { cancelRunningWrite } from "../runaway/cancellation.ts";
+import type { MemberHealth } from "../status/member_health.ts";
 
 /** What another node reports about itself. */
 export interface MemberInfo {
   readonly apiUrl: string;
   readonly version: string;
   readonly leader: boolean;
+  readonly health?: MemberHealth | undefined;
 }
 
 /** A member and the result of contacting it. */

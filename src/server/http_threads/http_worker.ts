@@ -1,6 +1,7 @@
 /** Entry point of an HTTP thread. It listens on the client port together with its siblings. */
 import { assertDefined } from "../../base/assert.ts";
 import { messageOf, OperatingError } from "../../base/errors.ts";
+import { Counters } from "../../http/counters.ts";
 import { type HttpServer, startHttpServer } from "../../http/server/server.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { ThreadChannel } from "../../os/thread_channel.ts";
@@ -43,8 +44,9 @@ const main: ChannelToMain = new ThreadChannel<MainService, ThreadService>({
 
 function listen(setup: ThreadSetup): Listening {
   const permit = new ReadPermit(setup.permit);
-  const database = new ThreadDatabase({ main, permit, clock, onFatal: crash });
-  const api = new ThreadApi(setup, { main, database, clock, crash });
+  const counters = new Counters(setup.counters);
+  const database = new ThreadDatabase({ main, permit, counters, clock, onFatal: crash });
+  const api = new ThreadApi(setup, { main, database, counters, clock, crash });
   try {
     const server = startHttpServer({ ...setup, api, sharesPort: true, clock, crash });
     return { server, api, database };

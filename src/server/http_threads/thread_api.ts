@@ -3,7 +3,7 @@
  * endpoints as the main thread, and relays the rest.
  */
 import { Users } from "../../auth/users.ts";
-import { Counters } from "../../http/counters.ts";
+import type { Counters } from "../../http/counters.ts";
 import type { DataPort } from "../../http/database_port.ts";
 import { Dispatcher } from "../../http/dispatcher.ts";
 import { addDataRoutes, DataEndpoints } from "../../http/endpoints/data_endpoints.ts";
@@ -30,7 +30,8 @@ export class ThreadApi implements ServedApi {
   readonly #bodies: BodyReader;
   readonly #dispatcher: Dispatcher;
 
-  constructor(setup: ThreadSetup, { main, database, clock, crash }: {
+  constructor(setup: ThreadSetup, { main, database, counters, clock, crash }: {
+    readonly counters: Counters;
     readonly main: ChannelToMain;
     readonly database: DataPort;
     readonly clock: Clock;
@@ -39,7 +40,6 @@ export class ThreadApi implements ServedApi {
     const users = setup.users && new Users(setup.users, {
       check: (check, address) => main.call("checkHash", { check, address }),
     });
-    const counters = new Counters(setup.counters);
     const responses = new Responses({ ...setup, hasUsers: users !== undefined });
     const stalls = new DelayedCalls({ clock, delayMs: BODY_IDLE_MS_MAX });
     const bodies = new BodyReader({ stalls, bodyBytesMax: setup.bodyBytesMax });

@@ -8,6 +8,7 @@ import type {
   MixedRequest,
   QueryRequest,
 } from "../../command/request.ts";
+import type { Counters } from "../../http/counters.ts";
 import type { DataPort } from "../../http/database_port.ts";
 import type { Clock } from "../../os/clock.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
@@ -24,6 +25,7 @@ import { receiveContent } from "./streams.ts";
 export interface ThreadDatabaseOptions {
   readonly main: ChannelToMain;
   readonly permit: ReadPermit;
+  readonly counters: Counters;
   readonly clock: Clock;
   readonly onFatal: (error: unknown) => void;
 }
@@ -77,6 +79,7 @@ export class ThreadDatabase implements DataPort {
       const isAnswer = outcome?.kind === "answer" &&
         outcome.index >= (request.minIndex?.index ?? 0);
       if (isAnswer && permit.permits(request)) {
+        this.#options.counters.add("thread_reads");
         return { results: outcome.results, raftIndex: 0, stateIndex: outcome.index };
       }
     }

@@ -201,6 +201,17 @@ const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerResponses[
     leader: optional(object({ nodeId: node, raftAddress: text, apiUrl: text })),
     hasData: flag,
     isQuarantined: optional(flag),
+    health: optional(object({
+      appliedIndex: count,
+      commitIndex: count,
+      reads: count,
+      requests: count,
+      requestMicroseconds: count,
+      alarms: list(text),
+      backup: optional(
+        object({ destination: text, interval: text, lastTime: text, lastError: text }),
+      ),
+    })),
   }),
   join: object({ kind: oneOf("join"), clusterId: identifier, nodeId: node, genesis: bytes() }),
   remove: done,

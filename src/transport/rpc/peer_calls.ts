@@ -15,6 +15,7 @@ import type { LoadCall } from "../../node/load/load_calls.ts";
 import type { EntryStatus } from "../../node/ports.ts";
 import type { Build } from "../fingerprint.ts";
 import type { RemoteIdentity } from "../peer_identity.ts";
+import type { MemberHealth } from "../../node/status/member_health.ts";
 
 /** Asks a node for its identity and for the current leader. Any node responds at any time. */
 export interface IdentifyRequest {
@@ -31,6 +32,8 @@ export interface IdentifyResponse {
   readonly hasData: boolean;
   /** Whether the node is in quarantine (V2). Older builds omit this field. */
   readonly isQuarantined?: boolean | undefined;
+  /** Only for members of the cluster. Older builds omit this field. */
+  readonly health?: MemberHealth | undefined;
 }
 
 export interface LeaderAddress {
