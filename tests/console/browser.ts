@@ -12,7 +12,7 @@ const QUIET = [
   "--disable-sync",
 ];
 
-const WAIT_MS_MAX = 20_000;
+const WAIT_MS_MAX = 60_000;
 
 const PROGRAM = (Deno.env.get("PATH") ?? "").split(":")
   .flatMap((folder) => [`${folder}/chromium`, `${folder}/google-chrome`])

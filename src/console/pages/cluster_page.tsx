@@ -91,7 +91,7 @@ function Cluster({ session, may, isShown }: PageProps): VNode {
                   {member.id} {member.id === session.node && <span class="tag">this node</span>}
                 </th>
                 <td>
-                  {member.leader ? <b>Leader</b> : member.voter ? "Follower" : "Read replica"}
+                  {roleOf(member)}
                 </td>
                 <td class={member.reachable ? "up" : "down"}>
                   {member.reachable ? "Reachable" : "Unreachable"}
@@ -146,6 +146,11 @@ function useSamples(reading: Reading | undefined): readonly Sample[] {
     }));
   }, [reading]);
   return state.samples;
+}
+
+function roleOf({ leader, voter, reachable }: Member): VNode | string {
+  if (leader) return <b>Leader</b>;
+  return !voter ? "Read replica" : reachable ? "Follower" : "Voter";
 }
 
 function lagText({ health }: Member, members: readonly Member[]): string {

@@ -40,6 +40,7 @@ export function FileImport({ may, schema, onChanged }: PageProps): VNode {
       for await (const text of importScript(source, { table, existingColumns })) {
         parts.push(new Blob([text]));
       }
+      if (parts.every(({ size }) => size === 0)) return "The file has no rows.";
       // Only a load may be larger than one request.
       await load(may("load") ? "/db/load" : "/db/execute?transaction", {
         upload: new Blob(parts, { type: "text/plain" }),

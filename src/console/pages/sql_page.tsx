@@ -6,7 +6,7 @@ import { messageOf } from "../../base/errors.ts";
 import type { Connection } from "../api/connection.ts";
 import { appendSql, Editor, textToRun } from "../parts/editor.tsx";
 import { readStored, store } from "../parts/hooks.ts";
-import { counted, Needs } from "../parts/notices.tsx";
+import { counted, ErrorText, Needs } from "../parts/notices.tsx";
 import { splitStatements, type Statement } from "../sql/statements.ts";
 import type { PageProps } from "./page.ts";
 import { type Outcome, OutcomeView } from "./sql_outcome.tsx";
@@ -95,6 +95,9 @@ export function SqlPage(props: PageProps & { readonly connection: Connection }):
           <small>{running ? "Running…" : "Ctrl+Enter runs, Ctrl+Space completes"}</small>
         </div>
         <section aria-label="Results" aria-busy={!!running} class={running ? "stale" : ""}>
+          {outcomes.length > 1 && outcomes.some((each) => "error" in each) && (
+            <ErrorText text={`Statement ${outcomes.length} failed. Its error is at the end.`} />
+          )}
           {hiddenCount > 0 && <p>{counted(hiddenCount, "earlier statement")} succeeded.</p>}
           {outcomes.slice(hiddenCount).map((each) => <OutcomeView key={each} outcome={each} />)}
           {skippedCount > 0 && <p>{counted(skippedCount, "later statement")} did not run.</p>}

@@ -1,5 +1,5 @@
 /** The SQL editor: CodeMirror with highlighting, and completion from the schema. */
-import { acceptCompletion, autocompletion } from "@codemirror/autocomplete";
+import { acceptCompletion, autocompletion, closeCompletion } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { sql, SQLite } from "@codemirror/lang-sql";
 import { bracketMatching, syntaxHighlighting } from "@codemirror/language";
@@ -40,13 +40,17 @@ export function Editor({ view, tables, onRun, onSelection }: {
   const latestRun = useRef(onRun);
   latestRun.current = onRun;
   useLayoutEffect(() => {
-    const run = (): boolean => (latestRun.current(), true);
+    const run = (target: EditorView): boolean => {
+      closeCompletion(target);
+      latestRun.current();
+      return true;
+    };
     const editor = new EditorView({
       doc: String(readStored("draft") ?? ""),
       extensions: [
         ...[lineNumbers(), history(), bracketMatching(), syntaxHighlighting(classHighlighter)],
         // Enter must not accept a completion that the user has not asked for.
-        autocompletion({ selectOnOpen: false }),
+        autocompletion({ selectOnOpen: false, icons: false }),
         placeholder("SELECT * FROM …"),
         keymap.of([
           { key: "Mod-Enter", run },

@@ -34,6 +34,8 @@ Deno.test("parseQueryString() has rqlite's defaults", () => {
     trailingLogs: 0,
     minIndex: 0,
     nonVoters: false,
+    health: false,
+    typed: false,
     version: undefined,
     sync: false,
     index: undefined,
@@ -52,7 +54,7 @@ Deno.test("parseQueryString() recognizes every supported flag and value", () => 
   const all = parseQueryString(
     "timings&transaction&raft_index&associative&blob_array&qualify_columns&level=STRONG" +
       "&freshness=1.5s&freshness_strict&linearizable_timeout=2s&timeout=3s&db_timeout=10us&redirect" +
-      "&queue&wait&noleader&trailing_logs=7&min_index=9&nonvoters&ver=2&sync&key=a.b&retries=2&unknown=1" +
+      "&queue&wait&noleader&trailing_logs=7&min_index=9&nonvoters&health&typed&ver=2&sync&key=a.b&retries=2&unknown=1" +
       "&fmt=Delete&vacuum&compress&tables=a+b,%20,c",
   );
   deepStrictEqual(all, {
@@ -76,6 +78,8 @@ Deno.test("parseQueryString() recognizes every supported flag and value", () => 
     trailingLogs: 7,
     minIndex: 9,
     nonVoters: true,
+    health: true,
+    typed: true,
     version: "2",
     sync: true,
     index: undefined,
