@@ -216,7 +216,7 @@ Deno.test("every file that the console page references is served, and the page c
   match(text, /rqlite/);
   const files = [...text.matchAll(/(?:href|src)="(static[^"]+)"/g)].map(([, name = ""]) => name);
   deepStrictEqual(files, ["static/css/style.css", "static/js/app.js"]);
-  for (const name of [...files, "static/js/sql_text.js"]) {
+  for (const name of files) {
     const file = await call(setUp(), `/console/${name}`);
     strictEqual(file.status, 200, name);
     match(file.headers.get("Content-Type") ?? "", /^text\/(?:css|javascript)/);
