@@ -219,7 +219,10 @@ function checkValues(
   const values = expandCertificateFolder(parsed.values, given);
   const [operand, excess] = operands;
   if (excess !== undefined) {
-    return refused(`Data directory must be the last argument: ${excess} follows it`);
+    const before = source.argv.at(-operands.length - 1) ?? "";
+    const isSwitchValue = /^--?[^=]+$/.test(before) && /^(true|false)$/i.test(operand ?? "");
+    const advice = isSwitchValue ? `; a switch takes its value as ${before}=${operand}` : "";
+    return refused(`Data directory must be the last argument: ${excess} follows it${advice}`);
   }
   const dataDirectory = operand || source.environment[DATA_DIRECTORY_VARIABLE] || "";
   if (dataDirectory === "") {

@@ -8,6 +8,7 @@
  * lets an optional value consume the data directory, and reads `DUST_FK=false` as true. An adapter
  * that hid these differences would need each flag's type, and so would be a full parser itself.
  */
+import { closestWord } from "../base/spelling.ts";
 import type { Flag } from "./flag.ts";
 
 /** A command's flags by name, without dashes. */
@@ -129,7 +130,8 @@ class FlagReader {
     const flag = name === undefined ? undefined : this.#table[name];
     if (name === undefined || flag === undefined) {
       if (spelling === "h" || spelling === "help") return "help";
-      return { message: `Unknown flag: -${spelling}` };
+      const meant = closestWord(spelling, this.#names.keys());
+      return { message: `Unknown flag: -${spelling}${meant ? `; did you mean -${meant}?` : ""}` };
     }
     const shownName = `-${spelling}`;
     if (equals >= 0) return this.#set(name, { text: body.slice(equals + 1), shownName }) ?? 1;

@@ -13,11 +13,9 @@ import type { AutoBackup } from "../backup/auto_backup.ts";
 import type { ChangeFeed } from "../cdc/change_feed.ts";
 import { runInBackground } from "../base/background.ts";
 import { shellWord } from "../base/shell_word.ts";
-import { CERTIFICATE_FILES, isFromCertificateFolder } from "../config/certificate_folder.ts";
 import type { Config } from "../config/config.ts";
 import { FatalError } from "../base/errors.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
-import { DUST_VERSION } from "../config/version.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { DenoNameService } from "../discovery/deno_name_service.ts";
@@ -28,8 +26,8 @@ import { prepareLibrary } from "../sqlite/loader.ts";
 import { Logger } from "../telemetry/logger.ts";
 import { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { loadAccess } from "./access.ts";
+import { banner, readyLine } from "./banner.ts";
 import { crash, describeError, exitStatusOf } from "./crash.ts";
-import type { OpenedData } from "./data_directory/data_directory.ts";
 import { DatabaseService } from "./database_service.ts";
 import { openDiscovery } from "../discovery/discovery.ts";
 import { deletePromise } from "./bootstrap/cluster_bootstrap.ts";
@@ -86,6 +84,7 @@ async function runUntilStopped(
   { config, clock, logger, stop }: Pick<NodeParts, "config" | "clock" | "logger" | "stop">,
   manager: ServiceManager,
 ): Promise<number> {
+  await assertNoFile(config.dataDirectory);
   const access = await loadAccess(config);
   const tls = await loadHttpTls(config);
   if (tls !== undefined || config.cluster.tls !== undefined) {
@@ -148,9 +147,10 @@ async function runUntilStopped(
     }
     if (!running.isRemoved && !stop.aborted) {
       manager.ready(`Serving ${nodeIdentity(config).apiUrl}`);
+      const isJson = config.log.format === "json";
       // When change events go to stdout, their consumer expects nothing else there.
       const stream = changeFeed?.place === "stdout" ? Deno.stderr : Deno.stdout;
-      tryWrite(stream, banner(config, running.data));
+      tryWrite(stream, isJson ? readyLine(config, running, clock) : banner(config, running));
     }
   }
   await untilStopped(stop);
@@ -160,6 +160,18 @@ async function runUntilStopped(
   await shutDown({ config, running, server, changes, services, manager, logger, clock });
   manager.close();
   return 0;
+}
+
+/** SQLite's users expect to name a database file here. @throws {FatalError} (1) */
+async function assertNoFile(path: string): Promise<void> {
+  // Opening the directory reports every other failure.
+  const [found] = await Promise.allSettled([Deno.stat(path)]);
+  if (found.status === "rejected" || !found.value.isFile) return;
+  throw new FatalError(
+    1,
+    `Cannot use data directory ${path}: it is a file; to use an SQLite database, start Dust with an ` +
+      `empty directory, and load it with dust restore ${shellWord(path)}`,
+  );
 }
 
 async function openBackups(
@@ -240,23 +252,4 @@ function stopSignal(logger: Logger): AbortSignal {
     });
   }
   return stop.signal;
-}
-
-function banner(config: Config, { stateMachine }: OpenedData): string {
-  const { apiUrl } = nodeIdentity(config);
-  const ca = isFromCertificateFolder(config.http.tls?.certificatePath, config)
-    ? ` --cacert ${shellWord(`${config.certificateFolder}/${CERTIFICATE_FILES.ca}`)}`
-    : "";
-  const curl = `curl -s${ca}${config.http.usersPath === undefined ? "" : " -u NAME:PASSWORD"}`;
-  const url = apiUrl.replace(/^http:\/\//, "");
-  return [
-    `Dust ${DUST_VERSION} is ready: ${apiUrl}, data in ${config.dataDirectory} (${config.storage.mode} mode)`,
-    `Applied up to entry ${stateMachine.applied.index}.`,
-    "Open that address in a browser for the console, or try a first query in a terminal:",
-    "",
-    `  ${curl} '${url}/db/execute' -d '["CREATE TABLE IF NOT EXISTS note(id INTEGER PRIMARY KEY, text)", ["INSERT INTO note(text) VALUES(?)", "hello"]]'`,
-    `  ${curl} -G '${url}/db/query' --data-urlencode 'q=SELECT * FROM note'`,
-    "",
-    "",
-  ].join("\n");
 }

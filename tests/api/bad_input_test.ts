@@ -137,7 +137,7 @@ function assertSentence({ code, stderr }: Refusal, wanted: RegExp): void {
 }
 
 const FLAGS: readonly (readonly [args: readonly string[], wanted: RegExp])[] = [
-  [["-http-adr", "x:1"], /^Unknown flag: -http-adr\n/],
+  [["-http-adr", "x:1"], /^Unknown flag: -http-adr; did you mean -http-addr\?\n/],
   [["-http-addr"], /^fatal: No data directory given/],
   [["-http-addr", "nonsense"], /Address "nonsense" of -http-addr is unusable: /],
   [["-http-addr", "127.0.0.1:99999"], /Address "127\.0\.0\.1:99999" of -http-addr is unusable: /],
@@ -209,7 +209,9 @@ Deno.test("another program's directory, or a path that is not a directory, is re
       await Deno.writeTextFile(`${parent}/${name}-data/${name}`, "not ours");
       await assertRefused(
         `${parent}/${name}-data`,
-        new RegExp(`it contains ${name}, which belongs to another`),
+        name === "raft.db"
+          ? /it is rqlite's; .* dust restore FILE/
+          : new RegExp(`it contains ${name}, which belongs to another`),
       );
     }
     // Foreign files inside a subdirectory whose name Dust also uses.

@@ -241,6 +241,13 @@ async function assertNotForeign(fileSystem: FileSystem, path: string): Promise<v
 }
 
 function foreign(path: string, name: string): FatalError {
+  if (name === "raft.db") {
+    return new FatalError(
+      1,
+      `Cannot use data directory ${path}: it contains raft.db, so it is rqlite's; start Dust with an ` +
+        "empty directory, download rqlite's /db/backup, and load it with dust restore FILE",
+    );
+  }
   return new FatalError(
     1,
     `Cannot use data directory ${path}: it contains ${name}, which belongs to another program; choose an empty directory`,

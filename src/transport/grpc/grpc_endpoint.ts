@@ -178,12 +178,19 @@ const NO_CONNECTION =
  */
 const CLOSED_IMMEDIATELY = /^(?:write EPIPE|read ECONNRESET|Failed to connect)\b/;
 
+const CLOSED_MESSAGE =
+  "The peer closed the connection immediately: it may be a node of rqlite, which cannot share a " +
+  "cluster with Dust; or it requires TLS (--node-cert, --node-key and --node-ca-cert), or does not " +
+  "trust the CA of this node's certificate";
+
+const UNKNOWN_ISSUER = /unable to (?:verify|get)|self.signed|UnknownIssuer/i;
+const NAME_THE_CA = "; set --node-ca-cert to the certificate of the CA that signed the peer's";
+
 function textOf({ details }: grpc.StatusObject): string {
   const [, reason] = NO_CONNECTION.exec(details) ?? [];
   if (reason === undefined) return details;
-  return CLOSED_IMMEDIATELY.test(reason)
-    ? "The peer closed the connection immediately: it may require a certificate, or may not trust the CA of this node's certificate"
-    : `No connection: ${reason}`;
+  if (CLOSED_IMMEDIATELY.test(reason)) return CLOSED_MESSAGE;
+  return `No connection: ${reason}${UNKNOWN_ISSUER.test(reason) ? NAME_THE_CA : ""}`;
 }
 
 function endOf(status: grpc.StatusObject): StreamEnd {

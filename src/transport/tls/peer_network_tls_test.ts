@@ -104,7 +104,7 @@ Deno.test("the connection error mentions certificates for an unknown CA, but not
     network.call(address, { kind: "identify" }, { timeoutMs: 5000 });
   await rejects(
     ask(one.peer.address),
-    /immediately: it may require a certificate, or may not trust the CA of this node's certificate$/,
+    /immediately: .* requires TLS .* does not trust the CA of this node's certificate$/,
   );
   await rejects(ask("127.0.0.1:1"), /: No connection: connect ECONNREFUSED 127\.0\.0\.1:1$/);
 });

@@ -1,0 +1,48 @@
+/** What a node prints once it is ready. */
+import { shellWord } from "../base/shell_word.ts";
+import { CERTIFICATE_FILES, isFromCertificateFolder } from "../config/certificate_folder.ts";
+import type { Config } from "../config/config.ts";
+import { DUST_VERSION } from "../config/version.ts";
+import type { Clock } from "../os/clock.ts";
+import { Logger } from "../telemetry/logger.ts";
+import { nodeIdentity, type RunningNode } from "./node_start.ts";
+
+/** For people. */
+export function banner(config: Config, { data: { stateMachine }, cluster }: RunningNode): string {
+  const { apiUrl } = nodeIdentity(config);
+  const ca = isFromCertificateFolder(config.http.tls?.certificatePath, config)
+    ? ` --cacert ${shellWord(`${config.certificateFolder}/${CERTIFICATE_FILES.ca}`)}`
+    : "";
+  const curl = `curl -s${ca}${config.http.usersPath === undefined ? "" : " -u NAME:PASSWORD"}`;
+  const url = apiUrl.replace(/^http:\/\//, "");
+  const names = cluster.view.members.map(({ name }) => name);
+  const leader = cluster.view.leader?.name ?? "not known yet";
+  const members = `Node ${config.nodeId} is in a cluster of ${names.length} (${names.join(", ")})`;
+  return [
+    `Dust ${DUST_VERSION} is ready: ${apiUrl}, data in ${config.dataDirectory} (${config.storage.mode} mode)`,
+    `Applied up to entry ${stateMachine.applied.index}.`,
+    ...(names.length > 1 ? [`${members}; the leader is ${leader}.`] : []),
+    "Open that address in a browser for the console, or try a first query in a terminal:",
+    "",
+    `  ${curl} '${url}/db/execute' -d '["CREATE TABLE IF NOT EXISTS note(id INTEGER PRIMARY KEY, text)", ["INSERT INTO note(text) VALUES(?)", "hello"]]'`,
+    `  ${curl} -G '${url}/db/query' --data-urlencode 'q=SELECT * FROM note'`,
+    "",
+    "",
+  ].join("\n");
+}
+
+/** For `--log-format json`: one log line, whatever the log level. */
+export function readyLine(config: Config, { cluster }: RunningNode, clock: Clock): string {
+  let text = "";
+  const logger = new Logger({
+    ...{ level: "INFO", format: "json", component: "dust" },
+    sink: (line) => void (text += line),
+    wallClockMs: () => clock.wallMs(),
+  });
+  logger.info(`Dust ${DUST_VERSION} is ready`, {
+    url: nodeIdentity(config).apiUrl,
+    members: cluster.view.members.length,
+    leader: cluster.view.leader?.name ?? "",
+  });
+  return text;
+}

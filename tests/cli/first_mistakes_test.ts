@@ -1,0 +1,75 @@
+/** What a node says to someone who starts it as they would start rqlite or SQLite. */
+import { match, strictEqual } from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { eventually } from "../support/cluster.ts";
+import { dust, dustCommand, freePort, startNode } from "../support/process.ts";
+
+function addresses(): string[] {
+  return ["-http-addr", `127.0.0.1:${freePort()}`, "-raft-addr", `127.0.0.1:${freePort()}`];
+}
+
+async function refusal(...args: string[]): Promise<string> {
+  return (await dust(...addresses(), ...args)).stderr;
+}
+
+/** Runs a node until it is ready, and returns what it has printed. */
+async function outputOf(folder: TemporaryFolder, ...args: string[]): Promise<string> {
+  const path = folder.file("output");
+  const command = [...dustCommand(), ...addresses(), "--on-disk", ...args, folder.file("node")];
+  Deno.writeTextFileSync(path, "");
+  const child = new Deno.Command("sh", { args: ["-c", 'exec "$@" >>"$0" 2>&1', path, ...command] })
+    .spawn();
+  try {
+    await eventually(async () => /is ready/.test(await Deno.readTextFile(path)), "the banner");
+    return Deno.readTextFileSync(path);
+  } finally {
+    child.kill("SIGKILL");
+    await child.status;
+  }
+}
+
+Deno.test("a switch with a separate value, and a database file as data directory, get advice", async () => {
+  using folder = new TemporaryFolder();
+  match(await refusal("-fk", "true", folder.path), /a switch takes its value as -fk=true\n/);
+  Deno.writeTextFileSync(folder.file("app.db"), "SQLite format 3\0");
+  match(await refusal(folder.file("app.db")), /it is a file; .* dust restore \S+app\.db\n/);
+});
+
+Deno.test("joining a server that hangs up, as rqlite's Raft port does, names rqlite first", async () => {
+  using folder = new TemporaryFolder();
+  await using server = createServer((socket) =>
+    socket.once("data", () => socket.resetAndDestroy())
+  );
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  match(
+    await refusal("-join", address, "-join-attempts=1", folder.path),
+    /fatal: .* immediately: it may be a node of rqlite/,
+  );
+});
+
+Deno.test("a joiner without the CA is told the flag, and a joined node names its cluster", async () => {
+  using folder = new TemporaryFolder();
+  strictEqual((await dust("cert", folder.file("certs"), "127.0.0.1")).code, 0);
+  const own = folder.file("certs/127.0.0.1");
+  const tls = ["--node-cert", `${own}/node.pem`, "--node-key", `${own}/node-key.pem`];
+  const ca = ["--node-ca-cert", `${own}/ca.pem`];
+  await using first = await startNode({ nodeId: "a", flags: [...tls, ...ca] });
+  const join = [...tls, "-node-id=b", "-join", first.raftAddress];
+  match(
+    await refusal(...join, "-join-attempts=1", folder.file("refused")),
+    /fatal: .*; set --node-ca-cert to /,
+  );
+  match(
+    await outputOf(folder, ...join, ...ca),
+    /^Node b is in a cluster of 2 \(a, b\); the leader is a\.$/m,
+  );
+});
+
+Deno.test("with --log-format json, a node prints only JSON", async () => {
+  using folder = new TemporaryFolder();
+  const lines = (await outputOf(folder, "--log-format=json")).trimEnd().split("\n");
+  strictEqual(lines.map((line) => JSON.parse(line)).at(-1).members, 1);
+});
