@@ -23,6 +23,7 @@ export const TEST_LISTS: TestLists = {
     "tests/features/auto_backup_test.ts",
     "tests/cli/shutdown_test.ts",
     "tests/api/golden_status_test.ts",
+    "tests/api/expvar_test.ts",
     "tests/api/libsql_test.ts",
     "tests/api/libsql_connections_test.ts",
     "tests/lint/readme_test.ts",

@@ -14,6 +14,7 @@ import { backupName, type BackupSettings } from "./settings.ts";
 import type { BackupStorage } from "./storage.ts";
 import { timestampedName } from "./timestamped_name.ts";
 import { gauge, metricText, outcomeSamples } from "../telemetry/prometheus.ts";
+import { EXPVAR } from "../telemetry/expvar.ts";
 
 /** Delay before retrying a failed backup, unless the interval is shorter. */
 const RETRY_MS = 60_000;
@@ -133,7 +134,10 @@ export class AutoBackup {
     const startedMs = this.#clock.monotonicMs();
     const wallMs = this.#clock.wallMs();
     try {
-      if ((await source.writtenIndex() ?? 0) <= this.#savedIndex) {
+      const writtenIndex = await source.writtenIndex();
+      if (writtenIndex !== undefined) EXPVAR.store.num_provider_checks += 1;
+      if ((writtenIndex ?? 0) <= this.#savedIndex) {
+        if (writtenIndex !== undefined) EXPVAR.uploader.num_uploads_skipped += 1;
         // Clear any earlier error: there is nothing to save, or another node now takes the backups.
         this.#lastError = "";
         return;
@@ -141,7 +145,11 @@ export class AutoBackup {
       // Check its integrity: this backup replaces a good one, and may become the only copy.
       const checked = { tables: [], isChecked: true } as const;
       const request = { format: "binary", vacuum, compress, ...checked } as const;
-      const { content, stateIndex } = await source.backup(request);
+      const { content, stateIndex } = await source.backup(request).catch((error) => {
+        EXPVAR.store.num_provider_provides_fail += 1;
+        throw error;
+      });
+      EXPVAR.store.num_provider_provides += 1;
       const name = this.#settings.timestamp
         ? this.#nameAt(wallMs)
         : backupName(this.#settings.storage);
@@ -158,6 +166,9 @@ export class AutoBackup {
       if (ifAbsent) await this.#mark(owner);
       this.#savedIndex = stateIndex;
       this.#savedCount += 1;
+      EXPVAR.uploader.num_uploads_ok += 1;
+      EXPVAR.uploader.total_upload_bytes += this.#lastBytes;
+      EXPVAR.uploader.last_upload_bytes = this.#lastBytes;
       this.#lastMs = wallMs;
       this.#lastDurationMs = this.#clock.monotonicMs() - startedMs;
       this.#lastError = "";
@@ -170,6 +181,7 @@ export class AutoBackup {
       if (!(error instanceof Error) || error instanceof AssertionError) throw error;
       if (signal.aborted || isCode(error, "not_leader")) return;
       this.#failedCount += 1;
+      EXPVAR.uploader.num_uploads_fail += 1;
       this.#lastError = error.message;
       const { place } = this.#storage;
       this.#logger.error("Automatic backup failed; will retry", { place, reason: error.message });

@@ -5,6 +5,7 @@
  * periodically writes the delivered index to the log, so a new leader resumes from there. If the
  * endpoint is down, the feed waits and retries; writes are never blocked.
  */
+import { Buffer } from "node:buffer";
 import { AssertionError } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
 import type { ChangesRequest } from "../command/request.ts";
@@ -12,6 +13,7 @@ import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import type { FeedSettings } from "./settings.ts";
 import { gauge, metricText, outcomeSamples } from "../telemetry/prometheus.ts";
+import { EXPVAR } from "../telemetry/expvar.ts";
 
 /**
  * How often the feed renews its registration in the log, provided that the log has advanced. Much
@@ -228,6 +230,8 @@ export class ChangeFeed {
   }
 
   async #send(batch: Batch, stop: AbortSignal): Promise<number> {
+    EXPVAR["cdc.service"].num_bytes_tx += Buffer.byteLength(batch.body);
+    if (this.#attemptCount > 0) EXPVAR["cdc.service"].retries += 1;
     try {
       await this.#destination.send(batch.body, stop);
     } catch (error) {
@@ -235,6 +239,7 @@ export class ChangeFeed {
       return stop.aborted ? 0 : this.#fail(batch, error.message);
     }
     this.#deliveredCount += 1;
+    EXPVAR["cdc.service"].num_events_tx_ok += 1;
     // Grow by one, not to the maximum, or every second request would be too large again.
     this.#countMax = Math.min(this.#countMax + 1, this.#settings.batchCountMax);
     this.#lastError = "";
@@ -257,6 +262,7 @@ export class ChangeFeed {
     const { place } = this.#destination;
     const { retriesMax, backoffMsMin, backoffMsMax } = this.#settings;
     this.#failedCount += 1;
+    EXPVAR["cdc.service"].num_events_tx_failed += 1;
     this.#lastError = reason;
     this.#attemptCount += 1;
     // The first failure is not logged, because a smaller request may succeed.
@@ -266,6 +272,7 @@ export class ChangeFeed {
     }
     if (this.#attemptCount > retriesMax) {
       this.#droppedCount += 1;
+      EXPVAR["cdc.service"].dropped_failed_to_send += 1;
       this.#logger.error("Dropped CDC events after failed delivery", {
         place,
         index: batch.index,

@@ -30,6 +30,13 @@ const COUNTER_NAMES = [
   "auth_ok",
   "auth_fail",
   "thread_reads",
+  "queued_executions_num_stmts_rx",
+  "queued_executions_num_stmts_tx",
+  "queued_executions_no_leader",
+  "queued_executions_leadership_lost",
+  "queued_executions_unknown_error",
+  "sql_analyze",
+  "ui",
 ] as const;
 
 const SQL_ENDPOINTS = ["execute", "query", "request", "pipeline"] as const;
@@ -61,9 +68,9 @@ export class Counters {
   }
 
   /** Increments a counter. */
-  add(name: CounterName): void {
+  add(name: CounterName, count = 1): void {
     const place = PLACES.get(name) ?? 0;
-    this.#cells[place] = (this.#cells[place] ?? 0) + 1;
+    this.#cells[place] = (this.#cells[place] ?? 0) + count;
   }
 
   /** Records the latency from receiving a request to the start of its response. */

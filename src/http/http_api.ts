@@ -112,6 +112,7 @@ export class HttpApi {
       version,
       page: { admin, responses, users, version },
       sockets: this.#sockets,
+      counters,
       backup: new BackupEndpoint({ admin, clock, responses, counters }),
       boot: new BootEndpoint({ admin, responses, counters, uploads }),
       data: new DataEndpoints({ database, clock, dataResponses, bodies, counters, nextId }),
@@ -182,6 +183,7 @@ function routeTable(endpoints: {
   readonly sockets: SocketEndpoint;
   readonly backup: BackupEndpoint;
   readonly boot: BootEndpoint;
+  readonly counters: Counters;
   readonly data: DataEndpoints;
   readonly queue: QueueEndpoint;
   readonly hrana: HranaEndpoint;
@@ -244,7 +246,10 @@ function routeTable(endpoints: {
     })
     .prefix("/console", {
       methods: ["GET", "HEAD"],
-      handle: (each) => serveConsole(each, endpoints.page),
+      handle: (each) => {
+        endpoints.counters.add("ui");
+        return serveConsole(each, endpoints.page);
+      },
     })
     .exact("/boot", { methods: post, handle: (each) => boot.handle(each) })
     .exact("/snapshot", { methods: post, handle: (each) => admin.snapshot(each) })

@@ -14,7 +14,7 @@ import { STATEMENTS_MAX } from "../command/limits.ts";
 import { type BodyText, type DatabaseResponse, decodeBody } from "../command/request.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
 import type { Clock, Timer } from "../os/clock.ts";
-import type { Counters } from "./counters.ts";
+import type { CounterName, Counters } from "./counters.ts";
 import type { DatabasePort } from "./database_port.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
 import {
@@ -25,6 +25,7 @@ import {
   QUEUED_REQUEST_BYTES_MAX,
 } from "./limits.ts";
 import { formatDuration } from "../base/duration.ts";
+import { EXPVAR } from "../telemetry/expvar.ts";
 
 /** How the queue batches requests; rqlited's `-write-queue-*` flags. */
 export interface WriteQueueSettings {
@@ -67,6 +68,12 @@ const SAFE_TO_RETRY: ReadonlySet<string> = new Set([
   "disk_full",
   "timeout",
 ]);
+
+/** The counter for a failed attempt to write a batch, by error code. */
+const FAILED_ATTEMPT_COUNTERS: { readonly [Code in OperatingError["code"]]?: CounterName } = {
+  not_leader: "queued_executions_no_leader",
+  outcome_unknown: "queued_executions_leadership_lost",
+};
 
 /**
  * Statements that need their own log entry. A transaction left open is rolled back at the end of
@@ -168,6 +175,8 @@ export class WriteQueue {
       done,
     };
     this.#queue.push(queued);
+    this.#counters.add("queued_executions_num_stmts_rx", stats.statementCount);
+    EXPVAR.queue.objects_rx += stats.statementCount;
     this.#schedule();
     return queued;
   }
@@ -242,6 +251,7 @@ export class WriteQueue {
     } else if (this.#timer === undefined && timeoutMs > 0) {
       const waitedMs = this.#clock.monotonicMs() - first.addedMs;
       this.#timer = this.#clock.startTimer(Math.max(timeoutMs - waitedMs, 0), () => {
+        EXPVAR.queue.num_timeout += 1;
         this.#timer = undefined;
         this.#start();
       });
@@ -270,7 +280,10 @@ export class WriteQueue {
       if (queued.needsOwnEntry) break;
     }
     const batch = this.#queue.splice(0, count);
-    for (const queued of batch) this.#characters -= queued.statements.length;
+    for (const queued of batch) {
+      this.#characters -= queued.statements.length;
+      EXPVAR.queue.objects_tx += queued.statementCount;
+    }
     this.#grantSlots();
     return batch;
   }
@@ -287,10 +300,11 @@ export class WriteQueue {
       for (const queued of batch) await this.#settle([queued]);
       return;
     }
-    for (const { done, sequenceNumber } of batch) {
+    for (const { done, sequenceNumber, statementCount } of batch) {
       this.#lastWritten = sequenceNumber;
       if (failure === undefined) {
         this.#counters.add("queued_executions_ok");
+        this.#counters.add("queued_executions_num_stmts_tx", statementCount);
         done.resolve();
       } else {
         done.reject(failure);
@@ -322,6 +336,9 @@ export class WriteQueue {
         return maySplit && isAborted(batch, result) ? "aborted" : undefined;
       } catch (error) {
         if (!(error instanceof OperatingError)) throw error;
+        this.#counters.add(
+          FAILED_ATTEMPT_COUNTERS[error.code] ?? "queued_executions_unknown_error",
+        );
         if (!SAFE_TO_RETRY.has(error.code) || attempt === QUEUE_ATTEMPTS_MAX) return error;
       }
       await this.#clock.sleep(QUEUE_RETRY_DELAY_MS);

@@ -12,6 +12,7 @@ import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { type MaintainedDatabase, optimize, type Task, vacuum } from "./tasks.ts";
 import { metricText, outcomeSamples } from "../telemetry/prometheus.ts";
+import { EXPVAR } from "../telemetry/expvar.ts";
 
 /** Bounds of the interval for checking whether a job is due, a quarter of the shortest period. */
 const POLL_MS_MAX = 10_000;
@@ -131,12 +132,15 @@ export class MaintenanceScheduler {
       if (!isDone) return;
       job.lastMs = this.#clock.wallMs();
       const durationMs = Math.round(this.#clock.monotonicMs() - startedMs);
+      EXPVAR.store[`num_auto_${name}s`] += 1;
+      EXPVAR.store[`auto_${name}_duration`] = durationMs;
       this.#logger.info("Periodic maintenance completed", { job: name, ms: durationMs });
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       const { code, message: reason } = error;
       if (stop.aborted || code === "not_leader") return;
       counts.failed += 1;
+      EXPVAR.store[`num_auto_${name}s_failed`] += 1;
       job.dueMs = startedMs + periodMs * RETRY_SHARE;
       this.#logger.warn("Periodic maintenance failed; will retry", { job: name, reason });
     }

@@ -35,6 +35,7 @@ import { STALLED } from "./read/stalled_reads.ts";
 import type { QueryPort } from "./ports.ts";
 import { StreamHost } from "./transaction/stream_host.ts";
 import type { WriteOutcome } from "./write/proposals.ts";
+import { EXPVAR } from "../telemetry/expvar.ts";
 
 /** The maximum number of attempts for a read while the leader changes. */
 const LEADER_ATTEMPTS_MAX = 4;
@@ -54,6 +55,21 @@ const FORWARDABLE_KINDS: ReadonlySet<number | undefined> = new Set([
 
 const QUARANTINED =
   "Cannot serve reads: this node has diverged from the other replicas and is being re-seeded";
+
+const FORWARD_COUNTERS = {
+  executions: {
+    succeeded: (): number => EXPVAR.proxy.remote_executions += 1,
+    failed: (): number => EXPVAR.proxy.remote_executions_failed += 1,
+  },
+  queries: {
+    succeeded: (): number => EXPVAR.proxy.remote_queries += 1,
+    failed: (): number => EXPVAR.proxy.remote_queries_failed += 1,
+  },
+  requests: {
+    succeeded: (): number => EXPVAR.proxy.remote_requests += 1,
+    failed: (): number => EXPVAR.proxy.remote_requests_failed += 1,
+  },
+};
 
 const ENCODER = new TextEncoder();
 const UTF8 = new TextDecoder();
@@ -181,13 +197,14 @@ export class Database {
         timeoutMs,
         credentials,
       });
+    const forwardToPeer = (): Promise<DatabaseResponse> => countForwarded("executions", forward());
     // A sole voter stays the leader for as long as it runs, so it needs no deduplication.
     const isForwarded = !node.isLeader ||
       isAcknowledged === true && node.loop.configuration.voters.length > 1;
-    if (isForwarded) return forward();
+    if (isForwarded) return node.isLeader ? forward() : forwardToPeer();
     return node.write(payload, format, timeoutMs).catch((error) => {
       // The write was not proposed: leadership has moved, or a transfer (E5) is in progress.
-      if (isCode(error, "not_leader")) return forward();
+      if (isCode(error, "not_leader")) return forwardToPeer();
       throw error;
     });
   }
@@ -211,7 +228,10 @@ export class Database {
       { format, credentials }: Pick<WriteInCall, "format" | "credentials">,
     ): Promise<WriteOutcome> =>
       this.#acceptForwardedWrite(payload, { format, credentials, authorize });
-    if (work.kind === "load") return await this.#loads.serve(work.call, signal);
+    if (work.kind === "load") {
+      if (work.call.step === "run") EXPVAR.cluster.num_load_req += 1;
+      return await this.#loads.serve(work.call, signal);
+    }
     if (work.kind === "stream") {
       const call = { body: UTF8.decode(body), credentials, hops: work.hops, signal };
       return { results: await this.streams.serve(call), raftIndex: 0 };
@@ -221,6 +241,7 @@ export class Database {
       const results = await executeWrites({ writes: work.writes, body }, write);
       return { results, raftIndex: 0 };
     }
+    EXPVAR.cluster[work.kind === "query" ? "num_query_req" : "num_request_req"] += 1;
     if (!node.isLeader) throw notLeader();
     const id = ++this.#lastForwardedId;
     const text = body.length > LARGE_BODY_CHARACTERS ? body : UTF8.decode(body);
@@ -243,6 +264,7 @@ export class Database {
   ): Promise<WriteOutcome> {
     const { node } = this.require();
     const kind = kindByteOf(payload);
+    if (kind === KIND.execute) EXPVAR.cluster.num_execute_req += 1;
     // Nodes send the other commands on their own behalf, and those change no data.
     if (authorize !== undefined && kind === KIND.execute) {
       await authorize(credentials, { hasRows: ((payload[OFFSET.flags] ?? 0) & FLAG.rows) !== 0 });
@@ -377,7 +399,10 @@ export class Database {
 
   /** Loads a database file, or SQL of any size. */
   async load(request: LoadRequest): Promise<DatabaseResponse> {
-    return await this.#loads.load(request);
+    const response = await this.#loads.load(request);
+    if (request.kind === "file") EXPVAR.store.num_loads += 1;
+    if (!this.require().node.isLeader) EXPVAR.proxy.remote_loads += 1;
+    return response;
   }
 
   get #loads(): Loads {
@@ -408,10 +433,11 @@ export class Database {
     const { body, leaderTimeoutMs: timeoutMs, credentials, ...rest } = request;
     const bytes = typeof body.text === "string" ? ENCODER.encode(body.text) : body.text;
     const work = { kind, bodyKind: body.kind, request: rest } as const;
-    return await this.#cancelable(
+    const response = this.#cancelable(
       request.id,
       (signal) => forwarding.read(work, bytes, { timeoutMs, signal, credentials }),
     );
+    return await countForwarded(kind === "query" ? "queries" : "requests", response);
   }
 
   /** Runs a wait that `cancel(id)` aborts when the client disconnects. */
@@ -559,6 +585,15 @@ export class Database {
     if (this.#opened === undefined) throw new OperatingError("not_ready", "store not open");
     return this.#opened;
   }
+}
+
+/** Counts the outcome of a forwarded request. Returns the same promise, so that no delay is added. */
+function countForwarded(
+  kind: "executions" | "queries" | "requests",
+  response: Promise<DatabaseResponse>,
+): Promise<DatabaseResponse> {
+  response.then(FORWARD_COUNTERS[kind].succeeded, FORWARD_COUNTERS[kind].failed);
+  return response;
 }
 
 /** Copies a large body, because it is transferred to the parser thread and lost to this one. */

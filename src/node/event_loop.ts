@@ -60,6 +60,7 @@ import type {
 import { type Proposal, Proposals } from "./write/proposals.ts";
 import { QuorumClock } from "./read/quorum_clock.ts";
 import { notifyReplicaListener, type ReplicaListener } from "./integrity/replica_entries.ts";
+import { EXPVAR } from "../telemetry/expvar.ts";
 
 /** The interval of the Raft core's clock (Raft timers, E1). */
 export const TICK_MS = 50;
@@ -516,6 +517,7 @@ export class EventLoop {
       this.#members.replace(snapshot.configuration, this.#stateMachine.applied);
       this.#listener.onMembersChanged?.();
       this.#view.skipTo(snapshotPoint.index);
+      EXPVAR.store.num_restores += 1;
       this.#listener.onStateReplaced?.(snapshotPoint.index);
       this.applyQueue.resumeAt(snapshotPoint.index);
       this.proposals.forget(snapshotPoint.index);

@@ -36,7 +36,9 @@ import type { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { MaintainedDatabase } from "./services/maintenance.ts";
 import { gauge } from "../telemetry/prometheus.ts";
 import type { MemberHealth, Traffic } from "../node/status/member_health.ts";
+import type { SettingsStatus } from "./settings_status.ts";
 import { memberHealth } from "./member_health.ts";
+import { EXPVAR } from "../telemetry/expvar.ts";
 
 /** How long an automatic backup waits for this node to apply all acknowledged writes. */
 const CATCH_UP_MS_MAX = 30_000;
@@ -59,6 +61,7 @@ export class DatabaseService implements AdminPort {
   /** When the last backup was made; undefined if there was none. */
   #backupMs: number | undefined;
   #peers: (() => StatusTree) | undefined;
+  #settings: SettingsStatus | undefined;
   #traffic: (() => Traffic) | undefined;
   #replicas: StatusSource | undefined;
   #longWrites: LongWrites | undefined;
@@ -117,6 +120,11 @@ export class DatabaseService implements AdminPort {
       stateScan: this.#scrubbers?.state.status(),
       backups: this.#autoBackup?.status(),
     });
+  }
+
+  /** Adds the settings to /status. */
+  setSettings(settings: SettingsStatus): void {
+    this.#settings = settings;
   }
 
   /** Adds the peer connections to /status. */
@@ -207,6 +215,7 @@ export class DatabaseService implements AdminPort {
   ): Promise<Backup> {
     const backup = await this.database.backup(request, options);
     this.#backupMs = this.#clock.wallMs();
+    EXPVAR.store.num_backups += 1;
     return backup;
   }
 
@@ -258,6 +267,7 @@ export class DatabaseService implements AdminPort {
       runtime: runtimeStatus(),
       store: {
         ...store,
+        ...this.#storeExtras(store["raft"]),
         ...(this.#longWrites === undefined ? {} : { long_writes: this.#longWrites.status() }),
         ...(stats === undefined ? {} : this.#streams?.status(stats)),
         ...(load === undefined ? {} : { load }),
@@ -298,16 +308,20 @@ export class DatabaseService implements AdminPort {
   }
 
   async remove(name: string, options: AdminRequestOptions): Promise<void> {
-    const { cluster } = this.database.require();
+    const { cluster, node } = this.database.require();
+    const isRemote = !node.isLeader;
     await cluster?.remove(name, options);
+    if (isRemote) EXPVAR.proxy.remote_remove_node += 1;
   }
 
   async stepDown(
     to: string | undefined,
     options: AdminRequestOptions,
   ): Promise<void> {
-    const { cluster } = this.database.require();
+    const { cluster, node } = this.database.require();
+    const isRemote = !node.isLeader;
     await cluster?.transfer(to, options);
+    if (isRemote) EXPVAR.proxy.remote_stepdowns += 1;
   }
 
   async setTime(options: AdminRequestOptions): Promise<void> {
@@ -342,18 +356,32 @@ export class DatabaseService implements AdminPort {
   ): Promise<"taken" | "nothing_new"> {
     const { node } = this.database.require();
     const trailing = options.trailingLogs > 0 ? options.trailingLogs : undefined;
-    return await node.snapshot(trailing) ? "taken" : "nothing_new";
+    try {
+      if (!(await node.snapshot(trailing))) return "nothing_new";
+    } catch (error) {
+      EXPVAR.store.num_user_snapshots_failed += 1;
+      throw error;
+    }
+    EXPVAR.store.num_user_snapshots += 1;
+    return "taken";
   }
 
   /** Memory figures use Go's names, which dashboards for rqlite expect. */
   variables(): { readonly [name: string]: StatusTree } {
     const { heapTotal, heapUsed, rss } = Deno.memoryUsage();
-    const { opened } = this.database;
+    const snapshotCount = this.database.opened?.node.compaction.snapshotCount ?? 0;
     return {
-      memstats: { Alloc: heapUsed, HeapAlloc: heapUsed, HeapSys: heapTotal, Sys: rss },
-      ...(opened === undefined
-        ? {}
-        : { store: { num_snapshots: opened.node.compaction.snapshotCount } }),
+      ...EXPVAR,
+      memstats: {
+        Alloc: heapUsed,
+        HeapAlloc: heapUsed,
+        HeapIdle: heapTotal - heapUsed,
+        HeapInuse: heapUsed,
+        HeapSys: heapTotal,
+        Sys: rss,
+      },
+      // Every snapshot is a whole database.
+      store: { ...EXPVAR.store, num_snapshots: snapshotCount, num_snapshots_full: snapshotCount },
     };
   }
 
@@ -370,6 +398,17 @@ export class DatabaseService implements AdminPort {
       (this.#scrubbers?.log.metricsText() ?? "") +
       (this.#scrubbers?.state.metricsText() ?? "") +
       processMetricsText(this.#startedMs);
+  }
+
+  /** Settings and services in `store`. There are none while the node opens and has no `raft`. */
+  #storeExtras(raft: StatusTree | undefined): { readonly [key: string]: StatusTree } {
+    if (typeof raft !== "object" || this.#settings === undefined) return {};
+    return {
+      ...this.#settings.store,
+      cdc: this.#changeFeed?.status() ?? { enabled: false, registered: false },
+      observer: { observed: EXPVAR.store.leader_changes_observed },
+      raft: { ...raft, config: this.#settings.raft },
+    };
   }
 
   #scrubStatus(): { readonly [key: string]: StatusTree } {

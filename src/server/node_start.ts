@@ -55,6 +55,7 @@ import {
   retirePeersFile,
   saveWinner,
 } from "./recovery/quorum_recovery.ts";
+import { EXPVAR } from "../telemetry/expvar.ts";
 
 /** Log entries kept after a snapshot, as a multiple of `--raft-snap` (1.25, as in rqlite). */
 const TRAILING_FACTOR = 1.25;
@@ -244,6 +245,7 @@ export class NodeStart {
       throw new FatalError(1, CANNOT_RECOVER_QUARANTINED);
     }
     const winner = await this.#findWinner(data, peers);
+    EXPVAR.store.num_recoveries += 1;
     if (winner.isSelf) {
       const tools = { fileSystem, clock, entropy: this.#entropy, logger, stop };
       await createRecoveredCluster(

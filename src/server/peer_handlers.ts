@@ -41,6 +41,7 @@ import type { Access } from "./access.ts";
 import type { PeerPort } from "./peer_port.ts";
 import type { RecoveryRound } from "./recovery/quorum_recovery.ts";
 import type { MemberHealth } from "../node/status/member_health.ts";
+import { EXPVAR } from "../telemetry/expvar.ts";
 
 /** Timeout of a join request that is forwarded to the leader. */
 const FORWARD_JOIN_TIMEOUT_MS = 10_000;
@@ -201,14 +202,18 @@ export class PeerHandlers implements PeerServices {
     const { caller } = context;
     switch (request.kind) {
       case "identify":
+        EXPVAR.cluster.num_get_node_api_req += 1;
         return this.#identify(context);
       case "join":
+        EXPVAR.cluster.num_join_req += 1;
         return await this.#join(request, context);
       case "remove":
+        EXPVAR.cluster.num_remove_node_req += 1;
         if (!this.#isLeaving(caller, request)) await access.authorizeAdmin(request);
         await this.#require().membership.remove(request.name);
         return { kind: "done" };
       case "transfer_leader":
+        EXPVAR.cluster.num_stepdown_req += 1;
         await access.authorizeAdmin(request);
         await this.#require().membership.transfer(request.to);
         return { kind: "done" };
@@ -237,6 +242,7 @@ export class PeerHandlers implements PeerServices {
       case "forward":
         return await this.#forward(request, context);
       case "pledge":
+        EXPVAR.cluster.num_notify_req += 1;
         return { kind: "pledge", outcome: await this.#givePromise(request) };
       case "form":
         if (this.#recovery === undefined) throw new OperatingError("not_ready", NOT_RECOVERING);
@@ -269,6 +275,7 @@ export class PeerHandlers implements PeerServices {
     const leader = row === undefined
       ? undefined
       : { nodeId: nodeId(row.nodeId), raftAddress: row.raftAddress, apiUrl: row.apiUrl };
+    EXPVAR.cluster.num_get_node_api_resp += 1;
     return {
       kind: "identify",
       identity: port.identity,

@@ -42,6 +42,7 @@ import {
 import type { Registration } from "./bootstrap/registration.ts";
 import { closeNode, shutDown } from "./shutdown.ts";
 import { describeBuild } from "./sqlite_fingerprint.ts";
+import { settingsStatus } from "./settings_status.ts";
 import { tryWrite } from "./output.ts";
 
 /** How often a joining node checks whether it has been promoted to voter. */
@@ -108,6 +109,7 @@ async function runUntilStopped(
     discovery,
     stop,
   });
+  service.setSettings(settingsStatus(config));
   const parts = {
     config,
     access,

@@ -6,6 +6,7 @@ import type { Exchange } from "../exchange.ts";
 import { fileContent } from "../request/load_content.ts";
 import type { Responses } from "../response/responses.ts";
 import type { Uploads } from "./uploads.ts";
+import { EXPVAR } from "../../telemetry/expvar.ts";
 
 /** A shorter body gets rqlite's error `EOF`. */
 const FILE_BYTES_MIN = 32;
@@ -41,6 +42,7 @@ export class BootEndpoint {
       const message = await this.#notSingleNodeError(exchange);
       if (message !== undefined) return responses.error({ status: 503, message });
       await uploads.load(exchange, { kind: "file", ...fileContent(body, bodyBytes) });
+      EXPVAR.store.num_boots += 1;
       return responses.empty({ status: 200 });
     });
   }

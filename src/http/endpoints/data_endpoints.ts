@@ -111,6 +111,7 @@ export class DataEndpoints {
    */
   async sql(exchange: Exchange): Promise<Response> {
     const { options: { q }, request } = exchange;
+    this.#counters.add("sql_analyze");
     if (request.method === "GET") {
       if (q === undefined) throw new OperatingError("bad_request", "query not specified");
       return this.#echoStatements(exchange, { kind: "sql", text: q });

@@ -16,6 +16,7 @@ import { type LogIndex, logIndex } from "../../base/ids.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { LogPort, QueryPort, SnapshotOutcome, SnapshotPort } from "../ports.ts";
 import { hasSqlEntry } from "./sql_entries.ts";
+import { EXPVAR } from "../../telemetry/expvar.ts";
 
 /** The maximum size of the log kept before a snapshot for slightly lagging members. */
 export const TRAILING_LOG_BYTES = 256 * 1024 * 1024;
@@ -145,7 +146,10 @@ export class Compaction {
    */
   async snapshot(options: { readonly trailingEntries: number }): Promise<boolean> {
     if (this.#stopped) throw shutdownError();
-    this.#running ??= this.#snapshot(options.trailingEntries).finally(() => {
+    this.#running ??= this.#snapshot(options.trailingEntries).catch((error) => {
+      EXPVAR.store.num_snapshots_failed += 1;
+      throw error;
+    }).finally(() => {
       this.#running = undefined;
     });
     return await this.#running;
@@ -207,6 +211,7 @@ export class Compaction {
     // A new promise for each snapshot: a shared one would retain every race that waited on it.
     const { promise: abandoned, resolve } = Promise.withResolvers<undefined>();
     this.#abandonCopy = () => resolve(undefined);
+    const startedMs = this.#clock.monotonicMs();
     const copy = this.#stateMachine.snapshot();
     const snapshotPoint = await Promise.race([copy, abandoned]);
     if (snapshotPoint === undefined) {
@@ -217,6 +222,7 @@ export class Compaction {
     await this.#stateMachine.releaseGenerations(snapshotPoint.generation);
     this.#sizeAtSnapshot = this.#log.sizeBytes;
     this.#snapshotCount += 1;
+    EXPVAR.store.snapshot_create_duration = Math.round(this.#clock.monotonicMs() - startedMs);
     return true;
   }
 

@@ -26,6 +26,7 @@ import { isVoter } from "../../raft/membership/configuration.ts";
 import { NO_NODE } from "../../raft/types.ts";
 import { MEMBERS_MAX } from "../limits.ts";
 import type { Node, NodeObserver } from "../node.ts";
+import { EXPVAR } from "../../telemetry/expvar.ts";
 
 /** The maximum number of queued membership changes; further ones are rejected. */
 const MEMBER_CHANGES_WAITING_MAX = 64;
@@ -185,7 +186,11 @@ export class Membership implements NodeObserver {
       if (known !== undefined) return await this.#update(known, request);
       this.#assertLevel(featureLevel);
       assertCompatible?.();
-      return await this.#admit(request);
+      const isReplacement = this.#conflictsOf(request).length > 0;
+      const id = await this.#admit(request);
+      if (isReplacement) EXPVAR.store.num_removed_before_joins += 1;
+      EXPVAR.store.num_joins += 1;
+      return id;
     });
   }
 
@@ -346,7 +351,14 @@ export class Membership implements NodeObserver {
       await this.#serialize(async () => {
         // It may have reconnected by now, or another node may have taken its name.
         const isMember = this.#find((each) => each.nodeId === id) !== undefined;
-        if (isMember && !isAlive(id)) await this.#removeMember(row);
+        if (!isMember || isAlive(id)) return;
+        try {
+          await this.#removeMember(row);
+          EXPVAR.store.nodes_reaped_ok += 1;
+        } catch (error) {
+          EXPVAR.store.nodes_reaped_failed += 1;
+          throw error;
+        }
       });
     }
   }
@@ -489,11 +501,16 @@ export class Membership implements NodeObserver {
         `Cannot change member ${id}: its name or address belongs to member ${other.nodeId}`,
       );
     }
-    if (rowMatches(known, request)) return id;
+    if (rowMatches(known, request)) {
+      EXPVAR.store.num_ignored_joins += 1;
+      return id;
+    }
     const isDemoted = request.isReadOnly && isVoter(node.loop.configuration, id);
     if (isDemoted) await this.#untilQuorumWithout(id);
     const type = isDemoted ? "add_learner" : "update";
     await this.#change([{ type, nodeId: id }], [{ ...request, nodeId: id }]);
+    EXPVAR.store.num_removed_before_joins += 1;
+    EXPVAR.store.num_joins += 1;
     return id;
   }
 

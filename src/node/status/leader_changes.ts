@@ -6,6 +6,7 @@ import type { NodeId } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
 import { NO_NODE } from "../../raft/types.ts";
 import type { Node, NodeObserver } from "../node.ts";
+import { EXPVAR } from "../../telemetry/expvar.ts";
 
 export interface LeaderChange {
   readonly leaderId: NodeId;
@@ -40,6 +41,8 @@ export class LeaderChanges implements NodeObserver {
     const leaderlessMs = this.#leaderId === NO_NODE ? Math.round(nowMs - this.#sinceMs) : 0;
     this.#leaderId = leaderId;
     this.#sinceMs = nowMs;
-    if (leaderId !== NO_NODE) this.#onChange({ leaderId, leaderlessMs });
+    if (leaderId === NO_NODE) return;
+    EXPVAR.store.leader_changes_observed += 1;
+    this.#onChange({ leaderId, leaderlessMs });
   }
 }

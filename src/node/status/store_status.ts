@@ -142,8 +142,12 @@ function sqliteStatus(
   return {
     compile_options: stats.compileOptions,
     conn_pool_stats: {
-      ro: { in_use: stats.queriesInFlight, open_connections: stats.readers },
-      rw: { in_use: 0, open_connections: 1 },
+      ro: {
+        idle: Math.max(0, stats.readers - stats.queriesInFlight),
+        in_use: stats.queriesInFlight,
+        open_connections: stats.readers,
+      },
+      rw: { in_use: 0, max_open_connections: 1, open_connections: 1 },
     },
     db_size: stats.databaseBytes,
     db_size_friendly: friendlySize(stats.databaseBytes),

@@ -25,6 +25,7 @@ import {
 import type { Logger } from "../../telemetry/logger.ts";
 import { storageFor } from "./backups.ts";
 import { readSettings } from "../../os/deno_settings_file.ts";
+import { EXPVAR } from "../../telemetry/expvar.ts";
 
 /** The file name of the downloaded backup until it is fully loaded. */
 const FETCHED_NAME = "backup.sqlite";
@@ -67,11 +68,13 @@ export async function restoreBackup(
     const here = await storageFor({ type: "file", folder, name: FETCHED_NAME }, tools);
     const bytes = await fetchBackup({ settings, storage, here }, { clock, logger });
     const snapshotPoint = await fillState({ ...target, from: here.place });
+    EXPVAR.store.num_auto_restores += 1;
     logger.warn("Cluster initialized from a backup", { place, bytes });
     return snapshotPoint;
   } catch (error) {
     if (!(error instanceof Error) || error instanceof AssertionError) throw error;
     const reason = error.message;
+    EXPVAR.store.num_auto_restores_failed += 1;
     // A full disk is always fatal: a larger disk would allow a complete restore.
     if (!settings.continuesOnFailure || isCode(error, "disk_full")) {
       throw new FatalError(1, `Cannot restore ${place}: ${reason}`, { cause: error });
@@ -99,8 +102,19 @@ async function fetchBackup({ settings, storage, here }: {
     try {
       if (reason !== "") await clock.sleep(RETRY_MS, signal);
       const content = await storage.read({ name: backupName(settings.storage), signal });
-      return await here.save(extractDatabase(content), { name: FETCHED_NAME, signal });
+      const counted = content.pipeThrough(
+        new TransformStream<Uint8Array, Uint8Array>({
+          transform: (chunk, controller) => {
+            EXPVAR.downloader.download_bytes += chunk.length;
+            controller.enqueue(chunk);
+          },
+        }),
+      );
+      const bytes = await here.save(extractDatabase(counted), { name: FETCHED_NAME, signal });
+      EXPVAR.downloader.num_downloads_ok += 1;
+      return bytes;
     } catch (error) {
+      EXPVAR.downloader.num_downloads_fail += 1;
       if (signal.aborted) throw timeoutError(settings, reason);
       if (!(error instanceof Error) || error instanceof AssertionError) throw error;
       if (error instanceof NotFoundError || isCode(error, "disk_full")) throw error;

@@ -56,6 +56,7 @@ import {
 import type { LiveState } from "../live_state.ts";
 import { StateMachine } from "../state_machine.ts";
 import { appliedState, readState, type StateIdentity } from "../system_tables/state_record.ts";
+import { EXPVAR } from "../../telemetry/expvar.ts";
 
 /** A tmpfs on every Linux system. */
 const RAM_DIRECTORY = "/dev/shm";
@@ -119,6 +120,7 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   if (options.mode === "disk") {
     await verifyCopy(options, { library, copy });
     removeCopyChecksum({ dataDirectory, generation });
+    EXPVAR.store.num_restores_start_skipped += 1;
   }
   const found = options.mode === "disk"
     ? { path: copy, isRam: false, hold: undefined, durableIndex: 0 }
@@ -254,6 +256,7 @@ async function openIn(
     const isUsable = state !== undefined && state.index >= durableIndex &&
       await options.verifyHistory(state, folder.path);
     if (isUsable) {
+      EXPVAR.store.num_restores_start_skipped += 1;
       logger.info("State found in memory", { path, index: state.index });
       return place;
     }
@@ -267,6 +270,7 @@ async function openIn(
     requireMemory(folder, options, Math.max(parts.copyBytes, spilledBytes(dataDirectory)));
     copyState(parts.library, { from: parts.copy, to, isDurable: false });
   });
+  EXPVAR.store.num_restores_start += 1;
   logger.info("State rebuilt from the last snapshot", { path, index: durableIndex });
   return place;
 }
