@@ -4,6 +4,7 @@
  */
 import { crash } from "./src/server/crash.ts";
 import { platformRefusal } from "./src/os/deno_platform.ts";
+import { bypassProxyForLoopback } from "./src/os/deno_proxy.ts";
 import { selectCommand } from "./src/cli/commands.ts";
 import { print } from "./src/cli/print.ts";
 
@@ -82,6 +83,7 @@ if (import.meta.main) {
   const environment = Deno.env.toObject();
   // Time zones differ between machines, and replicas must compute identical results.
   Deno.env.set("TZ", "UTC");
+  bypassProxyForLoopback();
   addEventListener("error", (event) => crash(event.error));
   addEventListener("unhandledrejection", (event) => crash(event.reason));
   try {

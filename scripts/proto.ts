@@ -41,6 +41,11 @@ const HRANA: Group = {
   // As in the protocol's JSON form.
   options: ["forceLong=string", "snakeToCamel=false"],
 };
+const ETCD: Group = {
+  names: ["etcd"],
+  target: "src/discovery/generated",
+  options: ["forceLong=string"],
+};
 const PROJECT = new URL("..", import.meta.url).pathname;
 
 /** SHA-256 in hex of a file's text. */
@@ -82,7 +87,8 @@ async function generate({ names, target, options }: Group): Promise<Uint8Array> 
 async function main(): Promise<void> {
   const descriptor = (await generate(PEERS)).toBase64();
   await generate(HRANA);
-  const paths = [PEERS, HRANA].flatMap(({ names, target }) =>
+  await generate(ETCD);
+  const paths = [PEERS, HRANA, ETCD].flatMap(({ names, target }) =>
     names.flatMap((name) => [`proto/${name}.proto`, `${target}/${name}.ts`])
   );
   await Deno.writeTextFile(

@@ -4,7 +4,7 @@
  * name again, since nodes come and go. Discovery through a key in etcd or Consul is in
  * server/bootstrap/registration.ts.
  */
-import { OperatingError } from "../base/errors.ts";
+import { FatalError, OperatingError } from "../base/errors.ts";
 import { addressText } from "../config/address.ts";
 import type { Config } from "../config/config.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
@@ -17,6 +17,8 @@ import {
 
 /** rqlite's default for both the DNS name and the service name. */
 const NAME_DEFAULT = "rqlite";
+
+const HOSTS_VARIABLE = "RQLITE_DISCO_DNS_HOSTS";
 
 /** A source of peer addresses for joining or bootstrapping a cluster. */
 export interface Discovery {
@@ -58,8 +60,11 @@ export async function openDiscovery(
     raft.advertised.text,
     ...names.ownAddresses().map((address) => addressText(address, raft.listen.port)),
   ];
+  const hosts = mode === "dns" ? overriddenHosts() : undefined;
+  const resolve = (): Promise<readonly string[]> =>
+    hosts === undefined ? findAt(name, port) : Promise.resolve(hosts);
   return mode === "dns"
-    ? new DnsDiscovery({ mode, name, port }, { resolve: () => findAt(name, port), own })
+    ? new DnsDiscovery({ mode, name, port }, { resolve, own })
     : new DnsDiscovery({ mode, name, service }, {
       resolve: async () => {
         const servers = await names.serversOf(`_${service}._tcp.${name}`);
@@ -67,6 +72,19 @@ export async function openDiscovery(
       },
       own,
     });
+}
+
+/** Returns the addresses that replace the DNS lookup, if the environment lists any. */
+function overriddenHosts(): readonly string[] | undefined {
+  const text = Deno.env.get(HOSTS_VARIABLE);
+  if (!text) return undefined;
+  const hosts = text.split(",").map((each) => each.trim());
+  const invalid = hosts.find((each) => !/:\d+$/.test(each) || !URL.canParse(`tcp://${each}`));
+  if (invalid === undefined) return hosts;
+  throw new FatalError(
+    1,
+    `Cannot use ${HOSTS_VARIABLE}: ${JSON.stringify(invalid)} must be host:port`,
+  );
 }
 
 /**

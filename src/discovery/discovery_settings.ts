@@ -21,3 +21,25 @@ export async function readDiscoverySettings(text: string): Promise<DiscoverySett
 export function invalidSettings(reason: string): FatalError {
   return new FatalError(1, `Cannot use -disco-config: ${reason}`);
 }
+
+/** Reads a string field; "" if it is missing. */
+export function textOf(settings: DiscoverySettings, name: string): string {
+  const value = settings[name] ?? "";
+  if (typeof value !== "string") throw invalidSettings(`${name} must be a string`);
+  return value;
+}
+
+/** Reads an object field, without its empty members. */
+export function membersOf(settings: DiscoverySettings, name: string): DiscoverySettings {
+  const value = settings[name] ?? {};
+  if (typeof value !== "object" || Array.isArray(value)) {
+    throw invalidSettings(`${name} must be an object`);
+  }
+  return withoutEmpty({ ...value });
+}
+
+export function withoutEmpty<Value>(
+  members: Readonly<Record<string, Value>>,
+): Record<string, Value> {
+  return Object.fromEntries(Object.entries(members).filter(([, value]) => value));
+}

@@ -94,3 +94,16 @@ Deno.test("openDiscovery() rejects invalid settings with a one-sentence error", 
     await rejects(byName("dns", settings), { name: "FatalError", exitStatus: 1, message });
   }
 });
+
+Deno.test("RQLITE_DISCO_DNS_HOSTS replaces the lookup of dns, but not that of dns-srv", async () => {
+  try {
+    Deno.env.set("RQLITE_DISCO_DNS_HOSTS", "b:2,localhost:5002,[::1]:1");
+    deepStrictEqual(await (await byName("dns", "")).find(), ["[::1]:1", "b:2"]);
+    const servers = await byName("dns-srv", '{"name": "nodes", "service": "raft"}');
+    deepStrictEqual(await servers.find(), ["10.0.0.3:7", "10.0.0.4:7"]);
+    Deno.env.set("RQLITE_DISCO_DNS_HOSTS", "a:1,b");
+    await rejects(byName("dns", ""), /RQLITE_DISCO_DNS_HOSTS: "b" must be host:port/);
+  } finally {
+    Deno.env.delete("RQLITE_DISCO_DNS_HOSTS");
+  }
+});

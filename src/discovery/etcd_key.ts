@@ -1,104 +1,99 @@
 /**
- * A `SharedKey` in etcd (3.4 or newer), accessed through its JSON gateway. Keys and values are
- * base64, 64-bit numbers are strings, and fields that are 0, false or empty are omitted.
+ * A `SharedKey` in etcd, over its v3 gRPC API (proto/etcd.proto).
  */
 import { assert } from "../base/assert.ts";
-import type { Fetch } from "../os/fetch.ts";
+import { callUnary, GrpcCallError, type GrpcServer } from "../transport/grpc/unary_call.ts";
 import {
-  parseStoreResponse,
-  requestStore,
-  type SharedKey,
-  type SharedValue,
-  type StoreResponse,
-} from "./shared_key.ts";
+  AuthenticateRequest,
+  AuthenticateResponse,
+  Compare_CompareTarget,
+  RangeRequest,
+  RangeResponse,
+  TxnRequest,
+  TxnResponse,
+} from "./generated/etcd.ts";
+import { RESPONSE_MS_MAX, type SharedKey, type SharedValue } from "./shared_key.ts";
 
 /** The addresses of etcd and the credentials for it. */
 export interface EtcdSettings {
-  /** URLs of the etcd members, without trailing slashes. At least one. */
-  readonly endpoints: readonly string[];
+  /** The etcd members. At least one. */
+  readonly endpoints: readonly GrpcServer[];
   /** Undefined for no authentication. */
-  readonly login: { readonly name: string; readonly password: string } | undefined;
+  readonly login: AuthenticateRequest | undefined;
 }
 
 interface Call {
-  readonly method: "kv/range" | "kv/txn" | "auth/authenticate";
-  readonly body: unknown;
+  readonly method: "KV/Range" | "KV/Txn" | "Auth/Authenticate";
+  readonly request: Uint8Array;
 }
-
-type Content = { readonly [name: string]: unknown };
 
 export class EtcdKey implements SharedKey {
   readonly place: string;
-  readonly #key: string;
+  readonly #key: Uint8Array;
   readonly #login: EtcdSettings["login"];
-  readonly #fetch: Fetch;
   /** The endpoint that responded last comes first. */
-  #endpoints: readonly string[];
+  #endpoints: readonly GrpcServer[];
   /** The token from the last authentication. */
   #token = "";
 
-  constructor(key: string, { endpoints, login }: EtcdSettings, fetch: Fetch) {
+  constructor(key: string, { endpoints, login }: EtcdSettings) {
     assert(endpoints.length > 0, "EtcdKey: no endpoints");
     this.place = `${key} in etcd`;
-    this.#key = encode(key);
+    this.#key = new TextEncoder().encode(key);
     this.#endpoints = endpoints;
     this.#login = login;
-    this.#fetch = fetch;
   }
 
   async read(): Promise<SharedValue | undefined> {
-    const { kvs } = await this.#call({ method: "kv/range", body: { key: this.#key } });
-    if (!Array.isArray(kvs)) return undefined;
-    const { value = "", mod_revision: revision } = Object(kvs[0]);
-    return { text: decode(value), revision: String(revision) };
+    const request = RangeRequest.encode({ key: this.#key }).finish();
+    const [found] = RangeResponse.decode(await this.#call({ method: "KV/Range", request })).kvs;
+    return found && { text: new TextDecoder().decode(found.value), revision: found.modRevision };
   }
 
   async replace(before: SharedValue | undefined, text: string): Promise<boolean> {
     const key = this.#key;
-    // A missing key has mod_revision 0.
-    const unchanged = { key, target: "MOD", mod_revision: before?.revision ?? "0" };
-    const put = { request_put: { key, value: encode(text) } };
-    const body = { compare: [unchanged], success: [put] };
-    return (await this.#call({ method: "kv/txn", body })).succeeded === true;
+    const request = TxnRequest.encode({
+      // A missing key has mod_revision 0.
+      compare: [{ key, target: Compare_CompareTarget.MOD, modRevision: before?.revision ?? "0" }],
+      success: [{ requestPut: { key, value: new TextEncoder().encode(text) } }],
+    }).finish();
+    return TxnResponse.decode(await this.#call({ method: "KV/Txn", request })).succeeded;
   }
 
   /** Tries the endpoints in order until one succeeds. */
-  async #call(call: Call): Promise<Content> {
+  async #call(call: Call): Promise<Uint8Array> {
     const failures: string[] = [];
     for (const endpoint of this.#endpoints) {
       try {
-        const content = Object(parseStoreResponse(await this.#callAt(endpoint, call)));
+        const response = await this.#callAt(endpoint, call);
         this.#endpoints = [endpoint, ...this.#endpoints.filter((each) => each !== endpoint)];
-        return content;
+        return response;
       } catch (error) {
-        if (!(error instanceof Error)) throw error;
+        if (!(error instanceof GrpcCallError)) throw error;
         failures.push(error.message);
       }
     }
     throw new Error(failures.join("; "));
   }
 
-  /** Authenticates and retries after any error status, which also covers an expired token. */
-  async #callAt(endpoint: string, call: Call): Promise<StoreResponse> {
-    const response = await this.#request(endpoint, call);
-    if (response.status === 200 || this.#login === undefined) return response;
+  /** Authenticates and retries after any refusal, which also covers an expired token. */
+  async #callAt(endpoint: GrpcServer, call: Call): Promise<Uint8Array> {
+    try {
+      return await this.#request(endpoint, call);
+    } catch (error) {
+      const isRefusal = error instanceof GrpcCallError && !error.isUnavailable;
+      if (!isRefusal || this.#login === undefined) throw error;
+    }
     this.#token = "";
-    const entry = await this.#request(endpoint, { method: "auth/authenticate", body: this.#login });
-    this.#token = String(Object(parseStoreResponse(entry)).token);
+    const request = AuthenticateRequest.encode(this.#login).finish();
+    const response = await this.#request(endpoint, { method: "Auth/Authenticate", request });
+    this.#token = AuthenticateResponse.decode(response).token;
     return await this.#request(endpoint, call);
   }
 
-  #request(endpoint: string, { method, body }: Call): Promise<StoreResponse> {
-    const headers = this.#token === "" ? {} : { authorization: this.#token };
-    const init = { method: "POST", headers, body: JSON.stringify(body) };
-    return requestStore(this.#fetch, `${endpoint}/v3/${method}`, init);
+  #request(endpoint: GrpcServer, { method, request }: Call): Promise<Uint8Array> {
+    const metadata = this.#token === "" ? {} : { token: this.#token };
+    const path = `/etcdserverpb.${method}`;
+    return callUnary(endpoint, { path, request, metadata, timeoutMs: RESPONSE_MS_MAX });
   }
-}
-
-function encode(text: string): string {
-  return new TextEncoder().encode(text).toBase64();
-}
-
-function decode(base64: string): string {
-  return new TextDecoder().decode(Uint8Array.fromBase64(base64));
 }

@@ -1,120 +1,121 @@
 /**
  * Builds the etcd or Consul key through which nodes find each other from `-disco-config`. The
- * fields are rqlite's: `endpoints`, `username` and `password` for etcd; `address`, `scheme`,
- * `datacenter`, `namespace`, `partition`, `token` and `basic_auth` for Consul; `tls_config` for
- * both. Empty fields count as missing. Unknown fields are ignored, except in `tls_config`.
+ * fields are rqlite's, plus `scheme` and `tls_config` for etcd. Empty fields count as missing. For
+ * Consul, missing fields fall back to the environment variables of Consul's own client.
  */
 import { formatAuthorization } from "../auth/credentials.ts";
 import type { DiscoveryConfig } from "../config/config.ts";
+import { readSettings } from "../os/deno_settings_file.ts";
 import { tlsFetch } from "../os/deno_tls_fetch.ts";
-import type { Fetch } from "../os/fetch.ts";
-import { loadPem } from "../transport/tls/pem_files.ts";
 import { ConsulKey } from "./consul_key.ts";
-import { EtcdKey } from "./etcd_key.ts";
 import type { SharedKey } from "./shared_key.ts";
 import {
   type DiscoverySettings,
   invalidSettings,
+  membersOf,
   readDiscoverySettings,
+  textOf,
+  withoutEmpty,
 } from "./discovery_settings.ts";
+import { loadStoreTls } from "./store_tls.ts";
 
 const ETCD_DEFAULT = "localhost:2379";
 const CONSUL_DEFAULT = "localhost:8500";
+
+/** Go's spellings of booleans. */
+const TRUE = /^(1|t|true)$/i;
+const FALSE = /^(0|f|false)$/i;
 
 /** Reads files but does not connect. @throws {FatalError} (status 1) naming the invalid setting. */
 export async function openSharedKey(
   { mode, key, settings: text }: DiscoveryConfig,
 ): Promise<SharedKey> {
   const settings = await readDiscoverySettings(text);
-  const tls = membersOf(settings, "tls_config");
-  const hasTls = Object.keys(tls).length > 0;
-  const scheme = textOf(settings, "scheme") || (hasTls ? "https" : "http");
-  const fetch = hasTls ? await fetchWith(tls) : globalThis.fetch;
-  if (mode === "consul-kv") {
-    const endpoint = urlOf(textOf(settings, "address") || CONSUL_DEFAULT, scheme);
-    return new ConsulKey(`${key}/leader`, { endpoint, ...consulScope(settings) }, fetch);
-  }
+  return mode === "consul-kv"
+    ? await openConsulKey(`${key}/leader`, settings)
+    : await openEtcdKey(`/${key}/leader`, settings);
+}
+
+async function openEtcdKey(key: string, settings: DiscoverySettings): Promise<SharedKey> {
   const { endpoints = [ETCD_DEFAULT] } = settings;
   if (!Array.isArray(endpoints) || endpoints.length === 0) {
     throw invalidSettings('endpoints must look like ["localhost:2379"]');
   }
+  const fields = membersOf(settings, "tls_config");
+  const scheme = textOf(settings, "scheme") || (Object.keys(fields).length > 0 ? "https" : "http");
+  const { ca, cert, key: privateKey, serverName, isUnverified } = await loadStoreTls(fields);
+  const tls = {
+    settings: { serverName, verifiesServers: isUnverified !== true },
+    material: { ca, certificate: cert, key: privateKey },
+  };
+  const servers = endpoints.map((each) => {
+    const { protocol, hostname, port } = urlOf(String(each), scheme);
+    return protocol === "https:"
+      ? { address: `${hostname}:${port || 443}`, tls }
+      : { address: `${hostname}:${port || 80}`, tls: undefined };
+  });
   const name = textOf(settings, "username");
-  return new EtcdKey(`/${key}/leader`, {
-    endpoints: endpoints.map((each) => urlOf(String(each), scheme)),
-    login: name === "" ? undefined : { name, password: textOf(settings, "password") },
+  const login = name === "" ? undefined : { name, password: textOf(settings, "password") };
+  // Imported lazily, since it loads grpc-js.
+  const { EtcdKey } = await import("./etcd_key.ts");
+  return new EtcdKey(key, { endpoints: servers, login });
+}
+
+async function openConsulKey(key: string, settings: DiscoverySettings): Promise<SharedKey> {
+  const tls = membersOf(settings, "tls_config");
+  const isSecure = "ca_file" in tls || "cert_file" in tls || TRUE.test(variable("HTTP_SSL"));
+  const url = urlOf(
+    textOf(settings, "address") || variable("HTTP_ADDR") || CONSUL_DEFAULT,
+    textOf(settings, "scheme") || (isSecure ? "https" : "http"),
+  );
+  const defaults = url.protocol === "https:" ? consulTlsVariables() : {};
+  const fetch = await tlsFetch(await loadStoreTls({ ...defaults, ...tls }));
+  const basic = membersOf(settings, "basic_auth");
+  const [name, password] = [textOf(basic, "username"), textOf(basic, "password")];
+  const login = name === "" ? variable("HTTP_AUTH") : `${name}:${password}`;
+  return new ConsulKey(key, {
+    endpoint: url.href.replace(/\/+$/, ""),
+    scope: withoutEmpty({
+      dc: textOf(settings, "datacenter"),
+      ns: textOf(settings, "namespace") || variable("NAMESPACE"),
+      partition: textOf(settings, "partition") || variable("PARTITION"),
+    }),
+    headers: withoutEmpty({
+      "x-consul-token": await consulToken(settings),
+      authorization: login && formatAuthorization(login.includes(":") ? login : `${login}:`),
+    }),
   }, fetch);
 }
 
-/** Builds Consul's scope parameters and authentication headers. */
-function consulScope(
-  settings: DiscoverySettings,
-): Pick<ConstructorParameters<typeof ConsulKey>[1], "scope" | "headers"> {
-  const login = membersOf(settings, "basic_auth");
-  const [name, password] = [textOf(login, "username"), textOf(login, "password")];
-  return {
-    scope: withoutEmpty({
-      dc: textOf(settings, "datacenter"),
-      ns: textOf(settings, "namespace"),
-      partition: textOf(settings, "partition"),
-    }),
-    headers: withoutEmpty({
-      "x-consul-token": textOf(settings, "token"),
-      authorization: name === "" ? "" : formatAuthorization(`${name}:${password}`),
-    }),
-  };
+function consulTlsVariables(): DiscoverySettings {
+  return withoutEmpty({
+    address: variable("TLS_SERVER_NAME"),
+    ca_file: variable("CACERT"),
+    ca_path: variable("CAPATH"),
+    cert_file: variable("CLIENT_CERT"),
+    key_file: variable("CLIENT_KEY"),
+    insecure_skip_verify: FALSE.test(variable("HTTP_SSL_VERIFY")),
+  });
 }
 
-/** Creates a `fetch` that uses the CA and the client certificate in the given PEM files. */
-async function fetchWith(tls: DiscoverySettings): Promise<Fetch> {
-  const { ca_file: ca, cert_file: certificate, key_file: key, ...others } = tls;
-  const [other] = Object.keys(others);
-  if (other !== undefined) {
-    throw invalidSettings(`tls_config supports only ca_file, cert_file and key_file, not ${other}`);
-  }
-  if ((certificate === undefined) !== (key === undefined)) {
-    throw invalidSettings("cert_file and key_file of tls_config must be given together");
-  }
-  try {
-    return await tlsFetch(
-      await loadPem({
-        caPath: pathOf(ca),
-        certificatePath: pathOf(certificate),
-        keyPath: pathOf(key),
-      }),
-    );
-  } catch (cause) {
-    if (!(cause instanceof Error)) throw cause;
-    throw invalidSettings(`tls_config: ${cause.message}`);
-  }
+/** As in Consul's client, settings take precedence over variables, and a file over a token. */
+async function consulToken(settings: DiscoverySettings): Promise<string> {
+  const read = async (path: string, source: string): Promise<string> =>
+    path && (await readSettings(path, source)).trim();
+  return await read(textOf(settings, "token_file"), "token_file in -disco-config") ||
+    textOf(settings, "token") ||
+    await read(variable("HTTP_TOKEN_FILE"), "CONSUL_HTTP_TOKEN_FILE") ||
+    variable("HTTP_TOKEN");
 }
 
-function pathOf(setting: unknown): string | undefined {
-  return setting === undefined ? undefined : String(setting);
+/** Reads the environment variable `CONSUL_<name>`; "" if it is not set. */
+function variable(name: string): string {
+  return Deno.env.get(`CONSUL_${name}`) ?? "";
 }
 
 /** Accepts `host:port` or a complete URL. */
-function urlOf(text: string, scheme: string): string {
-  const url = text.includes("://") ? text : `${scheme}://${text}`;
-  if (!URL.canParse(url)) {
-    throw invalidSettings(`${JSON.stringify(text)} must be host:port or a URL`);
-  }
-  return url.replace(/\/+$/, "");
-}
-
-function textOf(settings: DiscoverySettings, name: string): string {
-  const value = settings[name] ?? "";
-  if (typeof value !== "string") throw invalidSettings(`${name} must be a string`);
-  return value;
-}
-
-function membersOf(settings: DiscoverySettings, name: string): DiscoverySettings {
-  const value = settings[name] ?? {};
-  if (typeof value !== "object" || Array.isArray(value)) {
-    throw invalidSettings(`${name} must be an object`);
-  }
-  return withoutEmpty({ ...value });
-}
-
-function withoutEmpty<Value>(members: Readonly<Record<string, Value>>): Record<string, Value> {
-  return Object.fromEntries(Object.entries(members).filter(([, value]) => value));
+function urlOf(text: string, scheme: string): URL {
+  const url = URL.parse(text.includes("://") ? text : `${scheme}://${text}`);
+  if (url?.protocol === "http:" || url?.protocol === "https:") return url;
+  throw invalidSettings(`${JSON.stringify(text)} must be host:port or a URL with http or https`);
 }

@@ -3,6 +3,8 @@
  */
 import type { Fetch } from "./fetch.ts";
 
+const BODILESS_STATUSES: ReadonlySet<number> = new Set([204, 205, 304]);
+
 /** Certificates and the key are PEM text. */
 export interface TlsFetchOptions {
   /** The certificate authorities that verify the server. */
@@ -18,7 +20,7 @@ export interface TlsFetchOptions {
 
 /**
  * Returns a `fetch` that uses `options`. With `serverName` or `isUnverified` it follows no
- * redirects, and its responses carry only the status.
+ * redirects, uses no proxy, and its responses carry only the status and the body.
  */
 export async function tlsFetch(options: TlsFetchOptions): Promise<Fetch> {
   const { ca, cert, key, serverName, isUnverified } = options;
@@ -38,6 +40,7 @@ async function nodeJsFetch(
   { serverName, isUnverified = false, ...pem }: TlsFetchOptions,
 ): Promise<Fetch> {
   const { Agent, request } = await import("node:https");
+  const { Readable } = await import("node:stream");
   const name = serverName === undefined ? {} : { servername: serverName };
   const agent = new Agent({ ...pem, ...name, rejectUnauthorized: !isUnverified });
   return (url, { method, headers, body, signal }) =>
@@ -49,8 +52,11 @@ async function nodeJsFetch(
         ...(signal ? { signal } : {}),
       };
       const sent = request(url, options, (response) => {
-        resolve(new Response(null, { status: response.statusCode ?? 0 }));
-        response.destroy();
+        const status = response.statusCode ?? 0;
+        const isEmpty = BODILESS_STATUSES.has(status);
+        const content = isEmpty ? null : Readable.toWeb(response) as ReadableStream<Uint8Array>;
+        resolve(new Response(content, { status }));
+        if (isEmpty) response.destroy();
       });
       sent.on("error", reject);
       sent.end(body);

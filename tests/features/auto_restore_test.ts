@@ -7,7 +7,8 @@ import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually } from "../support/cluster.ts";
 import { LoopDisk, reasonAgainstLoopDisk } from "../crash/loop_disk.ts";
-import { FakeEtcd } from "../support/fakes/fake_etcd.ts";
+import { install, unlessMissing } from "../support/conda.ts";
+import { ETCD, startEtcd } from "../support/key_stores.ts";
 import { FakeS3, refusal } from "../support/fakes/fake_s3.ts";
 import {
   freePort,
@@ -166,36 +167,42 @@ async function startAll(
   };
 }
 
-Deno.test("a node that uses etcd discovery waits until the first node has restored the backup", async () => {
-  using folder = new TemporaryFolder();
-  await using storage = new FakeS3("backups");
-  await using store = new FakeEtcd();
-  storage.objects.set("db", databaseOf(folder, 1));
-  storage.busyCount = Infinity;
-  const sub = { ...bucketAt(storage), path: "db", access_key_id: "KEY" };
-  const flags = [
-    ...await flagsFor(folder, { type: "s3", sub }),
-    ...[
-      "--disco-mode",
-      "etcd-kv",
-      "--disco-config",
-      JSON.stringify({ endpoints: [store.address] }),
-    ],
-    ...["--join-attempts", "1", "--join-interval", "1s"],
-  ];
-  await using first = await startNode({ nodeId: "a", flags, isNotAwaited: true });
-  await eventually(
-    () => Promise.resolve(first.log().includes("S3 request failed; retrying")),
-    "a restore",
-  );
-  await using second = await startNode({ nodeId: "b", flags, isNotAwaited: true });
-  const hasAskedTwice = (): boolean =>
-    second.log().includes("round=2") || second.ended() !== undefined;
-  await eventually(() => Promise.resolve(hasAskedTwice()), "more than the usual rounds");
-  storage.busyCount = 0;
-  await waitUntilReady(second, READY_MS_MAX);
-  deepStrictEqual(await valuesOf(second), [1]);
-});
+Deno.test(
+  unlessMissing(
+    await install(ETCD),
+    "a node that uses etcd discovery waits until the first node has restored the backup",
+  ),
+  async () => {
+    using folder = new TemporaryFolder();
+    await using storage = new FakeS3("backups");
+    await using store = await startEtcd();
+    storage.objects.set("db", databaseOf(folder, 1));
+    storage.busyCount = Infinity;
+    const sub = { ...bucketAt(storage), path: "db", access_key_id: "KEY" };
+    const flags = [
+      ...await flagsFor(folder, { type: "s3", sub }),
+      ...[
+        "--disco-mode",
+        "etcd-kv",
+        "--disco-config",
+        JSON.stringify({ endpoints: [store.address] }),
+      ],
+      ...["--join-attempts", "1", "--join-interval", "1s"],
+    ];
+    await using first = await startNode({ nodeId: "a", flags, isNotAwaited: true });
+    await eventually(
+      () => Promise.resolve(first.log().includes("S3 request failed; retrying")),
+      "a restore",
+    );
+    await using second = await startNode({ nodeId: "b", flags, isNotAwaited: true });
+    const hasAskedTwice = (): boolean =>
+      second.log().includes("round=2") || second.ended() !== undefined;
+    await eventually(() => Promise.resolve(hasAskedTwice()), "more than the usual rounds");
+    storage.busyCount = 0;
+    await waitUntilReady(second, READY_MS_MAX);
+    deepStrictEqual(await valuesOf(second), [1]);
+  },
+);
 
 Deno.test("a node does not initialize without its backup unless the configuration allows it", async () => {
   using folder = new TemporaryFolder();

@@ -1,35 +1,19 @@
 /**
  * Runs MinIO, a real S3 server, on loopback. It is installed from conda-forge into `.cache/`.
  */
-import { existsSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { AwsClient } from "aws4fetch";
 import { eventually } from "./cluster.ts";
+import { install, installedPath } from "./conda.ts";
 import { freePort } from "./process.ts";
 
-const VERSION = "2025.01.20.14.49.07";
-const FOLDER = fileURLToPath(new URL(`../../.cache/minio-${VERSION}`, import.meta.url));
-const INSTALL_MS_MAX = 180_000;
+const MINIO = { package: "minio-server", name: "minio", version: "2025.01.20.14.49.07" };
 
 export const MINIO_KEYS = { accessKeyId: "dust-test", secretAccessKey: "dust-test-secret" };
 export const MINIO_REGION = "eu-west-1";
 
 /** @returns the reason why MinIO cannot be installed, or undefined once it is. */
-export async function installMinio(): Promise<string | undefined> {
-  if (existsSync(`${FOLDER}/bin/minio`)) return undefined;
-  const from = ["--override-channels", "-c", "conda-forge", `minio-server=${VERSION}`];
-  try {
-    const { success, stderr } = await new Deno.Command("micromamba", {
-      args: ["create", "--yes", "--quiet", "--prefix", FOLDER, ...from],
-      stdin: "null",
-      signal: AbortSignal.timeout(INSTALL_MS_MAX),
-    }).output();
-    const lastLine = new TextDecoder().decode(stderr).trim().split("\n").at(-1);
-    return success ? undefined : `micromamba cannot install MinIO: ${lastLine}`;
-  } catch (error) {
-    if (!(error instanceof Deno.errors.NotFound)) throw error;
-    return "micromamba is not installed";
-  }
+export function installMinio(): Promise<string | undefined> {
+  return install(MINIO);
 }
 
 export interface Minio extends AsyncDisposable {
@@ -42,7 +26,7 @@ export interface Minio extends AsyncDisposable {
 export async function startMinio(): Promise<Minio> {
   const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
   const port = freePort();
-  const process = new Deno.Command(`${FOLDER}/bin/minio`, {
+  const process = new Deno.Command(installedPath(MINIO), {
     args: ["server", "--quiet", "--address", `127.0.0.1:${port}`, `${folder}/data`],
     clearEnv: true,
     env: {

@@ -24,6 +24,14 @@ const VERSION_MIN = "TLSv1.2";
 /** The server name (SNI) that is sent in place of an IP address. */
 const PLACEHOLDER_SERVER_NAME = "peer.dust.invalid";
 
+/** What a channel needs of `PeerTls`. A client of another service may have no certificate. */
+export interface ChannelTls {
+  readonly settings: Pick<PeerTls["settings"], "serverName" | "verifiesServers">;
+  readonly material: {
+    readonly [Name in keyof TlsMaterial]: TlsMaterial[Name] | string | undefined;
+  };
+}
+
 /** Returns the credentials of the peer port; plaintext if `tls` is undefined. */
 export function serverCredentials(
   grpc: typeof Grpc,
@@ -95,7 +103,7 @@ function nameCheck(grpc: typeof Grpc, commonName: string): Grpc.ServerIntercepto
 export function channelCredentials(
   grpc: typeof Grpc,
   options: {
-    readonly tls: PeerTls | undefined;
+    readonly tls: ChannelTls | undefined;
     readonly address: string;
     /** Called for each new connection, with the socket that gRPC writes to. */
     readonly onSocket?: (socket: Socket) => void;
@@ -136,7 +144,7 @@ export function channelCredentials(
 
 function currentCredentials(
   grpc: typeof Grpc,
-  { tls, expectedName }: { readonly tls: PeerTls | undefined; readonly expectedName: string },
+  { tls, expectedName }: { readonly tls: ChannelTls | undefined; readonly expectedName: string },
 ): Grpc.ChannelCredentials {
   if (tls === undefined) return grpc.credentials.createInsecure();
   const { certificate, key, ca } = tls.material;
