@@ -13,6 +13,7 @@ import {
   type DiscoverySettings,
   invalidSettings,
   readDiscoverySettings,
+  type SettingsLogger,
 } from "./discovery_settings.ts";
 
 /** rqlite's default for both the DNS name and the service name. */
@@ -46,11 +47,12 @@ export function fixedAddresses(addresses: readonly string[]): Discovery {
 export async function openDiscovery(
   { cluster, raft }: Config,
   names: NameService,
+  logger: SettingsLogger,
 ): Promise<Discovery> {
   if (cluster.discovery === undefined) return fixedAddresses(cluster.join);
-  const { mode, settings: text } = cluster.discovery;
+  const { mode } = cluster.discovery;
   const { name = NAME_DEFAULT, port = raft.listen.port, service = NAME_DEFAULT } = namesOf(
-    await readDiscoverySettings(text),
+    await readDiscoverySettings(cluster.discovery, logger),
   );
   const findAt = async (host: string, port: number): Promise<readonly string[]> => {
     const addresses = await names.addressesOf(host);
@@ -139,7 +141,7 @@ class DnsDiscovery implements Discovery {
   }
 }
 
-/** As in rqlite, empty fields count as missing and unknown fields are ignored. */
+/** As in rqlite, empty fields count as missing. */
 function namesOf({ name, port, service }: DiscoverySettings): {
   readonly name?: string;
   readonly port?: number;

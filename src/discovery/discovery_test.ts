@@ -24,6 +24,8 @@ const NAMES: NameService = {
   ownAddresses: () => ["127.0.0.1", "10.0.0.9"],
 };
 
+const warnings: string[] = [];
+
 function found<Value>(value: Value | undefined, name: string): Promise<Value> {
   return value === undefined ? Promise.reject(new Error(`no ${name}`)) : Promise.resolve(value);
 }
@@ -32,7 +34,7 @@ function open(...flags: readonly string[]): Promise<Discovery> {
   const argv = [...flags, "--raft-addr", "localhost:5002", "/data"];
   const outcome = parseConfig({ argv, environment: {} });
   if (outcome.kind !== "run") throw new Error(JSON.stringify(outcome));
-  return openDiscovery(outcome.config, NAMES);
+  return openDiscovery(outcome.config, NAMES, { warn: (message) => void warnings.push(message) });
 }
 
 function byName(mode: "dns" | "dns-srv", settings: string): Promise<Discovery> {
@@ -84,7 +86,7 @@ Deno.test("openDiscovery() returns the --join addresses unchanged, and reads set
 
 Deno.test("openDiscovery() rejects invalid settings with a one-sentence error", async () => {
   const cases: [string, RegExp][] = [
-    ["{", /^Cannot use -disco-config: it is not valid JSON$/],
+    ["{", /^Cannot use -disco-config: invalid JSON at /],
     ["no/such/file", /^Cannot read no\/such\/file of -disco-config: /],
     ['{"name": 1}', /^Cannot use -disco-config: it must look like /],
     ['{"port": "4002"}', /^Cannot use -disco-config: /],
@@ -106,4 +108,13 @@ Deno.test("RQLITE_DISCO_DNS_HOSTS replaces the lookup of dns, but not that of dn
   } finally {
     Deno.env.delete("RQLITE_DISCO_DNS_HOSTS");
   }
+});
+
+Deno.test("openDiscovery() warns of an unknown key, and ignores the case of known ones", async () => {
+  warnings.length = 0;
+  const nodes = await byName("dns", '{"Name": "nodes", "prot": 4002}');
+  deepStrictEqual(await nodes.find(), ["[fd00::1]:5002"]);
+  deepStrictEqual(warnings, [
+    'Check -disco-config: unknown key "prot" in the settings is ignored',
+  ]);
 });

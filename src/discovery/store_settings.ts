@@ -14,6 +14,7 @@ import {
   invalidSettings,
   membersOf,
   readDiscoverySettings,
+  type SettingsLogger,
   textOf,
   withoutEmpty,
 } from "./discovery_settings.ts";
@@ -28,9 +29,11 @@ const FALSE = /^(0|f|false)$/i;
 
 /** Reads files but does not connect. @throws {FatalError} (status 1) naming the invalid setting. */
 export async function openSharedKey(
-  { mode, key, settings: text }: DiscoveryConfig,
+  config: DiscoveryConfig,
+  logger: SettingsLogger,
 ): Promise<SharedKey> {
-  const settings = await readDiscoverySettings(text);
+  const { mode, key } = config;
+  const settings = await readDiscoverySettings(config, logger);
   return mode === "consul-kv"
     ? await openConsulKey(`${key}/leader`, settings)
     : await openEtcdKey(`/${key}/leader`, settings);

@@ -1,10 +1,10 @@
 /** Tests invalid etcd and Consul settings, and faults that the real servers do not show. */
-import { rejects, strictEqual } from "node:assert/strict";
+import { fail, rejects, strictEqual } from "node:assert/strict";
 import type { SharedKey } from "./shared_key.ts";
 import { openSharedKey } from "./store_settings.ts";
 
 function open(mode: "etcd-kv" | "consul-kv", settings: unknown): Promise<SharedKey> {
-  return openSharedKey({ mode, key: "a b/ü", settings: JSON.stringify(settings) });
+  return openSharedKey({ mode, key: "a b/ü", settings: JSON.stringify(settings) }, { warn: fail });
 }
 
 Deno.test("a store's redirect is an error, and its target gets no credentials", async () => {
@@ -28,7 +28,7 @@ Deno.test("openSharedKey() rejects invalid settings with a one-sentence error", 
     ["etcd-kv", { endpoints: "localhost:2379" }, /endpoints must look like/],
     ["etcd-kv", { endpoints: ["a b"] }, /"a b" must be host:port or a URL/],
     ["etcd-kv", { username: 1 }, /username must be a string/],
-    ["consul-kv", { basic_auth: "a:b" }, /basic_auth must be an object/],
+    ["consul-kv", { basic_auth: "a:b" }, /basic_auth must be a JSON object/],
     ["consul-kv", { tls_config: { insecure_skip_verify: "yes" } }, /must be true or false/],
     ["consul-kv", { tls_config: { ca_pem: "ca.pem" } }, /ca_pem: expected PEM text or its base64/],
     ["consul-kv", { tls_config: { ca_path: "no/such" } }, /ca_path: .*no\/such/],

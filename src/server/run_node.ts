@@ -97,7 +97,7 @@ async function runUntilStopped(
   const sqlite = await prepareLibrary({ path: config.storage.sqliteLibrary, signal: stop });
   if (sqlite === undefined) return 0;
   const registration = await openRegistration({ config, clock, logger, stop });
-  const discovery = registration ?? await openDiscovery(config, new DenoNameService());
+  const discovery = registration ?? await openDiscovery(config, new DenoNameService(), logger);
   const autoBackup = await openBackups({ config, clock, logger });
   const changeFeed = await openCdc({ config, clock, logger, library: sqlite.library });
   const ownBuild = describeBuild(sqlite.library);
@@ -213,7 +213,7 @@ async function openRegistration(
   // Imported lazily: only these two modes need them.
   const { openSharedKey } = await import("../discovery/store_settings.ts");
   const { Registration } = await import("./bootstrap/registration.ts");
-  const key = await openSharedKey(discovery);
+  const key = await openSharedKey(discovery, tools.logger);
   return new Registration({ ...tools, key, mode: discovery.mode, self: nodeIdentity(config) });
 }
 

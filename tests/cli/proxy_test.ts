@@ -13,7 +13,7 @@ Deno.test("the shell bypasses http_proxy for loopback addresses only", async () 
   await using node = serve("node");
   const recipients = async (host: string, port: number): Promise<readonly string[]> => {
     seen.clear();
-    const { stdout, stderr } = await newDustCommand({
+    const shell = newDustCommand({
       args: ["shell", "-H", host, "-p", String(port), "-u", "admin:pw"],
       env: {
         http_proxy: `http://127.0.0.1:${proxy.addr.port}`,
@@ -21,8 +21,12 @@ Deno.test("the shell bypasses http_proxy for loopback addresses only", async () 
         NO_PROXY: "",
         no_proxy: "other.invalid",
       },
-      stdin: "null",
-    }).output();
+      stdin: "piped",
+      stdout: "piped",
+      stderr: "piped",
+    }).spawn();
+    await new Blob(["SELECT 1;\n"]).stream().pipeTo(shell.stdin);
+    const { stdout, stderr } = await shell.output();
     notStrictEqual(stdout.length + stderr.length, 0, "the shell reports the failure");
     return [...seen];
   };

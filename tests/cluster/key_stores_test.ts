@@ -1,5 +1,5 @@
 /** Tests the discovery key against a real etcd and a real Consul, with rqlite's settings. */
-import { deepStrictEqual, notStrictEqual, rejects, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, fail, notStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import type { SharedKey } from "../../src/discovery/shared_key.ts";
 import { openSharedKey } from "../../src/discovery/store_settings.ts";
 import { install, unlessMissing } from "../support/conda.ts";
@@ -10,7 +10,7 @@ const noEtcd = await install(ETCD);
 const noConsul = await install(CONSUL);
 
 function open(mode: "etcd-kv" | "consul-kv", settings: unknown): Promise<SharedKey> {
-  return openSharedKey({ mode, key: "a b/ü", settings: JSON.stringify(settings) });
+  return openSharedKey({ mode, key: "a b/ü", settings: JSON.stringify(settings) }, { warn: fail });
 }
 
 async function readEtcd(settings: unknown): Promise<string | undefined> {

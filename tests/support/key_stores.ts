@@ -81,7 +81,15 @@ export async function startConsul(): Promise<KeyStore> {
       dns: -1,
       grpc: -1,
     },
-    acl: { enabled: true, default_policy: "deny", tokens: { master: CONSUL_TOKEN } },
+    // Consul would cache that the token was unknown while it started.
+    acl: {
+      enabled: true,
+      token_ttl: "1ms",
+      policy_ttl: "1ms",
+      down_policy: "deny",
+      default_policy: "deny",
+      tokens: { master: CONSUL_TOKEN },
+    },
     ca_file: `${folder}/ca/ca.pem`,
     cert_file: `${folder}/cert.pem`,
     key_file: `${folder}/key.pem`,
