@@ -71,8 +71,9 @@ async function openConsulKey(key: string, settings: DiscoverySettings): Promise<
     textOf(settings, "address") || variable("HTTP_ADDR") || CONSUL_DEFAULT,
     textOf(settings, "scheme") || (isSecure ? "https" : "http"),
   );
-  const defaults = url.protocol === "https:" ? consulTlsVariables() : {};
-  const fetch = await tlsFetch(await loadStoreTls({ ...defaults, ...tls }));
+  const fetch = url.protocol === "https:"
+    ? await tlsFetch(await loadStoreTls({ ...consulTlsVariables(), ...tls }))
+    : globalThis.fetch;
   const basic = membersOf(settings, "basic_auth");
   const [name, password] = [textOf(basic, "username"), textOf(basic, "password")];
   const login = name === "" ? variable("HTTP_AUTH") : `${name}:${password}`;

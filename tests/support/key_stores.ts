@@ -76,20 +76,12 @@ export async function startConsul(): Promise<KeyStore> {
       http,
       https,
       server: freePort(),
-      serf_lan: freePort(),
+      serf_lan: gossipPort(),
       serf_wan: -1,
       dns: -1,
       grpc: -1,
     },
-    // Consul would cache that the token was unknown while it started.
-    acl: {
-      enabled: true,
-      token_ttl: "1ms",
-      policy_ttl: "1ms",
-      down_policy: "deny",
-      default_policy: "deny",
-      tokens: { master: CONSUL_TOKEN },
-    },
+    acl: { enabled: true, default_policy: "deny", tokens: { master: CONSUL_TOKEN } },
     ca_file: `${folder}/ca/ca.pem`,
     cert_file: `${folder}/cert.pem`,
     key_file: `${folder}/key.pem`,
@@ -101,6 +93,12 @@ export async function startConsul(): Promise<KeyStore> {
   };
   const server = await start(CONSUL, { folder, args: ["agent", "-dev"], config, isReady });
   return { ...server, address, tlsAddress, folder };
+}
+
+/** Gossip needs UDP too, and `freePort` reserves its ports by binding them for UDP. */
+function gossipPort(): number {
+  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  return listener.addr.port;
 }
 
 function freeAddress(): string {
