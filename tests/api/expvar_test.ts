@@ -24,9 +24,16 @@ Deno.test("/debug/vars counts snapshots, joins, forwarded and queued writes, and
   await using cluster = await TestCluster.start(1, { flags: STEADY_LEADER });
   const leader = await cluster.leader();
   await execute(leader, ["CREATE TABLE t (a)"]);
+  await execute(leader, ["DELETE FROM t", "DELETE FROM missing"], "?transaction");
   const file = await (await fetch(`${leader.node.url}/db/backup`)).arrayBuffer();
   await post(leader, "/boot", file);
   deepStrictEqual(await counts(leader, "store", "num_backups num_boots num_loads"), [1, 1, 1]);
+  // The boot has replaced the writer thread.
+  deepStrictEqual(await counts(leader, "db", "executions execution_errors execute_transactions"), [
+    3,
+    1,
+    1,
+  ]);
   await execute(leader, ["INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)"], "?queue&wait");
   deepStrictEqual(await counts(leader, "queue", "objects_rx objects_tx num_timeout"), [2, 2, 1]);
   deepStrictEqual(await counts(leader, "http", "queued_executions_num_stmts_tx"), [2]);

@@ -25,6 +25,7 @@ import {
   WAL_GATE_MS_MAX,
 } from "../limits.ts";
 import type { ReadGate } from "../reader/read_gate.ts";
+import { countInWriter, WRITER_COUNTER } from "../../telemetry/writer_counters.ts";
 
 /** Retry interval for truncation while the gate is closed, and time limit between two batches. */
 const POLL_MS = 2;
@@ -143,7 +144,9 @@ function tryCheckpoint(
   mode: CheckpointMode,
 ): "complete" | "blocked" | "full" {
   try {
-    return checkpoint(connection, mode).isComplete ? "complete" : "blocked";
+    const { isComplete } = checkpoint(connection, mode);
+    countInWriter(isComplete ? WRITER_COUNTER.checkpoints : WRITER_COUNTER.checkpoint_busy_errors);
+    return isComplete ? "complete" : "blocked";
   } catch (error) {
     if (error instanceof SqliteError && error.class === "full") return "full";
     throw error;

@@ -32,6 +32,8 @@ export type WriterRequest =
     readonly gate: SharedArrayBuffer;
     /** The watchdog's heartbeat (runaway/watchdog.ts). */
     readonly watch: SharedArrayBuffer;
+    /** The counters of /debug/vars (telemetry/writer_counters.ts). */
+    readonly counters: SharedArrayBuffer;
     /** Signals for a long write (runaway/supervisor.ts). */
     readonly signal: SharedArrayBuffer;
     /** Shared memory for small batches and their replies (writer_mailbox.ts). */
