@@ -157,7 +157,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("weak_reads_ask_nobody", "a leader must be followed to answer weak reads alone (rule E4)", {
     in: "src/node/node.ts",
-    find: "return this.isLeader && this.#options.clock.monotonicMs() - confirmedMs <",
-    replace: "return this.isLeader && confirmedMs - this.#options.clock.monotonicMs() <",
+    find: ".confirmedMs(this.#loop.configuration, this.id) + ELECTION_TIMEOUT_MS;",
+    replace: ".confirmedMs(this.#loop.configuration, this.id) > -Infinity ? Infinity : -Infinity;",
   }),
 ];
