@@ -18,6 +18,7 @@ export const TEST_LISTS: TestLists = {
     "tests/cli/shell_terminal_test.ts",
     "tests/api/idempotency_test.ts",
     "tests/api/values_test.ts",
+    "tests/api/saved_files_test.ts",
     "src/sqlite",
     "src/http",
     "tests/features/auto_backup_test.ts",

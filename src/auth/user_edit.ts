@@ -2,8 +2,9 @@
  * Adds or changes one user in the text of an `--auth` file (user_file.ts). Other users, their order
  * and keys that Dust does not know are kept; the layout is not.
  */
+import { withKnownKeys } from "../base/settings_file.ts";
 import type { Permission } from "./permission.ts";
-import { parseUsers, type User } from "./user_file.ts";
+import { parseUsers, type User, USER_KEYS } from "./user_file.ts";
 
 /** A part that is undefined stays as it is. */
 export interface UserChange {
@@ -38,7 +39,7 @@ export function editUser(text: string, path: string, change: UserChange): string
   const entries = usersBeforeEdit(text, path).length === 0 ? [] : EXACT_JSON.parse(
     text,
     (_key, value, { source }) => typeof value === "number" ? EXACT_JSON.rawJSON(source) : value,
-  );
+  ).map((entry) => withKnownKeys(entry, USER_KEYS));
   const at = entries.findIndex(({ username }) => username === name);
   entries[at < 0 ? entries.length : at] = {
     ...entries[at] ?? { username: name },

@@ -1,5 +1,5 @@
 /**
- * Parses the `--auth` file, a JSON array of users in rqlite's format. Any mistake in it is an
+ * Parses the `--auth` file, a JSON array of users in rqlite's format. An invalid entry is an
  * error, because guessing the intent could grant unintended access:
  *
  *   [{"username": "bob", "password": "secret", "perms": ["all"]},
@@ -8,10 +8,16 @@
  * The user `*` stands for all clients and has no password. Other passwords are plain text or bcrypt
  * hashes.
  *
- * Invariant: no error message quotes the file, which contains passwords. The messages of
- * `JSON.parse` do quote it, so they are never shown.
+ * Invariant: no error message quotes the file, which contains passwords.
  */
 import { FatalError } from "../base/errors.ts";
+import {
+  InvalidSettingsError,
+  type JsonFields,
+  parseSettings,
+  type SettingsFile,
+} from "../base/settings_file.ts";
+import { decodeText } from "../base/text_encoding.ts";
 import { impliedBy, isPermission, type Permission, PERMISSIONS } from "./permission.ts";
 
 /** One entry of the file. */
@@ -30,6 +36,9 @@ export type Secret =
 /** The user name that stands for all clients, including unauthenticated ones. */
 export const ALL_USERS = "*";
 
+/** The keys of an entry. */
+export const USER_KEYS = ["username", "password", "perms"];
+
 /** Maximum number of characters in a user name or password. */
 const TEXT_LENGTH_MAX = 255;
 
@@ -43,46 +52,55 @@ export function isUserName(text: string): boolean {
   return text !== "" && !text.includes(":") && text.length <= TEXT_LENGTH_MAX;
 }
 
-/** Returns the text of the file, without a byte order mark. @throws {FatalError} (1) */
+/** Returns the text of the file. Invalid UTF-8 would change a password. @throws {FatalError} */
 export function decodeUsers(bytes: Uint8Array, path: string): string {
-  try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
-  } catch (cause) {
-    throw new FatalError(1, `Cannot use ${path}: it is not UTF-8 text; save it as UTF-8`, {
-      cause,
-    });
-  }
+  const { text, fault } = decodeText(bytes);
+  if (fault !== undefined) throw new FatalError(1, `Cannot use ${path}: ${fault}`);
+  return text;
 }
 
 /**
- * Parses the text of the file.
- * @throws {FatalError} (1) naming the file and the position of the error.
+ * Parses the text of the file. Variables are not expanded: a hash contains `$`.
+ * @throws {FatalError} naming the file and the position of the error.
  */
-export function parseUsers(text: string, path: string): readonly User[] {
-  const refuse = (reason: string): FatalError => new FatalError(1, `Cannot use ${path}: ${reason}`);
-  if (text.trim() === "") throw refuse("it is empty");
-  const entries = parseJson(text, refuse);
+export function parseUsers(
+  text: string,
+  path: string,
+  warn: (message: string) => void = () => undefined,
+): readonly User[] {
+  return parseSettings({ subject: path, content: text, warn }, usersOf);
+}
+
+function usersOf(file: SettingsFile): readonly User[] {
+  const refuse: Refuse = (reason) => new InvalidSettingsError(reason);
+  const entries = file.json;
   if (!Array.isArray(entries)) {
     throw refuse('it must be a JSON array of {"username", "password", "perms"}');
   }
   if (entries.length === 0) throw refuse("it defines no users, so every request would be refused");
   const users = new Map<string, User>();
   for (const [at, entry] of entries.entries()) {
-    const user = userOf(entry, (reason) => refuse(`entry ${at + 1}: ${reason}`));
+    const place = `entry ${at + 1}`;
+    const fields = file.fields(entry, place, USER_KEYS);
+    const user = userOf(fields, (reason) => refuse(`${place}: ${reason}`));
     const label = JSON.stringify(user.name);
-    if (users.has(user.name)) throw refuse(`entry ${at + 1}: ${label} is defined twice`);
+    if (users.has(user.name)) throw refuse(`${place}: ${label} is defined twice`);
+    if (
+      user.secret.kind === "plain" && HASH.test(user.secret.password.replace(/^[^:]*:/, "").trim())
+    ) {
+      file.warn(
+        `the password of ${label} is used as plain text, although it contains a bcrypt hash; ` +
+          "remove the name and colon that htpasswd prints before the hash, and any white space",
+      );
+    }
     users.set(user.name, user);
   }
   return [...users.values()];
 }
 
-type Refuse = (reason: string) => FatalError;
+type Refuse = (reason: string) => InvalidSettingsError;
 
-function userOf(entry: unknown, refuse: Refuse): User {
-  if (typeof entry !== "object" || entry === null || Array.isArray(entry)) {
-    throw refuse('it must be an object {"username", "password", "perms"}');
-  }
-  const { username: name, password, perms }: Readonly<Record<string, unknown>> = { ...entry };
+function userOf({ username: name, password, perms }: JsonFields, refuse: Refuse): User {
   if (typeof name !== "string") throw refuse('"username" is missing or not a string');
   if (!isUserName(name)) {
     throw refuse(`"username" must have 1 to ${TEXT_LENGTH_MAX} characters and no colon`);
@@ -123,26 +141,4 @@ function permissionsOf(perms: unknown, refuse: Refuse): ReadonlySet<Permission> 
     throw refuse(`unknown permission ${JSON.stringify(unknown)}: valid permissions are ${known}`);
   }
   return impliedBy(perms);
-}
-
-function parseJson(text: string, refuse: Refuse): unknown {
-  try {
-    return JSON.parse(text);
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error;
-    if (error.message.includes("end of JSON")) throw refuse("unexpected end of JSON");
-    throw refuse(`invalid JSON${describePosition(text, error.message)}`);
-  }
-}
-
-/**
- * Describes the position of a JSON syntax error. Deno's message contains either line and column or
- * the text surrounding the error.
- */
-function describePosition(text: string, message: string): string {
-  const place = /line (\d+) column (\d+)/.exec(message);
-  if (place !== null) return ` at line ${place[1]}, column ${place[2]}`;
-  const around = /, (?:\.\.\.)?"(.*)"(?:\.\.\.)? is not valid JSON$/s.exec(message)?.[1];
-  const at = around === undefined ? -1 : text.indexOf(around);
-  return at < 0 ? "" : ` near line ${text.slice(0, at).split("\n").length}`;
 }

@@ -7,9 +7,10 @@ import { createPrivateKey, type KeyObject, sign } from "node:crypto";
 import {
   asJsonFields,
   InvalidSettingsError,
-  parseSettingsOrFail,
+  parseSettings,
+  type SettingsSource,
   stringField,
-} from "../base/settings_text.ts";
+} from "../base/settings_file.ts";
 import type { Clock } from "../os/clock.ts";
 import { errorOf, INVALID_RESPONSE, jsonOf, send } from "./gcs_http.ts";
 
@@ -29,9 +30,10 @@ export interface ServiceAccount {
 }
 
 /** @throws {FatalError} (status 1) that names the invalid field, and quotes none of the file. */
-export function parseServiceAccount(text: string): ServiceAccount {
-  return parseSettingsOrFail("the file of sub.credentials_path", () => {
-    const file = asJsonFields(decode(() => JSON.parse(text), "it is not valid JSON"), "the file");
+export function parseServiceAccount({ subject, content, warn }: SettingsSource): ServiceAccount {
+  // Google writes this file, so variables are not expanded.
+  return parseSettings({ subject, content, warn }, ({ json }) => {
+    const file = asJsonFields(json, "the file");
     const [email, pem] = [stringField(file, "client_email"), stringField(file, "private_key")];
     if (email === "" || pem === "") {
       throw new InvalidSettingsError(

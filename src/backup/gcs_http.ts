@@ -2,7 +2,7 @@
  * HTTP requests to Google Cloud Storage and to its token endpoint. Classifies failures as Google's
  * retry strategy does: 408, 429, 5xx, timeouts and lost connections are transient.
  */
-import type { JsonFields } from "../base/settings_text.ts";
+import type { JsonFields } from "../base/settings_file.ts";
 import type { Clock } from "../os/clock.ts";
 import { AlreadyExistsError, TransientStorageError } from "./storage.ts";
 

@@ -21,6 +21,7 @@ import { GcsStorage } from "./gcs_storage.ts";
 import { CHUNK_BYTES } from "./gcs_upload.ts";
 import { ATTEMPTS_MAX } from "./retry.ts";
 import { parseBackupSettings, parseRestoreSettings } from "./settings.ts";
+import { sourceOf } from "./testing/settings_source.ts";
 import { AlreadyExistsError, NotFoundError, TransientStorageError } from "./storage.ts";
 
 const DB = { name: "db", signal: new AbortController().signal };
@@ -52,7 +53,7 @@ function open(
   });
   return new GcsStorage(
     { type: "gcs", endpoint: gcs.endpoint, bucket, path: "a b/db", credentialsPath: "unused" },
-    { account: parseServiceAccount(keyFile), clock, entropy: new DenoEntropy(), logger },
+    { account: parseServiceAccount(sourceOf(keyFile)), clock, entropy: new DenoEntropy(), logger },
   );
 }
 
@@ -267,7 +268,7 @@ Deno.test("parseServiceAccount() names what is wrong with a key file, without qu
     JSON.stringify({ ...JSON.parse(gcs.keyFile), ...fields });
   const ecKey = generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey;
   const cases = [
-    ["SECRET", /credentials_path: it is not valid JSON$/],
+    ["SECRET", /json: invalid JSON at line 1, column 1: expected a value; [a-z ]+$/],
     ['{"type": "authorized_user"}', /must be the JSON key of a service account$/],
     [changed({ private_key: "SECRET" }), /private_key must be an RSA key in PEM format$/],
     [
@@ -276,7 +277,7 @@ Deno.test("parseServiceAccount() names what is wrong with a key file, without qu
     ],
     [changed({ token_uri: "token" }), /token_uri must be a URL$/],
   ] as const;
-  for (const [text, reason] of cases) throws(() => parseServiceAccount(text), reason);
+  for (const [text, reason] of cases) throws(() => parseServiceAccount(sourceOf(text)), reason);
 });
 
 Deno.test("the settings for GCS have rqlite's format", () => {
@@ -286,12 +287,13 @@ Deno.test("the settings for GCS have rqlite's format", () => {
   };
   const environment = { KEY: "/key.json" };
   const expected = { type: "gcs", bucket: "b", path: "a/db", credentialsPath: "/key.json" };
-  deepStrictEqual(parseBackupSettings(fileWith({}), environment).storage, {
+  deepStrictEqual(parseBackupSettings(sourceOf(fileWith({}), environment)).storage, {
     ...expected,
     endpoint: undefined,
   });
   deepStrictEqual(
-    parseRestoreSettings(fileWith({ endpoint: "http://gcs.example/" }), environment).storage,
+    parseRestoreSettings(sourceOf(fileWith({ endpoint: "http://gcs.example/" }), environment))
+      .storage,
     { ...expected, endpoint: "http://gcs.example" },
   );
   const cases = [
@@ -302,6 +304,6 @@ Deno.test("the settings for GCS have rqlite's format", () => {
     [{ endpoint: "https://a:b@gcs.example" }, /without a user$/],
   ] as const;
   for (const [fields, reason] of cases) {
-    throws(() => parseBackupSettings(fileWith(fields), environment), reason);
+    throws(() => parseBackupSettings(sourceOf(fileWith(fields), environment)), reason);
   }
 });

@@ -8,6 +8,7 @@ import { Logger } from "../telemetry/logger.ts";
 import { AutoBackup } from "./auto_backup.ts";
 import { FolderStorage } from "./folder_storage.ts";
 import { parseBackupSettings } from "./settings.ts";
+import { sourceOf } from "./testing/settings_source.ts";
 import { type SaveOptions, TransientStorageError } from "./storage.ts";
 
 const HOUR_MS = 3_600_000;
@@ -62,7 +63,7 @@ class Leader extends FakeClock {
   constructor({ path }: TemporaryFolder, cluster: string, fields: object) {
     super();
     this.#clusterId = cluster.repeat(32);
-    const settings = parseBackupSettings(fileWith(fields), {});
+    const settings = parseBackupSettings(sourceOf(fileWith(fields), {}));
     this.storage = new FaultyFolder({ type: "file", folder: path, name: "db" }, {
       nodeId: "1",
       fileSystem: new DenoFileSystem(),
@@ -266,6 +267,6 @@ Deno.test("parseBackupSettings() rejects invalid retention", () => {
     ),
   ] as const;
   for (const [fields, reason] of cases) {
-    throws(() => parseBackupSettings(fileWith(fields), {}), reason);
+    throws(() => parseBackupSettings(sourceOf(fileWith(fields), {})), reason);
   }
 });

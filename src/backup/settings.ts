@@ -6,12 +6,15 @@ import { parseDuration } from "../base/duration.ts";
 import {
   asJsonFields,
   booleanField,
+  durationField,
   InvalidSettingsError,
   type JsonFields,
-  parseSettingsOrFail,
-  parseSettingsText,
+  parseSettings,
+  type SettingsFile,
+  type SettingsSource,
   stringField,
-} from "../base/settings_text.ts";
+  withKnownKeys,
+} from "../base/settings_file.ts";
 
 /** The contents of the `--auto-backup` file. */
 export interface BackupSettings {
@@ -91,19 +94,46 @@ export interface FolderSettings {
 
 type Environment = Readonly<Record<string, string>>;
 
+/** The keys of both files: one file may serve both flags. */
+const KEYS = [
+  "version",
+  "type",
+  "sub",
+  "interval",
+  "timestamp",
+  "no_compress",
+  "vacuum",
+  "retention",
+  "timeout",
+  "continue_on_failure",
+];
+const S3_KEYS = [
+  "endpoint",
+  "region",
+  "access_key_id",
+  "secret_access_key",
+  "bucket",
+  "path",
+  "force_path_style",
+];
+const GCS_KEYS = ["endpoint", "project_id", "bucket", "name", "credentials_path"];
+
 const VERSION = 1;
-const TIMEOUT_DEFAULT = "10m";
+const TIMEOUT_MS_DEFAULT = 600_000;
 /** Stays below the longest delay that a timer supports, which is less than a month. */
 const TIMEOUT_MS_MAX = 14 * 86_400_000;
 
 /** @throws {FatalError} (status 1) that names the invalid field. */
-export function parseBackupSettings(text: string, environment: Environment): BackupSettings {
-  return parseSettingsOrFail("the file of -auto-backup", () => {
-    const file = fileOf(text, environment);
-    const intervalMs = parseDuration(stringField(file, "interval")) ?? 0;
-    if (!(intervalMs > 0)) throw new InvalidSettingsError("interval must be a duration such as 5m");
+export function parseBackupSettings(source: SettingsSource): BackupSettings {
+  return parseSettings(source, (parsed) => {
+    const file = fileOf(parsed);
+    const intervalMs = durationField(file, "interval") ?? 0;
+    // A bare number counts nanoseconds, so 300 is a mistake.
+    if (!(intervalMs >= (typeof file.interval === "number" ? 1 : Number.MIN_VALUE))) {
+      throw new InvalidSettingsError("interval must be a duration such as 5m");
+    }
     const timestamp = booleanField(file, "timestamp");
-    const storage = storageOf(file, environment);
+    const storage = storageOf(file, parsed, source.environment ?? {});
     // With a timestamp prefix, even an empty name gives a valid object key.
     if (!timestamp) assertNamed(storage);
     const retention = retentionOf(file);
@@ -122,15 +152,15 @@ export function parseBackupSettings(text: string, environment: Environment): Bac
 }
 
 /** @throws {FatalError} (status 1) that names the invalid field. */
-export function parseRestoreSettings(text: string, environment: Environment): RestoreSettings {
-  return parseSettingsOrFail("the file of -auto-restore", () => {
-    const file = fileOf(text, environment);
-    const timeoutMs = parseDuration(stringField(file, "timeout") || TIMEOUT_DEFAULT) ?? 0;
+export function parseRestoreSettings(source: SettingsSource): RestoreSettings {
+  return parseSettings(source, (parsed) => {
+    const file = fileOf(parsed);
+    const timeoutMs = durationField(file, "timeout") ?? TIMEOUT_MS_DEFAULT;
     if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX)) {
       throw new InvalidSettingsError("timeout must be a duration such as 30m, at most two weeks");
     }
     const continuesOnFailure = booleanField(file, "continue_on_failure");
-    const storage = storageOf(file, environment);
+    const storage = storageOf(file, parsed, source.environment ?? {});
     assertNamed(storage);
     return { timeoutMs, continuesOnFailure, storage };
   });
@@ -141,11 +171,10 @@ export function backupName(storage: StorageSettings): string {
   return storage.type === "file" ? storage.name : storage.path.replace(/^.*\//, "");
 }
 
-function fileOf(text: string, environment: Environment): JsonFields {
-  const parsed = parseSettingsText(text, environment);
-  if (parsed === undefined) throw new InvalidSettingsError("it is not valid JSON");
-  const file = asJsonFields(parsed, "the file");
-  if (file.version !== VERSION) throw new InvalidSettingsError("version must be 1");
+function fileOf({ json, fields }: SettingsFile): JsonFields {
+  const file = fields(json, "the file", KEYS);
+  // rqlite reads a missing version as 0, and accepts it.
+  if ((file.version || VERSION) !== VERSION) throw new InvalidSettingsError("version must be 1");
   return file;
 }
 
@@ -159,9 +188,9 @@ function assertNamed(storage: StorageSettings): void {
 /** Unknown fields are rejected: ignoring a misspelled rule would delete what it is meant to keep. */
 function retentionOf(file: JsonFields): RetentionSettings | undefined {
   if (file.retention === undefined || file.retention === null) return undefined;
-  const { keep_last: keepLast, keep_within: within, ...others } = asJsonFields(
-    file.retention,
-    "retention",
+  const { keep_last: keepLast, keep_within: within, ...others } = withKnownKeys(
+    asJsonFields(file.retention, "retention"),
+    ["keep_last", "keep_within"],
   );
   const [unknown] = Object.keys(others);
   if (unknown !== undefined || (keepLast === undefined && within === undefined)) {
@@ -181,14 +210,18 @@ function retentionOf(file: JsonFields): RetentionSettings | undefined {
   return { keepLast, keepWithinMs };
 }
 
-function storageOf(file: JsonFields, environment: Environment): StorageSettings {
+function storageOf(
+  file: JsonFields,
+  { fields }: SettingsFile,
+  environment: Environment,
+): StorageSettings {
   const type = stringField(file, "type");
-  const sub = asJsonFields(file.sub, "sub");
-  if (type === "s3") return s3Of(sub, environment);
-  if (type === "gcs") return gcsOf(sub);
+  if (type === "s3") return s3Of(fields(file.sub, "sub", S3_KEYS), environment);
+  if (type === "gcs") return gcsOf(fields(file.sub, "sub", GCS_KEYS));
   if (type !== "file") {
     throw new InvalidSettingsError(`type must be s3, gcs or file, not ${JSON.stringify(type)}`);
   }
+  const sub = fields(file.sub, "sub", ["dir", "name"]);
   const [folder, name] = [requiredText(sub, "dir"), requiredText(sub, "name")];
   if (!folder.startsWith("/")) throw new InvalidSettingsError("sub.dir must be an absolute path");
   if (name.includes("/") || name.startsWith(".")) {

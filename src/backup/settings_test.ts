@@ -3,6 +3,7 @@
  */
 import { deepStrictEqual, doesNotMatch, throws } from "node:assert/strict";
 import { parseBackupSettings, parseRestoreSettings } from "./settings.ts";
+import { sourceOf } from "./testing/settings_source.ts";
 
 const ENVIRONMENT = { KEY: "AKIA", SECRET: 'a"b\\', BUCKET: "backups" };
 
@@ -23,7 +24,7 @@ const S3 = `{
 }`;
 
 Deno.test("parseBackupSettings() reads rqlite's files, and expands environment variables", () => {
-  deepStrictEqual(parseBackupSettings(S3, ENVIRONMENT), {
+  deepStrictEqual(parseBackupSettings(sourceOf(S3, ENVIRONMENT)), {
     intervalMs: 300_000,
     compress: true,
     vacuum: false,
@@ -41,7 +42,7 @@ Deno.test("parseBackupSettings() reads rqlite's files, and expands environment v
   });
   const file = '{"version":1,"type":"file","interval":"1s","no_compress":true,"vacuum":true,' +
     '"sub":{"dir":"/backups","name":"db.sqlite"}}';
-  deepStrictEqual(parseBackupSettings(file, {}), {
+  deepStrictEqual(parseBackupSettings(sourceOf(file, {})), {
     intervalMs: 1000,
     compress: false,
     vacuum: true,
@@ -53,7 +54,9 @@ Deno.test("parseBackupSettings() reads rqlite's files, and expands environment v
 Deno.test("parseBackupSettings() uses the environment's session token only with the environment's key", () => {
   const role = { AWS_ACCESS_KEY_ID: "ROLE", AWS_SECRET_ACCESS_KEY: "a", AWS_SESSION_TOKEN: "b" };
   const tokenFor = (key: string): unknown => {
-    const { storage } = parseBackupSettings(S3.replace("$KEY", key), { ...ENVIRONMENT, ...role });
+    const { storage } = parseBackupSettings(
+      sourceOf(S3.replace("$KEY", key), { ...ENVIRONMENT, ...role }),
+    );
     return storage.type === "s3" ? storage.keys?.sessionToken : "none";
   };
   deepStrictEqual(tokenFor("$KEY"), undefined);
@@ -65,7 +68,7 @@ Deno.test("parseRestoreSettings() takes from the AWS variables what the file lea
   const read = (members: object, environment: Record<string, string>): unknown => {
     const sub = { bucket: "b", path: "p", ...members };
     const text = JSON.stringify({ version: 1, type: "s3", sub });
-    const { storage } = parseRestoreSettings(text, environment);
+    const { storage } = parseRestoreSettings(sourceOf(text, environment));
     return storage.type === "s3" && [storage.region, storage.endpoint, storage.keys];
   };
   const general = { AWS_DEFAULT_REGION: "r3", AWS_ENDPOINT_URL: "http://e3" };
@@ -81,12 +84,12 @@ Deno.test("parseRestoreSettings() takes from the AWS variables what the file lea
 
 Deno.test("parseBackupSettings() reports invalid settings without revealing secrets", () => {
   const cases: [string, RegExp][] = [
-    [S3.replace(",", ""), /it is not valid JSON$/],
+    [S3.replace(",", ""), /invalid JSON at line 3, column 3: expected a comma or }$/],
     ["[]", /the file must be a JSON object$/],
     [S3.replace("1,", "2,"), /version must be 1$/],
     [S3.replace("5m", "0s"), /interval must be a duration such as 5m$/],
     [S3.replace('"s3"', '"ftp"'), /type must be s3, gcs or file, not "ftp"$/],
-    [S3.replace("$KEY", "$NONE"), /sub.access_key_id is missing; set both keys or neither$/],
+    [S3.replace("$KEY", ""), /sub.access_key_id is missing; set both keys or neither$/],
     [S3.replace("$BUCKET", ""), /sub.bucket is missing$/],
     [S3.replace('"eu-central-1"', "1"), /region must be a string$/],
     [S3.replace("storage.example", "a b"), /sub.endpoint must be a host or a URL, without a user$/],
@@ -97,40 +100,51 @@ Deno.test("parseBackupSettings() reports invalid settings without revealing secr
       doesNotMatch(error.message, /a"b/);
       return message.test(error.message);
     };
-    throws(() => parseBackupSettings(text, ENVIRONMENT), check, `${message}`);
+    throws(() => parseBackupSettings(sourceOf(text, ENVIRONMENT)), check, `${message}`);
   }
   const folder = S3.replace("/db.sqlite3.gz", "/");
   // With timestamps, a path that ends with a slash is valid.
-  deepStrictEqual(parseBackupSettings(folder, ENVIRONMENT).storage.type, "s3");
+  deepStrictEqual(parseBackupSettings(sourceOf(folder, ENVIRONMENT)).storage.type, "s3");
   const unnamed = /sub.path must end with the backup's name, not with a slash$/;
-  throws(() => parseBackupSettings(folder.replace("true", "false"), ENVIRONMENT), unnamed);
+  throws(
+    () => parseBackupSettings(sourceOf(folder.replace("true", "false"), ENVIRONMENT)),
+    unnamed,
+  );
   const file = (sub: object): string =>
     JSON.stringify({ version: 1, type: "file", interval: "1s", sub });
-  throws(() => parseBackupSettings(file({ dir: "a", name: "b" }), {}), /an absolute path$/);
-  throws(() => parseBackupSettings(file({ dir: "/a", name: "../b" }), {}), /a plain file name$/);
+  throws(
+    () => parseBackupSettings(sourceOf(file({ dir: "a", name: "b" }), {})),
+    /an absolute path$/,
+  );
+  throws(
+    () => parseBackupSettings(sourceOf(file({ dir: "/a", name: "../b" }), {})),
+    /a plain file name$/,
+  );
 });
 
 Deno.test("parseRestoreSettings() reads rqlite's files, and reports invalid settings", () => {
   const sub = { dir: "/backups", name: "db.gz" };
   const storage = { type: "file", folder: "/backups", name: "db.gz" };
   const read = (members: object): unknown =>
-    parseRestoreSettings(JSON.stringify({ version: 1, type: "file", sub, ...members }), {});
+    parseRestoreSettings(
+      sourceOf(JSON.stringify({ version: 1, type: "file", sub, ...members }), {}),
+    );
   deepStrictEqual(read({}), { timeoutMs: 600_000, continuesOnFailure: false, storage });
   deepStrictEqual(read({ timeout: "30s", continue_on_failure: true }), {
     timeoutMs: 30_000,
     continuesOnFailure: true,
     storage,
   });
-  deepStrictEqual(parseRestoreSettings(S3, ENVIRONMENT).storage.type, "s3");
+  deepStrictEqual(parseRestoreSettings(sourceOf(S3, ENVIRONMENT)).storage.type, "s3");
   const folder = S3.replace("/db.sqlite3.gz", "/");
   throws(
-    () => parseRestoreSettings(folder, ENVIRONMENT),
+    () => parseRestoreSettings(sourceOf(folder, ENVIRONMENT)),
     /sub.path must end with the backup's name/,
   );
   const reason = "timeout must be a duration such as 30m, at most two weeks";
   for (const timeout of ["0s", "soon", "337h"]) {
     throws(() => read({ timeout }), {
-      message: `Cannot use the file of -auto-restore: ${reason}`,
+      message: `Cannot use backup.json: ${reason}`,
     });
   }
 });

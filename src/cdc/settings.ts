@@ -2,16 +2,18 @@
  * Parses the `--cdc-config` file, in rqlite's format: the endpoint, the filter and the retry policy
  * for change events.
  */
-import { parseDuration } from "../base/duration.ts";
+import { AssertionError } from "../base/assert.ts";
+import { formatDuration } from "../base/duration.ts";
 import {
-  asJsonFields,
   booleanField,
+  durationField,
   InvalidSettingsError,
   type JsonFields,
-  parseSettingsOrFail,
-  parseSettingsText,
+  parseSettings,
+  type SettingsFile,
+  type SettingsSource,
   stringField,
-} from "../base/settings_text.ts";
+} from "../base/settings_file.ts";
 import { tableFilterError } from "../command/table_filter.ts";
 
 /** The endpoint value that writes events to standard output. */
@@ -58,7 +60,8 @@ export interface FeedTls {
   readonly isUnverified: boolean;
 }
 
-const KNOWN: ReadonlySet<string> = new Set([
+const TLS_KEYS = ["ca_cert_file", "cert_file", "key_file", "server_name", "insecure_skip_verify"];
+const KEYS = [
   "endpoint",
   "service_id",
   "row_ids_only",
@@ -72,10 +75,12 @@ const KNOWN: ReadonlySet<string> = new Set([
   "transmit_retry_policy",
   "transmit_min_backoff",
   "transmit_max_backoff",
-]);
+];
 
-/** rqlite has used two names for each policy. */
-const POLICIES: ReadonlyMap<string, "linear" | "exponential"> = new Map([
+/** rqlite has used two names and a number for each policy. */
+const POLICIES = new Map<unknown, "linear" | "exponential">([
+  [0, "linear"],
+  [1, "exponential"],
   ["", "linear"],
   ["linear", "linear"],
   ["LinearRetryPolicy", "linear"],
@@ -88,42 +93,45 @@ export function isEndpoint(flag: string): boolean {
   return flag === STDOUT || /^https?:/i.test(flag);
 }
 
-/** Parses the file's text. @throws {FatalError} (status 1) that names the invalid field. */
-export function parseFeedSettings(
-  text: string,
-  environment: Readonly<Record<string, string>>,
-): FeedSettings {
-  return readFeedSettings(parseSettingsText(text, environment));
+/** @throws {FatalError} that names the invalid field. */
+export function parseFeedSettings(source: SettingsSource): FeedSettings {
+  return parseSettings(source, settingsOf);
 }
 
-/** Like `parseFeedSettings`, for JSON that is already parsed. */
-export function readFeedSettings(json: unknown): FeedSettings {
-  return parseSettingsOrFail("-cdc-config", () => settingsOf(json));
+/** The settings of a file with just these fields. Variables are not expanded. */
+export function readFeedSettings(fields: JsonFields): FeedSettings {
+  const content = JSON.stringify(fields);
+  return parseFeedSettings({
+    subject: "-cdc-config",
+    content,
+    warn: (text) => {
+      throw new AssertionError(text);
+    },
+  });
 }
 
-function settingsOf(json: unknown): FeedSettings {
-  const file = asJsonFields(json, "the file");
-  const unknown = Object.keys(file).find((name) => !KNOWN.has(name));
-  if (unknown !== undefined) throw new InvalidSettingsError(`unknown field ${unknown}`);
-  const policy = POLICIES.get(stringField(file, "transmit_retry_policy"));
+function settingsOf({ json, fields }: SettingsFile): FeedSettings {
+  const file = fields(json, "the file", KEYS);
+  const policy = POLICIES.get(file.transmit_retry_policy ?? "");
   if (policy === undefined) {
     throw new InvalidSettingsError("transmit_retry_policy must be linear or exponential");
   }
-  const backoffMsMin = durationOf(file, "transmit_min_backoff", "1s");
-  const backoffMsMax = durationOf(file, "transmit_max_backoff", "30s");
+  const backoffMsMin = durationOf(file, "transmit_min_backoff", 1000);
+  const backoffMsMax = durationOf(file, "transmit_max_backoff", 30_000);
   return {
     endpoint: checkEndpoint(stringField(file, "endpoint")),
     serviceId: stringField(file, "service_id"),
     rowIdsOnly: booleanField(file, "row_ids_only"),
     tableFilter: checkFilter(stringField(file, "table_filter")),
-    batchCountMax: countOf(file, "max_batch_size", { initial: 100, min: 1 }),
-    batchDelayMs: durationOf(file, "max_batch_delay", "200ms"),
-    deliveredIntervalMs: durationOf(file, "high_watermark_interval", "1s"),
-    timeoutMs: durationOf(file, "transmit_timeout", "5s"),
+    // As in rqlite, 0 selects the default.
+    batchCountMax: countOf(file, "max_batch_size", { initial: 100, min: 0 }) || 100,
+    batchDelayMs: durationOf(file, "max_batch_delay", 200),
+    deliveredIntervalMs: durationOf(file, "high_watermark_interval", 1000),
+    timeoutMs: durationOf(file, "transmit_timeout", 5000),
     retriesMax: countOf(file, "transmit_max_retries", { initial: Infinity, min: 0 }),
     backoffMsMin,
     backoffMsMax: policy === "linear" ? backoffMsMin : Math.max(backoffMsMin, backoffMsMax),
-    tls: tlsOf(asJsonFields(file.tls ?? {}, "tls")),
+    tls: tlsOf(fields(file.tls ?? {}, "tls", TLS_KEYS)),
   };
 }
 
@@ -167,10 +175,14 @@ function tlsOf(tls: JsonFields): FeedTls {
   return settings;
 }
 
-function durationOf(fields: JsonFields, name: string, initial: string): number {
-  const durationMs = parseDuration(stringField(fields, name) || initial) ?? 0;
+function durationOf(fields: JsonFields, name: string, initialMs: number): number {
+  const durationMs = durationField(fields, name) ?? initialMs;
   if (!(durationMs >= 1 && durationMs <= DURATION_MS_MAX)) {
-    throw new InvalidSettingsError(`${name} must be a duration such as ${initial}, up to 10m`);
+    throw new InvalidSettingsError(
+      `${name} must be a duration such as "${
+        formatDuration(initialMs)
+      }" or a number of nanoseconds, from 1ms up to 10m`,
+    );
   }
   return durationMs;
 }

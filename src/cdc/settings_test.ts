@@ -1,5 +1,10 @@
-import { deepStrictEqual, throws } from "node:assert/strict";
+import { deepStrictEqual, fail, throws } from "node:assert/strict";
+import type { SettingsSource } from "../base/settings_file.ts";
 import { isEndpoint, parseFeedSettings } from "./settings.ts";
+
+function sourceOf(content: string, environment: Record<string, string>): SettingsSource {
+  return { subject: "cdc.json", content, environment, warn: fail };
+}
 
 const NO_TLS = {
   caPath: undefined,
@@ -16,7 +21,7 @@ Deno.test("parseFeedSettings() reads rqlite's file, and expands environment vari
     "max_batch_size": 5, "max_batch_delay": "50ms", "high_watermark_interval": "2s",
     "transmit_timeout": "3s", "transmit_max_retries": 0, "transmit_min_backoff": "100ms",
     "transmit_retry_policy": "ExponentialRetryPolicy", "transmit_max_backoff": "5s"}`;
-  deepStrictEqual(parseFeedSettings(text, { TOKEN: "secret" }), {
+  deepStrictEqual(parseFeedSettings(sourceOf(text, { TOKEN: "secret" })), {
     endpoint: "https://host/secret",
     serviceId: "s",
     rowIdsOnly: true,
@@ -39,10 +44,10 @@ Deno.test("parseFeedSettings() reads rqlite's file, and expands environment vari
 });
 
 Deno.test("parseFeedSettings() requires only an endpoint, and retries forever by default", () => {
-  const { retriesMax, backoffMsMin, backoffMsMax, tls } = parseFeedSettings(
+  const { retriesMax, backoffMsMin, backoffMsMax, tls } = parseFeedSettings(sourceOf(
     '{"endpoint": "stdout"}',
     {},
-  );
+  ));
   deepStrictEqual([retriesMax, backoffMsMin, backoffMsMax, tls], [Infinity, 1000, 1000, NO_TLS]);
 });
 
@@ -52,9 +57,8 @@ const REFUSED: readonly (readonly [members: string, reason: RegExp])[] = [
     '"endpoint": "http://a:%@b"',
     /: a % in the endpoint's user name or password must be written as %25$/,
   ],
-  ['"endpoint": "stdout", "table": "a"', /: unknown field table$/],
   ['"endpoint": "stdout", "table_filter": "("', /: table_filter: .*missing closing/],
-  ['"endpoint": "stdout", "max_batch_size": 0', /: max_batch_size must be a whole number of at/],
+  ['"endpoint": "stdout", "max_batch_size": 1.5', /: max_batch_size must be a whole number of at/],
   ['"endpoint": "stdout", "max_batch_delay": "1"', /: max_batch_delay must be a duration such as/],
   [
     '"endpoint": "stdout", "high_watermark_interval": "2h"',
@@ -69,9 +73,9 @@ const REFUSED: readonly (readonly [members: string, reason: RegExp])[] = [
 
 Deno.test("parseFeedSettings() names the invalid field", () => {
   for (const [members, reason] of REFUSED) {
-    throws(() => parseFeedSettings(`{${members}}`, {}), reason);
+    throws(() => parseFeedSettings(sourceOf(`{${members}}`, {})), reason);
   }
-  throws(() => parseFeedSettings("endpoint", {}), /: the file must be a JSON object$/);
+  throws(() => parseFeedSettings(sourceOf("[]", {})), /: the file must be a JSON object$/);
 });
 
 Deno.test("isEndpoint() distinguishes a URL from a file path", () => {

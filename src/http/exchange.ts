@@ -13,7 +13,7 @@ import type { RequestOptions } from "./request/query_string.ts";
  * (server/nodejs_request.ts). Header names must be passed in lower case.
  */
 export interface ClientRequest
-  extends Pick<Request, "method" | "url" | "signal" | "body" | "text" | "bytes"> {
+  extends Pick<Request, "method" | "url" | "signal" | "body" | "bytes"> {
   readonly headers: Pick<Headers, "get" | "has">;
 }
 

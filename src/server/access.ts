@@ -10,6 +10,7 @@ import { FatalError } from "../base/errors.ts";
 import type { MemberRow } from "../command/member_table.ts";
 import type { Config } from "../config/config.ts";
 import type { WriteAuthorizer } from "../node/database.ts";
+import type { Logger } from "../telemetry/logger.ts";
 import type { ForwardRequest, JoinRequest, PeerRequest } from "../transport/rpc/peer_calls.ts";
 
 /** The permissions that each administrative request needs, and the error without them. */
@@ -99,11 +100,11 @@ export class Access {
 }
 
 /** Reads the `--auth` file, if any. @throws {FatalError} (1) naming the file and the position. */
-export async function loadAccess({ http, cluster }: Config): Promise<Access> {
+export async function loadAccess({ http, cluster }: Config, logger: Logger): Promise<Access> {
   const path = http.usersPath;
   const users = path === undefined
     ? undefined
-    : new Users(parseUsers(decodeUsers(await read(path), path), path));
+    : new Users(parseUsers(decodeUsers(await read(path), path), path, (text) => logger.warn(text)));
   return new Access(users, cluster);
 }
 

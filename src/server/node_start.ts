@@ -209,14 +209,14 @@ export class NodeStart {
    * or sets `#winner` to the node that does.
    */
   async #maybeRecover(): Promise<void> {
-    const { config, clock } = this.#parts;
+    const { config, clock, logger } = this.#parts;
     const fileSystem = this.#fileSystem;
     const path = config.dataDirectory;
     if (await fileSystem.exists(joinPath(path, "recovery"))) {
       await this.#withDirectoryLock(() => finishRecovery({ path, fileSystem, clock }));
     }
     this.#winner = await readWinner(fileSystem, path);
-    const peers = await readPeersFile(fileSystem, path);
+    const peers = await readPeersFile(fileSystem, path, (text) => logger.warn(text));
     if (peers !== undefined) await this.#recover(peers);
   }
 

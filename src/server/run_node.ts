@@ -86,7 +86,7 @@ async function runUntilStopped(
   manager: ServiceManager,
 ): Promise<number> {
   await assertNoFile(config.dataDirectory);
-  const access = await loadAccess(config);
+  const access = await loadAccess(config, logger);
   const tls = await loadHttpTls(config);
   if (tls !== undefined || config.cluster.tls !== undefined) {
     // Imported lazily: only TLS needs it.

@@ -188,7 +188,7 @@ Deno.test("an unusable certificate fails startup with a one-sentence error", asy
     "fatal: Cannot use /key.pem: it does not match the certificate /cert.pem\n",
   );
   Deno.writeTextFileSync(key, "x");
-  match(await start(), /^fatal: Cannot use \/key.pem: not a PEM file of the expected type.*\n$/);
+  match(await start(), /^fatal: Cannot use \/key.pem: not a PEM file: it has no line.*\n$/);
   Deno.removeSync(key);
   match(await start(), /^fatal: Cannot read \/key.pem: No such file.*\n$/);
   folder.write(makeSigned(-1));

@@ -101,7 +101,10 @@ Deno.test("dust cert uses another tool's CA, and no certificate outlives it", as
   useAuthority(20);
   match(await refusal(), /is from another CA; to replace it: dust cert --renew /);
   Deno.writeTextFileSync(`${folder.path}/ca-key.pem`, "");
-  match(await refusal(), /ca-key.pem: it is not a PEM file with an unencrypted private key\n$/);
+  match(
+    await refusal(),
+    /ca-key.pem: not a PEM file: it has no line -----BEGIN PRIVATE KEY-----\n$/,
+  );
   Deno.removeSync(`${folder.path}/ca-key.pem`);
   match(await refusal(), /has certificates, but .*ca-key.pem is missing; /);
 });

@@ -376,7 +376,7 @@ Deno.test("dust shell names the file in its options that it cannot use", async (
   for (
     const [args, said] of [
       [["-c", "/none.pem"], /^ERR! Cannot read certificates and keys: .*none\.pem'\n$/],
-      [["-d", "main.ts", "-k", "main.ts"], /^ERR! Cannot use main\.ts and main\.ts: No cert.*\n$/],
+      [["-d", "main.ts", "-k", "main.ts"], /^ERR! Cannot use main\.ts: not a PEM file.*\n$/],
     ] as const
   ) {
     const { code, stderr } = await runShell(args, []);

@@ -92,7 +92,7 @@ Deno.test("dust user leaves a file that it cannot read as it is, and quotes no p
     const [content, reason] of [
       [UTF8.encode('[{"username": "a", "password": secret}]'), /invalid JSON/],
       [UTF8.encode('[{"username": "a", "password": "secret"}]'), /"perms" is missing/],
-      [Uint8Array.of(0xff, 0xfe, 0x5b, 0), /not UTF-8/],
+      [Uint8Array.of(0x5b, 0xeb, 0x5d), /not UTF-8/],
     ] as const
   ) {
     Deno.writeFileSync(file.path, content);

@@ -112,5 +112,5 @@ Deno.test("a node refuses to start with an unusable backup configuration file", 
   await Deno.writeTextFile(settings, '{"version": 1, "type": "ftp", "interval": "1m", "sub": {}}');
   const { code, stderr } = await dust("serve", "--auto-backup", settings, folder.file("data"));
   ok(code === 1, stderr);
-  match(stderr, /Cannot use the file of -auto-backup: type must be s3, gcs or file/);
+  match(stderr, /Cannot use \S+ of -auto-backup: type must be s3, gcs or file/);
 });

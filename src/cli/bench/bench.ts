@@ -2,6 +2,8 @@
  * `dust bench`: creates a table on a running node, generates load and prints the results, as a
  * table or (with --json) as one line of JSON. The exit status is 1 if no request succeeded.
  */
+import { InvalidPemError } from "../../base/pem.ts";
+import { readPemSync } from "../../os/deno_pem_file.ts";
 import { formatAuthorization } from "../../auth/credentials.ts";
 import { choiceFlag, countFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import { formatFlags } from "../../config/flag_help.ts";
@@ -201,8 +203,9 @@ function workloadOf(values: Values): Workload {
 
 function tlsOf({ "ca-cert": path }: Values): BenchTls {
   try {
-    return { caCerts: path === "" ? [] : [Deno.readTextFileSync(path)] };
+    return { caCerts: path === "" ? [] : [readPemSync(path, "certificate")] };
   } catch (error) {
+    if (error instanceof InvalidPemError) throw new BenchError(error.message);
     if (!(error instanceof Error)) throw error;
     throw new BenchError(`Cannot read ${path}: ${error.message}`);
   }

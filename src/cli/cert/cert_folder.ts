@@ -11,6 +11,7 @@
  * The caller holds the lock of DIR.
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
+import { extractPem, InvalidPemError, type PemKind } from "../../base/pem.ts";
 import { FatalError } from "../../base/errors.ts";
 import { CERTIFICATE_FILES } from "../../config/certificate_folder.ts";
 import { parentPath } from "../../os/files/file_system.ts";
@@ -22,7 +23,6 @@ import type { KeyPair } from "./signing_worker.ts";
 export const CA_KEY_FILE = "ca-key.pem";
 
 const PUBLIC_MODE = 0o644;
-const PEM_KEY = /-----BEGIN (\w+ )?PRIVATE KEY-----[^-]+-----END (\w+ )?PRIVATE KEY-----/;
 
 export interface Authority extends KeyPair {
   /** The content of ca.pem. */
@@ -111,27 +111,27 @@ function certificateOfKey(
   const key = createPrivateKey(readKey(keyPath));
   const found = parse(
     certificatePath,
-    "certificates",
+    "certificate",
     (text) => certificatesIn(text).find((each) => each.checkPrivateKey(key)),
   );
   if (found !== undefined) return `${found.toString().trim()}\n`;
   throw new FatalError(1, `Cannot use ${certificatePath}: it has no certificate for ${keyPath}`);
 }
 
-/** Returns only the key: Deno's parser rejects a file that holds anything else. */
 function readKey(path: string): string {
-  return parse(path, "an unencrypted private key", (text) => {
-    const key = createPrivateKey(PEM_KEY.exec(text)?.[0] ?? text);
+  return parse(path, "private key", (text) => {
+    const key = createPrivateKey(text);
     return key.export({ type: "pkcs8", format: "pem" }).toString();
   });
 }
 
-function parse<Content>(path: string, kind: string, parser: (text: string) => Content): Content {
-  const text = read(path);
+function parse<Content>(path: string, kind: PemKind, parser: (text: string) => Content): Content {
+  const bytes = attempt(`read ${path}`, () => Deno.readFileSync(path));
   try {
-    return parser(text);
+    return parser(extractPem(bytes, kind));
   } catch (cause) {
-    throw new FatalError(1, `Cannot use ${path}: it is not a PEM file with ${kind}`, { cause });
+    const reason = cause instanceof InvalidPemError ? cause.message : `its ${kind} is damaged`;
+    throw new FatalError(1, `Cannot use ${path}: ${reason}`, { cause });
   }
 }
 

@@ -5,6 +5,8 @@
  * Invariant: a request is retried on another node only if connecting failed, so a write is never
  * executed twice. If a response is lost, the error says that the write may still take effect.
  */
+import { InvalidPemError } from "../../base/pem.ts";
+import { readPemSync } from "../../os/deno_pem_file.ts";
 import { formatAuthorization } from "../../auth/credentials.ts";
 import { ClientError } from "./client_error.ts";
 import type { ConnectionOptions } from "./connection_options.ts";
@@ -59,13 +61,15 @@ export function createClient(options: ConnectionOptions): NodeClient | string {
     const http = Deno.createHttpClient({
       poolMaxIdlePerHost: 0,
       http2: false,
-      ...(caFile === undefined ? {} : { caCerts: [Deno.readTextFileSync(caFile)] }),
-      ...(certificateFile === undefined || keyFile === undefined
-        ? {}
-        : { cert: Deno.readTextFileSync(certificateFile), key: Deno.readTextFileSync(keyFile) }),
+      ...(caFile === undefined ? {} : { caCerts: [readPemSync(caFile, "certificate")] }),
+      ...(certificateFile === undefined || keyFile === undefined ? {} : {
+        cert: readPemSync(certificateFile, "certificate"),
+        key: readPemSync(keyFile, "private key"),
+      }),
     });
     return new NodeClient(options, http);
   } catch (error) {
+    if (error instanceof InvalidPemError) return error.message;
     if (error instanceof Deno.errors.InvalidData) {
       return `Cannot use ${certificateFile} and ${keyFile}: ${error.message}`;
     }

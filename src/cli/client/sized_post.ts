@@ -8,6 +8,8 @@ import { request as plainRequest } from "node:http";
 import { request as secureRequest } from "node:https";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
+import { type PemKind } from "../../base/pem.ts";
+import { readPemSync } from "../../os/deno_pem_file.ts";
 import type { ConnectionOptions } from "./connection_options.ts";
 
 export interface SizedPost {
@@ -25,10 +27,11 @@ export function postSized(
 ): Promise<Response> {
   const { promise, resolve, reject } = Promise.withResolvers<Response>();
   const isSecure = url.startsWith("https:");
-  const pem = (path: string | undefined): string | undefined => path && Deno.readTextFileSync(path);
+  const pem = (path: string | undefined, kind: PemKind = "certificate"): string | undefined =>
+    path && readPemSync(path, kind);
   const request = (isSecure ? secureRequest : plainRequest)(url, {
     ...{ method: "POST", agent: false, signal },
-    ...{ ca: pem(caFile), cert: pem(certificateFile), key: pem(keyFile) },
+    ...{ ca: pem(caFile), cert: pem(certificateFile), key: pem(keyFile, "private key") },
     headers: { ...headers, "content-length": sizeBytes },
   });
   let isConnected = false;

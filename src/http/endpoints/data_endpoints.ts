@@ -85,7 +85,7 @@ export class DataEndpoints {
       });
       return this.#dataResponses.respond(exchange, result);
     } catch (error) {
-      return this.#dataResponses.respondWithError(exchange, error);
+      return this.#dataResponses.respondWithError(exchange, error, body.text);
     } finally {
       this.#bodies.release(body.sizeBytes);
       this.#recordLatency("execute", exchange);
@@ -137,7 +137,7 @@ export class DataEndpoints {
         .map((text) => `{"original":${text},"rewritten":${text}}`);
       return this.#dataResponses.envelope(exchange, { results: `[${results.join()}]` });
     } catch (error) {
-      return this.#dataResponses.respondWithError(exchange, error);
+      return this.#dataResponses.respondWithError(exchange, error, body.text);
     }
   }
 
@@ -195,7 +195,7 @@ export class DataEndpoints {
       return redirected ??
         this.#dataResponses.respond(exchange, await this.#database[endpoint](query));
     } catch (error) {
-      return this.#dataResponses.respondWithError(exchange, error);
+      return this.#dataResponses.respondWithError(exchange, error, read.text);
     } finally {
       watch.end();
       this.#bodies.release(read.sizeBytes);

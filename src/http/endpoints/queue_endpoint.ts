@@ -39,7 +39,7 @@ export class QueueEndpoint {
     try {
       return await this.#enqueue(exchange, body.text);
     } catch (error) {
-      return dataResponses.respondWithError(exchange, error);
+      return dataResponses.respondWithError(exchange, error, body.text);
     } finally {
       bodies.release(body.sizeBytes);
       counters.recordLatency("execute", clock.monotonicMs() - exchange.startedMs);

@@ -4,11 +4,13 @@
  * Invariant: `#heldBytes` is the sum over all unreleased bodies of the Content-Length (small
  * bodies) or the bytes received so far (others).
  *
- * Invalid UTF-8 becomes U+FFFD, as in rqlite's JSON decoding.
+ * A text body that is not UTF-8 is rejected: decoding it would store U+FFFD in place of the data.
  */
+import { isUtf8 } from "node:buffer";
 import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
-import { type BodyText, decodeBody } from "../../command/request.ts";
+import { invalidUtf8Offset } from "../../base/text_encoding.ts";
+import type { BodyText } from "../../command/request.ts";
 import type { DelayedCalls } from "../server/delayed_calls.ts";
 import type { ClientRequest } from "../exchange.ts";
 import {
@@ -27,13 +29,15 @@ export interface ReadBody {
 }
 
 /** The parts of a request that `BodyReader` uses. */
-type BodySource = Pick<ClientRequest, "headers" | "text" | "body">;
+type BodySource = Pick<ClientRequest, "headers" | "bytes" | "body">;
 
 interface ReadOptions {
   /** Rejects a body whose truncation could not be detected. */
   readonly needsEnd: boolean;
   readonly keepsBytes: boolean;
 }
+
+const UTF8 = new TextDecoder("utf-8", { fatal: true });
 
 /** Reads the bodies of all requests, under shared limits. */
 export class BodyReader {
@@ -74,7 +78,8 @@ export class BodyReader {
   /**
    * Reads the whole body: as text if it is small, otherwise as bytes.
    * @throws {OperatingError} `too_large`; `overloaded` if the total of all bodies is too large or
-   *   the node is stopping; `canceled` if the client stalls; `bad_request` if it is malformed.
+   *   the node is stopping; `canceled` if the client stalls; `bad_request` if it is malformed or
+   *   not UTF-8.
    */
   read(request: BodySource): Promise<ReadBody> {
     return this.#read(request, { needsEnd: false, keepsBytes: false });
@@ -89,7 +94,7 @@ export class BodyReader {
       return Promise.reject(tooLarge(this.#bodyBytesMax));
     }
     const isSmall = header !== null && announcedBytes <= SMALL_BODY_BYTES_MAX;
-    if (isSmall && !options.keepsBytes) return this.#readAtOnce(request, announcedBytes);
+    if (isSmall && !options.keepsBytes) return this.#readAtOnce(request, announcedBytes, options);
     return this.#readChunks(this.#open(request, options), options);
   }
 
@@ -99,10 +104,10 @@ export class BodyReader {
    * fails to parse anyway, but a truncated `DELETE FROM t WHERE id = 1` can delete every row.
    */
   readComplete(request: ClientRequest): Promise<ReadBody> {
-    return this.#read(withLengthCheck(request), { needsEnd: true, keepsBytes: false });
+    return this.#read(request, { needsEnd: true, keepsBytes: false });
   }
 
-  /** Like `readComplete`, but does not decode a small body. */
+  /** Like `readComplete`, but for a binary body, which is not decoded. */
   readBytes(request: ClientRequest): Promise<ReadBody> {
     return this.#read(request, { needsEnd: true, keepsBytes: true });
   }
@@ -173,11 +178,15 @@ export class BodyReader {
   }
 
   /**
-   * Reads with `request.text()`, which is fastest but cannot be canceled: after a stall the read is
+   * Reads with `request.bytes()`, which is fastest but cannot be canceled: after a stall the read is
    * abandoned. Accessing `request.body` first would create a stream, which costs a sixth of a short
    * request.
    */
-  #readAtOnce(request: BodySource, sizeBytes: number): Promise<ReadBody> {
+  #readAtOnce(
+    request: BodySource,
+    sizeBytes: number,
+    { needsEnd }: ReadOptions,
+  ): Promise<ReadBody> {
     return new Promise((resolve, reject) => {
       this.#hold(sizeBytes, { bodyBytes: sizeBytes });
       const fail = (error: OperatingError): void => {
@@ -185,8 +194,14 @@ export class BodyReader {
         reject(this.#isStopping ? stopping(error) : error);
       };
       const stall = this.#stalls.add(() => fail(stalled()));
-      request.text().then((text) => {
-        if (this.#stalls.cancel(stall)) resolve({ text, sizeBytes });
+      request.bytes().then((bytes) => {
+        if (!this.#stalls.cancel(stall)) return;
+        if (needsEnd && bytes.length !== sizeBytes) {
+          return fail(unreadable(new Error("The body was truncated")));
+        }
+        const text = textOf(bytes);
+        if (text === undefined) fail(notUtf8(bytes));
+        else resolve({ text, sizeBytes });
       }, (error) => {
         if (this.#stalls.cancel(stall)) fail(unreadable(error));
       });
@@ -198,30 +213,15 @@ export class BodyReader {
       const { bytes, excess } = await this.collect(body, body.announcedBytes);
       const sizeBytes = bytes.length;
       if (excess === undefined) {
-        return { text: keepsBytes ? bytes : decodeIfSmall(bytes), sizeBytes };
+        const text = keepsBytes ? bytes : textOf(bytes);
+        if (text !== undefined) return { text, sizeBytes };
       }
       this.release(sizeBytes);
-      throw tooLarge(this.#bodyBytesMax);
+      throw excess === undefined ? notUtf8(bytes) : tooLarge(this.#bodyBytesMax);
     } finally {
       await body.close();
     }
   }
-}
-
-/** Wraps a request so that `text` fails if the body is shorter than its Content-Length. */
-function withLengthCheck(request: ClientRequest): BodySource {
-  return {
-    headers: request.headers,
-    text: async () => {
-      const bytes = await request.bytes();
-      const announcedBytes = Number.parseInt(request.headers.get("content-length") ?? "0", 10);
-      if (bytes.length !== announcedBytes) throw new Error("The body was truncated");
-      return decodeBody(bytes);
-    },
-    get body() {
-      return request.body;
-    },
-  };
 }
 
 /** Collects chunks in one growing buffer, which ends up exactly sized if the length is known. */
@@ -250,9 +250,24 @@ class ChunkBuffer {
   }
 }
 
-/** Decodes a small body to text, for consistency with bodies that are read in one call. */
-function decodeIfSmall(text: BodyText): BodyText {
-  return text.length <= SMALL_BODY_BYTES_MAX ? decodeBody(text) : text;
+/** Decodes a small body, and only validates a large one. Undefined if it is not UTF-8. */
+function textOf(bytes: Uint8Array<ArrayBuffer>): BodyText | undefined {
+  if (bytes.length > SMALL_BODY_BYTES_MAX) return isUtf8(bytes) ? bytes : undefined;
+  try {
+    return UTF8.decode(bytes);
+  } catch (error) {
+    if (error instanceof TypeError) return undefined;
+    throw error;
+  }
+}
+
+function notUtf8(bytes: Uint8Array): OperatingError {
+  return new OperatingError(
+    "bad_request",
+    `The request body is not UTF-8: invalid byte at offset ${
+      invalidUtf8Offset(bytes)
+    }; convert it to UTF-8`,
+  );
 }
 
 function tooLarge(bodyBytesMax: number): OperatingError {

@@ -56,9 +56,21 @@ Deno.test("BodyReader.read() accepts a Content-Length that a proxy has duplicate
   deepStrictEqual(body, { text: "[]", sizeBytes: 2 });
 });
 
-Deno.test("BodyReader.read() replaces invalid UTF-8 with U+FFFD", async () => {
-  const bytes = Uint8Array.of(0x61, 0xff, 0x62);
-  strictEqual((await reader().read(request(bytes))).text, "a\ufffdb");
+Deno.test("BodyReader.read() rejects invalid UTF-8 with its offset, and releases the body", async () => {
+  const bodies = reader();
+  for (const offset of [3, SMALL_BODY_BYTES_MAX + 1]) {
+    const bytes = new Uint8Array(offset + 2).fill(0x20).fill(0xeb, offset, offset + 1);
+    bytes.set(new TextEncoder().encode("\ufffd"));
+    for (
+      const headers of [{ "transfer-encoding": "chunked" }, { "content-length": `${bytes.length}` }]
+    ) {
+      const error = { code: "bad_request", message: new RegExp(`not UTF-8: .* offset ${offset};`) };
+      await rejects(bodies.read(request(bytes, headers)), error);
+      await rejects(bodies.readComplete(request(bytes, headers)), error);
+    }
+  }
+  strictEqual(bodies.heldBytes, 0);
+  strictEqual((await bodies.read(request("a\ufffdb"))).text, "a\ufffdb");
 });
 
 Deno.test("BodyReader.read() returns a large body as bytes, in an exactly sized buffer if the length is known", async () => {

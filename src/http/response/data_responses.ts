@@ -1,7 +1,8 @@
 /** The responses of the endpoints that run a client's SQL. */
 import { OperatingError } from "../../base/errors.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
-import type { DatabaseResponse, ReadLevel, RequestBody } from "../../command/request.ts";
+import type { BodyText, DatabaseResponse, ReadLevel, RequestBody } from "../../command/request.ts";
+import { bodyErrorDetail, ERROR_DETAIL_HEADER } from "./body_error_detail.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
 import { LongTexts, resultStream } from "./result_stream.ts";
@@ -79,13 +80,21 @@ export class DataResponses {
     return response;
   }
 
-  /** Builds the response to a request that failed. Rethrows anything but an OperatingError. */
-  respondWithError(exchange: Exchange, error: unknown): Response {
+  /**
+   * Builds the response to a request that failed. Rethrows anything but an OperatingError.
+   * @param body The request body, to explain why it is malformed.
+   */
+  respondWithError(exchange: Exchange, error: unknown, body?: BodyText): Response {
     if (!(error instanceof OperatingError)) throw error;
     if (error.code === "not_leader") this.#counters.add("leader_not_found");
     const result = dataErrorResponse(error);
-    if (result.kind === "text") return this.#responses.error(result);
-    return this.envelope(exchange, { results: "[]", error: result.message });
+    if (result.kind !== "text") {
+      return this.envelope(exchange, { results: "[]", error: result.message });
+    }
+    const response = this.#responses.error(result);
+    const detail = body === undefined ? undefined : bodyErrorDetail(error.message, body);
+    if (detail !== undefined) response.headers.append(ERROR_DETAIL_HEADER, detail);
+    return response;
   }
 
   /** Builds `{"results":...}` with its other members. */

@@ -7,9 +7,7 @@ import type { IncomingMessage } from "node:http";
 import type { Writable } from "node:stream";
 import type { ClientRequest } from "../exchange.ts";
 
-const UTF8 = new TextDecoder();
-
-/** The body can be read only once, through `text`, `bytes` or `body`. */
+/** The body can be read only once, through `bytes` or `body`. */
 export class NodejsRequest implements ClientRequest {
   readonly method: string;
   readonly url: string;
@@ -47,20 +45,14 @@ export class NodejsRequest implements ClientRequest {
   }
 
   bytes(): Promise<Uint8Array<ArrayBuffer>> {
-    return new Response(this.body).bytes();
-  }
-
-  text(): Promise<string> {
-    const { promise, resolve, reject } = Promise.withResolvers<string>();
+    const { promise, resolve, reject } = Promise.withResolvers<Uint8Array<ArrayBuffer>>();
     const chunks: Uint8Array[] = [];
     const incoming = this.#incoming;
     incoming.on("error", reject);
     if (incoming.destroyed) reject(new Error("The client has disconnected"));
     incoming.on("data", (chunk: Uint8Array) => chunks.push(chunk));
-    incoming.on("end", () => {
-      const [first] = chunks;
-      resolve(UTF8.decode(chunks.length === 1 ? first : Buffer.concat(chunks)));
-    });
+    // Copied: a pooled Buffer must not be transferred to another thread.
+    incoming.on("end", () => resolve(new Uint8Array(Buffer.concat(chunks))));
     return promise;
   }
 }

@@ -44,12 +44,21 @@ export async function readSmallFile(
   fileSystem: FileSystem,
   path: string,
 ): Promise<string | undefined> {
+  const bytes = await readSmallFileBytes(fileSystem, path);
+  return bytes && new TextDecoder().decode(bytes);
+}
+
+/** Like `readSmallFile`, without decoding. */
+export async function readSmallFileBytes(
+  fileSystem: FileSystem,
+  path: string,
+): Promise<Uint8Array | undefined> {
   if (!(await fileSystem.exists(path))) return undefined;
   const file = fileSystem.openSync(path, "read");
   try {
     const bytes = new Uint8Array(file.sizeSync());
     const size = file.readSync(bytes, 0);
-    return new TextDecoder().decode(bytes.subarray(0, size));
+    return bytes.subarray(0, size);
   } finally {
     file.close();
   }

@@ -1,6 +1,5 @@
 /** The main thread's end of the relay: passes the requests of one HTTP thread to `HttpApi`. */
 import { runInBackground } from "../../base/background.ts";
-import { decodeBody } from "../../command/request.ts";
 import type { Client, ClientRequest } from "../../http/exchange.ts";
 import type { HttpApi } from "../../http/http_api.ts";
 import { StreamedResponse } from "../../http/response/responses.ts";
@@ -107,10 +106,6 @@ class RelayedRequest implements ClientRequest {
 
   bytes(): Promise<Uint8Array<ArrayBuffer>> {
     return this.#thread.call("readBody", this.#id);
-  }
-
-  async text(): Promise<string> {
-    return decodeBody(await this.bytes());
   }
 
   abort(): void {

@@ -15,12 +15,17 @@
 import { assert } from "../../base/assert.ts";
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
+import {
+  InvalidSettingsError,
+  parseSettings,
+  type SettingsFile,
+} from "../../base/settings_file.ts";
 import { INCARNATION_BYTES } from "../../command/member_table.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import { type FileSystem, joinPath } from "../../os/files/file_system.ts";
-import { readSmallFile, replaceSmallFile } from "../../os/files/small_file.ts";
+import { readSmallFile, readSmallFileBytes, replaceSmallFile } from "../../os/files/small_file.ts";
 import { decodeGenesis } from "../../command/genesis.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import { createRecoveredState } from "../../state_machine/storage/recovered_state.ts";
@@ -68,33 +73,24 @@ export interface RecoveryOptions {
 export async function readPeersFile(
   fileSystem: FileSystem,
   dataDirectory: string,
+  warn: (message: string) => void = () => undefined,
 ): Promise<readonly ListedPeer[] | undefined> {
   const path = peersPath(dataDirectory);
-  const text = await readSmallFile(fileSystem, path);
-  if (text === undefined) return undefined;
-  const peers = parsePeers(text);
-  if (peers === undefined) {
-    throw new FatalError(1, `Cannot use ${path}: expected a list of {"id": ..., "address": ...}`);
-  }
-  return peers;
+  const content = await readSmallFileBytes(fileSystem, path);
+  return content && parseSettings({ subject: path, content, warn }, peersOf);
 }
 
-function parsePeers(text: string): readonly ListedPeer[] | undefined {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined;
-    throw error;
+function peersOf({ json, fields }: SettingsFile): readonly ListedPeer[] {
+  if (!Array.isArray(json) || json.length === 0) {
+    throw new InvalidSettingsError('expected a list of {"id": ..., "address": ...}');
   }
-  if (!Array.isArray(value) || value.length === 0) return undefined;
-  const peers: ListedPeer[] = [];
-  for (const each of value) {
-    const { id, address } = typeof each === "object" && each !== null ? each : {};
-    if (typeof id !== "string" || typeof address !== "string") return undefined;
-    peers.push({ id, address });
-  }
-  return peers;
+  return json.map((entry, at) => {
+    const place = `entry ${at + 1}`;
+    const { id, address } = fields(entry, place, ["id", "address", "non_voter"]);
+    if (typeof id === "string" && typeof address === "string") return { id, address };
+    const key = typeof id === "string" ? "address" : "id";
+    throw new InvalidSettingsError(`${place}: "${key}" must be a string, in double quotes`);
+  });
 }
 
 /** Exchanges log positions with the other listed nodes to determine the winner. */

@@ -24,8 +24,8 @@ import {
 } from "../../state_machine/storage/state_folders.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { storageFor } from "./backups.ts";
-import { readSettings } from "../../os/deno_settings_file.ts";
 import { EXPVAR } from "../../telemetry/expvar.ts";
+import { readSettingsSource } from "../../os/deno_settings_file.ts";
 
 /** The file name of the downloaded backup until it is fully loaded. */
 const FETCHED_NAME = "backup.sqlite";
@@ -54,8 +54,7 @@ export async function restoreBackup(
   path: string,
   { nodeId, clock, logger, ...target }: RestoreOptions,
 ): Promise<SnapshotPoint | undefined> {
-  const text = await readSettings(path, "-auto-restore");
-  const settings = parseRestoreSettings(text, Deno.env.toObject());
+  const settings = parseRestoreSettings(await readSettingsSource(path, "-auto-restore", logger));
   // Nothing else needs the disk yet, so no space is reserved.
   const tools = { nodeId, clock, logger, assertFreeSpace: () => undefined };
   const storage = await storageFor(settings.storage, tools);

@@ -11,7 +11,7 @@ import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { assertBackupSpace } from "../../state_machine/backup/backup_space.ts";
 import type { Logger } from "../../telemetry/logger.ts";
-import { readSettings } from "../../os/deno_settings_file.ts";
+import { readSettingsSource } from "../../os/deno_settings_file.ts";
 
 /** @throws {FatalError} (1) if the file at `path` is unreadable or invalid. */
 export async function openAutoBackup(
@@ -21,8 +21,9 @@ export async function openAutoBackup(
     readonly logger: Logger;
   },
 ): Promise<AutoBackup> {
-  const text = await readSettings(path, "-auto-backup");
-  const settings = parseBackupSettings(text, Deno.env.toObject());
+  const settings = parseBackupSettings(
+    await readSettingsSource(path, "-auto-backup", tools.logger),
+  );
   // The backup directory may be on the disk whose free space the log and the database need.
   const assertFreeSpace = (sizeBytes: number): void => assertBackupSpace(dataDirectory, sizeBytes);
   const storage = await storageFor(settings.storage, {
@@ -51,7 +52,11 @@ export async function storageFor(
     // Imported lazily: only GCS backups need them.
     const { parseServiceAccount } = await import("../../backup/gcs_credentials.ts");
     const { GcsStorage } = await import("../../backup/gcs_storage.ts");
-    const key = await readSettings(settings.credentialsPath, "sub.credentials_path");
+    const key = await readSettingsSource(
+      settings.credentialsPath,
+      "sub.credentials_path",
+      tools.logger,
+    );
     const account = parseServiceAccount(key);
     return new GcsStorage(settings, { ...tools, account, entropy: new DenoEntropy() });
   }

@@ -17,7 +17,7 @@ import type { Fetch } from "../../os/fetch.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { loadPem } from "../../transport/tls/pem_files.ts";
 import { tlsFetch } from "../../os/deno_tls_fetch.ts";
-import { readSettings } from "../../os/deno_settings_file.ts";
+import { readSettingsSource } from "../../os/deno_settings_file.ts";
 
 const FLAG = "-cdc-config";
 
@@ -28,7 +28,7 @@ export async function openChangeFeed(
 ): Promise<ChangeFeed> {
   const settings = isEndpoint(flag)
     ? readFeedSettings({ endpoint: flag })
-    : parseFeedSettings(await readSettings(flag, FLAG), Deno.env.toObject());
+    : parseFeedSettings(await readSettingsSource(flag, FLAG, tools.logger));
   return new ChangeFeed({ ...tools, settings, nodeId, destination: await destinationOf(settings) });
 }
 

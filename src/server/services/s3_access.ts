@@ -1,6 +1,7 @@
 /**
  * Builds the S3 storage for automatic backups and restore: its credentials, region and trusted CAs.
  */
+import { extractPem } from "../../base/pem.ts";
 import type { S3ClientOptions } from "../../backup/s3_client.ts";
 import { S3Storage } from "../../backup/s3_storage.ts";
 import type { S3Settings } from "../../backup/settings.ts";
@@ -61,8 +62,7 @@ async function trustOf(
 ): Promise<{ readonly ca: string | undefined; readonly fetch: Fetch }> {
   if (path === undefined) return { ca: undefined, fetch };
   try {
-    const ca = await Deno.readTextFile(path);
-    if (!ca.includes("-----BEGIN CERTIFICATE-----")) throw new Error("it has no PEM certificate");
+    const ca = extractPem(await Deno.readFile(path), "certificate");
     return { ca, fetch: await tlsFetch({ ca }) };
   } catch (error) {
     if (!(error instanceof Error)) throw error;

@@ -9,6 +9,7 @@ import { Buffer } from "node:buffer";
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { FatalError, messageOf, OperatingError } from "../../base/errors.ts";
 import { runInBackground } from "../../base/background.ts";
+import { extractPem, InvalidPemError, type PemKind } from "../../base/pem.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { TLS_RELOAD_INTERVAL_MS } from "../limits.ts";
@@ -193,8 +194,8 @@ async function orFatal<Content>(reading: Promise<Content>): Promise<Content> {
 
 async function readMaterial(paths: TlsPaths): Promise<TlsMaterial> {
   const { certificatePath, keyPath, caPath } = paths;
-  const certificate = await readPem(certificatePath);
-  const key = await readPem(keyPath);
+  const certificate = await readPem(certificatePath, "certificate");
+  const key = await readPem(keyPath, "private key");
   const ca = caPath === undefined ? undefined : await readAuthorities(caPath);
   const parsed = parse(certificatePath, () => new X509Certificate(certificate));
   const privateKey = parse(keyPath, () => createPrivateKey(key));
@@ -215,7 +216,7 @@ async function readMaterial(paths: TlsPaths): Promise<TlsMaterial> {
 }
 
 async function readAuthorities(path: string): Promise<Buffer> {
-  const ca = await readPem(path);
+  const ca = await readPem(path, "certificate");
   parse(path, () => new X509Certificate(ca));
   return ca;
 }
@@ -228,12 +229,14 @@ function isServerOnly({ raw }: X509Certificate): boolean {
   return raw.includes(EXTENDED_KEY_USAGE) && !raw.includes(CLIENT_AUTH) && !raw.includes(ANY_USAGE);
 }
 
-async function readPem(path: string): Promise<Buffer> {
+async function readPem(path: string, kind: PemKind): Promise<Buffer> {
   try {
-    return Buffer.from(await Deno.readFile(path));
+    return Buffer.from(extractPem(await Deno.readFile(path), kind));
   } catch (error) {
-    const reason = messageOf(error);
-    throw new OperatingError("conflict", `Cannot read ${path}: ${reason}`, { cause: error });
+    const verb = error instanceof InvalidPemError ? "use" : "read";
+    throw new OperatingError("conflict", `Cannot ${verb} ${path}: ${messageOf(error)}`, {
+      cause: error,
+    });
   }
 }
 
@@ -244,7 +247,7 @@ function parse<T>(path: string, parser: () => T): T {
   } catch (error) {
     throw new OperatingError(
       "conflict",
-      `Cannot use ${path}: not a PEM file of the expected type`,
+      `Cannot use ${path}: its PEM block is damaged or of an unsupported type`,
       {
         cause: error,
       },
