@@ -21,6 +21,7 @@ function unused(): never {
 }
 
 const database: DatabasePort & AdminPort = {
+  nodeId: "1",
   execute: () => Promise.resolve({ results: RESULTS, raftIndex: 7 }),
   query: () => Promise.resolve({ results: RESULTS, raftIndex: 0 }),
   streams: new FakeDatabase().streams,
