@@ -37,7 +37,7 @@ const BUILD: Job = {
 const CHECKS: readonly Job[] = [
   { name: "format", args: ["fmt", "--check", ...SOURCES] },
   { name: "lint", args: ["lint", ...SOURCES] },
-  { name: "types", args: ["check", "--quiet", ...SOURCES] },
+  { name: "types", args: ["run", "-A", "--no-prompt", "scripts/types.ts"] },
 ];
 
 /** More than the cores, because many tests wait; few enough that clusters still elect in time. */

@@ -1,4 +1,5 @@
 /** The Backup page: download, restore, automatic backups and the import of a file. */
+// deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { getJson, readMembers } from "../api/cluster.ts";

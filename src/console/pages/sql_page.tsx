@@ -1,4 +1,5 @@
 /** The SQL page: the editor, its transaction, the results and the history. */
+// deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { EditorView } from "@codemirror/view";
 import type { VNode } from "preact";
 import { useRef, useState } from "preact/hooks";

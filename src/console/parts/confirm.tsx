@@ -1,4 +1,5 @@
 /** A modal dialog that asks before an action, and stays open to show its error. */
+// deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { ComponentChildren, VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { messageOf } from "../../base/errors.ts";
