@@ -2,7 +2,8 @@
  * A `SharedKey` in Consul, over its HTTP API. Values are read as base64 and written raw.
  */
 import type { Fetch } from "../os/fetch.ts";
-import { RESPONSE_MS_MAX, type SharedKey, type SharedValue } from "./shared_key.ts";
+import type { SharedKey, SharedValue } from "./shared_key.ts";
+import { parseStoreResponse, requestStore, type StoreResponse } from "./store_http.ts";
 
 /** The address of Consul and the credentials for it. */
 export interface ConsulSettings {
@@ -46,36 +47,4 @@ export class ConsulKey implements SharedKey {
     const url = `${endpoint}/v1/kv/${this.#path}?${query}`;
     return requestStore(this.#fetch, url, { ...init, headers });
   }
-}
-
-/** Maximum length of the store's error text in a message. */
-const REASON_CHARACTERS_MAX = 300;
-
-interface StoreResponse {
-  readonly status: number;
-  readonly text: string;
-}
-
-/** @throws {Error} if no response arrives. An error status is returned, not thrown. */
-async function requestStore(
-  fetch: Fetch,
-  url: string,
-  init: RequestInit,
-): Promise<StoreResponse> {
-  try {
-    // Do not follow redirects: another host must not get the credentials, and its "no such key"
-    // would bootstrap a second cluster.
-    const limits = { redirect: "manual", signal: AbortSignal.timeout(RESPONSE_MS_MAX) } as const;
-    const response = await fetch(url, { ...init, ...limits });
-    return { status: response.status, text: await response.text() };
-  } catch (error) {
-    // Deno's own message says only that the fetch failed; the cause has the reason.
-    throw error instanceof Error && error.cause instanceof Error ? error.cause : error;
-  }
-}
-
-/** Parses a JSON response. @throws {Error} with the response text unless the status is 200. */
-function parseStoreResponse({ status, text }: StoreResponse): unknown {
-  if (status === 200) return JSON.parse(text);
-  throw new Error(`status ${status}: ${text.slice(0, REASON_CHARACTERS_MAX).trim()}`);
 }

@@ -8,6 +8,8 @@ import type { DiscoveryConfig } from "../config/config.ts";
 import { readSettings } from "../os/deno_settings_file.ts";
 import { tlsFetch } from "../os/deno_tls_fetch.ts";
 import { ConsulKey } from "./consul_key.ts";
+import { EtcdGatewayKey } from "./etcd_gateway_key.ts";
+import { FallbackKey } from "./fallback_key.ts";
 import type { SharedKey } from "./shared_key.ts";
 import {
   type DiscoverySettings,
@@ -46,22 +48,30 @@ async function openEtcdKey(key: string, settings: DiscoverySettings): Promise<Sh
   }
   const fields = membersOf(settings, "tls_config");
   const scheme = textOf(settings, "scheme") || (Object.keys(fields).length > 0 ? "https" : "http");
-  const { ca, cert, key: privateKey, serverName, isUnverified } = await loadStoreTls(fields);
+  const pem = await loadStoreTls(fields);
+  const { ca, cert, key: privateKey, serverName, isUnverified } = pem;
   const tls = {
     settings: { serverName, verifiesServers: isUnverified !== true },
     material: { ca, certificate: cert, key: privateKey },
   };
-  const servers = endpoints.map((each) => {
-    const { protocol, hostname, port } = urlOf(String(each), scheme);
+  const urls = endpoints.map((each) => urlOf(String(each), scheme));
+  const servers = urls.map(({ protocol, hostname, port }) => {
     return protocol === "https:"
       ? { address: `${hostname}:${port || 443}`, tls }
       : { address: `${hostname}:${port || 80}`, tls: undefined };
   });
   const name = textOf(settings, "username");
   const login = name === "" ? undefined : { name, password: textOf(settings, "password") };
+  const fetch = urls.some(({ protocol }) => protocol === "https:")
+    ? await tlsFetch(pem)
+    : globalThis.fetch;
+  const bases = urls.map(({ href }) => href.replace(/\/+$/, ""));
+  const gateway = new EtcdGatewayKey(key, { endpoints: bases, login }, fetch);
+  // gRPC has no path prefix, and without it the same host may be another etcd.
+  if (urls.some(({ pathname }) => /[^/]/.test(pathname))) return gateway;
   // Imported lazily, since it loads grpc-js.
   const { EtcdKey } = await import("./etcd_key.ts");
-  return new EtcdKey(key, { endpoints: servers, login });
+  return new FallbackKey(new EtcdKey(key, { endpoints: servers, login }), gateway);
 }
 
 async function openConsulKey(key: string, settings: DiscoverySettings): Promise<SharedKey> {

@@ -25,8 +25,8 @@ export interface Etcd extends KeyStore {
   control(...args: readonly string[]): Promise<string>;
 }
 
-/** Starts etcd from a configuration file, which leaves its JSON gateway off. */
-export async function startEtcd(): Promise<Etcd> {
+/** Starts etcd from a configuration file, which by default leaves its JSON gateway off. */
+export async function startEtcd({ hasGateway } = { hasGateway: false }): Promise<Etcd> {
   const [address, tlsAddress, peer] = [freeAddress(), freeAddress(), `http://${freeAddress()}`];
   const folder = await makeFolder();
   const clients = `http://${address},https://${tlsAddress}`;
@@ -41,6 +41,7 @@ export async function startEtcd(): Promise<Etcd> {
     "heartbeat-interval": 20,
     "election-timeout": 200,
     "bcrypt-cost": 4,
+    ...hasGateway ? { "enable-grpc-gateway": true } : {},
     "client-transport-security": {
       "cert-file": `${folder}/cert.pem`,
       "key-file": `${folder}/key.pem`,
