@@ -149,5 +149,5 @@ Deno.test("a node refuses to start with an unusable endpoint", async () => {
   await Deno.writeTextFile(settings, '{"endpoint": "ftp://hush"}');
   const { code, stderr } = await dust("serve", "--cdc-config", settings, folder.file("data"));
   strictEqual(code, 1);
-  match(stderr, /^fatal: Cannot use -cdc-config: endpoint must be a URL that begins with http/);
+  match(stderr, /^fatal: Cannot use \S+cdc.json of -cdc-config: endpoint must be a URL/);
 });
