@@ -13,7 +13,12 @@ const BOOTSTRAP = "scripts/executable/bootstrap.js";
  * Modules that are bundled by themselves and imported on demand. Inside the program's bundle they
  * would cost every node memory: the AWS SDK and the `node:` modules that it imports about 10 MB.
  */
-const ON_DEMAND = ["src/backup/aws_credentials.ts", "src/http/console/console_files.ts"];
+const ON_DEMAND = [
+  "src/server/services/otlp_export.ts",
+  "src/server/services/profiles.ts",
+  "src/backup/aws_credentials.ts",
+  "src/http/console/console_files.ts",
+];
 
 /** Where Deno begins. It leaves room for the launcher, and is a multiple of every page size. */
 const DENO_OFFSET = 1024 * 1024;

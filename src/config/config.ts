@@ -5,7 +5,7 @@
  */
 import { type Address, parseAddress } from "./address.ts";
 import { expandCertificateFolder } from "./certificate_folder.ts";
-import { ignoredFlagNote, ignoredFlagNotices } from "./feature_gate.ts";
+import { ignoredFlagNotices } from "./feature_gate.ts";
 import { formatFlags } from "./flag_help.ts";
 import { environmentName, type FlagOutcome, type FlagValues, parseFlags } from "./flag_parser.ts";
 import { SERVE_FLAGS } from "./serve_flags.ts";
@@ -103,6 +103,7 @@ export interface Config {
     /** Undefined for plaintext connections. */
     readonly tls: PeerTlsConfig | undefined;
     readonly allowsInsecurePeers: boolean;
+    readonly compressesSnapshots: boolean;
     readonly allowsUnpinnedSqlite: boolean;
     /** What to do when a consistency check (V1) finds a difference but no majority. */
     readonly onDivergence: "serve" | "stop";
@@ -123,6 +124,13 @@ export interface Config {
   readonly autoRestorePath: string | undefined;
   /** The CDC destination: a URL (may contain a secret), `stdout` or a settings file, if any. */
   readonly changeEndpoint: string | undefined;
+  /** Undefined disables the export of metrics to OpenTelemetry. */
+  readonly otlp: OtlpConfig | undefined;
+  /** The files that profiles are written to at a clean stop; undefined for no profile. */
+  readonly profiles: {
+    readonly cpuPath: string | undefined;
+    readonly memoryPath: string | undefined;
+  };
   readonly log: {
     readonly level: "ERROR" | "WARN" | "INFO" | "DEBUG";
     readonly format: "text" | "json";
@@ -139,6 +147,18 @@ export interface DiscoveryConfig {
   readonly key: string;
   /** JSON, or the path of a JSON file; "" for rqlite's defaults. */
   readonly settings: string;
+}
+
+/** The export of metrics to an OpenTelemetry collector. All files are PEM. */
+export interface OtlpConfig {
+  readonly endpoint: string;
+  readonly intervalMs: number;
+  readonly isPlaintext: boolean;
+  readonly isUnverified: boolean;
+  /** Undefined for Deno's trusted roots. */
+  readonly caPath: string | undefined;
+  readonly certificatePath: string | undefined;
+  readonly keyPath: string | undefined;
 }
 
 /** TLS between nodes. All files are PEM. */
@@ -208,7 +228,7 @@ except --version can also be set as an environment variable, such as DUST_HTTP_A
 as DUST_DATA_DIR; the command line takes precedence. Durations are written like 500ms, 10s or 1m30s,
 and sizes like 1048576 or 1MiB.
 
-${formatFlags(SERVE_FLAGS, ignoredFlagNote)}`;
+${formatFlags(SERVE_FLAGS)}`;
 }
 
 function checkValues(
@@ -325,6 +345,11 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
     autoBackupPath: values["auto-backup"] || undefined,
     autoRestorePath: values["auto-restore"] || undefined,
     changeEndpoint: values["cdc-config"] || undefined,
+    otlp: otlpConfig(values),
+    profiles: {
+      cpuPath: values["cpu-profile"] || undefined,
+      memoryPath: values["mem-profile"] || undefined,
+    },
     log: { level: values["raft-log-level"], format: values["log-format"] },
   };
 }
@@ -395,10 +420,23 @@ function buildCluster(values: Values, { raftAdvertised }: Addresses): Config["cl
       serverName: values["node-verify-server-name"] || undefined,
       clientCommonName: values["node-verify-common-name"] || undefined,
     },
+    compressesSnapshots: values["compress-snap-transport"],
     allowsInsecurePeers: values["insecure-peers"],
     allowsUnpinnedSqlite: values["allow-unpinned-sqlite"],
     onDivergence: values["on-divergence"],
     abortIndex: values["abort-entry"],
+  };
+}
+
+function otlpConfig(values: Values): OtlpConfig | undefined {
+  return values["otlp-endpoint"] === "" ? undefined : {
+    endpoint: values["otlp-endpoint"],
+    intervalMs: values["otlp-interval"],
+    isPlaintext: values["otlp-insecure"],
+    isUnverified: values["otlp-no-verify"],
+    caPath: values["otlp-ca-cert"] || undefined,
+    certificatePath: values["otlp-cert"] || undefined,
+    keyPath: values["otlp-key"] || undefined,
   };
 }
 

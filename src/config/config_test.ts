@@ -264,8 +264,8 @@ Deno.test("parseConfig() says which flags and variables have no effect", () => {
   deepStrictEqual(
     noticesOf("-raft-election-timeout 2s -otlp-endpoint h:1 data"),
     [
-      "Flag -raft-election-timeout has no effect yet",
-      "Flag -otlp-endpoint has no effect yet",
+      "Flag -raft-election-timeout has no effect. Accepted for compatibility with rqlite: Dust has " +
+      "one timeout for followers and candidates, so set --raft-heartbeat-timeout instead",
     ],
   );
   const heeded =

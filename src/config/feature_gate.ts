@@ -4,17 +4,13 @@
  * listed here.
  */
 import type { FlagValues } from "./flag_parser.ts";
-import type { SERVE_FLAGS } from "./serve_flags.ts";
+import { SERVE_FLAGS } from "./serve_flags.ts";
 
 type Values = FlagValues<typeof SERVE_FLAGS>;
 
 const IGNORED_FLAGS = [
   "raft-election-timeout",
   "raft-leader-lease-timeout",
-  "compress-snap-transport",
-  "otlp-endpoint",
-  "cpu-profile",
-  "mem-profile",
   "trace-profile",
 ] as const;
 
@@ -22,12 +18,7 @@ const IGNORED_FLAGS = [
 export function ignoredFlagNotices(values: Values, given: ReadonlySet<string>): readonly string[] {
   return IGNORED_FLAGS
     .filter((name) => given.has(name) && isSet(values[name]))
-    .map((name) => `Flag -${name} has no effect yet`);
-}
-
-/** The suffix that marks an ignored flag in the help text; "" for other flags. */
-export function ignoredFlagNote(name: string): string {
-  return IGNORED_FLAGS.some((each) => each === name) ? " (no effect yet)" : "";
+    .map((name) => `Flag -${name} has no effect. ${SERVE_FLAGS[name].description}`);
 }
 
 function isSet(value: string | number | boolean | readonly string[]): boolean {

@@ -7,8 +7,8 @@ import type { FlagTable } from "./flag_parser.ts";
 const DESCRIPTION_COLUMN = 40;
 const LINE_LENGTH_MAX = 100;
 
-/** Returns newline-terminated help lines. `noteOf` supplies a suffix for a flag's description. */
-export function formatFlags(table: FlagTable, noteOf?: (name: string) => string): string {
+/** Returns newline-terminated help lines. */
+export function formatFlags(table: FlagTable): string {
   const groups = new Map<string, string[]>();
   for (const [name, flag] of Object.entries(table)) {
     const lines = groups.get(flag.group) ?? [];
@@ -20,7 +20,7 @@ export function formatFlags(table: FlagTable, noteOf?: (name: string) => string)
       flag.placeholder === "" ? "" : ` ${flag.placeholder}`
     }`;
     const shownDefault = flag.defaultText === "" ? "" : ` (default ${flag.defaultText})`;
-    lines.push(...twoColumns(left, flag.description + shownDefault + (noteOf?.(name) ?? "")));
+    lines.push(...twoColumns(left, flag.description + shownDefault));
   }
   return [...groups].map(([group, lines]) => `${group}:\n${lines.join("\n")}\n`).join("\n");
 }

@@ -206,20 +206,22 @@ const RAFT_FLAGS = {
     group: RAFT,
     initial: "1s",
     minMs: 5,
-    description: "Accepted for compatibility with rqlite; use --raft-heartbeat-timeout to tune " +
-      "elections",
+    description: "Accepted for compatibility with rqlite: Dust has one timeout for followers and " +
+      "candidates, so set --raft-heartbeat-timeout instead",
   }),
   "raft-leader-lease-timeout": durationFlag({
     group: RAFT,
     initial: "0s",
-    description: "Accepted for compatibility with rqlite; a leader steps down after one election " +
-      "timeout without contact from a majority",
+    description: "Accepted for compatibility with rqlite: a leader steps down after one election " +
+      "timeout without contact from a majority, so set --raft-heartbeat-timeout instead",
   }),
   "raft-commit-timeout": durationFlag({
     group: RAFT,
     initial: "50ms",
     minMs: 1,
-    description: "Accepted for compatibility with rqlite and ignored: Dust commits without delay",
+    description:
+      "Accepted for compatibility with rqlite and ignored: Dust commits without delay, " +
+      "so there is nothing to tune",
   }),
   "raft-apply-timeout": durationFlag({
     group: RAFT,
@@ -340,7 +342,7 @@ const CLUSTER_FLAGS = {
   }),
   "compress-snap-transport": switchFlag({
     group: CLUSTER,
-    description: "Compress snapshots sent between nodes",
+    description: "Compress the snapshots that this node sends, with gzip. Helps on a slow network",
   }),
 } as const;
 
@@ -457,27 +459,37 @@ const OTHER_FLAGS = {
   "otlp-endpoint": textFlag({
     group: OTHER,
     placeholder: "HOST:PORT",
-    description: "Address of an OpenTelemetry collector",
+    description: "OpenTelemetry collector to send metrics to, by OTLP over gRPC",
   }),
   "otlp-interval": durationFlag({
     group: OTHER,
     initial: "30s",
-    description: "Interval between exports to --otlp-endpoint, which is not implemented",
+    description: "Interval between exports to --otlp-endpoint",
   }),
   "otlp-insecure": switchFlag({
     group: OTHER,
-    description: "Connect without TLS to --otlp-endpoint, which is not implemented",
+    description: "Connect without TLS to --otlp-endpoint",
   }),
   "otlp-no-verify": switchFlag({
     group: OTHER,
-    description: "Do not verify the certificate of --otlp-endpoint, which is not implemented",
+    description: "Do not verify the certificate of --otlp-endpoint",
   }),
-  "otlp-ca-cert": file(OTHER, "CA certificate for --otlp-endpoint, which is not implemented"),
-  "otlp-cert": file(OTHER, "Client certificate for --otlp-endpoint, which is not implemented"),
+  "otlp-ca-cert": file(OTHER, "CA certificate for --otlp-endpoint"),
+  "otlp-cert": file(OTHER, "Client certificate for --otlp-endpoint"),
   "otlp-key": file(OTHER, "Private key for --otlp-cert"),
-  "cpu-profile": file(OTHER, "File to write a CPU profile to"),
-  "mem-profile": file(OTHER, "File to write a memory profile to"),
-  "trace-profile": file(OTHER, "File to write an execution trace to"),
+  "cpu-profile": file(
+    OTHER,
+    "File to write a CPU profile of the main thread to at a clean stop (V8's .cpuprofile)",
+  ),
+  "mem-profile": file(
+    OTHER,
+    "File to write a heap profile of the main thread to at a clean stop (V8's .heapprofile)",
+  ),
+  "trace-profile": file(
+    OTHER,
+    "Accepted for compatibility with rqlite: it traces Go's scheduler, which Dust does not have, " +
+      "so use --cpu-profile instead",
+  ),
 } as const;
 
 function file(group: string, description: string): ReturnType<typeof textFlag> {

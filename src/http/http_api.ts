@@ -70,6 +70,7 @@ export interface HttpApiOptions extends Omit<DispatcherSettings, "inFlight"> {
 export class HttpApi {
   readonly #counters = new Counters();
   readonly #inFlight = new Int32Array(new SharedArrayBuffer(4));
+  readonly #admin: HttpApiOptions["admin"];
   readonly #dispatcher: Dispatcher;
   readonly #bodies: BodyReader;
   readonly #sockets: SocketEndpoint;
@@ -77,6 +78,7 @@ export class HttpApi {
   constructor(options: HttpApiOptions) {
     const { database, admin, clock, users, crash } = options;
     const counters = this.#counters;
+    this.#admin = admin;
     const responses = new Responses({ ...options, hasUsers: options.users !== undefined });
     const queue = new WriteQueue({
       database,
@@ -154,6 +156,11 @@ export class HttpApi {
     return this.#counters.traffic();
   }
 
+  /** The groups of /debug/vars. */
+  variables(): { readonly [name: string]: StatusTree } {
+    return { http: this.#counters.stats(), ...this.#admin.variables() };
+  }
+
   /** Returns the shared memory through which a new HTTP thread counts its requests. */
   addThread(): Pick<DispatcherSettings, "inFlight"> & { readonly counters: SharedArrayBuffer } {
     return { inFlight: this.#inFlight, counters: this.#counters.addThread() };
@@ -199,7 +206,13 @@ function routeTable(endpoints: {
   const contentType = JSON_TYPE;
   const profiler: Endpoint = {
     methods: "any",
-    handle: () => responses.error({ status: 501, message: "The profiler is not available yet" }),
+    handle: () =>
+      responses.error({
+        status: 501,
+        message:
+          "Dust is not a Go program and has no pprof; start the node with --cpu-profile or " +
+          "--mem-profile, or read /metrics",
+      }),
   };
   const toConsole: Endpoint = {
     methods: "any",

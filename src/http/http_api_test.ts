@@ -193,10 +193,10 @@ Deno.test("HttpApi.handle() responds to a wrong method with an empty 405", async
   strictEqual(response.headers.get("Allow"), null);
 });
 
-Deno.test("HttpApi.handle() reports an unimplemented endpoint in one sentence", async () => {
+Deno.test("HttpApi.handle() names the alternatives to /debug/pprof", async () => {
   const response = await call(setUp(), "/debug/pprof/cmdline");
   strictEqual(response.status, 501);
-  match(await response.text(), /^[A-Z].* is not available yet\n$/);
+  match(await response.text(), /^Dust is not a Go program.*--cpu-profile.*\n$/);
 });
 
 Deno.test("HttpApi.handle() redirects / and /console to the console", async () => {

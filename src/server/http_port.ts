@@ -21,6 +21,7 @@ const SECRET_ARGUMENT = /^(--?(?:cdc|disco)-config=).*/s;
 const HIDDEN = "...";
 
 export interface HttpPort {
+  readonly api: HttpApi;
   readonly server: HttpServer;
   /** The same object as `server` if there are several HTTP threads. */
   readonly threads?: HttpThreads;
@@ -88,8 +89,9 @@ async function startServer(
     crash,
   };
   const { host: hostname, port } = http.listen;
-  const options = { api: new HttpApi(apiOptions), hostname, port, certificate, clock, crash };
-  service.setTraffic(() => options.api.traffic());
+  const api = new HttpApi(apiOptions);
+  const options = { api, hostname, port, certificate, clock, crash };
+  service.setTraffic(() => api.traffic());
   const { count, warning } = httpThreadCount(http, {
     os: Deno.build.os,
     cores: navigator.hardwareConcurrency,
@@ -99,14 +101,14 @@ async function startServer(
   if (count > 1) {
     const { HttpThreads } = await import("./http_threads/http_threads.ts");
     const threads = await HttpThreads.start({ ...options, apiOptions, count });
-    return { server: threads, threads };
+    return { api, server: threads, threads };
   }
   if (http.clientCertificates === undefined && !http.acceptsUpgrades) {
-    return { server: startHttpServer(options) };
+    return { api, server: startHttpServer(options) };
   }
   // Imported lazily: only client certificates and protocol upgrades need it.
   const { startNodejsServer } = await import("../http/server/nodejs_server.ts");
-  return { server: await startNodejsServer({ ...options, clients: http.clientCertificates }) };
+  return { api, server: await startNodejsServer({ ...options, clients: http.clientCertificates }) };
 }
 
 /** The host names that browsers may use. Undefined if the API is open to other hosts or origins. */

@@ -208,6 +208,7 @@ export class PeerPort implements PeerTransport {
     const { PeerNetwork: Network } = await import("../transport/peer_network.ts");
     const network = new Network({
       identity: this.#identity,
+      compressesSnapshots: config.cluster.compressesSnapshots,
       listen: config.raft.listen,
       tls: await loadTls(config.cluster.tls),
       clock,

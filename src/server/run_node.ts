@@ -16,6 +16,7 @@ import { shellWord } from "../base/shell_word.ts";
 import type { Config } from "../config/config.ts";
 import { FatalError } from "../base/errors.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
+import { embeddedPath } from "../os/deno_embedded_files.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { DenoNameService } from "../discovery/deno_name_service.ts";
@@ -40,6 +41,7 @@ import {
   untilStopped,
 } from "./node_start.ts";
 import type { Registration } from "./bootstrap/registration.ts";
+import type { OtlpOptions } from "./services/otlp_export.ts";
 import { closeNode, shutDown } from "./shutdown.ts";
 import { describeBuild } from "./sqlite_fingerprint.ts";
 import { settingsStatus } from "./settings_status.ts";
@@ -86,6 +88,7 @@ async function runUntilStopped(
   manager: ServiceManager,
 ): Promise<number> {
   await assertNoFile(config.dataDirectory);
+  const writeProfiles = await openProfiles(config, logger);
   const access = await loadAccess(config, logger);
   const tls = await loadHttpTls(config);
   if (tls !== undefined || config.cluster.tls !== undefined) {
@@ -126,6 +129,7 @@ async function runUntilStopped(
   const port = await listenForClients(parts, tls);
   if (port === undefined) return 1;
   const { server, threads: httpThreads } = port;
+  const stopExport = await openOtlp(parts, () => port.api.variables());
   let running = await new NodeStart({ ...parts, httpThreads }).run();
   if (running?.isRemoved === true && discovery.isConfigured) {
     // The node learned of its removal during startup. With -join it rejoins as a new member (M4).
@@ -159,7 +163,10 @@ async function runUntilStopped(
   manager.stopping();
   tls?.close();
   const services = [backups, maintaining];
+  const lastExport = stopExport?.();
   await shutDown({ config, running, server, changes, services, manager, logger, clock });
+  await lastExport;
+  await writeProfiles?.();
   manager.close();
   return 0;
 }
@@ -184,6 +191,34 @@ async function openBackups(
   // Imported lazily: most nodes have no automatic backups.
   const { openAutoBackup } = await import("./services/backups.ts");
   return await openAutoBackup(path, { nodeId, dataDirectory, clock, logger });
+}
+
+/** @returns the function that writes the profiles, if any were asked for. */
+async function openProfiles(
+  { profiles }: Config,
+  logger: Logger,
+): Promise<(() => Promise<void>) | undefined> {
+  if (profiles.cpuPath === undefined && profiles.memoryPath === undefined) return undefined;
+  // Imported lazily: only profiling needs the inspector.
+  const embedded = embeddedPath("profiles.ts");
+  const { startProfiles }: typeof import("./services/profiles.ts") = embedded === undefined
+    ? await import("./services/profiles.ts")
+    : await import(`file://${embedded}`);
+  return await startProfiles(profiles, logger);
+}
+
+/** @returns the function that stops the export of metrics, if there is one. */
+async function openOtlp(
+  { config: { otlp, nodeId }, clock, logger }: NodeParts,
+  variables: OtlpOptions["variables"],
+): Promise<(() => Promise<void>) | undefined> {
+  if (otlp === undefined) return undefined;
+  // Imported lazily: the SDK is large, and most nodes do not use it.
+  const embedded = embeddedPath("otlp_export.ts");
+  const { startOtlpExport }: typeof import("./services/otlp_export.ts") = embedded === undefined
+    ? await import("./services/otlp_export.ts")
+    : await import(`file://${embedded}`);
+  return startOtlpExport(otlp, { nodeId, variables, clock, logger });
 }
 
 async function openCdc(

@@ -49,6 +49,8 @@ export interface PeerNetworkOptions {
   readonly entropy: Entropy;
   readonly logger: Logger;
   readonly services: PeerServices;
+  /** Whether snapshots are sent with gzip. */
+  readonly compressesSnapshots?: boolean;
   /** Probes whether a process is dead. Defaults to a TCP probe; tests override it. */
   readonly probe?: Probe;
   /** Used to read snapshot files. Defaults to the real file system; tests override it. */
@@ -282,7 +284,8 @@ export class PeerNetwork {
     address: string,
     { method, events }: { readonly method: Method; readonly events: StreamEvents },
   ): DialedStream {
-    const channel = new GrpcChannel(address, { tls: this.#options.tls });
+    const isCompressed = method === "send_snapshot" && this.#options.compressesSnapshots === true;
+    const channel = new GrpcChannel(address, { tls: this.#options.tls, isCompressed });
     return { stream: channel.open(method, events), disconnect: () => channel.close() };
   }
 

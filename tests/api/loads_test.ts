@@ -153,7 +153,12 @@ for (const [server, flags] of SERVERS) {
     await t.step("a restore that is canceled, or cannot read its file, loads nothing", async () => {
       using http = Deno.createHttpClient({ poolMaxIdlePerHost: 0 });
       const options = { origins: [node.url], prefix: "/", timeoutMs: 0, credentials: undefined };
-      const tls = { caFile: undefined, certificateFile: undefined, keyFile: undefined };
+      const tls = {
+        caFile: undefined,
+        certificateFile: undefined,
+        keyFile: undefined,
+        isUnverified: false,
+      };
       const client = new NodeClient({ ...options, ...tls }, http);
       const cases = [[true, 8e6], [false, 8e6], [true, 9e6], [false, 9e6]] as const;
       for (const [isCanceled, sizeBytes] of cases) {

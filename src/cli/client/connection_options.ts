@@ -83,7 +83,7 @@ export const CONNECTION_FLAGS = {
   }),
   "insecure": switchFlag({
     group: CONNECTION,
-    description: "Skip certificate verification (not available yet)",
+    description: "Do not verify the node's certificate; prefer --ca-cert",
     aliases: ["i"],
   }),
 } as const;
@@ -97,6 +97,8 @@ export interface ConnectionOptions {
   readonly credentials: string | undefined;
   /** 0: no limit. */
   readonly timeoutMs: number;
+  /** Accept any certificate of the node. */
+  readonly isUnverified: boolean;
   /** File paths. */
   readonly caFile: string | undefined;
   readonly certificateFile: string | undefined;
@@ -112,7 +114,6 @@ interface Source {
 /** Validates the parsed flags and applies the environment. @returns a message if they are wrong. */
 export function connectionOptions(source: Source): ConnectionOptions | string {
   const { values, environment } = source;
-  if (values.insecure) return "Not available yet: --insecure; use --ca-cert instead";
   if ((values["client-cert"] === "") !== (values["client-key"] === "")) {
     return "Flags --client-cert and --client-key must be given together";
   }
@@ -126,6 +127,7 @@ export function connectionOptions(source: Source): ConnectionOptions | string {
     prefix: `/${values.prefix.replace(/^\/+|\/+$/g, "")}/`.replace("//", "/"),
     credentials,
     timeoutMs: values["http-timeout"],
+    isUnverified: values.insecure,
     caFile: values["ca-cert"] || undefined,
     certificateFile: values["client-cert"] || undefined,
     keyFile: values["client-key"] || undefined,

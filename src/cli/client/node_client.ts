@@ -167,9 +167,10 @@ export class NodeClient {
     const { method, streamBytes: sizeBytes } = request;
     const headers = this.#headers(request);
     const body = typeof request.body === "function" ? request.body() : request.body ?? null;
-    if (sizeBytes !== undefined && body instanceof ReadableStream) {
-      const { postSized } = await import("./sized_post.ts");
-      return await postSized(url, { headers, body, sizeBytes, signal }, this.#options);
+    const isSized = sizeBytes !== undefined && body instanceof ReadableStream;
+    if (isSized || (this.#options.isUnverified && url.startsWith("https:"))) {
+      const { nodejsRequest } = await import("./nodejs_request.ts");
+      return await nodejsRequest(url, { method, headers, body, sizeBytes, signal }, this.#options);
     }
     const client = this.#http;
     return await fetch(url, { method, headers, body, redirect: "manual", signal, client });

@@ -12,7 +12,7 @@ import { readHead } from "./scratch_file.ts";
 
 const CHUNK_BYTES = 256 * 1024;
 
-/** A larger file is sent with its length (sized_post.ts), and a smaller one as any other request. */
+/** A larger file is sent with its length (nodejs_request.ts), and a smaller one as any other request. */
 const CHUNKED_BYTES_MAX = 8 * 1024 * 1024;
 
 export interface RestoredFile {

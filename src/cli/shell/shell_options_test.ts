@@ -21,6 +21,7 @@ Deno.test("parseShellOptions() has rqlite's defaults", () => {
     caFile: undefined,
     certificateFile: undefined,
     keyFile: undefined,
+    isUnverified: false,
     bails: false,
     commands: [],
     historyLinesMax: 100,
@@ -71,7 +72,6 @@ Deno.test("parseShellOptions() rejects invalid options with a one-sentence error
   }
   strictEqual(refusalOf("-p http"), "Port must be a number up to 65535, not http");
   strictEqual(refusalOf("-p 65536"), "Port must be a number up to 65535, not 65536");
-  strictEqual(refusalOf("-i"), "Not available yet: --insecure; use --ca-cert instead");
   strictEqual(
     refusalOf("-k key"),
     "Flags --client-cert and --client-key must be given together",

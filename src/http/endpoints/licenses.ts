@@ -11,7 +11,7 @@ Parts that Dust is distributed with:
 Deno runtime: MIT License
 V8: BSD 3-Clause License
 SQLite: in the public domain
-@grpc/grpc-js: Apache License 2.0
+@grpc/grpc-js, OpenTelemetry for JavaScript: Apache License 2.0
 @peculiar/x509, papaparse, ws: MIT License
 asn1js, bcryptjs: BSD 3-Clause License
 CodeMirror, Lezer, Preact, uPlot: MIT License

@@ -84,11 +84,20 @@ export class GrpcChannel {
 
   constructor(
     address: string,
-    { tls }: { readonly tls: PeerTls | undefined },
+    { tls, isCompressed = false }: {
+      readonly tls: PeerTls | undefined;
+      readonly isCompressed?: boolean;
+    },
   ) {
     const onSocket = this.#sockets.add.bind(this.#sockets);
     const credentials = channelCredentials(grpc, { tls, address, onSocket });
-    this.#client = new grpc.Client(targetOf(address), credentials, OPTIONS);
+    this.#client = new grpc.Client(targetOf(address), credentials, {
+      ...OPTIONS,
+      // Every gRPC server decompresses, so the peer needs no setting.
+      ...(isCompressed
+        ? { "grpc.default_compression_algorithm": grpc.compressionAlgorithms.gzip }
+        : {}),
+    });
   }
 
   /**

@@ -1,0 +1,197 @@
+/**
+ * Pushes the numbers of /debug/vars to an OpenTelemetry collector, by OTLP over gRPC and under
+ * rqlite's metric names. Values are cumulative, so a failed export is not retried: the next one
+ * replaces it.
+ */
+import { ProtobufMetricsSerializer } from "@opentelemetry/otlp-transformer";
+import {
+  defaultResource,
+  detectResources,
+  envDetector,
+  resourceFromAttributes,
+} from "@opentelemetry/resources";
+import {
+  AggregationTemporality,
+  DataPointType,
+  MeterProvider,
+  type MetricData,
+  PeriodicExportingMetricReader,
+  type PushMetricExporter,
+} from "@opentelemetry/sdk-metrics";
+import { createSecureContext } from "node:tls";
+import { assertDefined } from "../../base/assert.ts";
+import { parseAddress } from "../../config/address.ts";
+import type { OtlpConfig } from "../../config/config.ts";
+import { DUST_VERSION } from "../../config/version.ts";
+import type { Clock } from "../../os/clock.ts";
+import { readPemSync } from "../../os/deno_pem_file.ts";
+import type { Logger } from "../../telemetry/logger.ts";
+import type { StatusTree } from "../../telemetry/status_tree.ts";
+import { callUnary, type GrpcServer } from "../../transport/grpc/unary_call.ts";
+
+const EXPORT_METHOD = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export";
+
+const EXPORT_TIMEOUT_MS = 5_000;
+
+/** rqlite's naming convention: these variables are gauges, and all others are counters. */
+const GAUGE = /duration|_size$|_ratio$|^last_/;
+
+/** The values of OpenTelemetry's `ValueType`. */
+const [INTEGER, DOUBLE] = [0, 1];
+
+/** The values of OpenTelemetry's `ExportResultCode`. */
+const [SUCCESS, FAILED] = [0, 1];
+
+type Variables = { readonly [name: string]: StatusTree };
+type Time = [seconds: number, nanoseconds: number];
+
+export interface OtlpOptions {
+  readonly nodeId: string;
+  /** The current content of /debug/vars. */
+  readonly variables: () => Variables;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/**
+ * Starts the periodic export. Unusable settings are logged and do not stop the node, because
+ * Dust 0.1 started with any value of these flags.
+ * @returns a function that exports once more and stops, or undefined if nothing is exported.
+ */
+export function startOtlpExport(
+  config: OtlpConfig,
+  { nodeId, variables, clock, logger }: OtlpOptions,
+): (() => Promise<void>) | undefined {
+  const { endpoint, intervalMs } = config;
+  const collector = settingsProblem(config) ?? collectorOf(config);
+  if (typeof collector === "string") {
+    logger.error("Cannot export metrics to the OpenTelemetry collector", { reason: collector });
+    return undefined;
+  }
+  const resource = defaultResource().merge(detectResources({ detectors: [envDetector] })).merge(
+    resourceFromAttributes({
+      "service.name": "rqlite",
+      "service.version": DUST_VERSION,
+      "service.instance.id": nodeId,
+    }),
+  );
+  const startTime = timeOf(clock.wallMs());
+  let final: Variables | undefined;
+  const reader = new PeriodicExportingMetricReader({
+    exporter: grpcExporter(collector, logger),
+    exportIntervalMillis: intervalMs,
+    exportTimeoutMillis: Math.min(intervalMs, EXPORT_TIMEOUT_MS),
+    metricProducers: [{
+      collect: () => {
+        const times = { startTime, endTime: timeOf(clock.wallMs()) };
+        const metrics = metricsOf(final ?? variables(), times);
+        const scopeMetrics = [{ scope: { name: "dust" }, metrics }];
+        return Promise.resolve({ resourceMetrics: { resource, scopeMetrics }, errors: [] });
+      },
+    }],
+  });
+  const provider = new MeterProvider({ resource, readers: [reader] });
+  logger.info("Exporting metrics to the OpenTelemetry collector", { endpoint, intervalMs });
+  return async () => {
+    // Read now: the node may be closed by the time of the last export.
+    final = variables();
+    await provider.shutdown();
+  };
+}
+
+function settingsProblem(config: OtlpConfig): string | undefined {
+  const { endpoint, intervalMs, isPlaintext, isUnverified, caPath, certificatePath } = config;
+  if (endpoint.includes("://") || parseAddress(endpoint).kind !== "address") {
+    return "flag -otlp-endpoint must be HOST:PORT, without a scheme";
+  }
+  if (intervalMs <= 0) return "flag -otlp-interval must be greater than zero";
+  if (isPlaintext && (isUnverified || caPath !== undefined || certificatePath !== undefined)) {
+    return "flag -otlp-insecure cannot be used with the other TLS flags of -otlp-endpoint";
+  }
+  return undefined;
+}
+
+/** @returns the reason if a certificate or key cannot be used. */
+function collectorOf(config: OtlpConfig): GrpcServer | string {
+  if (config.isPlaintext) return { address: config.endpoint, tls: undefined };
+  try {
+    const [ca, certificate] = [config.caPath, config.certificatePath].map((path) =>
+      path && readPemSync(path, "certificate")
+    );
+    const key = config.keyPath && readPemSync(config.keyPath, "private key");
+    const settings = { serverName: undefined, verifiesServers: !config.isUnverified };
+    const tls = { settings, material: { ca, key, certificate } };
+    // Throws now, and not at the first export, if the key does not fit the certificate.
+    createSecureContext({ ca, key, cert: certificate });
+    return { address: config.endpoint, tls };
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    return `cannot use the files of -otlp-ca-cert, -otlp-cert and -otlp-key: ${error.message}`;
+  }
+}
+
+/**
+ * Logs when exports begin to fail, and when they succeed again. OpenTelemetry's own gRPC exporter
+ * finds grpc-js by a `require` at run time, which fails in the bundled executable.
+ */
+function grpcExporter(collector: GrpcServer, logger: Logger): PushMetricExporter {
+  const endpoint = collector.address;
+  let isFailing = false;
+  return {
+    export: (metrics, done) => {
+      const request = assertDefined(
+        ProtobufMetricsSerializer.serializeRequest(metrics),
+        "grpcExporter: no request",
+      );
+      const call = { path: EXPORT_METHOD, request, metadata: {}, timeoutMs: EXPORT_TIMEOUT_MS };
+      callUnary(collector, call).then(() => {
+        if (isFailing) {
+          logger.warn("The OpenTelemetry collector accepts metrics again", { endpoint });
+        }
+        isFailing = false;
+        done({ code: SUCCESS });
+      }, (error: Error) => {
+        const fields = { endpoint, reason: error.message };
+        if (!isFailing) logger.warn("Cannot export metrics to the OpenTelemetry collector", fields);
+        isFailing = true;
+        done({ code: FAILED, error });
+      });
+    },
+    forceFlush: () => Promise.resolve(),
+    shutdown: () => Promise.resolve(),
+  };
+}
+
+/** One metric named `rqlite.GROUP.KEY` for each number in a group of `variables`. */
+function metricsOf(variables: Variables, times: { startTime: Time; endTime: Time }): MetricData[] {
+  const metrics: MetricData[] = [];
+  for (const [group, members] of Object.entries(variables)) {
+    if (group === "memstats" || typeof members !== "object" || members === null) continue;
+    for (const [key, value] of Object.entries(members)) {
+      if (typeof value !== "number") continue;
+      const isGauge = GAUGE.test(key);
+      const valueType = key.endsWith("_ratio") || !Number.isInteger(value) ? DOUBLE : INTEGER;
+      const name = `rqlite.${group}.${key}`;
+      metrics.push({
+        descriptor: { name, description: "", unit: unitOf(key), valueType },
+        aggregationTemporality: AggregationTemporality.CUMULATIVE,
+        dataPoints: [{ ...times, attributes: {}, value }],
+        ...(isGauge
+          ? { dataPointType: DataPointType.GAUGE }
+          : { dataPointType: DataPointType.SUM, isMonotonic: true }),
+      });
+    }
+  }
+  return metrics;
+}
+
+/** The UCUM unit, which a collector may append to the name for Prometheus. */
+function unitOf(key: string): string {
+  if (key.includes("duration")) return key.endsWith("_us") ? "us" : "ms";
+  if (key.endsWith("_ratio")) return "1";
+  return /_bytes$|^(persist|precompact_wal|compacted_wal)_size$/.test(key) ? "By" : "";
+}
+
+function timeOf(wallMs: number): Time {
+  return [Math.floor(wallMs / 1000), Math.floor(wallMs % 1000) * 1e6];
+}
