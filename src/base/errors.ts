@@ -56,12 +56,15 @@ export function notLeader(options?: ErrorOptions): OperatingError {
  */
 export class FatalError extends Error {
   override readonly name = "FatalError";
-  /** 1: configuration or data directory. 74: I/O error (EX_IOERR). 65: corruption (EX_DATAERR). */
-  readonly exitStatus: 1 | 65 | 74;
+  /**
+   * 1: an operating error. 2: a wrong setting of a node, which a restart does not correct.
+   * 74: I/O error (EX_IOERR). 65: corruption (EX_DATAERR).
+   */
+  readonly exitStatus: 1 | 2 | 65 | 74;
   /** Whether the database file is unusable, so that the next start must not reuse it. */
   readonly isStateDamaged: boolean;
   constructor(
-    exitStatus: 1 | 65 | 74,
+    exitStatus: 1 | 2 | 65 | 74,
     message: string,
     options?: ErrorOptions & { readonly isStateDamaged?: boolean },
   ) {

@@ -184,7 +184,7 @@ export type ConfigOutcome =
   | { readonly kind: "version" }
   | { readonly kind: "help"; readonly text: string }
   /** Status 2: the command line cannot be parsed. Status 1: the configuration is invalid. */
-  | { readonly kind: "refused"; readonly status: 1 | 2; readonly text: string };
+  | { readonly kind: "refused"; readonly status: 2; readonly text: string };
 
 /** Prefix of all environment variables of Dust. */
 const ENVIRONMENT_PREFIX = "DUST";
@@ -266,7 +266,7 @@ function checkValues(
 }
 
 function refused(message: string): ConfigOutcome {
-  return { kind: "refused", status: 1, text: `fatal: ${message}` };
+  return { kind: "refused", status: 2, text: `fatal: ${message}` };
 }
 
 function parseAddresses(values: Values): Addresses | string {

@@ -135,12 +135,12 @@ Deno.test("parseConfig() caps durations that would overflow a timer, and no othe
 Deno.test("parseConfig() requires exactly one data directory, as the last argument", () => {
   strictEqual(
     JSON.stringify(parse("-fk")),
-    '{"kind":"refused","status":1,"text":"fatal: No data directory given: usage is dust [flags] ' +
+    '{"kind":"refused","status":2,"text":"fatal: No data directory given: usage is dust [flags] ' +
       'DATA_DIR, see dust --help"}',
   );
   strictEqual(
     refusalOf("first"),
-    "1 fatal: Data directory must be the last argument: data follows it",
+    "2 fatal: Data directory must be the last argument: data follows it",
   );
   strictEqual(configOf("", { DUST_DATA_DIR: "/env" }).dataDirectory, "/env");
   strictEqual(configOf("given", { DUST_DATA_DIR: "/env" }).dataDirectory, "given");
@@ -235,7 +235,7 @@ const IMPOSSIBLE: readonly (readonly [string, string])[] = [
 
 for (const [line, sentence] of IMPOSSIBLE) {
   Deno.test(`parseConfig() refuses ${line}`, () => {
-    strictEqual(refusalOf(line), `1 fatal: ${sentence}`);
+    strictEqual(refusalOf(line), `2 fatal: ${sentence}`);
   });
 }
 
@@ -245,7 +245,7 @@ Deno.test("parseConfig() rejects a node id that is too long or has control chara
   strictEqual(refusalOf(`-node-id ${"x".repeat(255)}`), "run");
   strictEqual(
     refusalOf(`-node-id ${"x".repeat(256)}`),
-    "1 fatal: Node id is too long: 256 characters, 255 at most",
+    "2 fatal: Node id is too long: 256 characters, 255 at most",
   );
 });
 
@@ -255,7 +255,7 @@ Deno.test("parseConfig() accepts -auto-restore with -join during bootstrap", () 
 
 Deno.test("parseConfig() refuses TLS between nodes that has no certificate", () => {
   for (const flag of ["-node-verify-client", "-node-ca-cert ca", "-node-verify-server-name n"]) {
-    strictEqual(refusalOf(flag), `1 fatal: Flag ${flag.split(" ")[0]} needs -node-cert`);
+    strictEqual(refusalOf(flag), `2 fatal: Flag ${flag.split(" ")[0]} needs -node-cert`);
     strictEqual(refusalOf(`${flag} -node-cert c -node-key k`), "run");
   }
 });

@@ -4,20 +4,37 @@
  */
 import { readText } from "./files/deno_plain_file.ts";
 
-const GROUPS = "/sys/fs/cgroup";
-/** The cgroup v2 line. Its path is relative to the container's own root. */
-const OWN_GROUP = /^0::(\/.*)$/m;
+/** For cgroup v2 and v1: the line of /proc/self/cgroup, the mount point, and the limit's file. */
+const HIERARCHIES = [
+  { line: /^0::(\/.*)$/m, root: "/sys/fs/cgroup", file: "memory.max" },
+  {
+    line: /^\d+:(?:[^:\n]*,)?memory(?:,[^:\n]*)?:(\/.*)$/m,
+    root: "/sys/fs/cgroup/memory",
+    file: "memory.limit_in_bytes",
+  },
+] as const;
 
 /** Returns the memory limit of this process, in bytes. */
 export function memoryBytesMax(): number {
-  return Math.min(Deno.systemMemoryInfo().total, groupBytesMax());
+  return Math.min(Deno.systemMemoryInfo().total, groupBytesMax(readText));
 }
 
-/** Returns Infinity on other operating systems and with cgroup v1, which lack these files. */
-function groupBytesMax(): number {
-  const group = OWN_GROUP.exec(readText("/proc/self/cgroup"))?.[1];
-  if (group === undefined) return Infinity;
-  const bytes = Number.parseInt(readText(`${GROUPS}${group === "/" ? "" : group}/memory.max`));
-  // The file contains "max" if there is no limit.
-  return Number.isNaN(bytes) ? Infinity : bytes;
+/**
+ * Returns the lowest limit of this process's cgroup and its ancestors, or Infinity. The root counts
+ * too: a container's own cgroup is mounted there, even where the path is the host's.
+ * @param read returns "" for a missing file.
+ */
+export function groupBytesMax(read: (path: string) => string): number {
+  const groups = read("/proc/self/cgroup");
+  let lowest = Infinity;
+  for (const { line, root, file } of HIERARCHIES) {
+    const names = line.exec(groups)?.[1]?.split("/").filter((name) => name !== "");
+    if (names === undefined) continue;
+    for (let depth = 0; depth <= names.length; depth++) {
+      const bytes = Number.parseInt(read([root, ...names.slice(0, depth), file].join("/")));
+      // Without a limit, the file contains "max" (v2) or a number near 2^63 (v1).
+      if (Number.isSafeInteger(bytes)) lowest = Math.min(lowest, bytes);
+    }
+  }
+  return lowest;
 }

@@ -61,6 +61,8 @@ export class DatabaseService implements AdminPort {
   readonly #startedMs: number;
   /** When the last backup was made; undefined if there was none. */
   #backupMs: number | undefined;
+  /** Names of the discovered nodes that belong to a different cluster, by Raft address. */
+  readonly #foreignNodes = new Map<string, string>();
   #peers: (() => StatusTree) | undefined;
   #settings: SettingsStatus | undefined;
   #traffic: (() => Traffic) | undefined;
@@ -131,6 +133,11 @@ export class DatabaseService implements AdminPort {
   /** Adds the peer connections to /status. */
   setPeers(peers: () => StatusTree): void {
     this.#peers = peers;
+  }
+
+  /** Shows in /status that -join or discovery leads to a node of a different cluster. */
+  addForeignNode(address: string, name: string): void {
+    this.#foreignNodes.set(address, name);
   }
 
   /** Adds the replica consistency checks to /status and /metrics. */
@@ -253,6 +260,9 @@ export class DatabaseService implements AdminPort {
         api_addr: api,
         ...(opened === undefined ? {} : { feature_level: opened.node.featureLevel }),
         https: String(apiUrl.startsWith("https:")),
+        ...(this.#foreignNodes.size === 0
+          ? {}
+          : { nodes_of_other_clusters: Object.fromEntries(this.#foreignNodes) }),
         ...(this.#peers === undefined ? {} : { peers: this.#peers() }),
         ...(this.#replicas === undefined ? {} : { replicas: this.#replicas.status() }),
       },

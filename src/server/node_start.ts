@@ -25,22 +25,24 @@ import type { LocalIdentity } from "../transport/peer_identity.ts";
 import type { PeerStatus } from "../transport/peer_status.ts";
 import type { Access } from "./access.ts";
 import { ClusterNode } from "./cluster_node.ts";
-import { crash } from "./crash.ts";
+import { crash, readingSettings } from "./crash.ts";
 import {
   archiveData,
+  hasMemberData,
   type Initialization,
   markRemoved,
   openDataDirectory,
   type OpenedData,
   singleNodeInitialization,
 } from "./data_directory/data_directory.ts";
+import { pruneArchives } from "./data_directory/archives.ts";
 import type { DatabaseService } from "./database_service.ts";
 import type { HttpThreads } from "./http_threads/http_threads.ts";
 import { type Discovery, fixedAddresses } from "../discovery/discovery.ts";
 import { ClusterBootstrap, deletePromise, hasProposed } from "./bootstrap/cluster_bootstrap.ts";
 import { joinCluster } from "./bootstrap/join.ts";
 import { PeerHandlers } from "./peer_handlers.ts";
-import { PeerPort } from "./peer_port.ts";
+import { assertPeerPortAllowed, PeerPort } from "./peer_port.ts";
 import { ForeignKeyActivation } from "./services/foreign_key_activation.ts";
 import type { OwnBuild } from "./sqlite_fingerprint.ts";
 import type { Registration } from "./bootstrap/registration.ts";
@@ -54,6 +56,7 @@ import {
   RecoveryRound,
   retirePeersFile,
   saveWinner,
+  type Winner,
 } from "./recovery/quorum_recovery.ts";
 import { EXPVAR } from "../telemetry/expvar.ts";
 
@@ -77,6 +80,11 @@ const NON_VOTER_NEEDS_JOIN = "Cannot start: -raft-non-voter requires -join";
 const CANNOT_RECOVER_QUARANTINED =
   "Cannot recover: this node is quarantined because its database is wrong; list only the other nodes in raft/peers.json, " +
   "or delete state/replica to recover from this database as it is";
+
+const WAITING_FOR_DATA =
+  "Quorum recovery: this node has no data, and waits to join a node in raft/peers.json that has";
+const REPLICA_BECOMES_VOTER =
+  "Quorum recovery: this read replica has the newest log, so it becomes a voter of the new cluster";
 
 const WAITING_FOR_VOTERS =
   "Backup restored; waiting until -bootstrap-expect nodes have replicated it and become voters";
@@ -115,7 +123,7 @@ export interface RunningNode {
 
 /** One attempt to start the node. */
 export class NodeStart {
-  readonly #parts: NodeParts;
+  #parts: NodeParts;
   readonly #entropy = new DenoEntropy();
   readonly #fileSystem = new DenoFileSystem();
   readonly #services: PeerHandlers;
@@ -123,10 +131,8 @@ export class NodeStart {
   #port: PeerPort | undefined;
   #cluster: ClusterNode | undefined;
   #wasRemoved = false;
-  /**
-   * In quorum recovery: the Raft address of the node that created the new cluster, to be joined.
-   */
-  #winner: string | undefined;
+  /** In quorum recovery: the node to join, which creates the new cluster. */
+  #winner: Winner | undefined;
   /** Voters required for readiness. Above 1 while others must still replicate a restored backup. */
   #votersMin = 1;
 
@@ -216,8 +222,14 @@ export class NodeStart {
       await this.#withDirectoryLock(() => finishRecovery({ path, fileSystem, clock }));
     }
     this.#winner = await readWinner(fileSystem, path);
-    const peers = await readPeersFile(fileSystem, path, (text) => logger.warn(text));
+    const peers = await readingSettings(() =>
+      readPeersFile(fileSystem, path, (text) => logger.warn(text))
+    );
     if (peers !== undefined) await this.#recover(peers);
+    if (this.#winner?.isReadOnly === true) {
+      const cluster = { ...config.cluster, isReadOnly: true };
+      this.#parts = { ...this.#parts, config: { ...config, cluster } };
+    }
   }
 
   async #recover(peers: readonly ListedPeer[]): Promise<void> {
@@ -225,28 +237,29 @@ export class NodeStart {
     const fileSystem = this.#fileSystem;
     const path = config.dataDirectory;
     const { nodeId: name, raftAddress, apiUrl } = nodeIdentity(config);
-    if (!peers.some(({ id }) => id === name)) {
+    const own = peers.find(({ id }) => id === name);
+    if (own === undefined) {
       const names = peers.map(({ id }) => id).join();
       throw new FatalError(
-        1,
+        2,
         `Cannot recover: raft/peers.json lists ${names}, and this is ${name}`,
       );
     }
-    if (this.#winner !== undefined) return await this.#deferToWinner();
-    if (!(await fileSystem.exists(joinPath(path, "log")))) {
-      throw new FatalError(
-        1,
-        `Cannot recover ${path}: it holds no data; remove raft/peers.json, and -join`,
-      );
+    const isReadOnly = own.isReadOnly === true || config.cluster.isReadOnly;
+    if (!(await hasMemberData(fileSystem, path))) {
+      const addresses = peers.filter((peer) => peer !== own).map(({ address }) => address);
+      return await this.#joinListed({ addresses, isReadOnly });
     }
+    if (this.#winner !== undefined) return await this.#deferToWinner();
     const data = await this.#open();
     // The other nodes could archive their data and copy this wrong database.
     if (data.health.record.quarantine !== undefined) {
       throw new FatalError(1, CANNOT_RECOVER_QUARANTINED);
     }
-    const winner = await this.#findWinner(data, peers);
+    const winner = await this.#findWinner(data, { peers, isReadOnly });
     EXPVAR.store.num_recoveries += 1;
     if (winner.isSelf) {
+      if (isReadOnly) logger.warn(REPLICA_BECOMES_VOTER);
       const tools = { fileSystem, clock, entropy: this.#entropy, logger, stop };
       await createRecoveredCluster(
         {
@@ -265,20 +278,39 @@ export class NodeStart {
     await data.stateMachine.close();
     await data.log.close();
     data.lock.release();
-    await saveWinner(fileSystem, { path, address: winner.address });
-    this.#winner = winner.address;
+    this.#winner = { addresses: [winner.address], isReadOnly };
+    await saveWinner(fileSystem, { path, ...this.#winner });
     await this.#deferToWinner();
+  }
+
+  /** Makes a node without data join whichever listed node creates the new cluster. */
+  async #joinListed(listed: Winner): Promise<void> {
+    const { config: { dataDirectory: path }, logger } = this.#parts;
+    if (listed.addresses.length === 0) {
+      throw new FatalError(
+        2,
+        `Cannot recover ${path}: it holds no data of a member, and raft/peers.json lists no other node; ` +
+          "list the nodes that have data, or remove the file",
+      );
+    }
+    await this.#withDirectoryLock(async () => {
+      await saveWinner(this.#fileSystem, { path, ...listed });
+      await retirePeersFile(this.#fileSystem, path);
+    });
+    this.#winner = listed;
+    logger.warn(WAITING_FOR_DATA, { others: listed.addresses.join() });
   }
 
   /** Compares this node's log with those of all listed peers. @returns the most up-to-date node. */
   async #findWinner(
     { log }: OpenedData,
-    peers: readonly ListedPeer[],
+    { peers, isReadOnly }: { readonly peers: readonly ListedPeer[]; readonly isReadOnly: boolean },
   ): ReturnType<RecoveryRound["settle"]> {
     const { config, clock, logger, stop } = this.#parts;
     const name = config.nodeId;
-    const own = { name, term: log.term(log.lastIndex) ?? 0, index: log.lastIndex };
+    const own = { name, term: log.term(log.lastIndex) ?? 0, index: log.lastIndex, isReadOnly };
     const round = new RecoveryRound({ own, peers });
+    assertPeerPortAllowed(config);
     this.#services.setRecovery(round);
     const { clusterId, incarnation, nodeId: id } = log.identity;
     const port = this.#makePort({ clusterId, nodeId: nodeId(id), incarnation });
@@ -328,15 +360,16 @@ export class NodeStart {
     const { config, registration, clock, logger, stop } = this.#parts;
     const { bootstrapExpect, isReadOnly } = config.cluster;
     const winner = this.#winner;
-    const others = winner === undefined ? this.#parts.discovery : fixedAddresses([winner]);
+    const others = winner === undefined ? this.#parts.discovery : fixedAddresses(winner.addresses);
     if (!others.isConfigured) {
-      if (bootstrapExpect > 1) throw new FatalError(1, BOOTSTRAP_NEEDS_PEERS);
-      if (isReadOnly) throw new FatalError(1, NON_VOTER_NEEDS_JOIN);
+      if (bootstrapExpect > 1) throw new FatalError(2, BOOTSTRAP_NEEDS_PEERS);
+      if (isReadOnly) throw new FatalError(2, NON_VOTER_NEEDS_JOIN);
       return this.#createCluster({
         clusterId: this.#entropy.bytes(INCARNATION_BYTES),
         incarnation,
       });
     }
+    assertPeerPortAllowed(config);
     const port = this.#makePort({ clusterId: undefined, nodeId: NO_NODE, incarnation });
     // Retry forever: the node that creates the cluster may take long to prepare its database.
     const retriesForever = winner !== undefined || config.autoRestorePath !== undefined;
@@ -447,14 +480,20 @@ export class NodeStart {
       await activation.check();
       node.observe(activation);
     }
-    if (cluster.hasPeers || discovery.isConfigured) await port.open();
-    else port.openOnFirstConnection();
+    if (cluster.hasPeers || discovery.isConfigured) {
+      assertPeerPortAllowed(config);
+      await port.open();
+    } else port.openOnFirstConnection();
     node.start();
     runInBackground(this.#findMembers(cluster), crash);
     if (registration !== undefined) runInBackground(registration.keep(cluster), crash);
     cluster.scrubber.start();
     cluster.stateScrubber.start();
     await Promise.race([node.untilReady(), untilStopped(stop), removed]);
+    if (config.raft.leavesOnShutdown && node.isReady) {
+      const place = { fileSystem: this.#fileSystem, path: config.dataDirectory, logger };
+      await pruneArchives({ ...place, clusterId, appliedIndex: data.stateMachine.applied.index });
+    }
     return { isRemoved: this.#wasRemoved && !node.isReady, cluster, data };
   }
 
@@ -473,6 +512,7 @@ export class NodeStart {
           const { name, clusterId } = await port.identify(address, { timeoutMs: PROBE_MS });
           if (reported.has(address) || !isOtherCluster(clusterId, port.identity)) continue;
           reported.add(address);
+          this.#parts.service.addForeignNode(address, name);
           logger.error(OTHER_CLUSTER, { address, name });
         } catch (error) {
           // No node is listening there, or not yet.

@@ -268,12 +268,18 @@ async function loadTls(
   return await PeerTls.load(settings);
 }
 
+/** For a node that cannot run without its peer port. @throws {FatalError} (2) */
+export function assertPeerPortAllowed(config: Config): void {
+  const refusal = insecureReason(config);
+  if (refusal !== undefined) throw new FatalError(2, refusal);
+}
+
 /** The reason not to open the port, if any: unauthenticated peers could read and write all data. */
 function insecureReason(config: Config): string | undefined {
   const { listen } = config.raft;
   const { tls, allowsInsecurePeers } = config.cluster;
   if (allowsInsecurePeers || isLoopback(listen) || tls?.verifiesClients === true) return undefined;
   return `Cannot open the peer port on ${listen.text}: it is reachable from other machines and peers are not ` +
-    "authenticated; set -node-cert, -node-key and -node-verify-client, or --insecure-peers " +
-    "on a private network";
+    "authenticated; set -node-cert, -node-key and -node-verify-client, or, on a private network, " +
+    "add --insecure-peers or the environment variable DUST_INSECURE_PEERS=true";
 }

@@ -28,7 +28,7 @@ import { Logger } from "../telemetry/logger.ts";
 import { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { loadAccess } from "./access.ts";
 import { banner, readyLine } from "./banner.ts";
-import { crash, describeError, exitStatusOf } from "./crash.ts";
+import { crash, describeError, exitStatusOf, readingSettings } from "./crash.ts";
 import { DatabaseService } from "./database_service.ts";
 import { openDiscovery } from "../discovery/discovery.ts";
 import { deletePromise } from "./bootstrap/cluster_bootstrap.ts";
@@ -88,21 +88,28 @@ async function runUntilStopped(
   manager: ServiceManager,
 ): Promise<number> {
   await assertNoFile(config.dataDirectory);
-  const writeProfiles = await openProfiles(config, logger);
-  const access = await loadAccess(config, logger);
-  const tls = await loadHttpTls(config);
+  const writeProfiles = await readingSettings(() => openProfiles(config, logger));
+  const access = await readingSettings(() => loadAccess(config, logger));
+  const tls = await readingSettings(() => loadHttpTls(config));
   if (tls !== undefined || config.cluster.tls !== undefined) {
     // Imported lazily: only TLS needs it.
     const { checkCertificates } = await import("./certificate_check.ts");
     const options = { https: tls?.material, wallMs: clock.wallMs() };
-    for (const warning of await checkCertificates(config, options)) logger.warn(warning);
+    for (const warning of await readingSettings(() => checkCertificates(config, options))) {
+      logger.warn(warning);
+    }
   }
   const sqlite = await prepareLibrary({ path: config.storage.sqliteLibrary, signal: stop });
   if (sqlite === undefined) return 0;
-  const registration = await openRegistration({ config, clock, logger, stop });
-  const discovery = registration ?? await openDiscovery(config, new DenoNameService(), logger);
-  const autoBackup = await openBackups({ config, clock, logger });
-  const changeFeed = await openCdc({ config, clock, logger, library: sqlite.library });
+  const registration = await readingSettings(() =>
+    openRegistration({ config, clock, logger, stop })
+  );
+  const discovery = registration ??
+    await readingSettings(() => openDiscovery(config, new DenoNameService(), logger));
+  const autoBackup = await readingSettings(() => openBackups({ config, clock, logger }));
+  const changeFeed = await readingSettings(() =>
+    openCdc({ config, clock, logger, library: sqlite.library })
+  );
   const ownBuild = describeBuild(sqlite.library);
   const { fingerprint } = ownBuild.build;
   const service = new DatabaseService({
@@ -124,7 +131,7 @@ async function runUntilStopped(
     stop,
     sqliteLibrary: sqlite.location.path,
     ownBuild,
-    extensions: await openExtensions(config, sqlite.library),
+    extensions: await readingSettings(() => openExtensions(config, sqlite.library)),
   };
   const port = await listenForClients(parts, tls);
   if (port === undefined) return 1;
@@ -171,13 +178,13 @@ async function runUntilStopped(
   return 0;
 }
 
-/** SQLite's users expect to name a database file here. @throws {FatalError} (1) */
+/** SQLite's users expect to name a database file here. @throws {FatalError} (2) */
 async function assertNoFile(path: string): Promise<void> {
   // Opening the directory reports every other failure.
   const [found] = await Promise.allSettled([Deno.stat(path)]);
   if (found.status === "rejected" || !found.value.isFile) return;
   throw new FatalError(
-    1,
+    2,
     `Cannot use data directory ${path}: it is a file; to use an SQLite database, start Dust with an ` +
       `empty directory, and load it with dust restore ${shellWord(path)}`,
   );

@@ -80,7 +80,7 @@ interface Found {
 function search(options: SearchOptions): Found {
   const given = givenPath(options);
   if (given !== undefined) {
-    if (!isFile(given)) throw new FatalError(1, `Cannot open ${given} as libsqlite3: no such file`);
+    if (!isFile(given)) throw new FatalError(2, `Cannot open ${given} as libsqlite3: no such file`);
     return { path: given, origin: "given" };
   }
   const found = IS_EXECUTABLE ? searchExecutable() : searchProject(options);

@@ -26,7 +26,7 @@ Deno.test("findLibrary() resolves an explicit path and tries no other", () => {
   });
   throws(
     () => findLibrary({ path: folder.file("missing.so") }),
-    new FatalError(1, `Cannot open ${folder.file("missing.so")} as libsqlite3: no such file`),
+    new FatalError(2, `Cannot open ${folder.file("missing.so")} as libsqlite3: no such file`),
   );
 });
 

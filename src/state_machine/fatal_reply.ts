@@ -12,7 +12,7 @@ export const BUG_EXIT_STATUS = 70;
 export interface FatalReply {
   readonly kind: "fatal";
   readonly message: string;
-  readonly exitStatus: 1 | 65 | 74 | typeof BUG_EXIT_STATUS;
+  readonly exitStatus: FatalError["exitStatus"] | typeof BUG_EXIT_STATUS;
   readonly isStateDamaged: boolean;
 }
 

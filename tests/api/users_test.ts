@@ -107,7 +107,7 @@ Deno.test("an unusable users file fails startup with a one-sentence error (X4)",
   const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
   const start = async (...flags: readonly string[]): Promise<string> => {
     const { code, stdout, stderr } = await dust("serve", ...flags, `${folder}/data`);
-    strictEqual(code, 1);
+    strictEqual(code, 2);
     strictEqual(stdout, "");
     return stderr;
   };

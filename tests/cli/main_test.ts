@@ -68,12 +68,12 @@ Deno.test("dust -version prints one line on stderr with status 0, even among nod
   }
 });
 
-Deno.test("dust exits with 2 for arguments it cannot parse and with 1 for an invalid configuration", async () => {
+Deno.test("dust exits with 2 for arguments it cannot parse and for an invalid configuration", async () => {
   const unknown = await dust(["-nope", "x"]);
   strictEqual(unknown.code, 2);
   ok(unknown.stderr.startsWith("Unknown flag: -nope\nUsage: "), unknown.stderr);
   const missing = await dust([]);
-  strictEqual(missing.code, 1);
+  strictEqual(missing.code, 2);
   ok(missing.stderr.startsWith("fatal: No data directory given"), missing.stderr);
 });
 

@@ -162,7 +162,7 @@ Deno.test("the three commands of docs/security.md form a cluster with TLS and us
     const { code, stderr } = await site.start(
       start.replace(`certs/${HOSTS.a}`, `certs/${HOSTS.b}`),
     );
-    strictEqual(code, 1);
+    strictEqual(code, 2);
     match(stderr, /^fatal: Other nodes will reject .*: it is for 127.0.0.3, not for 127.0.0.2; /);
   });
 

@@ -135,7 +135,7 @@ Deno.test("a node that is given a client port to join or bootstrap with reports 
   for (const flags of [join, [...join, "--bootstrap-expect", "2"]]) {
     await rejects(
       startNode({ nodeId: "n2", flags }),
-      /status 1\n.*appears to be serving HTTP when it should be Raft/s,
+      /status 2\n.*appears to be serving HTTP when it should be Raft/s,
     );
   }
 });

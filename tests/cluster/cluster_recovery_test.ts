@@ -37,7 +37,7 @@ Deno.test("a single survivor continues alone, and the other nodes then belong to
   for (const { node } of cluster.members) await node.stop("SIGKILL");
   const peers = `${survivor.dataDirectory}/raft/peers.json`;
   await Deno.writeTextFile(peers, '[{"id":"other","address":"127.0.0.1:1"}]');
-  await rejects(startAgain(survivor), /status 1\n.*peers.json lists other, and this is n\d/);
+  await rejects(startAgain(survivor), /status 2\n.*peers.json lists other, and this is n\d/);
   await list([survivor]);
   const mark = `${survivor.dataDirectory}/state/replica`;
   await Deno.writeTextFile(mark, '{"cleanIndex":0,"quarantine":{"index":2,"verdictIndex":3}}\n');

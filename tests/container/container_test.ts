@@ -155,7 +155,7 @@ sandboxTest(
     for (const [options, cause] of cases) {
       const { code, stderr } = await run(options).exited;
       match(stderr, cause);
-      strictEqual(code, 1, stderr);
+      strictEqual(code, stderr.includes("fatal: ") ? 2 : 1, stderr);
     }
     const waiting = run({ host: 2, environment: { START_DELAY: "600" } });
     await until(waiting, ["pgrep", "sleep"]);

@@ -148,6 +148,6 @@ Deno.test("a node refuses to start with an unusable endpoint", async () => {
   const settings = folder.file("cdc.json");
   await Deno.writeTextFile(settings, '{"endpoint": "ftp://hush"}');
   const { code, stderr } = await dust("serve", "--cdc-config", settings, folder.file("data"));
-  strictEqual(code, 1);
+  strictEqual(code, 2);
   match(stderr, /^fatal: Cannot use \S+cdc.json of -cdc-config: endpoint must be a URL/);
 });

@@ -189,7 +189,7 @@ testWithEmulator(
         ...["--http-addr", `127.0.0.1:${freePort()}`, "--raft-addr", `127.0.0.1:${freePort()}`],
         ...["--ram-dir", folder.path, folder.file(`data${flag}`)],
       );
-      strictEqual(code, 1, stderr);
+      strictEqual(code, flag === "--auto-backup" ? 2 : 1, stderr);
       match(stderr, reason);
     }
   },

@@ -120,11 +120,11 @@ async function ask(
   return reason;
 }
 
-/** @throws {FatalError} (1) if an HTTP server responded: most likely a node's API address. */
+/** @throws {FatalError} (2) if an HTTP server responded: most likely a node's API address. */
 export function assertNoHttp(address: string, { message }: OperatingError): void {
   if (!message.includes("Received HTTP status code")) return;
   throw new FatalError(
-    1,
+    2,
     `Cannot join: join address ${address} appears to be serving HTTP when it should be Raft`,
   );
 }

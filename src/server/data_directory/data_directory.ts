@@ -190,6 +190,14 @@ export async function markRemoved(fileSystem: FileSystem, path: string): Promise
   await fileSystem.syncDirectory(path);
 }
 
+/** Whether the directory holds the log of a member that was not removed. */
+export async function hasMemberData(fileSystem: FileSystem, path: string): Promise<boolean> {
+  const directory = joinPath(path, "log");
+  return await fileSystem.exists(directory) &&
+    await SegmentedLog.exists({ fileSystem, directory }) &&
+    !(await fileSystem.exists(joinPath(path, REMOVED_FILE)));
+}
+
 /** Marks this member as removed and archives its data. The data must not be open. */
 export async function archiveData(
   options: Pick<OpenDataOptions, "fileSystem" | "path" | "clock" | "logger">,
@@ -207,7 +215,7 @@ async function archiveRemovedData(
 ): Promise<void> {
   if (!mayRejoin) {
     throw new FatalError(
-      1,
+      2,
       `Cannot start on ${path}: this node was removed from its cluster; use -join to rejoin as a ` +
         "new member, or choose an empty directory",
     );
@@ -243,13 +251,13 @@ async function assertNotForeign(fileSystem: FileSystem, path: string): Promise<v
 function foreign(path: string, name: string): FatalError {
   if (name === "raft.db") {
     return new FatalError(
-      1,
+      2,
       `Cannot use data directory ${path}: it contains raft.db, so it is rqlite's; start Dust with an ` +
         "empty directory, download rqlite's /db/backup, and load it with dust restore FILE",
     );
   }
   return new FatalError(
-    1,
+    2,
     `Cannot use data directory ${path}: it contains ${name}, which belongs to another program; choose an empty directory`,
   );
 }

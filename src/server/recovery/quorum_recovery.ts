@@ -5,7 +5,8 @@
  * `[{"id": name, "address": "host:port"}, ...]`. These nodes exchange their last log positions. The
  * most up-to-date one, the winner, applies its whole log and creates a single-node cluster with a
  * new id. The others archive their data and join it as new members. Unlisted nodes still belong to
- * the old cluster and are rejected.
+ * the old cluster and are rejected. A listed node without data asks all listed nodes to admit it,
+ * which also tells them not to wait for its log position.
  *
  * Every step is crash-safe. The winner prepares DATA_DIR/recovery and changes nothing else until
  * the file READY exists there; from then on, any start completes the switch. The others keep the
@@ -45,6 +46,8 @@ const RECOVERY_MS_MAX = 120_000;
 export interface ListedPeer {
   readonly id: string;
   readonly address: string;
+  /** `non_voter`: the node joins the new cluster as a read replica. */
+  readonly isReadOnly?: boolean;
 }
 
 /** The term and index of a node's last log entry. */
@@ -52,7 +55,20 @@ export interface LogEnd {
   readonly name: string;
   readonly term: number;
   readonly index: number;
+  /** A read replica wins only if its log is newer than that of every voter. */
+  readonly isReadOnly?: boolean;
 }
+
+/** How a node that does not create the new cluster joins it. */
+export interface Winner {
+  /** The winner's Raft address; for a node without data, those of all other listed nodes. */
+  readonly addresses: readonly string[];
+  /** Whether this node joins as a read replica. */
+  readonly isReadOnly: boolean;
+}
+
+/** The last line of raft/winner on a node that joins as a read replica. */
+const NON_VOTER_LINE = "non_voter";
 
 export type RecoveryPort = Pick<PeerPort, "identity" | "call">;
 
@@ -86,8 +102,14 @@ function peersOf({ json, fields }: SettingsFile): readonly ListedPeer[] {
   }
   return json.map((entry, at) => {
     const place = `entry ${at + 1}`;
-    const { id, address } = fields(entry, place, ["id", "address", "non_voter"]);
-    if (typeof id === "string" && typeof address === "string") return { id, address };
+    const { id, address, non_voter: isReadOnly } = fields(entry, place, [
+      "id",
+      "address",
+      "non_voter",
+    ]);
+    if (typeof id === "string" && typeof address === "string") {
+      return { id, address, ...(isReadOnly === true ? { isReadOnly } : {}) };
+    }
     const key = typeof id === "string" ? "address" : "id";
     throw new InvalidSettingsError(`${place}: "${key}" must be a string, in double quotes`);
   });
@@ -203,7 +225,9 @@ export class RecoveryRound {
 
   #furthest(): ListedPeer & { readonly isSelf: boolean } {
     const ends = [this.#own, ...this.#known.values()].sort((left, right) =>
-      right.term - left.term || right.index - left.index || (left.name < right.name ? -1 : 1)
+      right.term - left.term || right.index - left.index ||
+      Number(left.isReadOnly === true) - Number(right.isReadOnly === true) ||
+      (left.name < right.name ? -1 : 1)
     );
     const name = ends[0]?.name;
     const peer = this.#others.find(({ id }) => id === name);
@@ -216,10 +240,10 @@ export class RecoveryRound {
 /** @returns undefined if `text` is malformed. */
 function parseEnd(text: string): LogEnd | undefined {
   try {
-    const { name, term, index } = Object(JSON.parse(text));
+    const { name, term, index, isReadOnly } = Object(JSON.parse(text));
     const isEnd = typeof name === "string" && Number.isSafeInteger(term) &&
       Number.isSafeInteger(index);
-    return isEnd ? { name, term, index } : undefined;
+    return isEnd ? { name, term, index, isReadOnly: isReadOnly === true } : undefined;
   } catch (error) {
     if (error instanceof SyntaxError) return undefined;
     throw error;
@@ -318,20 +342,24 @@ export async function finishRecovery(
   await removeFolder(folder);
 }
 
-/** Durably records that this node must join the node at `address` and no other. */
+/** Durably records that this node must join the winner and no other node. */
 export async function saveWinner(
   fileSystem: FileSystem,
-  { path, address }: { readonly path: string; readonly address: string },
+  { path, addresses, isReadOnly }: Winner & { readonly path: string },
 ): Promise<void> {
-  await replaceSmallFile(fileSystem, { path: winnerPath(path), text: address });
+  const text = [...addresses, ...(isReadOnly ? [NON_VOTER_LINE] : [])].join("\n");
+  await replaceSmallFile(fileSystem, { path: winnerPath(path), text });
 }
 
-/** The address of the winner that this node must join, if any. */
+/** The winner that this node must join, if any. */
 export async function readWinner(
   fileSystem: FileSystem,
   path: string,
-): Promise<string | undefined> {
-  return await readSmallFile(fileSystem, winnerPath(path));
+): Promise<Winner | undefined> {
+  const lines = (await readSmallFile(fileSystem, winnerPath(path)))?.split("\n");
+  if (lines === undefined) return undefined;
+  const addresses = lines.filter((line) => line !== NON_VOTER_LINE);
+  return { addresses, isReadOnly: lines.includes(NON_VOTER_LINE) };
 }
 
 /** Durably deletes the winner's address once this node is a member. */

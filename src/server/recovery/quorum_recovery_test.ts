@@ -104,7 +104,7 @@ Deno.test("deleteWinner() survives a power failure, or the next recovery would d
   await fileSystem.makeDirectory("/data/raft");
   await fileSystem.syncDirectory("/data");
   await fileSystem.syncDirectory("/");
-  await saveWinner(fileSystem, { path: "/data", address: "h:1" });
+  await saveWinner(fileSystem, { path: "/data", addresses: ["h:1"], isReadOnly: true });
   await deleteWinner(fileSystem, "/data");
   const after = fileSystem.afterPowerCut(() => 0);
   strictEqual(await readWinner(after, "/data"), undefined);

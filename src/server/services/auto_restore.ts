@@ -23,6 +23,7 @@ import {
   removeUnused,
 } from "../../state_machine/storage/state_folders.ts";
 import type { Logger } from "../../telemetry/logger.ts";
+import { readingSettings } from "../crash.ts";
 import { storageFor } from "./backups.ts";
 import { EXPVAR } from "../../telemetry/expvar.ts";
 import { readSettingsSource } from "../../os/deno_settings_file.ts";
@@ -54,7 +55,9 @@ export async function restoreBackup(
   path: string,
   { nodeId, clock, logger, ...target }: RestoreOptions,
 ): Promise<SnapshotPoint | undefined> {
-  const settings = parseRestoreSettings(await readSettingsSource(path, "-auto-restore", logger));
+  const settings = await readingSettings(async () =>
+    parseRestoreSettings(await readSettingsSource(path, "-auto-restore", logger))
+  );
   // Nothing else needs the disk yet, so no space is reserved.
   const tools = { nodeId, clock, logger, assertFreeSpace: () => undefined };
   const storage = await storageFor(settings.storage, tools);

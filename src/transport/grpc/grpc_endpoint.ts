@@ -52,6 +52,8 @@ const OPTIONS: grpc.ChannelOptions = {
   "grpc.initial_reconnect_backoff_ms": CALL_RECONNECT_MS_MIN,
   "grpc.min_reconnect_backoff_ms": CALL_RECONNECT_MS_MIN,
   "grpc.max_reconnect_backoff_ms": CALL_RECONNECT_MS_MAX,
+  // A restarted pod keeps its name and gets a new address. The default is 30 s.
+  "grpc.dns_min_time_between_resolutions_ms": 500,
   // Otherwise a write would count as accepted before a connection exists.
   "grpc.per_rpc_retry_buffer_size": 0,
   // Ignore proxy environment variables for peer traffic.

@@ -1,0 +1,24 @@
+import { strictEqual } from "node:assert/strict";
+import { groupBytesMax } from "./deno_memory.ts";
+
+function limit(groups: string, files: Readonly<Record<string, string>>): number {
+  return groupBytesMax((path) =>
+    path === "/proc/self/cgroup" ? groups : files[path.replace("/sys/fs/cgroup/", "")] ?? ""
+  );
+}
+
+Deno.test("groupBytesMax() takes the lowest limit of a cgroup v2 and its ancestors", () => {
+  const files = { "a/memory.max": "1000\n", "a/b/memory.max": "max\n", "a/c/memory.max": "500\n" };
+  strictEqual(limit("0::/a/b\n", files), 1000);
+  strictEqual(limit("0::/a/c\n", files), 500);
+  strictEqual(limit("0::/\n", { "memory.max": "700\n" }), 700);
+  strictEqual(limit("", files), Infinity);
+});
+
+Deno.test("groupBytesMax() reads cgroup v1, also in a container that sees the host's path", () => {
+  const groups = "5:cpu,cpuacct:/x\n4:memory:/docker/abc\n0::/\n";
+  strictEqual(limit(groups, { "memory/docker/abc/memory.limit_in_bytes": "1000\n" }), 1000);
+  strictEqual(limit(groups, { "memory/memory.limit_in_bytes": "2000\n" }), 2000);
+  const unlimited = { "memory/memory.limit_in_bytes": "9223372036854771712\n" };
+  strictEqual(limit(groups, unlimited), Infinity);
+});
