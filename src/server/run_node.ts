@@ -136,7 +136,7 @@ async function runUntilStopped(
   const port = await listenForClients(parts, tls);
   if (port === undefined) return 1;
   const { server, threads: httpThreads } = port;
-  const stopExport = await openOtlp(parts, () => port.api.variables());
+  const stopExport = await readingSettings(() => openOtlp(parts, () => port.api.variables()));
   let running = await new NodeStart({ ...parts, httpThreads }).run();
   if (running?.isRemoved === true && discovery.isConfigured) {
     // The node learned of its removal during startup. With -join it rejoins as a new member (M4).
