@@ -59,12 +59,14 @@ Deno.test("a replica that leaves at every stop keeps one archive, and any of ano
   await other.stop("SIGTERM");
   const foreign = `${replica.dataDirectory}/removed-1`;
   await new Deno.Command("cp", { args: ["-r", other.dataDirectory, foreign] }).output();
+  const seen = new Set<string>();
   for (let restart = 1; restart <= 2; restart++) {
     await replica.node.stop("SIGTERM");
     await cluster.restart(replica);
+    for (const name of archives(replica)) seen.add(name);
   }
-  const isDeleted = (): boolean => replica.node.log().includes("Deleted archived data");
-  await eventually(() => Promise.resolve(isDeleted()), "the older archive to be deleted");
+  strictEqual(seen.size, 3, replica.node.log());
+  await eventually(() => Promise.resolve(archives(replica).length < 3), "an archive to be deleted");
   match(archives(replica).join(), /^removed-1,removed-\d{13}$/);
 });
 
