@@ -178,7 +178,7 @@ Deno.test("an unusable certificate fails startup with a one-sentence error", asy
   await using folder = new CertificateFolder(makeSigned());
   const start = async (): Promise<string> => {
     const { code, stdout, stderr } = await dust("serve", ...folder.flags, `${folder.path}/data`);
-    strictEqual(`${code} ${stdout}`, "1 ");
+    strictEqual(`${code} ${stdout}`, "2 ");
     return stderr.replaceAll(folder.path, "");
   };
   const key = `${folder.path}/key.pem`;

@@ -79,4 +79,5 @@ Deno.test("/status shows that -join names a node of another cluster", async () =
   const expected = JSON.stringify({ [other.raftAddress]: "other" });
   const path = "/status?key=cluster.nodes_of_other_clusters";
   await eventually(async () => await get(own, path) === expected, "the other cluster in /status");
+  match(own.node.log(), /ERROR.*belongs to a different cluster/);
 });

@@ -111,6 +111,6 @@ Deno.test("a node refuses to start with an unusable backup configuration file", 
   const settings = folder.file("backup.json");
   await Deno.writeTextFile(settings, '{"version": 1, "type": "ftp", "interval": "1m", "sub": {}}');
   const { code, stderr } = await dust("serve", "--auto-backup", settings, folder.file("data"));
-  ok(code === 1, stderr);
+  ok(code === 2, stderr);
   match(stderr, /Cannot use \S+ of -auto-backup: type must be s3, gcs or file/);
 });
