@@ -298,7 +298,7 @@ Deno.test("the settings for GCS have rqlite's format", () => {
   );
   const cases = [
     [{ bucket: "" }, /sub.bucket is missing$/],
-    [{ credentials_path: "$UNSET" }, /sub.credentials_path is missing$/],
+    [{ credentials_path: "" }, /sub.credentials_path is missing$/],
     [{ name: "a/" }, /sub.name must end with the backup's name/],
     [{ endpoint: "gcs.example:443" }, /sub.endpoint must be an http or https URL/],
     [{ endpoint: "https://a:b@gcs.example" }, /without a user$/],
