@@ -4,6 +4,7 @@
  */
 import type { JsonFields } from "../base/settings_file.ts";
 import type { Clock } from "../os/clock.ts";
+import { abortableFetch } from "../os/deno_workarounds/deno_abortable_fetch.ts";
 import { AlreadyExistsError, TransientStorageError } from "./storage.ts";
 
 /** Timeout for a response, and for each chunk of its body. Enough to upload at 30 kB/s. */
@@ -48,7 +49,7 @@ export async function send(url: string, request: GcsRequest, clock: Clock): Prom
     }
   };
   const signal = AbortSignal.any([request.signal, timeout.signal]);
-  const response = await wait(fetch(url, { ...request, signal, redirect: "manual" }));
+  const response = await wait(abortableFetch(url, { ...request, signal, redirect: "manual" }));
   const reader = (response.body ?? new Blob([]).stream()).getReader();
   const body = new ReadableStream<Uint8Array>({
     pull: async (controller) => {

@@ -1,6 +1,7 @@
 /**
  * A `fetch` with custom TLS settings, for etcd, Consul and CDC endpoints.
  */
+import { abortableFetch } from "./deno_workarounds/deno_abortable_fetch.ts";
 import type { Fetch } from "./fetch.ts";
 
 const BODILESS_STATUSES: ReadonlySet<number> = new Set([204, 205, 304]);
@@ -25,12 +26,12 @@ export interface TlsFetchOptions {
 export async function tlsFetch(options: TlsFetchOptions): Promise<Fetch> {
   const { ca, cert, key, serverName, isUnverified } = options;
   if (serverName !== undefined || isUnverified === true) return await nodeJsFetch(options);
-  if (ca === undefined && cert === undefined) return globalThis.fetch;
+  if (ca === undefined && cert === undefined) return abortableFetch;
   const client = Deno.createHttpClient({
     ...(ca === undefined ? {} : { caCerts: [ca] }),
     ...(cert === undefined || key === undefined ? {} : { cert, key }),
   });
-  return (url, init) => fetch(url, { ...init, client });
+  return (url, init) => abortableFetch(url, { ...init, client });
 }
 
 /**

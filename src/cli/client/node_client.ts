@@ -7,6 +7,7 @@
  */
 import { InvalidPemError } from "../../base/pem.ts";
 import { readPemSync } from "../../os/deno_pem_file.ts";
+import { abortableFetch } from "../../os/deno_workarounds/deno_abortable_fetch.ts";
 import { formatAuthorization } from "../../auth/credentials.ts";
 import { ClientError } from "./client_error.ts";
 import type { ConnectionOptions } from "./connection_options.ts";
@@ -173,7 +174,7 @@ export class NodeClient {
       return await nodejsRequest(url, { method, headers, body, sizeBytes, signal }, this.#options);
     }
     const client = this.#http;
-    return await fetch(url, { method, headers, body, redirect: "manual", signal, client });
+    return await abortableFetch(url, { method, headers, body, redirect: "manual", signal, client });
   }
 
   #headers(request: NodeRequest): Record<string, string> {

@@ -10,6 +10,7 @@ import type { Clock } from "../../os/clock.ts";
 import { embeddedPath } from "../../os/deno_embedded_files.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { tlsFetch } from "../../os/deno_tls_fetch.ts";
+import { abortableFetch } from "../../os/deno_workarounds/deno_abortable_fetch.ts";
 import type { Fetch } from "../../os/fetch.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 
@@ -60,13 +61,13 @@ async function trustOf(
   { caBundlePath: path }: S3Settings,
   logger: Logger,
 ): Promise<{ readonly ca: string | undefined; readonly fetch: Fetch }> {
-  if (path === undefined) return { ca: undefined, fetch };
+  if (path === undefined) return { ca: undefined, fetch: abortableFetch };
   try {
     const ca = extractPem(await Deno.readFile(path), "certificate");
     return { ca, fetch: await tlsFetch({ ca }) };
   } catch (error) {
     if (!(error instanceof Error)) throw error;
     logger.warn("Cannot use AWS_CA_BUNDLE; ignoring it", { path, reason: error.message });
-    return { ca: undefined, fetch };
+    return { ca: undefined, fetch: abortableFetch };
   }
 }
