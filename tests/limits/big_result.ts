@@ -21,6 +21,9 @@ const OPEN_BRACKET = 0x5b;
 /** Upper bound on data that was already buffered or in flight when a response was aborted. */
 export const LEFTOVER_BYTES_MAX = 16 * MIB;
 
+const WRITE = `UPDATE filler SET x = randomblob(${MIB})`;
+const WARM_UP_BYTES = 100 * MIB;
+
 /** Brackets in the response envelope: results, columns, types and values. */
 const ENVELOPE_BRACKETS = 4;
 
@@ -78,6 +81,9 @@ export async function stopReading(
   options: { readonly writeBytes: number; readonly stallMs: number },
 ): Promise<StallFigures> {
   await execute(node.url, ["CREATE TABLE IF NOT EXISTS filler(x)", "INSERT INTO filler VALUES(0)"]);
+  // The writes and a reader thread take over 100 MiB by themselves, so they belong in the baseline.
+  for (let written = 0; written < WARM_UP_BYTES; written += MIB) await execute(node.url, [WRITE]);
+  await streamRows(node, 200_000);
   resetPeak(node.pid);
   const before = readFigures(node.pid).residentBytes;
   using client = await RawClient.open(node.httpAddress);
@@ -87,7 +93,7 @@ export async function stopReading(
   const stoppedMs = performance.now();
   let walBytesMax = 0;
   for (let written = 0; written < options.writeBytes; written += MIB) {
-    await execute(node.url, ["UPDATE filler SET x = randomblob(1048576)"]);
+    await execute(node.url, [WRITE]);
     walBytesMax = Math.max(walBytesMax, walBytes(node));
   }
   const walBytesLeft = walBytes(node);
