@@ -24,6 +24,8 @@ interface Outcome {
   /** At least 1 if the process failed. */
   readonly failed: number;
   readonly seconds: number;
+  /** The end of its output, from the first error of `deno test` on. */
+  readonly errors: string;
 }
 
 const SOURCES = ["main.ts", "src", "tests", "scripts"];
@@ -44,6 +46,8 @@ const CHECKS: readonly Job[] = [
 const JOBS_MAX = Math.min(navigator.hardwareConcurrency + 2, 8);
 
 const SLOWEST_SHOWN = 15;
+/** The summary repeats each failure, because a long log is often read only at its end. */
+const ERROR_CHARACTERS_SHOWN = 1_200;
 const PROGRESS_MS = 60_000;
 
 /** Runs a job, passing its stdout and stderr to `onOutput`, and reads the counts of `deno test`. */
@@ -75,6 +79,8 @@ async function run(
     passed: Number(counts?.[1] ?? 0),
     failed: Math.max(Number(counts?.[2] ?? 0), success ? 0 : 1),
     seconds: (performance.now() - startedMs) / 1000,
+    errors: (tail.split(/^ ERRORS $/m)[1] ?? tail.slice(-ERROR_CHARACTERS_SHOWN))
+      .slice(0, ERROR_CHARACTERS_SHOWN).trim(),
   };
 }
 
@@ -171,7 +177,7 @@ async function main([suite, ...args]: readonly string[]): Promise<number> {
   try {
     if (suite !== "quick" && suite !== "long") throw new Error("Usage: test.ts quick|long [ARGS]");
     for (const outcome of await runSuite(suite, args.filter((argument) => argument !== "--"))) {
-      if (outcome.failed > 0) print(`FAILED ${outcome.name}\n`);
+      if (outcome.failed > 0) print(`\nFAILED ${outcome.name}\n${outcome.errors}\n`);
       passed += outcome.passed;
       failed += outcome.failed;
     }
