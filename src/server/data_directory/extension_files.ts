@@ -17,6 +17,7 @@ import { replaceFile } from "../../os/files/small_file.ts";
 import type { Library } from "../../sqlite/library.ts";
 import {
   extensionPath,
+  hasExtensionCopies,
   isIntactFile,
   loadExtensionList,
   loadExtensions,
@@ -33,6 +34,9 @@ const HEAD_BYTES = 4;
 
 const NOT_PINNED = "Flag -extensions-path requires Dust's own build of SQLite";
 
+const NOW_EMPTY = "the directory is empty, but this node has had extensions; " +
+  "restore its files, or remove it from the flag";
+
 interface FoundFile {
   readonly name: string;
   readonly bytes: Uint8Array;
@@ -42,7 +46,7 @@ interface FoundFile {
  * Durably copies the extensions to the data directory, and test-loads each one.
  * @returns their list, in the format used in the log (command/extension_list.ts).
  * @throws {FatalError} (1) if a path has no extension, two files share a name, or one fails to
- * load.
+ * load. An empty directory is accepted on a node that has no extensions.
  */
 export async function installExtensions(
   paths: readonly string[],
@@ -53,7 +57,9 @@ export async function installExtensions(
   },
 ): Promise<string> {
   if (!library.isPinned) throw new FatalError(1, NOT_PINNED);
-  const files = (await Promise.all(paths.map(findObjects))).flat();
+  // Once a node has extensions, an empty directory more likely means a volume that is not mounted.
+  const mayBeEmpty = !hasExtensionCopies(dataDirectory);
+  const files = (await Promise.all(paths.map((path) => findObjects(path, { mayBeEmpty })))).flat();
   const extensions = new Map<string, Extension>();
   for (const { name, bytes } of files) {
     const sha256 = createHash("sha256").update(bytes).digest("hex");
@@ -84,9 +90,17 @@ export async function installExtensions(
 }
 
 /** The shared objects in a file, directory or archive. */
-async function findObjects(path: string): Promise<readonly FoundFile[]> {
+async function findObjects(
+  path: string,
+  { mayBeEmpty }: { readonly mayBeEmpty: boolean },
+): Promise<readonly FoundFile[]> {
   try {
-    const files = (await Deno.stat(path)).isDirectory ? await readFolder(path) : await unpack(path);
+    const { isDirectory } = await Deno.stat(path);
+    const files = isDirectory ? await readFolder(path) : await unpack(path);
+    if (isDirectory && files.length === 0) {
+      if (mayBeEmpty) return [];
+      throw new OperatingError("bad_request", NOW_EMPTY);
+    }
     const objects = files.filter(({ bytes }) => SHARED_OBJECT_MAGICS.includes(headOf(bytes)));
     if (objects.length === 0) throw new OperatingError("bad_request", "no shared library found");
     return objects.map(({ name, bytes }) => ({ name: fileName(name), bytes }));

@@ -83,3 +83,18 @@ Deno.test("installExtensions() rejects invalid extensions with the reason", asyn
   const twins = install(folder, folder.file("shout.so"), other);
   await rejects(twins, { message: /shout\.so .*another extension has the same name/ });
 });
+
+Deno.test("installExtensions() accepts an empty directory only on a node without extensions", async () => {
+  using folder = new TemporaryFolder();
+  const mounted = folder.file("mounted");
+  Deno.mkdirSync(mounted);
+  strictEqual(await install(folder, mounted), "");
+  compileExtension(mounted, "!");
+  deepStrictEqual(extensionNames(await install(folder, mounted)), ["shout.so"]);
+  Deno.removeSync(mounted, { recursive: true });
+  Deno.mkdirSync(mounted);
+  await rejects(install(folder, mounted), {
+    exitStatus: 1,
+    message: /mounted .*is empty, but this node has had extensions/,
+  });
+});

@@ -51,6 +51,12 @@ export function extensionPath(dataDirectory: string, { name, sha256 }: Extension
   return joinPath(dataDirectory, `extensions/${sha256}/${name}`);
 }
 
+/** Whether the data directory keeps any extension. */
+export function hasExtensionCopies(dataDirectory: string): boolean {
+  const folder = joinPath(dataDirectory, "extensions");
+  return existsSync(folder) && readdirSync(folder).length > 0;
+}
+
 /** Removes copies that are in none of `lists` and that no flag has named for UNNAMED_MS_MAX. */
 export function removeOldExtensions(
   dataDirectory: string,
