@@ -111,6 +111,7 @@ export const EXECUTABLE_TESTS: readonly string[] = [
 
 /** What `deno task test:long` runs once more, against the executable with two HTTP threads. */
 export const THREADED_TESTS: readonly string[] = [
+  "tests/api/expvar_test.ts",
   "tests/api/golden_test.ts",
   "tests/api/https_test.ts",
   "tests/api/libsql_transports_test.ts",

@@ -437,6 +437,13 @@ export function checkCommand(payload: Uint8Array): void {
   while (reader.nextDigest());
 }
 
+/** The number of statements in an encoded execute command; 0 for an empty payload. */
+export function statementCountOf(payload: Uint8Array): number {
+  if (payload.length < HEADER_BYTES) return 0;
+  const header = new DataView(payload.buffer, payload.byteOffset, HEADER_BYTES);
+  return header.getUint32(OFFSET.statementCount, LITTLE_ENDIAN);
+}
+
 /** Sets `isScript` in the first statement of an encoded execute command, in place. */
 export function markAsScript(payload: Uint8Array): void {
   const reader = new CommandReader();

@@ -5,6 +5,7 @@
 import { Histogram, HISTOGRAM_CELLS } from "../telemetry/histogram.ts";
 import { counter, metricText } from "../telemetry/prometheus.ts";
 import type { Traffic } from "../node/status/member_health.ts";
+import { statementCounts } from "../telemetry/statement_counters.ts";
 
 /** In output order. */
 const COUNTER_NAMES = [
@@ -82,6 +83,11 @@ export class Counters {
   stats(): { readonly [name: string]: number } {
     const sums = this.#sums();
     return Object.fromEntries(COUNTER_NAMES.map((name, place) => [name, sums[place] ?? 0]));
+  }
+
+  /** The `http` group of /debug/vars. Statements are counted by the thread that parses them. */
+  variables(): { readonly [name: string]: number } {
+    return { ...this.stats(), ...statementCounts("http") };
   }
 
   /** All counters and latency histograms, in Prometheus text format. */

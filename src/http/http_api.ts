@@ -158,7 +158,7 @@ export class HttpApi {
 
   /** The groups of /debug/vars. */
   variables(): { readonly [name: string]: StatusTree } {
-    return { http: this.#counters.stats(), ...this.#admin.variables() };
+    return { http: this.#counters.variables(), ...this.#admin.variables() };
   }
 
   /** Returns the shared memory through which a new HTTP thread counts its requests. */

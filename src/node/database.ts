@@ -10,7 +10,7 @@ import { type LogIndex, logIndex } from "../base/ids.ts";
 import { InFlightMap } from "../base/in_flight_map.ts";
 import { LARGE_BODY_CHARACTERS } from "../base/limits.ts";
 import { FLAG, KIND, kindByteOf, OFFSET } from "../command/command_format.ts";
-import { checkCommand, markAsScript } from "../command/command_reader.ts";
+import { checkCommand, markAsScript, statementCountOf } from "../command/command_reader.ts";
 import { FEATURE_LEVEL_LOADS } from "../command/feature_level.ts";
 import { encodeExecuteBody } from "../command/parsing/execute_body.ts";
 import type {
@@ -36,6 +36,7 @@ import type { QueryPort } from "./ports.ts";
 import { StreamHost } from "./transaction/stream_host.ts";
 import type { WriteOutcome } from "./write/proposals.ts";
 import { EXPVAR } from "../telemetry/expvar.ts";
+import { addToCounter } from "../telemetry/statement_counters.ts";
 
 /** The maximum number of attempts for a read while the leader changes. */
 const LEADER_ATTEMPTS_MAX = 4;
@@ -168,6 +169,10 @@ export class Database {
       : encodeExecuteBody(options);
     if (payload === undefined) {
       return { results: "[]", raftIndex: 0, stateIndex: node.appliedIndex };
+    }
+    const isDirect = request.isScript !== true && request.isAcknowledged !== true;
+    if (isDirect && body.kind !== "hrana") {
+      addToCounter(rows ? "request_stmts_rx" : "execute_stmts_rx", statementCountOf(payload));
     }
     if (request.isScript === true && node.featureLevel >= FEATURE_LEVEL_LOADS) {
       markAsScript(payload);
@@ -341,7 +346,7 @@ export class Database {
       const mayWrite = unified && isCode(error, "timeout") && node.loop.applyQueue.isStalled;
       const payload = mayWrite ? await this.#writeIn(request) : undefined;
       if (payload === undefined) throw error;
-      return await this.#propose(payload, request);
+      return await this.#proposeMixed(payload, request);
     }
     // Only a follower gives up waiting, and the caller now forwards the read.
     if (known === STALLED) throw notLeader();
@@ -357,7 +362,7 @@ export class Database {
     }
     if (outcome.kind === "write") {
       assert(unified, "Database: a query turned into a write");
-      return await this.#propose(outcome.payload, request);
+      return await this.#proposeMixed(outcome.payload, request);
     }
     this.#readCount += 1;
     return { results: outcome.results, raftIndex, stateIndex: outcome.index };
@@ -372,7 +377,13 @@ export class Database {
     const payload = await this.#writeIn(request);
     return await (payload === undefined
       ? this.#forward("request", request)
-      : this.#propose(payload, request));
+      : this.#proposeMixed(payload, request));
+  }
+
+  /** Proposes a mixed request that has turned out to write. */
+  #proposeMixed(payload: Uint8Array, request: QueryRequest): Promise<DatabaseResponse> {
+    if (request.body.kind !== "hrana") addToCounter("request_stmts_rx", statementCountOf(payload));
+    return this.#propose(payload, request);
   }
 
   /** The command of a mixed request that writes, by this node's current schema; else undefined. */

@@ -526,12 +526,20 @@ export interface StateDigest {
   readonly content: string;
 }
 
+/** The pages of the database, including those that are only in the WAL so far. */
+export interface PageCounts {
+  readonly total: number;
+  readonly free: number;
+  readonly bytesEach: number;
+}
+
 /** Statistics that only the state machine's threads know. */
 export interface StateMachineStats {
   readonly path: string;
   readonly mode: "ram" | "disk";
   readonly databaseBytes: number;
   readonly walBytes: number;
+  readonly pages: PageCounts;
   readonly sqliteVersion: string;
   readonly sqlitePinned: boolean;
   readonly compileOptions: readonly string[];

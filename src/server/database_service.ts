@@ -39,7 +39,7 @@ import type { MemberHealth, Traffic } from "../node/status/member_health.ts";
 import type { SettingsStatus } from "./settings_status.ts";
 import { memberHealth } from "./member_health.ts";
 import { EXPVAR } from "../telemetry/expvar.ts";
-import { writerCounts } from "../telemetry/writer_counters.ts";
+import { statementCounts } from "../telemetry/statement_counters.ts";
 
 /** How long an automatic backup waits for this node to apply all acknowledged writes. */
 const CATCH_UP_MS_MAX = 30_000;
@@ -383,7 +383,7 @@ export class DatabaseService implements AdminPort {
     const snapshotCount = this.database.opened?.node.compaction.snapshotCount ?? 0;
     return {
       ...EXPVAR,
-      db: writerCounts(),
+      db: statementCounts("db"),
       memstats: {
         Alloc: heapUsed,
         HeapAlloc: heapUsed,

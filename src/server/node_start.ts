@@ -131,6 +131,7 @@ export class NodeStart {
   #port: PeerPort | undefined;
   #cluster: ClusterNode | undefined;
   #wasRemoved = false;
+  #hasTriedRestore = false;
   /** In quorum recovery: the node to join, which creates the new cluster. */
   #winner: Winner | undefined;
   /** Voters required for readiness. Above 1 while others must still replicate a restored backup. */
@@ -157,6 +158,9 @@ export class NodeStart {
     const opening = this.#maybeRecover().then(() => stop.aborted ? undefined : this.#open());
     const data = await Promise.race([opening, untilStopped(stop)]);
     if (data === undefined) return undefined;
+    if (config.autoRestorePath !== undefined && !this.#hasTriedRestore) {
+      EXPVAR.store.num_auto_restores_skipped += 1;
+    }
     await deleteWinner(this.#fileSystem, config.dataDirectory);
     await this.#settlePromise(data.log.identity);
     return await this.#startNode(data);
@@ -204,6 +208,7 @@ export class NodeStart {
       extensions,
     } = this.#parts;
     if (autoRestorePath === undefined) return snapshotPoint;
+    this.#hasTriedRestore = true;
     // Imported lazily: only -auto-restore needs it.
     const { restoreBackup } = await import("./services/auto_restore.ts");
     const target = { dataDirectory, sqliteLibrary, snapshotPoint, extensions };
@@ -416,7 +421,9 @@ export class NodeStart {
       return this.#createCluster({ clusterId: incarnation, incarnation });
     }
     const others = { find: () => registration.findMember(port) };
-    return await joinCluster({ ...tools, others });
+    const attemptsMin = registration.joinAttemptsMin(config.cluster.joinIntervalMs);
+    const attemptsMax = Math.max(tools.attemptsMax, attemptsMin);
+    return await joinCluster({ ...tools, others, attemptsMax });
   }
 
   async #form(tools: Parameters<typeof joinCluster>[0]): Promise<Initialization> {

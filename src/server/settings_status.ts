@@ -28,6 +28,7 @@ export function settingsStatus({ nodeId, raft, cluster, log }: Config): Settings
       HeartbeatTimeout: nanoseconds(raft.electionTimeoutMs),
       LocalID: nodeId,
       LogLevel: log.level.toUpperCase(),
+      ShutdownOnRemove: raft.stopsWhenRemoved,
       SnapshotInterval: nanoseconds(raft.snapshotIntervalMs),
       SnapshotThreshold: raft.snapshotEntries,
     },

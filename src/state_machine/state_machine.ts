@@ -603,6 +603,7 @@ export class StateMachine implements StateMachinePort {
       mode: live.mode,
       databaseBytes: stats.databaseBytes,
       walBytes: stats.walBytes,
+      pages: stats.pages,
       sqliteVersion: live.library.versionText,
       sqlitePinned: live.library.isPinned,
       compileOptions: live.library.compileOptions,

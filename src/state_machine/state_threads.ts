@@ -21,7 +21,7 @@ import { StateScans } from "./integrity/state_scans.ts";
 import { WriterMailbox } from "./writer/writer_mailbox.ts";
 import type { WriterState } from "./writer/writer_messages.ts";
 import { WriterThread } from "./writer/writer_thread.ts";
-import { WRITER_COUNTER_MEMORY } from "../telemetry/writer_counters.ts";
+import { STATEMENT_COUNTER_MEMORY } from "../telemetry/statement_counters.ts";
 
 export interface StateMachineOptions {
   readonly live: LiveState;
@@ -100,7 +100,7 @@ export async function startThreads(
   const file = { library: location, path, dataDirectory, synchronous, isRam } as const;
   const signal = pending.signal.memory;
   const opening = { kind: "open", ...file, gate, watch, signal, mailbox, poisonIndexes } as const;
-  const counters = WRITER_COUNTER_MEMORY;
+  const counters = STATEMENT_COUNTER_MEMORY;
   const { state } = await writer.ask("opened", (id) => ({ ...opening, counters, id }));
   const readingThreads = shortReadThreads(live, extensions.list);
   const shortReads = new ShortReads({
@@ -109,6 +109,6 @@ export async function startThreads(
     gate: readGate,
   });
   const threads = { writer, pool, shortReads, snapshots, gate: readGate, comparisons, scans };
-  const sharedFile = readingThreads === "none" ? undefined : { location, path, gate };
+  const sharedFile = readingThreads === "none" ? undefined : { location, path, gate, counters };
   return { ...threads, sharedFile, state, extensions };
 }

@@ -49,6 +49,8 @@ export const EXPVAR = {
   store: {
     auto_optimize_duration: 0,
     auto_vacuum_duration: 0,
+    /** Once a second for each member that this node cannot reach. */
+    failed_heartbeat_observed: 0,
     leader_changes_observed: 0,
     nodes_reaped_failed: 0,
     nodes_reaped_ok: 0,
@@ -56,6 +58,8 @@ export const EXPVAR = {
     num_auto_optimizes_failed: 0,
     num_auto_restores: 0,
     num_auto_restores_failed: 0,
+    /** Starts with `--auto-restore` that joined a cluster or already had data. */
+    num_auto_restores_skipped: 0,
     num_auto_vacuums: 0,
     num_auto_vacuums_failed: 0,
     num_backups: 0,
@@ -78,6 +82,9 @@ export const EXPVAR = {
     num_snapshots_failed: 0,
     num_user_snapshots: 0,
     num_user_snapshots_failed: 0,
+    /** Reads for which a quorum confirmed the leader, or did not. */
+    num_verify_leader: 0,
+    num_verify_leader_failed: 0,
     snapshot_create_duration: 0,
   },
   /** Automatic backups. */

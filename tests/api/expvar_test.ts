@@ -7,6 +7,7 @@ import {
   type Member,
   STEADY_LEADER,
   TestCluster,
+  values,
 } from "../support/cluster.ts";
 
 /** The counters of one group with these names, in order. */
@@ -64,6 +65,52 @@ Deno.test("/debug/vars counts snapshots, joins, forwarded and queued writes, and
   );
 });
 
+Deno.test("/debug/vars counts each statement once, on whichever thread it runs", async () => {
+  await using cluster = await TestCluster.start(1);
+  const node = await cluster.leader();
+  const send = (path: string, ...statements: string[]) =>
+    post(node, path, new Blob([JSON.stringify(statements)], { type: "application/json" }));
+  await send("/db/execute", "CREATE TABLE t (a)", "INSERT INTO t VALUES (zeroblob(100000))");
+  await send("/db/query?transaction", "SELECT 1", "SELECT * FROM missing");
+  // This read begins as a short one, and starts over on a reader thread.
+  const slow = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT 1e6) " +
+    "SELECT max(x) FROM c";
+  await send("/db/query", "SELECT 1", slow);
+  await send("/db/request", "SELECT 1");
+  await send("/db/request?transaction", "SELECT 1", "DELETE FROM t", "DELETE FROM missing");
+  await send("/db/execute?queue&wait", "INSERT INTO t VALUES (1)");
+  await get(node, "/readyz");
+  const received = "execute_stmts_rx query_stmts_rx request_stmts_rx";
+  deepStrictEqual(await counts(node, "http", received), [2, 4, 4]);
+  deepStrictEqual(await counts(node, "db", "queries query_errors query_transactions"), [5, 1, 1]);
+  deepStrictEqual(await counts(node, "db", "executions requests request_transactions"), [3, 3, 1]);
+
+  await send("/db/execute", "DELETE FROM t");
+  const pragmas = "SELECT * FROM pragma_freelist_count, pragma_page_count, pragma_page_size";
+  const pages = JSON.parse(await get(node, "/status?key=store.sqlite3.mem_stats"));
+  ok(pages.freelist_count > 0);
+  strictEqual(JSON.stringify([Object.values(pages)]), await values(node, pragmas));
+});
+
+Deno.test("/debug/vars counts confirmations of the leader, and members out of reach", async () => {
+  await using cluster = await TestCluster.start(2, { flags: STEADY_LEADER });
+  const leader = await cluster.leader();
+  const names = "num_verify_leader num_verify_leader_failed";
+  const [before = NaN] = await counts(leader, "store", names);
+  const read = "/db/query?level=linearizable&linearizable_timeout=500ms&q=SELECT+1";
+  await get(leader, read);
+  deepStrictEqual(await counts(leader, "store", names), [before + 1, 0]);
+  const [missed = NaN] = await counts(leader, "store", "failed_heartbeat_observed");
+  await cluster.members.find((member) => member !== leader)?.node.stop("SIGKILL");
+  await (await fetch(leader.node.url + read)).body?.cancel();
+  const [confirmed, failed = 0] = await counts(leader, "store", names);
+  deepStrictEqual([confirmed, failed > 0], [before + 1, true]);
+  await eventually(
+    async () => ((await counts(leader, "store", "failed_heartbeat_observed"))[0] ?? 0) > missed,
+    "a missed heartbeat",
+  );
+});
+
 Deno.test("/debug/vars counts automatic backups and the restore of one", async () => {
   const folder = await Deno.makeTempDir({ prefix: "dust-expvar-" });
   try {
@@ -98,7 +145,11 @@ Deno.test("/debug/vars counts automatic backups and the restore of one", async (
       1,
       size,
     ]);
-    deepStrictEqual(await counts(restorer, "store", "num_auto_restores"), [1]);
+    const restores = "num_auto_restores num_auto_restores_skipped";
+    deepStrictEqual(await counts(restorer, "store", restores), [1, 0]);
+    await restorer.node.stop("SIGTERM");
+    await target.restart(restorer);
+    deepStrictEqual(await counts(restorer, "store", restores), [0, 1]);
   } finally {
     await Deno.remove(folder, { recursive: true });
   }

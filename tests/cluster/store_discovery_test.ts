@@ -2,7 +2,7 @@
  * Discovery through an etcd key (`--disco-mode etcd-kv`). Nodes started simultaneously form one
  * cluster, the key tracks their leader, and they find each other again after all addresses change.
  */
-import { deepStrictEqual } from "node:assert/strict";
+import { deepStrictEqual, notStrictEqual } from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import { eventually, execute, get, type Member, values } from "../support/cluster.ts";
 import { install } from "../support/conda.ts";
@@ -31,16 +31,16 @@ Deno.test({
   const folder = await Deno.makeTempDir({ prefix: "dust-store-" });
   const settings = JSON.stringify({ endpoints: [server.address] });
   const discovery = ["--disco-mode=etcd-kv", "--disco-key=test", `--disco-config=${settings}`];
-  const start = async (name: string): Promise<Member> => {
+  const start = async (name: string, more: string[] = []): Promise<Member> => {
     const dataDirectory = `${folder}/${name}`;
-    const flags = [...discovery, "--ram-dir", `${folder}/ram-${name}`];
+    const flags = [...discovery, ...more, "--ram-dir", `${folder}/ram-${name}`];
     await Deno.mkdir(`${folder}/ram-${name}`, { mode: 0o700, recursive: true });
     const node = await startNode({ nodeId: name, dataDirectory, flags });
     return { name, dataDirectory, flags, environment: {}, program: undefined, node };
   };
   let members: Member[] = [];
   try {
-    members = await Promise.all(NAMES.map(start));
+    members = await Promise.all(NAMES.map((name) => start(name)));
     const [one] = members as [Member];
     await execute(one, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
     deepStrictEqual(Object.keys(JSON.parse(await get(one, "/nodes"))).sort(), NAMES);
@@ -51,9 +51,11 @@ Deno.test({
     await eventually(isLeaderNamed, "the leader's registration");
     const { id } = await registered(server);
     await members.find(({ name }) => name === id)?.node.stop("SIGKILL");
-    await eventually(async () => (await registered(server)).id !== id, "the next leader's");
+    // The key still names the killed leader, which must not use up the newcomer's only attempt.
+    members.push(await start("d", ["--raft-non-voter", "--join-attempts=1"]));
+    notStrictEqual((await registered(server)).id, id);
     for (const { node } of members) await node.stop("SIGKILL");
-    members = await Promise.all(NAMES.map(start));
+    members = await Promise.all(NAMES.map((name) => start(name)));
     for (const member of members) {
       deepStrictEqual(await values(member, "SELECT a FROM t"), "[[1]]");
     }

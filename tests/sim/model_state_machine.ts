@@ -373,6 +373,7 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
       mode: this.#host.mode,
       databaseBytes: 512,
       walBytes: 0,
+      pages: { total: 0, free: 0, bytesEach: 4096 },
       sqliteVersion: "",
       sqlitePinned: true,
       compileOptions: [],

@@ -244,6 +244,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
       mode: "ram",
       databaseBytes: 512,
       walBytes: 0,
+      pages: { total: 0, free: 0, bytesEach: 4096 },
       sqliteVersion: "",
       sqlitePinned: true,
       compileOptions: [],

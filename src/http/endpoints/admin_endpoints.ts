@@ -130,7 +130,7 @@ export class AdminEndpoints {
   variables(exchange: Exchange): Response {
     const variables: [string, StatusTree][] = [
       ["cmdline", this.#commandLine],
-      ["http", this.#counters.stats()],
+      ["http", this.#counters.variables()],
       ...Object.entries(this.#admin.variables()),
     ];
     const { key } = exchange.options;

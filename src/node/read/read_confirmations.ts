@@ -14,6 +14,7 @@ import { notLeader, OperatingError } from "../../base/errors.ts";
 import type { LogIndex } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { ReadContext } from "../../raft/types.ts";
+import { EXPVAR } from "../../telemetry/expvar.ts";
 
 /** How long new reads wait for the round in flight before another round starts. */
 export const READ_ROUND_MS = 20;
@@ -80,7 +81,10 @@ export class ReadConfirmations {
   settle(round: ReadContext, index: LogIndex | undefined): void {
     this.#endedRound = Math.max(this.#endedRound, round);
     const next = this.#asked.findIndex((read) => read.round > round);
-    for (const read of this.#asked.splice(0, next < 0 ? this.#asked.length : next)) {
+    const reads = this.#asked.splice(0, next < 0 ? this.#asked.length : next);
+    const counter = index === undefined ? "num_verify_leader_failed" : "num_verify_leader";
+    EXPVAR.store[counter] += reads.length;
+    for (const read of reads) {
       if (index === undefined) read.reject(notLeader());
       else this.#options.untilApplied(index, read.deadlineMs).then(read.resolve, read.reject);
     }
@@ -143,6 +147,7 @@ function rejectExpired<Wait extends ReadWait>(waits: Wait[], nowMs: number): Wai
   if (left.length === waits.length) return waits;
   for (const { deadlineMs, reject } of waits) {
     if (deadlineMs > nowMs) continue;
+    EXPVAR.store.num_verify_leader_failed += 1;
     reject(new OperatingError("timeout", "timeout waiting for leadership to be confirmed"));
   }
   return left;

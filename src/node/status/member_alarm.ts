@@ -3,6 +3,7 @@
  * working without one member, so the loss could otherwise go unnoticed until the next one.
  */
 import type { NodeObserver } from "../node.ts";
+import { EXPVAR } from "../../telemetry/expvar.ts";
 
 /** The interval between checks of the members. */
 const CHECK_INTERVAL_MS = 1_000;
@@ -45,6 +46,7 @@ export class MemberAlarm implements NodeObserver {
       const isLate = nowMs - sinceMs >= MEMBER_ALARM_MS;
       if (member.reason === undefined ? isReported : isLate) this.#warn(member);
       if (member.reason !== undefined) {
+        EXPVAR.store.failed_heartbeat_observed += 1;
         unreachableSinceMs.set(member.name, isLate ? Infinity : sinceMs);
       }
     }

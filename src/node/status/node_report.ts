@@ -21,7 +21,8 @@ const STATS_WAIT_MS_MAX = 200;
 /** Checks that a reader responds. Client ids are positive; several probes may be in flight. */
 const PROBE: QueryRequest = {
   id: 0,
-  body: { kind: "sql", text: "SELECT 1" },
+  // The reader still reads the applied index, but has no statement to count in /debug/vars.
+  body: { kind: "json", text: '[""]' },
   transaction: false,
   format: 0,
   timeoutMs: 5_000,

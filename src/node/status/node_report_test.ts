@@ -9,6 +9,7 @@ const STATS: StateMachineStats = {
   mode: "ram",
   databaseBytes: 1,
   walBytes: 0,
+  pages: { total: 1, free: 0, bytesEach: 4096 },
   sqliteVersion: "3.53.2",
   sqlitePinned: true,
   compileOptions: [],

@@ -152,6 +152,11 @@ function sqliteStatus(
     db_size: stats.databaseBytes,
     db_size_friendly: friendlySize(stats.databaseBytes),
     extensions,
+    mem_stats: {
+      freelist_count: stats.pages.free,
+      page_count: stats.pages.total,
+      page_size: stats.pages.bytesEach,
+    },
     mode: stats.mode,
     path: stats.path,
     pinned: stats.sqlitePinned,

@@ -28,6 +28,9 @@ const POLL_MS = 2_000;
  */
 const MISSING_MS_MIN = 3 * POLL_MS;
 
+/** How long the key may still name a failed leader: an election, and the new leader's next poll. */
+const SUCCESSION_MS = 4_000 + POLL_MS;
+
 /** Timeout for identifying the registered node. */
 const ANSWER_MS_MAX = 2_000;
 
@@ -123,6 +126,11 @@ export class Registration implements Discovery {
       `The cluster of ${name} at ${address} is registered but unreachable: ${absence}; if all of its nodes are ` +
         `permanently gone, delete the key ${place}`,
     );
+  }
+
+  /** The rounds of joining, `intervalMs` apart, that outlast the replacement of a failed leader. */
+  joinAttemptsMin(intervalMs: number): number {
+    return 1 + Math.ceil(SUCCESSION_MS / Math.max(intervalMs, 1));
   }
 
   /** Keeps the key up to date while this node is a member, until its port is closed. */

@@ -21,6 +21,7 @@ import { ShortReads } from "../../state_machine/reader/short_reads.ts";
 import type { ReadPermit } from "./read_permit.ts";
 import type { ChannelToMain, Results } from "./services.ts";
 import { receiveContent } from "./streams.ts";
+import { shareStatementCounters } from "../../telemetry/statement_counters.ts";
 
 export interface ThreadDatabaseOptions {
   readonly main: ChannelToMain;
@@ -40,7 +41,8 @@ export class ThreadDatabase implements DataPort {
     this.#options = options;
   }
 
-  openFile({ location, path, gate }: SharedFile): void {
+  openFile({ location, path, gate, counters }: SharedFile): void {
+    shareStatementCounters(counters);
     const { clock, onFatal } = this.#options;
     this.#reads = new ShortReads({
       ...{ clock, onFatal, isPossible: true, gate: new ReadGate(gate) },

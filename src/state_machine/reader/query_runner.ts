@@ -13,6 +13,7 @@ import { connectionResult } from "../../command/connection_state.ts";
 import {
   type ChangesRequest,
   FORMAT,
+  type RequestBody,
   type ResultFormat,
   WRITE_REFUSED,
 } from "../../command/request.ts";
@@ -41,6 +42,7 @@ import { ConnectionSettings, isSetting, substituteOf } from "../sql/connection_s
 import { DML_KEYWORDS } from "../sql/sql_keyword.ts";
 import type { InternalStatement, SqlSession, StatementInfo } from "../sql/sql_session.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";
+import { addToCounter } from "../../telemetry/statement_counters.ts";
 
 const COMMA = 0x2c;
 const OPEN_BRACKET = 0x5b;
@@ -101,6 +103,9 @@ export class QueryRunner {
   #isSharing = false;
   /** Whether the current request is part of a client's transaction. */
   #isTransaction = false;
+  /** The statements of the current request that have run, and those of them that failed. */
+  #runCount = 0;
+  #errorCount = 0;
   /** Created lazily, because few nodes deliver change events. */
   #changes: CdcReader | undefined;
 
@@ -157,6 +162,8 @@ export class QueryRunner {
   ): void {
     const json = this.#json;
     this.#isTransaction = options.isTransaction === true;
+    this.#runCount = 0;
+    this.#errorCount = 0;
     uninterrupted(() => this.#settings.begin(connection));
     json.byte(OPEN_BRACKET);
     try {
@@ -169,6 +176,15 @@ export class QueryRunner {
     const state = this.#settings.changedState;
     if (state !== undefined) json.raw(`,${connectionResult(state)}`);
     json.byte(CLOSE_BRACKET);
+  }
+
+  /** Adds the last `run` to /debug/vars. Separate, because a run may be repeated on another thread. */
+  countRun({ kind }: RequestBody, isUnified: boolean): void {
+    addToCounter("queries", this.#runCount);
+    if (this.#errorCount > 0) addToCounter("query_errors", this.#errorCount);
+    if (this.#isTransaction) addToCounter("query_transactions");
+    if (kind === "hrana") return;
+    addToCounter(isUnified ? "request_stmts_rx" : "query_stmts_rx", this.#runCount);
   }
 
   /** Runs `work` in one read transaction, because starting one costs as much as a point read. */
@@ -237,6 +253,7 @@ export class QueryRunner {
         this.#host.onNext?.();
       }
       isFirst = false;
+      this.#runCount += 1;
       this.#string(statement, format);
       if (this.#json.size >= STREAM_CHUNK_BYTES) this.#host.onChunk();
     }
@@ -281,6 +298,7 @@ export class QueryRunner {
         return this.#result(request, format);
       } catch (error) {
         const message = this.#messageOf(error, request.sql);
+        if (message !== undefined) this.#errorCount += 1;
         // If the message was replaced, SQLite's error code no longer applies.
         const code = error instanceof Error && error.message === message
           ? codeOf(error)

@@ -60,6 +60,8 @@ export type ReaderRequest =
     readonly path: string;
     readonly cells: SharedArrayBuffer;
     readonly gate: SharedArrayBuffer;
+    /** The counters of /debug/vars (telemetry/statement_counters.ts). */
+    readonly counters: SharedArrayBuffer;
   }
   /** For each query: ticket, flags, timeout in milliseconds, and body (transferred if bytes). */
   | { readonly kind: "queries"; readonly list: readonly (number | BodyText)[] }

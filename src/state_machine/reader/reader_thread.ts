@@ -10,6 +10,7 @@ import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { PendingQuery } from "./pending_query.ts";
 import { CELL, CELL_COUNT, type ReaderReply, type ReaderRequest } from "./reader_messages.ts";
 import { startWorker } from "../../os/deno_embedded_files.ts";
+import { STATEMENT_COUNTER_MEMORY } from "../../telemetry/statement_counters.ts";
 
 /** Settings shared by all reader threads. */
 export interface ReaderSetup {
@@ -58,7 +59,7 @@ export class ReaderThread {
       listener.onFatal(new FatalError(74, `A reader thread failed: ${event.message}`));
     };
     const { location: library, path, gate } = setup;
-    this.#post({ kind: "open", library, path, cells, gate });
+    this.#post({ kind: "open", library, path, cells, gate, counters: STATEMENT_COUNTER_MEMORY });
   }
 
   /** Resolves once it is ready for queries. */

@@ -43,6 +43,7 @@ import {
   STOP,
 } from "./reader_messages.ts";
 import type { SqlSession } from "../sql/sql_session.ts";
+import { shareStatementCounters } from "../../telemetry/statement_counters.ts";
 
 const CREDIT_POLL_MS = 1000;
 
@@ -175,6 +176,7 @@ function handle(request: ReaderRequest): void {
 }
 
 function handleOpen(request: ReaderRequest & { readonly kind: "open" }): void {
+  shareStatementCounters(request.counters);
   const session = openReader(openLibrary(request.library), request);
   const runner = new QueryRunner(session, json, host);
   const cells = new Int32Array(request.cells);
@@ -233,7 +235,8 @@ function handleQuery(query: {
     return replyWrite(encodeExecuteBody({ body, transaction, rows, timeoutMs }));
   }
   const parsed = parseRequest(body);
-  if ((flags & QUERY_FLAG.unified) !== 0 && !runner.isRead(parsed)) {
+  const isUnified = (flags & QUERY_FLAG.unified) !== 0;
+  if (isUnified && !runner.isRead(parsed)) {
     return replyWrite(encodeExecuteBody({ body, transaction, rows: true, timeoutMs }));
   }
   // The wait limit applies to the whole batch, not to each query: the writer may be busy with a
@@ -241,6 +244,7 @@ function handleQuery(query: {
   gate.pass(Math.max(startedMs + READ_GATE_MS_MAX - performance.now(), 0));
   Atomics.store(cells, CELL.current, ticket);
   runner.run(parsed, { format: flags >> FORMAT_SHIFT, isTransaction: transaction });
+  runner.countRun(body, isUnified);
   replyResult();
 }
 

@@ -7,6 +7,8 @@ export interface SharedFile {
   readonly path: string;
   /** The memory of the `ReadGate`. */
   readonly gate: SharedArrayBuffer;
+  /** The counters of /debug/vars (telemetry/statement_counters.ts). */
+  readonly counters: SharedArrayBuffer;
 }
 
 /** A set of such threads. */

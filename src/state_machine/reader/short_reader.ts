@@ -190,6 +190,7 @@ export class ShortReader {
     }
     // Index 0 means that the file was locked. A reader thread can wait for the lock.
     if (runner.stateIndex === 0) return undefined;
+    runner.countRun(body, isUnified);
     return { kind: "answer", results: this.#json.text(), index: logIndex(runner.stateIndex) };
   }
 

@@ -37,7 +37,7 @@ import type { EntryResult } from "../../node/ports.ts";
 import { resultMessage, type StatementOutcome, type StatementRunner } from "./statement_runner.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";
 import type { WriterContext } from "./writer_context.ts";
-import { countInWriter, WRITER_COUNTER } from "../../telemetry/writer_counters.ts";
+import { addToCounter } from "../../telemetry/statement_counters.ts";
 
 export interface EntryOptions {
   /** Undefined when no client of this node waits for the result. */
@@ -130,8 +130,10 @@ export class EntryRunner {
     this.#length = 0;
     this.#statementCount = 0;
     this.#isTransaction = (command.flags & FLAG.transaction) !== 0;
-    if (this.#isTransaction) countInWriter(WRITER_COUNTER.execute_transactions);
     this.#isRows = (command.flags & FLAG.rows) !== 0;
+    if (this.#isTransaction) {
+      addToCounter(this.#isRows ? "request_transactions" : "execute_transactions");
+    }
     this.#user.reset({ isEnclosed: this.#isTransaction });
     if (this.#context.settings.isOn("defer_foreign_keys")) this.#context.deferKeys();
   }
@@ -226,8 +228,8 @@ export class EntryRunner {
     const at = this.#results.length;
     const wasOpen = this.#user.isOpen;
     const result = this.#stringResult(UTF8.decode(bytes.subarray(sqlFrom, sqlTo)));
-    countInWriter(WRITER_COUNTER.executions);
-    if (result.error !== undefined) countInWriter(WRITER_COUNTER.execution_errors);
+    addToCounter(this.#isRows ? "requests" : "executions");
+    if (result.error !== undefined) addToCounter("execution_errors");
     if (!wasOpen && this.#user.isOpen) this.#begun = { at, error: result.error };
     this.#results.push(this.#bounded(result.text));
     return result.error === undefined;

@@ -25,7 +25,7 @@ import {
   WAL_GATE_MS_MAX,
 } from "../limits.ts";
 import type { ReadGate } from "../reader/read_gate.ts";
-import { countInWriter, WRITER_COUNTER } from "../../telemetry/writer_counters.ts";
+import { addToCounter } from "../../telemetry/statement_counters.ts";
 
 /** Retry interval for truncation while the gate is closed, and time limit between two batches. */
 const POLL_MS = 2;
@@ -143,11 +143,14 @@ function tryCheckpoint(
   connection: Connection,
   mode: CheckpointMode,
 ): "complete" | "blocked" | "full" {
+  addToCounter("checkpoint_total");
   try {
     const { isComplete } = checkpoint(connection, mode);
-    countInWriter(isComplete ? WRITER_COUNTER.checkpoints : WRITER_COUNTER.checkpoint_busy_errors);
+    addToCounter(isComplete ? "checkpoints" : "checkpoint_busy_errors");
+    if (isComplete && mode === "truncate") addToCounter("checkpoint_wal_truncated");
     return isComplete ? "complete" : "blocked";
   } catch (error) {
+    addToCounter("checkpoint_errors");
     if (error instanceof SqliteError && error.class === "full") return "full";
     throw error;
   }

@@ -9,7 +9,7 @@
 import { assert } from "../../base/assert.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
-import type { Decision, StepOutcome, TransactionStep } from "../../node/ports.ts";
+import type { Decision, PageCounts, StepOutcome, TransactionStep } from "../../node/ports.ts";
 import { freeBytesOf } from "../../os/files/deno_disk_space.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -215,6 +215,17 @@ export class Writer implements Disposable {
     } finally {
       this.#setSynchronous(this.#synchronous);
     }
+  }
+
+  /** Includes the changes of an open interactive transaction. */
+  pageCounts(): PageCounts {
+    const read = (pragma: string): number =>
+      Number(this.trusted(() => this.connection.query(`PRAGMA main.${pragma}`))[0]?.[0]);
+    return {
+      total: read("page_count"),
+      free: read("freelist_count"),
+      bytesEach: read("page_size"),
+    };
   }
 
   /** Runs `work` with the authorizer bypassed. */

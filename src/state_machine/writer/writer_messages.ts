@@ -9,6 +9,7 @@ import type {
   Blocked,
   Decision,
   EntryResult,
+  PageCounts,
   StepOutcome,
   TransactionStep,
 } from "../../node/ports.ts";
@@ -32,7 +33,7 @@ export type WriterRequest =
     readonly gate: SharedArrayBuffer;
     /** The watchdog's heartbeat (runaway/watchdog.ts). */
     readonly watch: SharedArrayBuffer;
-    /** The counters of /debug/vars (telemetry/writer_counters.ts). */
+    /** The counters of /debug/vars (telemetry/statement_counters.ts). */
     readonly counters: SharedArrayBuffer;
     /** Signals for a long write (runaway/supervisor.ts). */
     readonly signal: SharedArrayBuffer;
@@ -99,6 +100,7 @@ export type AppliedReply = WriterReply & { readonly kind: "applied" };
 export interface WriterStats {
   readonly databaseBytes: number;
   readonly walBytes: number;
+  readonly pages: PageCounts;
   readonly lastWriteIndex: number;
   readonly foreignKeys: boolean;
   readonly resultChain: string;

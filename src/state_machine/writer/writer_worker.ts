@@ -41,7 +41,7 @@ import {
   type WriterState,
   type WriterStats,
 } from "./writer_messages.ts";
-import { shareWriterCounters } from "../../telemetry/writer_counters.ts";
+import { shareStatementCounters } from "../../telemetry/statement_counters.ts";
 
 /** The thread's resources, created by the `open` request. */
 interface Opened {
@@ -118,7 +118,7 @@ function handle(request: WriterRequest): void {
 function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
   // Force UTC, or 'localtime' would differ between replicas (fault S5).
   Deno.env.set("TZ", "UTC");
-  shareWriterCounters(request.counters);
+  shareStatementCounters(request.counters);
   const { path, dataDirectory, synchronous, isRam } = request;
   const walBytes = (): number => fileBytes(`${path}-wal`);
   const spaceGuard = new FreeSpaceGuard({
@@ -311,6 +311,7 @@ function stats(): WriterStats {
   return {
     databaseBytes: fileBytes(path),
     walBytes: fileBytes(`${path}-wal`),
+    pages: writer.pageCounts(),
     lastWriteIndex,
     foreignKeys,
     resultChain: entryChainText(resultChain),
