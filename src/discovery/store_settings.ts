@@ -6,6 +6,7 @@
 import { formatAuthorization } from "../auth/credentials.ts";
 import type { DiscoveryConfig } from "../config/config.ts";
 import { readSettings } from "../os/deno_settings_file.ts";
+import { socketFetch } from "../os/deno_socket_fetch.ts";
 import { tlsFetch } from "../os/deno_tls_fetch.ts";
 import { ConsulKey } from "./consul_key.ts";
 import { EtcdGatewayKey } from "./etcd_gateway_key.ts";
@@ -24,6 +25,7 @@ import { loadStoreTls } from "./store_tls.ts";
 
 const ETCD_DEFAULT = "localhost:2379";
 const CONSUL_DEFAULT = "localhost:8500";
+const UNIX = "unix:";
 
 /** Go's spellings of booleans. */
 const TRUE = /^(1|t|true)$/i;
@@ -54,14 +56,21 @@ async function openEtcdKey(key: string, settings: DiscoverySettings): Promise<Sh
     settings: { serverName, verifiesServers: isUnverified !== true },
     material: { ca, certificate: cert, key: privateKey },
   };
-  const urls = endpoints.map((each) => urlOf(String(each), scheme));
-  const servers = urls.map(({ protocol, hostname, port }) => {
+  const all = endpoints.map((each) => urlOf(String(each), scheme));
+  const urls = all.filter(({ protocol }) => protocol !== UNIX);
+  const servers = all.map((url) => {
+    const { protocol, hostname, port } = url;
+    if (protocol === UNIX) return { address: socketPathOf(url), isSocket: true, tls: undefined };
     return protocol === "https:"
       ? { address: `${hostname}:${port || 443}`, tls }
       : { address: `${hostname}:${port || 80}`, tls: undefined };
   });
   const name = textOf(settings, "username");
   const login = name === "" ? undefined : { name, password: textOf(settings, "password") };
+  // Imported lazily, since it loads grpc-js.
+  const openGrpc = async (): Promise<SharedKey> =>
+    new (await import("./etcd_key.ts")).EtcdKey(key, { endpoints: servers, login });
+  if (urls.length === 0) return await openGrpc();
   const fetch = urls.some(({ protocol }) => protocol === "https:")
     ? await tlsFetch(pem)
     : globalThis.fetch;
@@ -69,9 +78,7 @@ async function openEtcdKey(key: string, settings: DiscoverySettings): Promise<Sh
   const gateway = new EtcdGatewayKey(key, { endpoints: bases, login }, fetch);
   // gRPC has no path prefix, and without it the same host may be another etcd.
   if (urls.some(({ pathname }) => /[^/]/.test(pathname))) return gateway;
-  // Imported lazily, since it loads grpc-js.
-  const { EtcdKey } = await import("./etcd_key.ts");
-  return new FallbackKey(new EtcdKey(key, { endpoints: servers, login }), gateway);
+  return new FallbackKey(await openGrpc(), gateway);
 }
 
 async function openConsulKey(key: string, settings: DiscoverySettings): Promise<SharedKey> {
@@ -81,14 +88,16 @@ async function openConsulKey(key: string, settings: DiscoverySettings): Promise<
     textOf(settings, "address") || variable("HTTP_ADDR") || CONSUL_DEFAULT,
     textOf(settings, "scheme") || (isSecure ? "https" : "http"),
   );
-  const fetch = url.protocol === "https:"
+  const fetch = url.protocol === UNIX
+    ? socketFetch(socketPathOf(url))
+    : url.protocol === "https:"
     ? await tlsFetch(await loadStoreTls({ ...consulTlsVariables(), ...tls }))
     : globalThis.fetch;
   const basic = membersOf(settings, "basic_auth");
   const [name, password] = [textOf(basic, "username"), textOf(basic, "password")];
   const login = name === "" ? variable("HTTP_AUTH") : `${name}:${password}`;
   return new ConsulKey(key, {
-    endpoint: url.href.replace(/\/+$/, ""),
+    endpoint: url.protocol === UNIX ? "http://localhost" : url.href.replace(/\/+$/, ""),
     scope: withoutEmpty({
       dc: textOf(settings, "datacenter"),
       ns: textOf(settings, "namespace") || variable("NAMESPACE"),
@@ -130,6 +139,13 @@ function variable(name: string): string {
 /** Accepts `host:port` or a complete URL. */
 function urlOf(text: string, scheme: string): URL {
   const url = URL.parse(text.includes("://") ? text : `${scheme}://${text}`);
-  if (url?.protocol === "http:" || url?.protocol === "https:") return url;
-  throw invalidSettings(`${JSON.stringify(text)} must be host:port or a URL with http or https`);
+  if (url !== null && ["http:", "https:", UNIX].includes(url.protocol)) return url;
+  throw invalidSettings(
+    `${JSON.stringify(text)} must be host:port or a URL with http, https or unix`,
+  );
+}
+
+/** `unix:///run/a` is an absolute path, and `unix://a` a relative one. */
+function socketPathOf({ host, pathname }: URL): string {
+  return decodeURIComponent(host + pathname);
 }

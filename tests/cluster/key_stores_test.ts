@@ -169,3 +169,14 @@ Deno.test(
     strictEqual(await readEtcd({ endpoints: [`${url}/etcd/`] }), "ü");
   },
 );
+
+Deno.test(unlessMissing(noEtcd, "etcd: an endpoint may be a Unix socket"), async () => {
+  await using etcd = await startEtcd();
+  await checkKey(await open("etcd-kv", { endpoints: [etcd.socket] }));
+  strictEqual(await readEtcd({ endpoints: [`127.0.0.1:${freePort()}`, etcd.socket] }), "ü");
+});
+
+Deno.test(unlessMissing(noConsul, "Consul: the address may be a Unix socket"), async () => {
+  await using consul = await startConsul();
+  await checkKey(await open("consul-kv", { address: consul.socket, token: CONSUL_TOKEN }));
+});

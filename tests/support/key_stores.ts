@@ -16,6 +16,8 @@ export interface KeyStore extends AsyncDisposable {
   readonly address: string;
   /** `host:port` with TLS, which requires a client certificate. */
   readonly tlsAddress: string;
+  /** A `unix://` URL. */
+  readonly socket: string;
   /** Holds ca/ca.pem, and cert.pem and key.pem for 127.0.0.1 and store.test, with a common name. */
   readonly folder: string;
 }
@@ -33,7 +35,8 @@ export async function startEtcd({ hasGateway } = { hasGateway: false }): Promise
   const config = {
     "name": "test",
     "data-dir": `${folder}/data`,
-    "listen-client-urls": clients,
+    // This etcd takes only a name with a port, in its working directory.
+    "listen-client-urls": `${clients},unix://socket:0`,
     "advertise-client-urls": clients,
     "listen-peer-urls": peer,
     "initial-advertise-peer-urls": peer,
@@ -60,7 +63,7 @@ export async function startEtcd({ hasGateway } = { hasGateway: false }): Promise
   const isReady = async (): Promise<boolean> =>
     (await (await fetch(`http://${address}/health`)).json()).health === "true";
   const server = await start(ETCD, { folder, args: [], config, isReady });
-  return { ...server, address, tlsAddress, folder, control };
+  return { ...server, address, tlsAddress, socket: `unix://${folder}/socket:0`, folder, control };
 }
 
 /** Starts Consul with ACLs that deny everything without `CONSUL_TOKEN`. */
@@ -68,10 +71,12 @@ export async function startConsul(): Promise<KeyStore> {
   const [http, https] = [freePort(), freePort()];
   const [address, tlsAddress] = [`127.0.0.1:${http}`, `127.0.0.1:${https}`];
   const folder = await makeFolder();
+  const socket = `unix://${folder}/socket`;
   const config = {
     node_name: "test",
     bind_addr: "127.0.0.1",
     client_addr: "127.0.0.1",
+    addresses: { http: `127.0.0.1 ${socket}` },
     disable_update_check: true,
     ports: {
       http,
@@ -93,7 +98,7 @@ export async function startConsul(): Promise<KeyStore> {
     return (await (await fetch(`http://${address}/v1/kv/ready`, init)).text()).trim() === "true";
   };
   const server = await start(CONSUL, { folder, args: ["agent", "-dev"], config, isReady });
-  return { ...server, address, tlsAddress, folder };
+  return { ...server, address, tlsAddress, socket, folder };
 }
 
 /** Gossip needs UDP too, and `freePort` reserves its ports by binding them for UDP. */
@@ -127,6 +132,7 @@ async function start(program: CondaProgram, { folder, args, config, isReady }: {
   await Deno.writeTextFile(`${folder}/config.json`, JSON.stringify(config));
   const process = new Deno.Command(installedPath(program), {
     args: [...args, `--config-file=${folder}/config.json`],
+    cwd: folder,
     clearEnv: true,
     stdin: "null",
     stdout: "null",

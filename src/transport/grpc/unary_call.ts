@@ -19,8 +19,9 @@ const OPTIONS: grpc.ChannelOptions = {
 };
 
 export interface GrpcServer {
-  /** `host:port`. */
+  /** `host:port`, or the path of a Unix socket. */
   readonly address: string;
+  readonly isSocket?: boolean;
   /** Undefined for plaintext. */
   readonly tls: ChannelTls | undefined;
 }
@@ -47,13 +48,13 @@ export class GrpcCallError extends Error {
 
 /** @returns the encoded response. @throws {GrpcCallError} */
 export async function callUnary(
-  { address, tls }: GrpcServer,
+  { address, isSocket = false, tls }: GrpcServer,
   { path, request, metadata, timeoutMs }: UnaryCall,
 ): Promise<Uint8Array> {
   const sockets = new OpenSockets();
   const onSocket = sockets.add.bind(sockets);
   const credentials = channelCredentials(grpc, { tls, address, onSocket });
-  const client = new grpc.Client(`dns:${address}`, credentials, OPTIONS);
+  const client = new grpc.Client(`${isSocket ? "unix" : "dns"}:${address}`, credentials, OPTIONS);
   const headers = new grpc.Metadata();
   for (const [name, value] of Object.entries(metadata)) headers.set(name, value);
   try {
