@@ -14,16 +14,19 @@ export function closestWord(word: string, known: Iterable<string>): string | und
   return closest;
 }
 
-/** Levenshtein's distance. */
+/** Levenshtein's distance, except that swapping two adjacent characters is one edit. */
 function editDistance(left: string, right: string): number {
+  let twoAbove: number[] = [];
   let above = Array.from({ length: right.length + 1 }, (_, at) => at);
   for (let row = 0; row < left.length; row++) {
     const costs = [row + 1];
     for (let at = 0; at < right.length; at++) {
       const replaced = (above[at] ?? 0) + (left[row] === right[at] ? 0 : 1);
-      costs.push(Math.min(replaced, (above[at + 1] ?? 0) + 1, (costs[at] ?? 0) + 1));
+      const isSwap = left[row] === right[at - 1] && left[row - 1] === right[at];
+      const swapped = isSwap ? (twoAbove[at - 1] ?? 0) + 1 : Infinity;
+      costs.push(Math.min(replaced, swapped, (above[at + 1] ?? 0) + 1, (costs[at] ?? 0) + 1));
     }
-    above = costs;
+    [twoAbove, above] = [above, costs];
   }
   return above[right.length] ?? 0;
 }

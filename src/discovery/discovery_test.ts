@@ -115,6 +115,6 @@ Deno.test("openDiscovery() warns of an unknown key, and ignores the case of know
   const nodes = await byName("dns", '{"Name": "nodes", "prot": 4002}');
   deepStrictEqual(await nodes.find(), ["[fd00::1]:5002"]);
   deepStrictEqual(warnings, [
-    'Check -disco-config: unknown key "prot" in the settings is ignored',
+    'Check -disco-config: unknown key "prot" in the settings is ignored; did you mean "port"?',
   ]);
 });

@@ -137,6 +137,7 @@ function assertSentence({ code, stderr }: Refusal, wanted: RegExp): void {
 }
 
 const FLAGS: readonly (readonly [args: readonly string[], wanted: RegExp])[] = [
+  [["-jion", "x:1"], /^Unknown flag: -jion; did you mean -join\?\n/],
   [["-http-adr", "x:1"], /^Unknown flag: -http-adr; did you mean -http-addr\?\n/],
   [["-http-addr"], /^fatal: No data directory given/],
   [["-http-addr", "nonsense"], /Address "nonsense" of -http-addr is unusable: /],
