@@ -13,6 +13,7 @@ import {
 } from "../base/errors.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 import { sqliteFailed } from "../state_machine/fatal_reply.ts";
+import type { Logger } from "../telemetry/logger.ts";
 import { tryWrite } from "./output.ts";
 
 /** EX_SOFTWARE: a bug in Dust. */
@@ -70,9 +71,23 @@ export function describeError(caught: unknown): string {
   return `fatal: ${isBug ? "this is a bug in Dust" : "unexpected error"}: ${text}${cause}\n`;
 }
 
-/** Prints `error` to stderr and exits immediately, without cleanup, as in a power failure. */
+let fatalLogger: Pick<Logger, "error"> | undefined;
+
+/** Makes fatal errors go through `logger` from now on, so that a log of JSON lines has no others. */
+export function logFatalErrors(logger: Pick<Logger, "error">): void {
+  fatalLogger = logger;
+}
+
+/** Prints an error that ends the process. */
+export function printFatal(error: unknown): void {
+  const text = describeError(error);
+  if (fatalLogger === undefined) tryWrite(Deno.stderr, text);
+  else fatalLogger.error(text.trimEnd());
+}
+
+/** Prints `error` and exits immediately, without cleanup, as in a power failure. */
 export function crash(error: unknown): never {
-  tryWrite(Deno.stderr, describeError(error));
+  printFatal(error);
   Deno.exit(exitStatusOf(error));
 }
 

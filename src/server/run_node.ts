@@ -28,7 +28,7 @@ import { Logger } from "../telemetry/logger.ts";
 import { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { loadAccess } from "./access.ts";
 import { banner, readyLine } from "./banner.ts";
-import { crash, describeError, exitStatusOf, readingSettings } from "./crash.ts";
+import { crash, exitStatusOf, logFatalErrors, printFatal, readingSettings } from "./crash.ts";
 import { DatabaseService } from "./database_service.ts";
 import { openDiscovery } from "../discovery/discovery.ts";
 import { deletePromise } from "./bootstrap/cluster_bootstrap.ts";
@@ -66,6 +66,7 @@ export async function runNode(
     sink: (line) => tryWrite(Deno.stderr, line),
     wallClockMs: () => clock.wallMs(),
   });
+  if (config.log.format === "json") logFatalErrors(logger);
   for (const notice of notices) logger.warn(notice);
   const zone = nonUtcZone(environment["TZ"], clock.wallMs());
   if (zone !== undefined) logger.warn(LOCALTIME_IS_UTC, { zone });
@@ -78,7 +79,7 @@ export async function runNode(
     });
     return await runUntilStopped({ config, clock, logger, stop }, manager);
   } catch (error) {
-    tryWrite(Deno.stderr, describeError(error));
+    printFatal(error);
     return exitStatusOf(error);
   }
 }

@@ -72,4 +72,7 @@ Deno.test("with --log-format json, a node prints only JSON", async () => {
   using folder = new TemporaryFolder();
   const lines = (await outputOf(folder, "--log-format=json")).trimEnd().split("\n");
   strictEqual(lines.map((line) => JSON.parse(line)).at(-1).members, 1);
+  const fatal = JSON.parse(await refusal("--log-format=json", "-auth", "missing", folder.path));
+  strictEqual(fatal.level, "ERROR");
+  match(fatal.message, /^fatal: .*missing/);
 });
