@@ -4,7 +4,14 @@
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { once } from "node:events";
-import { BatchCond, type Client, openHttp, openWs, WsClient } from "@libsql/hrana-client";
+import {
+  BatchCond,
+  type Client,
+  openHttp,
+  openWs,
+  WebSocketError,
+  WsClient,
+} from "@libsql/hrana-client";
 // @ts-types="@types/ws"
 import { type ClientOptions, WebSocket } from "ws";
 import {
@@ -407,7 +414,13 @@ for (const [name, flags] of SERVERS) {
     await Deno.writeTextFile(`${folder}/http-key`, next.key);
     await Deno.writeTextFile(`${folder}/http-cert`, next.certificate);
     strictEqual(await open.closed, "1001 The certificate has changed");
-    await run("reader:secret", "SELECT * FROM t");
+    // A connection that arrives just as the old listener closes is dropped.
+    const reconnect = (): Promise<boolean> =>
+      run("reader:secret", "SELECT * FROM t").then(() => true, (error) => {
+        if (!(error instanceof WebSocketError)) throw error;
+        return false;
+      });
+    await eventually(reconnect, "a new socket");
   });
 }
 

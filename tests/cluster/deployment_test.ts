@@ -65,6 +65,8 @@ Deno.test("a replica that leaves at every stop keeps one archive, and any of ano
     await cluster.restart(replica);
     for (const name of archives(replica)) seen.add(name);
   }
+  // The temporary name of an archive that is being deleted.
+  seen.delete("removed-deleting");
   strictEqual(seen.size, 3, replica.node.log());
   await eventually(() => Promise.resolve(archives(replica).length < 3), "an archive to be deleted");
   match(archives(replica).join(), /^removed-1,removed-\d{13}$/);
