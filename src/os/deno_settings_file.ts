@@ -6,12 +6,7 @@ import type { SettingsSource } from "../base/settings_file.ts";
 
 /** @throws {FatalError} (1) if the file cannot be read. */
 export async function readSettings(path: string, flag: string): Promise<string> {
-  try {
-    return await Deno.readTextFile(path);
-  } catch (cause) {
-    if (!(cause instanceof Error)) throw cause;
-    throw new FatalError(1, `Cannot read ${path} of ${flag}: ${cause.message}`, { cause });
-  }
+  return new TextDecoder().decode(await readBytes(path, flag));
 }
 
 /**
@@ -23,17 +18,19 @@ export async function readSettingsSource(
   flag: string,
   logger: { warn(message: string): void },
 ): Promise<SettingsSource> {
-  const subject = `${path} of ${flag}`;
+  return {
+    subject: `${path} of ${flag}`,
+    content: await readBytes(path, flag),
+    environment: Deno.env.toObject(),
+    warn: (text) => logger.warn(text),
+  };
+}
+
+async function readBytes(path: string, flag: string): Promise<Uint8Array> {
   try {
-    const content = await Deno.readFile(path);
-    return {
-      subject,
-      content,
-      environment: Deno.env.toObject(),
-      warn: (text) => logger.warn(text),
-    };
+    return await Deno.readFile(path);
   } catch (cause) {
     if (!(cause instanceof Error)) throw cause;
-    throw new FatalError(1, `Cannot read ${subject}: ${cause.message}`, { cause });
+    throw new FatalError(1, `Cannot read ${path} of ${flag}: ${cause.message}`, { cause });
   }
 }

@@ -34,7 +34,7 @@ const EXPORT_METHOD = "/opentelemetry.proto.collector.metrics.v1.MetricsService/
 const EXPORT_TIMEOUT_MS = 5_000;
 
 /** rqlite's naming convention: these variables are gauges, and all others are counters. */
-const GAUGE = /duration|_size$|_ratio$|^last_/;
+const GAUGE = /duration|^last_/;
 
 /** The values of OpenTelemetry's `ValueType`. */
 const [INTEGER, DOUBLE] = [0, 1];
@@ -170,7 +170,7 @@ function metricsOf(variables: Variables, times: { startTime: Time; endTime: Time
     for (const [key, value] of Object.entries(members)) {
       if (typeof value !== "number") continue;
       const isGauge = GAUGE.test(key);
-      const valueType = key.endsWith("_ratio") || !Number.isInteger(value) ? DOUBLE : INTEGER;
+      const valueType = Number.isInteger(value) ? INTEGER : DOUBLE;
       const name = `rqlite.${group}.${key}`;
       metrics.push({
         descriptor: { name, description: "", unit: unitOf(key), valueType },
@@ -187,9 +187,8 @@ function metricsOf(variables: Variables, times: { startTime: Time; endTime: Time
 
 /** The UCUM unit, which a collector may append to the name for Prometheus. */
 function unitOf(key: string): string {
-  if (key.includes("duration")) return key.endsWith("_us") ? "us" : "ms";
-  if (key.endsWith("_ratio")) return "1";
-  return /_bytes$|^(persist|precompact_wal|compacted_wal)_size$/.test(key) ? "By" : "";
+  if (key.includes("duration")) return "ms";
+  return key.endsWith("_bytes") ? "By" : "";
 }
 
 function timeOf(wallMs: number): Time {
