@@ -2,6 +2,7 @@
 import { numberText } from "./column_type.ts";
 import { type Cell, ImportError, type TableFile } from "./table_file.ts";
 import { foldName } from "./table_reader.ts";
+import { quoteName } from "../base/quote_name.ts";
 
 export interface ImportTarget {
   readonly table: string;
@@ -90,10 +91,6 @@ function targetColumns(file: TableFile, { table, existingColumns }: ImportTarget
  */
 function keepsSpelling(text: string): boolean {
   return /^-?\d+$/.test(text) || (text.length <= 15 && /^-?(?!0\.000)\d+\.\d*[1-9]$/.test(text));
-}
-
-function quoteName(name: string): string {
-  return `"${name.replaceAll('"', '""')}"`;
 }
 
 function quoteText(text: string): string {

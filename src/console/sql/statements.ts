@@ -41,10 +41,6 @@ export function splitStatements(text: string): Statement[] {
   return statements;
 }
 
-export function quoteName(name: string): string {
-  return `"${name.replaceAll('"', '""')}"`;
-}
-
 export function quoteText(text: string): string {
   // A NUL would end the statement.
   return text.split("\0").map((part) => `'${part.replaceAll("'", "''")}'`).join(" || char(0) || ");

@@ -1,5 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { quoteName, quoteText, splitStatements } from "./statements.ts";
+import { quoteName } from "../../base/quote_name.ts";
+import { quoteText, splitStatements } from "./statements.ts";
 
 function split(text: string): string[] {
   return splitStatements(text).map(({ sql }) => sql);

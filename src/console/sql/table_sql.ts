@@ -1,5 +1,6 @@
 /** The SQL with which the Tables page reads and changes rows. */
-import { quoteName, quoteText } from "./statements.ts";
+import { quoteName } from "../../base/quote_name.ts";
+import { quoteText } from "./statements.ts";
 import { literalOf, NULL, type Value } from "./values.ts";
 
 export interface Column {

@@ -25,6 +25,7 @@ import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { RandomSource } from "../determinism/random_source.ts";
 import { SYSTEM_TABLE_PREFIX } from "../sql/sql_authorizer.ts";
 import { SqlSession } from "../sql/sql_session.ts";
+import { quoteName } from "../../base/quote_name.ts";
 
 /** SQLite's checking pragmas. `quick_check` does not compare indexes with their tables. */
 type Check = "integrity_check" | "quick_check";
@@ -196,7 +197,7 @@ export function dependentIndexes(
 ): readonly string[] {
   // Use PRAGMA statements: user tables can shadow the table-valued pragma functions.
   const ask = (pragma: string, name: unknown): readonly (readonly unknown[])[] =>
-    connection.query(`PRAGMA main.${pragma}(${quote(String(name))})`);
+    connection.query(`PRAGMA main.${pragma}(${quoteName(String(name))})`);
   return tables.flatMap((table) => {
     const columns = ask("table_xinfo", table).filter(([, , , , , , hidden]) => hidden === 2);
     const computed = new Set(columns.map(([id]) => id));
@@ -225,7 +226,7 @@ export function scanTable(
   table: string,
   check: Check = "integrity_check",
 ): string | undefined {
-  const finding = firstDamage(connection, `PRAGMA ${check}(${quote(table)})`);
+  const finding = firstDamage(connection, `PRAGMA ${check}(${quoteName(table)})`);
   return finding === "ok" ? undefined : finding;
 }
 
@@ -337,7 +338,7 @@ function checkModule(empty: SqlSession, { name, sql }: SchemaObject): void {
 
 /** Statements that make SQLite compile the SQL that an object would run. Indexes need none. */
 function probesOf(session: SqlSession, { type, name }: SchemaObject): readonly string[] {
-  const quoted = quote(name);
+  const quoted = quoteName(name);
   const isTable = type === "table" && !name.toLowerCase().startsWith("sqlite_");
   if (!isTable && type !== "view") return [];
   const columns = columnsOf(session, name);
@@ -346,14 +347,14 @@ function probesOf(session: SqlSession, { type, name }: SchemaObject): readonly s
   const probes = [...selects, `INSERT INTO ${quoted} DEFAULT VALUES`, `DELETE FROM ${quoted}`];
   const [column] = columns;
   if (column === undefined) return probes;
-  const [first, all] = [quote(String(column)), columns.map((each) => quote(String(each)))];
+  const [first, all] = [quoteName(String(column)), columns.map((each) => quoteName(String(each)))];
   probes.push(`UPDATE ${quoted} SET ${all.map((each) => `${each}=${first}`).join(",")}`);
   return probes;
 }
 
 /** The assignable columns. Empty for an unreadable view, whose SELECT probe reports the reason. */
 function columnsOf(session: SqlSession, name: string): readonly unknown[] {
-  const sql = `PRAGMA main.table_xinfo(${quote(name)})`;
+  const sql = `PRAGMA main.table_xinfo(${quoteName(name)})`;
   try {
     return session.trusted(() => session.connection.query(sql))
       .filter(([, , , , , , hidden]) => hidden === 0).map(([, column]) => column);
@@ -384,10 +385,6 @@ function checkProbe(
       `its ${object.type} ${object.name} uses an operation that is not allowed: ${error.message}`,
     );
   }
-}
-
-function quote(name: string): string {
-  return `"${name.replaceAll('"', '""')}"`;
 }
 
 export function refusal(reason: string): OperatingError {
