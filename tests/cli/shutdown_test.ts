@@ -4,7 +4,7 @@
  * starting. A second SIGTERM ends it immediately. Writes acknowledged during shutdown survive a
  * restart.
  */
-import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { freePort, newDustCommand, startNode, type TestNode } from "../support/process.ts";
 
 /** Runs until it is interrupted. */
@@ -49,9 +49,10 @@ function queryText(sql: string): string {
 async function post(
   url: string,
   statements: readonly unknown[],
-): Promise<
-  { readonly results: readonly { readonly values?: unknown; readonly error?: string }[] }
-> {
+): Promise<{
+  readonly results: readonly { readonly values?: unknown; readonly error?: string }[];
+  readonly error?: string;
+}> {
   const response = await fetch(url, {
     method: "POST",
     headers: { "content-type": "application/json" },
@@ -103,7 +104,9 @@ Deno.test("SIGTERM finishes in-flight requests and refuses new connections, even
   const stopping = stop(node);
   await until("the stop begins", () => node.log().includes("Stopping"));
   await until("new connections are refused", () => isRefused(node));
-  deepStrictEqual((await inFlight).results, [{ error: "query timeout" }]);
+  // The second text is for a query that timed out while its reader thread was still starting.
+  const { results, error } = await inFlight;
+  match(results[0]?.error ?? error ?? "", /^(query timeout|context deadline exceeded)$/);
   const status = await stopping;
   deepStrictEqual([status.code, status.signal], [0, null], node.log());
   ok(node.log().includes("Stopped"), node.log());
