@@ -110,7 +110,18 @@ async function checkTransaction({ page, own }: Scene): Promise<void> {
   await shown(page, "Canceled");
 }
 
+/** Delays the page's requests for the schema. @returns the function that lets them through. */
+async function delaySchema(page: Page): Promise<() => void> {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  await page.route("**/pipeline", async (route) => {
+    if (route.request().postData()?.includes("pragma_table_list")) await promise;
+    await route.continue();
+  });
+  return resolve;
+}
+
 async function checkTables({ page, own }: Scene): Promise<void> {
+  const releaseSchema = await delaySchema(page);
   await go(page, "Tables");
   await button(page.getByLabel("Tables"), MARKUP).waitFor();
   await button(page.getByLabel("Tables"), "customer").click();
@@ -137,6 +148,11 @@ async function checkTables({ page, own }: Scene): Promise<void> {
   await confirm(page, "Run");
   strictEqual(await values(own, "SELECT id FROM customer WHERE name LIKE '%s'"), "[[77]]");
   await page.getByRole("gridcell", { name: "Customer 77's" }).click();
+  // The late schema reloads the rows. They are unchanged, so the cell stays selected.
+  const reloaded = page.waitForResponse((each) => /OFFSET/.test(each.request().postData() ?? ""));
+  releaseSchema();
+  await (await reloaded).finished();
+  await page.unrouteAll({ behavior: "wait" });
   await button(page, "Delete row").click();
   await confirm(page, "Run");
   await button(page, "Add row").click();

@@ -1,6 +1,6 @@
 /** The rows of one table, with paging, sorting and a filter. */
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { query } from "../api/connection.ts";
 import { Grid, type Place } from "../parts/grid.tsx";
 import { useLoaded } from "../parts/hooks.ts";
@@ -25,10 +25,13 @@ export function TableRows({ table, mayEdit }: {
   const [selected, setSelected] = useState<{ readonly of: unknown; readonly place: Place }>();
   const [change, setChange] = useState<Change>();
   const { filter, sort, page } = selection;
-  const { value: data, error } = useLoaded(async () => {
+  const { value: loaded, error } = useLoaded(async () => {
     const { rows } = await query(selectSql(table, selection));
     return { columns: table.columns.map(({ name }) => name), rows, table };
   }, [table, selection, changeCount]);
+  // A reload that finds the same rows must not clear the selected cell.
+  const content = useMemo(() => JSON.stringify(loaded), [loaded]);
+  const data = useMemo(() => loaded, [content]);
   const { value: total = 0 } = useLoaded(
     async () => Number(textOf((await query(countSql(table, filter))).rows[0]?.[0])),
     [table, filter, changeCount],
