@@ -134,9 +134,9 @@ for (const more of [[], ["-http-take-upgrades"]]) {
     // descriptors. Check the first connection: the last ones may have reached the new server.
     ok(connections[0] !== undefined);
     strictEqual(await endOf(connections[0]), "ended");
-    await eventually(() => isTrusted(url, signed), "the node to serve again");
+    // Those may use up the descriptors once more, and cause a second drop.
     using client = trusting(signed);
-    strictEqual(await statusOf(url, client), 200);
+    await eventually(async () => await statusOf(url, client) === 200, "the node to serve again");
     for (const connection of connections) connection.close();
   });
 }
