@@ -19,8 +19,9 @@ const SKIP_REASON = findMissingToolchain("go") ?? await installEmulator();
 /** Uses Go's caches, because a first build takes minutes. @returns the reason if it fails. */
 async function installEmulator(): Promise<string | undefined> {
   const { success, stderr } = await new Deno.Command("go", {
-    args: ["install", EMULATOR],
-    env: { GOBIN: PROGRAMS.path },
+    // Without optimization and debug data, the build takes half the time.
+    args: ["install", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", EMULATOR],
+    env: { GOBIN: PROGRAMS.path, CGO_ENABLED: "0", GOGC: "400" },
     signal: AbortSignal.timeout(INSTALL_MS_MAX),
   }).output();
   const lastLine = new TextDecoder().decode(stderr).trim().split("\n").at(-1);

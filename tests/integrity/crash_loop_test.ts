@@ -6,6 +6,7 @@
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { execute, get, type Member, TestCluster, untilFacts, values } from "../support/cluster.ts";
+import { combinations } from "../support/combinations.ts";
 import { sleep } from "../support/process.ts";
 import { Supervisor } from "../support/supervisor.ts";
 import { compileExtension } from "../support/test_extension.ts";
@@ -98,7 +99,7 @@ function startWriters(members: readonly Member[]): {
       const member = members[(writer + count) % members.length] as Member;
       const answer = await orNothing(execute(member, [["INSERT INTO t VALUES(?)", row]]));
       if (isAcknowledged(answer)) acknowledged.push(row);
-      else await sleep(100);
+      await sleep(100);
     }
   };
   const writers = Promise.all(Array.from({ length: WRITERS }, write));
@@ -118,42 +119,40 @@ const WAYS = [
   { way: "corrupt", flags: ["--on-disk"], losesMemory: false },
 ];
 
-for (const size of [1, 3]) {
-  for (const { way, flags, losesMemory } of WAYS) {
-    Deno.test(`a write that stops nodes by '${way}' is aborted on a cluster of ${size}`, async () => {
-      await using scene = await Scene.start(size, flags);
-      const { members } = scene.cluster;
-      await using supervisor = new Supervisor(members, { losesMemory });
-      const writers = startWriters(members);
-      const countAbove = (count: number): Promise<number> =>
-        untilFacts(
-          () => Promise.resolve(writers.acknowledged.length),
-          (now) => now > count,
-          RECOVERY_MS_MAX,
-        );
-      let seconds: number;
-      try {
-        await countAbove(20);
-        const startedMs = performance.now();
-        ok(!isAcknowledged(await orNothing(execute(scene.leader, poison(way)))));
-        await untilLogged(() => members.map((member) => supervisor.log(member)).join(""), ABORTED);
-        await countAbove(writers.acknowledged.length);
-        seconds = (performance.now() - startedMs) / 1000;
-        await countAbove(writers.acknowledged.length + 20);
-      } finally {
-        await writers.stop();
-      }
-      const rows = await untilEqual(members);
-      const stored = new Set(rows);
-      deepStrictEqual(writers.acknowledged.filter((row) => !stored.has(row)), []);
-      strictEqual(stored.size, rows.length);
-      ok(!stored.has("poison"));
-      const restarts = [...supervisor.restarts.values()];
-      ok(restarts.every((count) => count <= 3), `restarts: ${restarts}`);
-      const figures = `${way} on ${size}: restarts ${restarts}, ${seconds.toFixed(1)} s\n`;
-      await Deno.stdout.write(new TextEncoder().encode(figures));
-    });
-  }
+for (const [{ way, flags, losesMemory }, size] of combinations(WAYS, [1, 3])) {
+  Deno.test(`a write that stops nodes by '${way}' is aborted on a cluster of ${size}`, async () => {
+    await using scene = await Scene.start(size, flags);
+    const { members } = scene.cluster;
+    await using supervisor = new Supervisor(members, { losesMemory });
+    const writers = startWriters(members);
+    const countAbove = (count: number): Promise<number> =>
+      untilFacts(
+        () => Promise.resolve(writers.acknowledged.length),
+        (now) => now > count,
+        RECOVERY_MS_MAX,
+      );
+    let seconds: number;
+    try {
+      await countAbove(20);
+      const startedMs = performance.now();
+      ok(!isAcknowledged(await orNothing(execute(scene.leader, poison(way)))));
+      await untilLogged(() => members.map((member) => supervisor.log(member)).join(""), ABORTED);
+      await countAbove(writers.acknowledged.length);
+      seconds = (performance.now() - startedMs) / 1000;
+      await countAbove(writers.acknowledged.length + 20);
+    } finally {
+      await writers.stop();
+    }
+    const rows = await untilEqual(members);
+    const stored = new Set(rows);
+    deepStrictEqual(writers.acknowledged.filter((row) => !stored.has(row)), []);
+    strictEqual(stored.size, rows.length);
+    ok(!stored.has("poison"));
+    const restarts = [...supervisor.restarts.values()];
+    ok(restarts.every((count) => count <= 3), `restarts: ${restarts}`);
+    const figures = `${way} on ${size}: restarts ${restarts}, ${seconds.toFixed(1)} s\n`;
+    await Deno.stdout.write(new TextEncoder().encode(figures));
+  });
 }
 
 Deno.test("a write that crashes nodes only once it is long is aborted, and no later node runs it", async () => {

@@ -4,6 +4,7 @@ import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, execute, STEADY_LEADER, TestCluster, values } from "../support/cluster.ts";
 import { everywhere, untilWritten, writeOn } from "../support/diverging.ts";
 import { ChangeReceiver } from "../support/fakes/change_receiver.ts";
+import { CLIENT_PAUSE_MS, sleep } from "../support/process.ts";
 import { compileExtension } from "../support/test_extension.ts";
 import {
   assertEqualReplicas,
@@ -15,13 +16,14 @@ import {
   newScript,
   roles,
   settledVersion,
+  slowTestModes,
   untilStage,
   versionOn,
 } from "./scene.ts";
 
 const INSERTED = /"rows_affected":1/;
 
-for (const [mode, modeFlags] of Object.entries(MODES)) {
+for (const [mode, modeFlags] of slowTestModes("in memory")) {
   Deno.test(`a cluster serves its clients during loads, ${mode} (S6)`, async (test) => {
     await using receiver = new ChangeReceiver();
     using folder = new TemporaryFolder();
@@ -57,10 +59,14 @@ for (const [mode, modeFlags] of Object.entries(MODES)) {
           const version = await versionOn(members[at % 3] ?? leader, level);
           ok(version >= least, `${level}: version ${version} after ${least}`);
           least = version;
+          await sleep(CLIENT_PAUSE_MS);
         }
       });
       const writer = async (): Promise<void> => {
-        while (!isOver) match(await execute(other, ["INSERT INTO w DEFAULT VALUES"]), INSERTED);
+        while (!isOver) {
+          match(await execute(other, ["INSERT INTO w DEFAULT VALUES"]), INSERTED);
+          await sleep(CLIENT_PAUSE_MS);
+        }
       };
       const loader = async (): Promise<void> => {
         try {

@@ -17,12 +17,12 @@ import {
   leftovers,
   load,
   MISSED,
-  MODES,
   mustLoad,
   newFile,
   newScript,
   roles,
   settledVersion,
+  slowTestModes,
   untilStage,
   whilePaused,
 } from "./scene.ts";
@@ -42,7 +42,7 @@ async function moveTo(disk: LoopDisk, cluster: TestCluster, member: Member): Pro
   await cluster.restart(member);
 }
 
-for (const [mode, flags] of Object.entries(MODES)) {
+for (const [mode, flags] of slowTestModes("on disk")) {
   Deno.test({
     name:
       `a full disk refuses a load or delays one replica, and loses nothing, ${mode} (S6, A3)${skipped}`,

@@ -212,14 +212,15 @@ export async function untilFacts<Facts>(
 /** Waits until `isSo` holds. @throws {Error} on timeout. */
 export async function eventually(isSo: () => Promise<boolean>, what: string): Promise<void> {
   const untilMs = performance.now() + SETTLE_MS_MAX;
-  while (performance.now() < untilMs) {
+  // The pause grows, because each poll takes processor time from the nodes.
+  for (let pauseMs = 20; performance.now() < untilMs; pauseMs = Math.min(pauseMs + 5, LOOK_MS)) {
     try {
       if (await isSo()) return;
     } catch (error) {
       // The node is not reachable yet.
       if (!(error instanceof TypeError)) throw error;
     }
-    await new Promise((resolve) => setTimeout(resolve, 20));
+    await sleep(pauseMs);
   }
   throw new Error(`Waited in vain for ${what}`);
 }

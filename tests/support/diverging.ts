@@ -13,7 +13,7 @@ import {
   type TestCluster,
   values,
 } from "./cluster.ts";
-import { sleep } from "./process.ts";
+import { CLIENT_PAUSE_MS, sleep } from "./process.ts";
 
 /** Consistency checks run every 20 s and wait 15 s for reports. */
 const HEALED_MS_MAX = 60_000;
@@ -215,6 +215,7 @@ export function writeOn(member: Member): () => Promise<readonly number[]> {
       const answer = await execute(member, [["INSERT INTO w VALUES(?)", id]]);
       // Other writes have an unknown outcome, for example during a leadership transfer.
       if (answer.includes('"rows_affected":1')) ids.push(id);
+      await sleep(CLIENT_PAUSE_MS);
     }
     return ids;
   })();

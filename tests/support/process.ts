@@ -11,6 +11,9 @@ import { runtimeOptions } from "../../scripts/executable/parts.ts";
 /** How long a node may take until it is ready. */
 export const READY_MS_MAX = 60_000;
 
+/** A test client's pause after each request, which leaves processor time for the nodes. */
+export const CLIENT_PAUSE_MS = 20;
+
 /** The folder that `dust serve` also uses for in-memory state. Without it, the node chooses. */
 const MEMORY_FOLDER = "/dev/shm";
 

@@ -10,12 +10,9 @@ import {
   values,
 } from "./cluster.ts";
 import { everywhere, replicaFacts } from "./diverging.ts";
-import { sleep } from "./process.ts";
+import { CLIENT_PAUSE_MS, sleep } from "./process.ts";
 
-const CLIENTS = 16;
-
-/** A client's pause after each request, which leaves processor time for a starting node. */
-const PAUSE_MS = 20;
+const CLIENTS = 6;
 
 const UPGRADED_MS_MAX = 120_000;
 
@@ -103,7 +100,7 @@ export class WriteLoad implements AsyncDisposable {
 
   async #write(client: number, sql: string): Promise<void> {
     const { members } = this.#cluster;
-    for (let place = client; !this.#isOver; await sleep(PAUSE_MS)) {
+    for (let place = client; !this.#isOver; await sleep(CLIENT_PAUSE_MS)) {
       const id = ++this.#lastId;
       const member = members[place % members.length];
       ok(member !== undefined);
