@@ -95,14 +95,18 @@ Deno.test("/debug/vars counts each statement once, on whichever thread it runs",
 Deno.test("/debug/vars counts confirmations of the leader, and members out of reach", async () => {
   await using cluster = await TestCluster.start(2, { flags: STEADY_LEADER });
   const leader = await cluster.leader();
+  await eventually(
+    async () => (await get(leader, "/nodes")).split('"voter":true').length === 3,
+    "two voters",
+  );
   const names = "num_verify_leader num_verify_leader_failed";
   const [before = NaN] = await counts(leader, "store", names);
-  const read = "/db/query?level=linearizable&linearizable_timeout=500ms&q=SELECT+1";
-  await get(leader, read);
+  const read = "/db/query?level=linearizable&q=SELECT+1";
+  await get(leader, `${read}&linearizable_timeout=20s`);
   deepStrictEqual(await counts(leader, "store", names), [before + 1, 0]);
   const [missed = NaN] = await counts(leader, "store", "failed_heartbeat_observed");
   await cluster.members.find((member) => member !== leader)?.node.stop("SIGKILL");
-  await (await fetch(leader.node.url + read)).body?.cancel();
+  await (await fetch(`${leader.node.url}${read}&linearizable_timeout=500ms`)).body?.cancel();
   const [confirmed, failed = 0] = await counts(leader, "store", names);
   deepStrictEqual([confirmed, failed > 0], [before + 1, true]);
   await eventually(
