@@ -175,8 +175,12 @@ export async function waitUntilReady(node: TestNode, readyMsMax: number): Promis
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
   const ended = node.ended();
-  const how = ended === undefined ? "is not ready in time" : `ended with status ${ended.code}`;
-  throw new Error(`Cannot start node: it ${how}\n${node.log()}`);
+  if (ended !== undefined) {
+    throw new Error(`Cannot start node: it ended with status ${ended.code}\n${node.log()}`);
+  }
+  const answer = await fetch(`${node.url}/readyz`, { signal: AbortSignal.timeout(5_000) })
+    .then((response) => response.text()).catch((error) => String(error.cause ?? error));
+  throw new Error(`Cannot start node: it is not ready in time\n${node.log()}/readyz: ${answer}`);
 }
 
 /** Whether /readyz at `url` returns 200 now. */
