@@ -5,9 +5,9 @@
  * can therefore be upgraded one by one, and each can be downgraded until the last is upgraded
  * (docs/upgrading.md).
  *
- *   1   version 0.1
- *   2   apply version 2; connections (F4); the write lock of interactive transactions (F2);
- *       loads of files and of scripts (S6)
+ *   1   Dust 0.1.0
+ *   2   Dust 0.2.0: apply version 2; connections (F4); the write lock of interactive
+ *       transactions (F2); loads of files and of scripts (S6)
  */
 import { FatalError } from "../base/errors.ts";
 

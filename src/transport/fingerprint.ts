@@ -9,7 +9,7 @@
 
 /** What a build announces about itself. */
 export interface Build {
-  /** Such as `SQLite 3053002 (pinned a2738fa3c376, options 2bf75710), math 5d1c09e2, Dust 0.1.0`. */
+  /** Such as `SQLite 3054001 (pinned 0123456789ab, options 2bf75710), math 5d1c09e2, Dust 0.3.0`. */
   readonly fingerprint: string;
   /** The ids of the pinned SQLite builds that this one succeeds. */
   readonly predecessors: readonly string[];

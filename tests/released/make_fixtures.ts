@@ -125,6 +125,11 @@ async function makeFixture(scenario: Scenario, program: string): Promise<Files> 
   if (scenario.end === "crash loop") return await makeCrashLoop(scenario.name, prepared);
   const { root, members, nodes, target, workload } = prepared;
   const dropUnsynced = scenario.end === "power cut" ? markSyncedWal(target) : undefined;
+  // A load syncs a new database, which would leave a power cut nothing to drop.
+  if (dropUnsynced === undefined) await workload.loadFile();
+  for (const node of nodes) {
+    await post(node, { path: "/db/query?level=strong", body: ["SELECT 1"] });
+  }
   // The second member misses the tail, and has to get it from a log that the release wrote.
   await nodes[1]?.stop("SIGKILL");
   await workload.writeTail();

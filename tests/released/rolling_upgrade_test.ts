@@ -1,5 +1,5 @@
 /**
- * A rolling upgrade from release 25382b2 to this build, under load and with no flag. The release's
+ * A rolling upgrade from each release to this build, under load and with no flag. The release's
  * source comes from the Git history.
  */
 import { doesNotMatch, match, notStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
@@ -17,7 +17,10 @@ import {
 import { handOverTo, replicaFacts } from "../support/diverging.ts";
 import { Rollout, WriteLoad } from "../support/rolling.ts";
 
-const RELEASE = "25382b2";
+const RELEASES = [
+  { commit: "25382b2", level: 1, build: /^SQLite 3053002 \(pinned a2738fa3c376/ },
+  { commit: "7f6cc025", level: 2, build: /^SQLite 3054001 \(pinned .*, Dust 0\.1\.0$/ },
+];
 const COMPARED_MS_MAX = 120_000;
 
 /**
@@ -51,9 +54,6 @@ const STATEMENTS = [
 const ENDLESS = `WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c)
   INSERT INTO t(a) SELECT count(*) FROM c`;
 
-const hasHistory = hasCommit(RELEASE);
-const skipped = hasHistory ? "" : " (skipped: the Git history lacks the release)";
-
 async function makeLeader(cluster: TestCluster, member: Member): Promise<void> {
   const current = await cluster.leader();
   if (current !== member) await handOverTo(current, member);
@@ -78,57 +78,65 @@ async function compareResults(cluster: TestCluster, old: Member, upgraded: Membe
   strictEqual(upgrade, "mixed");
 }
 
-Deno.test({
-  name:
-    `a cluster of ${RELEASE} is upgraded node by node under load, and can go back until the last${skipped}`,
-  ignore: !hasHistory,
-  async fn(): Promise<void> {
-    using release = await OtherBuild.ofRelease(RELEASE);
-    const { program } = release;
-    await using cluster = await TestCluster.start(3, {
-      program,
-      flags: STEADY_LEADER,
-      flagsOf: (number) => number === 2 ? ["--on-disk"] : [],
-    });
-    const [inMemory, onDisk, last] = cluster.members as [Member, Member, Member];
-    const rollout = new Rollout(cluster);
-    await execute(last, ["CREATE TABLE w(id INTEGER PRIMARY KEY, value)"]);
-    await execute(last, ["CREATE TABLE earlier(id, value)"]);
-    {
-      await using load = new WriteLoad(cluster, "sin(?1) + random() % 10");
-      for (const member of [inMemory, onDisk]) {
-        for (const next of [undefined, program]) {
-          await rollout.restartAs(member, next);
-          await load.untilProgress();
-        }
-      }
-      await rollout.restartAs(inMemory, undefined);
-      await load.verify("First node and back");
-    }
-    const fingerprint = await get(inMemory, "/status?key=build.fingerprint");
-    match(fingerprint, /^"SQLite \d+ \(pinned .*, math /);
-    const peers = JSON.parse(await get(inMemory, "/status?key=cluster.peers"));
-    match(peers[0].fingerprint, /^SQLite 3053002 \(pinned a2738fa3c376/);
-    notStrictEqual(JSON.stringify(peers[0].fingerprint), fingerprint);
-    await compareResults(cluster, last, inMemory);
-    strictEqual(await get(inMemory, "/status?key=cluster.feature_level"), "1");
-
-    await execute(last, ["INSERT INTO earlier SELECT * FROM w", "DELETE FROM w"]);
-    await makeLeader(cluster, last);
+async function upgrade({ commit, level, build }: typeof RELEASES[number]): Promise<void> {
+  using release = await OtherBuild.ofRelease(commit);
+  const { program } = release;
+  await using cluster = await TestCluster.start(3, {
+    program,
+    flags: STEADY_LEADER,
+    flagsOf: (number) => number === 2 ? ["--on-disk"] : [],
+  });
+  const [inMemory, onDisk, last] = cluster.members as [Member, Member, Member];
+  const rollout = new Rollout(cluster);
+  await execute(last, ["CREATE TABLE w(id INTEGER PRIMARY KEY, value)"]);
+  await execute(last, ["CREATE TABLE earlier(id, value)"]);
+  {
     await using load = new WriteLoad(cluster, "sin(?1) + random() % 10");
-    for (const member of [onDisk, last]) {
-      await rollout.restartAs(member, undefined);
-      await load.untilProgress();
+    for (const member of [inMemory, onDisk]) {
+      for (const next of [undefined, program]) {
+        await rollout.restartAs(member, next);
+        await load.untilProgress();
+      }
     }
-    await rollout.untilComplete();
-    await load.verify("Other nodes");
-    ok(rollout.log.includes("Rolling upgrade complete"));
-    doesNotMatch(rollout.log, /Replicas (differ|have the same data)|build fingerprint/);
+    await rollout.restartAs(inMemory, undefined);
+    await load.verify("First node and back");
+  }
+  const fingerprint = await get(inMemory, "/status?key=build.fingerprint");
+  match(fingerprint, /^"SQLite \d+ \(pinned .*, math /);
+  const peers = JSON.parse(await get(inMemory, "/status?key=cluster.peers"));
+  match(peers[0].fingerprint, build);
+  notStrictEqual(JSON.stringify(peers[0].fingerprint), fingerprint);
+  await compareResults(cluster, last, inMemory);
+  strictEqual(await get(inMemory, "/status?key=cluster.feature_level"), `${level}`);
 
-    await eventually(
-      async () => await get(last, "/status?key=cluster.feature_level") === `${FEATURE_LEVEL}`,
-      "the feature level of this build",
-    );
-    await rejects(rollout.restartAs(last, program), /status 65\n[^]*the cluster has feature level/);
-  },
-});
+  await execute(last, ["INSERT INTO earlier SELECT * FROM w", "DELETE FROM w"]);
+  await makeLeader(cluster, last);
+  await using load = new WriteLoad(cluster, "sin(?1) + random() % 10");
+  for (const member of [onDisk, last]) {
+    await rollout.restartAs(member, undefined);
+    await load.untilProgress();
+  }
+  await rollout.untilComplete();
+  await load.verify("Other nodes");
+  ok(rollout.log.includes("Rolling upgrade complete"));
+  doesNotMatch(rollout.log, /Replicas (differ|have the same data)|build fingerprint/);
+
+  await eventually(
+    async () => await get(last, "/status?key=cluster.feature_level") === `${FEATURE_LEVEL}`,
+    "the feature level of this build",
+  );
+  const goingBack = rollout.restartAs(last, program);
+  if (level === FEATURE_LEVEL) await goingBack;
+  else await rejects(goingBack, /status 65\n[^]*the cluster has feature level/);
+}
+
+for (const release of RELEASES) {
+  const hasHistory = hasCommit(release.commit);
+  const skipped = hasHistory ? "" : " (skipped: the Git history lacks the release)";
+  Deno.test({
+    name:
+      `a cluster of ${release.commit} is upgraded node by node under load, and can go back until the last${skipped}`,
+    ignore: !hasHistory,
+    fn: () => upgrade(release),
+  });
+}

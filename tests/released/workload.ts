@@ -4,7 +4,8 @@
  * outcome.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import { FEATURE_LEVEL_CONNECTIONS } from "../../src/command/feature_level.ts";
+import { FEATURE_LEVEL_CONNECTIONS, FEATURE_LEVEL_LOADS } from "../../src/command/feature_level.ts";
+import { HranaStream } from "../support/hrana_stream.ts";
 import type { TestNode } from "../support/process.ts";
 import { type Call, type Fixture, post, readContents, type Reply } from "./fixture.ts";
 
@@ -37,6 +38,17 @@ const ENDLESS =
 /** Needs 150 MB, more than a replica may use without the leader's decision, but little CPU time. */
 const LARGE = "SELECT length(hex(zeroblob(50000000)))";
 
+/** SQL that a later release may accept. If this one refuses it, so must every replay. */
+const UNKNOWN_SQL = [
+  "vector32('[1]')",
+  "'a' REGEXP 'a'",
+  "uuid4()",
+  "md5('a')",
+  "soundex('a')",
+  "SELECT median(id) FROM item",
+  "SELECT count(*) FROM generate_series(1, 3)",
+];
+
 function insert(name: string, expression: string): string {
   return `INSERT INTO item(name, value) VALUES('${name}', (${expression}))`;
 }
@@ -67,6 +79,14 @@ export class Workload {
     await this.accepted([insert("key in snapshot", "random()") + " RETURNING *"], "snapshot-key");
   }
 
+  /** Replaces the database with its own backup, as a file beside the log (S6). */
+  async loadFile(): Promise<void> {
+    if (!await this.#hasLevel(FEATURE_LEVEL_LOADS)) return;
+    const backup = await (await fetch(`${this.#node.url}/db/backup`)).bytes();
+    await this.accepted([insert("replaced by the load", "1")]);
+    await this.#load(backup);
+  }
+
   async writeTail(): Promise<void> {
     await this.accepted([
       insert("random", "random()"),
@@ -83,14 +103,14 @@ export class Workload {
     await this.#writeRefused();
     await this.#writeDecided();
     await this.#writeHrana();
+    await this.#writeOnConnection();
+    for (const sql of UNKNOWN_SQL) {
+      await this.#send({ path: "/db/execute", body: [insert(sql.replaceAll("'", ""), sql)] });
+    }
+    await this.accepted([insert("rowid of the request before", "last_insert_rowid()")]);
     const keyed = "UPDATE account SET balance = balance + 1 RETURNING name, balance, random()";
     await this.accepted([keyed], "tail-key");
-    const load = await fetch(`${this.#node.url}/db/load`, {
-      method: "POST",
-      body: `BEGIN; ${insert("loaded", "random()")}; COMMIT;`,
-    });
-    doesNotMatch(await load.text(), /error/);
-    strictEqual(load.status, 200);
+    await this.#load(`BEGIN; ${insert("loaded", "random()")}; COMMIT;`);
     await this.accepted([insert("last", "random()")]);
   }
 
@@ -160,8 +180,7 @@ export class Workload {
         "UPDATE account SET balance = balance - 10 WHERE name = 'ann'",
         insert(name, "random() || ' ' || datetime('now')") + " RETURNING value",
       );
-    const level = await fetch(`${this.#node.url}/status?key=cluster.feature_level`);
-    const hasWriteLock = Number(await level.text()) >= FEATURE_LEVEL_CONNECTIONS;
+    const hasWriteLock = await this.#hasLevel(FEATURE_LEVEL_CONNECTIONS);
     const winner = batonOf(await write(await begin(), "hrana committed"));
     let loser = await begin();
     if (!hasWriteLock) loser = batonOf(await write(loser, "hrana conflict"));
@@ -169,6 +188,29 @@ export class Workload {
     const conflict = hasWriteLock ? write(loser, "hrana conflict") : pipeline(loser, "COMMIT");
     match(await conflict, /SQLITE_BUSY/);
     doesNotMatch(await pipeline(null, insert("hrana autocommit", "random()")), /"error"/);
+  }
+
+  /** Entries that carry a connection's pragmas and counters (F4). */
+  async #writeOnConnection(): Promise<void> {
+    if (!await this.#hasLevel(FEATURE_LEVEL_CONNECTIONS)) return;
+    const stream = new HranaStream(this.#node);
+    await stream.run("PRAGMA recursive_triggers=ON", insert("on a connection", "random()"));
+    await stream.run(insert("its counters", "last_insert_rowid() || ' ' || total_changes()"));
+    await stream.run("BEGIN IMMEDIATE", "CREATE TEMP TABLE kept AS SELECT random() AS value");
+    match(await stream.attempt(insert("blob", "7")), /UNIQUE constraint failed/);
+    await stream.run(insert("from a temporary table", "SELECT value FROM kept"), "COMMIT");
+    await stream.run("ALTER TABLE audit ALTER COLUMN reason TO reason TEXT DEFAULT 'altered'");
+  }
+
+  async #load(body: BodyInit): Promise<void> {
+    const response = await fetch(`${this.#node.url}/db/load`, { method: "POST", body });
+    doesNotMatch(await response.text(), /error/);
+    strictEqual(response.status, 200);
+  }
+
+  async #hasLevel(level: number): Promise<boolean> {
+    const response = await fetch(`${this.#node.url}/status?key=cluster.feature_level`);
+    return Number(await response.text()) >= level;
   }
 
   async #send(call: Call): Promise<Reply> {

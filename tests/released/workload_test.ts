@@ -7,8 +7,9 @@ Deno.test("the workload of the fixtures has its intended outcomes on this build"
   await using node = await startNode();
   const workload = new Workload(node);
   await workload.writeBeforeSnapshot();
+  await workload.loadFile();
   await workload.writeTail();
   const contents = Object.values(await workload.contents()).join();
   match(contents, /hrana committed.*hrana autocommit/);
-  doesNotMatch(contents, /hrana conflict/);
+  doesNotMatch(contents, /hrana conflict|replaced by the load/);
 });
