@@ -16,7 +16,9 @@ import { type LogIndex, logIndex, type NodeId, type Term } from "../base/ids.ts"
 import type { Clock } from "../os/clock.ts";
 import { decodeConfiguration } from "../raft/membership/configuration.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
+import type { SnapshotReport } from "../raft/replication/snapshot.ts";
 import type { SnapshotMetadata } from "../raft/types.ts";
+import type { EventLoop } from "./event_loop.ts";
 import { ReplicaHealth } from "./integrity/replica_health.ts";
 import type { LogPort, PeersPort, SnapshotPoint, SnapshotPort, StateExport } from "./ports.ts";
 
@@ -59,6 +61,10 @@ export interface SnapshotSendRequest {
   readonly indexMin: LogIndex;
 }
 
+export type SnapshotFiles = Omit<SnapshotPort, "durableIndex" | "snapshot" | "close">;
+
+type PeersLoop = Pick<EventLoop, "receive" | "reportSnapshot" | "activeMatchOf">;
+
 interface HeldExport {
   readonly file: StateExport;
   readonly metadata: SnapshotMetadata;
@@ -75,13 +81,12 @@ interface HeldExport {
 /** One per node. */
 export class Peers implements PeersPort {
   readonly #carrier: PeerTransport;
-  readonly #stateMachine: SnapshotPort;
+  readonly #stateMachine: SnapshotFiles;
   readonly #log: LogPort;
   readonly #clock: Clock;
   readonly #health: ReplicaHealth;
   readonly #onFatal: (error: unknown) => void;
-  readonly #matchOf: (member: NodeId) => LogIndex | undefined;
-  readonly #onSnapshotLost: (to: NodeId) => void;
+  readonly #loop: () => PeersLoop;
   readonly #onExportFailed: ((reason: string) => void) | undefined;
   /** Whether an export failure was reported since the last successful export. */
   #isExportFailureReported = false;
@@ -98,15 +103,13 @@ export class Peers implements PeersPort {
 
   constructor(options: {
     readonly carrier: PeerTransport;
-    readonly stateMachine: SnapshotPort;
+    readonly stateMachine: SnapshotFiles;
     readonly log: LogPort;
     readonly clock: Clock;
     /** Says whether the database may be sent (quarantine, V2). If undefined, it may. */
     readonly health?: ReplicaHealth | undefined;
-    /** A member's match index; undefined if the member is absent or this node is not the leader. */
-    readonly matchOf: (member: NodeId) => LogIndex | undefined;
-    /** Reports to the Raft core that a snapshot it wanted to send is no longer available. */
-    readonly onSnapshotLost: (to: NodeId) => void;
+    /** A function, because the loop is created with this object. */
+    readonly loop: () => PeersLoop;
     /**
      * An export failed, for example for lack of space, so members that need a snapshot stay behind.
      * Not called again until an export has succeeded.
@@ -119,8 +122,7 @@ export class Peers implements PeersPort {
     this.#log = options.log;
     this.#clock = options.clock;
     this.#health = options.health ?? new ReplicaHealth();
-    this.#matchOf = options.matchOf;
-    this.#onSnapshotLost = options.onSnapshotLost;
+    this.#loop = options.loop;
     this.#onExportFailed = options.onExportFailed;
     this.#onFatal = options.onFatal;
   }
@@ -134,7 +136,7 @@ export class Peers implements PeersPort {
     if (held === undefined || held.metadata.index !== message.snapshot.index) {
       // The export was deleted after the core chose it. Report later: the core is still in its
       // turn.
-      queueMicrotask(() => this.#onSnapshotLost(message.to));
+      queueMicrotask(() => this.#loop().reportSnapshot({ peer: message.to, outcome: "failed" }));
       return;
     }
     held.receivers.add(message.to);
@@ -142,7 +144,11 @@ export class Peers implements PeersPort {
   }
 
   /** Called when the transfer to `to` has ended, successfully or not. */
-  endSnapshot(to: NodeId, { wasAccepted }: { readonly wasAccepted: boolean }): void {
+  endSnapshot(
+    to: NodeId,
+    { outcome, wasAccepted }: { readonly outcome: SnapshotReport; readonly wasAccepted: boolean },
+  ): void {
+    this.#loop().reportSnapshot({ peer: to, outcome });
     if (this.#held === undefined) return;
     if (this.#held.receivers.delete(to) && wasAccepted) this.#held.installers.add(to);
     this.#held.usedMs = this.#clock.monotonicMs();
@@ -206,7 +212,7 @@ export class Peers implements PeersPort {
     const held = this.#held;
     if (held === undefined || held.receivers.size > 0) return;
     for (const member of held.installers) {
-      const match = this.#matchOf(member);
+      const match = this.#loop().activeMatchOf(member);
       if (match === undefined) continue;
       if (match < this.#log.snapshotPoint.index) held.usedMs = nowMs;
       else held.installers.delete(member);
@@ -224,9 +230,21 @@ export class Peers implements PeersPort {
     for (const to of [...this.#held?.receivers ?? []]) this.#carrier.cancelSnapshot(to);
   }
 
-  /** An incoming transfer is about to start, and takes ownership of any partial file. */
-  onOffered(): void {
-    this.#partial = undefined;
+  /**
+   * Decides on an offered snapshot. An accepted transfer takes ownership of any partial file.
+   *
+   * A sender whose snapshot is not needed has a wrong idea of this node's log, and would offer it
+   * forever. The offer also proves what an empty append after its last entry would, so the Raft core
+   * gets that append, and answers with this node's position.
+   */
+  acceptOffer({ from, to, term, snapshot }: SnapshotMessage): boolean {
+    if (snapshot.index > this.#stateMachine.applied.index) {
+      this.#partial = undefined;
+      return true;
+    }
+    const position = { prevIndex: snapshot.index, prevTerm: snapshot.term, commit: snapshot.index };
+    this.#loop().receive({ kind: "append", from, to, term, ...position, entries: [] });
+    return false;
   }
 
   /**

@@ -16,7 +16,7 @@ import { ALONE, MemoryLog, settle } from "./testing/fakes.ts";
 const [SECOND, THIRD] = [nodeId(2), nodeId(3)];
 const FIRST = logIndex(1);
 
-const TAKEN = { wasAccepted: true };
+const TAKEN = { outcome: "installed", wasAccepted: true } as const;
 
 interface Made {
   readonly peers: Peers;
@@ -72,8 +72,11 @@ function make(): Made {
     log,
     clock,
     health,
-    matchOf: (member) => matches.get(member),
-    onSnapshotLost: (to) => void lost.push(to),
+    loop: () => ({
+      activeMatchOf: (member) => matches.get(member),
+      reportSnapshot: ({ peer, outcome }) => void (outcome === "failed" && lost.push(peer)),
+      receive: (message) => void calls.push(JSON.stringify(message)),
+    }),
     onExportFailed: (reason) => void calls.push(`no copy: ${reason}`),
     onFatal: (error) => {
       throw error;
@@ -209,7 +212,7 @@ Deno.test("Peers does not throttle writes for a member that accepts no snapshot,
   peers.snapshotToSend(FIRST);
   await settle();
   peers.send(snapshot(SECOND, 10));
-  peers.endSnapshot(SECOND, { wasAccepted: false });
+  peers.endSnapshot(SECOND, { outcome: "failed", wasAccepted: false });
   log.firstIndex = logIndex(25);
   disk.index = 40;
   peers.snapshotToSend(FIRST);
@@ -258,12 +261,22 @@ Deno.test("Peers keeps a snapshot that waits to be staged when a newer one arriv
   deepStrictEqual(calls.slice(3), ["drop 50", "drop 60"], "nor what came too late");
 });
 
+Deno.test("Peers declines a snapshot that is not needed, and has the Raft core answer with its position", () => {
+  const { peers, calls, disk } = make();
+  disk.applied = 20;
+  strictEqual(peers.acceptOffer(snapshot(SECOND, 20)), false);
+  const position = { prevIndex: 20, prevTerm: 1, commit: 20, entries: [] };
+  deepStrictEqual(calls.map((call) => JSON.parse(call)), [
+    { kind: "append", from: 1, to: 2, term: 1, ...position },
+  ]);
+});
+
 Deno.test("Peers keeps a partial snapshot for the next transfer, until the log has caught up (N3)", () => {
   const { peers, calls, disk, clock } = make();
   const tick = (): void => peers.onTick(clock.monotonicMs());
   peers.onInterrupted(logIndex(20), "part-20");
   tick();
-  peers.onOffered();
+  ok(peers.acceptOffer(snapshot(SECOND, 20)));
   disk.applied = 20;
   tick();
   deepStrictEqual(calls, [], "a transfer writes to it");

@@ -16,6 +16,7 @@ import { DUST_VERSION } from "../config/version.ts";
 import { ClusterView, type ClusterViewOptions } from "../node/membership/cluster_view.ts";
 import type { Database } from "../node/database.ts";
 import { TICK_MS } from "../node/event_loop.ts";
+import { CommitStall } from "../node/status/commit_stall.ts";
 import { FullDisk } from "../node/status/full_disk.ts";
 import { LoadProgress } from "../node/load/load_progress.ts";
 import type { Loads } from "../node/load/loads.ts";
@@ -99,6 +100,7 @@ export class ClusterNode {
   readonly scrubber: LogScrubber;
   readonly stateScrubber: StateScrubber;
   readonly longWrites: LongWrites;
+  readonly commitStall: CommitStall;
   readonly loads: Loads;
   readonly loadProgress = new LoadProgress();
   readonly database: Database;
@@ -121,13 +123,7 @@ export class ClusterNode {
       stateMachine: data.stateMachine,
       log: data.log,
       clock,
-      matchOf: (member) => {
-        const { members } = this.node.loop.raft.status();
-        return members.find(({ id, isActive }) => id === member && isActive)?.match;
-      },
-      onSnapshotLost: (to) => {
-        this.node.loop.reportSnapshot({ peer: to, outcome: "failed" });
-      },
+      loop: () => this.node.loop,
       onExportFailed: (reason) =>
         options.logger.warn("Cannot create a snapshot for members that need one", { reason }),
       onFatal,
@@ -170,6 +166,8 @@ export class ClusterNode {
     });
     this.longWrites = makeLongWrites(options, this.node);
     this.node.observe(this.longWrites);
+    this.commitStall = makeCommitStall(options, this.node);
+    this.node.observe(this.commitStall);
     this.replicas = makeReplicaIntegrity(options, { node: this.node, peers: this.peers, health });
     this.loads = makeLoads(options, { ...this, calls: leaderCalls(port) });
     this.scrubber = makeScrubber(options, this.node);
@@ -263,6 +261,15 @@ function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObser
       },
     }),
   ];
+}
+
+function makeCommitStall({ port, logger }: ClusterNodeOptions, node: Node): CommitStall {
+  return new CommitStall({
+    loop: node.loop,
+    onStall: (reason) => logger.warn("The leader cannot commit, so writes wait", { reason }),
+    onEnd: () => logger.warn("The leader commits again"),
+    isConnected: (member) => port.isConnected(member),
+  });
 }
 
 function makeLongWrites({ data, clock, logger }: ClusterNodeOptions, node: Node): LongWrites {

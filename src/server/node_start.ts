@@ -478,6 +478,7 @@ export class NodeStart {
     service.setReplicas(cluster.replicas);
     service.setLoadProgress(cluster.loadProgress);
     service.setLongWrites(cluster.longWrites);
+    service.setCommitStall(cluster.commitStall);
     service.setStreams(new StreamStatus({ node, genesis: cluster.genesis }));
     service.setScrubbers({ log: cluster.scrubber, state: cluster.stateScrubber });
     node.observe({ onTick: () => port.setServing({ isServing: service.isReady }) });

@@ -125,9 +125,8 @@ export class PeerHandlers implements PeerServices {
     outcome: SnapshotTransferOutcome,
     options: { readonly wasAccepted: boolean },
   ): void {
-    this.#cluster?.peers.endSnapshot(peer, options);
-    this.#cluster?.node.loop.reportSnapshot({
-      peer,
+    this.#cluster?.peers.endSnapshot(peer, {
+      ...options,
       outcome: outcome === "finished" ? "installed" : "failed",
     });
   }
@@ -176,10 +175,8 @@ export class PeerHandlers implements PeerServices {
 
   async receiveSnapshot(offer: SnapshotOffer): Promise<SnapshotSink | undefined> {
     const cluster = this.#cluster;
-    if (cluster === undefined) return undefined;
+    if (cluster?.peers.acceptOffer(offer.message) !== true) return undefined;
     const { index } = offer.message.snapshot;
-    if (index <= cluster.node.appliedIndex) return undefined;
-    cluster.peers.onOffered();
     const { openSnapshotFile } = await import("../transport/snapshot/snapshot_file.ts");
     return await openSnapshotFile({
       fileSystem: this.#fileSystem,

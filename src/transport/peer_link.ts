@@ -24,6 +24,7 @@ import {
   CONTROL_QUEUE_BYTES_MAX,
   CONTROL_SILENCE_MS_MAX,
   DUPLICATE_ALARM_INTERVAL_MS,
+  PING_INTERVAL_MS,
 } from "./limits.ts";
 import { type DialedStream, OutboundStream } from "./raft_stream/outbound_stream.ts";
 import type { Outgoing } from "./raft_stream/outbound_queue.ts";
@@ -257,7 +258,10 @@ export class PeerLink {
         this.#lastError = undefined;
         if (lane === "bulk") this.#calls.resume();
       },
-      onDown: (end, was) => this.#onDown(end, was),
+      onDown: (end, was) => {
+        this.#onDown(end, was);
+        if (lane === "control" && was.up && end.kind === "closed") this.#dropOtherStreams(end.text);
+      },
       onRoundTrip: (elapsedMs) => {
         if (lane === "control") this.#roundTripMs = elapsedMs;
       },
@@ -285,6 +289,18 @@ export class PeerLink {
     this.#calls.fail(end.text);
     this.#scheduleUnreachable();
     if (end.kind !== "closed") this.#maybeProbe();
+  }
+
+  /**
+   * Called when this node has given up on its control stream. The other connections have suffered
+   * the same outage, and TCP would retry them ever more rarely: after the network heals, they would
+   * hold up new messages for seconds, and then deliver requests that their senders have abandoned.
+   */
+  #dropOtherStreams(text: string): void {
+    if (this.#outbound.bulk.isUp) this.#outbound.bulk.redial(text);
+    for (const stream of [...this.#inbound]) {
+      if (stream.silentMs > CONTROL_SILENCE_MS_MAX - PING_INTERVAL_MS) stream.close("closed", text);
+    }
   }
 
   /** Records that a process of the peer has completed a handshake. */

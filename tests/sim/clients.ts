@@ -9,6 +9,7 @@ import { runInBackground } from "../../src/base/background.ts";
 import { encodeCommand } from "../../src/command/command_encoder.ts";
 import { applyVersionAt } from "../../src/command/feature_level.ts";
 import type { Node } from "../../src/node/node.ts";
+import type { LockTicket } from "../../src/node/transaction/write_lock.ts";
 import type { Chance } from "./chance.ts";
 import {
   applyVersionOf,
@@ -30,6 +31,7 @@ const LONG_WRITE_READ_MS = 100;
 /** The same timeouts as in src/node/node.ts. */
 const WRITE_MS_MAX = 60_000;
 const BARRIER_MS_MAX = 30_000;
+const LOCK_MS_MAX = 25_000;
 
 /** How long one quorum confirmation permits weak reads, allowing for a slow clock. */
 const FOLLOWED_MS_MAX = 830;
@@ -103,9 +105,10 @@ export class Clients {
     }
     const isRead = this.#chance.happens(this.#world.options.readShare);
     const isTaken = process.enter((node) => {
-      if (isRead) this.#read(process, node, over);
-      else {runInBackground(this.write(process, node).finally(over), (error) =>
-          process.failed(error));}
+      if (isRead) return this.#read(process, node, over);
+      const isTransaction = this.#chance.happens(this.#world.options.transactionShare);
+      const done = isTransaction ? this.transaction(process, node) : this.write(process, node);
+      runInBackground(done.finally(over), (error) => process.failed(error));
     });
     if (isTaken) this.#world.timeline.after(PATIENCE_MS, over);
     else over();
@@ -122,8 +125,40 @@ export class Clients {
     return this.#chance.pick(this.#world.running())?.process;
   }
 
-  /** One write. @returns whether it was acknowledged. */
-  async write(process: SimProcess, node: Node): Promise<boolean> {
+  /**
+   * An interactive transaction (F2) as the log sees it: takes the write lock, holds it for a while,
+   * and commits one write or rolls back. No write may be applied meanwhile.
+   * @returns whether it got the lock.
+   */
+  async transaction(process: SimProcess, node: Node): Promise<boolean> {
+    const world = this.#world;
+    let isLost = false;
+    const ticket = node.writeLock.acquire(() => isLost = true);
+    // The wait for the lock outlasts long writes.
+    if (world.options.heavyShare === 0) process.awaits("lock", LOCK_MS_MAX, ticket.granted);
+    try {
+      await ticket.granted;
+    } catch (error) {
+      if (!(error instanceof OperatingError)) throw error;
+      return false;
+    }
+    world.count("locksGranted");
+    const { appliedIndex } = node;
+    await process.clock.sleep(this.#chance.pick([1, 10, 100, 600]) ?? 1);
+    if (isLost) {
+      world.count("locksLost");
+      return true;
+    }
+    if (world.judge.history.ackedIndexMax > appliedIndex && world.leader() === process) {
+      world.judge.fail(`node ${node.id} commits a write while a transaction has the lock`);
+    }
+    if (this.#chance.happens(0.2)) ticket.release();
+    else await this.write(process, node, ticket);
+    return true;
+  }
+
+  /** One write, or with `ticket` a transaction's commit. @returns whether it was acknowledged. */
+  async write(process: SimProcess, node: Node, ticket?: LockTicket): Promise<boolean> {
     const { judge, trace, timeline } = this.#world;
     const { isSqlite } = this.#world.options;
     const command = this.#nextCommand();
@@ -134,11 +169,14 @@ export class Clients {
         ? encodeSqlCommand(command, this.#chance)
         : encodeModelCommand(command, padding);
       const versionMin = applyVersionAt(node.featureLevel);
-      const timeoutMs = command.id % 2 === 0 ? WRITE_MS_MAX : undefined;
-      const written = node.write(payload, 0, timeoutMs);
+      const timeoutMs = command.id % 2 === 0 && ticket === undefined ? WRITE_MS_MAX : undefined;
+      const written = ticket === undefined
+        ? node.write(payload, 0, timeoutMs)
+        : node.commit(payload, { format: 0, ticket });
       // Without a timeout, a write waits for as long as there are long writes.
       const isBounded = timeoutMs !== undefined || this.#world.options.heavyShare === 0;
-      if (isBounded) process.awaits("write", WRITE_MS_MAX, written);
+      const lockMs = node.writeLock.isClosed ? LOCK_MS_MAX : 0;
+      if (isBounded) process.awaits("write", WRITE_MS_MAX + lockMs, written);
       const { results, raftIndex: index } = await written;
       if (!process.isAlive) return false;
       const fault = isSqlite ? faultOfAnswer(command.id, results) : undefined;
@@ -228,8 +266,10 @@ export class Clients {
    */
   #readAsItIs(process: SimProcess, node: Node): void {
     const { judge, timeline, options } = this.#world;
-    // A leader that was paused, or runs without CheckQuorum, is trusted for longer than the bound.
-    const isJudged = options.faults.pause === 0 && options.raft.checkQuorum !== false;
+    // A leader that was paused, runs without CheckQuorum or is heard late is trusted for longer than
+    // the bound.
+    const isJudged = options.faults.pause === 0 && options.raft.checkQuorum !== false &&
+      !options.holdsMessages;
     if (!isJudged || node.isLeader || process.stateMachine === undefined) return;
     try {
       node.assertFresh({ freshnessMs: FRESHNESS_MS, freshnessStrict: true });
@@ -244,6 +284,17 @@ export class Clients {
       judge.fail(
         `node ${process.machine.id} calls its data fresh: it has ${index} and lacks ${floor}`,
       );
+    }
+  }
+
+  /** Strong reads, each followed at once by the next, while `isOn`. */
+  async readStrongly(process: SimProcess, node: Node, isOn: () => boolean): Promise<void> {
+    while (isOn() && node.isLeader) {
+      await this.#readAt(process, node, {
+        isStrong: true,
+        floor: this.#world.judge.history.readFloor,
+      });
+      await process.clock.sleep(this.#chance.below(100) / 100);
     }
   }
 

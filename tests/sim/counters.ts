@@ -36,6 +36,12 @@ export interface Counters {
   snapshotsTaken: number;
   snapshotsInstalled: number;
   snapshotsRequested: number;
+  snapshotsDeclined: number;
+  /** Partitions of a cluster that had no voter to spare. */
+  bareMajorities: number;
+  locksGranted: number;
+  /** Locks that ended with a change of leader. */
+  locksLost: number;
   databasesCompared: number;
   divergences: number;
   alarms: number;
@@ -71,6 +77,8 @@ export interface Counters {
   messages: number;
   messagesLost: number;
   messagesDoubled: number;
+  /** Held back by a partition, and delivered after it. */
+  messagesLate: number;
   committed: number;
 }
 
@@ -107,6 +115,10 @@ export function noCounters(): Counters {
     snapshotsTaken: 0,
     snapshotsInstalled: 0,
     snapshotsRequested: 0,
+    snapshotsDeclined: 0,
+    bareMajorities: 0,
+    locksGranted: 0,
+    locksLost: 0,
     databasesCompared: 0,
     divergences: 0,
     alarms: 0,
@@ -139,6 +151,7 @@ export function noCounters(): Counters {
     messages: 0,
     messagesLost: 0,
     messagesDoubled: 0,
+    messagesLate: 0,
     committed: 0,
   };
 }

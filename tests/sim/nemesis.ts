@@ -199,7 +199,8 @@ export class Nemesis {
     for (const from of machines.keys()) {
       for (const to of machines.keys()) if (from !== to && isCut(from, to)) links.push([from, to]);
     }
-    for (const [from, to] of links) network.cut(from, to);
+    const holds = this.#world.options.holdsMessages && this.#chance.happens(0.7);
+    for (const [from, to] of links) network.cut(from, to, { holds });
     trace.note("cut", 0, [links.length], () => links.map(([a, b]) => `${a}>${b}`).join(" "));
     timeline.after(holdMs, () => {
       // Healing has already restored all links and made its own cuts.

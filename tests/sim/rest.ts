@@ -1,15 +1,18 @@
 /**
  * Steady-state checks on a healed cluster, beyond safety: all members become ready, no election
  * happens without a fault, no redundant messages are sent, a partitioned node rejoins without
- * disruption, leadership transfer is almost immediate, and failover takes seconds. Machines that
+ * disruption, strong reads do not keep the write lock from a transaction, a bare majority recovers
+ * from a partition, leadership transfer is almost immediate, and failover takes seconds. Machines that
  * were removed or never admitted keep running throughout.
  */
 import { runInBackground } from "../../src/base/background.ts";
 import type { NodeId } from "../../src/base/ids.ts";
+import type { Node } from "../../src/node/node.ts";
 import { allMembers } from "../../src/raft/membership/configuration.ts";
 import type { Clients } from "./clients.ts";
 import { type Advance, commits } from "./healing.ts";
 import { isQuorum } from "./history.ts";
+import { RETRANSMIT_MS_MAX } from "./sim_network.ts";
 import type { SimProcess } from "./sim_process.ts";
 import type { World } from "./world.ts";
 
@@ -28,6 +31,13 @@ const MESSAGES_PER_SECOND_MAX = 40;
 const WRITES = 20;
 const WRITES_MS = 1000;
 
+const STRONG_READERS = 8;
+/** A few commits, and the time for which the transaction holds the lock. */
+const TRANSACTION_MS_MAX = 1000;
+
+/** Long enough for the leader to step down, and for TCP to retransmit rarely. */
+const PARTITION_MS = 7000;
+
 export class Rest {
   readonly #world: World;
   readonly #advance: Advance;
@@ -41,19 +51,78 @@ export class Rest {
 
   /** Runs the checks. Returns on success or once a violation is recorded. */
   watch(): void {
-    const { options, hasDiverged, judge } = this.#world;
+    const { options, hasDiverged } = this.#world;
     // As in healing.ts: there is no guarantee without pre-vote, and re-seeding a diverged state has
     // no deadline.
     if (options.raft.preVote === false || hasDiverged) return;
-    if (!this.#becomes(() => this.#isReady(), READY_MS_MAX)) {
-      judge.fail(`not all members become ready: ${this.#describe()}`);
-    }
+    this.#settles();
     this.#staysQuiet(REST_MS, "while nothing is wrong");
     this.#writesOnce();
     // Without leader leases, a returning node with an up-to-date log may win an election.
     if (options.raft.checkQuorum !== false) this.#sendAway();
+    this.#locksBesideStrongReads();
+    if (options.holdsMessages) this.#splitBareMajority();
     this.#handOver();
     this.#loseLeader();
+  }
+
+  #settles(): void {
+    const { judge, options, timeline } = this.#world;
+    if (options.holdsMessages) this.#advance(timeline.nowMs + RETRANSMIT_MS_MAX);
+    if (this.#becomes(() => this.#isReady(), READY_MS_MAX)) return;
+    judge.fail(`not all members become ready: ${this.#describe()}`);
+  }
+
+  #locksBesideStrongReads(): void {
+    const { judge, timeline } = this.#world;
+    const leader = this.#leader();
+    if (leader === undefined) return;
+    const start = (work: (node: Node) => Promise<unknown>): void =>
+      void leader.enter((node) => runInBackground(work(node), (error) => leader.failed(error)));
+    let isOver = false;
+    for (let reader = 0; reader < STRONG_READERS; reader++) {
+      start((node) => this.#clients.readStrongly(leader, node, () => !isOver));
+      this.#advance(timeline.nowMs + 0.4);
+    }
+    let hadLock = false;
+    start(async (node) => hadLock = await this.#clients.transaction(leader, node));
+    if (!this.#becomes(() => hadLock, TRANSACTION_MS_MAX)) {
+      judge.fail("strong reads keep the write lock from a transaction");
+    }
+    isOver = true;
+  }
+
+  /** With no voter to spare, the leader and its followers lose each other while a write is pending. */
+  #splitBareMajority(): void {
+    const { network, machines, timeline, judge, configuration } = this.#world;
+    const leader = this.#leader();
+    if (leader === undefined || configuration.voters.length < 2) return;
+    const { id: leaderId } = leader.machine;
+    const majority = new Set(configuration.voters.filter((id) => this.#isThere(id)));
+    for (const id of majority) {
+      const isLeft = (other: NodeId): boolean => other !== id && majority.has(other);
+      if (id !== leaderId && isQuorum(configuration, isLeft)) majority.delete(id);
+    }
+    const links = [...machines.keys()].flatMap((from) =>
+      [...machines.keys()].map((to) => ({
+        from,
+        to,
+        holds: majority.has(from) && majority.has(to),
+      }))
+    );
+    for (const link of links) network.cut(link.from, link.to, link);
+    this.#world.count("bareMajorities");
+    leader.enter((node) => {
+      runInBackground(this.#clients.write(leader, node), (error) => leader.failed(error));
+    });
+    this.#advance(timeline.nowMs + PARTITION_MS);
+    for (const { from, to, holds } of links) if (holds) network.heal(from, to);
+    const wish = { advance: this.#advance, withinMs: RETRANSMIT_MS_MAX + FAILOVER_MS_MAX };
+    if (!commits(this.#world, this.#clients, wish)) {
+      judge.fail(`a bare majority does not commit after a partition: ${this.#describe()}`);
+    }
+    network.healAll();
+    this.#settles();
   }
 
   #staysQuiet(durationMs: number, when: string): void {

@@ -81,6 +81,7 @@ function run(options: SwarmOptions, settings: RunSettings): RunOutcome {
   counters.messages = world.network.delivered;
   counters.messagesLost = world.network.lost;
   counters.messagesDoubled = world.network.doubled;
+  counters.messagesLate = world.network.deliveredLate;
   counters.committed = judge.history.commitMax;
   return {
     seed: options.seed,

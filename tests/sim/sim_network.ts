@@ -1,12 +1,12 @@
 /**
  * The simulated network. Each pair of nodes has two streams (N1), ordered unless the run enables
  * reordering. Messages are lost, duplicated and delayed; links are cut in one or both directions.
- * Like a connection, a message is bound to the recipient process that was running when it was sent,
- * and does not reach a restarted one unless the run allows it. Snapshots carry their content, and
- * their outcome is reported to the sender.
+ * A cut may hold messages back, as TCP does, so that they arrive seconds after it has healed and
+ * may outlive their term. A snapshot is first offered; its content follows if the receiver wants
+ * it, and the outcome is reported to the sender.
  */
 import type { NodeId } from "../../src/base/ids.ts";
-import type { Message } from "../../src/raft/message.ts";
+import type { Message, SnapshotMessage } from "../../src/raft/message.ts";
 import type { Chance } from "./chance.ts";
 import type { SwarmOptions } from "./swarm_options.ts";
 import type { Timeline } from "./timeline.ts";
@@ -21,6 +21,8 @@ export interface Parcel {
 
 /** Callbacks through which the network reaches the nodes. */
 export interface NetworkEnds {
+  /** @returns whether a process wants the snapshot's content. */
+  offer(message: SnapshotMessage): boolean;
   /** @returns whether a process received it. */
   deliver(parcel: Parcel): boolean;
   /** Reports the outcome of a snapshot to its sender. */
@@ -29,6 +31,9 @@ export interface NetworkEnds {
 
 /** How long a sender waits before it considers a snapshot lost. */
 const SNAPSHOT_TIMEOUT_MS = 2000;
+
+/** How long after a cut has healed TCP may wait before it sends again. */
+export const RETRANSMIT_MS_MAX = 4000;
 
 export class SimNetwork {
   readonly #options: SwarmOptions;
@@ -39,7 +44,12 @@ export class SimNetwork {
   readonly #cut = new Map<number, number>();
   /** Per stream: when the last message on it arrives. */
   readonly #lastUs = new Map<number, number>();
+  /** Per cut link that holds messages back: those messages, in order. */
+  readonly #held = new Map<number, Parcel[]>();
+  /** Per stream: when it delivers again after a cut. */
+  readonly #resumesUs = new Map<number, number>();
   isPerfect = false;
+  deliveredLate = 0;
   delivered = 0;
   lost = 0;
   doubled = 0;
@@ -61,8 +71,9 @@ export class SimNetwork {
   }
 
   /** Cuts one direction. Cuts are counted, and each is healed separately. */
-  cut(from: NodeId, to: NodeId): void {
+  cut(from: NodeId, to: NodeId, { holds } = { holds: false }): void {
     const link = linkOf(from, to);
+    if (holds && !this.#held.has(link)) this.#held.set(link, []);
     this.#cut.set(link, (this.#cut.get(link) ?? 0) + 1);
   }
 
@@ -71,12 +82,33 @@ export class SimNetwork {
     const link = linkOf(from, to);
     const count = (this.#cut.get(link) ?? 0) - 1;
     if (count > 0) this.#cut.set(link, count);
-    else this.#cut.delete(link);
+    else this.#open(link);
   }
 
   /** Heals all cuts. */
   healAll(): void {
-    this.#cut.clear();
+    for (const link of [...this.#cut.keys()]) this.#open(link);
+  }
+
+  /**
+   * Each stream's connection was reset meanwhile, or goes on after a while, or was replaced and
+   * still delivers what it had.
+   */
+  #open(link: number): void {
+    const held = this.#held.get(link);
+    this.#cut.delete(link);
+    this.#held.delete(link);
+    if (held === undefined) return;
+    for (const stream of [link * 2, link * 2 + 1]) {
+      const fate = this.#chance.pick(["reset", "resumed", "resumed", "replaced"] as const);
+      if (fate === "reset") continue;
+      const dueUs = this.#timeline.nowUs + this.#chance.within(1, RETRANSMIT_MS_MAX) * 1000;
+      if (fate === "resumed") this.#resumesUs.set(stream, dueUs);
+      for (const parcel of held.filter(({ message }) => streamOf(message) === stream)) {
+        this.deliveredLate += 1;
+        this.#timeline.atUs(dueUs, () => this.#arrive(parcel));
+      }
+    }
   }
 
   /** Whether messages pass. */
@@ -87,6 +119,8 @@ export class SimNetwork {
   send(parcel: Parcel): void {
     const { message } = parcel;
     if (message.kind === "append") this.entriesSent += message.entries.length;
+    const held = this.#held.get(linkOf(message.from, message.to));
+    if (held !== undefined && message.kind !== "snapshot") return void held.push(parcel);
     const isLost = !this.isPerfect && this.#chance.happens(this.#options.loss);
     if (isLost || !this.isOpen(message.from, message.to)) {
       this.lost += 1;
@@ -103,22 +137,30 @@ export class SimNetwork {
 
   #carry(parcel: Parcel): void {
     const { message } = parcel;
-    const stream = linkOf(message.from, message.to) * 2 + (isBulk(message) ? 1 : 0);
-    let dueUs = this.#timeline.nowUs + Math.round(this.#delayMs(parcel) * 1000);
+    const stream = streamOf(message);
+    const sentUs = Math.max(this.#timeline.nowUs, this.#resumesUs.get(stream) ?? 0);
+    let dueUs = sentUs + Math.round(this.#delayMs() * 1000);
     if (!this.#options.reorders) {
       dueUs = Math.max(dueUs, this.#lastUs.get(stream) ?? 0);
       this.#lastUs.set(stream, dueUs);
     }
-    this.#timeline.atUs(dueUs, () => this.#arrive(parcel));
+    this.#timeline.atUs(dueUs, () => {
+      if (message.kind !== "snapshot") return this.#arrive(parcel);
+      const isWanted = this.isOpen(message.from, message.to) && this.#ends.offer(message);
+      if (!isWanted) return this.#reportLater(parcel);
+      this.#timeline.after(
+        this.isPerfect ? 1 : this.#chance.below(300),
+        () => this.#arrive(parcel),
+      );
+    });
   }
 
-  #delayMs(parcel: Parcel): number {
+  #delayMs(): number {
     if (this.isPerfect) return 1;
     const [min, max] = this.#options.networkMs;
     const usual = min + this.#chance.below((max - min) * 100 + 1) / 100;
     const isLate = this.#chance.happens(this.#options.late);
-    const content = parcel.content === undefined ? 0 : this.#chance.below(300);
-    return (isLate ? usual * (1 + this.#chance.below(20)) : usual) + content;
+    return isLate ? usual * (1 + this.#chance.below(20)) : usual;
   }
 
   #arrive(parcel: Parcel): void {
@@ -144,6 +186,7 @@ function linkOf(from: NodeId, to: NodeId): number {
   return from * 4096 + to;
 }
 
-function isBulk(message: Message): boolean {
-  return message.kind === "append" || message.kind === "snapshot";
+/** The control stream of a link is even, its bulk stream odd. */
+function streamOf({ from, to, kind }: Message): number {
+  return linkOf(from, to) * 2 + (kind === "append" || kind === "snapshot" ? 1 : 0);
 }

@@ -1,135 +1,78 @@
 /**
- * The node's peers port in the simulation. Messages go to the simulated network. An outgoing
- * snapshot is an in-memory copy of the state; a received one becomes a generation of the model.
+ * The production `Peers` of a simulated process, with what it needs around it: snapshot files, which
+ * are byte arrays here, and a transport, which is the simulated network.
  */
-import { type LogIndex, logIndex, type NodeId } from "../../src/base/ids.ts";
-import type { SnapshotSendRequest } from "../../src/node/peers.ts";
-import type { PeersPort, SnapshotPoint } from "../../src/node/ports.ts";
-import {
-  decodeConfiguration,
-  encodeConfiguration,
-} from "../../src/raft/membership/configuration.ts";
-import type { Message } from "../../src/raft/message.ts";
+import { assertDefined } from "../../src/base/assert.ts";
+import { Peers, type SnapshotFiles } from "../../src/node/peers.ts";
+import type { AppliedState } from "../../src/node/ports.ts";
 import type { SnapshotMetadata } from "../../src/raft/types.ts";
-import { assert } from "../../src/base/assert.ts";
-import { OperatingError } from "../../src/base/errors.ts";
 import type { ModelState } from "./model_state.ts";
 import type { Parcel } from "./sim_network.ts";
 import type { SimStateMachine } from "./state_host.ts";
 
 /** What the port needs from its process. */
-export interface PeersHost {
-  readonly id: NodeId;
+export interface PeersHost
+  extends
+    Pick<ConstructorParameters<typeof Peers>[0], "log" | "clock" | "health" | "loop" | "onFatal"> {
   readonly stateMachine: SimStateMachine;
   /** How long taking a snapshot takes. */
   snapshotMs(): number;
-  later(delayMs: number, work: () => void): void;
   send(parcel: Parcel): void;
   onInstalled(state: ModelState): void;
-  /** Whether the state may be sent; not during quarantine (V2). */
-  maySend(): boolean;
-  /** Whether log compaction is suspended. */
-  keepsLog(): boolean;
 }
 
-interface Prepared {
-  readonly metadata: SnapshotMetadata;
-  readonly content: Uint8Array;
-}
-
-export class SimPeers implements PeersPort {
-  readonly #host: PeersHost;
-  #prepared: Prepared | undefined;
-  #isPreparing = false;
-  /** Received and not yet staged, by index. */
-  readonly #received = new Map<LogIndex, Uint8Array>();
+export class SimPeers {
+  readonly port: Peers;
+  readonly #files = new Map<string, Uint8Array>();
+  #fileCount = 0;
 
   constructor(host: PeersHost) {
-    this.#host = host;
-  }
-
-  send(message: Message): void {
-    let content: Uint8Array | undefined;
-    if (message.kind === "snapshot") {
-      assert(
-        this.#prepared?.metadata.index === message.snapshot.index,
-        "SimPeers.send: a snapshot that is not there",
-      );
-      content = this.#prepared.content;
-    }
-    this.#host.send({ message, content });
-  }
-
-  get heldIndex(): LogIndex | undefined {
-    return this.#host.keepsLog() ? logIndex(0) : undefined;
-  }
-
-  snapshotToSend(indexMin: LogIndex): SnapshotMetadata | undefined {
-    if (!this.#host.maySend()) return undefined;
-    if (this.#prepared !== undefined && this.#prepared.metadata.index >= indexMin) {
-      return this.#prepared.metadata;
-    }
-    this.#prepare();
-    return undefined;
-  }
-
-  /** Mirrors the production code in node/peers.ts. */
-  maybeSendState(
-    { from, to, term, indexMin }: SnapshotSendRequest,
-  ): boolean {
-    if (!this.#host.maySend()) throw new OperatingError("conflict", "may be wrong itself");
-    const snapshot = this.snapshotToSend(indexMin);
-    if (snapshot === undefined) return false;
-    this.send({ kind: "snapshot", from, to, term, snapshot });
-    return true;
-  }
-
-  receivedState(index: LogIndex): LogIndex | undefined {
-    return [...this.#received.keys()].filter((each) => each > index).sort((a, b) => b - a)[0];
-  }
-
-  async stageReceived(index: LogIndex): Promise<SnapshotPoint | undefined> {
-    const content = this.#received.get(index);
-    if (content === undefined) return undefined;
-    this.#received.delete(index);
-    return await this.#host.stateMachine.stageContent(content);
-  }
-
-  #prepare(): void {
-    if (this.#isPreparing) return;
-    this.#isPreparing = true;
-    this.#host.later(this.#host.snapshotMs(), () => {
-      this.#isPreparing = false;
-      const { state } = this.#host.stateMachine;
-      const configuration = decodeConfiguration(state.configuration);
-      assert(configuration !== undefined, "SimPeers: a state without configuration");
-      const { index, term } = state;
-      if (index === 0) return;
-      this.#prepared = {
-        metadata: { index, term, configuration },
-        content: this.#host.stateMachine.content(),
-      };
+    this.port = new Peers({
+      ...host,
+      stateMachine: this.#snapshotFiles(host),
+      carrier: {
+        send: (message) => host.send({ message, content: undefined }),
+        sendSnapshot: (message, { path }) => host.send({ message, content: this.#read(path) }),
+        // The content is already on its way, as if the cancellation had come too late.
+        cancelSnapshot: () => undefined,
+      },
     });
   }
 
   /** Stores a completely received snapshot; its Raft message follows. */
-  receive(snapshot: SnapshotMetadata, content: Uint8Array): void {
-    this.#received.set(snapshot.index, content);
+  receive({ index }: SnapshotMetadata, content: Uint8Array): void {
+    this.port.onReceived(index, this.#write(content));
   }
 
-  async stage(snapshot: SnapshotMetadata): Promise<SnapshotPoint> {
-    const content = this.#received.get(snapshot.index);
-    assert(content !== undefined, "SimPeers.stage: no content");
-    const staged = await this.#host.stateMachine.stageContent(content);
-    for (const index of [...this.#received.keys()]) {
-      if (index <= snapshot.index) this.#received.delete(index);
-    }
-    assert(staged.index === snapshot.index, "SimPeers.stage: another index");
-    return { ...staged, configuration: encodeConfiguration(snapshot.configuration) };
+  #snapshotFiles({ stateMachine, clock, snapshotMs, onInstalled }: PeersHost): SnapshotFiles {
+    return {
+      get applied(): AppliedState {
+        return stateMachine.applied;
+      },
+      exportState: async () => {
+        await clock.sleep(snapshotMs());
+        const content = stateMachine.content();
+        return { ...stateMachine.applied, path: this.#write(content), sizeBytes: content.length };
+      },
+      dropExport: (path) => Promise.resolve(void this.#files.delete(path)),
+      stageFile: (path) => {
+        const content = this.#read(path);
+        this.#files.delete(path);
+        return stateMachine.stageContent(content);
+      },
+      activateGeneration: (generation) =>
+        Promise.resolve(onInstalled(stateMachine.switchTo(generation))),
+      releaseGenerations: (generation) => stateMachine.releaseGenerations(generation),
+    };
   }
 
-  activate(snapshotPoint: SnapshotPoint): Promise<void> {
-    this.#host.onInstalled(this.#host.stateMachine.switchTo(snapshotPoint.generation));
-    return Promise.resolve();
+  #write(content: Uint8Array): string {
+    const path = `snapshot-${++this.#fileCount}`;
+    this.#files.set(path, content);
+    return path;
+  }
+
+  #read(path: string): Uint8Array {
+    return assertDefined(this.#files.get(path), `SimPeers: ${path} was deleted`);
   }
 }

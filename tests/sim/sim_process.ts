@@ -3,17 +3,18 @@
  * exits or is killed. All of its asynchronous work is scheduled here, so nothing runs after it has
  * died, and everything waits while it is paused.
  */
-import { assert } from "../../src/base/assert.ts";
+import { assert, assertDefined } from "../../src/base/assert.ts";
 import type { LogIndex, NodeId } from "../../src/base/ids.ts";
 import { FatalError, notLeader, OperatingError } from "../../src/base/errors.ts";
 import { runInBackground } from "../../src/base/background.ts";
 import { encodeCommand } from "../../src/command/command_encoder.ts";
 import { SegmentedLog } from "../../src/log/segmented_log.ts";
 import { Node } from "../../src/node/node.ts";
+import type { Peers } from "../../src/node/peers.ts";
 import type { EntryStatus } from "../../src/node/ports.ts";
 import { assertMatchesLog, matchesLog } from "../../src/node/log/history_check.ts";
 import { productionConfig } from "../../src/raft/config.ts";
-import type { Message } from "../../src/raft/message.ts";
+import type { Message, SnapshotMessage } from "../../src/raft/message.ts";
 import { NO_NODE } from "../../src/raft/types.ts";
 import type { Chance } from "./chance.ts";
 import { Judge, type Witness } from "./judge.ts";
@@ -29,7 +30,7 @@ import { type SimOperation, type SimOutcome, SimulatedCrash } from "./sim_file_s
 import type { Parcel } from "./sim_network.ts";
 import { callProcess } from "./process_call.ts";
 import { SimCalls } from "./sim_calls.ts";
-import { SimPeers } from "./sim_peers.ts";
+import { type PeersHost, SimPeers } from "./sim_peers.ts";
 import { SqliteStateMachine } from "./sqlite_state_machine.ts";
 import type { SimStateMachine, StateHost } from "./state_host.ts";
 import { WatchedLog } from "./watched_log.ts";
@@ -227,11 +228,12 @@ export class SimProcess {
     await assertMatchesLog(stateMachine.applied, log);
     judge.history.loaded(stateMachine.state, machine.id);
     this.log = log;
-    this.peers = new SimPeers(this.#peersHost(stateMachine));
     const store = await this.#openHealth();
     const health = store === undefined ? undefined : new ReplicaHealth(store.record);
     this.#health = health;
-    this.node = this.#makeNode({ log, stateMachine, peers: this.peers, health });
+    this.peers = new SimPeers(this.#peersHost(stateMachine, log));
+    this.node = this.#makeNode({ log, stateMachine, peers: this.peers.port, health });
+    this.node.observe(this.peers.port);
     if (store !== undefined && health !== undefined) this.#watchState(store, health);
     if (this.#world.options.isSqlite) {
       const { node } = this;
@@ -265,7 +267,7 @@ export class SimProcess {
       world: this.#world,
       process: this,
       node,
-      peers,
+      peers: peers.port,
       // The judge must also track the snapshot record written by a re-seed.
       log: watchedLog,
       stateMachine,
@@ -278,7 +280,7 @@ export class SimProcess {
   #makeNode(parts: {
     readonly log: SegmentedLog;
     readonly stateMachine: SimStateMachine;
-    readonly peers: SimPeers;
+    readonly peers: Peers;
     readonly health: ReplicaHealth | undefined;
   }): Node {
     const { log, stateMachine, peers, health } = parts;
@@ -373,17 +375,16 @@ export class SimProcess {
     };
   }
 
-  #peersHost(stateMachine: SimStateMachine): ConstructorParameters<typeof SimPeers>[0] {
+  #peersHost(stateMachine: SimStateMachine, log: SegmentedLog): PeersHost {
     return {
-      id: this.machine.id,
       stateMachine,
+      log,
+      clock: this.clock,
+      health: this.#health,
+      loop: () => assertDefined(this.node, "SimProcess: no node").loop,
+      onFatal: (error) => this.#onFatal(error),
       snapshotMs: () => this.#chance.within(1, 100),
-      later: (delayMs, work) => {
-        this.plan(delayMs, work);
-      },
       send: (parcel) => this.#send(parcel),
-      maySend: () => this.#health?.maySendSnapshot !== false,
-      keepsLog: () => this.#health?.mustRetainLog === true,
       onInstalled: (state) => {
         this.#world.count("snapshotsInstalled");
         this.#world.trace.note("installed", this.machine.id, [state.index, state.digest]);
@@ -400,6 +401,16 @@ export class SimProcess {
     }
     this.judge.sent(witness, parcel.message);
     this.#world.send(parcel);
+  }
+
+  /** Offers a snapshot, as before its content is sent. @returns whether the process wants it. */
+  offer(message: SnapshotMessage): boolean {
+    let isAccepted = false;
+    this.enter(() => {
+      isAccepted = this.peers?.port.acceptOffer(message) === true;
+      if (!isAccepted) this.#world.count("snapshotsDeclined");
+    });
+    return isAccepted;
   }
 
   /** Delivers a message. @returns whether the process was there to receive it. */

@@ -58,6 +58,10 @@ export interface SwarmOptions {
   readonly doubling: number;
   /** Whether messages of one stream may overtake each other. */
   readonly reorders: boolean;
+  /** Whether partitions may hold messages back instead of losing them. */
+  readonly holdsMessages: boolean;
+  /** Probability that a client's write is an interactive transaction (F2). */
+  readonly transactionShare: number;
   readonly syncMs: readonly [min: number, max: number];
   /** The maximum time to apply a batch. */
   readonly applyMs: number;
@@ -119,6 +123,8 @@ export function swarmOptions(seed: number): SwarmOptions {
     loss: chance.pick([0, 0, 0.01, 0.05, 0.15]) ?? 0,
     doubling: chance.pick([0, 0, 0.01, 0.1]) ?? 0,
     reorders: chance.happens(0.5),
+    holdsMessages: stream(seed, "held messages").happens(0.5),
+    transactionShare: stream(seed, "transactions").pick([0, 0, 0.1, 0.4]) ?? 0,
     syncMs: [0, chance.pick([1, 3, 10, 50]) ?? 1],
     applyMs: chance.pick([3, 3, 3, 30, 200]) ?? 3,
     syncStall: chance.happens(0.2) ? 0.002 : 0,

@@ -6,6 +6,7 @@
 import { assert } from "../../src/base/assert.ts";
 import { type NodeId, nodeId } from "../../src/base/ids.ts";
 import { allMembers, EMPTY_CONFIGURATION } from "../../src/raft/membership/configuration.ts";
+import type { Message } from "../../src/raft/message.ts";
 import type { ConfState } from "../../src/raft/types.ts";
 import { type Chance, stream } from "./chance.ts";
 import { type Counters, noCounters } from "./counters.ts";
@@ -65,7 +66,8 @@ export class World implements Disposable {
       chance: this.stream("network"),
       trace: this.trace,
       ends: {
-        deliver: (parcel) => this.#deliver(parcel),
+        offer: (message) => this.#recipientOf(message)?.offer(message) === true,
+        deliver: (parcel) => this.#recipientOf(parcel.message)?.deliver(parcel) === true,
         report: (parcel, outcome) => this.#report(parcel, outcome),
       },
     });
@@ -244,15 +246,9 @@ export class World implements Disposable {
   }
 
   /** Peers reject the handshake of a rolled-back directory: lost log (D5), unique node ids (M1). */
-  #areAcquainted(parcel: Parcel): boolean {
-    const { from, to } = parcel.message;
-    return this.machines.get(from)?.isRolledBack !== true &&
-      this.machines.get(to)?.isRolledBack !== true;
-  }
-
-  #deliver(parcel: Parcel): boolean {
-    if (!this.#areAcquainted(parcel)) return false;
-    return this.machines.get(parcel.message.to)?.process?.deliver(parcel) === true;
+  #recipientOf({ from, to }: Message): SimProcess | undefined {
+    const isRefused = [from, to].some((id) => this.machines.get(id)?.isRolledBack === true);
+    return isRefused ? undefined : this.machines.get(to)?.process;
   }
 
   #report(parcel: Parcel, outcome: "installed" | "failed"): void {
@@ -260,7 +256,10 @@ export class World implements Disposable {
     const { process } = this.machines.get(from) ?? {};
     // A paused sender gets the report late but must get it, or the leader never sends to that peer
     // again.
-    process?.plan(0, () => process.node?.loop.raft.reportSnapshot({ peer: to, outcome }));
+    process?.plan(
+      0,
+      () => process.peers?.port.endSnapshot(to, { outcome, wasAccepted: outcome === "installed" }),
+    );
   }
 
   /** Makes a follower request a read index from the leader. The response is checked on arrival. */

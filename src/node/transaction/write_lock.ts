@@ -11,7 +11,7 @@ import { notLeader, OperatingError } from "../../base/errors.ts";
 import { LOCKED_MESSAGE } from "../../command/request.ts";
 
 /**
- * How long a write or a transaction waits while others have the lock. It is less than the default
+ * How long a write or a transaction waits for the lock. It is less than the default
  * timeout of a forwarded write, so that its client learns that the write had no effect.
  */
 export const LOCK_WAIT_MS_MAX = 25_000;
@@ -29,11 +29,13 @@ export interface WriteLockOptions {
   readonly isLeading: () => boolean;
   /** Whether every write that was let through is applied. */
   readonly isDrained: () => boolean;
+  /** Whether a long write (A4) is running. It has a time limit of its own, and waiters outwait it. */
+  readonly isStalled: () => boolean;
 }
 
 interface Waiter {
-  /** The value of `#heldMs` at which it gives up. */
-  readonly untilHeldMs: number;
+  /** The value of `#clockMs` at which it gives up. */
+  readonly untilMs: number;
   readonly proceed: () => void;
   readonly reject: (error: OperatingError) => void;
 }
@@ -49,8 +51,8 @@ export class WriteLock {
   #line: Contender[] = [];
   #writes: Waiter[] = [];
   #isGranted = false;
-  /** For how long the lock has been granted in all. Time behind a long write (A4) does not count. */
-  #heldMs = 0;
+  /** The waiters' clock, which stands still during a long write. */
+  #clockMs = 0;
   #tickMs = 0;
 
   constructor(options: WriteLockOptions) {
@@ -74,7 +76,7 @@ export class WriteLock {
   /** `onLost` is called if this node stops leading after the lock was granted. */
   acquire(onLost: () => void): LockTicket {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
-    const contender = { untilHeldMs: this.#untilHeldMs, proceed: resolve, reject, onLost };
+    const contender = { untilMs: this.#untilMs, proceed: resolve, reject, onLost };
     this.#line.push(contender);
     this.poll();
     return { granted: promise, release: () => this.#release(contender) };
@@ -82,7 +84,7 @@ export class WriteLock {
 
   /** Holds back a write while `isClosed`. `propose` must not throw. */
   defer(propose: () => void, reject: (error: OperatingError) => void): void {
-    this.#writes.push({ untilHeldMs: this.#untilHeldMs, proceed: propose, reject });
+    this.#writes.push({ untilMs: this.#untilMs, proceed: propose, reject });
   }
 
   /** Call when the role has changed or entries were applied. */
@@ -96,20 +98,21 @@ export class WriteLock {
   }
 
   tick(nowMs: number): void {
-    if (this.#isGranted) this.#heldMs += nowMs - this.#tickMs;
+    if (this.isClosed && !this.#options.isStalled()) this.#clockMs += nowMs - this.#tickMs;
     this.#tickMs = nowMs;
     this.poll();
     this.#expire(this.#writes, 0);
-    this.#expire(this.#line, 1);
+    this.#expire(this.#line, this.#isGranted ? 1 : 0);
+    if (!this.isClosed) this.#letWritesThrough();
   }
 
-  get #untilHeldMs(): number {
-    return this.#heldMs + LOCK_WAIT_MS_MAX;
+  get #untilMs(): number {
+    return this.#clockMs + LOCK_WAIT_MS_MAX;
   }
 
   #expire(waiters: Waiter[], from: number): void {
     let end = from;
-    while ((waiters[end]?.untilHeldMs ?? Infinity) <= this.#heldMs) end++;
+    while ((waiters[end]?.untilMs ?? Infinity) <= this.#clockMs) end++;
     for (const { reject } of waiters.splice(from, end - from)) {
       reject(new OperatingError("timeout", LOCKED_MESSAGE));
     }
@@ -137,6 +140,7 @@ export class WriteLock {
   }
 
   #letWritesThrough(): void {
+    if (this.#writes.length === 0) return;
     const writes = this.#writes;
     this.#writes = [];
     for (const { proceed } of writes) proceed();

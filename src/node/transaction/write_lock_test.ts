@@ -8,7 +8,9 @@ import { LOCK_WAIT_MS_MAX, type LockTicket, WriteLock } from "./write_lock.ts";
 class Setup {
   isLeading = true;
   isDrained = true;
+  isStalled = false;
   readonly lock = new WriteLock({
+    isStalled: () => this.isStalled,
     isLeading: () => this.isLeading,
     isDrained: () => this.isDrained,
   });
@@ -96,7 +98,9 @@ Deno.test("WriteLock fails a waiter after its time behind transactions, not coun
   setup.acquire("b");
   setup.write("early");
   const grantedMs = 10 * LOCK_WAIT_MS_MAX;
+  setup.isStalled = true;
   setup.lock.tick(grantedMs);
+  setup.isStalled = false;
   setup.drain();
   setup.lock.tick(grantedMs + LOCK_WAIT_MS_MAX - 1);
   setup.write("late");
@@ -105,6 +109,16 @@ Deno.test("WriteLock fails a waiter after its time behind transactions, not coun
   deepStrictEqual(await setup.take(), ["early locked", "b locked"]);
   a.release();
   deepStrictEqual([await setup.take(), setup.lock.isClosed], [["late proposed"], false]);
+});
+
+Deno.test("WriteLock fails the first in line if the log does not drain, and lets writes go on (F2)", async () => {
+  const setup = new Setup();
+  setup.isDrained = false;
+  setup.acquire("a");
+  setup.lock.tick(1);
+  setup.write("write");
+  setup.lock.tick(LOCK_WAIT_MS_MAX);
+  deepStrictEqual(await setup.take(), ["write proposed", "a locked"]);
 });
 
 Deno.test("WriteLock ends with the leadership: the holder loses it, the line fails, and writes go on (F2)", async () => {

@@ -5,6 +5,7 @@
  */
 import { assertDefined } from "../../base/assert.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { NO_INDEX } from "../types.ts";
 import { maybeCommit } from "./commit.ts";
 import type { AppendResponse } from "../message.ts";
 import type { Progress } from "./progress.ts";
@@ -24,6 +25,8 @@ export function handleAppendResponse(state: RaftState, message: AppendResponse):
   // that peer.
   if (progress === undefined || message.index > state.log.lastIndex) return;
   progress.isActive = true;
+  // The answer to a message of an earlier term, perhaps this node's own, says nothing about the log.
+  if (message.index === NO_INDEX && message.rejection === undefined) return;
   const peer = { id: message.from, progress };
   if (message.rejection === undefined) handleAccepted(state, peer, message);
   else handleRejected(state, peer, message);

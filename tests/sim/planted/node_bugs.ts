@@ -155,6 +155,29 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     find: "    this.#confirmedWaits.expire(nowMs);\n",
     replace: "",
   }),
+  {
+    name: "answer_to_an_old_term_is_a_position",
+    breaks: "a connected majority commits",
+    edits: [{
+      path: "src/raft/replication/append_response.ts",
+      find: "  if (message.index === NO_INDEX && message.rejection === undefined) return;\n",
+      replace: "",
+    }, {
+      path: "src/node/peers.ts",
+      find: 'this.#loop().receive({ kind: "append", from, to, term, ...position, entries: [] });',
+      replace: "",
+    }],
+  },
+  bug("barriers_pass_the_lock_queue", "a transaction gets the lock beside strong reads (A5)", {
+    in: "src/node/node.ts",
+    find: "    if (this.writeLock.isClosed) {\n",
+    replace: "    if (this.writeLock.isGranted) {\n",
+  }),
+  bug("writes_pass_the_lock", "nothing is written while a transaction has the lock (F2)", {
+    in: "src/node/node.ts",
+    find: "if (!this.writeLock.isClosed) return this.#propose(proposal, waitMs);",
+    replace: "if (waitMs > 0) return this.#propose(proposal, waitMs);",
+  }),
   bug("weak_reads_ask_nobody", "a leader must be followed to answer weak reads alone (rule E4)", {
     in: "src/node/node.ts",
     find: ".confirmedMs(this.#loop.configuration, this.id) + ELECTION_TIMEOUT_MS;",
